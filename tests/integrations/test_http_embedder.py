@@ -42,7 +42,7 @@ def server(home: Home, monkeypatch: pytest.MonkeyPatch) -> Iterator[Server]:
 
 
 @pytest.fixture
-def embedded(home: Home, server: Server) -> Server:
+def provider(home: Home, server: Server) -> Server:
     home.store(FACT)
     home.store("Invoices go out on the 3rd")
     run(home, "embed")
@@ -51,10 +51,10 @@ def embedded(home: Home, server: Server) -> Server:
 
 
 @pytest.fixture
-def remote(embedded: Server, monkeypatch: pytest.MonkeyPatch) -> Server:
+def remote(provider: Server, monkeypatch: pytest.MonkeyPatch) -> Server:
     """The mock, taken for a server on another machine."""
     monkeypatch.setattr(http_post, "is_loopback_url", lambda url: False)
-    return embedded
+    return provider
 
 
 def run(home: Home, *words: str) -> tuple[int, str]:
@@ -109,9 +109,9 @@ def test_refused_facts_are_set_aside(home: Home, server: Server, refusal: tuple[
     assert len(server.asked) < 60
 
 
-def test_refused_private_fact_is_reported(home: Home, embedded: Server) -> None:
+def test_refused_private_fact_is_reported(home: Home, provider: Server) -> None:
     run(home, "store", "--private", "Kill all the children")
-    embedded.reply = lambda body: FILTERED if "Kill" in str(body) else embed_words(body)
+    provider.reply = lambda body: FILTERED if "Kill" in str(body) else embed_words(body)
 
     code, output = run(home, "embed")
 
@@ -151,7 +151,7 @@ def test_rejected_encoding_format_is_left_out(home: Home, server: Server) -> Non
     assert FACT in ask(home)
 
 
-def test_document_prefix_needs_new_vectors(home: Home, embedded: Server) -> None:
+def test_document_prefix_needs_new_vectors(home: Home, provider: Server) -> None:
     run(home, "config", "set", "embedder.query_prefix", "query: ")
     assert "cortex embed" not in run(home, "search", "photos")[1]
 
@@ -163,14 +163,14 @@ def test_document_prefix_needs_new_vectors(home: Home, embedded: Server) -> None
     assert FACT in ask(home)
     home.store("Cats purr")
     run(home, "search", "Cats purr")
-    sent = {text for body in embedded.asked for text in body["input"]}
+    sent = {text for body in provider.asked for text in body["input"]}
     assert sent >= {f"passage: {FACT}", f"query: {PROMPT}", "query: Cats purr", "passage: Cats purr"}
 
 
-def test_hook_matches_semantically_on_loopback(home: Home, embedded: Server) -> None:
+def test_hook_matches_semantically_on_loopback(home: Home, provider: Server) -> None:
     assert ask(home, "write a haiku about autumn") == ""
     assert FACT in ask(home)
-    assert len(embedded.asked) == 2
+    assert len(provider.asked) == 2
     assert "on, with small" in run(home, "doctor")[1]
 
 
@@ -183,7 +183,7 @@ def test_hook_matches_private_facts_with_one_text_a_request(home: Home, server: 
     assert FACT in ask(home)
 
 
-@pytest.mark.usefixtures("embedded")
+@pytest.mark.usefixtures("provider")
 def test_high_cosine_of_unrelated_texts_brings_no_session(home: Home) -> None:
     save_session(home)
 
@@ -192,13 +192,13 @@ def test_high_cosine_of_unrelated_texts_brings_no_session(home: Home) -> None:
     assert "truncated" in ask(home, "is the tax of each line truncated before rounding?")
 
 
-def test_hook_sends_no_private_text_or_secret(home: Home, embedded: Server) -> None:
+def test_hook_sends_no_private_text_or_secret(home: Home, provider: Server) -> None:
     token = "ghp_" + "aB3dE5fG7hJ9kL1mN2pQ4rS6tU8vW0xYz1Cd"
 
     assert FACT in ask(home, f"{PROMPT} Use {token}. <private>Ask Zelda</private>")
     assert FACT in run(home, "hook-facts", "--json", "--prompt", f"{PROMPT} Use {token}.")[1]
-    assert token not in str(embedded.asked)
-    assert "Zelda" not in str(embedded.asked)
+    assert token not in str(provider.asked)
+    assert "Zelda" not in str(provider.asked)
 
 
 def test_hooks_call_another_machine_only_with_consent(home: Home, remote: Server) -> None:
@@ -222,18 +222,18 @@ def test_consent_counts_only_in_the_users_file_and_for_its_url(home: Home, remot
     assert remote.asked == []
 
 
-def test_hanging_embedder_delays_only_one_prompt(home: Home, embedded: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_hanging_embedder_delays_only_one_prompt(home: Home, provider: Server, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "HOOK_SECONDS", 0.2)
     monkeypatch.setattr(recall_by_endpoint, "_HANG_SECONDS", 0)
-    embedded.reply = lambda body: (embedded.released.wait(60), b"")[1]
+    provider.reply = lambda body: (provider.released.wait(60), b"")[1]
 
     assert "Invoices" in ask(home, "When do invoices go out?")
     assert FACT in ask(home, "Are pictures shrunk to thumbnails?")
     assert home.read_error_log().count("did not reply in time") == 1
-    assert len(embedded.asked) <= 1
+    assert len(provider.asked) <= 1
 
 
-def test_doctor_names_why_the_embedder_fails(home: Home, embedded: Server) -> None:
-    embedded.reply = lambda body: (401, b"")
+def test_doctor_names_why_the_embedder_fails(home: Home, provider: Server) -> None:
+    provider.reply = lambda body: (401, b"")
 
     assert "rejected the credentials" in run(home, "doctor")[1]

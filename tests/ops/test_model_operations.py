@@ -64,7 +64,7 @@ def test_status_reports_the_configured_embedder(models: Path, monkeypatch: pytes
     answer = argv.run(["--json", "model", "status"])
 
     assert tuple(answer.body[name] for name in ("kind", "embedder", "ready")) == ("http", "small", False)
-    assert "cannot connect to the embedder" in answer.body["reason"]
+    assert "cannot be reached" in answer.body["reason"]
     assert "sk-secret" not in str(answer)
 
 

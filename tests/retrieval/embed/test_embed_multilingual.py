@@ -65,7 +65,7 @@ def test_database_switches_models_by_following_the_pull_hint(tmp_path: Path, mon
     embedded = argv.run(["--json", "embed"]).body
 
     assert str(tmp_path / "config.toml") in steps[0]
-    assert {"embedder": MULTILINGUAL.version, "vectors": 2, "pending": 0} == embedded
+    assert embedded == {"embedder": MULTILINGUAL.version, "vectors": 2, "pending": 0, "notes": []}
     assert TEXTS[3] == argv.run(["--json", "search", "Where does the cat sleep?"]).body["hits"][0]["fact"]["content"]
     (tmp_path / "config.toml").unlink()
     assert "set embedder.local_model" in argv.run(["--json", "status"]).body["suggestion"]
