@@ -42,8 +42,10 @@ class ProviderClient:
         max_bytes: int,
         retries: RetryPolicy,
         optional: Mapping[str, object] | None = None,
+        proxy: str | None = None,
     ) -> None:
         self._url = url
+        self._proxy = proxy
         self._label = label
         self._max_bytes = max_bytes
         self._retries = retries
@@ -89,6 +91,9 @@ class ProviderClient:
         raise self._label.make_error("timeout")
 
     def _send(self, request: Mapping[str, object], deadline: float, cancelled: threading.Event) -> bytes:
+        if self._proxy and not self._proxy.lower().startswith("http://"):
+            detail = "only an http:// proxy is supported: name one in HTTPS_PROXY, or add the host to NO_PROXY"
+            raise self._label.make_error("unreachable", detail)
         response = http_post.post(
             self._url,
             msgspec.json.encode(request),
@@ -97,6 +102,7 @@ class ProviderClient:
             seconds=max(0.0, deadline - time.monotonic()),
             headers=self._headers,
             cancelled=cancelled,
+            proxy=self._proxy,
         )
         match response:
             case HttpFailure(kind="large"):

@@ -85,11 +85,12 @@ def post(
     headers: Mapping[str, str] | None = None,
     trust: ssl.SSLContext | None = None,
     cancelled: threading.Event | None = None,
+    proxy: str | None = None,
 ) -> HttpReply | HttpFailure:
     """Send `body` with the content type `kind`, and read at most `max_bytes` of the response within `seconds`.
 
     The URL must pass `parse_host`. `trust` replaces the system's trusted certificates. Setting `cancelled` ends the
-    request as the deadline does.
+    request as the deadline does. `proxy` replaces HTTP_PROXY and HTTPS_PROXY.
 
     Socket timeouts apply to each step separately, so a thread sends the request and its connection is aborted at the
     deadline. A DNS lookup cannot be aborted and may take longer, so at most POSTS_MAX threads run at once.
@@ -104,7 +105,8 @@ def post(
 
     def send_request() -> None:
         try:
-            outcomes.append(_send(handler, urllib.request.Request(url, body, all_headers), max_bytes, deadline))  # noqa: S310 - HTTP only
+            request = urllib.request.Request(url, body, all_headers)  # noqa: S310 - HTTP only
+            outcomes.append(_send(handler, request, max_bytes, deadline, proxy))
         finally:
             handler.abort()
             _free_slots.release()
@@ -177,11 +179,12 @@ class _SecureConnection(_Connection, http.client.HTTPSConnection):
 
 
 def _send(
-    handler: _AbortableHandler, request: urllib.request.Request, max_bytes: int, deadline: float
+    handler: _AbortableHandler, request: urllib.request.Request, max_bytes: int, deadline: float, proxy: str | None
 ) -> HttpReply | HttpFailure:
     # Avoid `build_opener`: it follows redirects, opens file and FTP URLs, and raises on error statuses.
     opener = urllib.request.OpenerDirector()
-    proxies = urllib.request.ProxyHandler(_find_proxies(request.full_url))
+    chosen = {request.type: proxy} if proxy else None
+    proxies = urllib.request.ProxyHandler({} if is_loopback_url(request.full_url) else chosen)
     for each in (proxies, handler, urllib.request.UnknownHandler()):
         opener.add_handler(each)
     try:
@@ -199,13 +202,14 @@ def _send(
         return HttpFailure("unreachable", type(error).__name__, isinstance(error, _DROPS))
 
 
-def _find_proxies(url: str) -> dict[str, str]:
-    if is_loopback_url(url):
-        return {}
+def find_proxy(url: str) -> str | None:
+    """Return the URL of the user's proxy for a request. Unlike urllib, this also reads ALL_PROXY."""
+    parts = urlsplit(url)
     proxies = urllib.request.getproxies()
-    if proxies.get("all", "").startswith("http://"):  # urllib ignores ALL_PROXY, unlike `http_client`
-        return {"http": proxies["all"], "https": proxies["all"], **proxies}
-    return proxies
+    proxy = proxies.get(parts.scheme) or proxies.get("all")
+    if not proxy or is_loopback_url(url) or urllib.request.proxy_bypass(parts.netloc):
+        return None
+    return proxy if "://" in proxy else f"http://{proxy}"
 
 
 def _read_retry_after(headers: http.client.HTTPMessage) -> float | None:

@@ -86,6 +86,7 @@ class EndpointModel:
             max_bytes=failures.OUTPUT_BYTES_MAX,
             retries=failures.RETRIES,
             optional={"response_format": {"type": "json_object"}},  # the prompt asks for JSON too
+            proxy=http_post.find_proxy(url),
         )
 
     def describe(self) -> str:
