@@ -237,3 +237,12 @@ def test_doctor_names_why_the_embedder_fails(home: Home, provider: Server) -> No
     provider.reply = lambda body: (401, b"")
 
     assert "rejected the credentials" in run(home, "doctor")[1]
+
+
+def test_search_embeds_what_hooks_saved_without_consent(home: Home, remote: Server) -> None:
+    save_session(home)
+    assert "for the next search to embed" in run(home, "doctor")[1]
+
+    run(home, "search", "taxes")
+
+    assert "truncated" in str(remote.asked)

@@ -212,13 +212,17 @@ def _check_renamed_project(settings: Settings) -> list[Check]:
 
 def _check_hook_embedder(settings: Settings) -> list[Check]:
     """Check that hooks may call an HTTP embedder, and that it responds in their time. A client uses its server's."""
-    if settings.embedder_kind != "http" or settings.url is not None:
+    if settings.embedder_kind != "http":
         return []
     name = "semantic matching in hooks"
     if lacks_hook_consent(settings):
         command = f"cortex config set {CONSENT_KEY} {shlex.quote(str(settings.embedder_url))}"
-        hint = f"to let hooks send your prompts there, run `{command}`"
-        return [Check(name=name, ok=True, found="off: the embedder is on another machine", hint=hint, warning=True)]
+        hint = f"to let hooks send your prompts and facts there, run `{command}`"
+        state = "off" if settings.url is None else "off for new private facts"
+        found = f"{state}: the embedder is on another machine, so hooks leave new facts for the next search to embed"
+        return [Check(name=name, ok=True, found=found, hint=hint, warning=True)]
+    if settings.url is not None:
+        return []
     from cortex.integrations.hooks import recall_by_endpoint  # most memories use the local model
 
     try:
