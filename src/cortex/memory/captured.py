@@ -57,6 +57,13 @@ class SharedLesson(NamedTuple):
     session_key: str
 
 
+def list_session_lessons(tx: Tx, episode: Fact) -> list[CapturedLesson]:
+    """Return the lessons that were captured from an episode's session."""
+    sql = f"{_LESSONS} AND p.name = ? AND session = ?"
+    rows: Any = tx.execute(sql, (episode.project, episode.key))
+    return [CapturedLesson(*row) for row in rows]
+
+
 def list_lessons(tx: Tx) -> list[CapturedLesson]:
     """Return the lessons that are not forgotten, including retracted ones."""
     rows: Any = tx.execute(_LESSONS)

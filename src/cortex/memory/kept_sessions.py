@@ -79,14 +79,14 @@ def outline_session(content: str) -> str:
     return "\n".join([*(line for line in lines if line not in turns), last, *omitted])
 
 
-def remove_sentences(text: str, sentences: Iterable[str]) -> str:
-    """Replace these sentences in `text` with FORGOTTEN. They also match if either copy is truncated with "…"."""
+def remove_sentences(text: str, sentences: Iterable[str], mark: str = FORGOTTEN) -> str:
+    """Replace these sentences in `text` with `mark`. They also match if either copy is truncated with "…"."""
     for sentence in sentences:
         words = sentence.removesuffix("…").split()
         pattern = r"\s+".join(map(re.escape, words))
         if sentence.endswith("…"):
             pattern += r"[^\n]*?(?:[.!?…](?=\s|”|$)|(?=”?(?:\n|$)))"
-        text = re.sub(pattern, FORGOTTEN, text)
+        text = re.sub(pattern, mark, text)
         for count in range(len(words), _QUOTED_WORDS_MIN - 1, -1):
-            text = text.replace(f"{' '.join(words[:count])}…", FORGOTTEN)
+            text = text.replace(f"{' '.join(words[:count])}…", mark)
     return text

@@ -11,7 +11,7 @@ from msgspec import structs
 from cortex.base import times
 from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx, query_value
-from cortex.memory import captured, histories, lookup, projects, replacements, slots
+from cortex.memory import captured, histories, kept_sessions, lookup, projects, replacements, slots
 from cortex.memory.learned import records
 from cortex.memory.learned.protection import find_protection
 from cortex.memory.lookup import PROJECT_OF_FACT
@@ -208,7 +208,7 @@ class RecordReader:
         """Check whether a model has seen both facts as they are now, and was free to mark the earlier one."""
         for one in (later, fact):
             judged = JUDGED_FACTS.read(self._private, one.id)
-            if judged is None or judged.recorded_at != one.recorded_at:
+            if judged is None or judged.is_refused or judged.recorded_at != one.recorded_at:
                 return False
         return len(fact.content) <= records.SHOWN_CHARS_MAX and not find_protection(self._databases, fact)
 
@@ -228,7 +228,7 @@ class RecordReader:
 
     def prepare_facts(self, facts: Iterable[Fact]) -> list[Fact]:
         """Replace or drop the hidden facts of a briefing, and add caveats to the others."""
-        shown = map(self.add_caveat, self._replace_hidden(facts))
+        shown = (self.add_caveat(self._omit_hidden_lessons(fact)) for fact in self._replace_hidden(facts))
         return [_add_caveat(fact, USER_REPEATED) if fact.id in self.repeated_ids else fact for fact in shown]
 
     def list_server_ids(self, is_on_server: Callable[[str], bool] | None, *, with_assessed: bool = False) -> list[str]:
@@ -256,11 +256,22 @@ class RecordReader:
         # A restore can drop a learned fact and keep its origin. That id is unknown here, but still private.
         return [fact_id for fact_id in dict.fromkeys([*self.current.unknown_ids, *assessed]) if fact_id not in learned]
 
+    def _omit_hidden_lessons(self, fact: Fact) -> Fact:
+        """Keep a session's summary from quoting the lessons that a briefing leaves out."""
+        if not kept_sessions.is_saved_session(fact.type, fact.key):
+            return fact
+        lessons = self.current.load(lesson.id for lesson in captured.list_session_lessons(self._private, fact))
+        hidden = [lesson.content for lesson in lessons if self.find_shown(lesson) is not lesson]
+        if not hidden:
+            return fact
+        return structs.replace(fact, content=kept_sessions.remove_sentences(fact.content, hidden, "…"))
+
     def _awaits_judgement(self, fact: Fact) -> bool:
         """Check whether a fact is a captured lesson that nobody has confirmed, and that a run will judge soon."""
         if captured.LESSON_TAG not in fact.tags or fact.revision > 1 or fact.project not in self._learning_projects:
             return False
-        if JUDGED_FACTS.read(self._private, fact.id) or ASSESSMENTS.read(self._private, fact.id):
+        judged = JUDGED_FACTS.read(self._private, fact.id)
+        if (judged and not judged.is_refused) or ASSESSMENTS.read(self._private, fact.id):
             return False
         is_private = captured.is_used(self._private, fact.id)
         return is_private and fact.id not in self.repeats and not find_protection(self._databases, fact)
