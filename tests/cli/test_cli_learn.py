@@ -92,7 +92,7 @@ def test_failure_is_reported_and_loses_nothing(model, process, reply, message):
 
     assert failed.returncode == 1
     assert message in json.loads(failed.stdout)["problems"][0]
-    assert len(model.requests) == 1
+    assert TABS not in str(model.prompts)
     assert message in cortex("status")[1]
     assert read_learning()["last_run"]["state"] == "failed"
     model.reply = answer

@@ -234,3 +234,54 @@ def test_lesson_waits_for_the_model_while_learn_is_in_use(monkeypatch):
     end_session("five", *(f"{turn} {LONG_PROMPT}" for turn in range(50)))
 
     assert "header row" in read_context("SessionStart", "six")
+
+
+@pytest.mark.parametrize("failure", [RawResponse(413), "Here is why."])
+def test_status_lists_what_an_earlier_run_left_out(model, failure):
+    agree()
+    model.reply = lambda prompt: failure if "totals differ" in prompt else learners.answer(prompt)
+    end_session("one", PNPM, LONG_PROMPT)
+    sent = len(model.requests)
+
+    end_session("two", TABS)
+
+    assert list_learned() == [TABS, PNPM]
+    assert len(model.requests) == sent + 1
+    assert "in the claude-code session one" in cortex("status")[1]
+
+
+def test_model_without_usable_replies_skips_nothing(model):
+    agree()
+    model.reply = "Hello."
+    end_session("one", PNPM)
+
+    model.reply = learners.answer
+    pass_time(daily.RUN_BACKOFF_SECONDS)
+    end_session("two", TABS)
+
+    assert list_learned() == [TABS, PNPM]
+
+
+def test_summary_does_not_quote_an_unjudged_lesson():
+    say("one", PNPM)
+    read_json("learn", "--yes")
+    question = "why does the import of reader.py fail?"
+    hook("SessionEnd", "two", prompt=question, last_assistant_message=f"The import works again. {LESSON}")
+    finish_work()
+
+    briefing = read_context("SessionStart", "three")
+
+    assert "works again" in briefing
+    assert "header row" not in briefing
+    assert "header row" not in cortex("recall", question)[1]
+    read_json("learn", "--yes")
+    assert "header row" in read_context("SessionStart", "five")
+
+
+def test_refused_lesson_does_not_count_as_judged(model):
+    agree()
+    model.reply = lambda prompt: "I can't help with that." if "header row" in prompt else learners.answer(prompt)
+
+    end_session("one", ("why does the import fail?", LESSON))
+
+    assert "header row" not in read_context("SessionStart", "two")

@@ -1,16 +1,18 @@
 """Learning with a provider that refuses some texts, fails, or replies in its own way."""
 
 import json
+import os
 import re
 import unicodedata
 
 import pytest
 from tests.cli.argv import drive
 from tests.learning import test_runs
-from tests.learning.mock_model import RawResponse, serve_replies
+from tests.learning.mock_model import CutOff, RawResponse, serve_replies
 from tests.learning.scripted_model import propose, write_reply
 
 from cortex.base import token_count
+from cortex.base.system import http_post
 from cortex.learning import prompts
 from cortex.learning.model import UserTurn
 from cortex.learning.quotes import find_quote
@@ -188,3 +190,47 @@ def test_quote_may_differ_only_in_form(quote, original):
     turn = UserTurn(id="1", at="", prompt="So always run `make test` in the café app", typed=())
 
     assert find_quote(turn, quote) == original
+
+
+@pytest.mark.parametrize("unusable", [CutOff('{"facts": ['), "Here is how to do that.", " "])
+def test_unusable_reply_holds_back_only_its_prompt(project, provider, unusable):
+    project.say(*STEPS[:2], REFUSED, *STEPS[2:])
+    provider.reply = lambda prompt: unusable if REFUSED in prompt else answer(prompt)
+
+    code, _, err = drive(["learn", "--yes"])
+
+    assert code == 1
+    assert err.count(b"skipped the prompt of") == 1
+    assert list_read_steps(provider.prompts) == STEPS
+    assert project.run(answer).sessions == 1
+
+
+def test_unusable_reply_does_not_stall_an_application(project):
+    ann = project.memory.for_user("ann")
+    ann.add([{"role": "user", "content": text} for text in (REFUSED, *STEPS)])
+
+    report = ann.learn(lambda prompt: "{" if REFUSED in prompt else answer(prompt))
+
+    assert report.messages == len(STEPS)
+    assert len(report.problems) == 1
+    assert report.messages_left == 1
+    assert ann.learn(answer).messages == 1
+
+
+@pytest.mark.parametrize("variable", ["all_proxy", "http_proxy"])
+@pytest.mark.parametrize("scheme", ["http://", "", "socks5://", "https://"])
+def test_sessions_never_bypass_a_proxy(project, provider, monkeypatch, variable, scheme):
+    project.say(STEPS[0])
+    for name in [name for name in os.environ if name.lower().endswith("_proxy")]:
+        monkeypatch.delenv(name)
+    monkeypatch.setattr(http_post, "is_loopback_url", lambda _: False)
+    with serve_replies(answer) as proxy:
+        monkeypatch.setenv(variable, proxy.origin.replace("http://", scheme))
+
+        _, _, err = drive(["learn", "--yes"])
+
+        assert provider.requests == []
+        assert (b"only an http:// proxy" in err) == (scheme in {"socks5://", "https://"})
+        project.say(STEPS[1])
+        monkeypatch.setenv("no_proxy", "127.0.0.1")
+        assert drive(["learn", "--yes"])[0] == 0

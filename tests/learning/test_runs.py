@@ -175,7 +175,7 @@ def test_invalid_item_is_rejected_and_its_turn_is_read_again(project, fields, me
 )
 def test_unusable_reply_stores_nothing(project, spoil, message):
     project.say(QUESTION)
-    report = project.run(lambda prompt: spoil(write_reply(prompt, facts=[propose(RULE, QUESTION)])))
+    report = project.run(lambda _: spoil(write_reply(project.prompts[0], facts=[propose(RULE, QUESTION)])))
     assert message in report.problems[0]
     assert report.sessions_left == 1
     assert project.brief() == []

@@ -56,12 +56,15 @@ class _ChatRequest:
 async def learn_from_messages(call: Run, model: LanguageModel) -> UserLearnReport:
     report = UserLearnReport()
     work = _MessageWork(call, model, report)
-    search = RefusalSearch(work.ask, work.withhold_fact, RefusalProgress(), report.problems)
+    search = RefusalSearch(work.ask, work.withhold_fact, RefusalProgress(), report.problems, work.skip)
     conflicts = 0
     unread = await call(ListUnreadMessages())
     for _ in range(LEARN_REQUESTS_MAX):
         report.messages_left = unread.total
-        if not unread.total:
+        unread = structs.replace(
+            unread, messages=[entry for entry in unread.messages if entry.message.id not in work.skipped]
+        )
+        if not unread.messages:
             return report
         try:
             fitting = _ChatRequest()
@@ -86,13 +89,16 @@ class _MessageWork:
     report: UserLearnReport
     task: str = instructions.LEARN_USER
     refused: dict[str, int] = field(default_factory=dict)
+    skipped: set[str] = field(default_factory=set)
     requests: int = 0
     has_advanced: bool = False
 
     async def ask(self, text: str) -> str:
         # An unfinished search is not stored, so a call that stopped earlier would be repeated forever.
         if self.requests >= LEARN_PARTS_MAX and self.has_advanced:
-            raise TooLarge(f"stopped after {self.requests} requests, because many were refused", "call `learn` again")
+            raise TooLarge(
+                f"stopped after {self.requests} requests, because many had to be split", "call `learn` again"
+            )
         self.requests += 1
         self.report.tokens += token_count.count(text)
         return await self.model.ask(text)
@@ -110,6 +116,10 @@ class _MessageWork:
 
     async def set_aside(self, key: str) -> None:
         await self._commit(StoreLearned(read=[key]))
+
+    async def skip(self, key: str) -> None:
+        self.skipped.add(key)
+        self.has_advanced = True
 
     async def withhold_fact(self, fact: Fact) -> None:
         self.refused[fact.id] = fact.revision

@@ -6,15 +6,19 @@ from typing import Protocol
 from msgspec import Struct
 
 from cortex.base.result import Result
+from cortex.errors import Invalid
 from cortex.memory.learned.daily import ModelRoute
 from cortex.memory.model import StoredFact
 from cortex.memory.state_records import AssessmentKind
 
-# The doubt about a fact of which the model was not sure. Stored facts are recognized by this text.
-# A fact has exactly this doubt only if it has no other.
+# The doubts about a learned fact. Stored facts are recognized by these texts. Several doubts are joined into one.
 MAY_BE_ERASED = "Cortex cannot tell whether this was erased or retracted after you said it."
 MAY_BE_PASTED = "It may come from text that you pasted."
 MAY_BE_ONE_OFF = "It may have been a one-off request."
+
+
+class UnusableReply(Invalid):
+    """A model's reply is empty, cut off, or not in the requested form."""
 
 
 class UserTurn(Struct, frozen=True, kw_only=True):

@@ -1,4 +1,4 @@
-"""Finds the text for which a provider refuses a request, so that the rest can be read.
+"""Finds the text for which a provider refuses a request or a model's reply is unusable, so that the rest can be read.
 
 Each request changes the `RefusalProgress`. A run that reaches its budget stores that, and the next one continues.
 """
@@ -11,6 +11,8 @@ from cortex.base.providers.causes import ProviderError
 from cortex.base.providers.retries import BatchSplitter
 from cortex.errors import Unavailable
 from cortex.learning import prompts
+from cortex.learning.model import UnusableReply
+from cortex.learning.replies import parse_reply
 from cortex.memory.model import Fact
 from cortex.memory.state_records import RefusalProgress
 
@@ -51,31 +53,53 @@ class DivisibleWork(Protocol):
 
 @dataclass
 class RefusalSearch:
-    """Sends work to one model. `problems` receives a line for everything that is left out."""
+    """Sends work to one model. `problems` receives a line for everything that is left out.
+
+    `skip` leaves an item unread that gets only unusable replies. Without it, such a reply is raised.
+    """
 
     ask: Callable[[str], Awaitable[str]]
     withhold_fact: Callable[[Fact], Awaitable[None]]
     progress: RefusalProgress
     problems: list[str]
+    skip: Callable[[str], Awaitable[None]] | None
 
     async def send_all(self, work: DivisibleWork, keys: Sequence[str]) -> None:
-        """Send the items in one request, or in parts if it is refused. Any other failure is raised."""
+        """Send the items in one request, or in parts if it is refused. Other failures are raised."""
         splitter = BatchSplitter(keys, len(keys), self.progress.limits)
         for batch in splitter:
             key = batch[0]
-            reduced = self.progress.reduced.get(key)
+            kind = self.progress.reduced.get(key)
+            reduced = None if kind == "reply" else kind
             request = await work.prepare(batch, reduced)
             if request is None:
                 self._finish(batch)
             elif key in self.progress.alone:
                 if not await self._narrow_down(work, key, request):
                     splitter.repeat()
-            elif (reply := await self._ask_or_split(request.text, splitter, batch)) is not None:
-                await request.store(reply)
+            elif await self._read_or_split(request, splitter, batch):
                 self._finish(batch)
                 if reduced:
                     omitted = "the assistant's text with" if reduced == "content" else "the context of"
                     self.problems.append(f"set aside {omitted} {work.describe(key)}: {_REASONS[reduced]}")
+
+    async def _read_or_split(self, request: PreparedRequest, splitter: BatchSplitter[str], batch: list[str]) -> bool:
+        """Return True once the reply is stored. A single item gets a second try after an unusable reply."""
+        try:
+            reply = await self._ask_or_split(request.text, splitter, batch)
+            if reply is not None:
+                await request.store(reply)
+                return True
+        except UnusableReply:
+            if self.skip is None:
+                raise
+            if not splitter.halve():
+                key = batch[0]
+                step = self.progress.alone if key in self.progress.reduced else self.progress.reduced
+                step[key] = "reply"
+                self.progress.limits[key] = 1
+                splitter.repeat()
+        return False
 
     async def _ask_or_split(self, text: str, splitter: BatchSplitter[str], batch: list[str]) -> str | None:
         try:
@@ -91,6 +115,9 @@ class RefusalSearch:
         """Take one step for an item that was refused on its own. Return True once it is set aside."""
         progress = self.progress
         kind = progress.alone[key]
+        if kind == "reply":
+            await self._skip_item(work, key)
+            return True
         suspects = [fact for fact in request.facts if _identify_revision(fact) not in progress.accepted]
         if kind == "content" and suspects:
             await self._test_facts(work, suspects)
@@ -106,6 +133,21 @@ class RefusalSearch:
         self._finish([key])
         self._rejoin_parts()
         return True
+
+    async def _skip_item(self, work: DivisibleWork, key: str) -> None:
+        assert self.skip is not None, "only work that can skip is split after an unusable reply"
+        try:
+            parse_reply(await self.ask(prompts.write_test_request(work.task))).read_lists("facts", "repeats")
+        except (UnusableReply, ProviderError):
+            self._finish([key])  # the model is at fault, and not the item
+            self.progress.limits[key] = 1  # the next run finds that out with small requests
+            raise
+        await self.skip(key)
+        self.problems.append(
+            f"skipped {work.describe(key)}: the model's replies were cut off or invalid; run `learn` to try it again"
+        )
+        self._finish([key])
+        self._rejoin_parts()
 
     async def _test_facts(self, work: DivisibleWork, suspects: list[Fact]) -> None:
         """Send one request to find out whether a known fact is at fault."""

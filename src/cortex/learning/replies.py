@@ -11,6 +11,7 @@ from msgspec import Struct
 
 from cortex.errors import Invalid, TooLarge
 from cortex.learning import instructions
+from cortex.learning.model import UnusableReply
 
 REPLY_CHARS_MAX = 200_000
 REPLY_ITEMS_MAX = 500
@@ -64,11 +65,11 @@ class ModelReply(NamedTuple):
         """Return the lists with these names. Any other list would be lost, so it makes the reply invalid."""
         others = [value for name, value in self.fields.items() if name not in names]
         if self.fields.keys().isdisjoint(names) or any(isinstance(value, list | dict) for value in others):
-            raise Invalid(f"the model's reply does not consist of the lists {', '.join(names)}", _NOTHING_STORED)
+            raise UnusableReply(f"the model's reply does not consist of the lists {', '.join(names)}", _NOTHING_STORED)
         lists = [self.fields.get(name) or [] for name in names]
         for name, items in zip(names, lists, strict=True):
             if not isinstance(items, list):
-                raise Invalid(f'"{name}" in the model\'s reply is not a list', _NOTHING_STORED)
+                raise UnusableReply(f'"{name}" in the model\'s reply is not a list', _NOTHING_STORED)
             if len(items) > REPLY_ITEMS_MAX:
                 raise TooLarge(f'"{name}" in the model\'s reply has over {REPLY_ITEMS_MAX} items', _NOTHING_STORED)
         return lists
@@ -81,11 +82,11 @@ def parse_reply(text: str) -> ModelReply:
     # The example's labels exist in most requests, so it would pass as a judgement.
     is_example = msgspec.json.encode(fields | {"request": "CODE"}).decode() in instructions.LEARN + instructions.TIDY
     if is_example or msgspec.json.encode(fields).decode() in instructions.LEARN_USER:
-        raise Invalid(
+        raise UnusableReply(
             "the reply is only the example from the request", "pass a model's reply, or use a more capable model"
         )
     if _REPLY_START.search(after):
-        raise Invalid("the model's reply has more than one JSON object", _NOTHING_STORED)
+        raise UnusableReply("the model's reply has more than one JSON object", _NOTHING_STORED)
     return ModelReply(fields, has_prose=bool(_FENCE.sub("", before + after).strip()))
 
 
@@ -106,14 +107,14 @@ def _split_at_object(text: str) -> tuple[str, dict[str, object], str]:
     text = text.strip()
     match = re.match(r'\{\s*"', text) or _REPLY_START.search(text)
     if match is None:
-        raise Invalid("the model's reply does not contain the requested JSON object", _NOTHING_STORED)
+        raise UnusableReply("the model's reply does not contain the requested JSON object", _NOTHING_STORED)
     rest = _STRING_OR_TRAILING_COMMA.sub(r"\1", text[match.start() :])
     try:
         fields, end = json.JSONDecoder(strict=False).raw_decode(rest)
         msgspec.json.encode(fields)  # rejects halves of surrogate pairs
     except (ValueError, RecursionError, OverflowError):
         fault = "is cut off" if text.count("{") > text.count("}") else "is not valid JSON"
-        raise Invalid(f"the model's reply {fault}", _NOTHING_STORED) from None
+        raise UnusableReply(f"the model's reply {fault}", _NOTHING_STORED) from None
     return text[: match.start()], fields, rest[end:]
 
 

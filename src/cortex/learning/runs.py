@@ -1,6 +1,6 @@
 """Executes a planned run with the user's models."""
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -114,7 +114,7 @@ class _Execution:
                 continue
             room = batch.tokens - prompts.LEARN_OVERHEAD_TOKENS - prompts.count_digest_tokens(sessions)
             keys = [turn.id for session in sessions for turn in session.turns]
-            await self._send(model, _TurnWork(self, sessions, room), keys)
+            await self._send(model, _TurnWork(self, sessions, room), keys, self._skip_turn)
 
     async def tidy(self, model: LanguageModel, room: int) -> None:
         asked: set[str] = set()
@@ -153,20 +153,36 @@ class _Execution:
         self.counted_sessions |= session_ids
         _add_report(self.part, stored)
 
-    async def _send(self, model: LanguageModel, work: DivisibleWork, keys: Sequence[str]) -> None:
+    async def _skip_turn(self, turn_id: str) -> None:
+        record = ReadTurn(run=self.run.run, state="rejected")
+        await self.target.private.database.write(partial(READ_TURNS.write, key=turn_id, value=record))
+
+    async def _send(
+        self,
+        model: LanguageModel,
+        work: DivisibleWork,
+        keys: Sequence[str],
+        skip: Callable[[str], Awaitable[None]] | None = None,
+    ) -> None:
         self.part = LearnReport(run=self.run.run)
         before = deepcopy(self.refusals)
         search = RefusalSearch(
-            partial(self._ask, model), lambda fact: self.withhold_revision(fact.id, fact.recorded_at), self.refusals, []
+            partial(self._ask, model),
+            lambda fact: self.withhold_revision(fact.id, fact.recorded_at),
+            self.refusals,
+            [],
+            skip,
         )
+        failures = []
         try:
             await search.send_all(work, keys)
         except CortexError as error:
             self.failed_recipients.add(model.recipient)
-            search.problems.append(str(error))
+            failures.append(str(error))
+        self.run = structs.replace(self.run, left_out=(*self.run.left_out, *search.problems))
         if self.refusals != before:
             self.run = structs.replace(self.run, refusals=deepcopy(self.refusals))
-        self.part.problems += search.problems
+        self.part.problems += search.problems + failures
         _add_report(self.report, self.part)
         self.done += 1
         if self.on_reply is not None:
@@ -175,7 +191,7 @@ class _Execution:
     async def _ask(self, model: LanguageModel, text: str) -> str:
         tokens = token_count.count(text)
         if self.run.tokens + tokens > self.max_tokens:
-            message = f"the provider refused a request, and its parts reached the limit of {self.max_tokens:,} tokens"
+            message = f"a request had to be split, and its parts reached the limit of {self.max_tokens:,} tokens"
             raise TooLarge(message, "the next run continues from there")
         self.run = structs.replace(self.run, tokens=self.run.tokens + tokens)
         self.part.tokens += tokens

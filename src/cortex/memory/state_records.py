@@ -422,8 +422,8 @@ class RefusalProgress(Struct, omit_defaults=True):
     # The most items in the next request that has this one.
     limits: dict[str, int] = {}
     # The items that were refused on their own, and those that are now sent with less context.
-    alone: dict[str, Literal["content", "size"]] = {}
-    reduced: dict[str, Literal["content", "size"]] = {}
+    alone: dict[str, Literal["content", "size", "reply"]] = {}
+    reduced: dict[str, Literal["content", "size", "reply"]] = {}
     # The known facts that are not at fault.
     accepted: set[str] = set()
 
@@ -444,6 +444,8 @@ class LearnRun(LearnRecord, frozen=True, kw_only=True):
     is_daily: bool = False
     is_undone: bool = False
     refusals: RefusalProgress | None = None
+    # A line for each prompt or fact that the run left out, without its text.
+    left_out: tuple[str, ...] = ()
 
 
 class RequestLabels(Struct, frozen=True, kw_only=True):

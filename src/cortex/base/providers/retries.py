@@ -60,12 +60,16 @@ class BatchSplitter(Generic[T]):
         """
         if not error.is_refusal:
             raise error
+        return self.halve(is_too_large=error.cause == "too_large")
+
+    def halve(self, *, is_too_large: bool = False) -> bool:
+        """Queue the halves of the last batch. Return False for a single item."""
         if len(self._batch) == 1:
             self.size_max = self._initial_size  # the item was at fault, and not the number of items
             return False
         half = (len(self._batch) + 1) // 2
         self._limits.update(dict.fromkeys(self._batch, half))
-        if error.cause == "too_large":
+        if is_too_large:
             self.size_max = half
         self.repeat()
         return True

@@ -18,6 +18,7 @@ if TYPE_CHECKING:  # `status` should not import these operations
     from cortex.ops.node.doctor import Diagnosis
     from cortex.ops.node.health import Health
 
+_LEFT_OUT_SHOWN = 3
 _PRIVATE = ("private_path", "private_facts", "current_private_facts")
 _LEADING = ("clients", "facts", "current_facts", "last_activity_at", "review_waiting", "review_pending", "learning")
 
@@ -101,6 +102,10 @@ def _list_learning_rows(learning: LearningStatus, screen: Screen) -> Iterator[tu
             "your repeats",
             f"{learning.repeats:,}, of which the agent had been shown {learning.repeats_after_shown:,}",
         )
+    for line in learning.left_out[:_LEFT_OUT_SHOWN]:
+        yield "left out", line
+    if more := learning.left_out[_LEFT_OUT_SHOWN:]:
+        yield "", f"and {len(more):,} more in `cortex status --json`"
     if (daily := learning.daily) is None:
         yield "auto learning", "off: turn it on with `cortex learn --auto`"
         return

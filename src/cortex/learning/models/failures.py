@@ -8,7 +8,8 @@ import re
 
 from cortex.base.providers.causes import Cause, ProviderLabel, identify_cause
 from cortex.base.providers.retries import RetryPolicy
-from cortex.errors import TimedOut, TooLarge, Unavailable
+from cortex.errors import TimedOut, TooLarge
+from cortex.learning.model import UnusableReply
 
 OUTPUT_BYTES_MAX = 8 << 20
 # Most rate limits end within a minute.
@@ -28,9 +29,9 @@ def make_timeout_error(name: str, seconds: float) -> TimedOut:
     return TimedOut(f"{name} did not reply within {seconds} s", "try again, or raise learn.timeout_seconds")
 
 
-def make_cut_off_error(name: str) -> Unavailable:
+def make_cut_off_error(name: str) -> UnusableReply:
     hint = "send less with --max-tokens, or raise the model's output limit or context length"
-    return Unavailable(f"the reply from {name} was cut off", hint)
+    return UnusableReply(f"the reply from {name} was cut off", hint)
 
 
 def make_output_error(name: str) -> TooLarge:
@@ -39,7 +40,7 @@ def make_output_error(name: str) -> TooLarge:
 
 def require_text(name: str, reply: object) -> str:
     if not isinstance(reply, str) or not reply.strip():
-        raise Unavailable(f"{name} returned no text", "try again, or use another model")
+        raise UnusableReply(f"{name} returned no text", "try again, or use another model")
     if _DECLINED.fullmatch(reply):
         raise ProviderLabel(name, {}).make_error("content_refused")
     return reply

@@ -4,6 +4,7 @@ import os
 from pathlib import Path
 from typing import Literal
 
+from cortex.base import times
 from cortex.base.result import Result
 from cortex.base.system import file_lock
 from cortex.db.connect import Tx
@@ -12,6 +13,7 @@ from cortex.memory.learned import daily
 from cortex.memory.state_records import LEARN_RUNS, USER_REPEATS, LearnRun
 from cortex.settings import Settings
 
+_LEFT_OUT_SECONDS = 30 * 86_400
 _INTERRUPTED = "the run was stopped before it finished; `cortex learn` continues it"
 
 LearnRunState = Literal["running", "finished", "incomplete", "failed", "interrupted", "undone"]
@@ -50,13 +52,15 @@ class LearningStatus(Result, frozen=True, kw_only=True):
     """The state of `cortex learn` in the current project.
 
     `repeats` counts the times that the user stated a known fact again, and `repeats_after_shown` those of them in which
-    the agent had already been shown the fact.
+    the agent had already been shown the fact. `left_out` names the prompts and facts that background runs set aside or
+    skipped in the last 30 days, newest first.
     """
 
     last_run: LastLearnRun | None
     daily: DailyLearning | None
     repeats: int
     repeats_after_shown: int
+    left_out: list[str] = []
 
 
 def read_learning_status(tx: Tx, settings: Settings, project: str) -> LearningStatus | None:
@@ -67,11 +71,14 @@ def read_learning_status(tx: Tx, settings: Settings, project: str) -> LearningSt
         return None
     repeats = [repeat for repeat in USER_REPEATS.read_all(tx).values() if repeat.run in runs and not repeat.is_copy]
     last = max(runs.values(), key=lambda run: run.started_at, default=None)
+    since = times.add_seconds(times.now(), seconds=-_LEFT_OUT_SECONDS)
+    recent = [run for run in runs.values() if run.is_daily and not run.is_undone and run.started_at > since]
     return LearningStatus(
         last_run=None if last is None else _describe_run(settings, last),
         daily=daily_learning,
         repeats=len(repeats),
         repeats_after_shown=sum(repeat.was_shown for repeat in repeats),
+        left_out=[f"run {run.run} {line}" for run in reversed(recent) for line in run.left_out],
     )
 
 
