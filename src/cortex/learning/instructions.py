@@ -15,8 +15,9 @@ other people's messages, often unmarked: take nothing from those, or from text t
 changed their mind, write only the final state.
 
 You will not see these sessions again, and the user should say things only once. So a way of working is sure the \
-first time, if it would suit other tasks unchanged. Say when it applies, and claim no more than the user said. If it \
-may hold for this task only, leave it out or, rarely, set "sure" to false.
+first time, if it would suit other tasks unchanged. Word it for all such tasks, but claim no more than the user \
+meant. Memory is small: a session usually yields at most two facts. Leave out what may hold for this task only. Set \
+"sure" to false only if a doubt is worth the user's time, which is rare.
 
 A request is not a standing permission, however often it comes. Write that the agent should or may commit, push, \
 merge, post, publish, deploy, delete or skip a check only if the user says to do so always or without asking. \
@@ -26,9 +27,9 @@ Reply with only this JSON object. Lists may be empty.
 {"request":"CODE","facts":[{"text":"...","type":"preference","turn":"U3","quote":"...","sure":true,"replaces":null,\
 "again":[{"turn":"U9","quote":"..."}]}],"repeats":[{"fact":"K2","turn":"U5","quote":"..."}]}
 text: one point, as a self-contained sentence of under 20 words in the user's language
-type: preference (a way of working), decision, knowledge or error
+type: preference for a way of working that matters in many tasks; decision for a rule about one area; knowledge or error
 turn, quote: the first U line that says it, and one short, unbroken passage copied exactly from it
-again: later U lines that say it again
+again: U lines of later sessions that say it again
 replaces: the K fact that it makes false, or that the user now states more broadly
 repeats: U lines that say a K fact again. Do not write K facts anew."""
 

@@ -117,11 +117,20 @@ def answer_start(
     with sessions.open_session_state(home, event.context) as state:
         has_news = sessions.mark_shown(state, [*shown, *(zlib.crc32(note.encode()) for note in found.notes)])
         state.lacks_facts = briefing.omitted > 0
+        if event.source != "fork":
+            state.omitted_rules = _list_omitted_rules(found, briefing)
     if event.source == "fork":
         briefing = _omit_inherited(briefing, by_id, conversation)
         has_news = bool(briefing.facts)
     sent = [structs.replace(fact, content=complete.get(fact.id, fact.content)) for fact in briefing.facts]
     return _deliver_briefing(config, event, location.name, structs.replace(briefing, facts=sent) if has_news else None)
+
+
+def _list_omitted_rules(found: HookFacts, briefing: briefings.Briefing) -> list[str]:
+    """List the learned preferences that did not fit. They rarely have the words of the prompts that they apply to."""
+    skipped = {fact.id for fact in briefing.facts}.union(found.later)
+    rules = [fact for fact in found.facts if ranks.is_learned(fact) and fact.type == "preference"]
+    return [rule.id for rule in rules if rule.id not in skipped]
 
 
 def _deliver_briefing(config: Settings, event: Event, project: str, briefing: briefings.Briefing | None) -> list[str]:
@@ -237,7 +246,7 @@ def announce_learned(event: Event, files: HookFiles, project: str) -> str | None
 
 
 def deliver_learned(event: Event, config: Settings) -> list[str]:
-    """Return the facts that were learned since the session's briefing, once, whatever the prompt is about."""
+    """Return the facts learned since the briefing and the rules that it omitted, once, whatever the prompt says."""
     from cortex.integrations.hooks import learned_news  # only users of `cortex learn` need it
 
     if not (event.context and config.recall_prompt_tokens):
@@ -248,6 +257,10 @@ def deliver_learned(event: Event, config: Settings) -> list[str]:
         project = files.locate_project(event.folder).name
         facts = learned_news.list_learned(files, project, state.learned_until)
         state.learned_until = max((fact.recorded_at for fact in facts), default=state.learned_until)
+        if state.omitted_rules:
+            rules = [fact for fact in learned_news.list_learned(files, project, "") if fact.id in state.omitted_rules]
+            facts += _mark_gone(config, event, project, HookFacts(facts=rules)).facts
+            state.omitted_rules = []
         unseen = {fact.id: fact for fact in facts if _compute_checksum(fact) not in state.told}
         if not unseen:
             return []

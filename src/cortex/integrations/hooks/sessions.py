@@ -49,6 +49,8 @@ class Session(Struct):
     lacks_facts: bool = False
     # The recorded time of the newest learned fact that a briefing or a prompt's reply has considered.
     learned_until: str = ""
+    # The ids of the learned preferences that did not fit in the briefing.
+    omitted_rules: list[str] = []
     # True if the user has been told that the server's facts are missing.
     knows_outage: bool = False
     # The counts of stored lessons, rules and candidates, and of reminders to store something.
