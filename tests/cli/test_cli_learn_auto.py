@@ -196,6 +196,22 @@ def test_fact_reaches_a_running_session_once():
     assert read_context("UserPromptSubmit", "three", prompt="install the packages with pnpm") == ""
 
 
+def test_rules_beyond_the_briefing_come_with_the_first_prompt(monkeypatch):
+    monkeypatch.setenv("CORTEX_RECALL_TOKENS", "250")
+    habits = ("sort imports", "sign tags", "pin actions", "squash fixups", "log in json", "test on arm", "name threads")
+    rules = [PNPM, TABS, *(f"we always {habit}" for habit in habits)]
+    agree()
+    say("one", *rules, days_ago=1)
+    read_json("learn", "--yes")
+
+    briefing = read_context("SessionStart", "two")
+    rest = read_context("UserPromptSubmit", "two", prompt="yes")
+
+    assert rest
+    assert [(briefing + rest).count(rule) for rule in rules] == [1] * len(rules)
+    assert read_context("UserPromptSubmit", "two", prompt="go on") == ""
+
+
 def test_user_is_told_once():
     agree()
     end_session("one", PNPM)
