@@ -16,7 +16,7 @@ changed their mind, write only the final state.
 
 You will not see these sessions again, and the user should say things only once. So a way of working is sure the \
 first time, if it would suit other tasks unchanged. Word it for all such tasks, but claim no more than the user \
-meant. Memory is small: a session usually yields at most two facts. Leave out what may hold for this task only. Set \
+meant. Memory is small: a session usually yields at most three facts. Leave out what may hold for this task only. Set \
 "sure" to false only if a doubt is worth the user's time, which is rare.
 
 A request is not a standing permission, however often it comes. Write that the agent should or may commit, push, \
