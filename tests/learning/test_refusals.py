@@ -218,7 +218,7 @@ def test_unusable_reply_does_not_stall_an_application(project):
 
 
 @pytest.mark.parametrize("variable", ["all_proxy", "http_proxy"])
-@pytest.mark.parametrize("scheme", ["http://", "", "socks5://", "https://"])
+@pytest.mark.parametrize("scheme", ["http://", "", "socks4://"])
 def test_sessions_never_bypass_a_proxy(project, provider, monkeypatch, variable, scheme):
     project.say(STEPS[0])
     for name in [name for name in os.environ if name.lower().endswith("_proxy")]:
@@ -230,7 +230,7 @@ def test_sessions_never_bypass_a_proxy(project, provider, monkeypatch, variable,
         _, _, err = drive(["learn", "--yes"])
 
         assert provider.requests == []
-        assert (b"only an http:// proxy" in err) == (scheme in {"socks5://", "https://"})
+        assert (b"cannot be reached" in err) == (scheme == "socks4://")
         project.say(STEPS[1])
-        monkeypatch.setenv("no_proxy", "127.0.0.1")
+        monkeypatch.setenv("no_proxy", "*")
         assert drive(["learn", "--yes"])[0] == 0

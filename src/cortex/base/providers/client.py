@@ -4,6 +4,7 @@ import re
 import threading
 import time
 from collections.abc import Mapping
+from functools import partial
 
 import msgspec
 from msgspec import Struct
@@ -42,10 +43,8 @@ class ProviderClient:
         max_bytes: int,
         retries: RetryPolicy,
         optional: Mapping[str, object] | None = None,
-        proxy: str | None = None,
     ) -> None:
         self._url = url
-        self._proxy = proxy
         self._label = label
         self._max_bytes = max_bytes
         self._retries = retries
@@ -67,15 +66,15 @@ class ProviderClient:
     def post(self, request: Mapping[str, object], seconds: float, cancelled: threading.Event | None = None) -> bytes:
         """Return the body of a successful response, or raise a ProviderError.
 
-        `seconds` covers all attempts and pauses. Setting `cancelled` ends the call as a timeout does.
+        `seconds` covers all attempts and pauses. A long request passes `cancelled`, which ends it as a timeout does.
         """
         deadline = time.monotonic() + seconds
-        cancelled = cancelled or threading.Event()
+        stop = cancelled or threading.Event()
         pause: float | None = self.retry_after_seconds
         if pause and pause > min(self._retries.pause_seconds_max, seconds):
             raise self._label.make_error(self._pause_cause, pause_seconds=pause)
         attempt = 0
-        while not cancelled.wait(pause):
+        while not stop.wait(pause):
             optional = self._optional
             try:
                 return self._send({**request, **optional}, deadline, cancelled)
@@ -90,20 +89,16 @@ class ProviderClient:
                     raise
         raise self._label.make_error("timeout")
 
-    def _send(self, request: Mapping[str, object], deadline: float, cancelled: threading.Event) -> bytes:
-        if self._proxy and not self._proxy.lower().startswith("http://"):
-            detail = "only an http:// proxy is supported: name one in HTTPS_PROXY, or add the host to NO_PROXY"
-            raise self._label.make_error("unreachable", detail)
-        response = http_post.post(
-            self._url,
-            msgspec.json.encode(request),
-            kind=http_post.JSON,
-            max_bytes=self._max_bytes,
-            seconds=max(0.0, deadline - time.monotonic()),
-            headers=self._headers,
-            cancelled=cancelled,
-            proxy=self._proxy,
-        )
+    def _send(self, request: Mapping[str, object], deadline: float, cancelled: threading.Event | None) -> bytes:
+        if cancelled is None:
+            post = partial(http_post.post, kind=http_post.JSON)
+        else:
+            from cortex.base.providers import long_requests  # slow to import
+
+            post = partial(long_requests.post_json, cancelled=cancelled)
+        body = msgspec.json.encode(request)
+        seconds = max(0.0, deadline - time.monotonic())
+        response = post(self._url, body, headers=self._headers, max_bytes=self._max_bytes, seconds=seconds)
         match response:
             case HttpFailure(kind="large"):
                 raise self._label.make_error("bad_response", f"more than {self._max_bytes >> 20} MiB")

@@ -34,7 +34,6 @@ JSON = "application/json"
 _VISIBLE = re.compile(r"[!-~]+")
 _SECONDS = re.compile(r"[0-9]+(\.[0-9]+)?")
 _PART_BYTES = 1 << 16
-_POLL_SECONDS = 0.1
 _DROPS = (ConnectionResetError, ConnectionAbortedError, BrokenPipeError, ssl.SSLEOFError, http.client.IncompleteRead)
 _free_slots = threading.BoundedSemaphore(POSTS_MAX)
 
@@ -84,13 +83,10 @@ def post(
     seconds: float,
     headers: Mapping[str, str] | None = None,
     trust: ssl.SSLContext | None = None,
-    cancelled: threading.Event | None = None,
-    proxy: str | None = None,
 ) -> HttpReply | HttpFailure:
     """Send `body` with the content type `kind`, and read at most `max_bytes` of the response within `seconds`.
 
-    The URL must pass `parse_host`. `trust` replaces the system's trusted certificates. Setting `cancelled` ends the
-    request as the deadline does. `proxy` replaces HTTP_PROXY and HTTPS_PROXY.
+    The URL must pass `parse_host`. `trust` replaces the system's trusted certificates.
 
     Socket timeouts apply to each step separately, so a thread sends the request and its connection is aborted at the
     deadline. A DNS lookup cannot be aborted and may take longer, so at most POSTS_MAX threads run at once.
@@ -105,8 +101,7 @@ def post(
 
     def send_request() -> None:
         try:
-            request = urllib.request.Request(url, body, all_headers)  # noqa: S310 - HTTP only
-            outcomes.append(_send(handler, request, max_bytes, deadline, proxy))
+            outcomes.append(_send(handler, urllib.request.Request(url, body, all_headers), max_bytes, deadline))  # noqa: S310 - HTTP only
         finally:
             handler.abort()
             _free_slots.release()
@@ -118,8 +113,7 @@ def post(
         _free_slots.release()
         return HttpFailure("unreachable", "no thread could be started")
     try:
-        while thread.is_alive() and time.monotonic() < deadline and not (cancelled and cancelled.is_set()):
-            thread.join(min(_POLL_SECONDS, deadline - time.monotonic()))
+        thread.join(max(0.0, deadline - time.monotonic()))
         # Read the outcome before aborting, because the abort itself makes the thread report a failure.
         return outcomes[0] if outcomes else HttpFailure("slow")
     finally:
@@ -179,19 +173,18 @@ class _SecureConnection(_Connection, http.client.HTTPSConnection):
 
 
 def _send(
-    handler: _AbortableHandler, request: urllib.request.Request, max_bytes: int, deadline: float, proxy: str | None
+    handler: _AbortableHandler, request: urllib.request.Request, max_bytes: int, deadline: float
 ) -> HttpReply | HttpFailure:
     # Avoid `build_opener`: it follows redirects, opens file and FTP URLs, and raises on error statuses.
     opener = urllib.request.OpenerDirector()
-    chosen = {request.type: proxy} if proxy else None
-    proxies = urllib.request.ProxyHandler({} if is_loopback_url(request.full_url) else chosen)
+    proxies = urllib.request.ProxyHandler({} if is_loopback_url(request.full_url) else None)
     for each in (proxies, handler, urllib.request.UnknownHandler()):
         opener.add_handler(each)
     try:
         with opener.open(request, timeout=max(0.001, deadline - time.monotonic())) as response:
             if (body := _read_body(response, max_bytes, deadline)) is None:
                 return HttpFailure("large")
-            return HttpReply(response.status, body, _read_retry_after(response.headers))
+            return HttpReply(response.status, body, read_retry_after(response.headers))
     except TimeoutError:
         return HttpFailure("slow")
     except URLError as error:
@@ -202,17 +195,7 @@ def _send(
         return HttpFailure("unreachable", type(error).__name__, isinstance(error, _DROPS))
 
 
-def find_proxy(url: str) -> str | None:
-    """Return the URL of the user's proxy for a request. Unlike urllib, this also reads ALL_PROXY."""
-    parts = urlsplit(url)
-    proxies = urllib.request.getproxies()
-    proxy = proxies.get(parts.scheme) or proxies.get("all")
-    if not proxy or is_loopback_url(url) or urllib.request.proxy_bypass(parts.netloc):
-        return None
-    return proxy if "://" in proxy else f"http://{proxy}"
-
-
-def _read_retry_after(headers: http.client.HTTPMessage) -> float | None:
+def read_retry_after(headers: http.client.HTTPMessage | Mapping[str, str]) -> float | None:
     """Parse Retry-After (RFC 9110, 10.2.3). A date is compared with the server's clock, which may differ from ours."""
     value = headers.get("Retry-After", "").strip()
     if _SECONDS.fullmatch(value):

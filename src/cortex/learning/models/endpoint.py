@@ -5,7 +5,7 @@ import threading
 from urllib.parse import urlsplit
 
 import msgspec
-from anyio import to_thread
+from anyio import CapacityLimiter, to_thread
 from msgspec import Struct
 
 from cortex.base.providers.causes import Cause, ProviderLabel, identify_cause
@@ -86,7 +86,6 @@ class EndpointModel:
             max_bytes=failures.OUTPUT_BYTES_MAX,
             retries=failures.RETRIES,
             optional={"response_format": {"type": "json_object"}},  # the prompt asks for JSON too
-            proxy=http_post.find_proxy(url),
         )
 
     def describe(self) -> str:
@@ -96,9 +95,10 @@ class EndpointModel:
         message = {"role": "user", "content": prompt.encode(errors="replace").decode()}
         request = {"model": self._model, "messages": [message], "stream": False}
         cancelled = threading.Event()
+        limiter = CapacityLimiter(1)  # a web application needs the default limiter's threads for its own requests
         try:
             body = await to_thread.run_sync(
-                self._client.post, request, self._timeout_seconds, cancelled, abandon_on_cancel=True
+                self._client.post, request, self._timeout_seconds, cancelled, abandon_on_cancel=True, limiter=limiter
             )
         finally:
             cancelled.set()
