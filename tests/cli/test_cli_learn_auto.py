@@ -139,7 +139,7 @@ def test_spent_budget_holds_until_the_next_day(model):
     agree("--max-tokens", "2400")
     end_session("one", PNPM)
     read_json("learn", "--undo", "--yes")
-    agree("--max-tokens", "2400")
+    agree()
 
     end_session("two", TABS)
 
@@ -212,6 +212,32 @@ def test_rules_beyond_the_briefing_come_with_the_first_prompt(monkeypatch):
     assert read_context("UserPromptSubmit", "two", prompt="go on") == ""
 
 
+def test_user_hears_once_of_facts_that_wait():
+    agree()
+    transcript = say("one", PNPM, days_ago=1)
+    read_json("forget", read_json("store", "The office plant is called Bob.")["id"], "--yes")
+    hook("SessionEnd", "one", transcript_path=transcript)
+    finish_work()
+
+    reply = hook("SessionStart", "two")
+
+    assert "1 new fact: run `cortex review`" in reply["systemMessage"]
+    assert PNPM not in reply["systemMessage"].lower()
+    assert "systemMessage" not in hook("SessionStart", "three")
+
+
+def test_failure_is_announced_once_and_ends_with_a_success(model):
+    agree()
+    model.reply = RawResponse(401)
+    end_session("one", PNPM)
+
+    assert "rejected the credentials" in hook("SessionStart", "two")["systemMessage"]
+    assert "systemMessage" not in hook("SessionStart", "three")
+    model.reply = learners.answer
+    read_json("learn", "--yes")
+    assert read_learning()["daily"]["failure"] is None
+
+
 def test_user_is_told_once():
     agree()
     end_session("one", PNPM)
@@ -258,6 +284,7 @@ def test_status_lists_what_an_earlier_run_left_out(model, failure):
     model.reply = lambda prompt: failure if "totals differ" in prompt else learners.answer(prompt)
     end_session("one", PNPM, LONG_PROMPT)
     sent = len(model.requests)
+    assert read_learning()["daily"]["failure"] is None
 
     end_session("two", TABS)
 

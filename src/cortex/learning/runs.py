@@ -110,6 +110,8 @@ class _Execution:
         for batch in plan.batches:
             model = models.get(batch.client)
             sessions = select_turns(batch.sessions, lambda turn_id: turn_id not in read)
+            if not sessions:
+                self.report.notes.append("Another run has just read the planned sessions. See `cortex status`.")
             if model is None or model.recipient in self.failed_recipients or not sessions:
                 continue
             room = batch.tokens - prompts.LEARN_OVERHEAD_TOKENS - prompts.count_digest_tokens(sessions)

@@ -191,7 +191,10 @@ def run_once(settings: Settings, options: LearnOptions) -> int:
 
     async def execute() -> LearnReport:
         async with open_target(settings, folder) as target:
-            return await runs.execute_run(target, plan, models, on_reply=show_reply)
+            report = await runs.execute_run(target, plan, models, on_reply=show_reply)
+        if report.sessions and not report.problems:
+            daily.clear_failure(settings, target.project)
+        return report
 
     if terminal.is_interactive():
         terminal.note(["Reading sessions and stored facts on this machine."])
@@ -214,7 +217,9 @@ def enable_background_runs(settings: Settings, options: LearnOptions, *, is_auto
 
     async def draft() -> daily.DailyConsent:
         async with open_target(settings, folder) as target:
-            return consent.draft_daily_consent(target, folder, choice.models, options.via, options.max_tokens)
+            earlier = daily.find_consent(settings, target.project)
+            max_tokens = options.max_tokens or (earlier.max_tokens if earlier else None)
+            return consent.draft_daily_consent(target, folder, choice.models, options.via, max_tokens)
 
     drafted = structs.replace(asyncio.run(draft()), is_auto=is_auto)
     terminal.note(output.describe_daily(drafted, choice.models))

@@ -96,7 +96,7 @@ def _list_learning_rows(learning: LearningStatus, screen: Screen) -> Iterator[tu
     if (run := learning.last_run) is not None:
         counts = f"{format_count(run.sessions, 'session')}, {format_count(run.facts, 'fact')}, {run.tokens:,} tokens"
         yield "last learn run", f"{run.run}, {format_age(run.started_at, screen.now)} ago, {run.state}: {counts}"
-        if run.failure:
+        if run.failure and f"run {run.run} {run.failure}" not in learning.left_out:
             yield "", run.failure
         yield (
             "your repeats",
@@ -114,6 +114,7 @@ def _list_learning_rows(learning: LearningStatus, screen: Screen) -> Iterator[tu
         yield "auto learning", f"{daily.tokens_today:,} of {daily.max_tokens:,} tokens today; {routes}"
     else:
         yield "daily learning", f"up to {daily.max_tokens:,} tokens; {routes}"
+        yield "", "to learn after each session, run `cortex learn --auto`"
     if daily.is_budget_spent:
         yield "", "today's budget is spent; unread prompts wait until tomorrow"
     if daily.attempted_at is None:

@@ -26,7 +26,7 @@ def ask_about_held(settings: Settings) -> None:
     held = asyncio.run(read())
     if not held:
         return
-    terminal.note(["Cortex keeps no text of an erased fact, so it cannot tell whether you erased one of these:"])
+    terminal.note(["You said these before you erased a fact. Its text is gone, so check that none says the same:"])
     terminal.note(f"  {shorten_id(fact.id)}  {terminal.one_line(fact.content)}" for fact in held)
     if not terminal.confirm("Use all of them?"):
         terminal.note(["They wait in `cortex review`. To erase one, run `cortex forget ID`."])

@@ -349,15 +349,23 @@ def _answer_start(
         _run_logging_errors(words, mention_first_share)
         _run_logging_errors(words, lambda: _mention_team_memory(event, flags, notes, notices))
         if event.keeps and os.access(config.home / LEARN_CONSENTS_FILE, os.F_OK):
-            _run_logging_errors(words, lambda: _queue_learning(event, config, location.name))
+            _run_logging_errors(words, lambda: _resume_learning(event, config, location.name, notes, notices))
         return recall.answer_start(event, flags, files, location, unsaved, notes=notes, started=started)
 
 
-def _queue_learning(event: Event, config: settings.Settings, project: str) -> None:
+def _resume_learning(
+    event: Event, config: settings.Settings, project: str, notes: list[str], notices: list[str]
+) -> None:
+    """Report a new failure of background learning, and queue the next run."""
     from cortex.memory.learned import daily  # only users of background learning need it
 
     consent = daily.find_consent(config, project)
-    if consent is not None and consent.is_auto:
+    if consent is None:
+        return
+    if consent.failures and consent.failure not in (None, consent.announced_failure) and event.source != "compact":
+        daily.update_consent(config.home, consent.id, announced_failure=consent.failure)
+        _tell_user(event, f"Cortex could not learn in the background: {consent.failure}", notes, notices)
+    if consent.is_auto:
         start = save_queue.QueuedStart(session=event.session, flags={**consent.memory, "project": project})
         save_queue.enqueue_start(config.home, start)
 

@@ -79,7 +79,7 @@ def _attempt_run(home: Path, consent_id: str, project: str, trigger: RunTrigger,
 async def _learn(consent: DailyConsent, project: str, trigger: RunTrigger, session: str) -> _RunOutcome:
     # The saving process does not need these.
     from cortex.client.learning import open_target
-    from cortex.learning import planning, runs
+    from cortex.learning import planning, progress, runs
     from cortex.learning.consent import choose_models, covers_route, plan_for_models
     from cortex.memory.learned.status import locate_run_lock
 
@@ -110,8 +110,13 @@ async def _learn(consent: DailyConsent, project: str, trigger: RunTrigger, sessi
             return _RunOutcome(next(reversed(plan.digests.problems), None), has_failed=False)
         limited = {step: _ConsentedModel(model, config.home, consent) for step, model in models.items()}
         report = await runs.execute_run(target, plan, limited)
+        # `status` lists these separately, and no later run retries them.
+        left_out = {line for run in await progress.list_runs(target) for line in run.left_out}
+    problems = [problem for problem in report.problems if problem not in left_out]
+    if report.sessions:
+        daily.clear_failure(config, project)
     daily.add_usage(config.home, consent.id, sessions={digest.id for digest in planned})
-    return _RunOutcome(next(reversed(report.problems), None), has_failed=bool(report.problems) and not report.sessions)
+    return _RunOutcome(next(reversed(problems), None), has_failed=bool(problems) and not report.sessions)
 
 
 def _is_worth_sending(consent: DailyConsent, planned: list[SessionDigest], trigger: RunTrigger, session: str) -> bool:

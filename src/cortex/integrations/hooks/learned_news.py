@@ -5,14 +5,19 @@ Runs never overlap, so the recorded time of the last reported fact is enough to 
 
 import os
 
+from msgspec import structs
+
 from cortex.base import ids, quoting, times
 from cortex.base.plurals import format_count
 from cortex.base.system import file_lock
 from cortex.integrations.hooks import folders
 from cortex.integrations.hooks.recall_from_file import HookFiles
+from cortex.memory import captured, lookup
 from cortex.memory.learned.opening import open_records
+from cortex.memory.learned.records import LEARNED_TAG
 from cortex.memory.model import Fact
 from cortex.memory.prompts.hook_query import HookQuery
+from cortex.memory.state_records import ASSESSMENTS
 from cortex.memory.time_view import TimeView
 
 NOTICE_FACTS_MAX = 2
@@ -32,6 +37,17 @@ def list_learned(files: HookFiles, project: str, after: str) -> list[Fact]:
     return sorted(facts, key=lambda fact: (fact.valid_from, fact.id), reverse=True)
 
 
+def list_waiting(files: HookFiles, project: str) -> list[Fact]:
+    """Return the learned facts that no agent sees until the user decides."""
+    with files.read_sources(HookQuery(project=project)) as reading:
+        if reading is None:
+            return []
+        tx, filters = reading[0][-1]
+        tagged = structs.replace(filters, tags=(LEARNED_TAG, captured.CANDIDATE_TAG))
+        facts = list(filter(captured.is_candidate, lookup.iter_facts(tx, tagged, TimeView(None))))
+        return [fact for fact in facts if ASSESSMENTS.read(tx, fact.id) is None]
+
+
 def take_notice(files: HookFiles, project: str, facts: list[Fact]) -> str | None:
     """Describe those of the facts that the user has not been told about, and record that they now have."""
     config = files.settings
@@ -46,6 +62,14 @@ def take_notice(files: HookFiles, project: str, facts: list[Fact]) -> str | None
             return None
         file.seek(0)
         file.write(max(fact.recorded_at for fact in new).encode())
+    sure = [fact for fact in new if not captured.is_candidate(fact)]
+    sentences = [_describe_learned(sure)] if sure else []
+    if unsure := len(new) - len(sure):
+        sentences.append(f"Cortex needs your decision on {format_count(unsure, 'new fact')}: run `cortex review`.")
+    return " ".join(sentences)
+
+
+def _describe_learned(new: list[Fact]) -> str:
     named = [
         f'"{quoting.abridge(quoting.flatten(fact.content), NOTICE_FACT_CHARS_MAX)}" ({ids.shorten_id(fact.id)})'
         for fact in new[:NOTICE_FACTS_MAX]
@@ -54,5 +78,5 @@ def take_notice(files: HookFiles, project: str, facts: list[Fact]) -> str | None
         named.append(f"and {len(new) - len(named)} more in `cortex list --tag learned`")
     return (
         f"Cortex learned {format_count(len(new), 'fact')}: {', '.join(named)}."
-        " To correct a fact, run `cortex revise ID TEXT` or `cortex retract ID`."
+        ' To correct a fact, run `cortex revise ID "TEXT"` or `cortex retract ID`.'
     )

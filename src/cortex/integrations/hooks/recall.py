@@ -114,16 +114,22 @@ def answer_start(
         _compute_checksum(by_id[fact.id], "…" if fact.abridged or fact.id in outlined else None)
         for fact in briefing.facts
     ]
-    with sessions.open_session_state(home, event.context) as state:
-        has_news = sessions.mark_shown(state, [*shown, *(zlib.crc32(note.encode()) for note in found.notes)])
-        state.lacks_facts = briefing.omitted > 0
-        if event.source != "fork":
-            state.omitted_rules = _list_omitted_rules(found, briefing)
+    has_news = _record_briefing(event, found, briefing, shown)
     if event.source == "fork":
         briefing = _omit_inherited(briefing, by_id, conversation)
         has_news = bool(briefing.facts)
     sent = [structs.replace(fact, content=complete.get(fact.id, fact.content)) for fact in briefing.facts]
     return _deliver_briefing(config, event, location.name, structs.replace(briefing, facts=sent) if has_news else None)
+
+
+def _record_briefing(event: Event, found: HookFacts, briefing: briefings.Briefing, shown: list[int]) -> bool:
+    """Record what the session has seen and what it lacks. Return whether anything was new to it."""
+    with sessions.open_session_state(settings.home(), event.context) as state:
+        has_news = sessions.mark_shown(state, [*shown, *(zlib.crc32(note.encode()) for note in found.notes)])
+        state.lacks_facts = briefing.omitted > 0
+        if event.source != "fork":
+            state.omitted_rules = _list_omitted_rules(found, briefing)
+    return has_news
 
 
 def _list_omitted_rules(found: HookFacts, briefing: briefings.Briefing) -> list[str]:
@@ -233,7 +239,7 @@ def announce_learned(event: Event, files: HookFiles, project: str) -> str | None
     """Record which learned facts the coming briefing considers, and return the user's notice about the new ones."""
     from cortex.integrations.hooks import learned_news  # only users of `cortex learn` need it
 
-    facts = learned_news.list_learned(files, project, "")
+    facts = learned_news.list_learned(files, project, "") + learned_news.list_waiting(files, project)
     if not facts or late_briefing.lacks_inherited_text(event.source, event.transcript):
         return None
     with sessions.open_session_state(settings.home(), event.context) as state:

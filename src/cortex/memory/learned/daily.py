@@ -77,6 +77,8 @@ class DailyConsent(Struct, frozen=True, kw_only=True):
     failure: str | None = None
     # The number of consecutive attempts that failed or were killed.
     failures: int = 0
+    # The failure that a session's start has reported since the last success.
+    announced_failure: str | None = None
     # The time at which the project's latest session end was saved.
     session_ended_at: str = ""
     usage: DailyUsage = DailyUsage()
@@ -182,6 +184,13 @@ def update_consent(home: Path, consent_id: str, **fields: object) -> None:
     """Change a consent, unless it has ended."""
     change = partial(structs.replace, **fields)
     _update(home, lambda consents: [change(each) if each.id == consent_id else each for each in consents])
+
+
+def clear_failure(settings: Settings, project: str) -> None:
+    """End the pause and the warnings after a failure, because a run has succeeded."""
+    consent = find_consent(settings, project)
+    if consent is not None and (consent.failure or consent.announced_failure):
+        update_consent(settings.home, consent.id, failure=None, failures=0, announced_failure=None)
 
 
 def add_usage(home: Path, consent_id: str, tokens: int = 0, sessions: Collection[str] = ()) -> None:
