@@ -371,3 +371,12 @@ def test_team_file_deleted_before_a_restore_can_come_back() -> None:
         team.publish()
 
         assert list_facts(world.memory).keys() == before
+
+
+def test_restore_reports_the_lost_link_to_a_shared_fact() -> None:
+    with closing(Sequence()) as sequence:
+        sequence.replay("start(sources=('memory',), is_client=True); back_up(); move_file(); share_private()")
+
+        sequence.replay("restore_damaged_database(table='transactions')")
+
+        assert sequence.world.is_over, "the restore exited with 0"

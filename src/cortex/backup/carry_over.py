@@ -290,6 +290,11 @@ class CarryOver:
             f"cannot tell which {what} since the backup, because {self._settings.db} was damaged; they may be back"
             for what in unknown
         ]
+        if side is self._later.private and self._erasures and self._later.may_lack_share_links:
+            self.warnings.append(
+                f"cannot tell which private facts were shared since the backup, because {self._settings.db} was"
+                " damaged; when you forget a private fact, search for a shared version and forget that too"
+            )
         if doubtful := [one for one in self._later.doubtful.difference(self._erasures) if side.survives(one)]:
             self.warnings.append(
                 f"restored {format_count(len(doubtful), 'fact')} that may have been forgotten instead of made"

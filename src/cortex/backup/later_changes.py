@@ -113,6 +113,11 @@ class LaterChanges:
         """True if a client has lost its private database, which alone records the rename of a private project."""
         return self._is_remote and self.private.is_restored and self.private.current is None
 
+    @property
+    def may_lack_share_links(self) -> bool:
+        """True if a server keeps newer shared facts, but the ledger that linked them to private ones is damaged."""
+        return (self._is_remote or self._has_hub) and "transactions" in self.private.lost
+
     @cached_property
     def kept_private_renames(self) -> list[tuple[str, str]]:
         """The renames to repeat in the private database. No sync would, if the project had no shared facts yet."""
