@@ -4,6 +4,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import closing
 
 import pytest
+from tests.model.actions.recovery import destroy_root_page
 from tests.model.invariants import list_facts, sync_and_check
 from tests.model.sequences import Sequence, replay
 
@@ -376,7 +377,10 @@ def test_team_file_deleted_before_a_restore_can_come_back() -> None:
 def test_restore_reports_the_lost_link_to_a_shared_fact() -> None:
     with closing(Sequence()) as sequence:
         sequence.replay("start(sources=('memory',), is_client=True); back_up(); move_file(); share_private()")
+        world = sequence.world
+        world.close_memory()
+        destroy_root_page(world.private_db, "transactions")
 
-        sequence.replay("restore_damaged_database(table='transactions')")
+        _, output = world.run_command("restore", world.backup.path, exit_codes=(1,))
 
-        assert sequence.world.is_over, "the restore exited with 0"
+        assert "which private facts were shared" in output

@@ -159,7 +159,7 @@ def restore(world: World, *, reads_first: bool) -> None:
     _resume_work(world)
 
 
-def _destroy_root_page(database: Path, table: int | str) -> str:
+def destroy_root_page(database: Path, table: int | str) -> str:
     """Destroy the table with this position or name, and return its name."""
     with closing(apsw.Connection(str(database))) as connection:
         connection.pragma("wal_checkpoint", "TRUNCATE")
@@ -178,7 +178,7 @@ def _destroy_root_page(database: Path, table: int | str) -> str:
 def restore_damaged_database(world: World, database: Path, table: int | str) -> None:
     """Restore over a destroyed table. Later removals may be lost only if the exit code says so."""
     _stop_work(world)
-    name = _destroy_root_page(database, table)
+    name = destroy_root_page(database, table)
     code, _ = world.run_command("restore", world.backup.path, exit_codes=(0, 1))
     is_private_lost = database == world.private_db and name == "revision"  # this table has the texts
     if database == world.private_db and name == "hub_state":  # without its turn, a retracted fact may enter the review
