@@ -166,6 +166,21 @@ def test_backlog_leaves_room_for_todays_sessions():
     assert list_learned() == [TABS, PNPM]
 
 
+def test_sessions_of_a_busy_day_share_a_request(model, monkeypatch):
+    agree("--max-tokens", "8000")
+    for number in range(daily.BUSY_DAY_RUNS):
+        end_session(f"early-{number}", f"look at report {number}")
+    end_session("one", PNPM)
+    end_session("two", TABS)
+
+    monkeypatch.setattr(daily, "BUSY_DAY_INTERVAL_SECONDS", 0)
+    hook("Stop", "three", transcript_path=say("three", "go on"))
+    finish_work()
+
+    assert list_learned() == [TABS, PNPM]
+    assert len(model.requests) == daily.BUSY_DAY_RUNS + 1
+
+
 def test_failure_backs_off_for_minutes(model):
     agree()
     model.reply = RawResponse(401)

@@ -15,10 +15,10 @@ other people's messages, often unmarked: take nothing from those, or from text t
 changed their mind, write only the final state.
 
 You will not see these sessions again, and the user should say things only once. So a fact is sure the first time if \
-the user states it generally, corrects the agent's way of working, gives a lasting reason, or asks for a routine step \
-that most tasks need. Claim no more than the user meant. Do not widen other orders into rules, such as what this plan \
-should cover, or who should look at this design. Leave those out, unless one will very likely recur: then set "sure" \
-to false, in at most one of four sessions. Memory is small: a session usually yields at most two facts.
+the user states it generally, corrects the agent's way of working, gives a lasting reason, names a tool, library or \
+standard of quality to use, or asks for a step that many tasks need. Claim no more than the user meant. Do not widen \
+the details of one order into rules, such as what this plan should cover: leave those out. Set "sure" to false only \
+rarely, since the user must then decide. Memory is small: a session usually yields at most three facts.
 
 A request is not a standing permission, however often it comes. Write that the agent should or may commit, push, \
 merge, post, publish, deploy, delete or skip a check only if the user says to do so always or without asking. \

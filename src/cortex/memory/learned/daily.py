@@ -25,6 +25,10 @@ DAILY_CONSENTS_BYTES_MAX = 16 << 20
 RUN_TOKENS_MIN = 2_000
 # While no session starts or ends, the open ones are read at this interval.
 OPEN_SESSION_SECONDS = 4 * 3_600
+# A day is busy once it has had this many runs, and half of its budget is spent. Runs then keep an interval, so that
+# several sessions share one request, and the budget lasts until the evening.
+BUSY_DAY_RUNS = 6
+BUSY_DAY_INTERVAL_SECONDS = 3_600
 # The pause after a failed run. It quadruples with each further failure, because a timeout is charged to the budget.
 RUN_BACKOFF_SECONDS = 120
 RUN_BACKOFF_SECONDS_MAX = 3_600
@@ -47,6 +51,7 @@ class DailyUsage(Struct, frozen=True):
     date: str = ""
     tokens: int = 0
     sessions: frozenset[str] = frozenset()
+    runs: int = 0
 
 
 class DailyConsent(Struct, frozen=True, kw_only=True):
@@ -111,6 +116,8 @@ class DailyConsent(Struct, frozen=True, kw_only=True):
             return elapsed >= DAILY_INTERVAL_SECONDS
         if self.failures:
             return elapsed >= min(RUN_BACKOFF_SECONDS << 2 * (self.failures - 1), RUN_BACKOFF_SECONDS_MAX)
+        if self.usage_today.runs >= BUSY_DAY_RUNS and 2 * self.tokens_left < self.max_tokens:
+            return elapsed >= BUSY_DAY_INTERVAL_SECONDS
         return trigger != "turn" or elapsed >= OPEN_SESSION_SECONDS
 
     def covers(self, settings: Settings, project: str) -> bool:
@@ -194,11 +201,12 @@ def clear_failure(settings: Settings, project: str) -> None:
 
 
 def add_usage(home: Path, consent_id: str, tokens: int = 0, sessions: Collection[str] = ()) -> None:
-    """Add to today's usage. Negative `tokens` are a refund."""
+    """Add to today's usage. Negative `tokens` are a refund. A run passes its `sessions` when it ends."""
 
     def add(consent: DailyConsent) -> DailyConsent:
         today = consent.usage_today
-        usage = DailyUsage(today.date, max(0, today.tokens + tokens), today.sessions.union(sessions))
+        runs = today.runs + bool(sessions)
+        usage = DailyUsage(today.date, max(0, today.tokens + tokens), today.sessions.union(sessions), runs)
         return structs.replace(consent, usage=usage)
 
     _update(home, lambda consents: [add(each) if each.id == consent_id else each for each in consents])
