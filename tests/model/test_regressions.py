@@ -13,6 +13,10 @@ from cortex.client import retries
 pytestmark = pytest.mark.slow
 
 SCRIPTS = {
+    "a restore's copy of a retracted entry does not hide the hub's later version": """
+        start(sources=('notes',), has_hub=True); back_up(); edit_entry(); retract(); edit_entry()
+        revise_on_both_sides(winner='hub'); restore(); move_file(); edit_entry()
+    """,
     "a client's followed files return to the name that its restored private facts have": """
         start(sources=('diary',), is_client=True); back_up(); rename_project(); restore_deleted_database()
     """,

@@ -50,11 +50,12 @@ _ORIGINAL = (
     " AND r.key IS c.key AND r.source IS c.source AND r.meta IS c.meta"
     " AND r.number = (SELECT max(number) FROM revision WHERE fact_id = r.fact_id) ORDER BY r.retired_at DESC LIMIT 1"
 )
-_RETRACTED_COPY_ELSEWHERE = (
+_RETRACTED_COPY = (
     "SELECT 1 FROM revision AS r CROSS JOIN revision AS c WHERE r.fact_id = ?1 AND c.fact_id = ?2"
-    " AND c.project_id <> r.project_id AND c.content = r.content AND c.valid_from = r.valid_from"
+    " AND c.content = r.content AND c.valid_from = r.valid_from"
     " AND NOT EXISTS (SELECT 1 FROM revision WHERE fact_id IN (?1, ?2) AND retired_at IS NULL)"
 )
+_RETRACTED_COPY_ELSEWHERE = f"{_RETRACTED_COPY} AND c.project_id <> r.project_id"
 _HAS_RIVAL = (
     "SELECT 1 FROM revision WHERE project_id = (SELECT id FROM project WHERE name = ?) AND key = ? AND fact_id <> ?"
     " AND retired_at IS NULL AND (valid_until IS NULL OR valid_until > ?)"
@@ -142,11 +143,21 @@ def is_continued(tx: Tx, fact_id: str) -> bool:
     """Check whether a later fact stands for this one's entry.
 
     A restore copies retracted entries. If a sync then renames the project, the copy stays behind and does not count.
+    If a sync brings back a later version of the original, that version also continues the copy.
     """
     later = histories.list_later(tx, fact_id)
+    if not later:
+        return any(_has_version_beyond_copy(tx, original, fact_id) for original in histories.list_earlier(tx, fact_id))
     return any(
         not query_value(tx, _RETRACTED_COPY_ELSEWHERE, (fact_id, one)) or histories.list_later(tx, one) for one in later
     )
+
+
+def _has_version_beyond_copy(tx: Tx, original_id: str, copy_id: str) -> bool:
+    if not query_value(tx, _RETRACTED_COPY, (original_id, copy_id)):
+        return False
+    versions = (one for one in histories.list_later(tx, original_id) if lookup.read_history(tx, one))
+    return any(not query_value(tx, _RETRACTED_COPY, (original_id, one)) for one in versions)
 
 
 def is_loose(tx: Tx, statement: StoredStatement) -> bool:
