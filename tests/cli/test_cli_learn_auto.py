@@ -214,6 +214,7 @@ def test_fact_reaches_a_running_session_once():
 def test_rules_beyond_the_briefing_come_with_the_first_prompt(monkeypatch):
     monkeypatch.setenv("CORTEX_RECALL_TOKENS", "250")
     habits = ("sort imports", "sign tags", "pin actions", "squash fixups", "log in json", "test on arm", "name threads")
+    habits += ("cache wheels", "rotate logs", "quote paths")
     rules = [PNPM, TABS, *(f"we always {habit}" for habit in habits)]
     agree()
     say("one", *rules, days_ago=1)

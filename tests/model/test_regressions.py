@@ -13,6 +13,10 @@ from cortex.client import retries
 pytestmark = pytest.mark.slow
 
 SCRIPTS = {
+    "a restore keeps no newer version of a fact that was moved before the backup": """
+        start(); move_from_other_project(is_private=True); back_up(); delete_other_project(is_private=True)
+        review(decision='retract', undo=True); restore()
+    """,
     "a restore's copy of a retracted entry does not hide the hub's later version": """
         start(sources=('notes',), has_hub=True); back_up(); edit_entry(); retract(); edit_entry()
         revise_on_both_sides(winner='hub'); restore(); move_file(); edit_entry()

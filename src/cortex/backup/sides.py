@@ -202,10 +202,12 @@ class Side:
         return {one.id: old for one in self.list_newer() if (old := saved.get((one.key, one.valid_from)))}
 
     def list_spared_copies(self) -> list[str]:
-        """List the facts that were moved to another project, and whose originals in the backup were then erased."""
+        """List the facts that were moved since the backup, and whose originals were then erased."""
         if self.current is None:
             return []
-        return list(moves.map_spared(self.current, filter(self.survives, sorted(self.erased))))
+        spared = moves.map_spared(self.current, filter(self.survives, sorted(self.erased)))
+        versions = {fact_id: histories.list_versions(self.current, fact_id) for fact_id in spared}
+        return [fact_id for fact_id in spared if not any(map(self.survives, versions[fact_id]))]
 
     def _list_changed_notes(self) -> Iterator[str]:
         """Yield the memory notes that are new, or were edited or moved. A note keeps its fact's id through both."""
