@@ -49,6 +49,9 @@ def test_a_quick_run_loads_nodes_and_no_request_fails(tmp_path: Path) -> None:
     ] == []
     assert [figure for figure in found.figures if "failed" in figure.note] == []
     assert [figure.value for figure in found.figures if figure.name.endswith("wrong answers")] == [0]
-    assert [figure.value for figure in found.figures if figure.name.endswith("1,000 requests/s: errors")] == [0, 0]
+    assert [figure.value for figure in found.figures if figure.name.endswith("1,000 requests/s: errors")] == [0] * 5
+    assert "steady team load, 1,000 requests/s: waiting for links at the end" in names
+    assert "capacity of two workers against one" in names
+    assert "overload with new queries: recovery" in names
     assert all(load in "\n".join(lines(found)) for load in LOADS)
     assert list(tmp_path.iterdir()) == []

@@ -9,9 +9,10 @@ from contextlib import ExitStack
 
 import pytest
 
-from cortex.bench.node import open_load, steady
+from cortex.bench.node import capacity, mixes, open_load, steady
 from cortex.bench.node.http_load import Load
 from cortex.bench.node.node_process import ServedNode
+from cortex.bench.node.open_load import TimedReply
 
 pytestmark = pytest.mark.slow
 
@@ -43,6 +44,7 @@ def test_requests_are_sent_before_any_reply_and_failures_are_counted() -> None:
 
     assert load.statuses == {200: 1, 503: 1}
     assert load.failed == 2
+    assert len(load.times) == 1  # A refusal has no latency.
 
 
 def test_latency_includes_the_wait_behind_earlier_requests() -> None:
@@ -57,9 +59,26 @@ def test_latency_includes_the_wait_behind_earlier_requests() -> None:
 
 
 def test_mix_has_nine_searches_to_one_store() -> None:
-    requests = steady.RequestMix(ServedNode(0, 0, "key"), 100, "text").take(200, 0.1)
+    requests = mixes.RequestMix(ServedNode(0, 0, "key"), 100, "text").take(200)
 
     assert Counter(request.split()[1] for request in requests) == {b"/v1/search": 180, b"/v1/facts": 20}
+
+
+def test_team_mix_has_votes_and_many_agents() -> None:
+    requests = mixes.TeamMix(ServedNode(0, 0, "key"), 100, "text", ["abc"]).take(1_000)
+
+    paths = Counter(request.split()[1] for request in requests)
+    assert paths == {b"/v1/search": 880, b"/v1/facts": 100, b"/v1/facts/abc/votes": 20}
+    assert len({request.splitlines()[1] for request in requests}) == mixes.TEAM_AGENTS
+
+
+def test_overload_counts_only_accepted_requests_and_the_time_to_recover() -> None:
+    during = [TimedReply(1, 0.3, 200)] * 70 + [TimedReply(1, 0.001, 503)] * 130
+    after = [TimedReply(10.5, 0.001, 503), TimedReply(12, 0.5, 200), TimedReply(14, 0.01, 200)]
+
+    figures = capacity.report_overload("load", during + after, capacity=10, seconds=10)
+
+    assert [(figure.value, figure.verdict) for figure in figures] == [(70, "met"), (300, "met"), (2.5, "missed")]
 
 
 def test_slow_failing_or_overloaded_rates_do_not_hold() -> None:

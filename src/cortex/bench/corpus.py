@@ -96,6 +96,12 @@ def generate_frequent_queries(count: int) -> list[str]:
     return [" ".join(source.sample(words[_FREQUENT], source.randint(3, 5))) for _ in range(count)]
 
 
+def list_content_words(query: str) -> list[str]:
+    """Return a query's words without the function words, unless it has no others."""
+    words = query.split()
+    return [word for word in words if word not in _FUNCTION_WORDS] or words
+
+
 def _generate_query(source: random.Random, content: str, words: tuple[str, ...], weights: list[float]) -> str:
     size = source.randint(*_QUERY_WORDS)
     opening = source.choice(_OPENINGS).split()[: size - 2] if source.random() < 0.5 else []

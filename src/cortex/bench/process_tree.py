@@ -23,8 +23,8 @@ def adopt_orphans() -> None:
         raise Unavailable("the CPU time of background processes can be measured only on Linux")
 
 
-def read_background_cpu_ms() -> float:
-    """Return the CPU time of all descendants that are not yet reaped, including their reaped children."""
+def read_background_cpu_ms(ancestor: int | None = None) -> float:
+    """Return the CPU time of the unreaped descendants of a process (by default this one), and their children."""
     if sys.platform != "linux":
         return 0.0
     children: defaultdict[int, list[int]] = defaultdict(list)
@@ -35,7 +35,7 @@ def read_background_cpu_ms() -> float:
             waited_ticks[int(folder.name)] = int(fields[13]) + int(fields[14])
             children[int(fields[1])].append(int(folder.name))
     total_ms = 0.0
-    pending = children[os.getpid()]
+    pending = children[ancestor or os.getpid()]
     while pending:
         pid = pending.pop()
         total_ms += _read_cpu_ms(pid) + waited_ticks[pid] * 1e3 / os.sysconf("SC_CLK_TCK")

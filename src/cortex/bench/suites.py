@@ -312,6 +312,10 @@ def _list_edge_steps(options: Options) -> list[Step]:
         probes = {
             "a file for nodes": "edge file",
             "steady full-text load": "edge steady",
+            "steady full-text load on two workers": "edge steady, two workers",
+            "steady team load": "edge steady, team",
+            "capacity of one and two workers": "edge capacity",
+            "overload": "edge overload",
             "start of a node": "edge boot",
             "searching by words": "edge searches",
             "recalling": "edge recall",

@@ -2,16 +2,24 @@
 
 import shutil
 from collections.abc import Callable, Coroutine
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 from cortex.app import App
+from cortex.base import limits
 from cortex.bench import corpus, fixture
 from cortex.bench.figures import Figure
 from cortex.bench.task import Task
+from cortex.bench.votes.cast import list_fact_ids
+from cortex.db.connect import Tx, connect_reader, query_integer
 from cortex.errors import Unavailable
+from cortex.memory.background import backlog
+from cortex.memory.updates.tables import BACKLOG, FRESH
 from cortex.ops.node.api_keys import CreateKey
 from cortex.ops.search.embed import EmbedFacts
+
+_COUNT_UNLINKED = f"SELECT count(DISTINCT revision_id) FROM link_queue WHERE task IN ({FRESH}, {BACKLOG})"
 
 
 def make(task: Task) -> list[Figure]:
@@ -63,6 +71,33 @@ def copy_database(path: Path, name: str) -> Path:
         shutil.copyfile(f"{path}{suffix}", f"{copy}{suffix}")
     _locate_key_file(copy).write_text(read_api_key(path), encoding="utf-8")
     return copy
+
+
+def delete_database(path: Path) -> None:
+    """Delete a closed database, with the write-ahead log that a killed server may have left."""
+    for suffix in ("", "-wal", "-shm"):
+        Path(f"{path}{suffix}").unlink(missing_ok=True)
+
+
+def read_fact_ids(path: Path) -> list[str]:
+    with _connect(path) as connection:
+        return list_fact_ids(connection)
+
+
+def count_backlog(path: Path, *, embedding: bool) -> dict[str, int]:
+    """Count the facts that wait for each kind of background work. A server may be using the database."""
+    with _connect(path) as connection:
+        counts = {
+            "entities": backlog.count_unextracted(connection),
+            "links": query_integer(connection, _COUNT_UNLINKED),
+        }
+        if embedding:
+            counts["vectors"] = backlog.count_pending(connection)
+    return counts
+
+
+def _connect(path: Path) -> closing[Tx]:
+    return closing(connect_reader(path, busy_timeout_ms=limits.BUSY_TIMEOUT_MS))
 
 
 def _locate_key_file(path: Path) -> Path:

@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 
 from cortex.base import limits
 from cortex.base.system.python_command import build_python_command
-from cortex.bench import clock
+from cortex.bench import clock, process_tree
 from cortex.bench.node import http_load, node_files
 from cortex.bench.node.http_load import LoadReply
 from cortex.errors import Unavailable
@@ -32,11 +32,17 @@ class ServedNode:
     def encode_request(self, method: str, path: str, body: bytes = b"", **headers: str) -> bytes:
         return http_load.encode_request(method, path, self.key, body, **headers)
 
+    def encode_greeting(self) -> bytes:
+        """Return a request that costs the server almost nothing, to check that it has accepted a connection."""
+        return self.encode_request("OPTIONS", "/v1/search")
+
     def read_resident_mib(self) -> float | None:
         return clock.read_resident_mib(self.pid)
 
     def read_cpu_ms(self) -> float | None:
-        return clock.read_cpu_ms(self.pid)
+        """Return the CPU time of the server and its workers."""
+        own_ms = clock.read_cpu_ms(self.pid)
+        return None if own_ms is None else own_ms + process_tree.read_background_cpu_ms(self.pid)
 
 
 @contextmanager
@@ -47,16 +53,30 @@ def run_server(
     with run_command(
         path, "serve", "--port", "0", *options, embedding=embedding, is_pinned=is_pinned, **variables
     ) as process:
-        assert process.stdout is not None
-        port = urlsplit(process.stdout.readline().decode().strip()).port
-        if port is None:
-            raise Unavailable("the server did not start")
-        yield ServedNode(process.pid, port, node_files.read_api_key(path))
+        yield ServedNode(process.pid, _read_port(process), node_files.read_api_key(path))
+
+
+@contextmanager
+def run_bare_server(path: Path, facts: int) -> Iterator[ServedNode]:
+    """Run the bare server during the block, on all cores. It creates its database at `path`."""
+    arguments = (str(path), str(facts))
+    with run_command(
+        path, *arguments, embedding=False, is_pinned=False, module=f"{__package__}.bare_server"
+    ) as process:
+        yield ServedNode(process.pid, _read_port(process), "unused")
+
+
+def _read_port(process: "subprocess.Popen[bytes]") -> int:
+    assert process.stdout is not None
+    port = urlsplit(process.stdout.readline().decode().strip()).port
+    if port is None:
+        raise Unavailable("the server did not start")
+    return port
 
 
 @contextmanager
 def run_command(
-    path: Path, *command: str, embedding: bool, is_pinned: bool = True, **variables: str
+    path: Path, *command: str, embedding: bool, is_pinned: bool = True, module: str = "cortex", **variables: str
 ) -> Iterator["subprocess.Popen[bytes]"]:
     """Run a Cortex command on the first core during the block, and move this process to the last core.
 
@@ -70,7 +90,7 @@ def run_command(
     # Write the log to disk, as a real deployment does. It is deleted with the folder.
     with path.with_name(f"{path.name}.log").open("wb") as log, pinning as leave_first_core:
         process = subprocess.Popen(  # noqa: S603 - our own command
-            build_python_command("-m", "cortex", *command),
+            build_python_command("-m", module, *command),
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=log,

@@ -10,8 +10,10 @@ import socket
 import time
 from collections.abc import Sequence
 from contextlib import ExitStack
+from dataclasses import dataclass, field
+from typing import NamedTuple
 
-from cortex.bench.node.http_load import BENCH_REPLY_SECONDS, Load, parse_http_reply
+from cortex.bench.node.http_load import BENCH_REPLY_SECONDS, REFUSED, Load, parse_http_reply
 from cortex.errors import Unavailable
 
 # If every connection is busy, a request waits for one. That wait is part of its latency.
@@ -22,13 +24,29 @@ BEHIND_SECONDS_MAX = 2
 _RECEIVE_BYTES = 1 << 16
 
 
+class TimedReply(NamedTuple):
+    """A reply's status and latency. `scheduled` is its request's time, in seconds from the start of the load."""
+
+    scheduled: float
+    seconds: float
+    status: int
+
+
+@dataclass
+class ScheduledLoad(Load):
+    """A load with all its replies. `times` leaves out the refusals, whose speed would flatter the server."""
+
+    replies: list[TimedReply] = field(default_factory=list)
+
+
 class _ScheduledConnections:
     """Persistent connections, each with at most one outstanding request."""
 
     def __init__(self, idle: list[socket.socket], late_seconds: float) -> None:
         self._late_seconds = late_seconds
         self.late = 0
-        self.load = Load()
+        self.load = ScheduledLoad()
+        self.started = time.perf_counter()
         self.idle = idle
         # The scheduled time of each outstanding request, and the part of its reply that has arrived.
         self.busy: dict[socket.socket, tuple[float, bytearray]] = {}
@@ -70,11 +88,17 @@ class _ScheduledConnections:
             return
         buffer += data
         if parsed := parse_http_reply(bytes(buffer)):
-            self.load.times.append(time.perf_counter() - scheduled)
-            self.late += self.load.times[-1] >= self._late_seconds
-            self.load.statuses[parsed[1].status] += 1
+            self._record(TimedReply(scheduled - self.started, time.perf_counter() - scheduled, parsed[1].status))
             del self.busy[connection]
             self.idle.append(connection)
+
+    def _record(self, reply: TimedReply) -> None:
+        self.load.replies.append(reply)
+        self.load.statuses[reply.status] += 1
+        if reply.status != REFUSED:
+            self.load.times.append(reply.seconds)
+        if reply.seconds >= self._late_seconds:
+            self.late += 1
 
 
 def send_at_rate(
@@ -85,8 +109,22 @@ def send_at_rate(
     *,
     p99_ms_max: float = math.inf,
     greeting: bytes = b"",
-) -> Load:
-    """Send the requests at even intervals.
+) -> ScheduledLoad:
+    """Send the requests at even intervals, like `send_on_schedule`."""
+    schedule = [number / per_second for number in range(len(requests))]
+    return send_on_schedule(port, requests, schedule, connections, p99_ms_max=p99_ms_max, greeting=greeting)
+
+
+def send_on_schedule(
+    port: int,
+    requests: Sequence[bytes],
+    schedule: Sequence[float],
+    connections: int,
+    *,
+    p99_ms_max: float = math.inf,
+    greeting: bytes = b"",
+) -> ScheduledLoad:
+    """Send each request at its time in `schedule`, in seconds from the start.
 
     Stop early if the server falls too far behind, or once the complete run's p99 could not be below `p99_ms_max`.
     Each connection first sends the request `greeting`, so that the server has accepted it before the schedule starts.
@@ -96,10 +134,9 @@ def send_at_rate(
         if greeting:
             _greet(opened, greeting)
         pool = _ScheduledConnections(opened, p99_ms_max / 1000)
-        started = time.perf_counter()
         sent = 0
         while sent < len(requests):
-            scheduled = started + sent / per_second
+            scheduled = pool.started + schedule[sent]
             behind = time.perf_counter() - scheduled
             if behind > BEHIND_SECONDS_MAX or pool.late > len(requests) / 100:
                 break
@@ -111,7 +148,7 @@ def send_at_rate(
                 pool.send(requests[sent], scheduled)
                 sent += 1
         pool.finish()
-        pool.load.seconds = time.perf_counter() - started
+        pool.load.seconds = time.perf_counter() - pool.started
     return pool.load
 
 

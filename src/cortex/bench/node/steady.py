@@ -1,18 +1,20 @@
 """Latency at a steady request rate, with nine searches to one store and a query cache hit rate of about 80%.
 
-The stores go into the searched projects and use the same words, so they invalidate cached results. A warm-up measures
-how often the repeated queries still hit. New queries are then mixed in to lower the hit rate to 80%.
+A warm-up measures how often the repeated queries still hit. New queries are then mixed in to lower the hit rate to 80%.
 """
 
 import math
-import random
-from dataclasses import dataclass, replace
-from itertools import islice
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field, replace
+from pathlib import Path
 
-from cortex.bench import corpus, figures, fixture
+from cortex.base import limits
+from cortex.bench import figures, fixture
 from cortex.bench.figures import Figure
 from cortex.bench.node import node_files, node_process, open_load, rest
 from cortex.bench.node.http_load import Load
+from cortex.bench.node.mixes import REPEATED_QUERIES, RequestMix, TeamMix
 from cortex.bench.node.node_process import ServedNode
 from cortex.bench.task import Task
 from cortex.errors import Unavailable
@@ -23,9 +25,6 @@ P99_MS_MAX = 20
 # On a slow machine, one hybrid search can exceed the target by itself. This limit shows the rate that is still usable.
 USABLE_P99_MS_MAX = 100
 HIT_SHARE = 0.8
-REQUESTS_PER_STORE = 10
-# Each number of repeated queries is tried in turn, until they alone reach the hit rate.
-REPEATED_QUERIES = (100, 30, 10)
 
 _RATES_QUICK = RATES[:1]
 _SECONDS = 30
@@ -34,8 +33,21 @@ _WARM_UP_SHARE = 1 / 5
 
 
 @dataclass(frozen=True)
+class SteadySetup:
+    """A kind of server and of load. `name` begins the names of its figures."""
+
+    name: str
+    mode: str = "text"
+    workers: int = 1
+    is_team: bool = False
+
+
+@dataclass(frozen=True)
 class SteadyRun:
-    """The measurements at one rate. `cpu_ms` is the server's total, or None if the system does not report it."""
+    """The measurements at one rate. `cpu_ms` is the server's total, or None if the system does not report it.
+
+    `backlog` has the number of facts that wait for each kind of background work at the end.
+    """
 
     rate: int
     planned: int
@@ -43,10 +55,11 @@ class SteadyRun:
     hit_share: float
     cpu_ms: float | None
     queries: str = ""
+    backlog: dict[str, int] = field(default_factory=dict)
 
     @property
     def unsent(self) -> int:
-        return self.planned - len(self.load.times) - self.load.broken
+        return self.planned - self.load.statuses.total() - self.load.broken
 
     @property
     def is_held(self) -> bool:
@@ -56,47 +69,41 @@ class SteadyRun:
         return not (self.unsent or self.load.failed) and self.load.percentile_ms(99) < p99_ms_max
 
 
-class RequestMix:
-    """A seeded source of searches and stores, spread evenly over all projects."""
-
-    def __init__(self, served: ServedNode, size: int, mode: str) -> None:
-        self._served = served
-        self._random = random.Random("cortex benchmark: steady")  # noqa: S311  # seeded for repeatable runs
-        self._facts = corpus.generate_facts(10_000_000, label="steady")
-        self._searches = (
-            rest.build_search(served, query, project=corpus.make_project_name(number % corpus.PROJECTS), mode=mode)
-            for number, query in enumerate(rest.generate_new_queries(size))
-        )
-        self.repeated = list(islice(self._searches, REPEATED_QUERIES[0]))
-
-    def take(self, count: int, new_share: float) -> list[bytes]:
-        """Return the next requests. `new_share` is the share of searches that have a new query."""
-        requests = []
-        for number in range(1, count + 1):
-            if number % REQUESTS_PER_STORE == 0:
-                requests.append(rest.build_store(self._served, next(self._facts)))
-            elif self._random.random() < new_share:
-                requests.append(next(self._searches))
-            else:
-                requests.append(self._random.choice(self.repeated))
-        return requests
-
-
 def measure_full_text(task: Task) -> list[Figure]:
-    return _step_down(task, "steady full-text load", "text")
+    setup = SteadySetup("steady full-text load")
+    runs = _step_down(task, setup)
+    floor = _run_on_bare_server(task)
+    results = [*report_runs(setup.name, runs), *_report_run("bare server", floor)]
+    if runs[0].cpu_ms is not None and floor.cpu_ms is not None:
+        costs = [runs[0].cpu_ms / len(runs[0].load.times)]
+        floor_costs = [floor.cpu_ms / len(floor.load.times)]
+        results.append(figures.make_ratio_figure(f"{setup.name}: CPU against the bare server", costs, floor_costs))
+    return results
+
+
+def measure_two_workers(task: Task) -> list[Figure]:
+    return _measure(task, SteadySetup("steady full-text load on two workers", workers=2))
+
+
+def measure_team(task: Task) -> list[Figure]:
+    return _measure(task, SteadySetup("steady team load", is_team=True))
 
 
 def measure_hybrid(task: Task) -> list[Figure]:
-    return _step_down(task, "steady hybrid load", "hybrid")
+    return _measure(task, SteadySetup("steady hybrid load", mode="hybrid"))
 
 
-def _step_down(task: Task, name: str, mode: str) -> list[Figure]:
+def _measure(task: Task, setup: SteadySetup) -> list[Figure]:
+    return report_runs(setup.name, _step_down(task, setup))
+
+
+def _step_down(task: Task, setup: SteadySetup) -> list[SteadyRun]:
     runs: list[SteadyRun] = []
     for rate in _RATES_QUICK if task.quick else RATES:
-        runs.append(_run_on_new_server(task, mode, rate, _choose_stop_limit_ms(runs)))
+        runs.append(_run_on_new_server(task, setup, rate, _choose_stop_limit_ms(runs)))
         if runs[-1].is_held:
             break
-    return report_runs(name, runs)
+    return runs
 
 
 def _choose_stop_limit_ms(earlier: list[SteadyRun]) -> float:
@@ -108,34 +115,80 @@ def _choose_stop_limit_ms(earlier: list[SteadyRun]) -> float:
     return USABLE_P99_MS_MAX
 
 
-def _run_on_new_server(task: Task, mode: str, rate: int, p99_ms_max: float) -> SteadyRun:
-    count = round(rate * (_SECONDS_QUICK if task.quick else _SECONDS))
-    path = node_files.copy_database(fixture.locate_facts_db(task.path, task.size), f"steady-{task.size}-{mode}-{rate}")
-    with node_process.run_server(path, embedding=mode == "hybrid", is_pinned=False) as served:
-        mix = RequestMix(served, task.size, mode)
-        for request in mix.repeated:
-            rest.require_search_mode(node_process.send_request(served, request), mode)
-        new_share = _calibrate_mix(served, mix, round(count * _WARM_UP_SHARE), rate)
-        run = _run_requests(served, mix.take(count, new_share), rate, p99_ms_max)
-    path.unlink()
-    return replace(run, queries=f"{len(mix.repeated)} repeated queries, and {new_share:.0%} new ones")
+def _count_requests(task: Task, rate: int) -> int:
+    return round(rate * (_SECONDS_QUICK if task.quick else _SECONDS))
 
 
-def _calibrate_mix(served: ServedNode, mix: RequestMix, count: int, rate: int) -> float:
-    """Warm the server up and choose the repeated queries. Return the share of new queries that gives HIT_SHARE."""
+@contextmanager
+def serve_copy(task: Task, mode: str, workers: int) -> Iterator[tuple[ServedNode, Path]]:
+    """Run a server on a new copy of the suite's database, on all cores. Yield it with the path of the copy."""
+    path = node_files.copy_database(fixture.locate_facts_db(task.path, task.size), f"steady-{workers}")
+    options = () if workers == 1 else ("--workers", str(workers))
+    with node_process.run_server(path, *options, embedding=mode == "hybrid", is_pinned=False) as served:
+        yield served, path
+    node_files.delete_database(path)
+
+
+def _run_on_new_server(task: Task, setup: SteadySetup, rate: int, p99_ms_max: float) -> SteadyRun:
+    count = _count_requests(task, rate)
+    warm_up_count = round(count * _WARM_UP_SHARE)
+
+    def run_mix(served: ServedNode, path: Path) -> SteadyRun:
+        run = _run_requests(served, mix.take(count), rate, p99_ms_max)
+        backlog = node_files.count_backlog(path, embedding=setup.mode == "hybrid")
+        return replace(run, queries=mix.describe(), backlog=backlog)
+
+    with serve_copy(task, setup.mode, 1) as (served, path):
+        if setup.is_team:
+            mix: RequestMix = TeamMix(served, task.size, setup.mode, node_files.read_fact_ids(path))
+        else:
+            mix = RequestMix(served, task.size, setup.mode)
+        calibrate_mix(served, mix, setup.mode, warm_up_count, rate)
+        if setup.workers == 1:
+            return run_mix(served, path)
+    # Several workers get the same mix as one, although each has its own cache and so more misses.
+    with serve_copy(task, setup.mode, setup.workers) as (served, path):
+        warm_up(served, mix.take(warm_up_count), rate)
+        return run_mix(served, path)
+
+
+def _run_on_bare_server(task: Task) -> SteadyRun:
+    count = _count_requests(task, RATES[0])
+    with node_process.run_bare_server(task.path / f"bare-{task.size}.db", task.size) as served:
+        mix = RequestMix(served, task.size, "text")
+        calibrate_mix(served, mix, "text", round(count * _WARM_UP_SHARE), RATES[0])
+        return replace(_run_requests(served, mix.take(count), RATES[0]), queries=mix.describe())
+
+
+def calibrate_mix(served: ServedNode, mix: RequestMix, mode: str, count: int, rate: int) -> None:
+    """Warm the server up, and choose the repeated queries and the share of new ones that give HIT_SHARE."""
+    for request in mix.repeated:
+        rest.require_search_mode(node_process.send_request(served, request), mode)
     for repeated in REPEATED_QUERIES:
         del mix.repeated[repeated:]
-        warm_up = _run_requests(served, mix.take(count, 0), rate)
-        if warm_up.hit_share >= HIT_SHARE or warm_up.unsent:
+        run = warm_up(served, mix.take(count), rate)
+        if run.hit_share >= HIT_SHARE or run.unsent:
             break
-    return 1 - HIT_SHARE / max(HIT_SHARE, warm_up.hit_share)
+    mix.new_share = 1 - HIT_SHARE / max(HIT_SHARE, run.hit_share)
 
 
-def _run_requests(served: ServedNode, requests: list[bytes], rate: int, p99_ms_max: float = math.inf) -> SteadyRun:
+def warm_up(served: ServedNode, requests: list[bytes], rate: int) -> SteadyRun:
+    """Send requests on too few connections for the server to refuse any, which would distort the hit rate."""
+    return _run_requests(served, requests, rate, connections=limits.OVERLOAD_WAITING_MIN)
+
+
+def _run_requests(
+    served: ServedNode,
+    requests: list[bytes],
+    rate: int,
+    p99_ms_max: float = math.inf,
+    connections: int = open_load.CONNECTIONS,
+) -> SteadyRun:
     lookups = node_process.read_cache_lookups(served)
     before_ms = served.read_cpu_ms()
-    greeting = served.encode_request("OPTIONS", "/v1/search")
-    load = open_load.send_at_rate(served.port, requests, rate, p99_ms_max=p99_ms_max, greeting=greeting)
+    load = open_load.send_at_rate(
+        served.port, requests, rate, connections, p99_ms_max=p99_ms_max, greeting=served.encode_greeting()
+    )
     after_ms = served.read_cpu_ms()
     if not load.times:
         raise Unavailable("the server did not reply to any request")
@@ -145,7 +198,7 @@ def _run_requests(served: ServedNode, requests: list[bytes], rate: int, p99_ms_m
 
 def report_runs(name: str, runs: list[SteadyRun]) -> list[Figure]:
     """Return the figures of every run, and the highest rate within each limit. That rate is 0 if there is none."""
-    results = [figure for run in runs for figure in _report_run(f"{name}, {run.rate:,} requests/s", run)]
+    results = [figure for run in runs for figure in _report_run(name, run)]
     for limit_ms, target in ((USABLE_P99_MS_MAX, None), (P99_MS_MAX, figures.at_least(RATES[0]))):
         highest = max((run.rate for run in runs if run.is_within(limit_ms)), default=0)
         results.append(
@@ -154,15 +207,19 @@ def report_runs(name: str, runs: list[SteadyRun]) -> list[Figure]:
     return results
 
 
-def _report_run(name: str, run: SteadyRun) -> list[Figure]:
+def _report_run(setup_name: str, run: SteadyRun) -> list[Figure]:
+    name = f"{setup_name}, {run.rate:,} requests/s"
     target = figures.below(P99_MS_MAX) if run.rate == RATES[0] else None
     note = f"stopped early: {run.unsent:,} of {run.planned:,} requests were not sent" if run.unsent else ""
     results = [
         figures.make_figure(f"{name}: p50", "ms", [run.load.percentile_ms(50)]),
         figures.make_figure(f"{name}: p99", "ms", [run.load.percentile_ms(99)], target, note),
-        figures.make_figure(f"{name}: errors", "", [run.load.failed], figures.at_most(0)),
+        figures.make_figure(f"{name}: refused", "%", [100 * run.load.refused / run.planned], figures.at_most(0)),
+        figures.make_figure(f"{name}: errors", "", [run.load.failed - run.load.refused], figures.at_most(0)),
         figures.make_figure(f"{name}: cache hit rate", "%", [100 * run.hit_share], note=run.queries),
     ]
     if run.cpu_ms is not None:
         results.append(figures.make_figure(f"{name}: CPU", "ms", [run.cpu_ms / len(run.load.times)]))
+    for work, count in run.backlog.items():
+        results.append(figures.make_figure(f"{name}: waiting for {work} at the end", "facts", [count]))
     return results

@@ -1,0 +1,65 @@
+"""Seeded mixes of requests. Stores use the searched projects and their words, so they invalidate results."""
+
+import random
+from itertools import islice
+
+import msgspec
+
+from cortex.bench import corpus
+from cortex.bench.node import rest
+from cortex.bench.node.node_process import ServedNode
+
+REQUESTS_PER_STORE = 10
+# Each number of repeated queries is tried in turn, until they alone reach the wanted cache hit rate.
+REPEATED_QUERIES = (100, 30, 10)
+# With this many agents, none stores fast enough to count as a bulk load.
+TEAM_AGENTS = 100
+REQUESTS_PER_VOTE = 50
+
+
+class RequestMix:
+    """Nine searches to one store, from one caller, spread evenly over all projects.
+
+    `new_share` is the share of searches that have a new query. The others are drawn from `repeated`.
+    """
+
+    def __init__(self, served: ServedNode, size: int, mode: str) -> None:
+        self._served = served
+        self._random = random.Random("cortex benchmark: steady")  # noqa: S311  # seeded for repeatable runs
+        self._facts = corpus.generate_facts(10_000_000, label="steady")
+        self._searches = (
+            rest.build_search(served, query, project=corpus.make_project_name(number % corpus.PROJECTS), mode=mode)
+            for number, query in enumerate(rest.generate_new_queries(size))
+        )
+        self.repeated = list(islice(self._searches, REPEATED_QUERIES[0]))
+        self.new_share = 0.0
+
+    def take(self, count: int) -> list[bytes]:
+        return [self._build_request(number) for number in range(1, count + 1)]
+
+    def describe(self) -> str:
+        return f"{len(self.repeated)} repeated queries, and {self.new_share:.0%} new ones"
+
+    def _build_request(self, number: int) -> bytes:
+        if number % REQUESTS_PER_STORE == 0:
+            return rest.build_store(self._served, next(self._facts))
+        if self._random.random() < self.new_share:
+            return next(self._searches)
+        return self._random.choice(self.repeated)
+
+
+class TeamMix(RequestMix):
+    """The same requests from many agents, with a vote in place of some searches."""
+
+    def __init__(self, served: ServedNode, size: int, mode: str, fact_ids: list[str]) -> None:
+        super().__init__(served, size, mode)
+        self._fact_ids = fact_ids
+
+    def _build_request(self, number: int) -> bytes:
+        if number % REQUESTS_PER_VOTE == 1:
+            path = f"/v1/facts/{self._random.choice(self._fact_ids)}/votes"
+            request = self._served.encode_request("POST", path, msgspec.json.encode({"vote": 1}))
+        else:
+            request = super()._build_request(number)
+        agent_header = f"\r\ncortex-agent: agent-{self._random.randrange(TEAM_AGENTS)}\r\n"
+        return request.replace(b"\r\n", agent_header.encode(), 1)
