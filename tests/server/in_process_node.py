@@ -30,8 +30,9 @@ class InProcessNode:
 
     async def _build_site(self, traced: Wrap) -> Any:
         """Build the application inside the event loop, because some of its parts start tasks."""
-        authenticator = Authenticator(self.memory.app)
-        return build_site(self.memory.app, authenticator, self.access, traced, Mcp(self.memory.app, authenticator))
+        self.authenticator = Authenticator(self.memory.app)
+        self.mcp = Mcp(self.memory.app, self.authenticator)
+        return build_site(self.memory.app, self.authenticator, self.access, traced, self.mcp)
 
     def key(self, **fields: Any) -> dict[str, str]:
         """Create an API key, and return its Authorization header."""

@@ -222,6 +222,21 @@ def test_connection_over_the_limit_is_refused_immediately() -> None:
     assert before + 1 == refused.value
 
 
+@pytest.mark.parametrize("line", [b"GET /health", b"DELETE /v1/keys/flooding"])
+def test_health_and_revocation_pass_the_connection_limit(line: bytes) -> None:
+    async def run() -> bytes:
+        async with serve_app(echo, serve_connections=1) as connect:
+            clients = [await connect() for _ in range(2)]
+            reader, writer = clients[-1]
+            writer.write(GET.replace(b"GET /", line))
+            head = await reader.readuntil(b"\r\n\r\n")
+            for _, writer in clients:
+                writer.close()
+            return head
+
+    assert asyncio.run(run()).startswith(b"HTTP/1.1 200")
+
+
 @pytest.mark.parametrize("asked", [b"", GET])
 def test_idle_connections_do_not_block_new_clients(asked: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "HTTP_CLIENT_SECONDS", 3_600)

@@ -94,6 +94,8 @@ HTTP_CLIENT_SECONDS = 20  #: Time that a client may stall while it sends a reque
 HTTP_STOP_SECONDS = 10  #: Time for running requests to finish when the server stops.
 QUEUE_OPS_MAX = 100 * BATCH_OPS_MAX  #: Writes that can wait for the database.
 READ_QUEUE_MAX = 1_000  #: Reads that can wait for the database.
+OVERLOAD_WAIT_MS = 250  #: Expected wait for the database or the embedder above which a server refuses new requests.
+OVERLOAD_WAITING_MIN = 32  #: Requests that must already be waiting before a server refuses new ones.
 CLIENT_ANSWER_BYTES_MAX = 64 << 20  #: Size of a JSON response that Cortex accepts from a server.
 SESSION_SECONDS = 12 * 3_600  #: Time until a dashboard sign-in expires.
 

@@ -29,6 +29,7 @@ from cortex.server.node_file import NodeAddress
 from cortex.server.observe import node_log, traces
 from cortex.server.observe.access_log import AccessLog
 from cortex.server.observe.middleware import RequestObserver
+from cortex.server.overload import OverloadGuard, ToolCallGuard
 from cortex.server.rest.app import Rest
 from cortex.server.rest.docs_pages import DocsApp
 from cortex.server.rest.health import HealthPart
@@ -222,13 +223,14 @@ def build_site(
     app: App, authenticator: Authenticator, access: AccessLog, traced: traces.Wrap, mcp: ASGIApp, *, alone: bool = False
 ) -> ASGIApp:
     """Mount all parts of the server at their paths. With `alone`, omit REST and the dashboard."""
-    parts: dict[str, ASGIApp] = {"mcp": mcp, "sse": mcp, "messages": mcp}
-    parts |= {"": mcp} if alone else {"": Dashboard(app, authenticator), "v1": Rest(app, authenticator)}
+    guarded = ToolCallGuard(mcp, OverloadGuard(app.context.database, authenticator))
+    parts: dict[str, ASGIApp] = {"mcp": guarded, "sse": mcp, "messages": mcp}
+    parts |= {"": guarded} if alone else {"": Dashboard(app, authenticator), "v1": Rest(app, authenticator)}
     if not alone:
         parts |= dict.fromkeys(("openapi.json", "docs"), DocsApp())
     parts |= {"health": HealthPart(app), "metrics": MetricsPart(app, authenticator)}
     settings = app.context.settings
-    site: Any = RequestObserver(traced(HostCheck(PathRouter(parts, talking=mcp), settings)), access)
+    site: Any = RequestObserver(traced(HostCheck(PathRouter(parts, talking=guarded), settings)), access)
     if settings.serve_proxies:
         # Use the last forwarded address that is not a trusted proxy. The client may have forged earlier ones.
         site = ProxyHeadersMiddleware(site, [*settings.serve_proxies])

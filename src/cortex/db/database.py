@@ -281,6 +281,12 @@ class Database:
     def reads_waiting(self) -> int:
         return self._readers.waiting
 
+    def are_writes_overloaded(self) -> bool:
+        return self._writer.pace.is_overloaded(self._writer.waiting)
+
+    def are_reads_overloaded(self) -> bool:
+        return self._readers.pace.is_overloaded(self._readers.waiting)
+
     @property
     def writable(self) -> bool:
         return is_writable(self.path)

@@ -11,6 +11,7 @@ from typing import Any
 import apsw
 
 from cortex.base import limits
+from cortex.base.queue_pace import QueuePace
 from cortex.base.system import blocking, forks, machine
 from cortex.base.system.thread_pool import ThreadPool
 from cortex.db.connect import Tx
@@ -61,6 +62,7 @@ class Readers:
         self._is_closed = False
         self._lock = threading.Lock()
         self._waiting = 0
+        self.pace = QueuePace()
 
     def submit(self, read: Callable[[Tx], Any]) -> ReadJob:
         """Queue `read` to run on its own snapshot. Raises Unavailable if the queue is full or the pool is closed."""
@@ -115,6 +117,7 @@ class Readers:
 
     def _run(self, reading: ReadJob, read: Callable[[Tx], Any]) -> None:
         self._adjust_waiting(-1)
+        self.pace.record_start(self._waiting)
         future = reading.future
         result: Any = None
         failure: Exception | None = None

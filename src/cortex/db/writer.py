@@ -23,6 +23,7 @@ from typing import Any, NamedTuple, TypeAlias, TypeVar
 import apsw
 
 from cortex.base import limits, metrics, tracing
+from cortex.base.queue_pace import QueuePace
 from cortex.base.system import forks
 from cortex.base.system.files import locate_restore_plan
 from cortex.db.connect import Tx, query_value
@@ -92,6 +93,7 @@ class Writer:
         # Held while the connection is in use.
         self._busy = threading.Lock()
         self._closed = False
+        self.pace = QueuePace()
 
     def is_replaced(self) -> bool:
         return _read_inode(self._path) not in (self._inode, None)
@@ -148,7 +150,7 @@ class Writer:
 
     def _process_queue(self) -> None:
         while (job := self._queue.get()) is not None:
-            drain = _Drain(self._queue, job, self._batch_ops)
+            drain = _Drain(self._queue, job, self._batch_ops, self.pace)
             started = time.monotonic()
             with self._busy:
                 _deliver(self._run_batch(drain))
@@ -287,8 +289,11 @@ class Writer:
 class _Drain:
     """An iterator that takes jobs from the queue until the batch reaches its size or time limit."""
 
-    def __init__(self, source: "queue.SimpleQueue[WriteJob | None]", first: WriteJob, max_jobs: int) -> None:
+    def __init__(
+        self, source: "queue.SimpleQueue[WriteJob | None]", first: WriteJob, max_jobs: int, pace: QueuePace
+    ) -> None:
         self._source = source
+        self._pace = pace
         self._first = first
         self._max_jobs = max_jobs
         self.taken: list[WriteJob] = []
@@ -298,6 +303,7 @@ class _Drain:
         deadline = time.monotonic() + BATCH_WORK_MS / 1000
         job: WriteJob | None = self._first
         while job is not None:
+            self._pace.record_start(self._source.qsize())
             if not job.future.cancelled():
                 self.taken.append(job)
                 yield job

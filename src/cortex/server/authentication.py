@@ -85,6 +85,9 @@ class Authenticator:
         """Build the caller from an API key and headers. Raises Invalid or Forbidden for unacceptable headers."""
         return self.build_context(admitted, headers, face).caller
 
+    def is_owner(self, headers: Headers) -> bool:
+        return self._is_owner_secret(headers.get("authorization", "").partition(" ")[2].strip())
+
     def _is_owner_secret(self, secret: str) -> bool:
         return secrets.compare_digest(secret.encode(), self.own_secret.encode())
 

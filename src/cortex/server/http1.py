@@ -133,11 +133,16 @@ class CoalescingTransport:
         return getattr(self._transport, name)
 
 
+def _is_urgent(scope: Scope) -> bool:
+    path: str = scope["path"]
+    return path.startswith("/health") or (scope["method"] == "DELETE" and path.startswith("/v1/keys/"))
+
+
 def _make_overloaded_app(site: Any) -> Any:
-    """Wrap the app for a connection over the limit: `/health` still works, and everything else gets 503."""
+    """Wrap the app for a connection over the limit: health checks and key revocation work, and the rest gets 503."""
 
     async def answer(scope: Scope, receive: Receive, send: Send) -> None:
-        if scope["type"] == "http" and scope["path"].startswith("/health"):
+        if scope["type"] == "http" and _is_urgent(scope):
             await site(scope, receive, send)
             return
         full = Unavailable("too many clients are connected", "try again", retry_after_ms=1_000)

@@ -27,7 +27,7 @@ _numbers = itertools.count(1)
 class RequestInfo:
     """The details of one request."""
 
-    __slots__ = ("bytes", "error", "id", "key", "method", "route", "seconds", "status", "trace")
+    __slots__ = ("bytes", "error", "id", "is_refused", "key", "method", "route", "seconds", "status", "trace")
 
     def __init__(self, request_id: str, method: str) -> None:
         self.id = request_id
@@ -36,6 +36,8 @@ class RequestInfo:
         self.key: str | None = None
         self.error: str | None = None
         self.trace: str | None = None
+        # True if the server was too busy to run the request.
+        self.is_refused = False
         # A request that ends without a response counts as failed.
         self.status = 500
         self.bytes = 0

@@ -9,6 +9,7 @@ from concurrent.futures import Future
 from queue import SimpleQueue
 from typing import TypeVar
 
+from cortex.base.queue_pace import QueuePace
 from cortex.base.system import forks
 from cortex.errors import Unavailable
 
@@ -29,6 +30,10 @@ class _Slots:
         self._free = self._count
         self._lock = threading.Lock()
         self._waiting: deque[asyncio.Future[None]] = deque()
+        self._pace = QueuePace()
+
+    def is_overloaded(self) -> bool:
+        return self._pace.is_overloaded(len(self._waiting))
 
     async def acquire(self, seconds: float) -> None:
         """Take a slot. Raises TimeoutError if none is free within `seconds`."""
@@ -54,6 +59,7 @@ class _Slots:
         with self._lock:
             while self._waiting:
                 turn = self._waiting.popleft()
+                self._pace.record_start(len(self._waiting))
                 try:
                     turn.get_loop().call_soon_threadsafe(turn.set_result, None)
                 except RuntimeError:
@@ -67,6 +73,11 @@ _slots = _Slots(APART_MAX)
 _idle: list[SimpleQueue[Callable[[], None]]] = []
 forks.call_in_child(_idle.clear)  # threads do not survive a fork
 forks.call_in_child(_slots.reset)
+
+
+def is_overloaded() -> bool:
+    """Check whether a new call would wait too long for a thread."""
+    return _slots.is_overloaded()
 
 
 def _submit(work: Callable[[], None]) -> None:

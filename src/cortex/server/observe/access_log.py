@@ -25,6 +25,7 @@ class AccessLog:
         # The counts for the current second: successful requests, then failed ones.
         self._counts = [0, 0]
         self._limits = (ACCESS_LINES_PER_SECOND, ACCESS_FAILED_LINES_PER_SECOND)
+        self._refused = 0
 
     def record(self, info: RequestInfo) -> None:
         """Log a completed request. The path, query and body are never logged, since they may be private."""
@@ -35,6 +36,9 @@ class AccessLog:
         if (second := int(self._clock())) != self._second:
             self.finish()
             self._second = second
+        if info.is_refused:
+            self._refused += 1
+            return
         self._counts[failed] += 1
         if self._counts[failed] > self._limits[failed]:
             return
@@ -53,6 +57,9 @@ class AccessLog:
 
     def finish(self) -> None:
         """Log how many requests of the last second were omitted."""
+        if self._refused:
+            logger.error("requests refused in overload", extra={"count": self._refused, "request": None})
+            self._refused = 0
         for failed, level in ((0, logging.INFO), (1, logging.WARNING)):
             if (more := self._counts[failed] - self._limits[failed]) > 0:
                 # Clear `request`, so that the summary is not attributed to the request that triggered it.

@@ -17,6 +17,8 @@ from cortex.dispatch.invoke import invoke, permit
 from cortex.errors import CortexError, Internal, NotFound, RevisionConflict, Unavailable
 from cortex.ops.consistency import is_linearizable
 from cortex.ops.context import Context
+from cortex.ops.node.api_keys import ListKeys, RevokeKey
+from cortex.ops.node.edge import ReadEdgeHealth, ReadEdgeMetrics
 from cortex.ops.operation import Request
 from cortex.ops.search.search import depends_only_on_cached_result
 from cortex.ops.users.requests import SearchUser
@@ -25,6 +27,7 @@ from cortex.server.authentication import Authenticator
 from cortex.server.body_budget import replay_first
 from cortex.server.headers import decode_headers
 from cortex.server.http1 import LEFT, READING
+from cortex.server.overload import REST_REFUSAL, OverloadGuard
 from cortex.server.problems import HttpError
 from cortex.server.request_info import CLIENT_LEFT, request_info
 from cortex.server.rest import bodies, file_requests, responses
@@ -39,6 +42,8 @@ if TYPE_CHECKING:
 SYNC_PATH = "/v1/sync"
 # The only route that a removed member still serves, so that monitoring can detect the removal.
 _CLUSTER_STATUS_PATH = "/v1/cluster/status"
+# An overloaded server still runs these, so that an admin can inspect it and revoke the API key that causes the load.
+_NEVER_REFUSED = frozenset({ListKeys, RevokeKey, ReadEdgeHealth, ReadEdgeMetrics})
 
 logger = logging.getLogger("cortex.rest.rest")
 
@@ -55,6 +60,7 @@ class Rest:
         self._route_of = {route.operation.request: route for route in routes}
         self._idempotent_requests = IdempotentRequests()
         self._response_cache = ResponseCache(app.context)
+        self._overload = OverloadGuard(app.context.database, authenticator)
         self._deadlines = Deadlines(app.context.settings.serve_deadline_ms / 1_000)
 
     @cached_property
@@ -78,10 +84,27 @@ class Rest:
             receive = replay_first(first, receive)
         if is_complete:
             cached = self._response_cache.get(scope, body, request_info(scope))
-        if cached is None:
-            await self._handle_uncached(scope, receive, send)
+        if cached is not None:
+            await _send(cached, scope, send)  # even in overload, since a refusal would cost as much
+        elif self._should_refuse(scope):
+            await REST_REFUSAL.send(scope, send)
         else:
-            await _send(cached, scope, send)
+            await self._handle_uncached(scope, receive, send)
+
+    def _should_refuse(self, scope: Scope) -> bool:
+        if not self._overload.should_refuse(scope, may_write=True):
+            return False
+        if scope["path"] == SYNC_PATH:
+            request_info(scope).route = SYNC_PATH
+            return True
+        try:
+            route, _ = self._find_route(scope)
+        except CortexError:
+            return False  # its own error needs no database
+        request_info(scope).route = route.path
+        if route.operation.request in _NEVER_REFUSED:
+            return False
+        return route.operation.effect == "write" or self._overload.should_refuse(scope, may_write=False)
 
     async def _handle_uncached(self, scope: Scope, receive: Receive, send: Send) -> None:
         headers = decode_headers(scope["headers"])

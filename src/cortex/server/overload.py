@@ -1,0 +1,82 @@
+"""Refusal of new requests while the accepted ones wait too long. It comes before authentication and decoding."""
+
+import msgspec
+from starlette.types import ASGIApp, Receive, Scope, Send
+
+from cortex.db.database import Database
+from cortex.errors import Unavailable
+from cortex.memory.background import bounded_call
+from cortex.server import problems
+from cortex.server.authentication import Authenticator
+from cortex.server.body_budget import replay_first
+from cortex.server.headers import decode_headers
+from cortex.server.request_info import request_info
+
+_OVERLOADED = Unavailable("the server is overloaded, so it did not run the request", "try again", retry_after_ms=1_000)
+_JSON_RPC_INTERNAL_ERROR = -32603
+
+
+class Refusal:
+    """A response with status 503. It is encoded only once, because every refusal takes time from accepted requests."""
+
+    def __init__(self, body: bytes, media_type: str) -> None:
+        self._body = body
+        headers = {
+            "content-type": media_type,
+            "content-length": str(len(body)),
+            "cache-control": "no-store",
+            "x-content-type-options": "nosniff",
+            **problems.build_error_headers(_OVERLOADED),
+        }
+        self._headers = [(name.encode(), value.encode()) for name, value in headers.items()]
+
+    async def send(self, scope: Scope, send: Send) -> None:
+        info = request_info(scope)
+        info.error = _OVERLOADED.kind
+        info.is_refused = True
+        await send({"type": "http.response.start", "status": 503, "headers": self._headers})
+        await send({"type": "http.response.body", "body": b"" if scope["method"] == "HEAD" else self._body})
+
+
+def _encode_json_rpc_error(error: Unavailable) -> bytes:
+    details = {"code": _JSON_RPC_INTERNAL_ERROR, "message": f"{error.kind}: {error}"}
+    return msgspec.json.encode({"jsonrpc": "2.0", "id": None, "error": details})
+
+
+REST_REFUSAL = Refusal(problems.encode_problem(_OVERLOADED), problems.MEDIA_TYPE)
+_MCP_REFUSAL = Refusal(_encode_json_rpc_error(_OVERLOADED), "application/json")
+
+
+class OverloadGuard:
+    """The decision whether to refuse a request, from the queues that it would wait in."""
+
+    def __init__(self, database: Database, authenticator: Authenticator) -> None:
+        self._database = database
+        self._authenticator = authenticator
+
+    def should_refuse(self, scope: Scope, *, may_write: bool) -> bool:
+        is_overloaded = (
+            self._database.are_reads_overloaded()
+            or bounded_call.is_overloaded()
+            or (may_write and self._database.are_writes_overloaded())
+        )
+        # The owner's commands and hooks use the server only as a shortcut to the database, and do not retry.
+        return is_overloaded and not self._authenticator.is_owner(decode_headers(scope["headers"]))
+
+
+class ToolCallGuard:
+    """Middleware that refuses tool calls to `/mcp`. A client whose handshake is refused would drop the server."""
+
+    def __init__(self, mcp: ASGIApp, guard: OverloadGuard) -> None:
+        self._mcp = mcp
+        self._guard = guard
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        if scope.get("method") == "POST" and self._guard.should_refuse(scope, may_write=True):
+            first = await receive()
+            # Decoding the message would cost more than the rest of the refusal.
+            if b'"tools/call"' in first.get("body", b""):
+                await _MCP_REFUSAL.send(scope, send)
+                return
+            receive = replay_first(first, receive)
+        await self._mcp(scope, receive, send)

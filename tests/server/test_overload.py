@@ -1,0 +1,201 @@
+"""A server refuses new requests while the accepted ones wait too long. The queues run on a simulated clock."""
+
+import asyncio
+import threading
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+from functools import partial
+from types import SimpleNamespace
+from typing import Any
+
+import httpx2
+import pytest
+from in_process_node import InProcessNode, Log
+
+from cortex.base import limits, queue_pace
+from cortex.memory.background import bounded_call
+from memory_harness import Memory
+
+WAITING = 2 * limits.OVERLOAD_WAITING_MIN
+# The seconds that the finished jobs took.
+SLOW_JOBS = [0.01] * 40
+QUICK_JOBS = [0.001] * 40
+ONE_LONG_JOB = [0.001] * 20 + [60] + [0.001] * 5
+
+SEARCH = ("POST", "/v1/search", {"query": "deploy", "mode": "text"})
+STORE = ("POST", "/v1/facts", {"content": "We deploy on Mondays"})
+INITIALIZE = {
+    "jsonrpc": "2.0",
+    "id": 1,
+    "method": "initialize",
+    "params": {"protocolVersion": "2025-06-18", "capabilities": {}, "clientInfo": {"name": "test", "version": "1"}},
+}
+TOOL_CALL = {"jsonrpc": "2.0", "id": 2, "method": "tools/call", "params": {"name": "cortex_search"}}
+
+Submit = Callable[[Callable[..., None]], Awaitable[None]]
+
+
+class BusyNode:
+    """A node whose queues can be filled with jobs."""
+
+    def __init__(self, memory: Memory) -> None:
+        self.node = InProcessNode(memory)
+        self.database = memory.app.context.database
+        self.key = self.node.key(name="admin", scopes=["admin"])
+        self.seconds = 0.0
+
+    def send(
+        self,
+        request: tuple[str, str, Any],
+        submit: Submit,
+        durations: list[float],
+        waiting: int = WAITING,
+        headers: dict[str, str] | None = None,
+    ) -> httpx2.Response:
+        """Send a request after jobs of these `durations` have run, while `waiting` others are queued."""
+        method, path, body = request
+        arrived = asyncio.Event()
+
+        async def site(scope: Any, receive: Any, send: Any) -> None:
+            arrived.set()  # The server decides before this task is next suspended.
+            await self.node.site(scope, receive, send)
+
+        async def run() -> httpx2.Response:
+            transport = httpx2.ASGITransport(app=site)
+            async with httpx2.AsyncClient(transport=transport, base_url="http://localhost") as http:
+                async with self._fill_queue(submit, durations, waiting):
+                    response = asyncio.ensure_future(http.request(method, path, json=body, headers=headers or self.key))
+                    await arrived.wait()
+                return await response
+
+        return self.node.memory.run(run())
+
+    @asynccontextmanager
+    async def _fill_queue(self, submit: Submit, durations: list[float], waiting: int) -> AsyncIterator[None]:
+        all_queued = threading.Event()
+        blocked = threading.Event()
+        released = threading.Event()
+
+        def advance_clock(seconds: float, *_: object) -> None:
+            all_queued.wait()
+            self.seconds += seconds
+
+        def block(*_: object) -> None:
+            blocked.set()
+            released.wait()
+
+        jobs = [*(partial(advance_clock, seconds) for seconds in durations), block]
+        jobs += [partial(advance_clock, 0)] * waiting
+        tasks = [asyncio.ensure_future(submit(job)) for job in jobs]
+        await asyncio.sleep(0)
+        all_queued.set()
+        try:
+            assert await asyncio.to_thread(blocked.wait, 60)
+            yield
+        finally:
+            released.set()
+            await asyncio.gather(*tasks)
+
+
+@pytest.fixture
+def busy(memory_factory: Callable[..., Memory], monkeypatch: pytest.MonkeyPatch) -> BusyNode:
+    node = BusyNode(memory_factory(embedder_kind="none", readers=1))
+    node.node.memory.hold_background()
+    monkeypatch.setattr(queue_pace, "time", SimpleNamespace(monotonic=lambda: node.seconds))
+    monkeypatch.setattr(bounded_call, "_slots", bounded_call._Slots(1))
+    return node
+
+
+@pytest.mark.parametrize("request_parts", [SEARCH, STORE])
+def test_slow_read_queue_refuses_requests(busy: BusyNode, request_parts: tuple[str, str, Any]) -> None:
+    response = busy.send(request_parts, busy.database.read, SLOW_JOBS)
+
+    assert response.status_code == 503
+    assert response.headers["retry-after"] == "1"
+    assert response.json()["kind"] == "unavailable"
+    assert response.json()["retry_after_ms"] == 1_000
+    assert busy.node.get("/v1/facts", headers=busy.key).json()["facts"] == []
+
+
+def test_slow_write_queue_refuses_only_writes(busy: BusyNode) -> None:
+    assert busy.send(STORE, busy.database.write, SLOW_JOBS).status_code == 503
+    assert busy.send(SEARCH, busy.database.write, SLOW_JOBS).status_code == 200
+
+
+def test_slow_embedder_queue_refuses_requests(busy: BusyNode) -> None:
+    assert busy.send(SEARCH, bounded_call.call_with_timeout, SLOW_JOBS).status_code == 503
+
+
+@pytest.mark.parametrize("queue", ["read", "write"])
+@pytest.mark.parametrize(
+    ("durations", "waiting"),
+    [(QUICK_JOBS, WAITING), (ONE_LONG_JOB, WAITING), ([], WAITING), ([1] * 40, limits.OVERLOAD_WAITING_MIN // 2)],
+    ids=["quick jobs", "one long job", "a burst", "few clients"],
+)
+def test_ordinary_queues_refuse_nothing(busy: BusyNode, queue: str, durations: list[float], waiting: int) -> None:
+    assert busy.send(STORE, getattr(busy.database, queue), durations, waiting).status_code == 201
+
+
+def test_earlier_overload_does_not_count_against_a_burst(busy: BusyNode) -> None:
+    busy.send(SEARCH, busy.database.read, SLOW_JOBS)
+
+    assert busy.send(SEARCH, busy.database.read, []).status_code == 200
+
+
+@pytest.mark.parametrize("path", ["/health", "/health/live", "/metrics", "/v1/keys", "/v1/edge/metrics"])
+def test_monitoring_is_not_refused(busy: BusyNode, path: str) -> None:
+    assert busy.send(("GET", path, None), busy.database.read, SLOW_JOBS).status_code == 200
+
+
+@pytest.mark.parametrize("queue", ["read", "write"])
+def test_key_can_be_revoked_in_overload(busy: BusyNode, queue: str) -> None:
+    flooding = busy.node.key(name="flooding", scopes=["write"])
+
+    response = busy.send(("DELETE", "/v1/keys/flooding", None), getattr(busy.database, queue), SLOW_JOBS)
+
+    assert response.status_code == 200
+    assert busy.node.get("/v1/facts", headers=flooding).status_code == 401
+
+
+def test_owner_is_not_refused(busy: BusyNode) -> None:
+    owner = {"authorization": f"Bearer {busy.node.authenticator.own_secret}"}
+
+    assert busy.send(SEARCH, busy.database.read, SLOW_JOBS, headers=owner).status_code == 200
+
+
+def test_cached_response_is_not_refused(busy: BusyNode) -> None:
+    semantic_index = busy.node.memory.app.context.semantic_index
+    semantic_index.links_before_reads = False  # as on a server
+    semantic_index.close()
+    busy.node.memory.store("We deploy on Mondays")
+    path = "/v1/search?query=deploy&mode=text"
+    for _ in range(3):
+        busy.node.get(path, headers=busy.key)
+        busy.node.memory.run(busy.node.authenticator.close())  # waits until the key's first use is recorded
+
+    assert busy.send(("GET", path, None), busy.database.read, SLOW_JOBS).status_code == 200
+
+
+@pytest.mark.slow
+def test_tool_call_is_refused_but_the_handshake_is_not(busy: BusyNode) -> None:
+    headers = {**busy.key, "accept": "application/json, text/event-stream"}
+
+    handshake = busy.send(("POST", "/mcp", INITIALIZE), busy.database.read, SLOW_JOBS, headers=headers)
+    call = busy.send(("POST", "/mcp", TOOL_CALL), busy.database.read, SLOW_JOBS, headers=headers)
+    busy.node.memory.run(busy.node.mcp.close())
+
+    assert handshake.status_code == 200
+    assert call.status_code == 503
+    assert call.headers["retry-after"] == "1"
+    assert "the server is overloaded" in call.json()["error"]["message"]
+
+
+def test_refusals_share_one_log_line(busy: BusyNode, capture_log: Callable[..., Log]) -> None:
+    log = capture_log()
+
+    for _ in range(3):
+        busy.send(SEARCH, busy.database.read, SLOW_JOBS)
+    busy.node.access.finish()
+
+    assert [(line["event"], line["count"]) for line in log.records] == [("requests refused in overload", 3)]
+    assert 'route="/v1/search",status="503"' in busy.node.get("/metrics").text
