@@ -19,6 +19,7 @@ import pytest
 import cortex
 from cortex.dispatch.catalog import OPERATIONS
 from local_model import MODELS, needs_model
+from nodes import Node
 
 pytestmark = pytest.mark.slow
 
@@ -113,6 +114,33 @@ with ThreadPoolExecutor(8) as pool:
 
 def test_threads_can_be_first_to_use_a_request_at_once() -> None:
     assert subprocess.call([sys.executable, "-c", FIRST_USE]) == 0
+
+
+FIRST_RESPONSE = """
+import sys, threading
+from concurrent.futures import ThreadPoolExecutor
+import cortex
+from cortex.client.client import Client
+barrier = threading.Barrier(4, timeout=120)
+wait = Client._wait_for_response
+async def wait_for_all(*arguments):
+    response = await wait(*arguments)
+    barrier.wait()
+    return response
+Client._wait_for_response = wait_for_all
+sys.setswitchinterval(1e-6)
+def use(name):
+    with cortex.open(sys.argv[1], key=sys.argv[2]) as memory:
+        user = memory.for_user(name, sys.argv[3])
+        (fact,) = user.add("tea").facts
+        user.search("tea"), user.recall("tea"), user.list_facts(), user.show(fact.id), user.history(fact.id)
+with ThreadPoolExecutor(4) as pool:
+    list(pool.map(use, "abcd"))
+"""
+
+
+def test_threads_can_be_first_to_decode_a_response_at_once(shared_node: Node, prefix: str) -> None:
+    assert subprocess.call([sys.executable, "-c", FIRST_RESPONSE, shared_node.url, shared_node.key, prefix]) == 0
 
 
 def test_sync_reads_need_no_other_thread() -> None:

@@ -31,7 +31,7 @@ from cortex.client.files import Emit, RequestFiles, ResponseFiles
 from cortex.client.retries import StatusAndBody
 from cortex.client.server_backend import ServerBackend
 from cortex.dispatch.catalog import BY_REQUEST
-from cortex.dispatch.invoke import PARTIAL_READ, invoke, require_operation, validate
+from cortex.dispatch.invoke import PARTIAL_READ, invoke, prepare_type, require_operation, validate
 from cortex.dispatch.pipeline import run_pipeline
 from cortex.errors import CortexError, TooLarge, Unauthenticated, Unavailable
 from cortex.importers.following import sources
@@ -291,6 +291,7 @@ class Client:
         is_unhealthy = operation is health and status == httpx2.codes.SERVICE_UNAVAILABLE
         if not httpx2.codes.is_success(status) and not is_unhealthy:
             raise self._make_response_error(operation, status, body)
+        prepare_type(operation.response)
         try:
             return cast("R", _localize_verifier_path(msgspec.json.decode(body, type=operation.response)))
         except (msgspec.DecodeError, UnicodeDecodeError):

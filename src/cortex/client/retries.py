@@ -9,7 +9,7 @@ import httpx2
 import msgspec
 
 from cortex.errors import Unavailable
-from cortex.ops.client.http import Problem
+from cortex.ops.client.http import PROBLEM_DECODER, Problem
 from cortex.ops.facts.write import StoreFact, StoreFacts
 from cortex.ops.operation import Operation
 from cortex.ops.users.requests import AddUserMessages
@@ -94,6 +94,6 @@ def _choose_delay(status: int, body: bytes, pause: float, busy_deadline: float) 
 
 def _decode_problem(body: bytes) -> Problem | None:
     try:
-        return msgspec.json.decode(body, type=Problem)
+        return PROBLEM_DECODER.decode(body)
     except (msgspec.DecodeError, UnicodeDecodeError):
         return None

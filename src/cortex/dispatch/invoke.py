@@ -139,10 +139,10 @@ def is_permitted(grant: Permissions, operation: Operation) -> bool:
 
 
 @cache
-def _prepare_type(request_type: type) -> None:
+def prepare_type(kind: type) -> None:
     """Let msgspec analyse a type in one thread at a time. Using a half-analysed type crashes the process."""
     with _preparing:
-        msgspec.json.Decoder(request_type)
+        msgspec.json.Decoder(kind)
 
 
 def decode(operation: Operation, data: object, *, lax: bool = False, caller: str | None = None) -> Request[Struct]:
@@ -150,7 +150,7 @@ def decode(operation: Operation, data: object, *, lax: bool = False, caller: str
 
     `caller` is the operation's name in the caller's interface, for use in error messages.
     """
-    _prepare_type(operation.request)
+    prepare_type(operation.request)
     try:
         request = msgspec.convert(data, operation.request, strict=not lax, dec_hook=decode_custom)
     except msgspec.ValidationError as error:

@@ -92,7 +92,7 @@ def _encode_value(value: object) -> str:
 def decode_error(body: bytes, place: str) -> CortexError:
     """Decode a server's error response. For a non-Cortex error, return an Unavailable that names `place`."""
     try:
-        problem = msgspec.json.decode(body, type=Problem)
+        problem = PROBLEM_DECODER.decode(body)
         error = BY_KIND[problem.kind](problem.detail, problem.hint, problem.retry_after_ms)
     except (msgspec.DecodeError, UnicodeDecodeError, KeyError):
         return Unavailable(
@@ -112,3 +112,7 @@ class Problem(Struct):
     hint: str = ""
     retry_after_ms: int | None = None
     reason: str | None = None  # a newer server may have more codes
+
+
+# Built at import, because threads must not be first to analyse a type at the same time.
+PROBLEM_DECODER = msgspec.json.Decoder(Problem)
