@@ -1,16 +1,21 @@
 """A message's life: retries, threads, edits and retention."""
 
+import asyncio
 import json
 import subprocess
 import sys
+from contextlib import closing
 from pathlib import Path
+from typing import Any
 
+import apsw
 import pytest
 
 import cortex
 from cortex.client.api import SyncCortex
 from cortex.client.user_memory import SyncUserMemory
 from cortex.memory.messages.rules import compute_local_date
+from cortex.ops.erasure import retention
 from cortex.requests import ForgetMessages, ListMessages, ListThreads, RetractFacts, SearchFacts
 from embedders import WordEmbedder
 
@@ -333,6 +338,35 @@ def test_a_later_erasure_includes_the_kept_facts(local: SyncCortex, selection: d
 
     assert erased.facts == 1
     assert list_cities(ana) == ["Linz"]
+
+
+def test_a_fact_that_is_learned_during_the_erasure_is_kept(local: SyncCortex, monkeypatch: pytest.MonkeyPatch) -> None:
+    ana = local.for_user("ana")
+    ana.add("I live in Graz")
+    erase = retention.erase_for_user
+
+    async def learn_first(*arguments: Any) -> Any:
+        await asyncio.to_thread(learn, ana, "The user lives in Graz.", "live in Graz")
+        return await erase(*arguments)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(retention, "erase_for_user", learn_first)
+        ana.erase(before="now", keep_learned=True)
+
+    assert list_cities(ana) == ["Graz"]
+    assert ana.erase().facts == 1
+
+
+def test_a_user_is_erased_in_short_transactions(local: SyncCortex, tmp_path: Path) -> None:
+    ana = local.for_user("ana")
+    ana.add([f"Message {number}" for number in range(60)])
+
+    assert ana.erase(wait=False).facts == 60
+
+    (database,) = tmp_path.rglob("*.db")
+    query = "SELECT DISTINCT batch_n FROM transactions WHERE kind = 'erase' ORDER BY 1"
+    with closing(apsw.Connection(str(database))) as connection:
+        assert connection.execute(query).fetchall() == [(10,), (50,)]
 
 
 def test_a_list_of_two_texts_is_not_a_pair(ana: SyncUserMemory) -> None:

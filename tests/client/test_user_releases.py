@@ -14,7 +14,7 @@ import user_program
 import cortex
 from cortex.client import retries
 from cortex.client.api import SyncCortex
-from cortex.requests import ListUserFacts
+from cortex.requests import ListUserFacts, SetHub, SyncHub
 from nodes import Node
 
 OLD_COMMIT = "7210cd63"
@@ -97,6 +97,22 @@ def test_change_of_a_message_warns_that_an_old_server_keeps_learned_facts(memory
 def test_old_client_works_with_this_server(old_environment: dict[str, str], shared_node: Node, prefix: str) -> None:
     command = [sys.executable, user_program.__file__, shared_node.url, shared_node.key, prefix]
     assert subprocess.check_output(command, env=old_environment, text=True).startswith(old_environment["PYTHONPATH"])
+
+
+def test_kept_facts_are_not_sent_to_an_old_hub(old_server: tuple[str, str], tmp_path: Path) -> None:
+    url, key = old_server
+    reply = '{"facts": [{"text": "The user is Viennese.", "turn": "U1", "quote": "live in Vienna"}]}'
+    with cortex.open(tmp_path / "memory.db", home=tmp_path, embedder_kind="none") as memory:
+        ana = memory.for_user("ana")
+        ana.add("I live in Vienna")
+        ana.learn(lambda _: reply)
+        ana.erase(before="now", keep_learned=True)
+        memory.call(SetHub(url=url, key=key))
+
+        with pytest.raises(cortex.Conflict, match="would erase the facts"):
+            memory.call(SyncHub())
+
+        assert [fact.content for fact in ana.export()] == ["The user is Viennese."]
 
 
 def test_retry_that_reaches_an_old_member_is_not_resent() -> None:

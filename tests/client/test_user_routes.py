@@ -179,6 +179,24 @@ def test_reply_about_a_changed_message_stores_nothing(routes: UserRoutes, route:
     assert "Is allergic" not in repr(routes.export("ana"))
 
 
+def test_fact_routes_complete_the_user_routes(routes: UserRoutes) -> None:
+    (message,) = routes.post("add", "ana", messages=["I am allergic to cashews"])["facts"]
+    reply = write_reply(("Is allergic to cashews", "allergic to cashews"))
+    routes.post("learn/reply", "ana", ticket=routes.post("learn/prompt", "ana")["ticket"], reply=reply)
+    path = f"/v1/facts/{message['id']}"
+    assert (
+        routes.http.delete(path, headers={"cortex-project": make_user_project("bob", routes.prefix)}).status_code == 404
+    )
+    routes.http.headers["cortex-project"] = message["project"]
+
+    routes.http.post("/v1/facts", json={"content": "Likes tea"}).raise_for_status()
+    routes.http.get(path).raise_for_status()
+    routes.http.delete(path).raise_for_status()
+
+    assert routes.http.get(f"{path}/history").json()["revisions"][-1]["retired_at"]
+    assert [fact["content"] for fact in routes.post("list", "ana")["facts"]] == ["Likes tea"]
+
+
 def test_ticket_outlives_a_restart_and_a_new_message(tmp_path: Path) -> None:
     message = {"role": "user", "content": "I fly to Oslo tomorrow", "created_at": "2024-12-16T18:30:00-08:00"}
     with cortex.open(tmp_path / "memory.db", embedder_kind="none") as memory:
@@ -215,6 +233,22 @@ def test_view_lists_searches_and_erases_a_thread(any_memory: SyncCortex, prefix:
     assert ana.erase(before="90d", wait=False).facts == 0
     assert ana.erase(thread="green", wait=False).unscrubbed
     assert [summary.thread for summary in ana.list_threads().threads] == ["black"]
+
+
+@pytest.mark.parametrize("filters", [{"thread": None, "before": "now"}, {"thread": "chat", "before": None}])
+def test_null_filter_erases_nothing(routes: UserRoutes, shared_node: Node, filters: dict) -> None:
+    project = routes.post("add", "ana", messages=["I like tea"])["facts"][0]["project"]
+
+    routes.post("erase", "ana", 400, **filters)
+    assert "null" in routes.post("erase/messages", "ana", 400, **filters)["detail"]
+    assert routes.http.post("/v1/messages/forget", json=filters, headers={"cortex-project": project}).status_code == 400
+    with cortex.open(shared_node.url, key=shared_node.key, project=project) as memory:
+        with pytest.raises(cortex.Invalid):
+            memory.forget_messages(**filters)
+        with pytest.raises(cortex.Invalid):
+            memory.call(requests.EraseUserMessages(user="ana", prefix=routes.prefix, **filters))
+
+    assert len(routes.export("ana")) == 1
 
 
 def test_users_are_listed_in_pages(any_memory: SyncCortex, prefix: str) -> None:

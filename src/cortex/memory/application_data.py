@@ -8,7 +8,7 @@ from cortex.base.user_projects import USER_PROJECT_GLOB
 ITEM_TYPE = "store-item"
 UNINDEXED_TYPE = "unindexed-store-item"
 FILE_TYPE = "memory-file"
-# The type and tag of a record of the messages that `learn` has read.
+# The type and tag of a record of the messages that `learn` has read, or whose learned facts are kept.
 PROGRESS_TYPE = "learn-progress"
 TYPES = (ITEM_TYPE, UNINDEXED_TYPE, FILE_TYPE, PROGRESS_TYPE)
 # The type of the chat messages that `add` stores.

@@ -1,11 +1,14 @@
 """The users of an application on a hub and its devices."""
 
+import asyncio
 import json
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from functools import partial
+from typing import Any
 
 import pytest
+from msgspec import structs
 from sites import Site, Sites
 
 import cortex
@@ -16,10 +19,12 @@ from cortex.cluster.sync.peer import Peer
 from cortex.ledger.exchange.messages import SyncMessage
 from cortex.memory.state_records import HubInfo
 from cortex.ops.sync import exchange
+from cortex.ops.sync.answer import answer_message
 from cortex.requests import ExpireMessages, ForgetMessages
 
 pytestmark = pytest.mark.slow
 
+HOME_FACTS = ["The user knows Vienna well.", "The user lives in Vienna."]
 
 OpenView = Callable[[Site], SyncUserMemory]
 
@@ -178,3 +183,82 @@ def test_an_older_member_prevents_keeping_facts(
 
     assert hub.call(request).facts == 1
     assert len(open_view(second).list_facts()) == 2
+
+
+def list_learned(view: SyncUserMemory) -> list[str]:
+    return sorted(fact.content for fact in view.list_facts(tags=["learned"]))
+
+
+@pytest.mark.parametrize("learner", ["hub", "laptop"])
+def test_facts_learned_during_an_expiry_are_kept(sites: Sites, hub: Site, open_view: OpenView, learner: str) -> None:
+    laptop = sites("laptop").join(hub, scopes=["admin"])
+    views = {"hub": open_view(hub), "laptop": open_view(laptop)}
+    views["hub"].add("I live in Vienna")
+    laptop.sync()
+    hub.online = False
+    learn_home(views[learner])
+    with suppress(cortex.Unavailable):  # the laptop says that it could not reach the hub
+        views["hub" if learner == "laptop" else "laptop"].erase(before="now", keep_learned=True)
+    hub.online = True
+
+    laptop.sync()
+
+    for view in views.values():
+        assert sorted(fact.content for fact in view.export()) == HOME_FACTS
+    assert views["laptop"].erase(thread="other").facts == 0
+    assert views["laptop"].erase(thread="chat").facts == 2
+    assert hub.column("SELECT content FROM revision WHERE type <> 'learn-progress' OR key LIKE 'kept%'") == []
+
+
+@pytest.mark.parametrize(
+    ("selection", "is_kept"),
+    [({}, False), ({"thread": "chat"}, False), ({"before": "2021-01-01"}, False), ({"before": "2020-01-01"}, True)],
+)
+def test_a_later_erasure_includes_facts_that_are_not_synced_yet(
+    hub: Site, laptop: Site, open_view: OpenView, selection: dict[str, str], is_kept: bool
+) -> None:
+    ana = open_view(hub)
+    ana.add({"role": "user", "content": "I live in Vienna", "created_at": "2020-06-01"})
+    laptop.sync()
+    learn_home(open_view(laptop))
+    ana.erase(before="now", keep_learned=True)
+
+    assert ana.erase(**selection).facts == 0
+    laptop.sync()
+
+    assert list_learned(ana) == HOME_FACTS * is_kept
+
+
+def test_facts_of_an_earlier_text_are_not_kept(hub: Site, laptop: Site, open_view: OpenView) -> None:
+    ana = open_view(hub)
+    (message,) = ana.add("I live in Vienna").facts
+    laptop.sync()
+    learn_home(open_view(laptop))
+    ana.revise(message.id, content="I live in Graz")
+    ana.erase(before="now", keep_learned=True)
+
+    laptop.sync()
+
+    assert ana.export() == []
+
+
+def test_members_keep_facts_and_send_them_to_no_older_member(hub: Site, sites: Sites, open_view: OpenView) -> None:
+    second = sites("second")
+
+    def exchange_logs(sender: Site, receiver: Site, **fields: Any) -> None:
+        side = exchange.ExchangeSide(receiver.app.context, "receiver", "sender", member=True)
+        request = structs.replace(asyncio.run(side.compose()), **fields)
+        asyncio.run(side.receive(asyncio.run(answer_message(sender.app.context, request, member=True))))
+
+    open_view(hub).add("I live in Vienna")
+    exchange_logs(hub, second)
+    learn_home(open_view(second))
+    open_view(hub).erase(before="now", keep_learned=True)
+
+    exchange_logs(second, hub)
+    exchange_logs(hub, second)
+
+    for site in (hub, second):
+        assert list_learned(open_view(site)) == HOME_FACTS
+        with pytest.raises(cortex.Conflict, match="would erase the facts"):
+            exchange_logs(site, sites("older"), keeps_learned=False)

@@ -9,14 +9,15 @@ from cortex.base.user_projects import USER_PROJECT_GLOB
 from cortex.db.connect import Tx, query_value
 from cortex.memory import lookup, replacements
 from cortex.memory.application_data import MESSAGE_ID, MESSAGE_TYPE
-from cortex.memory.messages.rules import KEPT, ROLES, digest_thread
+from cortex.memory.learned.messages import KEPT_FROM
+from cortex.memory.messages.rules import ROLES, SENT_AT, digest_thread
 from cortex.memory.model import Fact
 from cortex.memory.project_access import ProjectAccess
 from cortex.memory.time_view import TimeView
 
 _IN_PROJECT = "r.project_id = (SELECT id FROM project WHERE name = :project)"
 _MESSAGE_ID = f"""r.meta ->> '$."{MESSAGE_ID}"'"""
-_KEPT_FROM = f"""r.meta ->> '$."{KEPT}"'"""
+_SENT_AT = f"""ifnull(r.meta ->> '$."{SENT_AT}"', r.valid_from)"""
 _IS_MESSAGE = f"r.thread IS NOT NULL AND r.seq IS NOT NULL AND r.meta ->> '$.role' IN {ROLES}"
 
 
@@ -91,10 +92,10 @@ def list_replaced(tx: Tx, successor: Fact) -> list[Fact]:
 
 
 def list_kept_ids(tx: Tx, project: str, thread: str | None, before: str | None) -> list[str]:
-    """List the facts that were kept when the messages of this thread and age were erased."""
+    """List the facts and records that were kept when the messages of this thread and age were erased."""
     rows = tx.execute(
-        f"SELECT DISTINCT r.fact_id FROM revision AS r WHERE {_IN_PROJECT} AND {_KEPT_FROM} IS NOT NULL"
-        f" AND (:thread IS NULL OR {_KEPT_FROM} = :thread) AND (:before IS NULL OR r.valid_from < :before)",
+        f"SELECT DISTINCT r.fact_id FROM revision AS r WHERE {_IN_PROJECT} AND {KEPT_FROM} IS NOT NULL"
+        f" AND (:thread IS NULL OR {KEPT_FROM} = :thread) AND (:before IS NULL OR {_SENT_AT} < :before)",
         {"project": project, "thread": thread and digest_thread(thread), "before": before and str(before)},
     )
     return [str(fact_id) for (fact_id,) in rows]
@@ -105,10 +106,10 @@ def list_users_with_messages(
 ) -> list[str]:
     """List the projects of an application's users who have an earlier message, by name, from the one after `past`."""
     within, bindings = reach.to_sql("p.name")
-    is_selected = f"(r.type = :type OR {_KEPT_FROM} IS NOT NULL)" if or_kept else "r.type = :type"
+    is_selected = f"(r.type = :type OR {KEPT_FROM} IS NOT NULL)" if or_kept else "r.type = :type"
     rows = tx.execute(
         f"SELECT p.name FROM project AS p WHERE p.name > :past AND p.name GLOB :users AND {within} AND EXISTS"
-        f" (SELECT 1 FROM revision AS r WHERE r.project_id = p.id AND {is_selected} AND r.valid_from < :before)"
+        f" (SELECT 1 FROM revision AS r WHERE r.project_id = p.id AND {is_selected} AND {_SENT_AT} < :before)"
         " ORDER BY p.name LIMIT :limit",
         {
             **bindings, "users": USER_PROJECT_GLOB.replace("?*", prefix), "type": MESSAGE_TYPE, "before": before,

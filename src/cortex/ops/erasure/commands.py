@@ -25,6 +25,8 @@ from cortex.votes.receipts.comparison import drop_reasons
 
 # Facts erased per transaction. Other writers can run between batches.
 ERASE_BATCH_FACTS = 250
+# The same for one user of an application, whose other users are waiting. A message is slower to erase than a fact.
+USER_ERASE_BATCH_FACTS = 50
 # Another process that waits for the write lock may try only every 0.1 s, and would miss a shorter gap.
 ERASE_PAUSE_SECONDS = 0.15
 
@@ -135,12 +137,12 @@ async def end_versions(ctx: Context, fact_ids: Sequence[str]) -> None:
         await ctx.journal.commit(VersionsEnded(actor=ctx.caller.actor, at=ctx.now(), fact_ids=batch))
 
 
+def is_synced(tx: Tx) -> bool:
+    return hub_state.has_peers(tx) or HUB_INFO.read(tx) is not None or read_ordering(tx) != "local"
+
+
 async def announce_names(ctx: Context, selected: Sequence[str]) -> None:
     """Mark an erasure that follows moves, because a peer may have moved a fact since the last sync."""
-
-    def is_synced(tx: Tx) -> bool:
-        return hub_state.has_peers(tx) or HUB_INFO.read(tx) is not None or read_ordering(tx) != "local"
-
     if not await ctx.database.read(is_synced):
         return
     for start in range(0, len(selected), ERASE_BATCH_FACTS):
@@ -149,8 +151,11 @@ async def announce_names(ctx: Context, selected: Sequence[str]) -> None:
 
 
 async def erase_batches(ctx: Context, fact_ids: Sequence[str]) -> None:
-    for start in range(0, len(fact_ids), ERASE_BATCH_FACTS):
-        batch = tuple(fact_ids[start : start + ERASE_BATCH_FACTS])
+    # A hub recognises the last batch of a device's bulk removal by the size of the one before it.
+    is_small = ctx.caller.grant.is_user_view and not ctx.settings.has_hub_file
+    size = USER_ERASE_BATCH_FACTS if is_small else ERASE_BATCH_FACTS
+    for start in range(0, len(fact_ids), size):
+        batch = tuple(fact_ids[start : start + size])
         if start and not ctx.caller.alone:  # a command does not pause
             await asyncio.sleep(ERASE_PAUSE_SECONDS)
         await ctx.journal.commit(FactsErased(actor=ctx.caller.actor, at=ctx.now(), fact_ids=batch))

@@ -5,9 +5,13 @@ They are not routed. Locally, an operation runs once and opens the private datab
 """
 
 from collections.abc import Sequence
+from functools import partial
 from typing import cast
 
+from msgspec import structs
+
 from cortex.errors import CortexError, NotFound, Unavailable
+from cortex.memory.learned.messages import count_records
 from cortex.memory.model import ForgetReceipt
 from cortex.ops.context import Context
 from cortex.ops.erasure import places, plan, report, scrub
@@ -117,6 +121,8 @@ async def erase_for_user(ctx: Context, request: ForgetFacts, more_ids: Sequence[
     erasure = await plan.make_plan(await open_stores(ctx), request)
     if more_ids:
         erasure.parts.insert(0, await erasure.stores.local[0].plan_selected(request, list(more_ids)))
+    selected = {fact_id for part in erasure.parts for fact_id in part.ids}
+    records = await ctx.database.read(partial(count_records, fact_ids=selected))
     await places.apply(erasure)
     if request.wait:
         await scrub.sweep_or_raise(ctx)
@@ -130,4 +136,5 @@ async def erase_for_user(ctx: Context, request: ForgetFacts, more_ids: Sequence[
                 f"the user is erased on this machine, but {peer} may have more of their facts: {result.message}",
                 "erase again when syncing works",
             )
-    return report.build_bulk_receipt(erasure.outcome, request)
+    receipt = report.build_bulk_receipt(erasure.outcome, request)
+    return structs.replace(receipt, facts=receipt.facts - records)  # a user's view never shows them

@@ -1,7 +1,8 @@
 """The operations that erase a conversation or old messages. Each is a `forget_many` in the view of a user.
 
 An erasure takes the facts that were learned from a message with it, on every machine. To be kept, they are flagged
-first. They hold no quote, only their message's id.
+first. They hold no quote, only their message's id. Another process or machine may be learning from a message at the
+same time, so such a message also leaves a keep record. A later erasure without `keep_learned` erases that record too.
 """
 
 from collections.abc import AsyncIterator
@@ -10,7 +11,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Annotated, ClassVar
 
-from msgspec import Meta
+from msgspec import UNSET, Meta, UnsetType
 
 from cortex.base import limits, times
 from cortex.base.request_base import Instant, LastInstant
@@ -22,16 +23,18 @@ from cortex.ledger.chain import LogAppender
 from cortex.memory import lookup
 from cortex.memory.application_data import MESSAGE_TYPE
 from cortex.memory.erasure import select_unerased
-from cortex.memory.learned.messages import map_learned, omit_kept
+from cortex.memory.learned.messages import find_original_id, list_unread_ids, map_learned, omit_kept
 from cortex.memory.messages import queries, rules
 from cortex.memory.model import Unscrubbed
 from cortex.memory.state_records import HUB_INFO
+from cortex.memory.time_view import compute_effective_now
 from cortex.ops import fields
 from cortex.ops.context import Context
-from cortex.ops.erasure import scrub
+from cortex.ops.erasure import commands, scrub
 from cortex.ops.erasure.operations import erase_for_user
 from cortex.ops.erasure.requests import ForgetFacts, ForgottenFacts
-from cortex.ops.facts import replacing, selection
+from cortex.ops.facts import replacing, selection, write
+from cortex.ops.facts.learned_messages import build_record
 from cortex.ops.facts.threads import require_user
 from cortex.ops.journal import Command
 from cortex.ops.operation import Order, Request
@@ -63,21 +66,22 @@ class LearnedFactsKept(Command[None], frozen=True, kw_only=True, tag="learned_fa
 class ForgetMessages(Request[ForgottenFacts], frozen=True, kw_only=True):
     """Permanently erase a user's conversation or old messages."""
 
-    thread: fields.Thread | None = None
-    before: SentBefore | None = None
+    # These refuse null, so that a caller's missing value cannot widen the erasure.
+    thread: fields.Thread | UnsetType = UNSET
+    before: SentBefore | UnsetType = UNSET
     keep_learned: KeepLearned = False
     wait: fields.WaitForSweep = True
 
     def check(self) -> None:
-        fields.check_name("thread", self.thread)
-        if self.thread is None and self.before is None:
+        fields.check_name("thread", self.thread or None)
+        if self.thread is UNSET and self.before is UNSET:
             raise Invalid("no messages were selected", 'pass `thread` or `before`; `before="now"` selects them all')
 
     def to_erasure(self) -> ForgetFacts:
-        if self.before is None:
-            return ForgetFacts(thread=self.thread, yes=True, wait=self.wait)
+        if self.before is UNSET:
+            return ForgetFacts(thread=self.thread or None, yes=True, wait=self.wait)
         until = LastInstant(times.from_micros(times.to_micros(max(self.before, _EARLIEST)) - 1))
-        return ForgetFacts(thread=self.thread, types=[MESSAGE_TYPE], until=until, yes=True, wait=self.wait)
+        return ForgetFacts(thread=self.thread or None, types=[MESSAGE_TYPE], until=until, yes=True, wait=self.wait)
 
 
 @selection.bulk_removal(
@@ -185,7 +189,9 @@ async def _sync_first(ctx: Context) -> AsyncIterator[None]:
 async def _erase_messages(ctx: Context, request: ForgetMessages) -> ForgottenFacts:
     erasure = request.to_erasure()
     if not request.keep_learned:
-        read = partial(queries.list_kept_ids, project=ctx.caller.project, thread=request.thread, before=request.before)
+        read = partial(
+            queries.list_kept_ids, project=ctx.caller.project, thread=erasure.thread, before=request.before or None
+        )
         return await erase_for_user(ctx, erasure, await ctx.database.read(read))
     if ids := await selection.select_ids(ctx, erasure):
         await selection.check_bulk_removal(ctx, confirmed=True)
@@ -200,5 +206,28 @@ async def _erase_messages(ctx: Context, request: ForgetMessages) -> ForgottenFac
                 f"an older or unreachable member may erase the learned facts: {', '.join(members)}",
                 "upgrade or start it, then try again",
             )
+        records = await ctx.database.read(partial(_build_keep_records, ctx=ctx, ids=ids))
         await ctx.journal.commit(LearnedFactsKept(actor=ctx.caller.actor, at=ctx.now(), message_ids=tuple(ids)))
+        for start in range(0, len(records), commands.ERASE_BATCH_FACTS):
+            batch = records[start : start + commands.ERASE_BATCH_FACTS]
+            await ctx.journal.commit(write.decide_all(ctx, batch, allow_secret=False))
     return await erase_for_user(ctx, erasure)
+
+
+def _build_keep_records(tx: Tx, ctx: Context, ids: list[str]) -> list[write.NewFact]:
+    """Build a record for each message that can still be learned from. A peer may not know that one was read."""
+    if not commands.is_synced(tx):
+        unread = set(list_unread_ids(tx, ctx.caller.project, compute_effective_now(tx, ctx.now())))
+        ids = [one for one in ids if one in unread]
+    records = []
+    for message in (lookup.get_current(tx, one) for one in select_unerased(tx, ids)):
+        meta = message.meta or {}
+        if message.retired_at is None and meta.get("role") == "user":
+            kept = {
+                rules.KEPT: rules.digest_thread(message.thread or ""),
+                rules.SENT_AT: message.valid_from,
+                rules.EDITED_AT: meta.get(rules.EDITED_AT),
+            }
+            key = rules.KEEP_RECORD_PREFIX + find_original_id(tx, message.id)
+            records.append(build_record("Learned facts are kept", key, kept))
+    return records

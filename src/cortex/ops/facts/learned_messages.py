@@ -225,15 +225,19 @@ def _was_dismissed(tx: Tx, ctx: Context, text: str, message: Fact) -> bool:
 
 
 def _build_progress(read: list[str], refused: dict[str, int]) -> NewFact:
-    """Build the record of the messages read. It ended long ago, so no search or briefing finds it."""
     meta: dict[str, object] = {messages.READ: read}
     if refused:
         meta[messages.REFUSED] = refused
+    return build_record("Read by a model", f"read {read[0]}", meta)
+
+
+def build_record(content: str, key: str, meta: dict[str, object]) -> NewFact:
+    """Build a record about messages. It ended long ago, so no search or briefing finds it."""
     return NewFact(
-        content="Read by a model",
+        content=content,
         type=PROGRESS_TYPE,
         tags=[PROGRESS_TYPE],
-        key=f"read {read[0]}",
+        key=key,
         meta=meta,
         valid_from=Instant("1971-01-01T00:00:00.000001Z"),
         valid_until=Deadline("1971-01-01T00:00:00.000002Z"),

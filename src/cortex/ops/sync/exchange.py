@@ -10,13 +10,15 @@ import msgspec
 from cortex.base import metrics
 from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system.files import stat_or_none
+from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx
-from cortex.errors import Invalid, Unavailable
+from cortex.errors import Conflict, Invalid, Unavailable
 from cortex.ledger.exchange import heads, messages
 from cortex.ledger.exchange.foreign_log import CheckedRange
 from cortex.ledger.exchange.heads import Comparison
 from cortex.ledger.exchange.messages import LogRange, SyncMessage
 from cortex.memory.erasure import list_unscrubbed
+from cortex.memory.messages.queries import list_kept_ids
 from cortex.memory.replication import erasures, intake, outgoing, reasons, validation
 from cortex.ops.context import Context
 from cortex.ops.erasure import received
@@ -70,6 +72,7 @@ class ExchangeSide:
     def __init__(self, ctx: Context, node: str, peer: str, *, member: bool, is_hub: bool = False) -> None:
         # A hub that has a hub leaves the follow-ups to it.
         self._follows_up = is_hub and stat_or_none(ctx.settings.hub_file) is None
+        self._is_hub = is_hub
         self._ctx = ctx
         self._node = node
         self._peer = peer
@@ -129,11 +132,15 @@ class ExchangeSide:
             await ctx.database.write(lambda tx: outgoing.seal_own_log(tx, ctx.node_key, at=at, actor=self.actor))
 
         def read(tx: Tx) -> SyncMessage:
+            ranges = outgoing.read_ranges(tx, starts)
+            # A device of any version leaves the learned facts to its hub.
+            if theirs is not None and not theirs.keeps_learned and not self._is_hub:
+                _protect_kept_facts(tx, ranges, self._peer)
             return SyncMessage(
                 node=self._node,
                 at=at,
                 have=heads.read_heads(tx),
-                logs=outgoing.read_ranges(tx, starts),
+                logs=ranges,
                 reasons=self._missing.take_next_ids(tx) if self._missing else [],
                 reason_texts=reasons.read_reasons(tx, theirs.reasons) if self._missing and theirs else {},
                 forks=self.result.forked,
@@ -224,6 +231,16 @@ class ExchangeSide:
         at = ctx.now()
         for origin in await ctx.database.write(lambda tx: heads.record_forks(tx, self._peer, new, healed, at)):
             ctx.alerts.report_findings("sync", "transactions", origin, ["SPLIT_VIEW"])
+
+
+def _protect_kept_facts(tx: Tx, ranges: list[LogRange], peer: str) -> None:
+    """Refuse to send the erasures of a user who has kept facts. An older peer would erase those on all machines."""
+    projects = {str(leaf.project) for part in ranges for leaf in part.leaves if leaf.kind == "erase"}
+    if any(list_kept_ids(tx, project, None, None) for project in filter(is_user_project, projects)):
+        raise Conflict(
+            f"cannot sync with {peer}: its version of Cortex would erase the facts that `keep_learned` has kept",
+            f"upgrade {peer}",
+        )
 
 
 async def _scrub_received(ctx: Context) -> None:

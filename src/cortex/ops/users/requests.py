@@ -3,7 +3,7 @@
 from typing import Annotated, Any, ClassVar, Literal
 
 import msgspec
-from msgspec import Meta, structs
+from msgspec import UNSET, Meta, UnsetType, structs
 
 from cortex.base import limits
 from cortex.base.request_base import R, Request
@@ -228,8 +228,8 @@ class EraseUserMessages(NarrowedRequest[ForgottenFacts], frozen=True, kw_only=Tr
 
     general = ForgetMessages
 
-    thread: fields.Thread | None = None
-    before: SentBefore | None = None
+    thread: fields.Thread | UnsetType = UNSET
+    before: SentBefore | UnsetType = UNSET
     keep_learned: KeepLearned = False
     wait: fields.WaitForSweep = True
 
