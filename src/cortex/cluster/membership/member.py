@@ -118,6 +118,9 @@ class ClusterMember:
         current = status.build_status(peers.roster, peers.own, peers.contacts)
         version = None if self._etcd_status is None else self._etcd_status.version
         warnings = [*current.warnings, *(program.list_version_warnings(version) if version else [])]
+        reachable = {member.node for member in current.members if member.reachable}
+        failed = [peer for peer in self._sync.list_peer_states() if peer.error and peer.name in reachable]
+        warnings += [f"the last sync of facts with {peer.name} failed: {peer.error}" for peer in failed]
         if self._expiry.timestamp() - time.time() < EXPIRY_WARNING_SECONDS:
             warnings.append(f"the certificates expire on {self._expiry:%Y-%m-%d}: see docs/guides/cluster.md")
             current = structs.replace(current, state="degraded") if current.state == "ok" else current
