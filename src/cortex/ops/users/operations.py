@@ -162,7 +162,8 @@ async def _add_revisions(store: UserStore, facts: list[Fact]) -> list[Fact] | No
 async def erase(store: UserStore, request: requests.EraseUser) -> ForgottenFacts:
     """Permanently erase a user.
 
-    There is no preview. If it fails because traces may remain in the files, repeating it finishes the work.
+    There is no preview. If it fails because traces may remain in the files, repeating it finishes the work. To erase
+    only a conversation or old messages, use `/v1/users/erase/messages`.
     """
     return await store.call(ForgetFacts(whole_project=True, yes=True, wait=request.wait))
 
