@@ -41,9 +41,9 @@ R = TypeVar("R", bound=Struct)
 Time = str | datetime
 
 
-def _drop_unset(fields: dict[str, Any]) -> dict[str, Any]:
-    """Drop the arguments that are None, so that they take the request's defaults."""
-    return {{name: value for name, value in fields.items() if value is not None and name != "self"}}
+def _drop_unset(fields: dict[str, Any], *strict: str) -> dict[str, Any]:
+    """Drop the arguments that are None, so that they take the request's defaults. The `strict` ones refuse None."""
+    return {{name: value for name, value in fields.items() if (value is not None or name in strict) and name != "self"}}
 
 
 def _make_request(operation: str, fields: dict[str, Any]) -> Request[R]:
@@ -195,11 +195,9 @@ def render_method(operation: Operation, used: dict[str, set[str]]) -> str:
 def render_body(operation: Operation, used: dict[str, set[str]]) -> str:
     if operation in MEMORY_OPERATIONS:
         record_import(used, operation.request)
-        arguments = "**_drop_unset(locals())" if operation.request.__struct_fields__ else ""
         fields = msgspec.structs.fields(operation.request)
-        # These fields refuse None, so it must reach them.
-        if strict := [f"{field.name!r}: {field.name}" for field in fields if field.default is msgspec.UNSET]:
-            arguments += f" | {{{', '.join(strict)}}}"
+        strict = "".join(f", {field.name!r}" for field in fields if field.default is msgspec.UNSET)
+        arguments = f"**_drop_unset(locals(){strict})" if fields else ""
         call = f"await self.call({operation.request.__name__}({arguments}))"
         return f"return ({call}).{operation.returns}" if operation.returns else f"return {call}"
     call = f"await self.call(_make_request({operation.name!r}, locals()))"

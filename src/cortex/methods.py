@@ -168,9 +168,9 @@ R = TypeVar("R", bound=Struct)
 Time = str | datetime
 
 
-def _drop_unset(fields: dict[str, Any]) -> dict[str, Any]:
-    """Drop the arguments that are None, so that they take the request's defaults."""
-    return {name: value for name, value in fields.items() if value is not None and name != "self"}
+def _drop_unset(fields: dict[str, Any], *strict: str) -> dict[str, Any]:
+    """Drop the arguments that are None, so that they take the request's defaults. The `strict` ones refuse None."""
+    return {name: value for name, value in fields.items() if (value is not None or name in strict) and name != "self"}
 
 
 def _make_request(operation: str, fields: dict[str, Any]) -> Request[R]:
@@ -601,7 +601,7 @@ class Methods:
 
         The facts that were learned from them are erased too, unless `keep_learned` is set. There is no preview.
         """
-        return await self.call(ForgetMessages(**_drop_unset(locals()) | {"thread": thread, "before": before}))
+        return await self.call(ForgetMessages(**_drop_unset(locals(), "thread", "before")))
 
     async def expire_messages(
         self, before: Time, *, prefix: str | None = None, keep_learned: bool | None = None, wait: bool | None = None
