@@ -7,17 +7,19 @@ holds no signature for a shorter chain.
 
 import hashlib
 from collections.abc import Iterable, Iterator, Sequence
+from functools import lru_cache
 from typing import Any, NamedTuple
 
 import msgspec
 
-from cortex.db.connect import Tx, query_integer, query_value
+from cortex.db.connect import Tx, query_value
 from cortex.errors import Corrupt, Invalid
 from cortex.ledger import chain, checkpoint
 from cortex.ledger.findings import Findings
 from cortex.ledger.node_key import NodeKey
 
 _HEADER = "cortex-attribution/v1"
+_SIZE_DIGITS_MAX = 19
 _CODE = "KEY_RECORD"
 _COLUMNS = "seq, origin, first, last, entry_hash, key_id, key_name, synced"
 # A record no longer applies if `cluster rejoin` has replaced its entries.
@@ -26,6 +28,10 @@ SELECT a.first, a.last, a.key_id, a.key_name, a.synced FROM attribution AS a
 WHERE a.origin = ?1 AND a.last >= ?2 AND a.entry_hash = (
     SELECT t.hash FROM ledger_log AS l JOIN transactions AS t ON t.log = l.id WHERE l.origin = ?1 AND t.idx = a.last)
 ORDER BY a.last"""
+_APPEND_STATE = (
+    "SELECT attribution_head, (SELECT origin FROM ledger_log WHERE active = 1),"
+    " (SELECT ifnull(max(seq), 0) FROM attribution) FROM file_state"
+)
 
 
 class UsedKey(NamedTuple):
@@ -60,13 +66,16 @@ def append(tx: Tx, spans: Sequence[KeySpan], node_key: NodeKey) -> None:
     """Record spans of stored entries and sign the new head. The active log must belong to `node_key`."""
     if not spans:
         return
+    state: Any = tx.execute(_APPEND_STATE).fetchone()
+    note, origin, last_seq = state
+    signer = node_key.load_signer(origin)
     try:
-        size, hashed = _read_head(tx)
+        size, hashed = _recognize_head(note, signer) or _read_head(tx)
     except (Corrupt, Invalid):
         # Allow the write, but break the chain for good, so that the new signature does not hide the tampering.
         size = 0
         hashed = "broken"
-    size = max(size, query_integer(tx, "SELECT ifnull(max(seq), 0) FROM attribution"))
+    size = max(size, last_seq)
     for span in _merge_adjacent(spans):
         entry_hash = query_value(
             tx,
@@ -77,9 +86,25 @@ def append(tx: Tx, spans: Sequence[KeySpan], node_key: NodeKey) -> None:
         row = (size, span.origin, span.first, span.last, entry_hash, span.key.id, span.key.name, int(span.key.synced))
         tx.execute(f"INSERT INTO attribution ({_COLUMNS}) VALUES (?, ?, ?, ?, ?, ?, ?, ?)", row)
         hashed = _extend_chain(hashed, row)
-    signer = node_key.load_signer(str(query_value(tx, "SELECT origin FROM ledger_log WHERE active = 1")))
-    note = checkpoint.sign_text(f"{_HEADER} {size} {hashed}\n", signer)
-    tx.execute("UPDATE file_state SET attribution_head = ?", (note,))
+    tx.execute("UPDATE file_state SET attribution_head = ?", (_sign_head(ChainHead(size, hashed), signer),))
+
+
+@lru_cache(maxsize=1)  # the next append starts from this head, unless another process writes first
+def _sign_head(head: ChainHead, signer: checkpoint.Signer) -> str:
+    return checkpoint.sign_text(f"{_HEADER} {head.size} {head.hash}\n", signer)
+
+
+def _recognize_head(note: str | None, signer: checkpoint.Signer) -> ChainHead | None:
+    """Return the note's head if `signer` signed it. Ed25519 is deterministic, and signing is faster than verifying."""
+    head = _parse_head((note or "").partition("\n")[0])
+    return head if head is not None and _sign_head(head, signer) == note else None
+
+
+def _parse_head(text: str) -> ChainHead | None:
+    match text.split():
+        case [header, size, hashed] if header == _HEADER and size.isdecimal() and len(size) <= _SIZE_DIGITS_MAX:
+            return ChainHead(int(size), hashed)
+    return None
 
 
 def list_spans(tx: Tx, origin: str, first: int, last: int) -> Iterator[KeySpan]:
@@ -140,10 +165,10 @@ def _read_head(tx: Tx) -> ChainHead:
         return ChainHead()
     signers = {line.name for line in checkpoint.split_note(str(note))[1]}
     vkey = next((log.vkey for log in _list_own_logs(tx) if log.origin in signers), None)
-    match checkpoint.verify_text(str(note), [vkey] if vkey else []).split():
-        case [header, size, hashed] if header == _HEADER and size.isdecimal():
-            return ChainHead(int(size), hashed)
-    raise Corrupt("the signed text is not the head of the API key records", chain.EDITED)
+    head = _parse_head(checkpoint.verify_text(str(note), [vkey] if vkey else []))
+    if head is None:
+        raise Corrupt("the signed text is not the head of the API key records", chain.EDITED)
+    return head
 
 
 def _list_own_logs(tx: Tx) -> Iterator[chain.LogState]:

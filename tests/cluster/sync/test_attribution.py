@@ -104,6 +104,8 @@ def test_the_hub_records_the_devices_key_and_passes_it_on(sites: Sites, hub: Sit
         "INSERT INTO attribution SELECT 4, origin, 0, last, entry_hash, 'a', 'b', 0 FROM attribution LIMIT 1",
         "UPDATE file_state SET attribution_head = NULL",
         "DELETE FROM attribution; UPDATE file_state SET attribution_head = 'none'",
+        "UPDATE file_state SET attribution_head = substr(attribution_head, 1, instr(attribution_head, char(10)))",
+        "UPDATE file_state SET attribution_head = replace(attribution_head, ' 3 ', ' ' || hex(zeroblob(3000)) || ' ')",
         "DELETE FROM attribution WHERE seq = 3; UPDATE file_state SET attribution_head = replace(attribution_head, ' 3 ', ' 2 ')",
     ],
 )
@@ -129,6 +131,14 @@ def test_removing_records_and_head_is_found_against_the_last_verification(
     assert findings(hub, incremental=incremental) == ["KEY_RECORD"]
 
 
+def test_a_write_does_not_verify_its_own_nodes_signature(hub: Site, key: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    with monkeypatch.context() as patch:
+        patch.delattr(checkpoint, "verify_text")
+        send(hub, key, "POST", "/v1/facts", content="later")
+
+    assert findings(hub) == []
+
+
 def test_a_device_cannot_sign_the_hubs_records(hub: Site, laptop: Site) -> None:
     laptop.store("a fact")
     laptop.sync()
@@ -137,6 +147,9 @@ def test_a_device_cannot_sign_the_hubs_records(hub: Site, laptop: Site) -> None:
 
     edit(hub, "UPDATE file_state SET attribution_head = ?", checkpoint.sign_text(text, signer))
 
+    assert findings(hub) == ["KEY_RECORD"]
+    laptop.store("a later fact")
+    laptop.sync()
     assert findings(hub) == ["KEY_RECORD"]
 
 
