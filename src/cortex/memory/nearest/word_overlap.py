@@ -4,7 +4,6 @@ Each word is looked up in a limited number of recent facts, so the cost does not
 """
 
 import math
-from collections import defaultdict
 from collections.abc import Iterable
 from typing import Any
 
@@ -12,7 +11,7 @@ import msgspec
 
 from cortex.db.connect import Tx
 from cortex.memory.nearest import subjects
-from cortex.retrieval.index import full_text, small_projects, unspaced
+from cortex.retrieval.index import full_text, shared_words, small_projects, unspaced
 from cortex.retrieval.index.stemming import stem_word
 from cortex.retrieval.index.vector_query import VectorFilter
 
@@ -100,29 +99,18 @@ def _read_all(tx: Tx, projects: tuple[int, ...], narrow: VectorFilter) -> list[t
 
 def _read_candidates(tx: Tx, words: list[str], narrow: VectorFilter) -> list[tuple[int, str]]:
     """Return the ids and texts of the facts with the highest density of matching words. Rare words count more."""
-    weights: dict[int, float] = defaultdict(float)
     # Long words are usually rarer.
-    for word in sorted(words, key=lambda word: (word not in subjects.CHOICES, -len(word), word))[:_WORDS_LOOKED_UP]:
-        query = full_text.match_word(" ".join(subjects.list_alternatives(word)), narrow.projects)
-        if query is None:
-            continue
-        row: Any = tx.execute(_LATEST_WITH_WORD, (query,)).fetchone()
-        rows = msgspec.json.decode(row[0])
-        weight = math.log(1 + _FACTS_PER_WORD / (len(rows) or 1))
-        for row_id in rows:
-            weights[row_id] += weight
+    chosen = sorted(words, key=lambda word: (word not in subjects.CHOICES, -len(word), word))[:_WORDS_LOOKED_UP]
+    alternatives = [" ".join(subjects.list_alternatives(word)) for word in chosen]
+    weights = shared_words.weigh_rows(tx, alternatives, narrow.projects, rows_per_word=_FACTS_PER_WORD)
     best = sorted(weights, key=weights.__getitem__, reverse=True)[:_CANDIDATES_FILTERED]
+    # The rows are sorted before they are filtered, so that the filter runs only until enough have passed.
     candidates: list[Any] = tx.execute(
-        f"SELECT id, substr(content, 1, {COMPARED_CHARS}) FROM revision WHERE id IN (SELECT r.id"
-        " FROM json_each(:weights) AS j CROSS JOIN revision AS r ON r.id = CAST(j.key AS INTEGER)"
-        f" CROSS JOIN project AS p ON p.id = r.project_id WHERE {narrow.sql}"
-        f" ORDER BY j.value * j.value / octet_length(r.content) DESC, r.id DESC LIMIT {_CANDIDATES_COMPARED})",
+        f"SELECT r.id, substr(r.content, 1, {COMPARED_CHARS}) FROM (SELECT r.id,"
+        " j.value * j.value / octet_length(r.content) AS density FROM json_each(:weights) AS j"
+        " CROSS JOIN revision AS r ON r.id = CAST(j.key AS INTEGER) ORDER BY density DESC, r.id DESC LIMIT -1) AS dense"
+        " CROSS JOIN revision AS r ON r.id = dense.id CROSS JOIN project AS p ON p.id = r.project_id"
+        f" WHERE {narrow.sql} ORDER BY dense.density DESC, dense.id DESC LIMIT {_CANDIDATES_COMPARED}",
         {**narrow.bindings, "weights": msgspec.json.encode({row_id: weights[row_id] for row_id in best}).decode()},
     ).fetchall()
     return candidates
-
-
-_LATEST_WITH_WORD = (
-    "SELECT json_group_array(rowid) FROM (SELECT rowid FROM revision_fts WHERE revision_fts MATCH ?"
-    f" ORDER BY rowid DESC LIMIT {_FACTS_PER_WORD})"
-)
