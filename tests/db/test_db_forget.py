@@ -13,6 +13,7 @@ from cortex.app import App
 from cortex.ops.facts.write import ForgetFact, NewFact, ReviseFact, StoreFact, StoreFacts
 from cortex.ops.node.database_file import ReadStatus
 from cortex.ops.node.doctor import Diagnose
+from cortex.retrieval.index import full_text
 
 pytestmark = pytest.mark.slow
 
@@ -84,6 +85,28 @@ def test_long_facts_leave_no_words_in_index_page_separators(path: Path) -> None:
             asyncio.run(app.call(ForgetFact(id=fact_id)))
 
         assert _find_remaining(path, SECRET) == []
+
+
+def test_a_fact_leaves_no_words_in_half_merged_segments(path: Path) -> None:
+    chance = random.Random(1)
+    with memory(path) as app:
+        gone = []
+        for number in range(full_text.MERGE_ONE_IN):
+            word = SECRET if number % 2 else "zzother"
+            ids = _store(app, NewFact(content=" ".join(f"{word}{chance.randint(0, 10**6)}" for _ in range(1_000))))
+            gone += ids if word == SECRET else []
+        with closing(apsw.Connection(str(path))) as connection:
+            removed_pages = connection.execute(
+                "SELECT count(*) FROM revision_fts_idx LEFT JOIN revision_fts_data ON id = (segid << 37) + (pgno >> 1)"
+                " WHERE block IS NULL"
+            ).get
+        assert removed_pages > 0
+
+        for fact_id in gone:
+            asyncio.run(app.call(ForgetFact(id=fact_id)))
+
+        assert _find_remaining(path, SECRET) == []
+        assert asyncio.run(app.call(Diagnose())).ok
 
 
 def test_every_revision_of_a_forgotten_fact_is_gone(path: Path) -> None:

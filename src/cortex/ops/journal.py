@@ -20,6 +20,7 @@ from cortex.ops.node_state import hub_state
 from cortex.ops.node_state.api_key_records import KeysChanged
 from cortex.ops.node_state.removed_member import MemberRemoved, is_removed
 from cortex.ops.permissions import ACTING_KEY
+from cortex.retrieval.index import full_text
 from cortex.settings import Settings
 from cortex.votes import apply
 from cortex.votes import checkpoint_signing as votes_signing
@@ -295,6 +296,8 @@ class _LedgerWriter:
             return
         change_versions.mark_changed(self._tx, self._altered)
         change_versions.mark_added(self._tx, self._added - self._altered)
+        if self._added and self._log.opened.size % full_text.MERGE_ONE_IN == 0:
+            full_text.merge_segments(self._tx)
         state = self._log.flush(self._tx)
         attribution.append(self._tx, self._spans, self._key)
         if state.seen is not None:

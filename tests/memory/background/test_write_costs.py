@@ -1,8 +1,10 @@
 """The work that writes cause, counted in commits, statements and embedded texts."""
 
+import itertools
 import threading
 from collections.abc import Sequence
 from contextlib import closing
+from types import SimpleNamespace
 from typing import Any
 
 import apsw
@@ -11,7 +13,8 @@ import pytest
 
 from cortex.base.user_projects import make_user_project
 from cortex.memory.application_data import ITEM_TYPE
-from cortex.memory.background import embed_lock
+from cortex.memory.background import embed_lock, semantic_index
+from cortex.memory.background.link_schedule import LinkThread
 from cortex.requests import NewFact, SearchFacts, StoreFacts
 from cortex.retrieval.embed.stub import WordEmbedder
 from cortex.retrieval.index import vector_segments, vector_store
@@ -69,6 +72,32 @@ def test_a_store_runs_few_statements(statements: list[str], memory_factory: Memo
     memory.store("The gateway retries failed payments twice", compare=False)
 
     assert 10 < len(statements) <= 32
+
+
+def test_single_stores_leave_few_index_segments(memory_factory: MemoryFactory) -> None:
+    memory = stop_threads(memory_factory())
+    counts = []
+    with closing(memory.sql()) as tx:
+        for number in range(40):
+            memory.store(f"Invoice {number} was sent", compare=False)
+            counts.append(tx.execute("SELECT count(DISTINCT segid) FROM revision_fts_idx").get)
+
+    assert max(counts) <= 11
+
+
+@pytest.mark.parametrize(("per_second", "rest"), [(10, 0.5), (100, 0.2), (1_000, 0.1)])
+def test_a_busy_server_extracts_about_twenty_stores_together(
+    memory_factory: MemoryFactory, monkeypatch: pytest.MonkeyPatch, per_second: int, rest: float
+) -> None:
+    index = stop_threads(memory_factory()).app.context.semantic_index
+    monkeypatch.setattr(LinkThread, "is_busy", True)
+    monkeypatch.setattr(semantic_index, "time", SimpleNamespace(monotonic=itertools.count().__next__))
+    index._choose_extraction_rest()
+
+    for _ in range(per_second):
+        index.on_commit()
+
+    assert index._choose_extraction_rest() == pytest.approx(rest)
 
 
 def test_entities_and_vectors_share_a_commit(statements: list[str], memory_factory: MemoryFactory) -> None:

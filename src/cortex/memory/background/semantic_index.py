@@ -42,8 +42,9 @@ EXTRACT_BEFORE_READ_SECONDS = 5
 # longer, because a graph query extracts pending entities itself.
 EMBED_REST_SECONDS = 0.05
 EXTRACT_REST_SECONDS = 0.5
-# On a busy server, a long rest would collect enough work to delay requests.
-BUSY_REST_SECONDS = 0.1
+# On a busy server, a long rest could collect enough work to delay requests. It aims at this many commits for a round.
+BUSY_ROUND_COMMITS = 20
+BUSY_REST_SECONDS_MIN = 0.1
 REFUSED_MAX = 1_000
 EMBED_BEFORE_SEARCH_BYTES = 64 << 10
 # A search stops waiting for the embedder this long after its time for pending texts has run out.
@@ -103,6 +104,8 @@ class SemanticIndex:
         self._has_embedded = False
         # Whether the indexing thread had an embedder in its last round.
         self._has_embedder = True
+        # The time and the number of commits at the start of the last round without an embedder.
+        self._last_extraction = time.monotonic(), 0
         # Looking for gaps reads every segment, so it is done only at the start and after packing or deleting some.
         self._may_have_gaps = True
         # The database version at which nothing was left to embed.
@@ -402,7 +405,7 @@ class SemanticIndex:
         if not self._has_embedder:
             if had_embedder:
                 self._wake_linking()
-            self._worker.rest_seconds = BUSY_REST_SECONDS if self.linking.is_busy else EXTRACT_REST_SECONDS
+            self._worker.rest_seconds = self._choose_extraction_rest()
             return await self._run_round()
         self._worker.rest_seconds = EMBED_REST_SECONDS
         with self._embed_lock.take_turn() as has_turn:
@@ -413,6 +416,15 @@ class SemanticIndex:
         if not has_more:
             self._wake_linking()
         return has_more
+
+    def _choose_extraction_rest(self) -> float:
+        started, commits = self._last_extraction
+        now = time.monotonic()
+        self._last_extraction = now, self.commits
+        if not self.linking.is_busy:
+            return EXTRACT_REST_SECONDS
+        seconds_per_commit = (now - started) / max(1, self.commits - commits)
+        return min(max(BUSY_ROUND_COMMITS * seconds_per_commit, BUSY_REST_SECONDS_MIN), EXTRACT_REST_SECONDS)
 
     async def _run_round(
         self, stopped: Callable[[], bool] | None = None, bytes_max: int | None = None, size: int = limits.EMBED_BATCH

@@ -56,6 +56,11 @@ WINDOWS = _define_index("window_fts", "window_text", ("content", "grams"), "1.0,
 # This must match the tokenizer that the migrations declare for both indexes.
 TOKENIZER = "porter unicode61 remove_diacritics 2"
 
+# Left alone, FTS5 collects up to 16 small segments, and every 64 commits does enough merging to delay the next writes.
+# Its option `crisismerge` would keep fewer, but would also merge the largest segments in a single transaction.
+MERGE_ONE_IN = 8
+_MERGED_PAGES = 8
+
 _TERM_CHARS_MAX = 256
 # A query has many more character pairs than words.
 _PHRASES_MAX = 2 * limits.QUERY_TERMS_MAX
@@ -205,6 +210,11 @@ def remove(tx: Tx, row_id: int, index: Index = FACTS) -> None:
     # A savepoint makes FTS5 flush its buffer. Without a flush, removing and re-indexing a row under `secure-delete` can
     # leave the old words in the index.
     tx.execute("SAVEPOINT removed; RELEASE removed").fetchall()
+
+
+def merge_segments(tx: Tx) -> None:
+    """Do a small step of merging. Each commit adds a segment, and a query looks up each word in each segment."""
+    tx.execute(f"INSERT INTO {FACTS.table} ({FACTS.table}, rank) VALUES ('merge', {_MERGED_PAGES})")
 
 
 def rebuild(tx: Tx) -> None:
