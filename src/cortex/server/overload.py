@@ -16,7 +16,7 @@ _OVERLOADED = Unavailable("the server is overloaded, so it did not run the reque
 _JSON_RPC_INTERNAL_ERROR = -32603
 
 
-class Refusal:
+class OverloadResponse:
     """A response with status 503. It is encoded only once, because every refusal takes time from accepted requests."""
 
     def __init__(self, body: bytes, media_type: str) -> None:
@@ -43,8 +43,8 @@ def _encode_json_rpc_error(error: Unavailable) -> bytes:
     return msgspec.json.encode({"jsonrpc": "2.0", "id": None, "error": details})
 
 
-REST_REFUSAL = Refusal(problems.encode_problem(_OVERLOADED), problems.MEDIA_TYPE)
-_MCP_REFUSAL = Refusal(_encode_json_rpc_error(_OVERLOADED), "application/json")
+REST_REFUSAL = OverloadResponse(problems.encode_problem(_OVERLOADED), problems.MEDIA_TYPE)
+_MCP_REFUSAL = OverloadResponse(_encode_json_rpc_error(_OVERLOADED), "application/json")
 
 
 class OverloadGuard:
