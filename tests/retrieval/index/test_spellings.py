@@ -3,7 +3,8 @@
 import pytest
 
 from cortex.requests import SearchFacts
-from embedders import contents
+from cortex.retrieval.index import special_letters
+from embedders import contents, forget
 
 SPELLINGS = [
     ("Straße", "strasse"), ("Łódź", "lodz"), ("Wrocław", "Wroclaw"), ("Białołęka", "bialoleka"),
@@ -42,3 +43,45 @@ def test_new_spelling_invalidates_a_cached_result(memory):
     memory.store("Die Straße ist offen")
 
     assert len(contents(memory.call(request))) == 2
+
+
+def find_uncached(memory, query):
+    return contents(memory.call(SearchFacts(query=query, mode="text", use_cache=False)))
+
+
+@pytest.mark.parametrize("limit", ["UNSEEN_ROWS_MAX", "SCANNED_BYTES_MAX"])
+def test_special_letter_is_found_before_and_after_its_row_was_read(memory, monkeypatch, limit):
+    monkeypatch.setattr(special_letters, "SCANNED_ROWS_MAX", 1)
+    monkeypatch.setattr(special_letters, limit, 1)
+    for text in ("a plain text", "a café", "ØRESUND bridge", "another text"):
+        memory.store(text)
+
+    assert [find_uncached(memory, "oresund") for _ in range(6)] == [["ØRESUND bridge"]] * 6
+
+
+@pytest.mark.parametrize("labels", [{"tags": ["straße"]}, {"key": "straße"}], ids=["tag", "key"])
+def test_first_special_letter_may_come_from_another_process(memory, labels):
+    memory.store("a plain text")
+    assert find_uncached(memory, "strasse") == []
+
+    with memory.reopen() as other:
+        other.store("closed on Monday", **labels)
+
+    assert find_uncached(memory, "strasse") == ["closed on Monday"]
+
+
+def test_special_letter_is_found_in_the_row_of_a_forgotten_fact(memory):
+    memory.store("a plain text")
+    last = memory.store("another text")
+    assert find_uncached(memory, "strasse") == []
+
+    forget(memory, last.id)
+    memory.store("Die Straße ist offen")
+
+    assert find_uncached(memory, "strasse") == ["Die Straße ist offen"]
+
+
+def test_only_the_letters_in_the_database_are_looked_up(memory):
+    memory.store("Die Straße zum Café")
+
+    assert memory.run(memory.app.context.database.read(lambda tx: special_letters.list_possible(tx, None, 1))) == {"ß"}

@@ -14,7 +14,7 @@ import msgspec
 
 from cortex.db.connect import Tx
 from cortex.memory.change_versions import Versions
-from cortex.retrieval.index import spellings, stemming
+from cortex.retrieval.index import special_letters, spellings, stemming
 
 # The summary is updated on the event loop, so an update reads only a few short facts.
 ROWS_MAX = 16
@@ -71,7 +71,7 @@ def list_result_triggers(query: str, hit_ids: Iterable[str]) -> tuple[str, ...] 
 
 def _read_triggers(tx: Tx, projects: tuple[str, ...], after: int) -> dict[str, int] | None:
     rows: list[Any] = tx.execute(_ADDED, (msgspec.json.encode(projects).decode(), after)).fetchall()
-    if len(rows) > ROWS_MAX or any(text is None or spellings.has_special_letter(text) for _, text in rows):
+    if len(rows) > ROWS_MAX or any(text is None or special_letters.contains_any(text) for _, text in rows):
         return None
     triggers: dict[str, int] = {}
     for row, text in sorted(rows):

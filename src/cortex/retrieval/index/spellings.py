@@ -7,40 +7,20 @@ the query instead of the index. That keeps writes cheap and adds no data to eras
 import re
 import unicodedata
 from collections.abc import Iterator
-from contextlib import closing
-from typing import Any
 
 from msgspec import structs
 
-from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.db.connect import Tx
-from cortex.retrieval.index import full_text, small_projects
+from cortex.retrieval.index import full_text, special_letters
 from cortex.retrieval.index.full_text import Query
+from cortex.retrieval.index.special_letters import ASCII_FORMS
 
 # Limits on the number of words to respell, their length, and the spellings per word.
 WORDS_MAX = 16
 WORD_CHARS_MAX = 40
 SPELLINGS_MAX = 8
-# Projects below these sizes are first scanned for special letters.
-SCANNED_ROWS_MAX = 750
-SCANNED_ROWS_PER_TERM = 200
-SCANNED_BYTES_MAX = 512 << 10
 
-# Each letter with the ways to write it in ASCII, the usual one first.
-_LETTERS = {
-    "ß": ("ss",), "ł": ("l",), "ø": ("o", "oe"), "æ": ("ae",), "œ": ("oe",), "đ": ("d", "dj"), "ð": ("d",),
-    "þ": ("th",), "ı": ("i",), "ħ": ("h",),
-}  # fmt: skip
-_TO_ASCII = [str.maketrans({letter: forms[which] for letter, forms in _LETTERS.items()}) for which in (0, -1)]
-_PAIRS = [(form, letter) for letter, forms in _LETTERS.items() for form in forms]
-# The letters in both cases, and those of them that have an accent.
-_SPECIAL_LETTER = compile_lazily(f"[{''.join(_LETTERS)}ẞŁØÆŒĐÐÞĦǢǣǼ-ǿ]")
-# The indexed texts that are not plain ASCII, and NULL for each that is too long to check.
-_NOT_ASCII = (
-    "SELECT iif(octet_length(r.content) > :bytes_max, NULL, concat(r.content, r.key, r.tags))"
-    f" FROM {small_projects.REVISIONS} WHERE octet_length(r.content) > :bytes_max OR "
-    + " OR ".join(f"length(r.{name}) <> octet_length(r.{name})" for name in ("content", "key", "tags"))
-)
+_TO_ASCII = [str.maketrans({letter: forms[which] for letter, forms in ASCII_FORMS.items()}) for which in (0, -1)]
 _CAMEL_CASE = re.compile(r"(?<![^\W_])[A-Z]*[a-z][a-z0-9]*[A-Z][A-Za-z0-9]*(?![^\W_])")
 
 
@@ -54,11 +34,12 @@ def parse_search(tx: Tx, words: str, project_ids: tuple[int, ...] | None) -> Que
     # The stemmer also changes prefixes ("getuser" to "getus", "getkey" to "getkei"). Append an e, so that it strips
     # only the e.
     extended = [name for name in names if _has_match(tx, parsed, f'"{name}e" * NOT "{name}"')]
-    if words.isascii() and not extended and _lacks_special_letters(tx, project_ids, len(parsed.terms)):
+    letters = special_letters.list_possible(tx, project_ids, len(parsed.terms))
+    if words.isascii() and not (extended or letters):
         return parsed
-    prefixes = [*(f"{name}e" for name in extended), *_respell(tx, parsed, parsed.prefixes)]
+    prefixes = [*(f"{name}e" for name in extended), *_respell(tx, parsed, parsed.prefixes, letters)]
     # An exact name is listed twice, so that it ranks above longer names that start with it.
-    others = [*extended, *_respell(tx, parsed, parsed.terms)]
+    others = [*extended, *_respell(tx, parsed, parsed.terms, letters)]
     phrases = [parsed.words, *(f'"{word}"' for word in others), *(f'"{prefix}" *' for prefix in prefixes)]
     return structs.replace(
         parsed, words=" OR ".join(phrases), prefixes=(*parsed.prefixes, *prefixes), spellings=tuple(others)
@@ -73,45 +54,31 @@ def list_plain_terms(words: str) -> tuple[str, ...] | None:
     return None if parsed is None or parsed.prefixes else parsed.terms
 
 
-def has_special_letter(text: str) -> bool:
-    return not text.isascii() and _SPECIAL_LETTER().search(text) is not None
-
-
-def _lacks_special_letters(tx: Tx, project_ids: tuple[int, ...] | None, terms: int) -> bool:
-    """Check whether the projects are small and have none of the letters. That is faster than a lookup per letter."""
-    rows_max = min(SCANNED_ROWS_MAX, terms * SCANNED_ROWS_PER_TERM)
-    if project_ids is None or (rows := small_projects.count_rows(tx, project_ids, rows_max)) == rows_max:
-        return False
-    bindings = {**small_projects.bind_projects(project_ids), "bytes_max": SCANNED_BYTES_MAX // max(1, rows)}
-    texts: Any = tx.execute(_NOT_ASCII, bindings)
-    with closing(texts):
-        return not any(text is None or has_special_letter(text) for (text,) in texts)
-
-
-def _respell(tx: Tx, parsed: Query, words: tuple[str, ...]) -> list[str]:
+def _respell(tx: Tx, parsed: Query, words: tuple[str, ...], letters: frozenset[str]) -> list[str]:
     if not words:
         return []
     typed = [_drop_accents(word) for word in words[:WORDS_MAX] if len(word) <= WORD_CHARS_MAX]
     plain = dict.fromkeys(word for each in typed for table in _TO_ASCII if (word := each.translate(table)).isascii())
     spellings = list(plain)
     # Usually a single lookup shows that no word has another spelling.
-    if _has_prefix(tx, parsed, [start for word in plain for start, _ in _replace_next("", word)]):
-        spellings += [spelling for word in plain for spelling in _find_spellings(tx, parsed, word)]
+    if _has_prefix(tx, parsed, [start for word in plain for start, _ in _replace_next("", word, letters)]):
+        spellings += [spelling for word in plain for spelling in _find_spellings(tx, parsed, word, letters)]
     return [word for word in dict.fromkeys(spellings) if word not in typed]
 
 
-def _find_spellings(tx: Tx, parsed: Query, word: str) -> list[str]:
+def _find_spellings(tx: Tx, parsed: Query, word: str, letters: frozenset[str]) -> list[str]:
     """Substitute special letters from left to right, as long as an indexed word has the resulting prefix."""
     candidates = [("", word)]
     for start, rest in candidates:
         if len(candidates) <= SPELLINGS_MAX:
-            candidates += [pair for pair in _replace_next(start, rest) if _has_prefix(tx, parsed, [pair[0]])]
+            candidates += [pair for pair in _replace_next(start, rest, letters) if _has_prefix(tx, parsed, [pair[0]])]
     return [start + rest for start, rest in candidates[1 : SPELLINGS_MAX + 1]]
 
 
-def _replace_next(start: str, rest: str) -> Iterator[tuple[str, str]]:
-    """For each possible special letter in `rest`, split the word just after that letter and yield both parts."""
-    for form, letter in _PAIRS:
+def _replace_next(start: str, rest: str, letters: frozenset[str]) -> Iterator[tuple[str, str]]:
+    """For each place in `rest` that may be one of the `letters`, split the word after it and yield both parts."""
+    pairs = [(form, letter) for letter, forms in ASCII_FORMS.items() if letter in letters for form in forms]
+    for form, letter in pairs:
         at = rest.find(form)
         while at >= 0:
             yield start + rest[:at] + letter, rest[at + len(form) :]
