@@ -7,12 +7,24 @@ import msgspec
 
 from cortex.db.connect import Tx
 
-# Holds the cache secret, the database-wide versions, and one version per project. Forgetting replaces the secret.
+# A result is computed again instead of being compared with more votes than this.
+VOTES_CHECKED_MAX = 200
+
+# Holds the cache secret, the epoch, the size and head of the votes log, and one version per project. Forgetting
+# replaces the secret.
 Versions: TypeAlias = tuple[Any, ...]
+_VOTES = slice(2, 4)
 
 _PROJECT = "(SELECT id || ' ' || altered || ' ' || version FROM project WHERE name = ?)"
 # A search of all projects depends on the entire database, so it uses the token that every commit changes.
 _FILE = "(SELECT commit_token FROM file_state)"
+# True if the votes log continues from a size and head with only ballots on the facts of other projects.
+_ARE_VOTES_ELSEWHERE = (
+    "SELECT (SELECT hash FROM vote_ledger WHERE id = ?1) = ?2"
+    " AND NOT EXISTS (SELECT 1 FROM vote_ledger AS l WHERE l.id > ?1 AND (l.kind <> 'vote' OR"
+    " (SELECT p.name FROM fact AS f CROSS JOIN project AS p ON p.id = f.project_id WHERE f.id = l.fact_id)"
+    " IN (SELECT value FROM json_each(?3))))"
+)
 
 
 def read_versions(tx: Tx, names: tuple[str, ...] | None) -> Versions:
@@ -22,11 +34,33 @@ def read_versions(tx: Tx, names: tuple[str, ...] | None) -> Versions:
     """
     parts = _FILE if names is None else ", ".join([_PROJECT] * len(names)) or "0"
     row = tx.execute(
-        f"SELECT l.secret, e.epoch, (SELECT head FROM vote_log), {parts} FROM answer_lock AS l, vector_epoch AS e",
+        f"SELECT l.secret, e.epoch, ifnull(v.size, 0), v.head, {parts}"
+        " FROM answer_lock AS l, vector_epoch AS e LEFT JOIN vote_log AS v",
         names or (),
     ).fetchone()
     assert row is not None, "answer_lock and vector_epoch have exactly one row each"
     return tuple(row)
+
+
+def has_new_votes(before: Versions, current: Versions) -> bool:
+    return before[_VOTES] != current[_VOTES]
+
+
+def copy_votes(before: Versions, current: Versions) -> Versions:
+    """Return the versions `before` with the current state of the votes log."""
+    return (*before[: _VOTES.start], *current[_VOTES], *before[_VOTES.stop :])
+
+
+def are_votes_elsewhere(tx: Tx, names: tuple[str, ...], before: Versions, current: Versions) -> bool:
+    """Check whether the votes log has gained only ballots that cannot change a result from these projects.
+
+    A ballot changes only its own fact's tally. Any other event, such as a change of trust, may affect every project.
+    """
+    if not 0 < current[_VOTES.start] - before[_VOTES.start] <= VOTES_CHECKED_MAX:
+        return False
+    bindings = (*before[_VOTES], msgspec.json.encode(names).decode())
+    with tx:  # one snapshot
+        return read_versions(tx, names) == current and bool(tx.execute(_ARE_VOTES_ELSEWHERE, bindings).get)
 
 
 def has_only_grown(before: Versions, current: Versions) -> bool:

@@ -2,8 +2,9 @@
 
 A result is cached with the data versions of its snapshot (memory/change_versions.py). It is reused only while the
 database has the same versions, so a write from any process invalidates it. If facts were only added and do not affect
-the result, it is revalidated and gets the new versions (recent_additions.py, memory/search/cache_revalidate.py). A
-result also expires when a fact becomes valid or invalid, and after a time limit.
+the result, it is revalidated and gets the new versions (recent_additions.py, memory/search/cache_revalidate.py). So
+is a result whose projects got none of the new votes. A result also expires when a fact becomes valid or invalid, and
+after a time limit.
 """
 
 import asyncio
@@ -108,6 +109,8 @@ class AnswerCache:
         self._secret: bytes | None = None
         self._additions: dict[tuple[str, ...], RecentAdditions] = {}
         self._trigger_count = 0
+        # The queries that are being computed, by event loop, question and versions (ops/search/cached_answers.py).
+        self.running: dict[tuple[object, bytes, Versions], asyncio.Future[CachedResult[Any] | None]] = {}
 
     def share(self, url: str) -> None:
         """Share results with other processes that use this database, through the Redis server at `url`."""
@@ -168,12 +171,17 @@ class AnswerCache:
         entry = self._entries.get(question)
         if entry is None:
             return None
-        result = entry.made
+        if entry.made.versions == current:
+            return entry.made
+        result = self._pass_votes(entry.made, projects, current)
+        entry.made = result
         if result.versions == current or result.triggers is None or result.last is None or projects is None:
             return result
         if not _can_revalidate(result, current, now):
             return result
         added = self._additions.get(projects)
+        if added is not None:
+            added.versions = change_versions.copy_votes(added.versions, current)  # votes do not affect a summary
         if added is None or not change_versions.has_only_grown(added.versions, current):
             added = self._start_additions(projects, result.versions, result.last)
         if added.versions != current:
@@ -187,6 +195,19 @@ class AnswerCache:
         else:
             entry.made = replace(result, versions=current, until=min(result.until, added.until), last=added.last)
         return entry.made
+
+    def _pass_votes(
+        self, result: CachedResult[R], projects: tuple[str, ...] | None, current: Versions
+    ) -> CachedResult[R]:
+        """Bring a result's versions past the new votes, if they are all on facts of other projects."""
+        before = result.versions
+        if projects is None or not change_versions.has_new_votes(before, current):
+            return result
+        if not self._database.try_read_now(
+            lambda tx: change_versions.are_votes_elsewhere(tx, projects, before, current)
+        ):
+            return result
+        return replace(result, versions=change_versions.copy_votes(before, current))
 
     def _start_additions(self, projects: tuple[str, ...], versions: Versions, last: int) -> "RecentAdditions":
         from cortex.memory.runtime.recent_additions import RecentAdditions  # imported late: only searches need it
@@ -290,7 +311,10 @@ class AnswerCache:
             return None
         encoded = await self.shared.get(question, current[0])
         result = None if encoded is None else _decode_result(encoded, kind)
-        if encoded is None or result is None or not _is_valid(result, current, now):
+        if encoded is None or result is None:
+            return None
+        result = self._pass_votes(result, projects, current)
+        if not _is_valid(result, current, now):
             return None
         self._insert(question, result, None, len(question) + len(encoded))
         return copy_lists(result.answer)

@@ -1,6 +1,8 @@
 """Query cache helpers for search and recall."""
 
-from collections.abc import Sequence
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import replace
 from typing import Any, TypeVar
 
 import msgspec
@@ -9,7 +11,7 @@ from msgspec import Struct, structs
 from cortex.base import times
 from cortex.memory import change_versions
 from cortex.memory.learned import opening
-from cortex.memory.runtime.answer_cache import CachedResult, Renew, compute_expiry
+from cortex.memory.runtime.answer_cache import CachedResult, Renew, compute_expiry, copy_lists
 from cortex.memory.search.time_phrases import find_expiry
 from cortex.memory.sources import FactSource, has_private_user_project
 from cortex.ops.context import Context
@@ -45,6 +47,7 @@ class CacheSlot:
         visible = (self._projects, query.filters.without_tag if others else None, reach, keeps_user)
         environment = (ctx.semantic_index.embedder.name, embedder_problem, ctx.settings.search_fusion)
         self._key = msgspec.msgpack.encode((asked, visible, versions, environment), enc_hook=encode_custom)
+        self._computed: CachedResult[Any] | None = None
 
     async def find(self, kind: type[R], renew: Renew[R]) -> R | None:
         if not self._is_usable:
@@ -53,8 +56,33 @@ class CacheSlot:
         cached = cached or await self._answers.revalidate(self._key, self._projects, self._ctx.now, renew)
         return cached or await self._answers.get_shared(self._key, self._projects, self._ctx.now(), kind)
 
+    async def compute_once(self, compute: Callable[[], Awaitable[R]]) -> R:
+        """Run `compute`, or wait for an equal request on this event loop and take the result that it passes to `put`.
+
+        Requests are equal only if they saw the same versions, so the result has every write that this caller may know
+        of. If the other request fails, is cancelled or has no result for the cache, this one runs `compute` itself.
+        """
+        answers = self._answers
+        versions = answers.read_versions(self._projects) if self._is_usable and answers.most else None
+        if versions is None:
+            return await compute()
+        # Another thread's loop may be blocked, even by this caller, so do not wait for it.
+        loop = asyncio.get_running_loop()
+        place = loop, self._key, versions
+        if running := answers.running.get(place):
+            shared: CachedResult[R] | None = await asyncio.shield(running)
+            if shared is not None and shared.since <= self._ctx.now() < shared.until:
+                return copy_lists(shared.answer)
+            return await compute()
+        answers.running[place] = loop.create_future()
+        try:
+            return await compute()
+        finally:
+            answers.running.pop(place).set_result(self._computed)
+
     def put(self, result: CachedResult[Any]) -> None:
         if self._is_usable:
+            self._computed = replace(result, answer=copy_lists(result.answer))
             self._answers.put(self._key, result, self._make_warmup_request())
 
     def _make_warmup_request(self) -> Struct | None:

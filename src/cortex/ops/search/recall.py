@@ -107,6 +107,12 @@ async def brief(ctx: Context, request: Recall) -> briefings.Briefing:
 
     if cached := await slot.find(briefings.Briefing, renew):
         return cached
+    return await slot.compute_once(lambda: _build_and_cache(ctx, request, query, slot, budget, embedder_problem))
+
+
+async def _build_and_cache(
+    ctx: Context, request: Recall, query: OpenQuery, slot: CacheSlot, budget: int, embedder_problem: str | None
+) -> briefings.Briefing:
     remote = NOTHING
     server = None
     if ctx.server is not None:
@@ -127,7 +133,7 @@ async def brief(ctx: Context, request: Recall) -> briefings.Briefing:
         return (await query.sources.read(query.filters, read))[0].answer
     # Do not cache a fallback result, because the failure may be temporary. The exception is an embedder that was
     # already known to be unavailable.
-    if used_mode == mode or embedder_problem is not None:
+    if used_mode == query.request.mode or embedder_problem is not None:
         slot.put(result)
     return result.answer
 

@@ -189,6 +189,12 @@ async def _search_cached(ctx: Context, request: SearchFacts, query: OpenQuery) -
 
     if cached := await slot.find(SearchResult, renew):
         return cached
+    return await slot.compute_once(lambda: _search_and_cache(ctx, request, query, slot, embedder_problem))
+
+
+async def _search_and_cache(
+    ctx: Context, request: SearchFacts, query: OpenQuery, slot: CacheSlot, embedder_problem: str | None
+) -> SearchResult:
     plan = await plan_search(ctx, query, None, tell=True)
     entry = await query.sources.read(
         query.filters, lambda files, now: _run_search(files, ctx, request, query, plan, now)
