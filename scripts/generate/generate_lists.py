@@ -15,6 +15,7 @@ from cortex import settings
 from cortex.dispatch.catalog import OPERATIONS
 from cortex.mcp import initialize, jsonrpc, lists
 from cortex.mcp.connection import identify_stdio
+from cortex.mcp.project import ProjectResolver
 from cortex.mcp.server import build
 from cortex.mcp.session import ClientSession
 from cortex.mcp.transports.sdk_stream import Channel
@@ -47,7 +48,7 @@ async def fetch_lists() -> dict[str, Any]:
     everything = structs.replace(
         settings.load(environ={}), mcp_tools=("all",), mcp_tool_names="underscore", mcp_structured="on"
     )
-    client = ClientSession(everything, None, None, None, connection=identify_stdio())  # type: ignore[arg-type]
+    client = ClientSession(everything, None, None, ProjectResolver(None), connection=identify_stdio())  # type: ignore[arg-type]
     channel = Channel(deliver)
     serving = asyncio.create_task(channel.run(build(lambda _calling: client)))
     for method in ("initialize", *lists.METHODS):

@@ -234,6 +234,7 @@ def test_settings_can_be_set_in_the_config_file(person: Path, repo: Path) -> Non
         tls_cert = "cert.pem"
         tls_key = "/key.pem"
         connections = 2
+        workers = 3
         deadline_ms = 300
         [edge]
         mode = "on"
@@ -305,7 +306,8 @@ def test_settings_can_be_set_in_the_config_file(person: Path, repo: Path) -> Non
     votes = (home / "admin.key", None, None, *storage, witnesses, *watch)
     origins = ("https://a.example", "http://b.example:8080")
     proxies = ("10.0.0.0/8", "::1")
-    serve = ("0.0.0.0", 1, ("node.example", "node"), origins, proxies, home / "cert.pem", Path("/key.pem"), 2, 300, 10)
+    tls = (home / "cert.pem", Path("/key.pem"))
+    serve = ("0.0.0.0", 1, ("node.example", "node"), origins, proxies, *tls, 2, 3, 300, 10)
     rest = ("on", "on", 0, 8, "redis://:word@127.0.0.1:6379/0", 9, "json", "error")
     node = ("https://node.example", "ctx_1", home / "ca.pem", "https://team.example", *serve, *rest)
     figures = (1, 2, 0, 4, 5, 66, 0, "refuse", ("trust", "memory"), "dotted", 777, "on")

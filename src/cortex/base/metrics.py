@@ -7,11 +7,14 @@ and incrementing a number under a lock is cheaper than using its counters.
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Generic, Literal, TypeVar
+from typing import Any, Generic, Literal, Protocol, TypeAlias, TypeVar
 
 from cortex.base.system import forks
 
 METRIC_SERIES_MAX = 1_000
+
+# A series as plain numbers: a value, or a histogram's counts followed by its sum.
+Numbers: TypeAlias = list[float]
 
 _changing = forks.make_lock()
 
@@ -38,6 +41,12 @@ class MetricValue:
     @property
     def value(self) -> float:
         return self._value if self._followed is None else self._followed()
+
+    def to_numbers(self) -> Numbers:
+        return [self.value]
+
+    def add_numbers(self, numbers: Numbers) -> None:
+        self.inc(numbers[0])
 
 
 class Distribution:
@@ -67,6 +76,15 @@ class Distribution:
             below += count
             buckets.append((bound, below))
         return buckets, total
+
+    def to_numbers(self) -> Numbers:
+        with _changing:
+            return [*self._counts, self._sum]
+
+    def add_numbers(self, numbers: Numbers) -> None:
+        with _changing:
+            self._counts = [own + int(more) for own, more in zip(self._counts, numbers[:-1], strict=True)]
+            self._sum += numbers[-1]
 
 
 def sum_counts(distributions: Iterable[Distribution]) -> dict[float, int]:
@@ -118,6 +136,33 @@ class Metric(Generic[S]):
         """Remove every series, because their values are no longer known."""
         self.series.clear()
 
+    def read_series(self) -> dict[tuple[str, ...], Numbers]:
+        return {labels: series.to_numbers() for labels, series in list(self.series.items())}
+
+    def add_series(self, series: Mapping[tuple[str, ...], Numbers]) -> None:
+        for labels, numbers in series.items():
+            self.labels(*labels).add_numbers(numbers)
+
+    def add_up(self) -> "Metric[S]":
+        """Return this metric for the whole server, which may have several workers. Call it on the event loop."""
+        return self if workers is None else workers.add_up(self)
+
+
+class Workers(Protocol):
+    """The metrics of all workers of a server."""
+
+    async def refresh(self) -> None:
+        """Collect the latest numbers."""
+
+    def add_up(self, metric: Metric[Any]) -> Metric[Any]:
+        """Return a copy of the metric with the totals."""
+
+    def add_up_processes(self) -> dict[str, float]:
+        """Return the totals of Prometheus's standard process metrics."""
+
+
+# Set only in a worker.
+workers: Workers | None = None
 
 METRICS: dict[str, Metric[MetricValue] | Metric[Distribution]] = {}
 

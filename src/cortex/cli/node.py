@@ -6,8 +6,8 @@ import importlib
 import signal
 import socket
 import sys
-from collections.abc import Callable
-from contextlib import AbstractContextManager, AsyncExitStack, ExitStack, nullcontext
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AbstractContextManager, AsyncExitStack, ExitStack, asynccontextmanager, nullcontext
 from functools import partial
 from typing import Any, cast
 
@@ -67,7 +67,7 @@ def run(
     machine.save_memory(small=settings.edge_mode == "on")
     port = settings.mcp_port if mcp_alone else settings.serve_port
     listening = server.listen(settings.serve_host, port)
-    with listening, node_log.log_to(settings), asyncio.Runner(loop_factory=_choose_loop_factory()) as runner:
+    with listening, node_log.log_to(settings), asyncio.Runner(loop_factory=choose_loop_factory()) as runner:
         if settings.cluster_peers and not mcp_alone:
             from cortex.server.forming_node import become_member  # a single node never imports it
 
@@ -98,71 +98,85 @@ async def _serve_database(
         stack.push_async_callback(asyncio.to_thread, app.close)
         await apply_hub_settings(app.context)
         watch = _MembershipWatch(settings, listening)
-        if not mcp_alone and await _is_member(app):
+        if not mcp_alone and await is_member(app):
             from cortex.server.member_port import run_member  # a single node never imports it
 
             watch.left = await stack.enter_async_context(run_member(app, url))
-        await _start_mirror(app, stack)
-        await _prepare_api_keys(app, note)
-        stack.enter_context(_schedule_backups(settings, mcp_alone=mcp_alone))
+        await start_mirror(app, stack)
+        await prepare_api_keys(app, note)
+        extra_sockets = []
+        if not mcp_alone:
+            stack.enter_context(schedule_backups(settings))
+            extra_sockets = listen_for_mcp(settings, stack, note)
         authenticator = Authenticator(app)
-        access = AccessLog()
-        mcp = Mcp(app, authenticator)
-        with traces.enable_tracing() as traced, ExitStack() as serving_stack:
+        site, close_streams = await stack.enter_async_context(
+            open_site(app, authenticator, extra_sockets, mcp_alone=mcp_alone)
+        )
 
-            def on_ready() -> None:
-                if settings.serve_tls_cert is None:
-                    behaviour = "" if mcp_alone else node_file.digest_behaviour(settings)
-                    address = NodeAddress(node_file.to_local_url(url), authenticator.own_secret, behaviour)
-                    serving_stack.enter_context(node_file.publish(settings.db, address))
-                    if watch.left is not None and (record := node_file.find_port_record(address.url)):
-                        serving_stack.enter_context(node_file.publish(record, address))
-                if not mcp_alone:
-                    watch.start()
-                _resume_garbage_collection()
-                ready(url)
+        def on_ready() -> None:
+            if settings.serve_tls_cert is None:
+                behaviour = "" if mcp_alone else node_file.digest_behaviour(settings)
+                address = NodeAddress(node_file.to_local_url(url), authenticator.own_secret, behaviour)
+                stack.enter_context(node_file.publish(settings.db, address))
+                if watch.left is not None and (record := node_file.find_port_record(address.url)):
+                    stack.enter_context(node_file.publish(record, address))
+            if not mcp_alone:
+                watch.start()
+            resume_garbage_collection()
+            ready(url)
 
-            async def on_shutdown() -> None:
-                watch.stop()
-                await mcp.close()
+        async def on_shutdown() -> None:
+            watch.stop()
+            await close_streams()
 
-            build = partial(build_site, app, authenticator, access, traced, mcp)
-            site, extra_sockets = (
-                (build(alone=True), []) if mcp_alone else _add_mcp_port(settings, build, serving_stack, note)
-            )
-            serve = importlib.import_module("cortex.server.http2").serve if http2 else server.serve
-            warmup = asyncio.create_task(cache_warmup.warm_cache(app))
-            hub_watch = asyncio.create_task(app.context.sync.watch_hub_file())
-            await serve(site, settings, listening, on_ready, on_shutdown, *extra_sockets)
-            warmup.cancel()
-            hub_watch.cancel()
-        await cache_warmup.save_top_questions(app)
-        access.finish()
-        await authenticator.close()
+        serve = importlib.import_module("cortex.server.http2").serve if http2 else server.serve
+        await serve(site, settings, listening, on_ready, on_shutdown, *extra_sockets)
     return watch.kept_socket
 
 
-def _add_mcp_port(
-    settings: Settings, build: Callable[..., ASGIApp], stack: ExitStack, note: Callable[[str], None]
-) -> tuple[ASGIApp, list[socket.socket]]:
-    """Build the site. With `mcp.listen`, also open a second socket that serves neither REST nor the dashboard."""
+@asynccontextmanager
+async def open_site(
+    app: App, authenticator: Authenticator, mcp_sockets: list[socket.socket], *, mcp_alone: bool = False
+) -> AsyncIterator[tuple[ASGIApp, Callable[[], Awaitable[None]]]]:
+    """Yield the site, and a function that closes its streams. `mcp_sockets` serve neither REST nor the dashboard."""
+    access = AccessLog()
+    mcp = Mcp(app, authenticator)
+    with traces.enable_tracing() as traced:
+        build = partial(build_site, app, authenticator, access, traced, mcp)
+        site = build(alone=mcp_alone)
+        for listening in mcp_sockets:
+            site = PortRouter(listening.getsockname()[1], build(alone=True), site)
+        warmup = asyncio.create_task(cache_warmup.warm_cache(app))
+        hub_watch = asyncio.create_task(app.context.sync.watch_hub_file())
+        yield site, mcp.close
+        warmup.cancel()
+        hub_watch.cancel()
+    await cache_warmup.save_top_questions(app)
+    access.finish()
+    await authenticator.close()
+
+
+def listen_for_mcp(
+    settings: Settings, stack: ExitStack | AsyncExitStack, note: Callable[[str], None]
+) -> list[socket.socket]:
+    """Open the second socket for MCP if `mcp.listen` is on."""
     if settings.mcp_listen == "off":
-        return build(), []
+        return []
     listening = stack.enter_context(server.listen(settings.serve_host, settings.mcp_port))
     if settings.log_format == "text":
         note(f"MCP is also at {server.get_socket_url(listening, tls=settings.serve_tls_cert is not None)}/mcp")
-    return PortRouter(listening.getsockname()[1], build(alone=True), build()), [listening]
+    return [listening]
 
 
-def _schedule_backups(settings: Settings, *, mcp_alone: bool) -> AbstractContextManager[None]:
-    if mcp_alone or not settings.backup_every_seconds:
+def schedule_backups(settings: Settings) -> AbstractContextManager[None]:
+    if not settings.backup_every_seconds:
         return nullcontext()
-    from cortex.backup.backup_schedule import schedule_backups  # servers without scheduled backups never import it
+    from cortex.backup import backup_schedule  # servers without scheduled backups never import it
 
-    return schedule_backups(settings)
+    return backup_schedule.schedule_backups(settings)
 
 
-def _resume_garbage_collection() -> None:
+def resume_garbage_collection() -> None:
     # Exclude the start-up objects from collection. Scanning them would pause every request for 50 ms.
     gc.freeze()
     # Requests create almost no reference cycles, so full collections can be rare. The younger generations are kept
@@ -171,7 +185,7 @@ def _resume_garbage_collection() -> None:
     gc.enable()
 
 
-async def _start_mirror(app: App, stack: AsyncExitStack) -> None:
+async def start_mirror(app: App, stack: AsyncExitStack) -> None:
     context = app.context
     if context.settings.surreal_url:
         from cortex.backup.mirror.supervisor import supervise_follower  # a node without a mirror never imports it
@@ -179,7 +193,7 @@ async def _start_mirror(app: App, stack: AsyncExitStack) -> None:
         await stack.enter_async_context(supervise_follower(context.settings, context.semantic_index.on_pending_work))
 
 
-async def _prepare_api_keys(app: App, note: Callable[[str], None]) -> None:
+async def prepare_api_keys(app: App, note: Callable[[str], None]) -> None:
     """Reserve disk space for revoking API keys, or explain how to create the first key."""
     settings = app.context.settings
     if await app.context.database.read(api_keys.has_valid_key):
@@ -188,7 +202,7 @@ async def _prepare_api_keys(app: App, note: Callable[[str], None]) -> None:
         note("No API key exists yet. To create one, run: cortex key create --name me --scopes admin")
 
 
-async def _is_member(app: App) -> bool:
+async def is_member(app: App) -> bool:
     """Check whether the database or the roster file names a cluster. A member needs both in order to start."""
     cluster = await app.context.database.read(lambda tx: query_value(tx, "SELECT cluster FROM member"))
     return cluster is not None or app.context.settings.roster_path.exists()
@@ -237,7 +251,7 @@ def build_site(
     return cast("ASGIApp", site)
 
 
-def _choose_loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
+def choose_loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
     """Return uvloop's factory, or None on Windows, which uvloop does not support."""
     if sys.platform == "win32":
         return None

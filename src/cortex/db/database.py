@@ -3,7 +3,7 @@
 import asyncio
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing, contextmanager, nullcontext, suppress
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, nullcontext, suppress
 from functools import partial
 from pathlib import Path
 from typing import TypeVar
@@ -177,6 +177,10 @@ class Database:
 
     def _read_version(self, tx: Tx) -> int:
         return self._version_offset + query_integer(tx, "PRAGMA data_version")
+
+    def order_writes(self, take_turn: Callable[[], AbstractContextManager[object]]) -> None:
+        """Run each write transaction inside `take_turn`, which waits for the writers of other processes."""
+        self._writer.take_turn = take_turn
 
     def is_replaced(self) -> bool:
         """Check whether the path now leads to another file, as after the restore of a deleted database."""

@@ -94,6 +94,8 @@ class Writer:
         self._busy = threading.Lock()
         self._closed = False
         self.pace = QueuePace()
+        # Entered for each batch, to wait for the writers of other processes.
+        self.take_turn: Callable[[], AbstractContextManager[object]] = nullcontext
 
     def is_replaced(self) -> bool:
         return _read_inode(self._path) not in (self._inode, None)
@@ -153,7 +155,9 @@ class Writer:
             drain = _Drain(self._queue, job, self._batch_ops, self.pace)
             started = time.monotonic()
             with self._busy:
-                _deliver(self._run_batch(drain))
+                with self.take_turn():
+                    outcomes = self._run_batch(drain)
+                _deliver(outcomes)
             if drain.closed:
                 return
             if len(drain.taken) > 1:

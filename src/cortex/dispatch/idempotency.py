@@ -8,8 +8,8 @@ import asyncio
 import hashlib
 import hmac
 import os
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 from datetime import timedelta
 from typing import Any, ClassVar, TypeVar, cast
@@ -19,6 +19,7 @@ from msgspec import Struct, structs
 
 from cortex.base import ids, times
 from cortex.base.request_base import encode_as_typed
+from cortex.base.system import server_state
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
 from cortex.dispatch.invoke import invoke, permit
@@ -41,6 +42,8 @@ REPEAT_SECONDS = 86_400
 REPEATS_MAX = 100_000
 REPEAT_ANSWER_BYTES_MAX = 64 << 10
 REPEAT_KEY_CHARS_MAX = 255
+# How often a retry checks whether another worker has finished the first attempt.
+_POLL_SECONDS = 0.01
 
 R = TypeVar("R")
 
@@ -146,10 +149,11 @@ class IdempotentRequests:
             await running.wait()
         self._running[claim.place] = finished = asyncio.Event()
         try:
-            known = await ctx.database.read(lambda tx: _find_earlier(tx, claim))
-            if known is not None:
-                return await _read_response(ctx, operation, known)
-            return await self._run_once(ctx, operation, request, claim)
+            async with _exclude_other_workers(claim):
+                known = await ctx.database.read(lambda tx: _find_earlier(tx, claim))
+                if known is not None:
+                    return await _read_response(ctx, operation, known)
+                return await self._run_once(ctx, operation, request, claim)
         finally:
             del self._running[claim.place]
             finished.set()
@@ -196,6 +200,17 @@ class IdempotentRequests:
             if recorded is None:
                 raise
         return answer
+
+
+@asynccontextmanager
+async def _exclude_other_workers(claim: RequestKey) -> AsyncIterator[None]:
+    while server_state.current.is_shared:
+        with server_state.current.claim(claim.id_seed) as is_claimed:
+            if is_claimed:
+                yield
+                return
+        await asyncio.sleep(_POLL_SECONDS)
+    yield
 
 
 def _would_apply_twice(request: Request[Any], result: object) -> bool:

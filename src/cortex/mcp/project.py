@@ -48,11 +48,17 @@ class ProjectResolver:
         self.tracker = ProjectTracker(former)
         # True if a network client names its project in a header or in the URL.
         self.is_project_named = False
+        # True if the session lasts for one request, so that the client's reply to a question would never arrive.
+        self.is_stateless = False
 
     @property
     def uses_server_default(self) -> bool:
         """True if the client named no project and has no folder, so that the server chose the project."""
         return not self.is_project_named and self._folder is None and not self._folders
+
+    def misses_roots(self, calling: Calling) -> bool:
+        """Check whether the client's roots would decide its project, if only it could be asked for them."""
+        return self.is_stateless and self._is_local and not self.is_project_named and _has_roots(calling)
 
     async def project(self, calling: Calling) -> str:
         """Return the project for a request that names none. Raises RootsNeeded."""
@@ -64,7 +70,7 @@ class ProjectResolver:
             if self._project is not None:
                 return self._project
             changes = self._changes
-            folder = (await _fetch_root(calling) if self._is_local else None) or self._folder
+            folder = (await _fetch_root(calling) if self._is_local and not self.is_stateless else None) or self._folder
             detected = await self._detect(folder)
             if changes == self._changes:
                 self._project = detected
@@ -119,10 +125,14 @@ def parse_folder_uri(uri: str) -> Path | None:
     return Path(path) if Path(path).is_absolute() else None
 
 
+def _has_roots(calling: Calling) -> bool:
+    capabilities = calling.session.client_capabilities
+    return capabilities is not None and capabilities.roots is not None
+
+
 async def _fetch_root(calling: Calling) -> Path | None:
     """Ask the client for its first root folder. Return None if it has none or does not respond in time."""
-    capabilities = calling.session.client_capabilities
-    if capabilities is None or capabilities.roots is None:
+    if not _has_roots(calling):
         return None
     try:
         listed = await calling.session.send_request(

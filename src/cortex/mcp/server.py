@@ -84,7 +84,10 @@ async def _add_instructions(at: Callable[[Calling], ClientSession], ctx: Calling
     result = await call_next(ctx)
     if ctx.method in ("initialize", "server/discover") and isinstance(result, dict):
         with suppress(MCPError):  # headers that the API key does not allow are rejected at the first call
-            result["instructions"] = initialize.compose_instructions(at(ctx).settings.mcp_tools)
+            session = at(ctx)
+            result["instructions"] = initialize.compose_instructions(session.settings.mcp_tools)
+            if session.resolver.is_stateless:
+                result["capabilities"]["resources"]["subscribe"] = False
     return result
 
 

@@ -87,6 +87,9 @@ class Subscriptions:
 
 
 async def subscribe(session: ClientSession, calling: Calling, params: SubscribeRequestParams) -> EmptyResult:
+    if session.resolver.is_stateless:
+        hint = "connect over WebSocket, or use protocol version 2026-07-28"
+        raise to_protocol_error(Invalid("a server with several workers cannot notify this session", hint))
     try:
         await _get_subscriptions(session).add(calling, str(params.uri), calling.session.send_resource_updated)
     except CortexError as error:

@@ -146,6 +146,10 @@ class PrivateHandle:
             return self._settings is not None and private_record.awaits_episodes(self._settings)
         return await (await self.open()).database.read(private_record.keeps_episodes)
 
+    def get_open_context(self) -> "Context | None":
+        app = self._app
+        return None if app is None else app.context
+
     def version(self) -> int | None:
         """Return a number that changes with every write to the private database. Return None if it is not open."""
         return None if self._app is None else self._app.context.database.version()

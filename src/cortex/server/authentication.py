@@ -26,14 +26,18 @@ Headers = Mapping[str, str]
 _OWNER = ApiKeyAccess("owner", EVERYTHING, None)
 
 
+def create_owner_secret() -> str:
+    return secrets.token_urlsafe(32)
+
+
 class Authenticator:
     """Authentication by API key.
 
-    `own_secret` authenticates the database's owner while this process runs. It is published only through `node_file`.
+    `own_secret` authenticates the database's owner while the server runs. It is published only through `node_file`.
     """
 
-    def __init__(self, app: App) -> None:
-        self.own_secret = secrets.token_urlsafe(32)
+    def __init__(self, app: App, own_secret: str | None = None) -> None:
+        self.own_secret = own_secret or create_owner_secret()
         self._app = app
         self._keys = ApiKeyCache(app.context.database, app.context.now)
         # Contexts are cached by API key and headers, because the same few callers send most requests.

@@ -64,9 +64,14 @@ async def serve(
     `ending` is called first at shutdown, to close streams that would never finish. `more` sockets share the connection
     limit.
     """
+    await MainServer(configure(site, settings), ready, ending).serve(sockets=[listening, *more])
+
+
+def configure(site: ASGIApp, settings: Settings) -> uvicorn.Config:
+    """Return the main server's configuration, and raise the process's file limit to match it."""
     secure = tls.load_ssl_context(settings)
     _raise_file_limit(settings.serve_connections + OTHER_FILES)
-    config = make_config(
+    return make_config(
         site,
         secure,
         http=Http1Connection,
@@ -78,7 +83,6 @@ async def serve(
         limit_concurrency=settings.serve_connections,
         timeout_graceful_shutdown=limits.HTTP_STOP_SECONDS,
     )
-    await MainServer(config, ready, ending).serve(sockets=[listening, *more])
 
 
 def make_config(site: ASGIApp, secure: ssl.SSLContext | None, **options: Any) -> uvicorn.Config:

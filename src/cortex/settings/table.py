@@ -102,6 +102,7 @@ class Settings(Struct, frozen=True, kw_only=True):
     serve_tls_cert: Path | None
     serve_tls_key: Path | None
     serve_connections: int
+    serve_workers: int = 1
     serve_deadline_ms: int
     mcp_port: int
     mcp_listen: Literal["on", "off"] = "off"
@@ -328,6 +329,8 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("serve.tls_key", "config", value_types.PATH, None,
             "A PEM file with the server's TLS private key. It must not be world-readable."),
     Setting("serve.connections", "config", value_types.CONNECTIONS, 1_000, "The maximum number of open connections."),
+    Setting("serve.workers", "config", value_types.WORKERS, 1,
+            "The number of processes in which `cortex serve` handles requests."),
     Setting("serve.deadline_ms", "config", value_types.DEADLINE, 30_000, "The time limit for one request."),
     Setting("mcp.port", "config", value_types.PORT, 9999,
             "The port that `cortex mcp start` uses for network transports."),

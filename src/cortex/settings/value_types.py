@@ -28,6 +28,7 @@ WITNESSES_MAX = 16
 BUSY_TIMEOUT_MS_MAX = 600_000
 CHECKPOINT_SECONDS_MAX = 366 * 86_400
 CONNECTIONS_MAX = 100_000
+WORKERS_MAX = 64
 DEADLINE_MS_MIN = 100
 DEADLINE_MS_MAX = 3_600_000
 MEMORY_MB_MAX = 1 << 20
@@ -324,6 +325,7 @@ NODE = _make_pattern_type(_NODE, "1 to 63 of the characters A-Z a-z 0-9 . _ -")
 PEERS = _make_list_type(lambda peer: re.fullmatch(_PEER, peer), "of HOST, NAME=HOST or NAME=HOST:PORT")
 NETWORKS = _make_list_type(_is_network, "addresses and networks such as 10.0.0.0/8")
 CONNECTIONS = _make_integer_type(1, CONNECTIONS_MAX)
+WORKERS = _make_integer_type(1, WORKERS_MAX)
 DEADLINE = _make_integer_type(DEADLINE_MS_MIN, DEADLINE_MS_MAX)
 SWITCH = _make_pattern_type("on|off", "on or off")
 AUTO_SWITCH = _make_pattern_type("auto|on|off", "auto, on or off")

@@ -1,6 +1,7 @@
 """The `cortex serve` command, which runs a long-lived server."""
 
 import gc
+import importlib
 
 import click
 
@@ -14,6 +15,7 @@ from cortex.errors import Invalid
 @click.option("--host", metavar="ADDRESS", help="The address to listen on.  [default: 127.0.0.1]")
 @click.option("--port", metavar="N", help="The port to listen on; 0 picks a free one.  [default: 8484]")
 @click.option("--mcp-port", metavar="N", help="A second port that serves only MCP.")
+@click.option("--workers", metavar="N", help="The number of processes that serve requests.  [default: 1]")
 @click.option("--http2", is_flag=True, help="Also accept HTTP/2.")
 @click.option("--edge-mode", is_flag=True, help="Limit memory use for a small device.")
 @click.option("--stdio", is_flag=True, help="Serve only MCP, over standard input and output, like `cortex mcp start`.")
@@ -23,6 +25,7 @@ def serve(
     host: str | None,
     port: str | None,
     mcp_port: str | None,
+    workers: str | None,
     *,
     http2: bool,
     edge_mode: bool,
@@ -33,21 +36,24 @@ def serve(
     The server prints its URL and runs until you press Ctrl-C. Clients need an API key from `cortex key create`.
     """
     if stdio:
-        if host or port or mcp_port or http2:
-            raise Invalid("cannot combine --stdio with --host, --port, --mcp-port or --http2", "pass only --stdio")
+        if host or port or mcp_port or workers or http2:
+            raise Invalid(
+                "cannot combine --stdio with --host, --port, --mcp-port, --workers or --http2", "pass only --stdio"
+            )
         return int(ctx.invoke(mcp.start, edge_mode=edge_mode))
     # Objects created during start-up are never freed, so collecting garbage now would only delay the first response.
     gc.disable()
     from cortex.cli import terminal
-    from cortex.cli.node import run
 
     options = {
         "serve_host": ("--host", host),
         "serve_port": ("--port", port),
+        "serve_workers": ("--workers", workers),
         "mcp_port": ("--mcp-port", mcp_port),
         "mcp_listen": ("--mcp-port", None if mcp_port is None else "on"),
         "edge_mode": ("--edge-mode", "on" if edge_mode else None),
     }
     settings = load(read_globals(ctx), options).settings
+    run = importlib.import_module("cortex.cli.node" if settings.serve_workers == 1 else "cortex.cli.workers").run
     run(settings, lambda url: terminal.say([url]), note=lambda text: terminal.note([text]), http2=http2)
     return 0

@@ -50,24 +50,26 @@ class IncomingMessage:
         self,
         headers: Mapping[str, str],
         key: str | None = None,
-        open_session: Callable[[], ClientSession] | None = None,
+        open_session: Callable[["IncomingMessage"], ClientSession] | None = None,
     ) -> None:
         self.headers = headers
         self.key = key
+        # The client's connection id, if it has made a handshake but its session lasts only for this request.
+        self.stateless_connection: str | None = None
         self._open_session = open_session
 
     @cached_property
     def session(self) -> ClientSession:
         """The client's session. It is created lazily, since most messages belong to an existing one."""
         assert self._open_session is not None, "the authenticator supplies open_session"
-        return self._open_session()
+        return self._open_session(self)
 
     def leave(self) -> None:
         if "session" in vars(self):
             self.session.close()
 
     def join_session(self, conversation: "IncomingMessage") -> "IncomingMessage":
-        return IncomingMessage(self.headers, self.key, lambda: conversation.session)
+        return IncomingMessage(self.headers, self.key, lambda _: conversation.session)
 
 
 def get_incoming(calling: Calling) -> IncomingMessage:
@@ -104,7 +106,7 @@ class ApiKeyAuthenticator:
         settings = _apply_url_settings(self._app.context.settings, scope["query_string"])
         url_project = _read_url_project(scope["query_string"])
 
-        def open_session() -> ClientSession:
+        def open_session(incoming: IncomingMessage) -> ClientSession:
             resolver = self._make_resolver(admitted, headers, scope)
             connection = identify_remote(
                 headers.get(CONNECTION_HEADER, ""),
@@ -112,6 +114,9 @@ class ApiKeyAuthenticator:
                 is_lasting=headers.get("mcp-protocol-version", "").strip() != STATELESS_VERSION,
                 keeps=headers.get(KEEP_HEADER) != "off",
             )
+            if incoming.stateless_connection is not None:
+                connection = connection._replace(id=incoming.stateless_connection)
+                resolver.is_stateless = True
             return ClientSession(
                 settings, self._get_app, self._identify(resolver, url_project), resolver, admitted.grant, connection
             )

@@ -12,11 +12,13 @@ from mcp.types.version import HANDSHAKE_PROTOCOL_VERSIONS
 from starlette.types import Receive, Scope, Send
 
 from cortex.base import limits
+from cortex.base.system import server_state
 from cortex.errors import CortexError, Invalid
 from cortex.mcp import jsonrpc
 from cortex.mcp.reading_tools import READING_TOOLS
 from cortex.mcp.transports import http_body
 from cortex.mcp.transports.authentication import INCOMING, IncomingMessage, McpAuthenticator, OpenConnections
+from cortex.mcp.transports.http_handshakes import StatelessSessions
 from cortex.mcp.transports.http_sessions import SESSION, VERSION, HttpSessions
 from cortex.mcp.transports.websocket_sse import SseTransport, WebSocketTransport
 from cortex.server.body_budget import BodyBudget, replay_first
@@ -73,7 +75,8 @@ class McpHttpApp:
             )
             await stack.enter_async_context(streaming.run())
             await stack.enter_async_context(plain.run())
-            sessions = HttpSessions(self._server, state, self._authenticator, self._connections)
+            kind = StatelessSessions if server_state.current.is_shared else HttpSessions
+            sessions = kind(self._server, state, self._authenticator, self._connections)
             self._ready.set_result((sessions, streaming, plain))
             await self._closing.wait()
 
@@ -86,6 +89,11 @@ class McpHttpApp:
             versions = ", ".join(HANDSHAKE_PROTOCOL_VERSIONS)
             raise Invalid(
                 f"unsupported MCP-Protocol-Version {str(version)[:40]!r}", f"in a session, use one of {versions}"
+            )
+        if route in {"sse", "messages"} and server_state.current.is_shared:
+            raise Invalid(
+                "the SSE transport needs a single worker, but this server has several",
+                "connect to /mcp, or start the server without --workers",
             )
         if route == "sse" and scope["method"] == "GET":
             await self._streams.stream(incoming, scope, receive, send)

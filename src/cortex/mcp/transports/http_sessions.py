@@ -6,7 +6,7 @@ broken stream does not cancel its call, and can be resumed.
 
 import asyncio
 import secrets
-from collections.abc import Mapping
+from collections.abc import Coroutine, Iterator, Mapping
 from functools import partial
 from typing import Any
 
@@ -40,8 +40,8 @@ _EMPTY_EVENTS_VERSION = "2025-11-25"
 class HttpSession:
     """One client's session: its channel to the server, and the streams of its pending requests."""
 
-    def __init__(self, incoming: IncomingMessage) -> None:
-        self.id = secrets.token_urlsafe(24)
+    def __init__(self, incoming: IncomingMessage, session_id: str) -> None:
+        self.id = session_id
         self.incoming = incoming
         self.channel = Channel(self._deliver)
         self.notifications = NotificationStreams()
@@ -75,7 +75,7 @@ class HttpSession:
         try:
             await self.channel.feed_batch(batch, send, incoming.join_session(self.incoming))
         except (anyio.ClosedResourceError, anyio.BrokenResourceError):
-            raise _make_no_session_error(self.id) from None
+            raise make_no_session_error(self.id) from None
         except BaseException:
             self._forget(request_ids)
             raise
@@ -89,7 +89,7 @@ class HttpSession:
         try:
             await self.channel.feed(message, metadata)
         except (anyio.ClosedResourceError, anyio.BrokenResourceError):
-            raise _make_no_session_error(self.id) from None
+            raise make_no_session_error(self.id) from None
 
     def close(self) -> None:
         self.channel.close()
@@ -128,7 +128,8 @@ class HttpSessions:
         self._server = server
         self._state = state
         self._connections = connections
-        self._open: dict[str, tuple[HttpSession, OpenConnection]] = {}
+        self._open: dict[HttpSession, OpenConnection] = {}
+        self._named: dict[str, HttpSession] = {}
         self._running: set[asyncio.Task[None]] = set()
 
     async def serve(self, incoming: IncomingMessage, scope: Scope, receive: Receive, send: Send) -> None:
@@ -171,25 +172,42 @@ class HttpSessions:
             self._begin(incoming) if beginning and SESSION not in incoming.headers else self._find(incoming)
         )
         with connection:
-            call = await _submit(session, message, incoming)
-            if call is None:
-                await http_body.answer(send, 202)
-                return
-            name = [(SESSION.encode(), session.id.encode())]
-            outbox = call.outbox
-            first = await _wait_for_first_message(outbox, streams=streams)
-            if isinstance(first, jsonrpc.ANSWERS):
-                if beginning and isinstance(first, JSONRPCError):
-                    self._end(session)  # the handshake failed
-                await http_body.answer(send, 200, jsonrpc.encode(first), name)
-                return
-            stream = EventStream(send, receive, session.resumable.add(call))
-            await stream.begin(name)
-            if first is not None:
-                await stream.send_event(jsonrpc.encode(first))
-            elif incoming.headers.get(VERSION) == _EMPTY_EVENTS_VERSION:
-                await stream.send_event(b"")  # gives the client an event id to resume from
-            await stream.follow(outbox, jsonrpc.ANSWERS)
+            if not await self._answer(session, message, incoming, receive, send, streams=streams) and beginning:
+                self._end(session)  # the handshake failed
+
+    async def _answer(
+        self,
+        session: HttpSession,
+        message: JSONRPCMessage | MessageBatch,
+        incoming: IncomingMessage,
+        receive: Receive,
+        send: Send,
+        *,
+        streams: bool,
+    ) -> bool:
+        """Submit a message and send its response. Return False if that is an immediate error."""
+        call = await _submit(session, message, incoming)
+        if call is None:
+            await http_body.answer(send, 202)
+            return True
+        name = [(SESSION.encode(), session.id.encode())]
+        outbox = call.outbox
+        first = await _wait_for_first_message(outbox, streams=streams)
+        if isinstance(first, jsonrpc.ANSWERS):
+            await http_body.answer(send, 200, jsonrpc.encode(first), name)
+            return not isinstance(first, JSONRPCError)
+        event_ids = self._name_events(session, call)
+        stream = EventStream(send, receive, event_ids)
+        await stream.begin(name)
+        if first is not None:
+            await stream.send_event(jsonrpc.encode(first))
+        elif event_ids is not None and incoming.headers.get(VERSION) == _EMPTY_EVENTS_VERSION:
+            await stream.send_event(b"")  # gives the client an event id to resume from
+        await stream.follow(outbox, jsonrpc.ANSWERS)
+        return True
+
+    def _name_events(self, session: HttpSession, call: CallStream) -> Iterator[str] | None:
+        return session.resumable.add(call)
 
     async def _listen(self, incoming: IncomingMessage, receive: Receive, send: Send) -> None:
         """Stream the server's notifications or, with `Last-Event-ID`, the rest of a call's stream."""
@@ -212,29 +230,34 @@ class HttpSessions:
             await stream.follow(outbox)
 
     def _begin(self, incoming: IncomingMessage) -> tuple[HttpSession, OpenConnection]:
-        session = HttpSession(incoming)
+        session = HttpSession(incoming, secrets.token_urlsafe(24))
         connection = self._connections.begin(
             incoming, partial(self._end, session), idle_seconds=MCP_SESSION_IDLE_SECONDS
         )
-        self._open[session.id] = session, connection
-        task = asyncio.create_task(session.channel.run_session(self._server, self._state, session.id))
+        self._named[session.id] = session
+        self._start(session, connection, session.channel.run_session(self._server, self._state, session.id))
+        return session, connection
+
+    def _start(self, session: HttpSession, connection: OpenConnection, serving: Coroutine[Any, Any, None]) -> None:
+        self._open[session] = connection
+        task = asyncio.create_task(serving)
         self._running.add(task)
         task.add_done_callback(self._running.discard)
         task.add_done_callback(lambda _task: self._end(session))
-        return session, connection
 
     def _find(self, incoming: IncomingMessage) -> tuple[HttpSession, OpenConnection]:
         """Find a request's session. A session of another API key is treated as missing."""
         name = incoming.headers.get(SESSION)
         if name is None:
             raise Invalid("the request has no session id", f"send `initialize` first, then its {SESSION}")
-        entry = self._open.get(name)
-        if entry is None or entry[0].incoming.key != incoming.key:
-            raise _make_no_session_error(name)
-        return entry
+        session = self._named.get(name)
+        if session is None or session.incoming.key != incoming.key:
+            raise make_no_session_error(name)
+        return session, self._open[session]
 
     def _end(self, session: HttpSession) -> None:
-        _session, connection = self._open.pop(session.id, (None, None))
+        self._named.pop(session.id, None)
+        connection = self._open.pop(session, None)
         if connection is not None:
             connection.leave()
             session.close()
@@ -273,5 +296,5 @@ def _parse_accept(headers: Mapping[str, str]) -> set[str]:
     return {kind for kind, wider in takes.items() if kinds & {kind, *wider}}
 
 
-def _make_no_session_error(name: str) -> CortexError:
+def make_no_session_error(name: str) -> CortexError:
     return NotFound(f"unknown session {name[:64]!r}", "send `initialize` without a session id")

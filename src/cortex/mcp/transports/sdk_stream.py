@@ -1,14 +1,16 @@
 """The bounded message channel between one client and the SDK's server."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial
 from types import TracebackType
 from typing import Any, Self
 
 import anyio
+from mcp.server.connection import Connection
 from mcp.server.lowlevel import Server
-from mcp.server.runner import serve_loop
+from mcp.server.runner import serve_connection, serve_loop
+from mcp.shared.jsonrpc_dispatcher import JSONRPCDispatcher
 from mcp.shared.message import ServerMessageMetadata, SessionMessage
 from mcp.types import (
     INVALID_REQUEST,
@@ -47,6 +49,12 @@ class Channel:
 
     async def run_session(self, server: Server[Any], state: Any, session_id: str) -> None:
         await serve_loop(server, self._receive, _OutputStream(self), lifespan_state=state, session_id=session_id)
+
+    def resume_session(self, server: Server[Any], state: Any, connection: Connection) -> Coroutine[Any, Any, None]:
+        """Return a coroutine that serves a client whose handshake took place elsewhere."""
+        self._takes_batches = connection.protocol_version == BATCH_VERSION
+        dispatcher: JSONRPCDispatcher[Any] = JSONRPCDispatcher(self._receive, _OutputStream(self))
+        return serve_connection(server, dispatcher, connection=connection, lifespan_state=state)
 
     async def feed(self, message: JSONRPCMessage, metadata: ServerMessageMetadata | None = None) -> None:
         """Submit a client's message.
@@ -101,6 +109,7 @@ class Channel:
 
     def close(self) -> None:
         self._send.close()
+        self._idle.set()
 
     async def send_to_client(self, item: SessionMessage) -> None:
         message = item.message

@@ -6,7 +6,7 @@ import threading
 import time
 from collections import deque
 from collections.abc import Awaitable, Callable
-from contextlib import closing
+from contextlib import AbstractContextManager, closing, nullcontext
 from functools import partial
 
 from cortex.base.system import process_memory
@@ -70,6 +70,8 @@ class LinkThread:
         self.is_eager: Callable[[], bool] = lambda: False
         # If this returns True, rounds are limited to SMALL_ROUND_FACTS.
         self.saves_memory: Callable[[], bool] = lambda: False
+        # Entered for each round, to wait for another process's round.
+        self.take_turn: Callable[[], AbstractContextManager[object]] = nullcontext
         # Stays set while a read is waiting. If new work arrives during a round, the read also waits for the next round.
         self._hurried = threading.Event()
         self._readers: set[object] = set()
@@ -131,7 +133,7 @@ class LinkThread:
             self._wait_for_quiet(seconds, QUIET_WAIT_SECONDS_MAX, self._hurried.wait)
         self._woken = False
         limit = SMALL_ROUND_FACTS if self.saves_memory() else ROUND_FACTS
-        run_round = partial(self._linker.run_round, limit=limit, is_brief=self.is_busy and not self._readers)
+        run_round = partial(self._link_in_turn, limit=limit, is_brief=self.is_busy and not self._readers)
         try:
             if self._stopping.is_set() or self._is_blocked():
                 return False
@@ -156,6 +158,10 @@ class LinkThread:
             self._linker.bulk_facts = 0
             process_memory.trim()
         return False
+
+    async def _link_in_turn(self, *, large: bool, limit: int, is_brief: bool) -> bool:
+        with self.take_turn():
+            return await self._linker.run_round(large=large, limit=limit, is_brief=is_brief)
 
     def _take_backlog_turn(self, *, has_backlog: bool) -> bool:
         """Return True once in BACKLOG_WAIT_SECONDS_MAX while a backlog exists, so steady writes cannot starve it."""

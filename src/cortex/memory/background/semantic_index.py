@@ -7,7 +7,7 @@ import threading
 import time
 from collections import OrderedDict
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -94,6 +94,8 @@ class SemanticIndex:
         self._graph_builder = HnswBuilder(database, self._open_index, sidecar_from, self.record_error)
         self._foreground: set[object] = set()
         self._embed_lock = EmbedLock(database.path)
+        # Entered for each background round without an embedder, to wait for another process's round.
+        self.take_extraction_turn: Callable[[], AbstractContextManager[object]] = nullcontext
         self._index: VectorIndex | None = None
         self._index_lock = threading.Lock()
         # The (task, revision) pairs that the embedder rejected. `cortex embed` and the next process try them again.
@@ -406,7 +408,8 @@ class SemanticIndex:
             if had_embedder:
                 self._wake_linking()
             self._worker.rest_seconds = self._choose_extraction_rest()
-            return await self._run_round()
+            with self.take_extraction_turn():
+                return await self._run_round()
         self._worker.rest_seconds = EMBED_REST_SECONDS
         with self._embed_lock.take_turn() as has_turn:
             if not has_turn:

@@ -92,6 +92,8 @@ class AnswerCache:
         self._database = database
         # The cache shared with other processes that use this database, if any.
         self.shared: RedisCache | None = None
+        # The number of calls of `evict`. The other workers of a server clear their caches after each.
+        self.evictions = 0
         self.most = size_max
         self._seconds = seconds
         self._entries: OrderedDict[bytes, _CacheEntry] = OrderedDict()
@@ -363,6 +365,7 @@ class AnswerCache:
 
     async def evict(self) -> bool | None:
         """Clear the shared cache. Return False if Redis is unreachable, and None if there is no shared cache."""
+        self.evictions += 1
         return None if self.shared is None else await asyncio.to_thread(self.shared.evict)
 
     def clear(self) -> int:

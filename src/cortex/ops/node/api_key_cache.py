@@ -6,6 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from cortex.base import limits, times
+from cortex.base.system import server_state
 from cortex.db.connect import Tx
 from cortex.db.database import Database
 from cortex.errors import CortexError, RateLimited, Unauthenticated, Unavailable
@@ -45,7 +46,7 @@ class ApiKeyCache:
         # Each key's access, and the database version at which it was last read.
         self._known: dict[bytes, tuple[int | None, ApiKeyAccess | None]] = {}
         # For each key: how many requests are left, and when that was computed.
-        self._left: dict[str, tuple[float, float]] = {}
+        self._left = server_state.current.open_table("rate_limits", tuple[float, float])
         self._noted: dict[str, float] = {}
         self._noting: set[asyncio.Task[None]] = set()
 
@@ -114,18 +115,21 @@ class ApiKeyCache:
 
     def _take_token(self, key: str, per_minute: int) -> None:
         """Take one token from the key's rate-limit bucket. It holds a minute's worth and refills at a constant rate."""
-        now = time.monotonic()
-        left, at = self._left.get(key, (float(per_minute), now))
-        left = min(float(per_minute), left + (now - at) * per_minute / 60)
+        with self._left.edit() as buckets:
+            now = time.monotonic()
+            if key not in buckets:
+                for full in [other for other, (_, at) in buckets.items() if now - at > 60]:
+                    del buckets[full]
+            left, at = buckets.get(key, (float(per_minute), now))
+            left = min(float(per_minute), left + (now - at) * per_minute / 60)
+            buckets[key] = left if left < 1 else left - 1, now
         if left < 1:
-            self._left[key] = left, now
             wait = int((1 - left) * 60_000 / per_minute) + 1
             raise RateLimited(
                 f"rate limit exceeded: this API key allows {per_minute} requests a minute",
                 "slow down",
                 retry_after_ms=wait,
             )
-        self._left[key] = left - 1, now
 
     def _record_use(self, key: str) -> None:
         self._noted[key] = time.monotonic()

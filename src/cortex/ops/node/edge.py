@@ -70,8 +70,8 @@ async def health(ctx: Context, request: ReadEdgeHealth) -> EdgeHealth:
         memory_mb_max=ctx.settings.max_memory_mb,
         memory_tight=guard is not None and guard.tight,
         disk_full=guard is not None and guard.full,
-        connections=int(process_metrics.CONNECTIONS.labels().value),
-        connections_max=int(process_metrics.CONNECTIONS_LIMIT.labels().value),
+        connections=int(process_metrics.CONNECTIONS.add_up().labels().value),
+        connections_max=int(process_metrics.CONNECTIONS_LIMIT.add_up().labels().value),
         answers=len(ctx.answers),
         answers_max=ctx.answers.most,
         model=embedder.name if lacking is None else None,
@@ -117,7 +117,7 @@ class ReadEdgeMetrics(Request[EdgeMetrics], frozen=True, kw_only=True):
 )
 async def metrics(ctx: Context, request: ReadEdgeMetrics) -> EdgeMetrics:
     """Show cache hits, queue lengths and request latencies."""
-    lookups = {place: int(series.value) for place, series in process_metrics.CACHE_LOOKUPS.series.items()}
+    lookups = {place: int(series.value) for place, series in process_metrics.CACHE_LOOKUPS.add_up().series.items()}
     hits, misses = (lookups.get(("memory", result), 0) for result in ("hit", "miss"))
     return EdgeMetrics(
         cache_hits=hits,
@@ -125,10 +125,10 @@ async def metrics(ctx: Context, request: ReadEdgeMetrics) -> EdgeMetrics:
         cache_hit_rate=round(hits / (hits + misses), 4) if hits + misses else None,
         shared_hits=lookups.get(("shared", "hit"), 0),
         shared_misses=lookups.get(("shared", "miss"), 0),
-        shared_failures=int(process_metrics.SHARED_FAILURES.labels().value),
+        shared_failures=int(process_metrics.SHARED_FAILURES.add_up().labels().value),
         writes_waiting=ctx.database.writes_waiting,
         reads_waiting=ctx.database.reads_waiting,
-        requests_in_flight=int(process_metrics.IN_FLIGHT.labels().value),
+        requests_in_flight=int(process_metrics.IN_FLIGHT.add_up().labels().value),
         latency_ms_p50=_estimate_latency_ms(0.5),
         latency_ms_p99=_estimate_latency_ms(0.99),
     )
@@ -137,7 +137,7 @@ async def metrics(ctx: Context, request: ReadEdgeMetrics) -> EdgeMetrics:
 def _estimate_latency_ms(quantile: float) -> float | None:
     """Return an upper bound for a latency quantile. Return None without requests, or if it is above the last bucket."""
     bound = process_metrics.quantile_bound(
-        quantile, process_metrics.sum_counts(list(process_metrics.REQUEST_SECONDS.series.values()))
+        quantile, process_metrics.sum_counts(list(process_metrics.REQUEST_SECONDS.add_up().series.values()))
     )
     return None if bound is None or bound == float("inf") else bound * 1000
 

@@ -2,11 +2,14 @@
 
 import asyncio
 import logging
-from dataclasses import dataclass, field, replace
+from contextlib import ExitStack
+from dataclasses import dataclass, replace
+from typing import NamedTuple
 
 from starlette.responses import RedirectResponse, Response
 
-from cortex.errors import CortexError, Internal
+from cortex.base.system import server_state
+from cortex.errors import CortexError
 from cortex.ledger.findings import CODES, Finding, Verification
 from cortex.ops.ledger import ledger
 from cortex.ops.ledger.checkpoints import ListCheckpoints
@@ -23,7 +26,14 @@ from cortex.server.dashboard.request import PageRequest
 logger = logging.getLogger("cortex.dashboard.ledger_page")
 
 _SHOWN = 10
+_PUBLISH_SECONDS = 0.2
+_TASK = "verification"
 LOGS: tuple[LogName, ...] = ("transactions", "votes")
+
+
+class Fault(NamedTuple):
+    message: str
+    hint: str
 
 
 @dataclass
@@ -37,8 +47,7 @@ class VerificationJob:
     ended_at: str | None = None
     facts: Verification | None = None
     votes: VotesReport | None = None
-    fault: CortexError | None = None
-    task: "asyncio.Task[None] | None" = field(default=None, repr=False)
+    fault: Fault | None = None
 
     def report_progress(self, done: int, total: int, label: str) -> None:
         """Record progress. This may be called from any thread."""
@@ -55,7 +64,9 @@ class LedgerPage:
     """The ledger page and the last verification started from it. Only one runs at a time."""
 
     def __init__(self) -> None:
-        self._last: VerificationJob | None = None
+        self._state = server_state.current
+        self._jobs = self._state.open_table("verification", VerificationJob)
+        self._running: asyncio.Task[None] | None = None
 
     async def show(self, request: PageRequest) -> Response:
         may = request.may(ledger.verify) and request.may(log.verify)
@@ -66,18 +77,35 @@ class LedgerPage:
             status=await request.call_cached(ReadStatus()) if request.may(database_file.status) else None,
             signed=signed,
             may=may,
-            last=self._last if may else None,
+            last=self._read_last(request) if may else None,
             codes=CODES,
         )
 
     async def verify(self, request: PageRequest) -> Response:
         for operation in (ledger.verify, log.verify):
             request.permit(operation)
-        if self._last is None or self._last.ended_at is not None:
-            job = VerificationJob(started_at=request.context.now())
-            job.task = asyncio.create_task(_run_verification(request, job))
-            self._last = job
+        # The claim is taken under the table's lock, so `_read_last` never holds it at the same time.
+        with ExitStack() as stack, self._jobs.edit() as jobs:
+            if stack.enter_context(self._state.claim(_TASK)):
+                job = jobs[_TASK] = VerificationJob(started_at=request.context.now())
+                self._running = asyncio.create_task(self._run_and_publish(request, job, stack.pop_all()))
         return RedirectResponse("/ledger", 303)
+
+    def _read_last(self, request: PageRequest) -> VerificationJob | None:
+        with self._jobs.edit() as jobs, self._state.claim(_TASK) as is_idle:
+            job = jobs.get(_TASK)
+            if job is not None and job.ended_at is None and is_idle:
+                job.ended_at = request.context.now()
+                job.fault = Fault("the worker that ran it has stopped", "verify again")
+            return job
+
+    async def _run_and_publish(self, request: PageRequest, job: VerificationJob, claim: ExitStack) -> None:
+        with claim:
+            verifying = asyncio.create_task(_run_verification(request, job))
+            while not verifying.done():
+                await asyncio.wait([verifying], timeout=_PUBLISH_SECONDS)
+                with self._jobs.edit() as jobs:
+                    jobs[_TASK] = job
 
 
 async def _run_verification(request: PageRequest, job: VerificationJob) -> None:
@@ -87,9 +115,9 @@ async def _run_verification(request: PageRequest, job: VerificationJob) -> None:
         job.report_progress(0, 0, "the ledger of votes")
         job.votes = await request.app.call(VerifyVotes(), context=context)
     except CortexError as error:
-        job.fault = error
+        job.fault = Fault(error.message, error.hint)
     except Exception:  # this task is never awaited, so report through the log and the page
         logger.exception("the verification failed")
-        job.fault = Internal("the verification failed", "the server's log has the details")
+        job.fault = Fault("the verification failed", "the server's log has the details")
     finally:
         job.ended_at = request.context.now()

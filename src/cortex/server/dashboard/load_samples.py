@@ -39,7 +39,7 @@ class LoadSample:
 
 
 class LoadSampler:
-    """The last SAMPLES_MAX samples of a process."""
+    """The last SAMPLES_MAX samples of the whole server."""
 
     def __init__(self, database: Database) -> None:
         self._database = database
@@ -57,7 +57,7 @@ class LoadSampler:
         if entries is not None:
             self._samples.append(
                 LoadSample(
-                    time.monotonic(), entries, _read_latency_histogram(), *_count_cache_lookups(), measure_resident_mb()
+                    time.monotonic(), entries, _read_latency_histogram(), *_count_cache_lookups(), _measure_memory_mb()
                 )
             )
 
@@ -95,13 +95,20 @@ class LoadSampler:
         return (last.kept - first.kept) / looked_up if looked_up else None
 
 
+def _measure_memory_mb() -> float | None:
+    if metrics.workers is None:
+        return measure_resident_mb()
+    size = metrics.workers.add_up_processes().get("process_resident_memory_bytes")
+    return None if size is None else size / (1 << 20)
+
+
 def _read_latency_histogram() -> dict[float, int]:
-    series = list(metrics.REQUEST_SECONDS.series.items())
+    series = list(metrics.REQUEST_SECONDS.add_up().series.items())
     return metrics.sum_counts(spent for (route, _), spent in series if route not in MONITORING_ROUTES)
 
 
 def _count_cache_lookups() -> tuple[int, int]:
-    counts = {labels: series.value for labels, series in list(metrics.CACHE_LOOKUPS.series.items())}
+    counts = {labels: series.value for labels, series in list(metrics.CACHE_LOOKUPS.add_up().series.items())}
     # Count lookups only at the first cache level, because each miss there is looked up again at the next.
     looked_up = sum(count for (level, _), count in counts.items() if level == "memory")
     return int(looked_up), int(sum(count for (_, result), count in counts.items() if result == "hit"))

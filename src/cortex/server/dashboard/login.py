@@ -80,10 +80,8 @@ class KeyLogin:
         wanted = form.get("next", "")
         address = request.client.host if request.client else ""
         try:
-            self._attempts.check(address)
-            self._authenticator.admit({"authorization": f"Bearer {secret}"})
+            self._check_key(secret, address)
         except Unauthenticated:
-            self._attempts.record_failure(address)
             return self._render_login(
                 request, wanted, "This key is not valid. It may have been revoked or have expired.", 401
             )
@@ -107,6 +105,14 @@ class KeyLogin:
         answer = RedirectResponse("/login", 303)
         answer.delete_cookie(_get_cookie_name(request), secure=_is_https(request), httponly=True, samesite="strict")
         return answer
+
+    def _check_key(self, secret: str, address: str) -> None:
+        self._attempts.check(address)
+        try:
+            self._authenticator.admit({"authorization": f"Bearer {secret}"})
+        except Unauthenticated:
+            self._attempts.record_failure(address)
+            raise
 
     def _render_login(self, request: HttpRequest, wanted: str, fault: str = "", status: int = 200) -> Response:
         return rendering.render_page(

@@ -1,8 +1,9 @@
 """Notices that report an action's result. They stay in memory until the page after the redirect shows them."""
 
 import secrets
-from collections import OrderedDict
 from dataclasses import dataclass, field
+
+from cortex.base.system import server_state
 
 NOTICES_MAX = 200
 
@@ -29,15 +30,16 @@ class NoticeStore:
     """Notices keyed by random token, so that a crafted link cannot inject text. Use it on one event loop."""
 
     def __init__(self) -> None:
-        self._notices: OrderedDict[tuple[str | None, str], ActionNotice] = OrderedDict()
+        self._notices = server_state.current.open_table("notices", ActionNotice)
 
     def add(self, api_key: str | None, notice: ActionNotice) -> str:
         token = secrets.token_urlsafe(12)
-        self._notices[api_key, token] = notice
-        while len(self._notices) > NOTICES_MAX:
-            self._notices.popitem(last=False)
+        with self._notices.edit() as notices:
+            notices[f"{api_key} {token}"] = notice
+            server_state.trim_oldest(notices, NOTICES_MAX)
         return token
 
     def pop(self, api_key: str | None, token: str) -> ActionNotice | None:
         """Remove and return a notice. A reload therefore does not report the action again."""
-        return self._notices.pop((api_key, token), None)
+        with self._notices.edit() as notices:
+            return notices.pop(f"{api_key} {token}", None)

@@ -16,6 +16,7 @@ from starlette.routing import Route, Router
 from starlette.types import Message, Receive, Scope, Send
 
 from cortex.app import App
+from cortex.base.system import server_state
 from cortex.dispatch.catalog import load_operations
 from cortex.errors import CortexError, Internal, Invalid, NotFound, TooLarge
 from cortex.server.dashboard import (
@@ -81,6 +82,8 @@ class DashboardRoutes:
         self._share_with_team = share_with_team
         self._app = app
         self._slow_queries = SlowQueryCache()
+        self._changes = server_state.current.open_table("changes", int)
+        self._forms_seen = 0
         self._notices = NoticeStore()
         self._login = login
         ledger = ledger_page.LedgerPage()
@@ -171,7 +174,7 @@ class DashboardRoutes:
                 path=request.path_params,
                 query=request.query_params,
                 form=form,
-                kept=self._slow_queries,
+                kept=self._get_slow_queries(),
                 notices=self._notices,
                 share_with_team=self._share_with_team,
             )
@@ -180,10 +183,20 @@ class DashboardRoutes:
             request.state.page_request = page_request
             answer = await page(page_request)
             if request.method == "POST":
-                self._slow_queries = SlowQueryCache()  # the next page must show the change
+                with self._changes.edit() as changes:
+                    changes["forms"] = changes.get("forms", 0) + 1
             return answer
 
         return answer
+
+    def _get_slow_queries(self) -> SlowQueryCache:
+        """Start a new cache if any worker has handled a form, because the next page must show the change."""
+        with self._changes.edit() as changes:
+            forms = changes.get("forms", 0)
+        if forms != self._forms_seen:
+            self._forms_seen = forms
+            self._slow_queries = SlowQueryCache()
+        return self._slow_queries
 
 
 async def _ask_to_sign_in(request: HttpRequest, *, takes_text: bool) -> Response:

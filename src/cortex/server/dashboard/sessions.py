@@ -3,11 +3,11 @@
 import hashlib
 import secrets
 import time
-from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass
 
 from cortex.base import limits
+from cortex.base.system import server_state
 from cortex.errors import RateLimited
 
 SESSIONS_MAX = 1_000
@@ -31,15 +31,15 @@ class Sessions:
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
-        self._sessions: OrderedDict[bytes, _Session] = OrderedDict()
+        self._sessions = server_state.current.open_table("sessions", _Session)
 
     def begin(self, key: bytes) -> str:
         """Start a session for the API key with this digest, and return its cookie."""
         cookie = secrets.token_urlsafe(32)
         now = self._clock()
-        self._sessions[_hash_cookie(cookie)] = _Session(key, now, now)
-        while len(self._sessions) > SESSIONS_MAX:
-            self._sessions.popitem(last=False)
+        with self._sessions.edit() as sessions:
+            sessions[_hash_cookie(cookie)] = _Session(key, now, now)
+            server_state.trim_oldest(sessions, SESSIONS_MAX)
         return cookie
 
     def get_key_digest(self, cookie: str, *, present: bool) -> bytes | None:
@@ -47,23 +47,26 @@ class Sessions:
 
         `present` means that a person made the request. Automatic refreshes do not keep a session alive.
         """
-        session = self._sessions.get(_hash_cookie(cookie))
-        now = self._clock()
-        if session is None:
-            return None
-        if now - session.used > SESSION_IDLE_SECONDS or now - session.since > limits.SESSION_SECONDS:
-            self.end(cookie)
-            return None
-        if present:
-            session.used = now
-        return session.key
+        name = _hash_cookie(cookie)
+        with self._sessions.edit() as sessions:
+            session = sessions.get(name)
+            now = self._clock()
+            if session is None:
+                return None
+            if now - session.used > SESSION_IDLE_SECONDS or now - session.since > limits.SESSION_SECONDS:
+                del sessions[name]
+                return None
+            if present:
+                session.used = now
+            return session.key
 
     def end(self, cookie: str) -> None:
-        self._sessions.pop(_hash_cookie(cookie), None)
+        with self._sessions.edit() as sessions:
+            sessions.pop(_hash_cookie(cookie), None)
 
 
-def _hash_cookie(cookie: str) -> bytes:
-    return hashlib.sha256(cookie.encode("utf-8", "surrogatepass")).digest()
+def _hash_cookie(cookie: str) -> str:
+    return hashlib.sha256(cookie.encode("utf-8", "surrogatepass")).hexdigest()
 
 
 class LoginAttempts:
@@ -71,10 +74,22 @@ class LoginAttempts:
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
-        self._failed: OrderedDict[str, list[float]] = OrderedDict()
+        self._failed = server_state.current.open_table("failed_logins", list[float])
 
     def check(self, address: str) -> None:
-        recent = self._list_recent_failures(address)
+        with self._failed.edit() as failed:
+            self._require_attempts_left(self._keep_recent(failed.get(address, [])))
+
+    def record_failure(self, address: str) -> None:
+        """Count a failure. Raises RateLimited if other workers have used up the attempts since `check`."""
+        with self._failed.edit() as failed:
+            recent = self._keep_recent(failed.get(address, []))
+            self._require_attempts_left(recent)
+            failed.pop(address, None)
+            failed[address] = [*recent, self._clock()]
+            server_state.trim_oldest(failed, LOGIN_ADDRESSES_MAX)
+
+    def _require_attempts_left(self, recent: list[float]) -> None:
         if len(recent) >= LOGINS_FAILED_MAX:
             wait = LOGINS_FAILED_SECONDS - (self._clock() - recent[0])
             raise RateLimited(
@@ -83,12 +98,6 @@ class LoginAttempts:
                 retry_after_ms=int(wait * 1000) + 1,
             )
 
-    def record_failure(self, address: str) -> None:
-        self._failed[address] = [*self._list_recent_failures(address), self._clock()]
-        self._failed.move_to_end(address)
-        while len(self._failed) > LOGIN_ADDRESSES_MAX:
-            self._failed.popitem(last=False)
-
-    def _list_recent_failures(self, address: str) -> list[float]:
+    def _keep_recent(self, failures: list[float]) -> list[float]:
         since = self._clock() - LOGINS_FAILED_SECONDS
-        return [at for at in self._failed.get(address, []) if at > since]
+        return [at for at in failures if at > since]

@@ -64,6 +64,8 @@ class MetricsPart:
                 )
         if scope["method"] not in {"GET", "HEAD"} or scope["path"] != "/metrics":
             raise NotFound("not found: use GET /metrics")
+        if metrics.workers is not None:
+            await metrics.workers.refresh()
         await self._update_database_metrics()
         _set_backup_metrics(read_backup_status(self._app.context.settings))
         encode, media_type = choose_encoder(headers.get("accept", ""))
@@ -113,8 +115,11 @@ class _MetricsCollector(Collector):
 
     def collect(self) -> Iterable[Any]:
         for metric in metrics.METRICS.values():
-            yield _to_metric_family(metric)
-        yield from ProcessCollector(registry=None).collect()
+            yield _to_metric_family(metric.add_up())
+        totals = {} if metrics.workers is None else metrics.workers.add_up_processes()
+        for family in ProcessCollector(registry=None).collect():
+            family.samples = [sample._replace(value=totals.get(sample.name, sample.value)) for sample in family.samples]
+            yield family
 
 
 def _to_metric_family(metric: metrics.Metric[Any]) -> Any:

@@ -1,0 +1,155 @@
+"""Assembly and lifecycle of a server with several worker processes."""
+
+import asyncio
+import gc
+import math
+import socket
+import sys
+from collections.abc import Callable
+from contextlib import AsyncExitStack, ExitStack
+from functools import partial
+from typing import TYPE_CHECKING
+
+from msgspec import structs
+
+from cortex.app import open_app
+from cortex.base import metrics
+from cortex.base.system import machine
+from cortex.cli import node
+from cortex.errors import Invalid, Unavailable
+from cortex.ops.sync.hub import apply_hub_settings
+from cortex.server import node_file, server, tls
+from cortex.server.authentication import Authenticator, create_owner_secret
+from cortex.server.node_file import NodeAddress
+from cortex.server.observe import node_log
+from cortex.settings import Settings
+
+if TYPE_CHECKING:
+    from cortex.server.workers.caches import CacheWatch
+    from cortex.server.workers.shared_memory import SharedMemory
+    from cortex.server.workers.totals import WorkerTotals
+
+# How often a worker publishes its metrics, and checks whether another has forgotten a fact.
+UPKEEP_SECONDS = 0.25
+
+_ONE_WORKER = "omit --workers, or set serve.workers to 1"
+
+
+def run(settings: Settings, ready: Callable[[str], None], *, note: Callable[[str], None], http2: bool) -> None:
+    """Like `node.run`, but serve from `serve.workers` processes. This one only supervises them."""
+    _refuse_unsupported(settings, http2=http2)
+    from cortex.server.workers.supervisor import Supervisor  # it cannot be imported on Windows
+
+    tls.load_ssl_context(settings)
+    with ExitStack() as stack:
+        sockets = [stack.enter_context(server.listen(settings.serve_host, settings.serve_port))]
+        stack.enter_context(node_log.log_to(settings))
+        # Migrate, and report errors and advice, once for all workers.
+        asyncio.run(_prepare_database(settings, note))
+        sockets += node.listen_for_mcp(settings, stack, note)
+        url = server.get_socket_url(sockets[0], tls=settings.serve_tls_cert is not None)
+        secret = create_owner_secret()
+
+        def on_ready() -> None:
+            if settings.serve_tls_cert is None:
+                address = NodeAddress(node_file.to_local_url(url), secret, node_file.digest_behaviour(settings))
+                stack.enter_context(node_file.publish(settings.db, address))
+            ready(url)
+
+        def check_membership() -> None:
+            if settings.roster_path.exists():
+                raise Unavailable(
+                    "stopped: the database has joined a cluster, whose members have one worker", _ONE_WORKER
+                )
+
+        connections = math.ceil(settings.serve_connections / settings.serve_workers)
+        # The settings and the secret reach each worker through a pipe.
+        serve = partial(_run_worker, structs.replace(settings, serve_connections=connections), secret)
+        gc.enable()
+        Supervisor(settings.serve_workers, serve, sockets, on_ready, check_membership).run()
+
+
+def _refuse_unsupported(settings: Settings, *, http2: bool) -> None:
+    if sys.platform == "win32":
+        raise Invalid("cannot run several workers on Windows", _ONE_WORKER)
+    if http2:
+        raise Invalid("cannot serve HTTP/2 with several workers", f"omit --http2, or {_ONE_WORKER}")
+    if settings.edge_mode == "on":
+        raise Invalid("cannot run several workers in edge mode, which limits memory use", _ONE_WORKER)
+    if settings.cluster_peers or settings.roster_path.exists():
+        raise _make_member_error()
+
+
+def _make_member_error() -> Invalid:
+    return Invalid("cannot run several workers on a cluster member", _ONE_WORKER)
+
+
+async def _prepare_database(settings: Settings, note: Callable[[str], None]) -> None:
+    app = await asyncio.to_thread(open_app, settings, face="node")
+    try:
+        if await node.is_member(app):
+            raise _make_member_error()
+        await apply_hub_settings(app.context)
+        await node.prepare_api_keys(app, note)
+    finally:
+        await asyncio.to_thread(app.close)
+
+
+def _run_worker(
+    settings: Settings,
+    secret: str,
+    memory: "SharedMemory",
+    number: int,
+    sockets: list[socket.socket],
+    ready: Callable[[], None],
+) -> None:
+    gc.disable()
+    machine.save_memory()
+    with node_log.log_to(settings), asyncio.Runner(loop_factory=node.choose_loop_factory()) as runner:
+        runner.run(_serve(settings, secret, memory, number, sockets, ready))
+
+
+async def _serve(
+    settings: Settings,
+    secret: str,
+    memory: "SharedMemory",
+    number: int,
+    sockets: list[socket.socket],
+    ready: Callable[[], None],
+) -> None:
+    # These cannot be imported on Windows.
+    from cortex.server.workers.accepting import BalancedServer
+    from cortex.server.workers.caches import CacheWatch
+    from cortex.server.workers.totals import WorkerTotals
+    from cortex.server.workers.turns import install_turns
+
+    totals = metrics.workers = WorkerTotals(memory, number)
+    app = await asyncio.to_thread(open_app, settings, face="node", create=False)
+    async with AsyncExitStack() as stack:
+        stack.callback(totals.publish)
+        stack.push_async_callback(asyncio.to_thread, app.close)
+        install_turns(app.context)
+        # The worker that this one replaces may have left facts to embed.
+        app.context.semantic_index.on_pending_work()
+        if number == 0:  # if it dies, its replacement gets the same number
+            await node.start_mirror(app, stack)
+            stack.enter_context(node.schedule_backups(settings))
+        site, close_streams = await stack.enter_async_context(
+            node.open_site(app, Authenticator(app, secret), sockets[1:])
+        )
+        stack.callback(asyncio.create_task(_keep_up(totals, CacheWatch(app.context))).cancel)
+
+        def on_ready() -> None:
+            totals.publish()
+            node.resume_garbage_collection()
+            ready()
+
+        config = server.configure(site, settings)
+        await BalancedServer(memory, number, config, on_ready, close_streams).serve(sockets)
+
+
+async def _keep_up(totals: "WorkerTotals", caches: "CacheWatch") -> None:
+    while True:
+        await caches.check()
+        await asyncio.sleep(UPKEEP_SECONDS)
+        totals.publish()
