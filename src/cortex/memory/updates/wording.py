@@ -21,7 +21,8 @@ _OPENING_WORDS = 2
 _EDIT_OVERLAP_MIN = 0.7
 
 _WORD = re.compile(r"[^\W\d_]+|\d+")
-_CAMEL_CASE = re.compile(r"(?<=[a-z]{2})(?=[A-Z][a-z])")
+# The pattern starts with the capital, because a lookbehind would be tried at every position.
+_CAMEL_CASE = re.compile(r"[A-Z](?<=[a-z]{2}.)(?=[a-z])")
 _NAME = re.compile(r"(?<=[a-z,] )(?!\w+days?\b)[A-Z][a-z]\w+")
 _VERBS = frozenset({"is", "was", "needs", "runs", "starts"})
 _WRAPPED_LINE = re.compile(r"\n[ \t]*(?=[a-z])")
@@ -105,7 +106,7 @@ class Wording:
 
 
 def _list_words(text: str) -> list[str]:
-    return _WORD.findall(_CAMEL_CASE.sub(" ", text).lower())
+    return _WORD.findall(_CAMEL_CASE.sub(r" \g<0>", text).lower())
 
 
 @lru_cache(maxsize=1_024)  # after an import, every round of linking meets the same neighbours
