@@ -15,6 +15,7 @@ from cortex.base.user_projects import make_user_project
 from cortex.memory.application_data import ITEM_TYPE
 from cortex.memory.background import embed_lock, semantic_index
 from cortex.memory.background.link_schedule import LinkThread
+from cortex.memory.changes import facts
 from cortex.requests import NewFact, SearchFacts, StoreFacts
 from cortex.retrieval.embed.stub import WordEmbedder
 from cortex.retrieval.index import vector_segments, vector_store
@@ -83,6 +84,21 @@ def test_single_stores_leave_few_index_segments(memory_factory: MemoryFactory) -
             counts.append(tx.execute("SELECT count(DISTINCT segid) FROM revision_fts_idx").get)
 
     assert max(counts) <= 11
+
+
+def test_moving_recent_keys_runs_no_statement_for_each_fact(
+    statements: list[str], memory_factory: MemoryFactory
+) -> None:
+    memory = stop_threads(memory_factory())
+    stored = memory.call(StoreFacts(facts=[NewFact(content=f"Invoice {n}") for n in range(30)])).facts
+    with closing(memory.sql()) as tx:
+        statements.clear()
+
+        facts.flush_recent(tx)
+
+        assert 0 < len(statements) < 10
+        tails = dict(tx.execute("SELECT id, tail FROM fact"))
+    assert tails == {fact.id: fact.id.replace("-", "")[::-1] for fact in stored}
 
 
 @pytest.mark.parametrize(("per_second", "rest"), [(10, 0.5), (100, 0.2), (1_000, 0.1)])

@@ -56,7 +56,10 @@ def store_extracted(tx: Tx, row_ids: Sequence[int], extracted: Sequence[tables.R
     if skipped := sorted(set(row_ids) - {entities.revision_id for entities in extracted}):
         tables.derive(tx, skipped)
     near_duplicates.add_missing_minhashes(tx, row_ids)
-    tx.executemany("DELETE FROM pending WHERE task = ? AND revision_id = ?", [(EXTRACT, row_id) for row_id in row_ids])
+    tx.execute(
+        "DELETE FROM pending WHERE task = ? AND revision_id IN (SELECT value FROM json_each(?))",
+        (EXTRACT, str(list(row_ids))),
+    )
 
 
 def queue_outdated_graph(tx: Tx) -> None:

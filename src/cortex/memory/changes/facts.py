@@ -239,9 +239,12 @@ def flush_recent(tx: Tx) -> None:
         " WHERE (is_recent = 1) = 1 AND retired_at IS NULL"
     )
     group = query_integer(tx, "SELECT coalesce(max(id), 0) FROM revision") // TAIL_GROUP_ROWS
-    recent = [fact_id for (fact_id,) in tx.execute("SELECT id FROM fact WHERE tail = ''")]
-    tails = sorted((to_hex(fact_id)[::-1], group, fact_id) for fact_id in recent)
-    tx.executemany("UPDATE fact SET tail = ?, tail_group = ? WHERE id = ?", tails)
+    # Each row that passes between SQLite and Python waits for the GIL, so a busy server would hold the lock for long.
+    recent = msgspec.json.decode(tx.execute("SELECT json_group_array(id) FROM fact WHERE tail = ''").get)
+    tails = msgspec.json.encode({fact_id: to_hex(fact_id)[::-1] for fact_id in recent}).decode()
+    tx.execute(
+        "UPDATE fact SET tail = j.value, tail_group = ? FROM json_each(?) AS j WHERE fact.id = j.key", (group, tails)
+    )
 
 
 def _make_fact(new: RevisionContent, number: int, position: EntryPosition, actor: str) -> Fact:
