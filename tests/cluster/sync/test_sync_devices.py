@@ -19,8 +19,10 @@ from cortex.integrations.hooks import background, hub_sync
 from cortex.memory.activity.events import RecordedEvent, make_fact_ref
 from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.replication import intake, outgoing
+from cortex.ops import consistency
 from cortex.ops.erasure import scrub
 from cortex.ops.sync import round_log
+from cortex.ops.verification.schedule import claim
 from cortex.requests import (
     Backup,
     CastVote,
@@ -136,6 +138,19 @@ def test_long_running_process_syncs_and_embeds_automatically(sites: Sites, hub: 
     hub.online = True
 
     wait_for(lambda: "from another process" in hub.texts())
+
+
+def test_process_that_does_not_sync_automatically_recovers_from_an_outage(sites: Sites, hub: Site) -> None:
+    laptop = sites("laptop").join(hub)
+    with claim(laptop.settings.hub_folder / "loop.lock") as has_lock:
+        assert has_lock
+        context = sites("laptop", face="mcp").app.context
+        hub.online = False
+        assert not asyncio.run(consistency.try_sync(context))
+
+        hub.online = True
+
+        wait_for(lambda: asyncio.run(consistency.try_sync(context)))
 
 
 def test_the_pause_after_failures_doubles_up_to_its_limit() -> None:

@@ -2,6 +2,7 @@
 
 import asyncio
 import ssl
+import time
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
@@ -96,7 +97,14 @@ class DeviceLoop(SyncLoop):
             with claim(self._ctx.settings.hub_folder / "loop.lock") as has_lock:
                 if has_lock:
                     await asyncio.gather(super()._watch(), self._watch_hooks())
+            self._expire_errors()
             await asyncio.sleep(TAKE_OVER_SECONDS)
+
+    def _expire_errors(self) -> None:
+        """Drop a failure once its backoff has ended. Another process syncs, so no round here would ever clear it."""
+        for link in self._links.values():
+            if link.state.error is not None and time.monotonic() >= link.retry_at:
+                link.state = structs.replace(link.state, error=None)
 
     async def _watch_hooks(self) -> None:
         """Start a round whenever a hook touches the stamp file, so that a new session does not wait for a backoff."""
