@@ -19,6 +19,7 @@ from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, 
 from pathlib import Path
 from typing import Any
 
+import apsw
 import httpx2
 import pytest
 from mcp.client.streamable_http import streamable_http_client
@@ -252,23 +253,19 @@ def test_verification_is_shown_by_another_worker(browsers: list[httpx2.Client]) 
 
 
 @BROWSER_MARKS[0]
-def test_browser_stays_signed_in(node: Node, clients: list[httpx2.Client]) -> None:
+def test_browser_stays_signed_in(node: Node) -> None:
     with playwright.sync_playwright() as started:
         browser = started.chromium.launch(executable_path=CHROMIUM, args=["--no-sandbox"])
-        page = browser.new_page()
+        page = browser.new_page(extra_http_headers={"connection": "close"})
         page.goto(f"{node.url}/facts")
         page.get_by_label("API key").fill(node.key)
         page.keyboard.press("Enter")
         page.wait_for_url(f"{node.url}/facts")
-        cookies = page.context.storage_state()
-        titles = []
-        for _ in range(8):  # each context opens its own connections, which stay open
-            other = browser.new_context(storage_state=cookies).new_page()
-            other.goto(f"{node.url}/server")
-            titles.append(other.url)
+        answers = [page.goto(f"{node.url}/server") for _ in range(8)]
+        visits = [(answer.url, answer.header_value("connection")) for answer in answers]
         browser.close()
 
-    assert titles == [f"{node.url}/server"] * 8
+    assert visits == [(f"{node.url}/server", "close")] * 8
 
 
 @asynccontextmanager
@@ -533,6 +530,22 @@ def test_signal_to_every_process_lets_the_running_request_finish(tmp_path: Path)
     assert not (tmp_path / "cortex.db.node").exists()
 
 
+def test_repeated_signals_do_not_interrupt_a_workers_cleanup(tmp_path: Path) -> None:
+    with start_node(tmp_path, **TWO_WORKERS) as (process, url, secret):
+        with reach_each_worker(process.pid, url, secret) as clients:
+            for client in clients * 3:
+                client.post("/v1/search", json={"query": "a frequent query"})
+        worker = list_workers(process.pid)[0]
+
+        while is_running(worker):
+            with suppress(ProcessLookupError):
+                os.kill(worker, signal.SIGTERM)
+            time.sleep(0.001)
+
+        with closing(apsw.Connection(str(tmp_path / "cortex.db"))) as connection:
+            assert "a frequent query" in connection.execute("SELECT request FROM asked_often").get
+
+
 def test_workers_exit_with_a_killed_supervisor(tmp_path: Path) -> None:
     with start_node(tmp_path, **TWO_WORKERS) as (process, *_):
         workers = list_workers(process.pid)
@@ -563,7 +576,7 @@ def test_server_stops_when_its_database_joins_a_cluster(tmp_path: Path) -> None:
         (["--stdio"], {}, "cannot combine --stdio"),
         ([], {"CORTEX_CLUSTER_PEERS": "localhost"}, "on a cluster member"),
         ([], {"CORTEX_DB": "signal.py"}, "signal.py"),
-        ([], {"CORTEX_BACKUP_EVERY_SECONDS": "60"}, "cannot start a worker: backup.every_seconds needs a target"),
+        ([], {"CORTEX_BACKUP_EVERY_SECONDS": "60"}, "a worker failed: backup.every_seconds needs a target"),
     ],
 )
 def test_start_up_error_is_reported_once(

@@ -14,7 +14,7 @@ from cortex.app import App, open_app, sanitize_actor_name
 from cortex.base import limits
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.errors import CortexError, Unavailable
-from cortex.mcp import hosts, stateless_calls
+from cortex.mcp import hosts
 from cortex.mcp.activity_recorder import ActivityRecorder
 from cortex.mcp.connection import McpConnection
 from cortex.mcp.jsonrpc import format_error
@@ -81,6 +81,8 @@ class ClientSession:
             context = self._get_context(app, await self.resolver.place_caller(app, caller))
             operation = BY_REQUEST[type(request)]
             if self.resolver.is_stateless:
+                from cortex.mcp import stateless_calls  # only a server with several workers needs it
+
                 stateless_calls.check(operation, request, caller, misses_roots=self.resolver.misses_roots(calling))
             if operation.destructive:
                 context = replace(context, caller=replace(context.caller, full_ids=True))

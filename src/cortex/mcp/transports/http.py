@@ -18,7 +18,6 @@ from cortex.mcp import jsonrpc
 from cortex.mcp.reading_tools import READING_TOOLS
 from cortex.mcp.transports import http_body
 from cortex.mcp.transports.authentication import INCOMING, IncomingMessage, McpAuthenticator, OpenConnections
-from cortex.mcp.transports.http_handshakes import StatelessSessions
 from cortex.mcp.transports.http_sessions import SESSION, VERSION, HttpSessions
 from cortex.mcp.transports.websocket_sse import SseTransport, WebSocketTransport
 from cortex.server.body_budget import BodyBudget, replay_first
@@ -75,8 +74,7 @@ class McpHttpApp:
             )
             await stack.enter_async_context(streaming.run())
             await stack.enter_async_context(plain.run())
-            kind = StatelessSessions if server_state.current.is_shared else HttpSessions
-            sessions = kind(self._server, state, self._authenticator, self._connections)
+            sessions = _choose_sessions()(self._server, state, self._authenticator, self._connections)
             self._ready.set_result((sessions, streaming, plain))
             await self._closing.wait()
 
@@ -132,6 +130,14 @@ class McpHttpApp:
                 await modern.handle_request(scope, receive, send)
             finally:
                 connection.leave()
+
+
+def _choose_sessions() -> type[HttpSessions]:
+    if not server_state.current.is_shared:
+        return HttpSessions
+    from cortex.mcp.transports.http_handshakes import StatelessSessions  # a single process never imports it
+
+    return StatelessSessions
 
 
 async def _send_refusal(scope: Scope, receive: Receive, send: Send, error: CortexError) -> None:

@@ -72,6 +72,8 @@ class LinkThread:
         self.saves_memory: Callable[[], bool] = lambda: False
         # Entered for each round, to wait for another process's round.
         self.take_turn: Callable[[], AbstractContextManager[object]] = nullcontext
+        # The number of processes that take turns. Under load, they together run as few rounds as one would.
+        self.processes = 1
         # Stays set while a read is waiting. If new work arrives during a round, the read also waits for the next round.
         self._hurried = threading.Event()
         self._readers: set[object] = set()
@@ -176,8 +178,8 @@ class LinkThread:
         return True
 
     def _wait_for_spare_time(self) -> None:
-        """Wait until the process uses little CPU or a read needs the links, for up to QUIET_WAIT_SECONDS_MAX."""
-        until = time.monotonic() + QUIET_WAIT_SECONDS_MAX
+        """Wait until the process uses little CPU or a read needs the links, or until a round is due anyway."""
+        until = time.monotonic() + QUIET_WAIT_SECONDS_MAX * self.processes
         while time.monotonic() < until and not self._stopping.is_set():
             cpu_before = time.process_time()
             if self._hurried.wait(BUSY_WAIT_SECONDS):

@@ -6,9 +6,10 @@ spreads them only on average, loses a killed worker's queue, and lets a second s
 
 import asyncio
 import logging
+import signal
 import socket
-from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager, suppress
 from types import FrameType
 from typing import Any
 
@@ -51,8 +52,17 @@ class BalancedServer(MainServer):
         self._report()
         return await super().on_tick(counter)
 
+    @contextmanager
+    def capture_signals(self) -> Iterator[None]:
+        """Handle shutdown signals until the process ends, so that a second one does not interrupt the cleanup.
+
+        Ctrl-C and service managers signal every process, and the supervisor then signals the workers again.
+        """
+        for number in (signal.SIGTERM, signal.SIGINT):
+            signal.signal(number, self.handle_exit)
+        yield
+
     def handle_exit(self, sig: int, frame: FrameType | None) -> None:
-        """Stop gracefully even after a second signal, which comes if a service manager also signals the workers."""
         self.should_exit = True
 
     async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:

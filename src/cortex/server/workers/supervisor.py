@@ -41,7 +41,7 @@ Serve = Callable[[SharedMemory, int, list[socket.socket], Callable[[], None]], N
 class Supervisor(Multiprocess):
     """The parent of the workers. It calls `ready` once all accept requests, and then `check` twice a second.
 
-    `run` returns after SIGTERM or SIGINT. It raises a CortexError if a worker cannot start, or if `check` raises one.
+    `run` returns after SIGTERM or SIGINT. It raises a CortexError if a worker fails, or if `check` raises one.
     """
 
     def __init__(
@@ -85,7 +85,7 @@ class Supervisor(Multiprocess):
                 continue
             process.kill()
             process.join()
-            if process.exitcode == STARTUP_FAILURE:
+            if (process.exitcode or 0) > 0:  # it was not killed, so its replacement would probably fail too
                 raise self._explain_failure(number)
             logger.warning("worker %d ended with code %s; starting another", process.pid, process.exitcode)
             self.processes[number] = self._start_worker(number)
@@ -130,10 +130,10 @@ class Supervisor(Multiprocess):
         return process
 
     def _explain_failure(self, number: int) -> Unavailable:
-        unknown = f"it ended with code {self.processes[number].exitcode}", "check the log and the free memory"
+        unknown = f"it ended with code {self.processes[number].exitcode}", "see the log above"
         with self._failures.edit() as failures:
             message, hint = failures.get(str(number), unknown)
-        return Unavailable(f"cannot start a worker: {message}", hint)
+        return Unavailable(f"a worker failed: {message}", hint)
 
 
 @contextmanager

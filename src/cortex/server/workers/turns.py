@@ -33,6 +33,7 @@ def install_turns(context: Context) -> None:
 
     context.database.order_writes(take_write_turn)
     context.semantic_index.linking.take_turn = link.hold
+    context.semantic_index.linking.processes = context.settings.serve_workers
     context.semantic_index.take_extraction_turn = extract.hold
 
 
