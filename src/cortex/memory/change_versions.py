@@ -64,7 +64,10 @@ def are_votes_elsewhere(tx: Tx, names: tuple[str, ...], before: Versions, curren
 
 
 def has_only_grown(before: Versions, current: Versions) -> bool:
-    return len(before) == len(current) and all(map(_has_only_grown, before, current))
+    start = _VOTES.stop
+    if len(before) != len(current) or before[:start] != current[:start]:
+        return False
+    return all(map(_has_only_grown, before[start:], current[start:]))
 
 
 def _has_only_grown(before: Any, current: Any) -> bool:

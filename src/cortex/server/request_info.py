@@ -49,10 +49,9 @@ CURRENT: ContextVar[RequestInfo | None] = ContextVar("cortex_request", default=N
 
 
 def request_info(scope: MutableMapping[str, Any]) -> RequestInfo:
-    info = scope.get("cortex")
+    info: RequestInfo | None = scope.get("cortex")
     if info is None:
         info = scope["cortex"] = RequestInfo(_choose_request_id(scope), scope.get("method", "GET"))
-    assert isinstance(info, RequestInfo), "only this function sets the scope's `cortex` key"
     return info
 
 

@@ -27,8 +27,10 @@ class PathRouter:
         if scope["type"] == "lifespan":
             await _acknowledge_lifespan(receive, send)
             return
-        _rewrite_legacy_path(scope)
         first = scope["path"][1:].partition("/")[0]
+        if first == "facts" and _LEGACY_VOTE_PATH.fullmatch(scope["path"]):
+            _rewrite_legacy_path(scope)
+            first = "v1"
         if first in self._parts:
             request_info(scope).route = f"/{first}"
         part: Any = self._parts.get(first) or self._parts[""]
@@ -55,10 +57,7 @@ class PortRouter:
 
 def _rewrite_legacy_path(scope: Scope) -> None:
     """Move a CORTEX 4 vote to its `/v1` route, so that both paths share their checks and idempotency keys."""
-    match = _LEGACY_VOTE_PATH.fullmatch(scope["path"])
-    if match is None:
-        return
-    scope["path"] = f"/v1{match[0]}"
+    scope["path"] = f"/v1{scope['path']}"
     scope["raw_path"] = quote(scope["path"]).encode()
 
 

@@ -12,6 +12,7 @@ import pytest
 
 import cortex
 from cortex.base import limits
+from cortex.base.system.files import locate_restore_plan
 from cortex.dispatch.catalog import OPERATIONS
 from cortex.ops.node.api_key_cache import ApiKeyAccess
 from cortex.ops.permissions import EVERYTHING
@@ -24,6 +25,10 @@ from cortex.server.rest.responses import EncodedResponse
 from cortex.server.rest.routes import build_routes
 from memory_harness import Clock, Memory
 from nodes import Node, run_server
+
+ROUTE = next(route for route in build_routes(OPERATIONS) if route.path == "/v1/search" and route.method == "GET")
+GUEST = ApiKeyAccess("guest", replace(EVERYTHING, key="guest"), None)
+SCOPE = {"type": "http", "method": "GET", "raw_path": b"/v1/search", "query_string": b"", "headers": []}
 
 
 @pytest.fixture
@@ -168,9 +173,6 @@ def test_owner_finds_the_first_private_fact(tmp_path: Path) -> None:
 
 
 def test_search_response_outlives_only_unrelated_commits(tmp_path: Path) -> None:
-    route = next(route for route in build_routes(OPERATIONS) if route.path == "/v1/search" and route.method == "GET")
-    caller = ApiKeyAccess("guest", replace(EVERYTHING, key="guest"), None)
-    scope = {"type": "http", "method": "GET", "raw_path": b"/v1/search", "query_string": b"", "headers": []}
     reply = EncodedResponse(200, [], b"a heron")
 
     with Memory(tmp_path / "a.db", tmp_path / "home", Clock()) as memory:
@@ -180,14 +182,14 @@ def test_search_response_outlives_only_unrelated_commits(tmp_path: Path) -> None
         cache = ResponseCache(memory.app.context)
         asked = SearchFacts(query="heron", mode="text")
         memory.call(asked)
-        cache.put(scope, b"", caller, route, memory.call(asked), reply, lambda: True)
+        cache.put(SCOPE, b"", GUEST, ROUTE, memory.call(asked), reply, lambda: True)
 
         memory.store("a wren")
-        assert cache.get(scope, b"", request_info(scope)) is reply
+        assert cache.get(SCOPE, b"", request_info({**SCOPE})) is reply
 
         memory.store("two herons")
         memory.call(asked)  # the query cache now has a newer result
-        assert cache.get(scope, b"", request_info(scope)) is None
+        assert cache.get(SCOPE, b"", request_info({**SCOPE})) is None
 
 
 def test_key_that_loses_a_project_gets_no_cached_response(shared_node: Node, client: httpx2.Client) -> None:
@@ -203,3 +205,53 @@ def test_key_that_loses_a_project_gets_no_cached_response(shared_node: Node, cli
 
     response = client.get("/v1/search", params={"query": "avocet", "project": "p", "mode": "text"}, headers=guest)
     assert "on the mud" not in response.text
+
+
+def test_new_result_replaces_only_an_outdated_response(tmp_path: Path) -> None:
+    with Memory(tmp_path / "a.db", tmp_path / "home", Clock()) as memory:
+        memory.app.context.semantic_index.links_before_reads = False
+        memory.app.context.semantic_index.close()
+        cache = ResponseCache(memory.app.context)
+
+        def search_and_read_cache(*, then_store: str | None = None) -> bytes | None:
+            result = memory.call(SearchFacts(query="heron", mode="text"))
+            if then_store:
+                memory.store(then_store)
+            cache.put(
+                SCOPE, b"", GUEST, ROUTE, result, EncodedResponse(200, [], b"%d" % len(result.hits)), lambda: True
+            )
+            cached = cache.get(SCOPE, b"", request_info({**SCOPE}))
+            return cached and cached.body
+
+        memory.store("a heron")
+        assert search_and_read_cache() is None
+        assert search_and_read_cache() == b"1"
+
+        memory.store("two herons")
+        assert search_and_read_cache() == b"2"
+
+        memory.store("three herons")
+        assert search_and_read_cache(then_store="four herons") is None
+
+
+def test_files_are_checked_again_in_the_next_loop_iteration(tmp_path: Path) -> None:
+    reply = EncodedResponse(200, [], b"a heron")
+
+    with Memory(tmp_path / "a.db", tmp_path / "home", Clock()) as memory:
+        memory.app.context.semantic_index.links_before_reads = False
+        memory.app.context.semantic_index.close()
+        memory.store("a heron")
+        cache = ResponseCache(memory.app.context)
+        asked = SearchFacts(query="heron", mode="text")
+        memory.call(asked)
+        cache.put(SCOPE, b"", GUEST, ROUTE, memory.call(asked), reply, lambda: True)
+
+        begin_restore = Path(locate_restore_plan(memory.path)).touch
+
+        async def read_around_a_restore() -> list[EncodedResponse | None]:
+            before = cache.get(SCOPE, b"", request_info({**SCOPE}))
+            begin_restore()
+            await asyncio.sleep(0)
+            return [before, cache.get(SCOPE, b"", request_info({**SCOPE}))]
+
+        assert memory.run(read_around_a_restore()) == [reply, None]

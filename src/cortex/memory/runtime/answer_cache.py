@@ -11,7 +11,7 @@ import asyncio
 import threading
 from collections import OrderedDict
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeAlias, TypeVar
 
 import msgspec
@@ -45,8 +45,7 @@ R = TypeVar("R", bound=Struct)
 _HITS, _MISSES = (metrics.CACHE_LOOKUPS.labels("memory", result) for result in ("hit", "miss"))
 
 
-@dataclass(frozen=True)
-class CachedResult(Generic[R]):
+class CachedResult(Struct, Generic[R], frozen=True):
     """A result, the versions that it was computed from, and the period in which it is valid.
 
     `last` is the highest revision row when the result was computed. It is None if the result cannot be revalidated.
@@ -65,11 +64,12 @@ class CachedResult(Generic[R]):
 
 
 class CacheHit(NamedTuple):
-    """A result that the cache served, and the arguments with which it was looked up."""
+    """A result that the cache served or was just given (`is_new`), and the arguments with which it was looked up."""
 
     question: bytes
     projects: tuple[str, ...] | None
     result: CachedResult[Any]
+    is_new: bool = False
 
 
 # Updates a result for the facts added after `last`. Returns None if a new search is needed.
@@ -111,8 +111,8 @@ class AnswerCache:
         self._secret: bytes | None = None
         self._additions: dict[tuple[str, ...], RecentAdditions] = {}
         self._trigger_count = 0
-        # The queries that are being computed, by event loop, question and versions (ops/search/cached_answers.py).
-        self.running: dict[tuple[object, bytes, Versions], asyncio.Future[CachedResult[Any] | None]] = {}
+        # The callers that wait for each running query, by event loop, question and versions.
+        self.running: dict[tuple[object, bytes, Versions], list[asyncio.Future[CachedResult[Any] | None]]] = {}
 
     def share(self, url: str) -> None:
         """Share results with other processes that use this database, through the Redis server at `url`."""
@@ -182,7 +182,7 @@ class AnswerCache:
         if not _can_revalidate(result, current, now):
             return result
         added = self._additions.get(projects)
-        if added is not None:
+        if added is not None and change_versions.has_new_votes(added.versions, current):
             added.versions = change_versions.copy_votes(added.versions, current)  # votes do not affect a summary
         if added is None or not change_versions.has_only_grown(added.versions, current):
             added = self._start_additions(projects, result.versions, result.last)
@@ -191,11 +191,15 @@ class AnswerCache:
         if added.versions != current or not added.first <= result.last <= added.last or added.until <= now:
             return result
         if added.has_any_after(result.triggers, result.last):
-            entry.made = replace(result, last=None)
+            entry.made = structs.replace(result, last=None)
         elif result.basis is not None:
-            entry.made = replace(result, unmatched_up_to=added.last)  # a reader thread still has to compare the vectors
+            entry.made = structs.replace(
+                result, unmatched_up_to=added.last
+            )  # a reader thread still has to compare the vectors
         else:
-            entry.made = replace(result, versions=current, until=min(result.until, added.until), last=added.last)
+            entry.made = structs.replace(
+                result, versions=current, until=min(result.until, added.until), last=added.last
+            )
         return entry.made
 
     def _pass_votes(
@@ -209,7 +213,7 @@ class AnswerCache:
             lambda tx: change_versions.are_votes_elsewhere(tx, projects, before, current)
         ):
             return result
-        return replace(result, versions=change_versions.copy_votes(before, current))
+        return structs.replace(result, versions=change_versions.copy_votes(before, current))
 
     def _start_additions(self, projects: tuple[str, ...], versions: Versions, last: int) -> "RecentAdditions":
         from cortex.memory.runtime.recent_additions import RecentAdditions  # imported late: only searches need it
@@ -254,7 +258,7 @@ class AnswerCache:
         _HITS.inc()
 
     def get_hit(self, answer: Struct) -> CacheHit | None:
-        """Return the cache hit behind `answer` if `get` just returned it. Otherwise return None.
+        """Return the cache hit behind `answer` if `get` just returned it or `put` just took it. Otherwise return None.
 
         Call this in the same iteration of the event loop as `get`, while `Database.version` still matches the result.
         """
@@ -282,7 +286,7 @@ class AnswerCache:
             until = min(before.until, compute_expiry(tx, projects, now, wall))
             if after is None or until <= now:
                 return None
-            return replace(after, versions=latest, until=until, last=read_last_row(tx))
+            return structs.replace(after, versions=latest, until=until, last=read_last_row(tx))
 
         result = await self._database.read(renew_in_snapshot)
         if result is None:
@@ -321,7 +325,9 @@ class AnswerCache:
         self._insert(question, result, None, len(question) + len(encoded))
         return copy_lists(result.answer)
 
-    def put(self, question: bytes, result: CachedResult[Any], request: Struct | None) -> None:
+    def put(
+        self, question: bytes, projects: tuple[str, ...] | None, result: CachedResult[Any], request: Struct | None
+    ) -> None:
         """Cache a result, unless it is too large or already expired. `request` is used to warm the cache later.
 
         A result computed before a fact was forgotten is not cached, because it may contain that fact.
@@ -337,12 +343,11 @@ class AnswerCache:
         size = len(question) + len(encoded)
         if size > limits.ANSWER_BYTES_MAX:
             return
-        self._insert(
-            question,
-            replace(result, answer=copy_lists(result.answer), until=until),
-            request,
-            size + (BASIS_BYTES if result.basis else 0),
-        )
+        cached = structs.replace(result, answer=copy_lists(result.answer), until=until)
+        self._insert(question, cached, request, size + (BASIS_BYTES if result.basis else 0))
+        with self._lock:
+            if result.versions[0] == self._secret:
+                self._latest = result.answer, CacheHit(question, projects, cached, is_new=True)
         if self.shared is not None:
             self.shared.put(question, result.versions[0], encoded, self._seconds)
 
@@ -423,8 +428,10 @@ def compute_expiry(tx: Tx, projects: tuple[str, ...] | None, now: str, wall: str
     `now` is the snapshot's effective time and `wall` is the wall clock. If the ledger is ahead of the clock, visibility
     changes in several ways as the clock advances. The result may then expire immediately, at `wall`.
     """
-    ahead = query_value(tx, "SELECT max(ts) FROM ledger_log")
-    until = min(_find_next_boundary(tx, sql, projects, now) for sql in (_BEGINS, _ENDS))
+    ahead, has_boundaries = tx.execute(_OUTLOOK, (now,)).get
+    until = times.LAST
+    if has_boundaries:
+        until = min(_find_next_boundary(tx, sql, projects, now) for sql in (_BEGINS, _ENDS))
     if not isinstance(ahead, str) or ahead <= wall:
         return until
     if not change_order.is_merged(tx):
@@ -462,3 +469,9 @@ _NEXT = (
 )
 _BEGINS = _NEXT.format("valid_from", "r.valid_from > r.recorded_at")
 _ENDS = _NEXT.format("valid_until", "r.valid_until IS NOT NULL")
+# The ledger's latest time, and whether any fact becomes valid or invalid later. In most databases, none does.
+_OUTLOOK = (
+    "SELECT (SELECT max(ts) FROM ledger_log),"
+    " EXISTS (SELECT 1 FROM revision WHERE valid_from > ?1 AND valid_from > recorded_at)"
+    " OR EXISTS (SELECT 1 FROM revision WHERE valid_until > ?1 AND valid_until IS NOT NULL)"
+)

@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import replace
 from typing import Any, TypeVar
 
 import msgspec
@@ -69,21 +68,29 @@ class CacheSlot:
         # Another thread's loop may be blocked, even by this caller, so do not wait for it.
         loop = asyncio.get_running_loop()
         place = loop, self._key, versions
-        if running := answers.running.get(place):
-            shared: CachedResult[R] | None = await asyncio.shield(running)
+        if place in answers.running:
+            waiter: asyncio.Future[CachedResult[R] | None] = loop.create_future()
+            answers.running[place].append(waiter)
+            shared = await waiter
             if shared is not None and shared.since <= self._ctx.now() < shared.until:
-                return copy_lists(shared.answer)
+                return shared.answer
             return await compute()
-        answers.running[place] = loop.create_future()
+        answers.running[place] = []
         try:
             return await compute()
         finally:
-            answers.running.pop(place).set_result(self._computed)
+            for waiter in answers.running.pop(place):
+                if not waiter.cancelled():
+                    waiter.set_result(self._copy_computed())
+
+    def _copy_computed(self) -> CachedResult[Any] | None:
+        result = self._computed
+        return None if result is None else structs.replace(result, answer=copy_lists(result.answer))
 
     def put(self, result: CachedResult[Any]) -> None:
         if self._is_usable:
-            self._computed = replace(result, answer=copy_lists(result.answer))
-            self._answers.put(self._key, result, self._make_warmup_request())
+            self._computed = result
+            self._answers.put(self._key, self._projects, result, self._make_warmup_request())
 
     def _make_warmup_request(self) -> Struct | None:
         """Return the request in a form that a server can run to warm its cache, or None if the caller is restricted."""

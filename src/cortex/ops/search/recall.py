@@ -1,6 +1,5 @@
 """The operation that writes a briefing within a token budget."""
 
-from dataclasses import replace
 from itertools import takewhile
 from typing import Annotated
 
@@ -221,7 +220,9 @@ def _read_briefing(
         briefing = essentials.brief_essentials(files, view, remote, max_tokens=budget, now=now, anchors=anchors)
     entry = stamp_result(briefing, files, query, plan, now)
     until = min(entry.until, briefings.find_expiry(briefing, now), find_recency_expiry(now))
-    return replace(entry, until=until, last=read_last_row(files[0].tx) if _can_revalidate(query, plan) else None)
+    return structs.replace(
+        entry, until=until, last=read_last_row(files[0].tx) if _can_revalidate(query, plan) else None
+    )
 
 
 def _can_revalidate(query: OpenQuery, plan: SearchPlan) -> bool:

@@ -1,7 +1,6 @@
 """The operation that searches facts."""
 
 import math
-from dataclasses import replace
 from typing import Annotated
 
 from msgspec import Meta, structs
@@ -205,9 +204,9 @@ async def _search_and_cache(
     # already known to be unavailable.
     if result.notes in ([], [relevance.FAR_NOTE]) or (embedder_problem is not None and request.mode != "deep"):
         # The note about a missing model is shown only once, so do not cache it.
-        notes = [] if ctx.semantic_index.embedder.absent else result.notes
-        cacheable = replace(entry, answer=structs.replace(result, notes=notes))
-        slot.put(cacheable)
+        if result.notes and ctx.semantic_index.embedder.absent:
+            entry = structs.replace(entry, answer=structs.replace(result, notes=[]))
+        slot.put(entry)
     return result
 
 
@@ -243,7 +242,7 @@ def _run_search(
         until = min(until, find_recency_expiry(now))
     # A user has few facts, so each new one changes the scores too much for revalidation.
     if not query.sources.is_single or selects_user_data(query.filters):
-        return replace(entry, until=until)
+        return structs.replace(entry, until=until)
     tx, filters = files[0]
     lists = cache_rerank.keep_rankings(tx, ranking, filters.projects, pending=bool(result.pending)) if exact else None
     # Every new fact shifts the scores slightly, so a result that depends on exact scores cannot be revalidated.
@@ -258,7 +257,7 @@ def _run_search(
     triggers = None
     if last is not None and result.mode != "semantic":
         triggers = list_result_triggers(request.query, [hit.fact.id for hit in result.hits])
-    return replace(entry, until=until, last=last, basis=lists and (plan, lists), triggers=triggers)
+    return structs.replace(entry, until=until, last=last, basis=lists and (plan, lists), triggers=triggers)
 
 
 def _count_pending(files: list[FactSource]) -> list[tuple[int, bool]]:
@@ -302,7 +301,9 @@ def _revalidate(
     pending, exact = backlog.count_pending_in(tx, filters.projects, filters.reach)
     if reranked is None or (pending and not exact):
         return None
-    return replace(before, answer=structs.replace(result, hits=reranked[0], pending=pending), basis=(plan, reranked[1]))
+    return structs.replace(
+        before, answer=structs.replace(result, hits=reranked[0], pending=pending), basis=(plan, reranked[1])
+    )
 
 
 def _rank_hits(

@@ -5,6 +5,7 @@ the API key nor the result can have changed, so comparing the request's bytes is
 response is reused only if the key and the query cache's result are confirmed. Other responses are dropped.
 """
 
+import asyncio
 import os
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -65,6 +66,8 @@ class ResponseCache:
         self._bytes = 0
         self._restore_plan = locate_restore_plan(context.settings.db)
         self._following = IdleCheck(context.settings)
+        # True if the files were checked in this iteration of the event loop.
+        self._has_checked_files = False
         context.answers.followers.append(self._clear)
 
     def __len__(self) -> int:
@@ -77,36 +80,49 @@ class ResponseCache:
         if not self._entries:
             return None
         entry = self._entries.get(_build_cache_key(scope, body))
-        if entry is None:
+        # Check the files first, because the import of a followed file would be a commit.
+        if entry is None or not (self._has_checked_files or self._check_files()):
             return None
-        # A followed file changes without a commit. Check it first, because its import would be a commit.
-        if may_follow_files(self._context.settings) and not self._following.is_idle():
-            return None
-        database = self._context.database
-        if database.is_replaced() or os.access(self._restore_plan, os.F_OK):
-            self._clear()
-            return None
-        version = database.version()
-        if version is None or (version != entry.version and not self._confirm(entry)):
+        version = self._context.database.version()
+        now = self._context.now()
+        if version is None or (version != entry.version and not self._confirm(entry, now)):
             return None
         entry.version = version
-        if (
-            entry.until <= self._context.now()
-            or entry.lacking != self._context.semantic_index.embedder.explain_unavailable()
-        ):
+        if entry.until <= now or entry.lacking != self._context.semantic_index.embedder.explain_unavailable():
             return None
         info.route, info.key = entry.route, entry.key
         entry.count()
         self._context.answers.count_hit()
         return entry.reply
 
-    def _confirm(self, entry: _CacheEntry) -> bool:
+    def _check_files(self) -> bool:
+        """Check that no followed file has changed, and that the database is not being replaced. Neither is a commit.
+
+        Like `Database.version`, this holds for one loop iteration, whose requests all arrived before it began.
+        """
+        is_on_loop = True
+        try:
+            asyncio.get_running_loop().call_soon(self._end_iteration)
+        except RuntimeError:
+            is_on_loop = False
+        if may_follow_files(self._context.settings) and not self._following.is_idle():
+            return False
+        if self._context.database.is_replaced() or os.access(self._restore_plan, os.F_OK):
+            self._clear()
+            return False
+        self._has_checked_files = is_on_loop
+        return True
+
+    def _end_iteration(self) -> None:
+        self._has_checked_files = False
+
+    def _confirm(self, entry: _CacheEntry, now: str) -> bool:
         """Check whether a response is still current after a commit."""
         if entry.is_key_unchanged is None or not entry.is_key_unchanged():
             return False
         if self._context.semantic_index.may_link_before_read():
             return False
-        until = self._context.answers.confirm(entry.hit, self._context.now())
+        until = self._context.answers.confirm(entry.hit, now)
         if until is None:
             return False
         entry.until = min(entry.until, until)
@@ -131,6 +147,10 @@ class ResponseCache:
         hit = self._context.answers.get_hit(answer)
         if hit is None or admitted.per_minute is not None:
             return
+        question = _build_cache_key(scope, body)
+        # Most new queries are never repeated, so a new result only replaces an outdated response.
+        if hit.is_new and (is_key_unchanged is None or question not in self._entries):
+            return
         # The result may predate the current version. A response without a version is confirmed before its first use.
         version = None
         if is_key_unchanged is None:
@@ -138,7 +158,6 @@ class ResponseCache:
             if version != self._version:
                 self._version = version
                 return  # start caching with the next response
-        question = _build_cache_key(scope, body)
         # Count the request too, as it may be larger than the response.
         _, path, query, headers, _ = question
         size = len(reply.body) + len(path) + len(query) + len(body) + sum(len(value) for _, value in headers)
@@ -167,5 +186,5 @@ class ResponseCache:
 
 
 def _build_cache_key(scope: Scope, body: bytes) -> Question:
-    deciding = tuple(pair for pair in scope["headers"] if pair[0] in _VARY_HEADERS)
-    return scope["method"], scope["raw_path"], scope["query_string"], deciding, body
+    deciding = [pair for pair in scope["headers"] if pair[0] in _VARY_HEADERS]
+    return scope["method"], scope["raw_path"], scope["query_string"], tuple(deciding), body
