@@ -10,7 +10,7 @@ from typing import Any
 from msgspec import structs
 
 from cortex.base import limits
-from cortex.db.connect import Tx, query_integer
+from cortex.db.connect import Tx, query_value
 from cortex.memory import change_order
 from cortex.memory.search import scoped_bm25
 from cortex.memory.search.scoped_bm25 import ScopedMatches, WordStatistics
@@ -20,14 +20,14 @@ from cortex.retrieval.index.small_projects import bind_projects
 from cortex.retrieval.index.vector_query import VectorFilter, VectorHit, VectorSearch
 from cortex.retrieval.index.vector_store import PASSAGE, WINDOW
 
-# Projects make up most of a database if they have this many of a sample of evenly spaced rows.
+# Projects make up most of a database if they lack at most this many of a sample of evenly spaced rows.
 SAMPLED_ROWS = 13
-SAMPLED_INSIDE_MIN = 11
+SAMPLED_OUTSIDE_MAX = 2
 
-_SAMPLED_INSIDE = (
-    f"SELECT count(*) FROM json_each('{list(range(SAMPLED_ROWS))}') AS j CROSS JOIN revision AS r"
-    f" ON r.id = 1 + j.value * (SELECT max(id) FROM revision) / {SAMPLED_ROWS}"
-    " WHERE +r.project_id IN (SELECT value FROM json_each(:project_ids))"
+_HAS_MORE_OUTSIDE = (
+    f"SELECT 1 FROM json_each('{list(range(SAMPLED_ROWS))}') AS j WHERE NOT EXISTS (SELECT 1 FROM revision AS r"
+    f" WHERE r.id = 1 + j.value * (SELECT max(id) FROM revision) / {SAMPLED_ROWS}"
+    f" AND +r.project_id IN (SELECT value FROM json_each(:project_ids))) LIMIT 1 OFFSET {SAMPLED_OUTSIDE_MAX}"
 )
 _REVS = "SELECT r.id, r.rev FROM json_each(?) AS j CROSS JOIN revision AS r ON r.id = j.value"
 # The project column has words such as `p12`, which only a prefix or a word with a digit can match.
@@ -131,6 +131,6 @@ def _choose_expression(tx: Tx, parsed: full_text.Query, index: full_text.Index, 
         words = structs.replace(parsed, project="").to_expression(index)
     if narrow.projects is None:
         return words
-    if query_integer(tx, _SAMPLED_INSIDE, bind_projects(narrow.projects)) >= SAMPLED_INSIDE_MIN:
+    if query_value(tx, _HAS_MORE_OUTSIDE, bind_projects(narrow.projects)) is None:
         return words
     return f"{parsed.project}({words})"

@@ -61,22 +61,17 @@ _AMBIGUOUS = frozenset({"commit", "commits", "session", "sessions", "sitzung", "
 
 def asks_what_was_done(query: str) -> bool:
     text = query[:QUESTION_CHARS_MAX].lower()
-    return not _DONE.isdisjoint(_split_words(text)) or bool(
+    return not _DONE.isdisjoint(full_text.list_words(text)) or bool(
         _DONE_UNSPACED().search(text) or _DONE_PHRASE().search(text)
     )
 
 
 def asks_only_for_sessions(query: str) -> bool:
     tense = _PRESENT().match(query[:QUESTION_CHARS_MAX].lower())
-    return not (find_subject(query) or (tense and tense[1]) or _AMBIGUOUS.issuperset(_split_words(query)))
+    return not (find_subject(query) or (tense and tense[1]) or _AMBIGUOUS.issuperset(full_text.list_words(query)))
 
 
 def find_subject(query: str) -> list[str]:
     text = _VAGUE_UNSPACED().sub(" ", _DONE_UNSPACED().sub(" ", _CONTINUE().sub(" ", query)))
-    words = (word for word in _split_words(text) if word not in _NON_SUBJECT_WORDS)
+    words = (word for word in full_text.list_words(text) if word not in _NON_SUBJECT_WORDS)
     return [word for word in words if len(word) > 1 or word.isdigit()]
-
-
-def _split_words(text: str) -> tuple[str, ...]:
-    parsed = full_text.parse(text, None)
-    return () if parsed is None else (*parsed.terms, *parsed.ignored)

@@ -90,10 +90,12 @@ class Matcher:
         )
 
     def _find_spans(self, text: str) -> list[tuple[int, int]]:
+        stems = self._stems
+        prefixes = self._prefixes
         spans = [
             (start, end)
             for start, end, stem in self._tokenize(text)
-            if stem in self._stems or stem.startswith(self._prefixes)
+            if stem in stems or (prefixes and stem.startswith(prefixes))
         ]
         if text.isascii():
             return spans

@@ -137,7 +137,7 @@ def find_later(
     """
     graph = _Graph(sources, view, facts, float("-inf") if unlikely else BRIEFING_SCORE_MIN)
     later_by_id = {}
-    for fact in facts:
+    for fact in graph.linked:
         later = graph.follow(fact.id)
         if (
             later is not None
@@ -259,7 +259,7 @@ class _Graph:
     ) -> None:
         self._score_min = score_min
         self._files = sources
-        self._sources = [(source.tx, *_build_visible_sql(source.filters, view)) for source in sources]
+        self._view = view
         self._facts: dict[str, Fact | None] = {fact.id: fact for fact in facts}
         self._statements: dict[str, _Statement] = {}
         self._first_revs: dict[str, str] = {}
@@ -267,19 +267,21 @@ class _Graph:
         self._repeated: dict[str, set[str]] = {}
         ids = _to_json(self._facts)
         connected = {fact_id for source in sources for (fact_id,) in source.tx.execute(_CONNECTED, (ids,))}
-        self._statements |= {one: _Statement(frozenset([one]), {}, {}) for one in self._facts if one not in connected}
+        # Only these facts have a later fact or another wording.
+        self.linked = [fact for fact in facts if fact.id in connected]
         self._load_links(connected)
         # The input may include unvouched facts. They must never be shown as the update or wording of another fact.
-        if linked := [fact for fact in facts if fact.id in connected]:
+        if self.linked:
             for tx, filters in sources:
-                self._facts |= dict.fromkeys(unvouched.find_unvouched_ids(tx, linked) if filters.vouched else ())
+                self._facts |= dict.fromkeys(unvouched.find_unvouched_ids(tx, self.linked) if filters.vouched else ())
 
     def list_wordings(self, fact_id: str) -> list[Fact]:
         """Return the visible wordings of a fact's statement, latest first."""
         members = self._read_statement(fact_id).members
         if missing := [member for member in members if member not in self._facts]:
             self._facts |= dict.fromkeys(missing)
-            for tx, visible, bindings in self._sources:
+            for tx, filters in self._files:
+                visible, bindings = _build_visible_sql(filters, self._view)
                 rows = tx.execute(
                     f"SELECT {lookup.COLUMNS} FROM json_each(:linked) AS j CROSS JOIN revision AS r"
                     f" ON r.fact_id = j.value CROSS JOIN project AS p ON p.id = r.project_id WHERE {visible}",
@@ -389,7 +391,7 @@ class _Graph:
         return [row for row in rows if (row[-1], row[0]) not in overruled]
 
     def _query(self, sql: str, argument: str) -> list[Any]:
-        return [row for tx, _, _ in self._sources for row in tx.execute(sql, (argument,))]
+        return [row for tx, _ in self._files for row in tx.execute(sql, (argument,))]
 
 
 def list_wording_ids(tx: Tx, fact_ids: Collection[str]) -> set[str]:

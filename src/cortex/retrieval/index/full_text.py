@@ -116,7 +116,13 @@ def parse(words: str, project_ids: tuple[int, ...] | None) -> Query | None:
 
 def list_terms(words: str) -> tuple[tuple[str, ...], tuple[str, ...]]:
     terms = _choose_terms(words)[0]
-    return terms, () if words.isascii() else _split_terms(terms)[1]
+    return terms, _split_terms(terms)[1]
+
+
+def list_words(words: str) -> tuple[str, ...]:
+    """Return the terms of the query that `parse` would build, followed by its ignored words."""
+    terms, all_words, _ = _choose_terms(words)
+    return (*terms, *[word for word in all_words if word not in terms])
 
 
 def match_word(word: str, project_ids: tuple[int, ...] | None) -> str | None:
@@ -170,6 +176,8 @@ def _limit_word_length(word: str) -> str:
 
 def _split_terms(terms: tuple[str, ...]) -> tuple[list[str], tuple[str, ...]]:
     """Split terms into ordinary words and the character pairs of unspaced scripts."""
+    if all(map(str.isascii, terms)):
+        return list(terms), ()
     runs = [
         run for term in terms if unspaced.contains_any(term) for run in unspaced.compile_patterns()[0].findall(term)
     ]
