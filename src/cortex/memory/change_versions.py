@@ -60,7 +60,8 @@ def are_votes_elsewhere(tx: Tx, names: tuple[str, ...], before: Versions, curren
         return False
     bindings = (*before[_VOTES], msgspec.json.encode(names).decode())
     with tx:  # one snapshot
-        return read_versions(tx, names) == current and bool(tx.execute(_ARE_VOTES_ELSEWHERE, bindings).get)
+        are_elsewhere = read_versions(tx, names) == current and tx.execute(_ARE_VOTES_ELSEWHERE, bindings).get
+    return bool(are_elsewhere)
 
 
 def has_only_grown(before: Versions, current: Versions) -> bool:
