@@ -110,6 +110,12 @@ def test_unfinished_request_times_out(sent: bytes) -> None:
     assert read_until_closed(sends(sent)) == b""
 
 
+def test_idle_connection_is_closed_after_its_responses(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(server, "HTTP_IDLE_SECONDS", 0)
+
+    assert read_until_closed(sends(GET, GET)).count(b"HTTP/1.1 200") == 2
+
+
 @pytest.mark.usefixtures("_short_timeouts")
 def test_trickling_bytes_does_not_extend_the_timeout() -> None:
     async def talk(streams: Streams) -> None:

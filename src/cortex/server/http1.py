@@ -65,6 +65,13 @@ class Http1Connection(HttpToolsProtocol):
             if len(self.headers) > 2 * limits.HTTP_HEADERS_MAX:
                 self._refuse()
 
+    def on_response_complete(self) -> None:
+        """Do not set uvicorn's keep-alive timer after each response. `is_overdue` enforces that timeout."""
+        if self.pipeline:
+            super().on_response_complete()
+        elif not self.transport.is_closing():
+            self.flow.resume_reading()
+
     def is_overdue(self, now: float, *, crowded: bool) -> bool:
         """Check whether the client is too slow to send its request or to read the response.
 
@@ -74,8 +81,10 @@ class Http1Connection(HttpToolsProtocol):
         if awaited != self._awaited:
             self._awaited = awaited
             self._since = now
-        if awaited is None or (awaited[0] == _NOTHING and not crowded):
+        if awaited is None:
             return False
+        if awaited[0] == _NOTHING and not crowded:
+            return now - self._since > self.timeout_keep_alive
         quiet = crowded and awaited[0] in {_NOTHING, _HEAD}
         return now - self._since > (HTTP_QUIET_SECONDS if quiet else limits.HTTP_CLIENT_SECONDS)
 
