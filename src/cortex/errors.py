@@ -10,7 +10,13 @@ from typing import ClassVar, Literal, TypeVar
 T = TypeVar("T")
 
 Reason = Literal[
-    "forgotten", "outage", "unknown_fact", "unsupported_operation", "unreadable_database", "unsaved_response"
+    "forgotten",
+    "outage",
+    "overloaded",
+    "unknown_fact",
+    "unsupported_operation",
+    "unreadable_database",
+    "unsaved_response",
 ]
 
 

@@ -10,9 +10,8 @@ from contextlib import ExitStack
 import pytest
 
 from cortex.bench.node import capacity, mixes, open_load, steady
-from cortex.bench.node.http_load import Load
 from cortex.bench.node.node_process import ServedNode
-from cortex.bench.node.open_load import TimedReply
+from cortex.bench.node.open_load import ScheduledLoad, TimedReply
 
 pytestmark = pytest.mark.slow
 
@@ -25,7 +24,7 @@ def _never_give_up(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(open_load, "BEHIND_SECONDS_MAX", 600)
 
 
-def run_load(serve: Callable[[list[socket.socket]], None], requests: int, connections: int) -> Load:
+def run_load(serve: Callable[[list[socket.socket]], None], requests: int, connections: int) -> ScheduledLoad:
     """Send one-byte requests that are all due at once."""
     with ThreadPoolExecutor(1) as pool, socket.create_server(("127.0.0.1", 0)) as server, ExitStack() as stack:
         load = pool.submit(open_load.send_at_rate, server.getsockname()[1], [b"?"] * requests, 1e12, connections)
@@ -37,13 +36,14 @@ def test_requests_are_sent_before_any_reply_and_failures_are_counted() -> None:
     def serve(connections: list[socket.socket]) -> None:
         assert [each.recv(1) for each in connections] == [b"?"] * 3
         connections[0].sendall(REPLY)
-        connections[1].sendall(REPLY.replace(b"200", b"503"))
+        connections[1].sendall(b'HTTP/1.1 503 \r\ncontent-length: 23\r\n\r\n{"reason":"overloaded"}')
         connections[2].close()
 
     load = run_load(serve, requests=3, connections=3)
 
     assert load.statuses == {200: 1, 503: 1}
     assert load.failed == 2
+    assert load.refused == 1
     assert len(load.times) == 1  # A refusal has no latency.
 
 
@@ -83,7 +83,7 @@ def test_overload_counts_only_accepted_requests_and_the_time_to_recover() -> Non
 
 def test_slow_failing_or_overloaded_rates_do_not_hold() -> None:
     def make_run(rate: int, seconds: float = 0.001, status: int = 200, planned: int = 1) -> steady.SteadyRun:
-        return steady.SteadyRun(rate, planned, Load(1, array("d", [seconds]), Counter([status])), 0.8, None)
+        return steady.SteadyRun(rate, planned, ScheduledLoad(1, array("d", [seconds]), Counter([status])), 0.8, None)
 
     runs = [make_run(1_000, seconds=0.02), make_run(750, status=503), make_run(500, planned=2), make_run(350)]
 

@@ -247,6 +247,27 @@ def test_other_writes_are_not_resent_through_a_balancer(headers: dict[str, str],
     assert [method for method, _, _ in asked[1:]] == ["POST"] * attempts
 
 
+OVERLOADED = 503, {}, b'{"kind": "unavailable", "detail": "busy", "retry_after_ms": 1, "reason": "overloaded"}'
+NOT_FOUND = 404, {}, b'{"kind": "not_found", "detail": "no such fact"}'
+
+
+@pytest.mark.parametrize("sent", [ReviseFact(id="4f3a9c2e", content="new"), CreateKey(name="once")])
+def test_any_request_is_resent_after_a_refusal(home: Path, sent: Request[Any]) -> None:
+    with serve_responses(OVERLOADED, OVERLOADED, NOT_FOUND) as (url, asked), pytest.raises(cortex.NotFound):
+        call(settings(home, url=url), sent)
+
+    assert len(asked) == 3
+
+
+def test_lasting_overload_is_an_outage(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(retries, "RETRY_BUSY_SECONDS", 0)
+
+    with serve_responses(OVERLOADED) as (url, _), pytest.raises(cortex.Unavailable, match="busy") as raised:
+        call(settings(home, url=url), ReadStatus())
+
+    assert raised.value.reason == "outage"
+
+
 def test_retries_end_with_the_error_of_the_proxy(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(retries, "RETRY_PAUSES_SECONDS", (0, 0))
 

@@ -122,8 +122,15 @@ def test_slow_write_queue_refuses_only_writes(busy: BusyNode) -> None:
     assert busy.send(SEARCH, busy.database.write, SLOW_JOBS).status_code == 200
 
 
-def test_slow_embedder_queue_refuses_requests(busy: BusyNode) -> None:
+def test_slow_commits_of_full_batches_refuse_writes(busy: BusyNode) -> None:
+    batch = [0] * (limits.BATCH_OPS_MAX - 1) + [0.2]
+
+    assert busy.send(STORE, busy.database.write, 4 * batch, waiting=2 * limits.BATCH_OPS_MAX).status_code == 503
+
+
+def test_slow_embedder_queue_refuses_only_requests_that_embed(busy: BusyNode) -> None:
     assert busy.send(SEARCH, bounded_call.call_with_timeout, SLOW_JOBS).status_code == 503
+    assert busy.send(("GET", "/v1/facts", None), bounded_call.call_with_timeout, SLOW_JOBS).status_code == 200
 
 
 @pytest.mark.parametrize("queue", ["read", "write"])

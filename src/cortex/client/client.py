@@ -349,16 +349,20 @@ class Client:
                 "check the URL and the server's version of Cortex",
                 reason=error.reason,
             )
+        if error.reason == "overloaded":
+            error.reason = "outage"  # the retries have failed, so callers fall back as if the server were down
         return error
 
     async def _send_with_retries(self, operation: Operation, http_call: HttpCall) -> StatusAndBody:
-        """Return the status and body. Only reads and requests with an idempotency key are retried."""
+        """Return the status and body. Only reads, refused requests and those with an idempotency key are retried."""
         headers = {}
         if operation.effect == "write" and http_call.method == "POST":
             headers["idempotency-key"] = secrets.token_hex(16)
         send: retries.Sender = partial(self._send_once, http_call, headers)
         # A health check must report the first failure. So must a local server, as the database itself would.
         is_final = operation is health or self._same_machine
+        if not is_final:
+            send = retries.retry_refusals(send)
         is_balanced = any(cookie.name == retries.BALANCER_COOKIE for cookie in self._http.cookies.jar)
         try:
             if retries.is_safe_on_any_member(operation):

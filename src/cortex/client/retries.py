@@ -56,6 +56,24 @@ async def send_with_retries(send: Sender, *, retry_responses: bool) -> StatusAnd
     return await send()
 
 
+def retry_refusals(send: Sender) -> Sender:
+    """Resend while an overloaded server refuses the request. That is safe for any request, since it was not run."""
+
+    async def send_until_accepted() -> StatusAndBody:
+        deadline = time.monotonic() + RETRY_BUSY_SECONDS
+        while True:
+            status, body = await send()
+            problem = _decode_problem(body) if status == httpx2.codes.SERVICE_UNAVAILABLE else None
+            if problem is None or problem.reason != "overloaded":
+                return status, body
+            delay = _choose_delay(status, body, RETRY_PAUSES_SECONDS[0], deadline)
+            if delay is None:
+                return status, body
+            await asyncio.sleep(delay)
+
+    return send_until_accepted
+
+
 def refuse_older_member(send: Sender) -> Sender:
     """Fail if a retry reaches a member that lacks the route. Sending the write by another route could double it."""
     attempts = 0

@@ -12,7 +12,9 @@ from cortex.server.body_budget import replay_first
 from cortex.server.headers import decode_headers
 from cortex.server.request_info import request_info
 
-_OVERLOADED = Unavailable("the server is overloaded, so it did not run the request", "try again", retry_after_ms=1_000)
+_OVERLOADED = Unavailable(
+    "the server is overloaded, so it did not run the request", "try again", retry_after_ms=1_000, reason="overloaded"
+)
 _JSON_RPC_INTERNAL_ERROR = -32603
 
 
@@ -54,10 +56,10 @@ class OverloadGuard:
         self._database = database
         self._authenticator = authenticator
 
-    def should_refuse(self, scope: Scope, *, may_write: bool) -> bool:
+    def should_refuse(self, scope: Scope, *, may_write: bool = True, may_embed: bool = True) -> bool:
         is_overloaded = (
             self._database.are_reads_overloaded()
-            or bounded_call.is_overloaded()
+            or (may_embed and bounded_call.is_overloaded())
             or (may_write and self._database.are_writes_overloaded())
         )
         # The owner's commands and hooks use the server only as a shortcut to the database, and do not retry.
@@ -72,7 +74,7 @@ class ToolCallGuard:
         self._guard = guard
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        if scope.get("method") == "POST" and self._guard.should_refuse(scope, may_write=True):
+        if scope.get("method") == "POST" and self._guard.should_refuse(scope):
             first = await receive()
             # Decoding the message would cost more than the rest of the refusal.
             if b'"tools/call"' in first.get("body", b""):

@@ -57,7 +57,7 @@ class BareApi:
         counts = self._lookups.items()
         return Response("".join(f'cortex_cache_lookups_total{{result="{name}"}} {count}\n' for name, count in counts))
 
-    async def greet(self, _request: Request) -> Response:
+    async def answer_options(self, _request: Request) -> Response:
         return Response(status_code=204)
 
 
@@ -70,7 +70,7 @@ def main() -> None:
     api = BareApi(database)
     routes = [
         Route("/v1/search", api.search, methods=["POST"]),
-        Route("/v1/search", api.greet, methods=["OPTIONS"]),
+        Route("/v1/search", api.answer_options, methods=["OPTIONS"]),
         Route("/v1/facts", api.store, methods=["POST"]),
         Route("/metrics", api.report_lookups),
     ]

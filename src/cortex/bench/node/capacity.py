@@ -13,7 +13,7 @@ from cortex.bench.node.open_load import TimedReply
 from cortex.bench.task import Task
 from cortex.errors import Unavailable
 
-# The most clients that can never be refused.
+# With at most this many clients, the server refuses no request.
 CLIENTS = limits.OVERLOAD_WAITING_MIN
 # A request that finds no free connection waits for one, and that counts as latency. Windows can poll 512 at most.
 OVERLOAD_CONNECTIONS = 500
@@ -31,21 +31,21 @@ _QUICK_SHARE = 0.025
 def measure_workers(task: Task) -> list[Figure]:
     """Send the same requests to a server with one worker and to one with two, in turns."""
     count = round(_ROUND_REQUESTS * _choose_share(task))
-    with steady.serve_copy(task, "text", 1) as (single, _), steady.serve_copy(task, "text", 2) as (double, _):
-        mix = RequestMix(single, task.size, "text")
-        steady.calibrate_mix(single, mix, "text", count, steady.RATES[0])
-        steady.warm_up(double, mix.take(count), steady.RATES[0])
-        single_rates = []
-        double_rates = []
+    with steady.serve_copy(task, "text", 1) as (one_worker, _), steady.serve_copy(task, "text", 2) as (two_workers, _):
+        mix = RequestMix(one_worker, task.size, "text")
+        steady.calibrate_mix(one_worker, mix, "text", count, steady.RATES[0])
+        steady.warm_up(two_workers, mix.take(count), steady.RATES[0])
+        one_worker_rates = []
+        two_worker_rates = []
         for _ in range(1 if task.quick else _ROUNDS):
             requests = mix.take(count)
-            single_rates.append(_measure_rate(single, requests))
-            double_rates.append(_measure_rate(double, requests))
+            one_worker_rates.append(_measure_rate(one_worker, requests))
+            two_worker_rates.append(_measure_rate(two_workers, requests))
     return [
-        figures.make_figure("capacity of one worker", "/s", single_rates, note=mix.describe()),
-        figures.make_figure("capacity of two workers", "/s", double_rates),
+        figures.make_figure("capacity of one worker", "/s", one_worker_rates, note=mix.describe()),
+        figures.make_figure("capacity of two workers", "/s", two_worker_rates),
         figures.make_ratio_figure(
-            "capacity of two workers against one", double_rates, single_rates, figures.at_least(1.5)
+            "capacity of two workers against one", two_worker_rates, one_worker_rates, figures.at_least(1.5)
         ),
     ]
 
@@ -110,8 +110,10 @@ def report_overload(name: str, replies: list[TimedReply], capacity: float, secon
     took = max(seconds, *(reply.scheduled + reply.seconds for reply in accepted))
     p99_ms = 1e3 * figures.percentile([reply.seconds for reply in accepted], 99)
     # The server has recovered once it neither refuses nor delays a request.
-    troubled = [reply for reply in replies if reply.status >= 400 or reply.seconds * 1e3 > limits.OVERLOAD_WAIT_MS]
-    recovered_at = max([seconds, *(reply.scheduled + reply.seconds for reply in troubled)])
+    slow_or_failed = [
+        reply for reply in replies if reply.status >= 400 or reply.seconds * 1e3 > limits.OVERLOAD_WAIT_MS
+    ]
+    recovered_at = max([seconds, *(reply.scheduled + reply.seconds for reply in slow_or_failed)])
     completed_percent = 100 * len(accepted) / took / capacity
     return [
         figures.make_figure(f"{name}: completed, of the capacity", "%", [completed_percent], figures.at_least(70)),

@@ -18,8 +18,6 @@ from cortex.bench import figures
 
 # The time that a client waits for an outstanding reply after the load ends.
 BENCH_REPLY_SECONDS = 30
-# The status with which an overloaded server refuses a request.
-REFUSED = 503
 
 
 class LoadReply(NamedTuple):
@@ -57,10 +55,6 @@ class Load:
     def failed(self) -> int:
         """The number of error responses and broken connections."""
         return self.broken + sum(count for status, count in self.statuses.items() if status >= 400)
-
-    @property
-    def refused(self) -> int:
-        return self.statuses[REFUSED]
 
     def percentile_ms(self, percent: int) -> float:
         return figures.percentile(self.times, percent) * 1e3

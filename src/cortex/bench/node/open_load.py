@@ -13,7 +13,7 @@ from contextlib import ExitStack
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from cortex.bench.node.http_load import BENCH_REPLY_SECONDS, REFUSED, Load, parse_http_reply
+from cortex.bench.node.http_load import BENCH_REPLY_SECONDS, Load, LoadReply, parse_http_reply
 from cortex.errors import Unavailable
 
 # If every connection is busy, a request waits for one. That wait is part of its latency.
@@ -22,6 +22,7 @@ CONNECTIONS = 100
 BEHIND_SECONDS_MAX = 2
 
 _RECEIVE_BYTES = 1 << 16
+_REFUSAL = b'"reason":"overloaded"'
 
 
 class TimedReply(NamedTuple):
@@ -37,6 +38,7 @@ class ScheduledLoad(Load):
     """A load with all its replies. `times` leaves out the refusals, whose speed would flatter the server."""
 
     replies: list[TimedReply] = field(default_factory=list)
+    refused: int = 0
 
 
 class _ScheduledConnections:
@@ -88,16 +90,19 @@ class _ScheduledConnections:
             return
         buffer += data
         if parsed := parse_http_reply(bytes(buffer)):
-            self._record(TimedReply(scheduled - self.started, time.perf_counter() - scheduled, parsed[1].status))
+            self._record(parsed[1], scheduled)
             del self.busy[connection]
             self.idle.append(connection)
 
-    def _record(self, reply: TimedReply) -> None:
-        self.load.replies.append(reply)
+    def _record(self, reply: LoadReply, scheduled: float) -> None:
+        seconds = time.perf_counter() - scheduled
+        self.load.replies.append(TimedReply(scheduled - self.started, seconds, reply.status))
         self.load.statuses[reply.status] += 1
-        if reply.status != REFUSED:
-            self.load.times.append(reply.seconds)
-        if reply.seconds >= self._late_seconds:
+        if reply.status == 503 and _REFUSAL in reply.body:
+            self.load.refused += 1
+        else:
+            self.load.times.append(seconds)
+        if seconds >= self._late_seconds:
             self.late += 1
 
 

@@ -13,7 +13,6 @@ from cortex.base import limits
 from cortex.bench import figures, fixture
 from cortex.bench.figures import Figure
 from cortex.bench.node import node_files, node_process, open_load, rest
-from cortex.bench.node.http_load import Load
 from cortex.bench.node.mixes import REPEATED_QUERIES, RequestMix, TeamMix
 from cortex.bench.node.node_process import ServedNode
 from cortex.bench.task import Task
@@ -51,7 +50,7 @@ class SteadyRun:
 
     rate: int
     planned: int
-    load: Load
+    load: open_load.ScheduledLoad
     hit_share: float
     cpu_ms: float | None
     queries: str = ""
@@ -60,6 +59,11 @@ class SteadyRun:
     @property
     def unsent(self) -> int:
         return self.planned - self.load.statuses.total() - self.load.broken
+
+    @property
+    def cpu_ms_per_request(self) -> float | None:
+        """The cost of a request. It is None after refusals, which remove the expensive requests from the mix."""
+        return None if self.cpu_ms is None or self.load.refused else self.cpu_ms / len(self.load.times)
 
     @property
     def is_held(self) -> bool:
@@ -72,12 +76,13 @@ class SteadyRun:
 def measure_full_text(task: Task) -> list[Figure]:
     setup = SteadySetup("steady full-text load")
     runs = _step_down(task, setup)
-    floor = _run_on_bare_server(task)
+    # The cost of a request depends on the rate, so compare both servers at the highest rate without refusals.
+    compared = next((run for run in runs if not run.load.refused), runs[-1])
+    floor = _run_on_bare_server(task, compared.rate)
     results = [*report_runs(setup.name, runs), *_report_run("bare server", floor)]
-    if runs[0].cpu_ms is not None and floor.cpu_ms is not None:
-        costs = [runs[0].cpu_ms / len(runs[0].load.times)]
-        floor_costs = [floor.cpu_ms / len(floor.load.times)]
-        results.append(figures.make_ratio_figure(f"{setup.name}: CPU against the bare server", costs, floor_costs))
+    if compared.cpu_ms_per_request and floor.cpu_ms_per_request:
+        ratio = compared.cpu_ms_per_request / floor.cpu_ms_per_request
+        results.append(figures.make_figure(f"{setup.name}: CPU against the bare server", "times", [ratio]))
     return results
 
 
@@ -152,12 +157,12 @@ def _run_on_new_server(task: Task, setup: SteadySetup, rate: int, p99_ms_max: fl
         return run_mix(served, path)
 
 
-def _run_on_bare_server(task: Task) -> SteadyRun:
-    count = _count_requests(task, RATES[0])
+def _run_on_bare_server(task: Task, rate: int) -> SteadyRun:
+    count = _count_requests(task, rate)
     with node_process.run_bare_server(task.path / f"bare-{task.size}.db", task.size) as served:
         mix = RequestMix(served, task.size, "text")
-        calibrate_mix(served, mix, "text", round(count * _WARM_UP_SHARE), RATES[0])
-        return replace(_run_requests(served, mix.take(count), RATES[0]), queries=mix.describe())
+        calibrate_mix(served, mix, "text", round(count * _WARM_UP_SHARE), rate)
+        return replace(_run_requests(served, mix.take(count), rate), queries=mix.describe())
 
 
 def calibrate_mix(served: ServedNode, mix: RequestMix, mode: str, count: int, rate: int) -> None:
@@ -218,8 +223,8 @@ def _report_run(setup_name: str, run: SteadyRun) -> list[Figure]:
         figures.make_figure(f"{name}: errors", "", [run.load.failed - run.load.refused], figures.at_most(0)),
         figures.make_figure(f"{name}: cache hit rate", "%", [100 * run.hit_share], note=run.queries),
     ]
-    if run.cpu_ms is not None:
-        results.append(figures.make_figure(f"{name}: CPU", "ms", [run.cpu_ms / len(run.load.times)]))
+    if run.cpu_ms_per_request is not None:
+        results.append(figures.make_figure(f"{name}: CPU", "ms", [run.cpu_ms_per_request]))
     for work, count in run.backlog.items():
         results.append(figures.make_figure(f"{name}: waiting for {work} at the end", "facts", [count]))
     return results

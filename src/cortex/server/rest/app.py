@@ -17,11 +17,13 @@ from cortex.dispatch.invoke import invoke, permit
 from cortex.errors import CortexError, Internal, NotFound, RevisionConflict, Unavailable
 from cortex.ops.consistency import is_linearizable
 from cortex.ops.context import Context
+from cortex.ops.facts.write import StoreFact
 from cortex.ops.node.api_keys import ListKeys, RevokeKey
 from cortex.ops.node.edge import ReadEdgeHealth, ReadEdgeMetrics
 from cortex.ops.operation import Request
-from cortex.ops.search.search import depends_only_on_cached_result
-from cortex.ops.users.requests import SearchUser
+from cortex.ops.search.recall import Recall
+from cortex.ops.search.search import SearchFacts, depends_only_on_cached_result
+from cortex.ops.users.requests import RecallUser, SearchUser
 from cortex.server import problems
 from cortex.server.authentication import Authenticator
 from cortex.server.body_budget import replay_first
@@ -44,6 +46,8 @@ SYNC_PATH = "/v1/sync"
 _CLUSTER_STATUS_PATH = "/v1/cluster/status"
 # An overloaded server still runs these, so that an admin can inspect it and revoke the API key that causes the load.
 _NEVER_REFUSED = frozenset({ListKeys, RevokeKey, ReadEdgeHealth, ReadEdgeMetrics})
+# The frequent requests that wait for the embedder.
+_EMBEDDING = frozenset({SearchFacts, SearchUser, Recall, RecallUser, StoreFact})
 
 logger = logging.getLogger("cortex.rest.rest")
 
@@ -92,19 +96,20 @@ class Rest:
             await self._handle_uncached(scope, receive, send)
 
     def _should_refuse(self, scope: Scope) -> bool:
-        if not self._overload.should_refuse(scope, may_write=True):
+        if not self._overload.should_refuse(scope):
             return False
         if scope["path"] == SYNC_PATH:
             request_info(scope).route = SYNC_PATH
-            return True
+            return self._overload.should_refuse(scope, may_embed=False)
         try:
             route, _ = self._find_route(scope)
         except CortexError:
             return False  # its own error needs no database
         request_info(scope).route = route.path
-        if route.operation.request in _NEVER_REFUSED:
-            return False
-        return route.operation.effect == "write" or self._overload.should_refuse(scope, may_write=False)
+        operation = route.operation
+        return operation.request not in _NEVER_REFUSED and self._overload.should_refuse(
+            scope, may_write=operation.effect == "write", may_embed=operation.request in _EMBEDDING
+        )
 
     async def _handle_uncached(self, scope: Scope, receive: Receive, send: Send) -> None:
         headers = decode_headers(scope["headers"])
