@@ -13,7 +13,7 @@ from cortex.memory.application_data import ITEM_TYPE
 from cortex.ops.search import search_plan
 from cortex.requests import ForgetFact, NewFact, Recall, RetractFact, SearchFacts, StoreFacts
 from cortex.retrieval.embed.stub import WordEmbedder
-from cortex.retrieval.index import small_projects, spellings
+from cortex.retrieval.index import small_projects, special_letters
 from cortex.retrieval.index.vector_index import VectorIndex
 from memory_harness import Clock, Memory
 
@@ -98,7 +98,7 @@ def test_direct_reads_agree_with_the_indexes(memory: Memory, monkeypatch: pytest
     direct = [ask(memory, *each) for each in REQUESTS.values()]
 
     monkeypatch.setattr(small_projects, "ROWS_MAX", 0)
-    monkeypatch.setattr(spellings, "SCANNED_ROWS_MAX", 0)
+    monkeypatch.setattr(special_letters, "SCANNED_ROWS_MAX", 0)
 
     assert direct == [ask(memory, *each) for each in REQUESTS.values()]
 
