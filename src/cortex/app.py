@@ -61,6 +61,7 @@ class App:
 
     async def call(self, request: Request[R], *, context: Context | None = None) -> R:
         """Run the operation for `request`. `context`, if given, replaces the application's own."""
+        Database.expire_versions()
         return cast("R", await invoke_request(context or self.current_context(), request))
 
     def reopen_after_fork(self, embedder: "Embedder | None") -> "App":

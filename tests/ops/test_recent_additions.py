@@ -1,5 +1,6 @@
 """A cached full-text result survives unrelated stores without a reader thread, and never survives a related one."""
 
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
@@ -138,3 +139,21 @@ def test_hybrid_result_changes_after_a_related_store(hybrid: Memory, added: dict
 
     assert after.hits != before.hits
     assert after == hybrid.call(SearchFacts(query="zinc", top_k=1, use_cache=False))
+
+
+def test_write_is_seen_although_the_event_loop_did_not_run(paused_memory: Memory) -> None:
+    request = SearchFacts(query="zeppelin", mode="text")
+    paused_memory.store("a red zeppelin")
+
+    def store_elsewhere() -> None:
+        with paused_memory.reopen() as other:
+            other.store("the zeppelin has landed")
+
+    async def search_around_a_blocking_call() -> int:
+        for _ in range(3):
+            await paused_memory.app.call(request)
+        with ThreadPoolExecutor(1) as pool:
+            pool.submit(store_elsewhere).result()
+        return len((await paused_memory.app.call(request)).hits)
+
+    assert paused_memory.run(search_around_a_blocking_call()) == 2

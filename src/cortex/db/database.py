@@ -2,11 +2,11 @@
 
 import asyncio
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Hashable, Iterator
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, nullcontext, suppress
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
+from typing import Any, ClassVar, TypeVar
 
 import apsw
 
@@ -34,6 +34,7 @@ from cortex.errors import Corrupt, CortexError, Unavailable
 
 SCRUB_WAIT_MS = 1_000
 SCHEMA_COPIES_MAX = 100
+LOOKUPS_CACHED_MAX = 10_000
 _VERSIONS_PER_CONNECTION = 1 << 32
 
 T = TypeVar("T")
@@ -42,6 +43,9 @@ S = TypeVar("S")
 
 class Database:
     """An open database. Create one with `Database.open`."""
+
+    # Replaced by `expire_versions`.
+    _call: ClassVar[object] = None
 
     def __init__(
         self,
@@ -66,8 +70,10 @@ class Database:
         # Each new connection counts from the start, so this offset keeps a version from being repeated.
         self._version_offset = 0
         self._watch_lock = threading.Lock()
-        # The event loop and the version cached for its current iteration.
-        self._round: tuple[asyncio.AbstractEventLoop | None, int | None] = None, None
+        # The event loop, the latest call, and the version that is cached for the loop's current iteration.
+        self._round: tuple[asyncio.AbstractEventLoop | None, object, int | None] = None, None, None
+        # A version, and the results of `try_read_cached` at that version.
+        self._lookups: tuple[int | None, dict[Hashable, Any]] = None, {}
         self._is_closed = False
         forks.GATE.owners.add(self)
 
@@ -168,12 +174,19 @@ class Database:
             return self.try_read_now(self._read_version)
         if blocking.is_blocking_call():  # the whole call may be one iteration
             return self.try_read_now(self._read_version)
-        cached_loop, version = self._round
+        call = self._call
+        cached_loop, cached_call, version = self._round
         if cached_loop is not loop:
-            version = self.try_read_now(self._read_version)
-            self._round = loop, version
             loop.call_soon(self._end_round)
+        if cached_loop is not loop or cached_call is not call:
+            version = self.try_read_now(self._read_version)
+            self._round = loop, call, version
         return version
+
+    @classmethod
+    def expire_versions(cls) -> None:
+        """Make every database read its version again. Unlike a request, a program's call can begin in mid-iteration."""
+        cls._call = object()
 
     def _read_version(self, tx: Tx) -> int:
         return self._version_offset + query_integer(tx, "PRAGMA data_version")
@@ -191,7 +204,7 @@ class Database:
         self._writer.refuse_replaced()
 
     def _end_round(self) -> None:
-        self._round = None, None
+        self._round = None, None, None
 
     def try_read_now(self, lookup: Callable[[Tx], T]) -> T | None:
         """Run a lookup that takes microseconds, such as one row by key. Return None if it would block.
@@ -205,6 +218,24 @@ class Database:
                 return lookup(self._watch)
             except (apsw.Error, Unavailable):
                 return None  # the caller falls back to a normal read, which reports the error
+
+    def try_read_cached(self, lookup: Callable[..., T], *arguments: Hashable) -> T | None:
+        """Like `try_read_now`, but reuse the result of `lookup(tx, *arguments)` for as long as `version` is the same.
+
+        The result must be immutable, and must not contain the text of a fact.
+        """
+        version = self.version()
+        cached_at, results = self._lookups
+        if version is None or version != cached_at:
+            results = {}
+            self._lookups = version, results
+        result: T | None = results.get((lookup, arguments))
+        if result is None:
+            # This read may be newer than `version`. If so, the version has changed and the next call reads again.
+            result = self.try_read_now(lambda tx: lookup(tx, *arguments))
+            if len(results) < LOOKUPS_CACHED_MAX:
+                results[lookup, arguments] = result
+        return result
 
     def empty_log(self) -> bool:
         """Checkpoint and truncate the write-ahead log.

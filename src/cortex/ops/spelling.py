@@ -46,6 +46,8 @@ async def respell_projects(ctx: Context, request: Q) -> tuple[Context, Q]:
 
 async def resolve_aliases(ctx: Context, operation: Operation, request: Request[Q]) -> tuple[Context, Request[Q]]:
     """Direct a request for a former name to the renamed project."""
+    if ctx.database.try_read_cached(projects.has_renames) is False:
+        return ctx, request
     names = {ctx.caller.project, *filter(None, request.list_projects())}
 
     def read(tx: Tx) -> dict[str, str]:
@@ -74,7 +76,8 @@ async def spell_project(ctx: Context, name: str, pending: str | None = None) -> 
     """
     try:
         stored = project_detection.check_name(name)
-        if await _read(ctx, partial(projects.has_facts, name=stored)):
+        has_facts = ctx.database.try_read_cached(projects.has_facts, stored)
+        if has_facts or (has_facts is None and await ctx.database.read(partial(projects.has_facts, name=stored))):
             return name
         from cortex.memory import spellings
 

@@ -5,7 +5,7 @@ import time
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from contextlib import suppress
-from functools import partial
+from functools import cache, partial
 from typing import TYPE_CHECKING, TypeVar, cast
 
 from msgspec import Struct, convert, structs
@@ -91,14 +91,14 @@ class CheckedCall:
         return None
 
     def _find_clone(self, project: str) -> "Clone | None":
-        from cortex.repository import checking  # many results name no path or script
-
         folder = None
         with suppress(OSError):  # the working directory may have been deleted
             folder = self.caller.folder and make_absolute(self.caller.folder)
         key = self.settings.db, self.settings.url, project, folder, self.caller.project
         expiry, clone = _clones.get(key, (0, None))
         if expiry < time.monotonic():
+            from cortex.repository import checking  # many results name no path or script
+
             found = checking.find_clone(self.settings, project, folder, self.caller.project)
             if not (clone and found and clone.git_dir == found.git_dir and clone.removals.is_current()):
                 clone = found
@@ -134,15 +134,24 @@ async def _mark_result(call: CheckedCall, result: R) -> R:
 
 
 def _list_facts(result: object) -> list[Fact]:
+    facts = []
     values = [result]
     for value in values:  # The list grows as nested values are found.
         if isinstance(value, list):
             values.extend(value)
-        elif type(value) is not Fact:
-            for name in _FACT_FIELDS:
-                if part := getattr(value, name, None):
-                    values.append(part)  # noqa: PERF401 - a generator is slower, and every cached search runs this
-    return [value for value in values if isinstance(value, Fact)]
+            continue
+        if isinstance(value, Fact):
+            facts.append(value)
+        kind: type = type(value)
+        for name in _list_fact_fields(kind):
+            if part := getattr(value, name):
+                values.append(part)  # noqa: PERF401 - a generator is slower, and every cached search runs this
+    return facts
+
+
+@cache
+def _list_fact_fields(kind: type) -> tuple[str, ...]:
+    return tuple(name for name in _FACT_FIELDS if hasattr(kind, name))
 
 
 def _mark_facts(value: object, names: Mapping[str, list[str]]) -> object:

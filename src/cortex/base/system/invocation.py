@@ -111,7 +111,9 @@ def locate_folder() -> Path:
 
 
 def make_absolute(path: Path) -> Path:
-    return path if path.is_absolute() else get_current_folder() / path
+    if path.is_absolute():
+        return path
+    return get_current_folder() / path if path.parts else get_current_folder()
 
 
 def get_stream(name: StreamName) -> TextIO | None:

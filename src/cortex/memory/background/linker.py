@@ -59,7 +59,7 @@ class Linker:
 
     async def has_work(self, *, large: bool) -> bool:
         """Check whether a fact is waiting to be linked. A large backlog counts only if `large` is true."""
-        waiting = self.database.try_read_now(progress.count_waiting)
+        waiting = self.database.try_read_cached(progress.count_waiting)
         if (waiting or await self.database.read(progress.count_waiting)).list_tasks(large=large):
             return True
         if self.shared is None:

@@ -105,8 +105,6 @@ class AnswerCache:
         self._latest: tuple[Any, CacheHit | None] = None, None
         # Callbacks that clear dependent caches when this one is cleared.
         self.followers: list[Callable[[], object]] = []
-        # The database version, and the project versions that were read at that version.
-        self._versions_cache: tuple[int | None, dict[tuple[str, ...] | None, Versions]] = None, {}
         # The cache secret that the entries belong to. It changes when a fact is forgotten.
         self._secret: bytes | None = None
         self._additions: dict[tuple[str, ...], RecentAdditions] = {}
@@ -297,18 +295,7 @@ class AnswerCache:
             return self._serve_hit(question, result.answer)
 
     def read_versions(self, projects: tuple[str, ...] | None) -> Versions | None:
-        at = self._database.version()
-        cached_at, by_projects = self._versions_cache
-        if at is None or at != cached_at:
-            by_projects = {}
-            self._versions_cache = at, by_projects
-        current = by_projects.get(projects)
-        if current is None:
-            # This read may be newer than `at`. If so, the database version has changed and the next call reads again.
-            current = self._database.try_read_now(lambda tx: change_versions.read_versions(tx, projects))
-            if current is not None and len(by_projects) < limits.ANSWERS_MAX:
-                by_projects[projects] = current
-        return current
+        return self._database.try_read_cached(change_versions.read_versions, projects)
 
     async def get_shared(self, question: bytes, projects: tuple[str, ...] | None, now: str, kind: type[R]) -> R | None:
         """Look a result up in the shared cache. Return None on a miss, or if there is no shared cache."""
