@@ -8,7 +8,6 @@ import sys
 from collections.abc import Callable
 from contextlib import AsyncExitStack, ExitStack
 from functools import partial
-from typing import TYPE_CHECKING
 
 from msgspec import structs
 
@@ -22,12 +21,13 @@ from cortex.server import node_file, server, tls
 from cortex.server.authentication import Authenticator, create_owner_secret
 from cortex.server.node_file import NodeAddress
 from cortex.server.observe import node_log
+from cortex.server.workers.accepting import BalancedServer
+from cortex.server.workers.caches import CacheWatch
+from cortex.server.workers.shared_memory import SharedMemory
+from cortex.server.workers.supervisor import Supervisor
+from cortex.server.workers.totals import WorkerTotals
+from cortex.server.workers.turns import install_turns
 from cortex.settings import Settings
-
-if TYPE_CHECKING:
-    from cortex.server.workers.caches import CacheWatch
-    from cortex.server.workers.shared_memory import SharedMemory
-    from cortex.server.workers.totals import WorkerTotals
 
 # How often a worker publishes its metrics, and checks whether another has forgotten a fact.
 UPKEEP_SECONDS = 0.25
@@ -38,8 +38,6 @@ _ONE_WORKER = "omit --workers, or set serve.workers to 1"
 def run(settings: Settings, ready: Callable[[str], None], *, note: Callable[[str], None], http2: bool) -> None:
     """Like `node.run`, but serve from `serve.workers` processes. This one only supervises them."""
     _refuse_unsupported(settings, http2=http2)
-    from cortex.server.workers.supervisor import Supervisor  # it cannot be imported on Windows
-
     tls.load_ssl_context(settings)
     with ExitStack() as stack:
         sockets = [stack.enter_context(server.listen(settings.serve_host, settings.serve_port))]
@@ -98,7 +96,7 @@ async def _prepare_database(settings: Settings, note: Callable[[str], None]) -> 
 def _run_worker(
     settings: Settings,
     secret: str,
-    memory: "SharedMemory",
+    memory: SharedMemory,
     number: int,
     sockets: list[socket.socket],
     ready: Callable[[], None],
@@ -112,17 +110,11 @@ def _run_worker(
 async def _serve(
     settings: Settings,
     secret: str,
-    memory: "SharedMemory",
+    memory: SharedMemory,
     number: int,
     sockets: list[socket.socket],
     ready: Callable[[], None],
 ) -> None:
-    # These cannot be imported on Windows.
-    from cortex.server.workers.accepting import BalancedServer
-    from cortex.server.workers.caches import CacheWatch
-    from cortex.server.workers.totals import WorkerTotals
-    from cortex.server.workers.turns import install_turns
-
     totals = metrics.workers = WorkerTotals(memory, number)
     app = await asyncio.to_thread(open_app, settings, face="node", create=False)
     async with AsyncExitStack() as stack:
@@ -148,7 +140,7 @@ async def _serve(
         await BalancedServer(memory, number, config, on_ready, close_streams).serve(sockets)
 
 
-async def _keep_up(totals: "WorkerTotals", caches: "CacheWatch") -> None:
+async def _keep_up(totals: WorkerTotals, caches: CacheWatch) -> None:
     while True:
         await caches.check()
         await asyncio.sleep(UPKEEP_SECONDS)

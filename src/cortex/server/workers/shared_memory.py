@@ -12,7 +12,7 @@ import tempfile
 import time
 import typing
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from typing import Generic, NamedTuple, TypeVar
 
 import msgspec
@@ -20,9 +20,8 @@ import msgspec
 from cortex.base.system.server_state import ServerState, Table, TableName
 from cortex.errors import Unavailable
 
-assert sys.platform != "win32", "Windows has no workers"
-
-import fcntl  # noqa: E402
+if sys.platform != "win32":
+    import fcntl
 
 # The size limit of one table. Only the pages that are written take memory.
 TABLE_BYTES_MAX = 4 << 20
@@ -94,15 +93,24 @@ class SharedMemory(ServerState):
     @contextmanager
     def _exclude_others(self, task: str) -> Iterator[bool]:
         place = _CLAIMS_START + int.from_bytes(hashlib.blake2b(task.encode(), digest_size=_CLAIM_HASH_BYTES).digest())
-        try:
-            fcntl.lockf(self._handle, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, place)
-            is_claimed = True
-        except (BlockingIOError, PermissionError):
-            is_claimed = False
-        try:
+        with _lock_byte(self._handle, place, waits=False) as is_claimed:
             yield is_claimed
+
+
+@contextmanager
+def _lock_byte(handle: int, place: int, *, waits: bool) -> Iterator[bool]:
+    if sys.platform == "win32":
+        raise OSError("Windows has no workers")
+    else:
+        try:
+            fcntl.lockf(handle, fcntl.LOCK_EX | (0 if waits else fcntl.LOCK_NB), 1, place)
+            is_locked = True
+        except (BlockingIOError, PermissionError):
+            is_locked = False
+        try:
+            yield is_locked
         finally:
-            fcntl.lockf(self._handle, fcntl.LOCK_UN, 1, place)
+            fcntl.lockf(handle, fcntl.LOCK_UN, 1, place)
 
 
 class Region:
@@ -113,14 +121,9 @@ class Region:
         self._memory = memory
         self._start = start
 
-    @contextmanager
-    def lock(self) -> Iterator[None]:
+    def lock(self) -> AbstractContextManager[bool]:
         """Hold the lock, which `read` and `write` need."""
-        fcntl.lockf(self._handle, fcntl.LOCK_EX, 1, self._start)
-        try:
-            yield
-        finally:
-            fcntl.lockf(self._handle, fcntl.LOCK_UN, 1, self._start)
+        return _lock_byte(self._handle, self._start, waits=True)
 
     def read(self) -> bytes:
         return self._memory[self._locate_data(self._memory[self._start])]

@@ -22,8 +22,6 @@ from cortex.base.version import __version__
 from cortex.errors import CortexError, Unavailable
 from cortex.server.workers.shared_memory import SharedMemory, create_memory
 
-assert sys.platform != "win32", "Windows has no workers"
-
 # A worker is replaced if it does not answer a ping for this long. A thread answers, so load alone does not cause that.
 HUNG_SECONDS = 60
 # A stopping worker finishes its requests, and then closes the database. After this long it is killed.
@@ -157,6 +155,8 @@ class _Inherited:
         self.handle = handle
 
     def __getstate__(self) -> Any:
+        if sys.platform == "win32":
+            raise OSError("Windows has no workers")
         return reduction.DupFd(self.handle)
 
     def __setstate__(self, duplicate: Any) -> None:

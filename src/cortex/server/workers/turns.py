@@ -11,9 +11,8 @@ from contextlib import contextmanager, suppress
 
 from cortex.ops.context import Context
 
-assert sys.platform != "win32", "Windows has no workers"
-
-import fcntl  # noqa: E402
+if sys.platform != "win32":
+    import fcntl
 
 
 def install_turns(context: Context) -> None:
@@ -25,11 +24,11 @@ def install_turns(context: Context) -> None:
     def take_write_turn() -> Iterator[None]:
         # The next writer holds the queue's lock while it waits, so the current one cannot take another turn first.
         with queue.hold():
-            write.change(fcntl.LOCK_EX)
+            write.change(is_held=True)
         try:
             yield
         finally:
-            write.change(fcntl.LOCK_UN)
+            write.change(is_held=False)
 
     context.database.order_writes(take_write_turn)
     context.semantic_index.linking.take_turn = link.hold
@@ -47,13 +46,13 @@ class _Lock:
 
     @contextmanager
     def hold(self) -> Iterator[None]:
-        self.change(fcntl.LOCK_EX)
+        self.change(is_held=True)
         try:
             yield
         finally:
-            self.change(fcntl.LOCK_UN)
+            self.change(is_held=False)
 
-    def change(self, operation: int) -> None:
-        if self._handle is not None:
+    def change(self, *, is_held: bool) -> None:
+        if sys.platform != "win32" and self._handle is not None:
             with suppress(OSError):  # the work is also correct without a turn
-                fcntl.flock(self._handle, operation)
+                fcntl.flock(self._handle, fcntl.LOCK_EX if is_held else fcntl.LOCK_UN)
