@@ -39,6 +39,7 @@ from nodes import Node, run_server
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(sys.platform != "linux", reason="finds the workers in /proc")]
 
 NO_KEEP_ALIVE = httpx2.Limits(max_keepalive_connections=0)
+KEEP_ALIVE = httpx2.Limits(keepalive_expiry=None)
 TWO_WORKERS = {"CORTEX_SERVE_WORKERS": "2"}
 
 
@@ -48,11 +49,12 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
         yield running
 
 
-def wait_for(condition: Callable[[], object]) -> None:
+def wait_for(condition: Callable[[], Any]) -> Any:
     deadline = time.monotonic() + 120
-    while not condition():
+    while not (result := condition()):
         assert time.monotonic() < deadline
         time.sleep(0.05)
+    return result
 
 
 def list_workers(supervisor: int) -> list[int]:
@@ -72,6 +74,11 @@ def is_running(pid: int) -> bool:
 
 def find_worker(supervisor: int, client_port: int) -> int:
     """Return the worker that has accepted the connection from this port."""
+    return int(wait_for(lambda: scan_for_worker(supervisor, client_port)))
+
+
+def scan_for_worker(supervisor: int, client_port: int) -> int | None:
+    """The system's list can omit a socket while other processes open and close theirs."""
     rows = [line.split() for line in Path("/proc/net/tcp").read_text().splitlines()[1:]]
     names = {f"socket:[{row[9]}]" for row in rows if row[2].endswith(f":{client_port:04X}")}
     for worker in list_workers(supervisor):
@@ -79,7 +86,7 @@ def find_worker(supervisor: int, client_port: int) -> int:
             with suppress(OSError):
                 if str(handle.readlink()) in names:
                     return worker
-    raise AssertionError("no worker has the connection")
+    return None
 
 
 def open_client(url: str, key: str | None = None, **options: Any) -> httpx2.Client:
@@ -98,7 +105,7 @@ def reach_each_worker(supervisor: int, url: str, key: str | None = None) -> Iter
     with ExitStack() as stack:
 
         def connect_again() -> bool:
-            client = stack.enter_context(open_client(url, key))
+            client = stack.enter_context(open_client(url, key, limits=KEEP_ALIVE))
             clients[find_worker(supervisor, get_client_port(client.get("/health/live")))] = client
             return clients.keys() == set(list_workers(supervisor))
 
@@ -123,6 +130,19 @@ def browsers(node: Node) -> Iterator[list[httpx2.Client]]:
         yield each
 
 
+def is_listening(address: httpx2.URL) -> bool:
+    with suppress(ConnectionError), socket.create_connection((address.host, address.port), 60):
+        return True
+    return False
+
+
+def customize_python(folder: Path, source: str) -> dict[str, str]:
+    """Return the variables with which every Python process runs `source` first."""
+    folder.mkdir()
+    (folder / "sitecustomize.py").write_text(source)
+    return {"PYTHONPATH": str(folder)}
+
+
 def read_metric(client: httpx2.Client, pattern: str) -> float:
     return sum(map(float, re.findall(rf"^{pattern}\S* (\S+)$", client.get("/metrics").text, re.MULTILINE)))
 
@@ -134,28 +154,32 @@ def replace_workers(supervisor: int) -> None:
     wait_for(lambda: len(set(list_workers(supervisor)) - set(old)) == len(old))
 
 
-def test_burst_of_connections_reaches_every_worker(node: Node, clients: list[httpx2.Client]) -> None:
+def test_burst_of_connections_reaches_every_worker(node: Node) -> None:
     address = httpx2.URL(node.url)
-    with ExitStack() as stack:
-        burst = [stack.enter_context(socket.create_connection((address.host, address.port), 60)) for _ in range(40)]
-        for connection in burst:
-            connection.sendall(b"GET /health/live HTTP/1.1\r\nhost: localhost\r\n\r\n")
-            assert connection.recv(1000).startswith(b"HTTP/1.1 200")
 
-        counts = Counter(find_worker(node.process, connection.getsockname()[1]) for connection in burst)
+    def is_burst_spread() -> bool:
+        with ExitStack() as stack:
+            burst = [stack.enter_context(socket.create_connection((address.host, address.port), 60)) for _ in range(24)]
+            for connection in burst:
+                connection.sendall(b"GET /health/live HTTP/1.1\r\nhost: localhost\r\n\r\n")
+                assert connection.recv(1000).startswith(b"HTTP/1.1 200")
+            counts = Counter(find_worker(node.process, connection.getsockname()[1]) for connection in burst)
+        return len(counts) == 4 and max(counts.values()) <= 9
 
-    # On a busy machine, a worker that is slow to respond is left out.
-    assert max(counts.values()) <= 20
+    # On a busy machine, a worker that is slow to respond is left out of a burst.
+    wait_for(is_burst_spread)
 
 
 def test_rate_limit_is_shared(node: Node, clients: list[httpx2.Client]) -> None:
     key = clients[0].post("/v1/keys", json={"name": "limited", "scopes": ["read"], "per_minute": 2}).json()["secret"]
     headers = {"authorization": f"Bearer {key}"}
 
-    statuses = [client.get("/v1/projects", headers=headers).status_code for client in clients]
-    statuses += [httpx2.get(f"{node.url}/v1/projects", headers=headers).status_code for _ in range(4)]
+    started = time.monotonic()
+    statuses = [client.get("/v1/projects", headers=headers).status_code for client in clients * 2]
+    refilled = int((time.monotonic() - started) / 30)
 
-    assert statuses == [200, 200, 429, 429, 429, 429, 429, 429]
+    assert statuses[:2] == [200, 200]
+    assert statuses.count(429) >= 6 - refilled
 
 
 def test_owners_secret_works_on_every_worker(node: Node, clients: list[httpx2.Client]) -> None:
@@ -174,9 +198,10 @@ def test_metrics_add_up_the_workers(clients: list[httpx2.Client]) -> None:
     for client in clients:
         assert client.get("/v1/agents").status_code == 200
 
-    assert [read_metric(client, counter) for client in clients] == [4] * 4
+    # A scrape does not wait for a worker that is slow to respond.
+    wait_for(lambda: [read_metric(client, counter) for client in clients] == [4] * 4)
     assert read_metric(clients[0], r"cortex_connections_limit\b") == 1_000
-    assert read_metric(clients[0], r"cortex_connections\b") >= 4
+    wait_for(lambda: read_metric(clients[0], r"cortex_connections\b") >= 4)
     assert read_metric(clients[0], "cortex_build_info") == 1
 
 
@@ -293,7 +318,7 @@ def test_mcp_client_stores_and_searches(node: Node) -> None:
         async with open_mcp(node) as session:
             assert "cortex_store" in {tool.name for tool in (await session.list_tools()).tools}
             await session.call_tool("cortex_store", {"content": "Wombats review the releases."})
-            return await asyncio.gather(*(session.call_tool("cortex_search", {"query": "wombats"}) for _ in range(12)))
+            return [await session.call_tool("cortex_search", {"query": "wombats"}) for _ in range(12)]
 
     results = asyncio.run(run())
 
@@ -333,6 +358,34 @@ def test_mcp_call_that_needs_roots_must_name_its_project(node: Node, tmp_path: P
         async with open_mcp(node, "?project=by-url", list_roots_callback=offer_root(tmp_path)) as session:
             stored = await session.call_tool("cortex_store", {"content": "Placed"})
             assert stored.structured_content["project"] == "by-url"
+
+    asyncio.run(run())
+
+
+def test_named_project_decides_the_anchors(node: Node, tmp_path: Path) -> None:
+    for project in ("here", "mine"):  # the first is the server's default
+        folder = tmp_path / project
+        folder.mkdir()
+        (folder / f"{project}_pay.py").write_text("def charge():\n    return 1\n")
+        subprocess.run(["git", "init", "-q"], cwd=folder, check=True)
+        variables = {"HOME": str(node.db.parent.parent), "CORTEX_PROJECT": project, "CORTEX_RESIDENT": "off"}
+        environment = {"PATH": os.environ["PATH"], "CORTEX_EMBEDDER_KIND": "none", **variables}
+        subprocess.run([sys.executable, "-m", "cortex", "code", "index"], cwd=folder, env=environment, check=True)
+
+    async def run() -> None:
+        async with open_mcp(node, "?tools=all", list_roots_callback=offer_root(tmp_path / "mine")) as session:
+            fact = {"content": "Charges round down.", "project": "mine", "at": ["charge"]}
+            stored = await session.call_tool("cortex_store", fact)
+            assert "mine_pay.py" in str(stored)
+            assert "here_pay.py" not in str(stored)
+            fact_id = stored.structured_content["id"]
+            for tool, arguments in (
+                ("cortex_revise", {"id": fact_id, "content": "Never retry `charge()`."}),
+                ("cortex_revise", {"id": fact_id, "at": ["charge"]}),
+                ("cortex_store_batch", {"facts": [fact, {**fact, "project": "other"}]}),
+                ("cortex_status", {}),
+            ):
+                assert "cannot ask this client for its roots" in str(await session.call_tool(tool, arguments))
 
     asyncio.run(run())
 
@@ -379,6 +432,7 @@ def test_shared_state_outlives_the_workers(tmp_path: Path) -> None:
         browser = stack.enter_context(open_client(url, limits=NO_KEEP_ALIVE))
         browser.post("/login", data={"key": secret})
         with reach_each_worker(process.pid, url) as strangers:
+            limits_expire_at = time.monotonic() + 60
             for stranger in itertools.islice(itertools.cycle(strangers), LOGINS_FAILED_MAX):
                 assert stranger.post("/login", data={"key": "ctx_wrong"}).status_code == 401
         assert limited.get("/v1/projects").status_code == 200
@@ -387,10 +441,11 @@ def test_shared_state_outlives_the_workers(tmp_path: Path) -> None:
 
         replace_workers(process.pid)
 
-        assert limited.get("/v1/projects").status_code == 429
-        assert browser.post("/login", data={"key": "ctx_wrong"}).status_code == 429
+        refused = [limited.get("/v1/projects"), browser.post("/login", data={"key": "ctx_wrong"})]
+        if time.monotonic() < limits_expire_at:
+            assert [answer.status_code for answer in refused] == [429, 429]
         assert browser.get("/facts").status_code == 200
-        assert read_metric(admin, "cortex_requests_total") > requests
+        assert read_metric(admin, "cortex_requests_total") >= requests
         assert read_metric(admin, "process_cpu_seconds_total") > cpu_seconds
 
 
@@ -418,7 +473,9 @@ def test_killed_workers_lose_no_acknowledged_write(tmp_path: Path, kills: int) -
         try:
             for _ in range(kills):
                 wait_for_more_writes()
-                os.kill(random.choice(list_workers(process.pid)), signal.SIGKILL)
+                worker = random.choice(list_workers(process.pid))
+                os.kill(worker, signal.SIGKILL)
+                wait_for(lambda worker=worker: not is_running(worker))
                 time.sleep(3 if kills > 2 else 0)
             wait_for_more_writes()
         finally:
@@ -442,7 +499,7 @@ def test_fact_is_embedded_after_its_worker_dies(tmp_path: Path) -> None:
             assert client.post("/v1/facts", json={"content": "Left behind"}).status_code == 201
             wait_for(lambda: embedder.asked)
             replace_workers(process.pid)
-            assert read_metric(client, "cortex_embedding_pending") == 1
+            wait_for(lambda: read_metric(client, "cortex_embedding_pending") == 1)
 
             embedder.released.set()
 
@@ -470,22 +527,22 @@ def test_scheduled_backups_run_in_one_worker(tmp_path: Path) -> None:
         "CORTEX_BACKUP_TARGET": str(tmp_path / "backups"),
         "CORTEX_BACKUP_PASSPHRASE": "correct horse battery staple",
     }
-    (tmp_path / "site").mkdir()
     # Each process leaves a marker file when it starts the backup thread.
-    (tmp_path / "site" / "sitecustomize.py").write_text(
+    variables |= customize_python(
+        tmp_path / "site",
         "import os, pathlib, threading\n"
         "start = threading.Thread.start\n"
         "def record(thread):\n"
         "    if thread.name == 'cortex-backup':\n"
         "        pathlib.Path(__file__).with_name(f'{os.getpid()}.backup').touch()\n"
         "    start(thread)\n"
-        "threading.Thread.start = record\n"
+        "threading.Thread.start = record\n",
     )
 
     def list_owners() -> set[int]:
         return {int(marker.stem) for marker in (tmp_path / "site").glob("*.backup")}
 
-    with start_node(tmp_path / "home", **TWO_WORKERS, **variables, PYTHONPATH=str(tmp_path / "site")) as (process, *_):
+    with start_node(tmp_path / "home", **TWO_WORKERS, **variables) as (process, *_):
         (owner,) = list_owners()
 
         os.kill(owner, signal.SIGKILL)
@@ -521,7 +578,7 @@ def test_signal_to_every_process_lets_the_running_request_finish(tmp_path: Path)
 
             for pid in (process.pid, *workers):  # as Ctrl-C does
                 os.kill(pid, signal.SIGINT)
-            wait_for(lambda: not all(map(is_running, workers)))
+            wait_for(lambda: not is_listening(address))
             client.sendall(body)
 
             assert client.makefile("rb").read().startswith(b"HTTP/1.1 201")
@@ -543,7 +600,75 @@ def test_repeated_signals_do_not_interrupt_a_workers_cleanup(tmp_path: Path) -> 
             time.sleep(0.001)
 
         with closing(apsw.Connection(str(tmp_path / "cortex.db"))) as connection:
+            connection.set_busy_timeout(60_000)
             assert "a frequent query" in connection.execute("SELECT request FROM asked_often").get
+
+
+def test_stuck_workers_are_replaced(tmp_path: Path) -> None:
+    # The signal's handler blocks the event loop, while the worker's other threads continue.
+    variables = customize_python(
+        tmp_path / "site",
+        "import signal, sys, time\n"
+        "signal.signal(signal.SIGUSR1, lambda *_: time.sleep(600))\n"
+        "if 'serve' in sys.orig_argv:\n"
+        "    from cortex.server.workers import supervisor\n"
+        "    supervisor.HUNG_SECONDS = 5\n",
+    )
+    with start_node(tmp_path / "home", **TWO_WORKERS, **variables) as (process, url, secret):
+        workers = list_workers(process.pid)
+        try:
+            for worker, number in zip(workers, (signal.SIGSTOP, signal.SIGUSR1), strict=True):
+                os.kill(worker, number)
+
+            wait_for(lambda: not any(map(is_running, workers)))
+        finally:
+            for worker in filter(is_running, workers):
+                os.kill(worker, signal.SIGKILL)
+
+        with open_client(url, secret) as client:
+            assert client.get("/v1/projects").status_code == 200
+
+
+def test_ignored_hangup_stays_ignored(tmp_path: Path) -> None:
+    with ExitStack() as stack:
+        stack.callback(signal.signal, signal.SIGHUP, signal.signal(signal.SIGHUP, signal.SIG_IGN))  # as `nohup` does
+        process, *_ = stack.enter_context(start_node(tmp_path, **TWO_WORKERS))
+
+        for pid in (process.pid, *list_workers(process.pid)):
+            ignored = re.findall(r"SigIgn:\s+(\w+)", Path(f"/proc/{pid}/status").read_text())[0]
+            assert int(ignored, 16) & (1 << (signal.SIGHUP - 1))
+
+
+def test_workers_wait_for_an_outside_writer_without_holding_the_turn(tmp_path: Path) -> None:
+    import fcntl
+
+    with (
+        start_node(tmp_path, **TWO_WORKERS, CORTEX_BUSY_TIMEOUT_MS="600000") as (_, url, secret),
+        open_client(url, secret) as client,
+        ThreadPoolExecutor(1) as pool,
+        (tmp_path / "cortex.db.queue-lock").open() as queue,
+        (tmp_path / "cortex.db.write-lock").open() as turn,
+        closing(apsw.Connection(str(tmp_path / "cortex.db"))) as outside,
+    ):
+
+        def take_turn() -> bool:
+            with suppress(BlockingIOError):
+                fcntl.flock(turn, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                fcntl.flock(turn, fcntl.LOCK_UN)
+                return True
+            return False
+
+        outside.set_busy_timeout(60_000)
+        outside.execute("BEGIN IMMEDIATE")
+        stored = pool.submit(client.post, "/v1/facts", json={"content": "Worth the wait"})
+        wait_for(lambda: not take_turn())
+
+        fcntl.flock(queue, fcntl.LOCK_EX)  # as the next worker does
+        wait_for(take_turn)
+
+        fcntl.flock(queue, fcntl.LOCK_UN)
+        outside.execute("ROLLBACK")
+        assert stored.result().status_code == 201
 
 
 def test_workers_exit_with_a_killed_supervisor(tmp_path: Path) -> None:

@@ -56,9 +56,7 @@ def run(settings: Settings, ready: Callable[[str], None], *, note: Callable[[str
 
         def check_membership() -> None:
             if settings.roster_path.exists():
-                raise Unavailable(
-                    "stopped: the database has joined a cluster, whose members have one worker", _ONE_WORKER
-                )
+                raise Unavailable("cannot keep running several workers: the database joined a cluster", _ONE_WORKER)
 
         connections = math.ceil(settings.serve_connections / settings.serve_workers)
         # The settings and the secret reach each worker through a pipe.
@@ -129,7 +127,7 @@ async def _serve(
         site, close_streams = await stack.enter_async_context(
             node.open_site(app, Authenticator(app, secret), sockets[1:])
         )
-        stack.callback(asyncio.create_task(_keep_up(totals, CacheWatch(app.context))).cancel)
+        stack.callback(asyncio.create_task(_run_upkeep(totals, CacheWatch(app.context))).cancel)
 
         def on_ready() -> None:
             totals.publish()
@@ -140,7 +138,7 @@ async def _serve(
         await BalancedServer(memory, number, config, on_ready, close_streams).serve(sockets)
 
 
-async def _keep_up(totals: WorkerTotals, caches: CacheWatch) -> None:
+async def _run_upkeep(totals: WorkerTotals, caches: CacheWatch) -> None:
     while True:
         await caches.check()
         await asyncio.sleep(UPKEEP_SECONDS)

@@ -16,7 +16,7 @@ import queue
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, ExitStack, nullcontext
 from operator import attrgetter
 from typing import Any, NamedTuple, TypeAlias, TypeVar
 
@@ -26,7 +26,7 @@ from cortex.base import limits, metrics, tracing
 from cortex.base.queue_pace import QueuePace
 from cortex.base.system import forks
 from cortex.base.system.files import locate_restore_plan
-from cortex.db.connect import Tx, query_value
+from cortex.db.connect import Tx, query_integer, query_value, set_lock_wait
 from cortex.db.sqlite_errors import to_caller_error
 from cortex.errors import CortexError, Unavailable
 
@@ -34,6 +34,8 @@ from cortex.errors import CortexError, Unavailable
 # up to BATCH_GATHER_MS so that callers can queue more writes.
 BATCH_WORK_MS = 20
 BATCH_GATHER_MS = 1
+# How long a writer waits for SQLite's lock before it passes its turn to the next process.
+TURN_LOCK_WAIT_MS = 50
 
 _OPERATIONS = metrics.COMMIT_OPERATIONS.labels()
 _SECONDS = metrics.COMMIT_SECONDS.labels()
@@ -96,6 +98,8 @@ class Writer:
         self.pace = QueuePace()
         # Entered for each batch, to wait for the writers of other processes.
         self.take_turn: Callable[[], AbstractContextManager[object]] = nullcontext
+        self._turn = ExitStack()
+        self._lock_wait_ms = 0
 
     def is_replaced(self) -> bool:
         return _read_inode(self._path) not in (self._inode, None)
@@ -155,7 +159,8 @@ class Writer:
             drain = _Drain(self._queue, job, self._batch_ops, self.pace)
             started = time.monotonic()
             with self._busy:
-                with self.take_turn():
+                with self._turn:
+                    self._turn.enter_context(self.take_turn())
                     outcomes = self._run_batch(drain)
                 _deliver(outcomes)
             if drain.closed:
@@ -204,14 +209,14 @@ class Writer:
             self._drop_connection()
         if self._connection is None:
             self._connection = self._open_connection()
-        self._connection.execute("BEGIN IMMEDIATE")
+        self._take_write_lock(self._connection)
         # Check under the write lock. A write between a restore's commit and its end would be overwritten.
         while os.access(self._restore_plan, os.F_OK):
             from cortex.db.restore_journal import finish_restore  # a restore is rarely unfinished
 
             self._connection.execute("ROLLBACK")
             finish_restore(self._path)
-            self._connection.execute("BEGIN IMMEDIATE")
+            self._take_write_lock(self._connection)
         self.refuse_replaced()
         schema = query_value(self._connection, "PRAGMA user_version")
         if schema != self._schema:
@@ -221,13 +226,36 @@ class Writer:
             )
         return self._connection
 
+    def _take_write_lock(self, connection: apsw.Connection) -> None:
+        """Begin a transaction. Processes that take turns wait for an outside writer together, not one after another."""
+        if self.take_turn is nullcontext:
+            connection.execute("BEGIN IMMEDIATE")
+            return
+        deadline = time.monotonic() + self._lock_wait_ms / 1000
+        set_lock_wait(connection, min(TURN_LOCK_WAIT_MS, self._lock_wait_ms))
+        try:
+            while True:
+                try:
+                    connection.execute("BEGIN IMMEDIATE")
+                except apsw.BusyError:
+                    if time.monotonic() >= deadline:
+                        raise
+                else:
+                    return
+                self._turn.close()
+                self._turn.enter_context(self.take_turn())
+        finally:
+            set_lock_wait(connection, self._lock_wait_ms)
+
     def _open_connection(self) -> apsw.Connection:
         try:
-            return self._connect()
+            connection = self._connect()
         except OSError as error:
             raise Unavailable(
                 f"cannot open {self._path} ({error.strerror or error})", "check the disk, then try again"
             ) from error
+        self._lock_wait_ms = query_integer(connection, "PRAGMA busy_timeout")
+        return connection
 
     def _commit(self, connection: apsw.Connection) -> None:
         token = os.urandom(12)

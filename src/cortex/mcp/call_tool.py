@@ -115,7 +115,7 @@ async def _answer(
 async def _suggest_projects(
     session: ClientSession, calling: Calling, request: Request[Any], response: Struct | None
 ) -> str | None:
-    if not session.resolver.uses_server_default:
+    if not session.resolver.uses_server_default or session.resolver.lacks_roots(calling):
         return None
     from cortex.mcp.other_projects import suggest_projects  # imported late: a local client always has a project
 

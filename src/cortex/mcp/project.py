@@ -48,7 +48,7 @@ class ProjectResolver:
         self.tracker = ProjectTracker(former)
         # True if a network client names its project in a header or in the URL.
         self.is_project_named = False
-        # True if the session lasts for one request, so that the client's reply to a question would never arrive.
+        # True if the session lasts for one request, so the server cannot send requests to the client.
         self.is_stateless = False
 
     @property
@@ -56,8 +56,8 @@ class ProjectResolver:
         """True if the client named no project and has no folder, so that the server chose the project."""
         return not self.is_project_named and self._folder is None and not self._folders
 
-    def misses_roots(self, calling: Calling) -> bool:
-        """Check whether the client's roots would decide its project, if only it could be asked for them."""
+    def lacks_roots(self, calling: Calling) -> bool:
+        """Check whether the project depends on roots that the server cannot request."""
         return self.is_stateless and self._is_local and not self.is_project_named and _has_roots(calling)
 
     async def project(self, calling: Calling) -> str:

@@ -78,12 +78,13 @@ class ClientSession:
         try:
             app = await self._opened()
             caller = await self._identify(calling)
-            context = self._get_context(app, await self.resolver.place_caller(app, caller))
             operation = BY_REQUEST[type(request)]
             if self.resolver.is_stateless:
                 from cortex.mcp import stateless_calls  # only a server with several workers needs it
 
-                stateless_calls.check(operation, request, caller, misses_roots=self.resolver.misses_roots(calling))
+                lacks_roots = self.resolver.lacks_roots(calling)
+                caller = stateless_calls.place_caller(operation, request, caller, lacks_roots=lacks_roots)
+            context = self._get_context(app, await self.resolver.place_caller(app, caller))
             if operation.destructive:
                 context = replace(context, caller=replace(context.caller, full_ids=True))
             if operation.order == "home" or getattr(request, "at", None):
@@ -109,7 +110,13 @@ class ClientSession:
         return response
 
     async def identify_caller(self, calling: Calling) -> Caller:
-        return await self.resolver.place_caller(await self._opened(), await self._identify(calling))
+        app = await self._opened()
+        caller = await self._identify(calling)
+        if self.resolver.lacks_roots(calling):
+            from cortex.mcp import stateless_calls  # only a server with several workers needs it
+
+            stateless_calls.refuse_default_project(caller)
+        return await self.resolver.place_caller(app, caller)
 
     @property
     def last_project(self) -> str | None:

@@ -1,14 +1,14 @@
 """Streamable HTTP for the protocol versions with a handshake, on a server with several workers.
 
 No worker holds a session. The session id carries what later requests need from the handshake, and each request gets a
-session of its own. The id needs no signature, because it holds only what the client has said about itself.
+session of its own. The id needs no signature, because it holds only values that the client supplied.
 """
 
 import base64
 import secrets
 from collections.abc import Iterator
 from functools import partial
-from typing import Annotated
+from typing import Annotated, Any
 
 import anyio
 import msgspec
@@ -64,8 +64,9 @@ class StatelessSessions(HttpSessions):
         session = HttpSession(incoming, base64.urlsafe_b64encode(msgspec.msgpack.encode(handshake)).decode())
         connection = self._connections.begin(incoming, partial(self._end, session))
         client = {"name": handshake.client_name, "version": ""}
-        resumed = Connection.from_envelope(handshake.version, client, {"roots": {}} if handshake.has_roots else {})
-        self._start(session, connection, session.channel.resume_session(self._server, self._state, resumed))
+        capabilities: dict[str, Any] = {"roots": {}} if handshake.has_roots else {}
+        sdk_connection = Connection.from_envelope(handshake.version, client, capabilities)
+        self._start(session, connection, session.channel.resume_session(self._server, self._state, sdk_connection))
         try:
             await self._answer(session, message, incoming, receive, send, streams=streams)
             with anyio.move_on_after(MCP_FINISH_SECONDS):  # a broken stream does not cancel its call

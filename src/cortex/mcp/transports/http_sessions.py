@@ -129,7 +129,7 @@ class HttpSessions:
         self._state = state
         self._connections = connections
         self._open: dict[HttpSession, OpenConnection] = {}
-        self._named: dict[str, HttpSession] = {}
+        self._sessions_by_id: dict[str, HttpSession] = {}
         self._running: set[asyncio.Task[None]] = set()
 
     async def serve(self, incoming: IncomingMessage, scope: Scope, receive: Receive, send: Send) -> None:
@@ -234,7 +234,7 @@ class HttpSessions:
         connection = self._connections.begin(
             incoming, partial(self._end, session), idle_seconds=MCP_SESSION_IDLE_SECONDS
         )
-        self._named[session.id] = session
+        self._sessions_by_id[session.id] = session
         self._start(session, connection, session.channel.run_session(self._server, self._state, session.id))
         return session, connection
 
@@ -250,13 +250,13 @@ class HttpSessions:
         name = incoming.headers.get(SESSION)
         if name is None:
             raise Invalid("the request has no session id", f"send `initialize` first, then its {SESSION}")
-        session = self._named.get(name)
+        session = self._sessions_by_id.get(name)
         if session is None or session.incoming.key != incoming.key:
             raise make_no_session_error(name)
         return session, self._open[session]
 
     def _end(self, session: HttpSession) -> None:
-        self._named.pop(session.id, None)
+        self._sessions_by_id.pop(session.id, None)
         connection = self._open.pop(session, None)
         if connection is not None:
             connection.leave()

@@ -118,12 +118,17 @@ class ApiKeyCache:
         with self._left.edit() as buckets:
             now = time.monotonic()
             if key not in buckets:
-                for full in [other for other, (_, at) in buckets.items() if now - at > 60]:
-                    del buckets[full]
+                idle_keys = [other for other, (_, at) in buckets.items() if now - at > 60]
+                for idle_key in idle_keys:
+                    del buckets[idle_key]
             left, at = buckets.get(key, (float(per_minute), now))
-            left = min(float(per_minute), left + (now - at) * per_minute / 60)
-            buckets[key] = left if left < 1 else left - 1, now
-        if left < 1:
+            refill = (now - at) * per_minute / 60
+            left = min(float(per_minute), left + refill)
+            has_token = left >= 1
+            if has_token:
+                left -= 1
+            buckets[key] = left, now
+        if not has_token:
             wait = int((1 - left) * 60_000 / per_minute) + 1
             raise RateLimited(
                 f"rate limit exceeded: this API key allows {per_minute} requests a minute",

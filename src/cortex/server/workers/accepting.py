@@ -42,8 +42,8 @@ class BalancedServer(MainServer):
         self._opening: set[asyncio.Task[None]] = set()
 
     async def startup(self, sockets: list[socket.socket] | None = None) -> None:
-        self._report()
         await super().startup([])
+        self._report()  # the first report tells the supervisor that this worker has started
         for listening in sockets or ():
             listening.setblocking(False)  # noqa: FBT003
             self._watch(listening)

@@ -11,7 +11,7 @@ from cortex.ops.context import Context
 
 
 class CacheWatch:
-    """The watch over one worker's caches."""
+    """A poller that clears one worker's caches after a forget or an invalidation in another process."""
 
     def __init__(self, context: Context) -> None:
         self._context = context

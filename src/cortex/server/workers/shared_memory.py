@@ -87,30 +87,33 @@ class SharedMemory(ServerState):
         reports = map(WorkerReport._make, _REPORT.iter_unpack(self._bytes[: self.workers * _REPORT.size]))
         return {number: report for number, report in enumerate(reports) if report.at > since}
 
+    def read_report_time(self, number: int) -> float:
+        return WorkerReport._make(_REPORT.unpack_from(self._bytes, number * _REPORT.size)).at
+
     def _open_region(self, index: int) -> "Region":
         return Region(self._handle, self._bytes, _REPORTS_BYTES + index * _REGION_BYTES)
 
     @contextmanager
     def _exclude_others(self, task: str) -> Iterator[bool]:
-        place = _CLAIMS_START + int.from_bytes(hashlib.blake2b(task.encode(), digest_size=_CLAIM_HASH_BYTES).digest())
-        with _lock_byte(self._handle, place, waits=False) as is_claimed:
+        offset = _CLAIMS_START + int.from_bytes(hashlib.blake2b(task.encode(), digest_size=_CLAIM_HASH_BYTES).digest())
+        with _lock_byte(self._handle, offset, waits=False) as is_claimed:
             yield is_claimed
 
 
 @contextmanager
-def _lock_byte(handle: int, place: int, *, waits: bool) -> Iterator[bool]:
+def _lock_byte(handle: int, offset: int, *, waits: bool) -> Iterator[bool]:
     if sys.platform == "win32":
         raise OSError("Windows has no workers")
     else:
         try:
-            fcntl.lockf(handle, fcntl.LOCK_EX | (0 if waits else fcntl.LOCK_NB), 1, place)
+            fcntl.lockf(handle, fcntl.LOCK_EX | (0 if waits else fcntl.LOCK_NB), 1, offset)
             is_locked = True
         except (BlockingIOError, PermissionError):
             is_locked = False
         try:
             yield is_locked
         finally:
-            fcntl.lockf(handle, fcntl.LOCK_UN, 1, place)
+            fcntl.lockf(handle, fcntl.LOCK_UN, 1, offset)
 
 
 class Region:

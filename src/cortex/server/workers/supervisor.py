@@ -14,7 +14,7 @@ from typing import Any
 
 import uvicorn
 from uvicorn.config import STARTUP_FAILURE
-from uvicorn.supervisors.multiprocess import Multiprocess, Process
+from uvicorn.supervisors.multiprocess import SIGNALS, Multiprocess, Process
 
 from cortex.base import limits
 from cortex.base.system import server_state
@@ -22,11 +22,14 @@ from cortex.base.version import __version__
 from cortex.errors import CortexError, Unavailable
 from cortex.server.workers.shared_memory import SharedMemory, create_memory
 
-# A worker is replaced if it does not answer a ping for this long. A thread answers, so load alone does not cause that.
+# A worker is replaced if its event loop sends no report for this long. A replacement has longer to send its first.
 HUNG_SECONDS = 60
+START_SECONDS = 300
 # A stopping worker finishes its requests, and then closes the database. After this long it is killed.
 STOP_SECONDS = limits.HTTP_STOP_SECONDS + 15
 _POLL_SECONDS = 0.02
+# How often uvicorn calls `keep_subprocess_alive`.
+_CHECK_SECONDS = 0.5
 _SAFE_PATH = "PYTHONSAFEPATH"
 
 logger = logging.getLogger("cortex.serving.workers")
@@ -50,12 +53,18 @@ class Supervisor(Multiprocess):
         ready: Callable[[], None],
         check: Callable[[], None],
     ) -> None:
+        ignored = {number for number in SIGNALS if signal.getsignal(number) == signal.SIG_IGN}
         super().__init__(uvicorn.Config("", workers=count, log_config=None), sockets)
+        # uvicorn installs a handler for every signal, which would undo `nohup`.
+        for number in ignored - {signal.SIGINT, signal.SIGTERM}:
+            signal.signal(number, signal.SIG_IGN)
         self._serve = serve
         self._ready = ready
         self._check = check
         self._handle = create_memory(count)
-        self._failures = SharedMemory(self._handle, count).open_table("failures", tuple[str, str])
+        self._memory = SharedMemory(self._handle, count)
+        self._failures = self._memory.open_table("failures", tuple[str, str])
+        self._heartbeats: dict[int, _Heartbeat] = {}
 
     def run(self) -> None:
         try:
@@ -69,7 +78,7 @@ class Supervisor(Multiprocess):
         for number in range(self.processes_num):
             self.processes.append(self._start_worker(number))
         for number, process in enumerate(self.processes):
-            while not process.is_ready(HUNG_SECONDS):
+            while not self._heartbeats[number].has_started():
                 self.handle_signals()
                 if self.should_exit.wait(_POLL_SECONDS):
                     return
@@ -79,8 +88,12 @@ class Supervisor(Multiprocess):
 
     def keep_subprocess_alive(self) -> None:
         for number, process in enumerate(self.processes):
-            if self.should_exit.is_set() or process.is_alive(HUNG_SECONDS):
-                continue
+            if self.should_exit.is_set():
+                return
+            if process.exitcode is None:
+                if self._heartbeats[number].check():
+                    continue
+                logger.warning("worker %d does not respond; killing it", process.pid)
             process.kill()
             process.join()
             if (process.exitcode or 0) > 0:  # it was not killed, so its replacement would probably fail too
@@ -120,11 +133,11 @@ class Supervisor(Multiprocess):
         """Ignore the signal, since the number of workers is fixed."""
 
     def _start_worker(self, number: int) -> Process:
-        worker = _Worker(self._serve, number, self.processes_num, _Inherited(self._handle))
+        worker = _Worker(self._serve, number, self.processes_num, _InheritedDescriptor(self._handle))
         process = _WorkerProcess(self.config, self.sockets, worker)
+        self._heartbeats[number] = _Heartbeat(self._memory, number)
         with _protect_new_process():
             process.start()
-        process.child_conn.close()  # otherwise a ping would wait for a worker that has just died
         return process
 
     def _explain_failure(self, number: int) -> Unavailable:
@@ -132,6 +145,34 @@ class Supervisor(Multiprocess):
         with self._failures.edit() as failures:
             message, hint = failures.get(str(number), unknown)
         return Unavailable(f"a worker failed: {message}", hint)
+
+
+class _Heartbeat:
+    """The reports of one worker process.
+
+    Silence is counted in checks and not by a clock, so that suspending the whole server kills no worker.
+    """
+
+    def __init__(self, memory: SharedMemory, number: int) -> None:
+        self._memory = memory
+        self._number = number
+        self._before_start = memory.read_report_time(number)
+        self._latest = self._before_start
+        self._silent_checks = 0
+
+    def has_started(self) -> bool:
+        return self._memory.read_report_time(self._number) != self._before_start
+
+    def check(self) -> bool:
+        """Return False if the worker has been silent for too long."""
+        latest = self._memory.read_report_time(self._number)
+        if latest != self._latest:
+            self._latest = latest
+            self._silent_checks = 0
+            return True
+        self._silent_checks += 1
+        limit_seconds = HUNG_SECONDS if self.has_started() else START_SECONDS
+        return self._silent_checks * _CHECK_SECONDS < limit_seconds
 
 
 @contextmanager
@@ -148,7 +189,7 @@ def _protect_new_process() -> Iterator[None]:
         signal.signal(signal.SIGINT, handler)
 
 
-class _Inherited:
+class _InheritedDescriptor:
     """A file descriptor that a new process inherits."""
 
     def __init__(self, handle: int) -> None:
@@ -165,9 +206,9 @@ class _Inherited:
 
 
 class _Worker:
-    """The code of a worker process. uvicorn calls `run` and reads `started`, as it would for its own server."""
+    """The code of a worker process. uvicorn calls `run`, as it would for its own server."""
 
-    def __init__(self, serve: Serve, number: int, count: int, memory: _Inherited) -> None:
+    def __init__(self, serve: Serve, number: int, count: int, memory: _InheritedDescriptor) -> None:
         self.started = False
         self._serve = serve
         self._number = number
