@@ -629,26 +629,33 @@ def test_stuck_workers_are_replaced(tmp_path: Path) -> None:
             assert client.get("/v1/projects").status_code == 200
 
 
-def test_ignored_hangup_stays_ignored(tmp_path: Path) -> None:
+@pytest.fixture(scope="module")
+def node_under_nohup(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
     with ExitStack() as stack:
-        stack.callback(signal.signal, signal.SIGHUP, signal.signal(signal.SIGHUP, signal.SIG_IGN))  # as `nohup` does
-        process, *_ = stack.enter_context(start_node(tmp_path, **TWO_WORKERS))
+        folder = tmp_path_factory.mktemp("nohup")
+        handler = signal.signal(signal.SIGHUP, signal.SIG_IGN)
+        try:
+            running = stack.enter_context(run_server(folder, "--workers", "2", CORTEX_BUSY_TIMEOUT_MS="600000"))
+        finally:
+            signal.signal(signal.SIGHUP, handler)
+        yield running
 
-        for pid in (process.pid, *list_workers(process.pid)):
-            ignored = re.findall(r"SigIgn:\s+(\w+)", Path(f"/proc/{pid}/status").read_text())[0]
-            assert int(ignored, 16) & (1 << (signal.SIGHUP - 1))
+
+def test_ignored_hangup_stays_ignored(node_under_nohup: Node) -> None:
+    for pid in (node_under_nohup.process, *list_workers(node_under_nohup.process)):
+        ignored = re.findall(r"SigIgn:\s+(\w+)", Path(f"/proc/{pid}/status").read_text())[0]
+        assert int(ignored, 16) & (1 << (signal.SIGHUP - 1))
 
 
-def test_workers_wait_for_an_outside_writer_without_holding_the_turn(tmp_path: Path) -> None:
+def test_worker_passes_its_turn_while_an_outside_writer_blocks_it(node_under_nohup: Node) -> None:
     import fcntl
 
     with (
-        start_node(tmp_path, **TWO_WORKERS, CORTEX_BUSY_TIMEOUT_MS="600000") as (_, url, secret),
-        open_client(url, secret) as client,
+        open_client(node_under_nohup.url, node_under_nohup.key) as client,
         ThreadPoolExecutor(1) as pool,
-        (tmp_path / "cortex.db.queue-lock").open() as queue,
-        (tmp_path / "cortex.db.write-lock").open() as turn,
-        closing(apsw.Connection(str(tmp_path / "cortex.db"))) as outside,
+        Path(f"{node_under_nohup.db}.queue-lock").open() as queue,
+        Path(f"{node_under_nohup.db}.write-lock").open() as turn,
+        closing(apsw.Connection(str(node_under_nohup.db))) as outside,
     ):
 
         def take_turn() -> bool:
