@@ -6,7 +6,9 @@ import subprocess
 import sys
 from contextlib import closing
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import apsw
 import pytest
@@ -15,7 +17,7 @@ import cortex
 from cortex.client.api import SyncCortex
 from cortex.client.user_memory import SyncUserMemory
 from cortex.memory.messages.rules import compute_local_date
-from cortex.ops.erasure import retention
+from cortex.ops.erasure import commands, retention
 from cortex.requests import ForgetMessages, ListMessages, ListThreads, RetractFacts, SearchFacts
 from embedders import WordEmbedder
 
@@ -355,6 +357,33 @@ def test_a_fact_that_is_learned_during_the_erasure_is_kept(local: SyncCortex, mo
 
     assert list_cities(ana) == ["Graz"]
     assert ana.erase().facts == 1
+
+
+def test_keep_records_appear_in_no_result(local: SyncCortex) -> None:
+    ana = local.for_user("ana")
+    for thread in ("trip", "work"):
+        ana.add("Hello", thread=thread)
+    ana.erase(before="now", keep_learned=True)
+
+    assert local.list_users().users == []
+    assert sum(project.facts for project in local.projects()) == 0
+    receipt = ana.erase(thread="trip")
+    assert (receipt.facts, receipt.erased, receipt.copies) == (0, [], [])
+    assert "Other facts" not in receipt.note
+
+
+@pytest.mark.parametrize(("work_seconds", "pauses"), [(0, 2), (3600, 0)])
+def test_an_erasure_pauses_by_its_work_time(
+    local: SyncCortex, monkeypatch: pytest.MonkeyPatch, work_seconds: int, pauses: int
+) -> None:
+    ana = local.for_user("ana")
+    ana.add([f"Message {number}" for number in range(110)])
+    sleep = AsyncMock()
+    monkeypatch.setattr(commands, "asyncio", SimpleNamespace(sleep=sleep, to_thread=asyncio.to_thread))
+    monkeypatch.setattr(commands, "ERASE_WORK_SECONDS", work_seconds)
+
+    assert ana.erase(wait=False).facts == 110
+    assert sleep.await_count == pauses
 
 
 def test_a_user_is_erased_in_short_transactions(local: SyncCortex, tmp_path: Path) -> None:

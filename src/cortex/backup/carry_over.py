@@ -17,6 +17,7 @@ from cortex.backup.sides import Side, read_version, select_ids
 from cortex.base import ids, times
 from cortex.base.plurals import format_count
 from cortex.base.system import random_bytes
+from cortex.base.user_projects import is_user_project
 from cortex.db import separators
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import CortexError
@@ -39,11 +40,12 @@ from cortex.memory import (
     replacements,
     team,
 )
+from cortex.memory.application_data import PROGRESS_TYPE
 from cortex.memory.changes import bulk_erase, bulk_insert, facts
 from cortex.memory.changes.import_runs import ImportRun
-from cortex.memory.learned.messages import list_learned_ids
+from cortex.memory.learned.messages import list_learned_ids, map_learned
 from cortex.memory.learned.records import revert_run
-from cortex.memory.messages.rules import KEPT, add_flag
+from cortex.memory.messages.rules import KEEP_RECORD_PREFIX, KEPT, add_flag
 from cortex.memory.model import Fact, RevisionContent
 from cortex.memory.state_records import (
     DROPPED_RETRACTIONS,
@@ -82,6 +84,11 @@ _LATER_REVISION = (
 _NEWER_RETRACTION = (
     "SELECT 1 FROM replaced.revision WHERE fact_id NOT IN (SELECT id FROM main.fact) GROUP BY fact_id"
     " HAVING count(retired_at) = count(*)"
+)
+_NEWER_KEEP_RECORDS = (
+    "SELECT DISTINCT r.fact_id FROM replaced.revision AS r JOIN replaced.project AS p ON p.id = r.project_id"
+    f" WHERE r.type = '{PROGRESS_TYPE}' AND r.key GLOB '{KEEP_RECORD_PREFIX}*'"
+    " AND r.fact_id NOT IN (SELECT id FROM main.fact)"
 )
 _REVISED_AND_ERASED = f"{_LATER_REVISION} AND o.subject IN (SELECT id FROM replaced.fact WHERE erased_at IS NOT NULL)"
 _NEWER_RETRACTION_IN_LEDGER = (
@@ -185,6 +192,7 @@ class CarryOver:
                 self.changes.append(HUB_UNSET)
         if not restore_forgotten:
             self._flag_kept_facts(tx)
+            self._copy_keep_records(tx)
             self.changes += self._erase_facts(tx)
             self.changes += [self._remove_fact(tx, removal) for removal in self._removals]
             if retracted := [lookup.get_current(tx, one.fact_id) for one in self._removals if one.until is None]:
@@ -203,6 +211,15 @@ class CarryOver:
             later = read_version(self._side.current, fact_id)
             if later and fact.retired_at is None and (thread := later.read_meta(KEPT)):
                 self._record_change(tx, partial(record_again, fact=add_flag(fact, KEPT, value=thread)))
+
+    def _copy_keep_records(self, tx: Tx) -> None:
+        """Copy the newer keep records, since their messages stay erased. They cover the facts that have no flag."""
+        side = self._side
+        if side.current is None or side.is_other_memory:
+            return
+        for record_id in select_ids(tx, _NEWER_KEEP_RECORDS):
+            record = self._adapt_copy(tx, lookup.get_current(side.current, record_id))
+            self._record_change(tx, partial(bulk_insert.insert_unchecked, new=_build_revision(record)))
 
     def _keep_dismissals(self, tx: Tx, *, has_hub: bool) -> None:
         """Keep what `cortex learn` must know when it reads the turns since the backup again."""
@@ -393,9 +410,11 @@ class CarryOver:
         erased = self._erasures
         self._keep_records_of_erasures(tx)
         bulk_erase.drop_segments(tx, erased)
+        adopted = self._select_adopted(erased)
         for fact_id in erased:
             project = _ensure_fact_row(tx, fact_id, self._former_projects)
-            self._record_change(tx, partial(facts.erase, fact_id=fact_id))
+            actor = erasure.ADOPTING_ACTOR if fact_id in adopted and is_user_project(project) else None
+            self._record_change(tx, partial(facts.erase, fact_id=fact_id), actor=actor)
             what = f"fact {fact_id} stays forgotten"
             if shared_id := self._later.shares.get(fact_id):
                 link = partial(histories.record_share, private_id=fact_id, shared_id=shared_id, project=project)
@@ -419,6 +438,17 @@ class CarryOver:
             hub_state.drop_forgotten(tx)
             separators.replace_stale(tx, separators.list_stale(tx))
             erasure.mark_scrubbed(tx, erased, times.now())
+
+    def _select_adopted(self, erased: list[str]) -> set[str]:
+        """Select the erasures that did not extend to learned facts. A peer may send those again before their flags."""
+        current = self._side.current
+        if current is None or "transactions" in self._side.lost:
+            return set()
+        undecided = set(erased).difference(erasure.select_with_original_erasure(current, erased))
+        hub_info = HUB_INFO.read(current)
+        if hub_info is not None and hub_info.agent is not None:  # the hub would refuse another actor
+            return undecided
+        return undecided.union(map_learned(current, erased).values())
 
     def _record_share(self, tx: Tx, shared: Fact) -> None:
         """Record a share under a new, erased private id. Otherwise the next import would store its entry again."""
@@ -507,9 +537,11 @@ class CarryOver:
             fact = structs.replace(fact, id=ids.uuid7(times.to_micros(times.now())))
         return structs.replace(fact, project=self._former_projects.get(fact.project, fact.project))
 
-    def _record_change(self, tx: Tx, change: Callable[[Tx, chain.LogAppender], object]) -> None:
+    def _record_change(
+        self, tx: Tx, change: Callable[[Tx, chain.LogAppender], object], actor: str | None = None
+    ) -> None:
         at = times.now()
-        actor = get_default_actor(self._settings)
+        actor = actor or get_default_actor(self._settings)
         key = NodeKey(self._settings.node_key_path)
         log = chain.LogAppender(checkpoint_signing.ensure_log(tx, key, at=at, actor=actor))
         log.begin(at, actor)

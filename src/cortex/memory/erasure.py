@@ -19,6 +19,9 @@ from cortex.memory.search import dialogue_windows
 from cortex.retrieval.index.vector_store import WINDOW
 from cortex.settings.project_detection import USER
 
+# The actor of an adopted `erase` entry in a user's project. The original entry may still arrive, after the flags and
+# keep records that precede it in its log. Only that entry extends to the facts that were learned from a message.
+ADOPTING_ACTOR = "adopted-erasure"
 # The largest page size. SQLite itself never reads more at once.
 _CHUNK_BYTES = 1 << 16
 _PIECE_BYTES = 48
@@ -173,6 +176,12 @@ def would_be_forgotten(tx: Tx, fact_id: str) -> bool:
 
 def is_forgotten(tx: Tx, fact_id: str) -> bool:
     return query_value(tx, f"{_WOULD_BE_FORGOTTEN} AND f.erased_at IS NOT NULL", (fact_id,)) is not None
+
+
+def select_with_original_erasure(tx: Tx, fact_ids: Iterable[str]) -> list[str]:
+    """Select the facts with an `erase` entry that was not adopted."""
+    query = "SELECT 1 FROM transactions WHERE subject = ? AND kind = 'erase' AND actor <> ?"
+    return [fact_id for fact_id in fact_ids if query_value(tx, query, (fact_id, ADOPTING_ACTOR))]
 
 
 def select_unerased(tx: Tx, fact_ids: Iterable[str]) -> list[str]:

@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 
 from cortex.db.connect import Tx
 from cortex.memory import file_parts, histories, lookup, moves, projects, slots, text_lines, versions
+from cortex.memory.application_data import PROGRESS_TYPE
 from cortex.memory.file_parts import FilePart
 from cortex.memory.forgotten_lines import list_phrases
 from cortex.memory.learned.messages import list_learned_ids, omit_kept
@@ -68,6 +69,7 @@ class ForgottenText:
         if not phrases or project_ids == ():
             return []
         condition, bindings = reach.to_sql("p.name")
+        condition += f" AND r.type <> '{PROGRESS_TYPE}'"  # all such records have the same text
         is_small = project_ids and small_projects.has_few_rows(tx, project_ids, len(excluded) + _SCANNED_ROWS_MAX)
         # The index splits and folds other scripts differently.
         if not is_small and len(phrases) <= _SEARCHED_PHRASES_MAX and all(map(str.isascii, phrases)):

@@ -12,15 +12,19 @@ from msgspec import structs
 from sites import Site, Sites
 
 import cortex
+from cortex import backup
+from cortex.base.progress import ignore_progress
 from cortex.client.user_memory import SyncUserMemory
+from cortex.cluster.sync import round as sync_round
 from cortex.cluster.sync.loop import SyncLoop
 from cortex.cluster.sync.member_loop import MemberLoop
 from cortex.cluster.sync.peer import Peer
 from cortex.ledger.exchange.messages import SyncMessage
+from cortex.memory.replication import outgoing
 from cortex.memory.state_records import HubInfo
 from cortex.ops.sync import exchange
 from cortex.ops.sync.answer import answer_message
-from cortex.requests import ExpireMessages, ForgetMessages
+from cortex.requests import Backup, ExpireMessages, ForgetMessages
 
 pytestmark = pytest.mark.slow
 
@@ -242,23 +246,173 @@ def test_facts_of_an_earlier_text_are_not_kept(hub: Site, laptop: Site, open_vie
     assert ana.export() == []
 
 
+def send_logs(sender: Site, receiver: Site, *, member: bool = True, **fields: Any) -> None:
+    """Deliver one sync message. Unless the receiver is a `member`, the sender is its hub."""
+    side = exchange.ExchangeSide(receiver.app.context, "receiver", "sender", member=member)
+    request = structs.replace(asyncio.run(side.compose()), **fields)
+    asyncio.run(side.receive(asyncio.run(answer_message(sender.app.context, request, member=member))))
+
+
 def test_members_keep_facts_and_send_them_to_no_older_member(hub: Site, sites: Sites, open_view: OpenView) -> None:
     second = sites("second")
-
-    def exchange_logs(sender: Site, receiver: Site, **fields: Any) -> None:
-        side = exchange.ExchangeSide(receiver.app.context, "receiver", "sender", member=True)
-        request = structs.replace(asyncio.run(side.compose()), **fields)
-        asyncio.run(side.receive(asyncio.run(answer_message(sender.app.context, request, member=True))))
-
     open_view(hub).add("I live in Vienna")
-    exchange_logs(hub, second)
+    send_logs(hub, second)
     learn_home(open_view(second))
     open_view(hub).erase(before="now", keep_learned=True)
 
-    exchange_logs(second, hub)
-    exchange_logs(hub, second)
+    send_logs(second, hub)
+    send_logs(hub, second)
 
     for site in (hub, second):
         assert list_learned(open_view(site)) == HOME_FACTS
         with pytest.raises(cortex.Conflict, match="would erase the facts"):
-            exchange_logs(site, sites("older"), keeps_learned=False)
+            send_logs(site, sites("older"), keeps_learned=False)
+
+
+@pytest.fixture
+def start_backlog(hub: Site, open_view: OpenView, monkeypatch: pytest.MonkeyPatch) -> Callable[[], None]:
+    """Erases a message on `hub`, whose next sync message then ends between the learned facts and their flags."""
+
+    def start() -> None:
+        ana = open_view(hub)
+        ana.add("I live in Vienna")
+        learn_home(ana)
+        for number in range(12):
+            hub.store(f"Note {number}")
+        ana.erase(before="now", keep_learned=True)
+        monkeypatch.setattr(outgoing, "read_ranges", partial(outgoing.read_ranges, entries_max=10))
+
+    return start
+
+
+def test_no_part_of_a_backlog_with_kept_facts_reaches_an_older_peer(
+    hub: Site, sites: Sites, start_backlog: Callable[[], None]
+) -> None:
+    second = sites("second")
+    start_backlog()
+    send_logs(hub, second)
+
+    for site in (hub, second):
+        with pytest.raises(cortex.Conflict, match="would erase the facts"):
+            send_logs(site, sites("older"), keeps_learned=False)
+
+
+def test_an_adopted_erasure_spares_the_learned_facts(
+    hub: Site, sites: Sites, open_view: OpenView, start_backlog: Callable[[], None]
+) -> None:
+    second = sites("second")
+    third = sites("third")
+    start_backlog()
+    send_logs(hub, second)
+
+    for _ in range(3):
+        send_logs(second, third)
+    for _ in range(3):
+        send_logs(third, second)
+    assert second.column("SELECT 1 FROM transactions WHERE kind = 'erase'")
+    for _ in range(4):
+        send_logs(hub, second)
+        send_logs(second, hub)
+
+    for site in (hub, second):
+        assert list_learned(open_view(site)) == HOME_FACTS
+
+
+def test_a_device_gets_no_erasure_that_its_hub_awaits(
+    hub: Site, sites: Sites, start_backlog: Callable[[], None]
+) -> None:
+    second = sites("second")
+    device = sites("device")
+    device.store("An entry that is not sent yet")
+    start_backlog()
+    send_logs(hub, second)
+
+    send_logs(second, device, member=False)
+
+    # An older device would write an ordinary `erase` entry for it.
+    assert device.column("SELECT id FROM fact WHERE erased_at IS NOT NULL") == []
+
+
+@pytest.mark.parametrize("backlog", [0, 30])
+@pytest.mark.parametrize("keep_learned", [True, False])
+def test_another_device_syncs_within_a_backlog(
+    hub: Site, sites: Sites, open_view: OpenView, monkeypatch: pytest.MonkeyPatch, backlog: int, keep_learned: bool
+) -> None:
+    laptop, other = (sites(name).join(hub, scopes=["admin"]) for name in ("laptop", "other"))
+    laptop.sync()
+    hub.online = False
+    ana = open_view(laptop)
+    ana.add("I live in Vienna")
+    learn_home(ana)
+    for site, count in ((laptop, 12), (other, backlog)):
+        for number in range(count):
+            site.store(f"Note {number} of {count}")
+    with pytest.raises(cortex.Unavailable):
+        ana.erase(before="now", keep_learned=keep_learned)
+    hub.online = True
+    monkeypatch.setattr(outgoing, "read_ranges", partial(outgoing.read_ranges, entries_max=10))
+    send = sync_round.send_message
+
+    async def sync_other_once(connection: Any, message: SyncMessage) -> SyncMessage:
+        reply = await send(connection, message)
+        if message.logs:
+            monkeypatch.setattr(sync_round, "send_message", send)
+            assert (await asyncio.to_thread(other.sync)).ok
+        return reply
+
+    monkeypatch.setattr(sync_round, "send_message", sync_other_once)
+    assert laptop.sync().ok
+    assert other.sync().ok
+
+    for site in (hub, laptop, other):
+        assert sorted(fact.content for fact in open_view(site).export()) == HOME_FACTS * keep_learned
+
+
+@pytest.mark.parametrize("learner", ["hub", "laptop"])
+def test_a_restore_carries_the_keep_records(
+    hub: Site, sites: Sites, monkeypatch: pytest.MonkeyPatch, learner: str
+) -> None:
+    monkeypatch.setattr(SyncLoop, "start", lambda _: None)
+    laptop = sites("laptop").join(hub, scopes=["admin"])
+
+    def use_view(site: Site, action: Callable[[SyncUserMemory], Any]) -> Any:
+        with cortex.open(site.db, home=site.folder, embedder_kind="none") as memory:
+            return action(memory.for_user("ana"))
+
+    use_view(hub, lambda ana: ana.add("I live in Vienna"))
+    laptop.sync()
+    hub.online = False
+    use_view(hub if learner == "hub" else laptop, learn_home)
+    hub.call(Backup(target=str(hub.folder / "copy.db")))
+    with suppress(cortex.Unavailable):
+        use_view(laptop if learner == "hub" else hub, lambda ana: ana.erase(before="now", keep_learned=True))
+    hub.online = True
+    if learner == "hub":
+        laptop.sync()
+
+    backup.restore(hub.settings, hub.folder / "copy.db", ignore_progress)
+    if learner == "laptop":
+        laptop.sync()
+
+    assert use_view(hub, list_learned) == HOME_FACTS
+    assert use_view(hub, lambda ana: ana.erase(thread="chat")).facts == 2
+    laptop.sync()
+    for site in (hub, laptop):
+        assert site.column("SELECT content FROM revision WHERE type <> 'learn-progress'") == []
+
+
+@pytest.mark.parametrize("received", [1, 4])
+def test_a_restored_member_keeps_the_facts_that_arrive_again(
+    hub: Site, sites: Sites, open_view: OpenView, start_backlog: Callable[[], None], received: int
+) -> None:
+    second = sites("second")
+    second.call(Backup(target=str(second.folder / "copy.db")))
+    start_backlog()
+    for _ in range(received):
+        send_logs(hub, second)
+
+    backup.restore(second.settings, second.folder / "copy.db", ignore_progress)
+    for _ in range(4):
+        send_logs(hub, second)
+
+    assert list_learned(open_view(second)) == HOME_FACTS

@@ -6,7 +6,7 @@ from typing import Any
 import msgspec
 
 from cortex.base.user_projects import is_user_project
-from cortex.db.connect import Tx, query_integer, query_value
+from cortex.db.connect import Tx, query_value
 from cortex.memory import histories, lookup
 from cortex.memory.application_data import PROGRESS_TYPE
 from cortex.memory.messages.rules import EDITED_AT, KEEP_RECORD_PREFIX, KEPT, is_outdated, is_withdrawable
@@ -29,7 +29,8 @@ _EDITED = f"""'$."{EDITED_AT}"'"""
 _READING = (
     f"({_ORIGINAL_ID} r.fact_id) || iif(json_type(r.meta, {_EDITED}) = 'text', ' ' || (r.meta ->> {_EDITED}), '')"
 )
-# The thread's digest if `r` outlives its message: by its own flag, or by a keep record that is not of a later text.
+# SQL for the digest of the thread from which the revision `r` was kept, or NULL. It comes from the fact's flag, or else
+# from its message's keep record. A record does not cover facts that were learned before the message's last edit.
 KEPT_FROM = (
     f"""ifnull(r.meta ->> '$."{KEPT}"', (SELECT k.meta ->> '$."{KEPT}"' FROM revision AS k"""
     f""" WHERE k.project_id = r.project_id AND k.key = '{KEEP_RECORD_PREFIX}' || (r.meta ->> '$."{LEARNED_FROM}"')"""
@@ -116,14 +117,18 @@ def list_outdated_ids(tx: Tx, message_ids: Collection[str]) -> list[str]:
 
 def omit_kept(tx: Tx, fact_ids: Collection[str]) -> list[str]:
     """Omit the learned facts that outlive their message, and their other versions, which would take them along."""
-    kept = set(histories.collect_ids(tx, [one for one in fact_ids if query_value(tx, _IS_KEPT, {"id": one})]))
+    outliving = [fact_id for fact_id in fact_ids if query_value(tx, _IS_KEPT, {"id": fact_id})]
+    kept = set(histories.collect_ids(tx, outliving))
     return [fact_id for fact_id in fact_ids if fact_id not in kept]
 
 
-def count_records(tx: Tx, fact_ids: Collection[str]) -> int:
-    """Count the progress and keep records among these facts."""
-    query = "SELECT count(DISTINCT r.fact_id) FROM json_each(?) AS j CROSS JOIN revision AS r ON r.fact_id = j.value"
-    return query_integer(tx, f"{query} WHERE r.type = ?", (msgspec.json.encode(list(fact_ids)).decode(), PROGRESS_TYPE))
+def select_records(tx: Tx, fact_ids: Collection[str]) -> set[str]:
+    """Select the progress and keep records among these facts."""
+    rows = tx.execute(
+        "SELECT r.fact_id FROM json_each(?) AS j CROSS JOIN revision AS r ON r.fact_id = j.value WHERE r.type = ?",
+        (msgspec.json.encode(list(fact_ids)).decode(), PROGRESS_TYPE),
+    )
+    return {str(fact_id) for (fact_id,) in rows}
 
 
 def _select_current(tx: Tx, project: str, now: str, condition: str, **values: Any) -> list[Fact]:

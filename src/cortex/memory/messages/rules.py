@@ -29,8 +29,8 @@ UTC_OFFSET = "cortex.utc_offset"
 WITHDRAWN = "cortex.withdrawn"
 # That of one that outlives its message. The value is a digest of the thread, whose name may be erased too.
 KEPT = "cortex.kept_from"
-# A keep record stands for an erased message whose facts may still arrive. Its key is this prefix and the message's id,
-# and its `meta` has KEPT, EDITED_AT and the message's time.
+# A keep record is a hidden fact that `keep_learned` leaves for an erased message. It also keeps the learned facts that
+# arrive later. Its key is this prefix and the message's id. Its `meta` has the message's KEPT, EDITED_AT and SENT_AT.
 KEEP_RECORD_PREFIX = "kept "
 SENT_AT = "cortex.sent_at"
 # The caveat in the response to the retry of a forgotten message.

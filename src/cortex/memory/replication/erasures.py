@@ -4,11 +4,13 @@ from typing import Any
 
 from cortex.base import limits
 from cortex.base.ids import to_hex
+from cortex.base.user_projects import USER_PROJECT_GLOB, is_user_project
 from cortex.db.connect import Tx, query_value
 from cortex.ledger import attribution, chain, checkpoint_signing
 from cortex.ledger.node_key import NodeKey
 from cortex.memory import change_versions, projects
 from cortex.memory.changes import derived_data
+from cortex.memory.erasure import ADOPTING_ACTOR
 from cortex.memory.replication import rule, settle
 
 
@@ -40,6 +42,16 @@ def has_orphans(tx: Tx) -> bool:
     return query_value(tx, "SELECT 1 FROM awaited_erase") is not None
 
 
+def list_origins_of_user_orphans(tx: Tx) -> list[str]:
+    """List the logs with entries of a user's facts whose `erase` entry is awaited."""
+    rows = tx.execute(
+        "SELECT DISTINCT l.origin FROM awaited_erase AS a CROSS JOIN transactions AS t ON t.subject = a.fact_id"
+        " JOIN ledger_log AS l ON l.id = t.log WHERE t.project GLOB ?",
+        (USER_PROJECT_GLOB,),
+    )
+    return [str(origin) for (origin,) in rows]
+
+
 def adopt_orphans(tx: Tx, key: NodeKey, *, at: str, actor: str, api_key: str | None = None) -> int:
     """Write up to one batch of missing `erase` entries and return the count. Call this after a full sync with a peer.
 
@@ -54,7 +66,7 @@ def adopt_orphans(tx: Tx, key: NodeKey, *, at: str, actor: str, api_key: str | N
         return 0
     log = chain.LogAppender(checkpoint_signing.ensure_log(tx, key, at=at, actor=actor))
     for fact_id, project in rows:
-        log.begin(at, actor)
+        log.begin(at, ADOPTING_ACTOR if is_user_project(project) else actor)
         log.add("erase", subject=fact_id, project=project)
         log.end()
     state = log.flush(tx)

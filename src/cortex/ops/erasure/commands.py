@@ -1,6 +1,7 @@
 """The journal commands and other writes with which an erasure changes one database."""
 
 import asyncio
+import time
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
@@ -25,10 +26,12 @@ from cortex.votes.receipts.comparison import drop_reasons
 
 # Facts erased per transaction. Other writers can run between batches.
 ERASE_BATCH_FACTS = 250
-# The same for one user of an application, whose other users are waiting. A message is slower to erase than a fact.
+# Facts erased per transaction in a user's view. Messages are slow to erase, and other users' writes wait meanwhile.
 USER_ERASE_BATCH_FACTS = 50
 # Another process that waits for the write lock may try only every 0.1 s, and would miss a shorter gap.
 ERASE_PAUSE_SECONDS = 0.15
+# A bulk erasure works at least this long between two pauses.
+ERASE_WORK_SECONDS = 0.5
 
 
 class FactsErased(Command[None], frozen=True, kw_only=True, tag="facts_erased"):
@@ -151,13 +154,16 @@ async def announce_names(ctx: Context, selected: Sequence[str]) -> None:
 
 
 async def erase_batches(ctx: Context, fact_ids: Sequence[str]) -> None:
-    # A hub recognises the last batch of a device's bulk removal by the size of the one before it.
-    is_small = ctx.caller.grant.is_user_view and not ctx.settings.has_hub_file
-    size = USER_ERASE_BATCH_FACTS if is_small else ERASE_BATCH_FACTS
+    size = ERASE_BATCH_FACTS
+    # A device needs full batches. Its hub takes a single erasure for part of a bulk removal only after a full batch.
+    if ctx.caller.grant.is_user_view and not ctx.settings.has_hub_file:
+        size = USER_ERASE_BATCH_FACTS
+    pause_at = time.monotonic() + ERASE_WORK_SECONDS
     for start in range(0, len(fact_ids), size):
         batch = tuple(fact_ids[start : start + size])
-        if start and not ctx.caller.alone:  # a command does not pause
+        if start and time.monotonic() >= pause_at and not ctx.caller.alone:  # a command does not pause
             await asyncio.sleep(ERASE_PAUSE_SECONDS)
+            pause_at = time.monotonic() + ERASE_WORK_SECONDS
         await ctx.journal.commit(FactsErased(actor=ctx.caller.actor, at=ctx.now(), fact_ids=batch))
         ctx.progress(start + len(batch), len(fact_ids), "erasing")
 
@@ -177,7 +183,8 @@ async def erase_remaining(ctx: Context, fact_ids: Sequence[str], *, follows_move
     """Erase what is left of the histories of erased facts, such as an edit that another process just imported."""
 
     def read(tx: Tx) -> list[str]:
-        ids = histories.collect_ids(tx, [*fact_ids, *list_learned_ids(tx, fact_ids)], with_former_names=True)
+        learned = list_learned_ids(tx, erasure.select_with_original_erasure(tx, fact_ids))
+        ids = histories.collect_ids(tx, [*fact_ids, *learned], with_former_names=True)
         if marks.is_in_use(tx, MOVED):
             originals = moves.collect_ids(tx, fact_ids, onward=False)
             named = [one for one in (*fact_ids, *originals) if follows_moves or moves.was_erased_by_name(tx, one)]

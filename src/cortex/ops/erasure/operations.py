@@ -11,7 +11,7 @@ from typing import cast
 from msgspec import structs
 
 from cortex.errors import CortexError, NotFound, Unavailable
-from cortex.memory.learned.messages import count_records
+from cortex.memory.learned.messages import select_records
 from cortex.memory.model import ForgetReceipt
 from cortex.ops.context import Context
 from cortex.ops.erasure import places, plan, report, scrub
@@ -122,7 +122,7 @@ async def erase_for_user(ctx: Context, request: ForgetFacts, more_ids: Sequence[
     if more_ids:
         erasure.parts.insert(0, await erasure.stores.local[0].plan_selected(request, list(more_ids)))
     selected = {fact_id for part in erasure.parts for fact_id in part.ids}
-    records = await ctx.database.read(partial(count_records, fact_ids=selected))
+    records = await ctx.database.read(partial(select_records, fact_ids=selected))
     await places.apply(erasure)
     if request.wait:
         await scrub.sweep_or_raise(ctx)
@@ -137,4 +137,6 @@ async def erase_for_user(ctx: Context, request: ForgetFacts, more_ids: Sequence[
                 "erase again when syncing works",
             )
     receipt = report.build_bulk_receipt(erasure.outcome, request)
-    return structs.replace(receipt, facts=receipt.facts - records)  # a user's view never shows them
+    # A user's view never shows the records.
+    erased = [fact_id for fact_id in receipt.erased if fact_id not in records]
+    return structs.replace(receipt, facts=receipt.facts - len(records), erased=erased)

@@ -218,9 +218,10 @@ def _build_keep_records(tx: Tx, ctx: Context, ids: list[str]) -> list[write.NewF
     """Build a record for each message that can still be learned from. A peer may not know that one was read."""
     if not commands.is_synced(tx):
         unread = set(list_unread_ids(tx, ctx.caller.project, compute_effective_now(tx, ctx.now())))
-        ids = [one for one in ids if one in unread]
+        ids = [message_id for message_id in ids if message_id in unread]
     records = []
-    for message in (lookup.get_current(tx, one) for one in select_unerased(tx, ids)):
+    for message_id in select_unerased(tx, ids):
+        message = lookup.get_current(tx, message_id)
         meta = message.meta or {}
         if message.retired_at is None and meta.get("role") == "user":
             kept = {

@@ -11,6 +11,7 @@ from cortex.base.result import Incomplete, Result
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
 from cortex.memory import lookup
+from cortex.memory.application_data import PROGRESS_TYPE
 from cortex.memory.model import CurrentFacts
 from cortex.memory.project_aliases import read_renames
 from cortex.memory.projects import IN_USE, ProjectRename, find_number, has_facts
@@ -96,8 +97,8 @@ async def list_projects(ctx: Context, request: ListProjects) -> Projects:
         rows = tx.execute(
             f"SELECT p.name, count(r.id) FILTER (WHERE {visible}), count(r.id), max(r.recorded_at)"
             " FROM project AS p LEFT JOIN revision AS r"
-            f" ON r.project_id = p.id AND r.retired_at IS NULL WHERE {within} AND {IN_USE}"
-            " GROUP BY p.name ORDER BY p.name",
+            f" ON r.project_id = p.id AND r.retired_at IS NULL AND r.type <> '{PROGRESS_TYPE}'"
+            f" WHERE {within} AND {IN_USE} GROUP BY p.name ORDER BY p.name",
             patterns | bindings,
         )
         return Projects(

@@ -17,7 +17,8 @@ from cortex.ledger.exchange import heads, messages
 from cortex.ledger.exchange.foreign_log import CheckedRange
 from cortex.ledger.exchange.heads import Comparison
 from cortex.ledger.exchange.messages import LogRange, SyncMessage
-from cortex.memory.erasure import list_unscrubbed
+from cortex.memory.erasure import list_unscrubbed, select_with_original_erasure
+from cortex.memory.learned.messages import list_learned_ids
 from cortex.memory.messages.queries import list_kept_ids
 from cortex.memory.replication import erasures, intake, outgoing, reasons, validation
 from cortex.ops.context import Context
@@ -132,7 +133,10 @@ class ExchangeSide:
             await ctx.database.write(lambda tx: outgoing.seal_own_log(tx, ctx.node_key, at=at, actor=self.actor))
 
         def read(tx: Tx) -> SyncMessage:
-            ranges = outgoing.read_ranges(tx, starts)
+            # An older device would adopt a user's orphan with an ordinary entry, which extends to the learned facts.
+            # These logs wait until the device has sent its own entries, because the hub then adopts the orphans.
+            held = erasures.list_origins_of_user_orphans(tx) if self._is_hub else []
+            ranges = outgoing.read_ranges(tx, {origin: start for origin, start in starts.items() if origin not in held})
             # A device of any version leaves the learned facts to its hub.
             if theirs is not None and not theirs.keeps_learned and not self._is_hub:
                 _protect_kept_facts(tx, ranges, self._peer)
@@ -235,8 +239,16 @@ class ExchangeSide:
 
 def _protect_kept_facts(tx: Tx, ranges: list[LogRange], peer: str) -> None:
     """Refuse to send the erasures of a user who has kept facts. An older peer would erase those on all machines."""
-    projects = {str(leaf.project) for part in ranges for leaf in part.leaves if leaf.kind == "erase"}
-    if any(list_kept_ids(tx, project, None, None) for project in filter(is_user_project, projects)):
+    projects = {
+        str(leaf.subject): str(leaf.project)
+        for part in ranges
+        for place, leaf in enumerate(part.leaves)
+        if (leaf.kind == "erase" or place in part.gone) and is_user_project(str(leaf.project))
+    }
+    # Until the original `erase` entry is here, the flags of a message's learned facts may still be on their way.
+    undecided = projects.keys() - select_with_original_erasure(tx, projects)
+    has_kept = any(list_kept_ids(tx, project, None, None) for project in set(projects.values()))
+    if has_kept or list_learned_ids(tx, undecided):
         raise Conflict(
             f"cannot sync with {peer}: its version of Cortex would erase the facts that `keep_learned` has kept",
             f"upgrade {peer}",

@@ -6,7 +6,7 @@ from functools import partial
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.exchange.messages import LogRange
 from cortex.memory import versions
-from cortex.memory.erasure import is_forgotten, would_be_forgotten
+from cortex.memory.erasure import ADOPTING_ACTOR, is_forgotten, would_be_forgotten
 from cortex.memory.erasure_plan import plan_erasure
 from cortex.memory.learned.messages import omit_kept
 from cortex.memory.project_access import EVERYWHERE
@@ -22,7 +22,7 @@ _FIRST_REV = "SELECT rev FROM revision WHERE fact_id = ? ORDER BY number LIMIT 1
 
 async def record_unlinked(ctx: Context, peer: str, part: LogRange) -> None:
     """Record the versions that an older device's erasures leave behind. Only the text, while it exists, finds them."""
-    fact_ids = {str(leaf.subject) for leaf in part.leaves if leaf.kind == "erase"}
+    fact_ids = {str(leaf.subject) for leaf in part.leaves if leaf.kind == "erase" and leaf.actor != ADOPTING_ACTOR}
     if not fact_ids:
         return
 

@@ -5,6 +5,7 @@ from cortex.base.result import Result
 from cortex.base.user_projects import DEFAULT_PREFIX, USER_PROJECT_GLOB, is_user_project, make_name_start
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
+from cortex.memory.application_data import PROGRESS_TYPE
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.operation import Request, operation
@@ -63,7 +64,8 @@ async def list_users(ctx: Context, request: ListUsers) -> UserPage:
     def read(tx: Tx) -> list[UserSummary]:
         rows = tx.execute(
             "SELECT p.name, r.recorded_at FROM project AS p"
-            " CROSS JOIN revision AS r ON r.id = (SELECT max(id) FROM revision WHERE project_id = p.id)"
+            " CROSS JOIN revision AS r ON r.id ="
+            f" (SELECT max(id) FROM revision WHERE project_id = p.id AND type <> '{PROGRESS_TYPE}')"
             f" WHERE p.name > :after AND p.name < :end AND +p.name GLOB :glob AND {within}"
             " ORDER BY p.name LIMIT :limit",
             patterns | bindings,
