@@ -6,7 +6,9 @@ import os
 import subprocess
 import sys
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
+from typing import Any
 
 import pytest
 import user_program
@@ -14,7 +16,11 @@ import user_program
 import cortex
 from cortex.client import retries
 from cortex.client.api import SyncCortex
-from cortex.requests import ListUserFacts, SetHub, SyncHub
+from cortex.cluster.sync import round as sync_round
+from cortex.cluster.sync.loop import SyncLoop
+from cortex.ledger.exchange.messages import SyncMessage
+from cortex.memory.replication import outgoing
+from cortex.requests import CreateKey, ListUserFacts, SetHub, SyncHub
 from nodes import Node
 
 OLD_COMMIT = "7210cd63"
@@ -113,6 +119,40 @@ def test_kept_facts_are_not_sent_to_an_old_hub(old_server: tuple[str, str], tmp_
             memory.call(SyncHub())
 
         assert [fact.content for fact in ana.export()] == ["The user is Viennese."]
+
+
+def test_a_bound_device_adopts_an_erasure_from_an_old_hub(
+    old_server: tuple[str, str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    url, key = old_server
+    monkeypatch.setattr(SyncLoop, "start", lambda _: None)
+    send = sync_round.send_message
+
+    async def send_and_disconnect(connection: Any, message: SyncMessage) -> SyncMessage:
+        reply = await send(connection, message)
+        if message.logs:
+            raise cortex.Unavailable("disconnected")
+        return reply
+
+    with cortex.open(tmp_path / "lost.db", home=tmp_path / "lost", embedder_kind="none") as lost:
+        (message,) = lost.for_user("eve").add("Hello").facts
+        for number in range(12):
+            lost.store(f"Note {number}", project="work")
+        lost.for_user("eve").forget(message.id)
+        lost.call(SetHub(url=url, key=key))
+        with monkeypatch.context() as short:
+            short.setattr(outgoing, "read_ranges", partial(outgoing.read_ranges, entries_max=10))
+            short.setattr(sync_round, "send_message", send_and_disconnect)
+            with pytest.raises(cortex.Unavailable, match="disconnected"):
+                lost.call(SyncHub())
+    with cortex.open(url, key=key) as hub:
+        bound = hub.call(CreateKey(name="bound", scopes=["write"], agent="bot")).secret
+
+    with cortex.open(tmp_path / "bot.db", home=tmp_path / "bot", embedder_kind="none", agent="bot") as device:
+        device.store("An entry that is not sent yet", project="work")
+        device.call(SetHub(url=url, key=bound))
+
+        assert device.call(SyncHub()).ok
 
 
 def test_retry_that_reaches_an_old_member_is_not_resent() -> None:

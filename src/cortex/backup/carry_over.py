@@ -446,7 +446,7 @@ class CarryOver:
             return set()
         undecided = set(erased).difference(erasure.select_with_original_erasure(current, erased))
         hub_info = HUB_INFO.read(current)
-        if hub_info is not None and hub_info.agent is not None:  # the hub would refuse another actor
+        if hub_info and hub_info.agent is not None and not hub_info.keeps_learned:  # an older hub refuses the actor
             return undecided
         return undecided.union(map_learned(current, erased).values())
 

@@ -24,7 +24,7 @@ from cortex.memory.replication import outgoing
 from cortex.memory.state_records import HubInfo
 from cortex.ops.sync import exchange
 from cortex.ops.sync.answer import answer_message
-from cortex.requests import Backup, ExpireMessages, ForgetMessages
+from cortex.requests import Backup, ExpireMessages, ForgetMessages, UnretractFact
 
 pytestmark = pytest.mark.slow
 
@@ -316,6 +316,99 @@ def test_an_adopted_erasure_spares_the_learned_facts(
 
     for site in (hub, second):
         assert list_learned(open_view(site)) == HOME_FACTS
+
+
+@pytest.mark.parametrize("keep_learned", [True, False])
+def test_an_adopted_erasure_spares_the_facts_of_other_versions(
+    hub: Site, sites: Sites, open_view: OpenView, monkeypatch: pytest.MonkeyPatch, keep_learned: bool
+) -> None:
+    second = sites("second")
+    third = sites("third")
+    ana = open_view(hub)
+    (message,) = ana.add("I live in Vienna").facts
+    send_logs(hub, second)
+    ana.revise(message.id, tags=["seen"])
+    open_view(second).retract(message.id)
+    second.call(UnretractFact(id=message.id))
+    learn_home(open_view(second))
+    send_logs(second, hub)
+    send_logs(second, third)
+    for number in range(12):
+        hub.store(f"Note {number}")
+    ana.erase(before="now", keep_learned=keep_learned)
+    with monkeypatch.context() as short:
+        short.setattr(outgoing, "read_ranges", partial(outgoing.read_ranges, entries_max=10))
+        send_logs(hub, second)
+
+    for _ in range(2):
+        send_logs(second, third)
+        send_logs(third, second)
+    assert second.column("SELECT content FROM revision WHERE thread IS NOT NULL") == []
+    send_logs(hub, second)
+    send_logs(second, hub)
+
+    for site in (hub, second):
+        assert list_learned(open_view(site)) == HOME_FACTS * keep_learned
+
+
+def test_an_erasure_includes_the_facts_of_a_version_that_is_not_synced_yet(
+    hub: Site, laptop: Site, open_view: OpenView
+) -> None:
+    ana = open_view(hub)
+    (message,) = ana.add("I live in Vienna").facts
+    ana.retract(message.id)
+    laptop.sync()
+    laptop.call(UnretractFact(id=message.id))
+    learn_home(open_view(laptop))
+    ana.erase(thread="chat")
+
+    laptop.sync()
+
+    assert ana.export() == []
+
+
+@pytest.mark.parametrize("is_expiry", [True, False])
+def test_an_erasure_finds_the_facts_whose_flags_never_arrive(
+    hub: Site, sites: Sites, open_view: OpenView, start_backlog: Callable[[], None], is_expiry: bool
+) -> None:
+    second = sites("second")
+    start_backlog()
+    send_logs(hub, second)
+    ana = open_view(second)
+    ana.add("Hello", thread="trip")
+    first, _ = ana.list_facts(tags=["learned"])
+
+    with pytest.raises(cortex.Conflict, match=first.id):
+        ana.erase(thread="trip")
+    assert ana.erase(before="2020-01-01").facts == 0
+    assert ana.erase(thread="trip", before="2020-01-01").facts == 0
+    assert sorted(fact.content for fact in ana.export()) == HOME_FACTS
+
+    erased = second.call(ExpireMessages(before="now")) if is_expiry else ana.erase(before="now")
+    assert erased.facts == 2
+    assert ana.export() == []
+    assert ana.erase(thread="chat").facts == 0
+
+
+def test_a_device_with_a_bound_key_can_adopt_an_erasure(
+    hub: Site, sites: Sites, open_view: OpenView, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    second = sites("second").serve()
+    device = sites("device")
+    ana = open_view(hub)
+    ana.add("I live in Vienna")
+    learn_home(ana)
+    for number in range(12):
+        hub.store(f"Note {number}")
+    send_logs(hub, second)
+    ana.erase(before="now", keep_learned=True)
+    with monkeypatch.context() as short:
+        short.setattr(outgoing, "read_ranges", partial(outgoing.read_ranges, entries_max=10))
+        send_logs(hub, device)
+
+    assert device.join(second, agent="device").sync().ok
+
+    assert sorted(fact.content for fact in open_view(second).export()) == HOME_FACTS
 
 
 def test_a_device_gets_no_erasure_that_its_hub_awaits(

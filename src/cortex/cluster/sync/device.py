@@ -139,6 +139,7 @@ class DeviceLoop(SyncLoop):
         last_vote = await ctx.database.read(ballot_queue.find_last_queued_row)
         info = await round_.connection.call(ReadHubInfo())
         round_.side.actor = info.agent or round_.side.actor
+        round_.side.is_bound = info.agent is not None
         if may_follow_files(ctx.settings):
             from cortex.ingest.following import exposed  # most memories follow no files
 

@@ -9,7 +9,7 @@ from cortex.base.user_projects import USER_PROJECT_GLOB
 from cortex.db.connect import Tx, query_value
 from cortex.memory import lookup, replacements
 from cortex.memory.application_data import MESSAGE_ID, MESSAGE_TYPE
-from cortex.memory.learned.messages import KEPT_FROM
+from cortex.memory.learned.messages import KEPT_FROM, LEARNED_FROM, omit_kept
 from cortex.memory.messages.rules import ROLES, SENT_AT, digest_thread
 from cortex.memory.model import Fact
 from cortex.memory.project_access import ProjectAccess
@@ -18,6 +18,7 @@ from cortex.memory.time_view import TimeView
 _IN_PROJECT = "r.project_id = (SELECT id FROM project WHERE name = :project)"
 _MESSAGE_ID = f"""r.meta ->> '$."{MESSAGE_ID}"'"""
 _SENT_AT = f"""ifnull(r.meta ->> '$."{SENT_AT}"', r.valid_from)"""
+_LEARNED_FROM = f"""r.meta ->> '$."{LEARNED_FROM}"'"""
 _IS_MESSAGE = f"r.thread IS NOT NULL AND r.seq IS NOT NULL AND r.meta ->> '$.role' IN {ROLES}"
 
 
@@ -101,12 +102,28 @@ def list_kept_ids(tx: Tx, project: str, thread: str | None, before: str | None) 
     return [str(fact_id) for (fact_id,) in rows]
 
 
+def list_stranded_ids(tx: Tx, project: str, before: str | None) -> list[str]:
+    """List the facts of this age whose message is erased, and that no flag or keep record ties to a thread.
+
+    A sync that stops midway can deliver a message's erasure without them.
+    """
+    rows = tx.execute(
+        f"SELECT DISTINCT r.fact_id FROM revision AS r WHERE {_IN_PROJECT} AND {_LEARNED_FROM} IS NOT NULL"
+        f" AND (:before IS NULL OR {_SENT_AT} < :before)"
+        " AND EXISTS (SELECT 1 FROM fact WHERE id = r.source AND erased_at IS NOT NULL)",
+        {"project": project, "before": before and str(before)},
+    )
+    return omit_kept(tx, [str(fact_id) for (fact_id,) in rows])
+
+
 def list_users_with_messages(
     tx: Tx, prefix: str, reach: ProjectAccess, *, before: str, or_kept: bool, past: str, limit: int
 ) -> list[str]:
     """List the projects of an application's users who have an earlier message, by name, from the one after `past`."""
     within, bindings = reach.to_sql("p.name")
-    is_selected = f"(r.type = :type OR {KEPT_FROM} IS NOT NULL)" if or_kept else "r.type = :type"
+    is_selected = "r.type = :type"
+    if or_kept:
+        is_selected = f"({is_selected} OR {_LEARNED_FROM} IS NOT NULL OR {KEPT_FROM} IS NOT NULL)"
     rows = tx.execute(
         f"SELECT p.name FROM project AS p WHERE p.name > :past AND p.name GLOB :users AND {within} AND EXISTS"
         f" (SELECT 1 FROM revision AS r WHERE r.project_id = p.id AND {is_selected} AND {_SENT_AT} < :before)"

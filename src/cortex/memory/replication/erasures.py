@@ -11,6 +11,7 @@ from cortex.ledger.node_key import NodeKey
 from cortex.memory import change_versions, projects
 from cortex.memory.changes import derived_data
 from cortex.memory.erasure import ADOPTING_ACTOR
+from cortex.memory.learned.messages import map_learned
 from cortex.memory.replication import rule, settle
 
 
@@ -52,10 +53,13 @@ def list_origins_of_user_orphans(tx: Tx) -> list[str]:
     return [str(origin) for (origin,) in rows]
 
 
-def adopt_orphans(tx: Tx, key: NodeKey, *, at: str, actor: str, api_key: str | None = None) -> int:
+def adopt_orphans(
+    tx: Tx, key: NodeKey, *, at: str, actor: str, api_key: str | None = None, prefers_actor: bool = False
+) -> int:
     """Write up to one batch of missing `erase` entries and return the count. Call this after a full sync with a peer.
 
     The node that forgot these facts may have been restored from a backup. Without the entries it would keep the texts.
+    With `prefers_actor`, only a message that has learned facts gets `ADOPTING_ACTOR`.
     """
     rows: list[Any] = tx.execute(
         "SELECT f.id, p.name FROM awaited_erase AS a CROSS JOIN fact AS f ON f.id = a.fact_id"
@@ -64,9 +68,12 @@ def adopt_orphans(tx: Tx, key: NodeKey, *, at: str, actor: str, api_key: str | N
     ).fetchall()
     if not rows:
         return 0
+    sparing = {fact_id for fact_id, project in rows if is_user_project(project)}
+    if prefers_actor:
+        sparing = set(map_learned(tx, sparing).values())
     log = chain.LogAppender(checkpoint_signing.ensure_log(tx, key, at=at, actor=actor))
     for fact_id, project in rows:
-        log.begin(at, ADOPTING_ACTOR if is_user_project(project) else actor)
+        log.begin(at, ADOPTING_ACTOR if fact_id in sparing else actor)
         log.add("erase", subject=fact_id, project=project)
         log.end()
     state = log.flush(tx)

@@ -183,7 +183,8 @@ async def erase_remaining(ctx: Context, fact_ids: Sequence[str], *, follows_move
     """Erase what is left of the histories of erased facts, such as an edit that another process just imported."""
 
     def read(tx: Tx) -> list[str]:
-        learned = list_learned_ids(tx, erasure.select_with_original_erasure(tx, fact_ids))
+        original = erasure.select_with_original_erasure(tx, fact_ids)
+        learned = list_learned_ids(tx, histories.collect_ids(tx, original))
         ids = histories.collect_ids(tx, [*fact_ids, *learned], with_former_names=True)
         if marks.is_in_use(tx, MOVED):
             originals = moves.collect_ids(tx, fact_ids, onward=False)

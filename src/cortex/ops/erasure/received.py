@@ -1,6 +1,7 @@
 """Completes erasures that no local `forget` planned: those of a peer or a server, and those of a share or move."""
 
 from collections.abc import Collection, Sequence
+from dataclasses import replace
 from functools import partial
 
 from cortex.base.request_base import Run
@@ -72,7 +73,12 @@ async def complete_removals(ctx: Context, fact_ids: Collection[str]) -> int:
         return [one for one in gone if not moves.is_erased_source(tx, one)]
 
     forgotten = await ctx.database.read(list_forgotten)
-    erased = await commands.erase_remaining(ctx, forgotten)
+    original = await ctx.database.read(partial(erasure.select_with_original_erasure, fact_ids=forgotten))
+    erased = await commands.erase_remaining(ctx, original)
+    if adopted := sorted(set(forgotten).difference(original)):
+        # An ordinary entry for another version would make the peers erase the facts that were learned from it.
+        adopter = replace(ctx, caller=replace(ctx.caller, actor=erasure.ADOPTING_ACTOR))
+        erased |= await commands.erase_remaining(adopter, adopted)
     await commands.end_versions(
         ctx, await ctx.database.read(partial(versions.list_revived, fact_ids=fact_ids, now=ctx.now()))
     )

@@ -18,7 +18,7 @@ from cortex.base.request_base import Instant, LastInstant
 from cortex.base.result import Result
 from cortex.base.user_projects import DEFAULT_PREFIX, make_user_project
 from cortex.db.connect import Tx
-from cortex.errors import CortexError, Invalid, Unavailable
+from cortex.errors import Conflict, CortexError, Invalid, Unavailable
 from cortex.ledger.chain import LogAppender
 from cortex.memory import lookup
 from cortex.memory.application_data import MESSAGE_TYPE
@@ -189,10 +189,7 @@ async def _sync_first(ctx: Context) -> AsyncIterator[None]:
 async def _erase_messages(ctx: Context, request: ForgetMessages) -> ForgottenFacts:
     erasure = request.to_erasure()
     if not request.keep_learned:
-        read = partial(
-            queries.list_kept_ids, project=ctx.caller.project, thread=erasure.thread, before=request.before or None
-        )
-        return await erase_for_user(ctx, erasure, await ctx.database.read(read))
+        return await _erase_with_learned(ctx, erasure, request.before or None)
     if ids := await selection.select_ids(ctx, erasure):
         await selection.check_bulk_removal(ctx, confirmed=True)
         hub = await ctx.database.read(HUB_INFO.read)
@@ -212,6 +209,23 @@ async def _erase_messages(ctx: Context, request: ForgetMessages) -> ForgottenFac
             batch = records[start : start + commands.ERASE_BATCH_FACTS]
             await ctx.journal.commit(write.decide_all(ctx, batch, allow_secret=False))
     return await erase_for_user(ctx, erasure)
+
+
+async def _erase_with_learned(ctx: Context, erasure: ForgetFacts, before: str | None) -> ForgottenFacts:
+    """Erase messages, and the facts that an earlier erasure of this thread and age has left."""
+    project = ctx.caller.project
+    kept = await ctx.database.read(lambda tx: queries.list_kept_ids(tx, project, erasure.thread, before))
+    list_stranded = partial(queries.list_stranded_ids, project=project, before=before)
+    if erasure.thread is None:
+        return await erase_for_user(ctx, erasure, [*kept, *await ctx.database.read(list_stranded)])
+    erased = await erase_for_user(ctx, erasure, kept)
+    # They may belong to another thread, whose facts were meant to be kept.
+    if stranded := await ctx.database.read(list_stranded):
+        raise Conflict(
+            f"the thread is erased, except perhaps for learned facts whose thread is unknown: {', '.join(stranded)}",
+            "sync the machine that erased their messages and erase again, or forget these facts",
+        )
+    return erased
 
 
 def _build_keep_records(tx: Tx, ctx: Context, ids: list[str]) -> list[write.NewFact]:

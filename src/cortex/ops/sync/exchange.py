@@ -80,6 +80,8 @@ class ExchangeSide:
         self._missing = ctx.sync.missing_reasons.setdefault(peer, reasons.MissingReasons()) if member else None
         # The actor of entries that the exchange itself writes.
         self.actor = ctx.caller.actor
+        # Whether this side is a device whose API key is bound to that actor.
+        self.is_bound = False
         self._api_key = None if member else ctx.caller.grant.key
         self.result = RoundResult()
         # Origins that this side did not accept, with the cause.
@@ -112,9 +114,11 @@ class ExchangeSide:
         await self._record_forks([*forks, *message.forks, *lag.forks], lag.healed)
         if has_orphans:
             at = self._ctx.now()
+            # An older hub accepts no other actor from a bound API key.
+            prefers_actor = self.is_bound and not message.keeps_learned
             self.adopted += await database.write(
                 lambda tx: erasures.adopt_orphans(
-                    tx, self._ctx.node_key, at=at, actor=self.actor, api_key=self._api_key
+                    tx, self._ctx.node_key, at=at, actor=self.actor, api_key=self._api_key, prefers_actor=prefers_actor
                 )
             )
             lag = (await database.read(inspect))[0]

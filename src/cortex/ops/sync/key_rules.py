@@ -4,11 +4,13 @@ from collections.abc import Iterable, Iterator
 
 from cortex.base import limits, times
 from cortex.base.sensitive import personal
+from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import Corrupt, Forbidden, Invalid
 from cortex.ledger import checkpoint
 from cortex.ledger.exchange.messages import LogRange, WireLeaf, WireText
 from cortex.memory import projects
+from cortex.memory.erasure import ADOPTING_ACTOR
 from cortex.memory.state_records import Refusal, SkippableEntry
 from cortex.ops.context import Context
 from cortex.ops.node_state import devices
@@ -68,7 +70,7 @@ def _find_causes(tx: Tx, ctx: Context, key_name: str, part: LogRange) -> Iterato
         if position in removals:
             yield position, removals[position]
         # The first entry of a log changes no fact, and its actor is the user who created the file.
-        if leaf.kind != "origin":
+        if leaf.kind != "origin" and not _is_adopted(leaf):
             try:
                 grant.check_agent(leaf.actor)
             except Forbidden as error:
@@ -79,6 +81,11 @@ def _find_causes(tx: Tx, ctx: Context, key_name: str, part: LogRange) -> Iterato
             yield position, f"renaming {str(leaf.subject)[:60]!r}, {why}, needs 'admin'"
         if ctx.settings.store_personal == "refuse" and _has_personal_data(part.texts.get(position)):
             yield position, f"fact {leaf.subject} contains personal data, which `store.personal` refuses; forget it"
+
+
+def _is_adopted(leaf: WireLeaf) -> bool:
+    """Check for an adopted erasure. Its actor is no agent, and it erases less than an ordinary entry."""
+    return leaf.kind == "erase" and leaf.actor == ADOPTING_ACTOR and is_user_project(str(leaf.project))
 
 
 def _find_skippable(tx: Tx, ctx: Context, part: LogRange, refused: set[str]) -> Iterator[SkippableEntry]:
