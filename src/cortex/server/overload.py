@@ -1,8 +1,12 @@
 """Refusal of new requests while the accepted ones wait too long. It comes before authentication and decoding."""
 
+import asyncio
+import time
+
 import msgspec
 from starlette.types import ASGIApp, Receive, Scope, Send
 
+from cortex.base import limits
 from cortex.db.database import Database
 from cortex.errors import Unavailable
 from cortex.memory.background import bounded_call
@@ -16,6 +20,11 @@ _OVERLOADED = Unavailable(
     "the server is overloaded, so it did not run the request", "try again", retry_after_ms=1_000, reason="overloaded"
 )
 _JSON_RPC_INTERNAL_ERROR = -32603
+
+# A request that is not cached needs about four iterations of the event loop, so each may take a quarter of the wait.
+_BATCH_SECONDS_MAX = limits.OVERLOAD_WAIT_MS / 1_000 / 4
+# A burst, or one long step, causes a single slow batch.
+_SLOW_BATCHES_MIN = 2
 
 
 class OverloadResponse:
@@ -49,16 +58,47 @@ REST_REFUSAL = OverloadResponse(problems.encode_problem(_OVERLOADED), problems.M
 _MCP_REFUSAL = OverloadResponse(_encode_json_rpc_error(_OVERLOADED), "application/json")
 
 
+class LoopPace:
+    """Detects requests that wait for the event loop. They are in no queue, but start together in one iteration."""
+
+    def __init__(self) -> None:
+        self._requests = 0
+        self._started_at = 0.0
+        self._slow_batches = 0
+        self._ended_at = 0.0
+
+    def record_request(self) -> None:
+        if not self._requests:
+            self._started_at = time.monotonic()
+            asyncio.get_running_loop().call_soon(self._end_batch)
+            if self._started_at - self._ended_at > limits.OVERLOAD_WAIT_MS / 1_000:
+                self._slow_batches = 0
+        self._requests += 1
+
+    def is_overloaded(self) -> bool:
+        return self._slow_batches >= _SLOW_BATCHES_MIN
+
+    def _end_batch(self) -> None:
+        self._ended_at = time.monotonic()
+        if self._requests > limits.OVERLOAD_WAITING_MIN and self._ended_at - self._started_at > _BATCH_SECONDS_MAX:
+            self._slow_batches += 1
+        else:
+            self._slow_batches = 0
+        self._requests = 0
+
+
 class OverloadGuard:
     """The decision whether to refuse a request, from the queues that it would wait in."""
 
     def __init__(self, database: Database, authenticator: Authenticator) -> None:
         self._database = database
         self._authenticator = authenticator
+        self.loop_pace = LoopPace()
 
     def should_refuse(self, scope: Scope, *, may_write: bool = True, may_embed: bool = True) -> bool:
         is_overloaded = (
-            self._database.are_reads_overloaded()
+            self.loop_pace.is_overloaded()
+            or self._database.are_reads_overloaded()
             or (may_embed and bounded_call.is_overloaded())
             or (may_write and self._database.are_writes_overloaded())
         )
@@ -74,6 +114,7 @@ class ToolCallGuard:
         self._guard = guard
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        self._guard.loop_pace.record_request()
         if scope.get("method") == "POST" and self._guard.should_refuse(scope):
             first = await receive()
             # Decoding the message would cost more than the rest of the refusal.

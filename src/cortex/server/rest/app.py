@@ -78,6 +78,7 @@ class Rest:
         return SyncRoute()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        self._overload.loop_pace.record_request()
         cached = None
         is_complete = True
         body = b""
