@@ -36,7 +36,7 @@ class Http1Connection(HttpToolsProtocol):
     _since = 0.0
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
-        super().connection_made(CoalescingTransport(transport, self.loop))  # type: ignore[arg-type]
+        super().connection_made(CoalescingTransport(transport))  # type: ignore[arg-type]
         limit = self.limit_concurrency
         # Enforce the limit here, because uvicorn would refuse with plain text instead of a problem response.
         self.limit_concurrency = None
@@ -67,6 +67,7 @@ class Http1Connection(HttpToolsProtocol):
 
     def on_response_complete(self) -> None:
         """Do not set uvicorn's keep-alive timer after each response. `is_overdue` enforces that timeout."""
+        self.transport.flush()  # type: ignore[attr-defined]  # a response without a body
         if self.pipeline:
             super().on_response_complete()
         elif not self.transport.is_closing():
@@ -110,29 +111,27 @@ class Http1Connection(HttpToolsProtocol):
 class CoalescingTransport:
     """A transport that sends a response's head together with its body, in one packet and one system call."""
 
-    def __init__(self, transport: asyncio.Transport, loop: asyncio.AbstractEventLoop) -> None:
+    def __init__(self, transport: asyncio.Transport) -> None:
         self._transport = transport
-        self._loop = loop
         self._head = b""
         self.is_closing = transport.is_closing
 
     def write(self, data: bytes) -> None:
-        """Send data. A response head is held until its body arrives or the next loop iteration."""
+        """Send data. A response head with a length is held until its body arrives, unlike that of a stream."""
         if self._head:
             head = self._head
             self._head = b""
             self._transport.writelines((head, data))
-        elif data.endswith(b"\r\n\r\n") and data.startswith(b"HTTP/"):
+        elif data.startswith(b"HTTP/") and data.endswith(b"\r\n\r\n") and b"\r\ncontent-length: " in data:
             self._head = data
-            self._loop.call_soon(self._flush)
         else:
             self._transport.write(data)
 
     def close(self) -> None:
-        self._flush()
+        self.flush()
         self._transport.close()
 
-    def _flush(self) -> None:
+    def flush(self) -> None:
         if self._head:
             head = self._head
             self._head = b""
