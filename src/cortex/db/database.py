@@ -15,6 +15,7 @@ from cortex.base.system import blocking, forks
 from cortex.base.system.files import stat_or_none
 from cortex.db import migrate
 from cortex.db.backup import check_integrity, copy_to
+from cortex.db.brief_reads import BriefReads
 from cortex.db.connect import (
     Tx,
     connect,
@@ -65,6 +66,7 @@ class Database:
         self._open_reader = open_reader
         self._writer = writer
         self._readers = readers
+        self._brief_reads = BriefReads(readers)
         # This connection never writes, so its `data_version` changes with every commit.
         self._watch: apsw.Connection | None = self._open_watch(watch)
         # Each new connection counts from the start, so this offset keeps a version from being repeated.
@@ -152,6 +154,15 @@ class Database:
                 reading.interrupt()
                 raise
         return result
+
+    async def read_briefly(self, run: Callable[[Tx], T]) -> T:
+        """Like `read`, but first try on the event loop, where a read of a few milliseconds costs less.
+
+        `run` must spend its time in SQLite, which can be interrupted, and must be safe to call twice.
+        """
+        with tracing.start_span("database.read"):
+            result: T = self._brief_reads.try_run(run)
+        return await self.read(run) if result is BUSY else result
 
     async def read_with(self, other: "Database", run: Callable[[Tx, Tx], T]) -> T:
         """Run `run` on snapshots of this database and `other`. Always nest two databases in the same order."""

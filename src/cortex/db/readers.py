@@ -80,8 +80,8 @@ class Readers:
             raise Unavailable(f"{self._path} is closed", "open it again") from None
         return reading
 
-    def try_run(self, read: Callable[[Tx], Any]) -> Any:
-        """Run `read` on this thread, until Ctrl-C. Return BUSY if it has to be queued instead."""
+    def try_run(self, read: Callable[[Tx], Any], is_stopped: Callable[[], bool] = blocking.is_interrupted) -> Any:
+        """Run `read` on this thread, by default until Ctrl-C. Return BUSY if it has to be queued instead."""
         if self._waiting or self._is_closed:
             return BUSY
         try:
@@ -89,11 +89,15 @@ class Readers:
         except Empty:
             return BUSY
         try:
-            return self._read_snapshot(read, blocking.is_interrupted)
+            return self._read_snapshot(read, is_stopped)
         except (apsw.Error, UnicodeDecodeError, StopIteration) as error:
             raise to_caller_error(error, self._path) from error
         finally:
             self._permits.put(None)
+
+    @property
+    def has_idle_connection(self) -> bool:
+        return bool(self._idle)
 
     @property
     def waiting(self) -> int:

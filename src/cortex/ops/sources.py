@@ -31,8 +31,11 @@ class Sources:
         """Return the project whose facts on the server belong to other people, if there is one."""
         return USER if await self.contexts[-1].database.read(has_private_user_project) else None
 
-    async def read(self, filters: Filters, read: Callable[[list[FactSource], str], T]) -> T:
-        """Call `read` with a snapshot of each database, in the order of `contexts`, and the effective current time."""
+    async def read(self, filters: Filters, read: Callable[[list[FactSource], str], T], *, is_brief: bool = False) -> T:
+        """Call `read` with a snapshot of each database, in the order of `contexts`, and the effective current time.
+
+        With `is_brief`, a read of the shared database alone uses `Database.read_briefly`.
+        """
         first = self.contexts[0]
         if first.hidden_projects:
             filters = structs.replace(filters, reach=filters.reach.hide(first.hidden_projects))
@@ -45,6 +48,8 @@ class Sources:
             return await self.contexts[1].database.read_with(first.database, run)
         if first.settings.is_private_file:
             return await first.database.read(lambda tx: run(tx, None))
+        if is_brief:
+            return await first.database.read_briefly(lambda tx: run(None, tx))
         return await first.database.read(lambda tx: run(None, tx))
 
     async def link_new_facts(self, *, embeds: bool) -> None:

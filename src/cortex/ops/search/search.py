@@ -34,6 +34,8 @@ from cortex.ops.search.cached_answers import CacheSlot, stamp_result
 from cortex.ops.search.fact_query import FactQuery, OpenQuery, open_query
 from cortex.ops.search.search_plan import SearchPlan, check_embedder, list_own_pending, plan_search, resolve_period
 
+# A search for more hits spends too long in Python to run on the event loop.
+BRIEF_HITS_MAX = 20
 PENDING_COUNT_CACHE_SECONDS = 1
 # A client asks for this many more hits than it needs, because its private facts change their order slightly.
 SERVER_SPARE_HITS = 10
@@ -195,8 +197,10 @@ async def _search_and_cache(
     ctx: Context, request: SearchFacts, query: OpenQuery, slot: CacheSlot, embedder_problem: str | None
 ) -> SearchResult:
     plan = await plan_search(ctx, query, None, tell=True)
+    # A program's own event loop is never blocked, and other modes may load vectors or run a model.
+    is_brief = ctx.caller.face == "rest" and plan.mode == "text" and request.top_k <= BRIEF_HITS_MAX
     entry = await query.sources.read(
-        query.filters, lambda files, now: _run_search(files, ctx, request, query, plan, now)
+        query.filters, lambda files, now: _run_search(files, ctx, request, query, plan, now), is_brief=is_brief
     )
     result = entry.answer
     _wake_indexing(query, result)

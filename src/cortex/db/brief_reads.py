@@ -1,0 +1,62 @@
+"""Reads on the event loop. Handing a read of a few milliseconds to a thread adds about a quarter to its cost.
+
+Longer reads belong on threads, where they delay no other request and can use other cores.
+"""
+
+import time
+from collections.abc import Callable
+from typing import Any
+
+from cortex.db.connect import Tx
+from cortex.db.readers import BUSY, Readers
+from cortex.errors import Unavailable
+
+# A read is stopped after this long, and then runs again on a thread.
+READ_SECONDS_MAX = 0.02
+# While the average is above this, most reads go to threads.
+AVERAGE_SECONDS_MAX = 0.005
+_AVERAGED_READS = 8
+# The next attempt then waits for this multiple of the last one's time.
+_PAUSE_FACTOR = 50
+# Time without the processor counts less. It may be spent on a slow disk, but usually another thread has the GIL.
+_WAITING_WEIGHT = 0.25
+
+
+class _Stopwatch:
+    """The time that one read has taken."""
+
+    def __init__(self) -> None:
+        self._started_at = time.monotonic()
+        self._cpu_at_start = time.thread_time()
+        self.has_expired = False
+
+    def read_seconds(self) -> float:
+        return max(time.thread_time() - self._cpu_at_start, _WAITING_WEIGHT * (time.monotonic() - self._started_at))
+
+    def check_expiry(self) -> bool:
+        self.has_expired = self.read_seconds() > READ_SECONDS_MAX
+        return self.has_expired
+
+
+class BriefReads:
+    """Runs reads on the caller's thread for as long as they turn out to be brief."""
+
+    def __init__(self, readers: Readers) -> None:
+        self._readers = readers
+        self._average_seconds = 0.0
+        self._paused_until = 0.0
+
+    def try_run(self, read: Callable[[Tx], Any]) -> Any:
+        """Run `read`, or return BUSY if it has to be queued instead."""
+        if not self._readers.has_idle_connection or time.monotonic() < self._paused_until:
+            return BUSY
+        stopwatch = _Stopwatch()
+        try:
+            result = self._readers.try_run(read, stopwatch.check_expiry)
+        except Unavailable:
+            result = BUSY  # It was stopped. A reader thread reports any other cause.
+        seconds = stopwatch.read_seconds()
+        self._average_seconds += (seconds - self._average_seconds) / _AVERAGED_READS
+        if self._average_seconds > AVERAGE_SECONDS_MAX:
+            self._paused_until = time.monotonic() + _PAUSE_FACTOR * seconds
+        return BUSY if stopwatch.has_expired else result
