@@ -273,6 +273,18 @@ def test_oversized_request_still_receives_its_error() -> None:
     assert got.startswith(b"HTTP/1.1 413")
 
 
+def test_response_without_a_body_is_not_held_back() -> None:
+    async def run() -> bytes:
+        async with serve_app(echo) as connect:
+            reader, writer = await connect()
+            writer.write(GET.replace(b"GET", b"HEAD"))
+            head = await reader.readuntil(b"\r\n\r\n")
+            writer.close()
+            return head
+
+    assert b"content-length: 1" in asyncio.run(run())
+
+
 def test_pipelined_requests_are_answered_in_order() -> None:
     bodies = [HEAD + b"content-length: %d\r\n\r\n" % size + b"a" * size for size in (1, 2, 3)]
 

@@ -14,6 +14,7 @@ from in_process_node import InProcessNode, Log
 
 from cortex.base import limits, queue_pace
 from cortex.memory.background import bounded_call
+from cortex.server import overload
 from memory_harness import Memory
 
 WAITING = 2 * limits.OVERLOAD_WAITING_MIN
@@ -70,6 +71,20 @@ class BusyNode:
 
         return self.node.memory.run(run())
 
+    def send_batch(self, count: int, seconds_each: float) -> set[int]:
+        """Send requests that start in one iteration of the event loop, and return their statuses."""
+
+        async def site(scope: Any, receive: Any, send: Any) -> None:
+            self.seconds += seconds_each
+            await self.node.site(scope, receive, send)
+
+        async def run() -> set[int]:
+            async with httpx2.AsyncClient(transport=httpx2.ASGITransport(app=site), headers=self.key) as http:
+                responses = await asyncio.gather(*(http.get("http://localhost/v1/key") for _ in range(count)))
+            return {response.status_code for response in responses}
+
+        return self.node.memory.run(run())
+
     @asynccontextmanager
     async def _fill_queue(self, submit: Submit, durations: list[float], waiting: int) -> AsyncIterator[None]:
         all_queued = threading.Event()
@@ -101,7 +116,8 @@ class BusyNode:
 def busy(memory_factory: Callable[..., Memory], monkeypatch: pytest.MonkeyPatch) -> BusyNode:
     node = BusyNode(memory_factory(embedder_kind="none", readers=1))
     node.node.memory.hold_background()
-    monkeypatch.setattr(queue_pace, "time", SimpleNamespace(monotonic=lambda: node.seconds))
+    for module in (queue_pace, overload):
+        monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=lambda: node.seconds))
     monkeypatch.setattr(bounded_call, "_slots", bounded_call._Slots(1))
     return node
 
@@ -141,6 +157,25 @@ def test_slow_embedder_queue_refuses_only_requests_that_embed(busy: BusyNode) ->
 )
 def test_ordinary_queues_refuse_nothing(busy: BusyNode, queue: str, durations: list[float], waiting: int) -> None:
     assert busy.send(STORE, getattr(busy.database, queue), durations, waiting).status_code == 201
+
+
+def test_slow_event_loop_refuses_requests_until_it_has_caught_up(busy: BusyNode) -> None:
+    statuses = [busy.send_batch(WAITING, seconds_each) for seconds_each in (0.005, 0.005, 0.0001, 0.0001)]
+
+    assert statuses == [{200}, {200}, {503}, {200}]
+
+
+@pytest.mark.parametrize(("count", "seconds_each"), [(WAITING, 0.0001), (4, 0.1)], ids=["quick", "few"])
+def test_ordinary_batches_refuse_nothing(busy: BusyNode, count: int, seconds_each: float) -> None:
+    assert [busy.send_batch(count, seconds_each) for _ in range(4)] == [{200}] * 4
+
+
+def test_slow_event_loop_is_forgotten_after_a_pause(busy: BusyNode) -> None:
+    for _ in range(2):
+        busy.send_batch(WAITING, 0.005)
+    busy.seconds += 1
+
+    assert busy.send_batch(1, 0) == {200}
 
 
 def test_earlier_overload_does_not_count_against_a_burst(busy: BusyNode) -> None:

@@ -70,7 +70,7 @@ async def serve(
 def configure(site: ASGIApp, settings: Settings) -> uvicorn.Config:
     """Return the main server's configuration, and raise the process's file limit to match it."""
     secure = tls.load_ssl_context(settings)
-    _raise_file_limit(settings.serve_connections + OTHER_FILES)
+    raise_file_limit(settings.serve_connections + OTHER_FILES)
     return make_config(
         site,
         secure,
@@ -159,7 +159,7 @@ class MainServer(BoundedServer):
         await super().shutdown(sockets)
 
 
-def _raise_file_limit(count: int) -> None:
+def raise_file_limit(count: int) -> None:
     if sys.platform == "win32":
         return
     import resource

@@ -12,6 +12,7 @@ from cortex.bench.node.node_process import ServedNode
 from cortex.bench.node.open_load import TimedReply
 from cortex.bench.task import Task
 from cortex.errors import Unavailable
+from cortex.server import server
 
 # With at most this many clients, the server refuses no request.
 CLIENTS = limits.OVERLOAD_WAITING_MIN
@@ -52,6 +53,7 @@ def measure_workers(task: Task) -> list[Figure]:
 
 def measure_overload(task: Task) -> list[Figure]:
     """Overload one worker with the steady mix. Then do so with only new queries, because cache hits are not refused."""
+    server.raise_file_limit(OVERLOAD_CONNECTIONS + server.OTHER_FILES)
     count = round(_ROUND_REQUESTS * _choose_share(task))
     with steady.serve_copy(task, "text", 1) as (served, _):
         mix = RequestMix(served, task.size, "text")
