@@ -1,10 +1,12 @@
 """A brief read runs on the event loop, and a long one moves to a thread. The reads advance a simulated clock."""
 
+import asyncio
 import threading
 from types import SimpleNamespace
 
 import pytest
 
+from cortex.base import queue_pace
 from cortex.db import brief_reads
 from cortex.db.connect import Tx, query_integer
 from memory_harness import Memory
@@ -43,6 +45,27 @@ def reads(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> TimedReads:
 
 def test_brief_read_runs_on_the_event_loop(reads: TimedReads) -> None:
     assert reads.read(0.001) == ["loop"]
+
+
+def test_waiting_reads_let_other_work_run_and_count_as_overload(
+    reads: TimedReads, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(queue_pace, "time", brief_reads.time)
+    database = reads.memory.app.context.database
+    events = []
+
+    def read(_tx: Tx) -> None:
+        reads.seconds += 0.004
+        events.append("read")
+        asyncio.get_running_loop().call_soon(lambda: events.append(database.are_reads_overloaded()))
+
+    async def run() -> None:
+        await asyncio.gather(*(database.read_briefly(read) for _ in range(150)))
+
+    reads.memory.run(run())
+
+    assert events[::2] == ["read"] * 150
+    assert [events[1], events[101], events[-1]] == [False, True, False]
 
 
 def test_long_read_is_stopped_and_runs_again_on_a_thread(reads: TimedReads) -> None:

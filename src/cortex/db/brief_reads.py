@@ -3,10 +3,12 @@
 Longer reads belong on threads, where they delay no other request and can use other cores.
 """
 
+import asyncio
 import time
 from collections.abc import Callable
 from typing import Any
 
+from cortex.base.queue_pace import QueuePace
 from cortex.db.connect import Tx
 from cortex.db.readers import BUSY, Readers
 from cortex.errors import Unavailable
@@ -39,15 +41,34 @@ class _Stopwatch:
 
 
 class BriefReads:
-    """Runs reads on the caller's thread for as long as they turn out to be brief."""
+    """Runs reads on a server's event loop for as long as they turn out to be brief."""
 
     def __init__(self, readers: Readers) -> None:
         self._readers = readers
         self._average_seconds = 0.0
         self._paused_until = 0.0
+        self._turn = asyncio.Lock()
+        self._waiting = 0
+        self._pace = QueuePace()
 
-    def try_run(self, read: Callable[[Tx], Any]) -> Any:
-        """Run `read`, or return BUSY if it has to be queued instead."""
+    def is_overloaded(self) -> bool:
+        return self._pace.is_overloaded(self._waiting)
+
+    async def try_run(self, read: Callable[[Tx], Any]) -> Any:
+        """Run `read`, or return BUSY if it needs a thread.
+
+        At most one read runs in each iteration of the loop, so new connections and cached responses wait for only one.
+        """
+        self._waiting += 1
+        try:
+            await self._turn.acquire()
+        finally:
+            self._waiting -= 1
+        asyncio.get_running_loop().call_soon(self._turn.release)
+        self._pace.record_start(self._waiting)
+        return self._run_timed(read)
+
+    def _run_timed(self, read: Callable[[Tx], Any]) -> Any:
         if not self._readers.has_idle_connection or time.monotonic() < self._paused_until:
             return BUSY
         stopwatch = _Stopwatch()

@@ -156,12 +156,12 @@ class Database:
         return result
 
     async def read_briefly(self, run: Callable[[Tx], T]) -> T:
-        """Like `read`, but first try on the event loop, where a read of a few milliseconds costs less.
+        """Like `read`, but first try on a server's event loop, where a read of a few milliseconds costs less.
 
         `run` must spend its time in SQLite, which can be interrupted, and must be safe to call twice.
         """
         with tracing.start_span("database.read"):
-            result: T = self._brief_reads.try_run(run)
+            result: T = await self._brief_reads.try_run(run)
         return await self.read(run) if result is BUSY else result
 
     async def read_with(self, other: "Database", run: Callable[[Tx, Tx], T]) -> T:
@@ -331,7 +331,7 @@ class Database:
         return self._writer.pace.is_overloaded(self._writer.waiting)
 
     def are_reads_overloaded(self) -> bool:
-        return self._readers.pace.is_overloaded(self._readers.waiting)
+        return self._readers.pace.is_overloaded(self._readers.waiting) or self._brief_reads.is_overloaded()
 
     @property
     def writable(self) -> bool:

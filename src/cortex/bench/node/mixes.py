@@ -37,6 +37,10 @@ class RequestMix:
     def take(self, count: int) -> list[bytes]:
         return [self._build_request(number) for number in range(1, count + 1)]
 
+    def list_preparations(self) -> list[bytes]:
+        """Return the requests that a server in daily use would have had long ago."""
+        return []
+
     def describe(self) -> str:
         return f"{len(self.repeated)} repeated queries, and {self.new_share:.0%} new ones"
 
@@ -55,11 +59,18 @@ class TeamMix(RequestMix):
         super().__init__(served, size, mode)
         self._fact_ids = fact_ids
 
+    def list_preparations(self) -> list[bytes]:
+        """Return a vote of each agent. The first one registers the agent, which invalidates every cached result."""
+        return [_name_agent(self._build_vote(), agent) for agent in range(TEAM_AGENTS)]
+
     def _build_request(self, number: int) -> bytes:
-        if number % REQUESTS_PER_VOTE == 1:
-            path = f"/v1/facts/{self._random.choice(self._fact_ids)}/votes"
-            request = self._served.encode_request("POST", path, msgspec.json.encode({"vote": 1}))
-        else:
-            request = super()._build_request(number)
-        agent_header = f"\r\ncortex-agent: agent-{self._random.randrange(TEAM_AGENTS)}\r\n"
-        return request.replace(b"\r\n", agent_header.encode(), 1)
+        request = self._build_vote() if number % REQUESTS_PER_VOTE == 1 else super()._build_request(number)
+        return _name_agent(request, self._random.randrange(TEAM_AGENTS))
+
+    def _build_vote(self) -> bytes:
+        path = f"/v1/facts/{self._random.choice(self._fact_ids)}/votes"
+        return self._served.encode_request("POST", path, msgspec.json.encode({"vote": 1}))
+
+
+def _name_agent(request: bytes, agent: int) -> bytes:
+    return request.replace(b"\r\n", f"\r\ncortex-agent: agent-{agent}\r\n".encode(), 1)

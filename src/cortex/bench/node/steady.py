@@ -167,6 +167,8 @@ def _run_on_bare_server(task: Task, rate: int) -> SteadyRun:
 
 def calibrate_mix(served: ServedNode, mix: RequestMix, mode: str, count: int, rate: int) -> None:
     """Warm the server up, and choose the repeated queries and the share of new ones that give HIT_SHARE."""
+    for request in mix.list_preparations():
+        node_process.send_request(served, request)
     for request in mix.repeated:
         rest.require_search_mode(node_process.send_request(served, request), mode)
     for repeated in REPEATED_QUERIES:
