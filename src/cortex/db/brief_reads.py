@@ -17,9 +17,9 @@ from cortex.errors import Unavailable
 READ_SECONDS_MAX = 0.02
 # While the average is above this, most reads go to threads.
 AVERAGE_SECONDS_MAX = 0.005
-_AVERAGED_READS = 8
+_AVERAGED_READS = 16
 # The next attempt then waits for this multiple of the last one's time.
-_PAUSE_FACTOR = 50
+_PAUSE_FACTOR = 20
 # Time without the processor counts less. It may be spent on a slow disk, but usually another thread has the GIL.
 _WAITING_WEIGHT = 0.25
 
@@ -77,7 +77,8 @@ class BriefReads:
         except Unavailable:
             result = BUSY  # It was stopped. A reader thread reports any other cause.
         seconds = stopwatch.read_seconds()
-        self._average_seconds += (seconds - self._average_seconds) / _AVERAGED_READS
+        # One stall of the whole process must not send the next hundreds of reads to threads.
+        self._average_seconds += (min(seconds, READ_SECONDS_MAX) - self._average_seconds) / _AVERAGED_READS
         if self._average_seconds > AVERAGE_SECONDS_MAX:
             self._paused_until = time.monotonic() + _PAUSE_FACTOR * seconds
         return BUSY if stopwatch.has_expired else result

@@ -36,16 +36,28 @@ Framing = Callable[[bytes], tuple[int, LoadReply] | None]
 _HEAD_END = b"\r\n\r\n"
 _LENGTH = b"content-length:"
 _CLOSES = b"connection: close"
+_REFUSAL = b'"reason":"overloaded"'
 
 
 @dataclass
 class Load:
-    """The results of a load run. Times are in seconds. `broken` counts connections that failed or were lost."""
+    """The results of a load run. Times are in seconds. `broken` counts connections that failed or were lost.
+
+    `times` leaves out the requests that an overloaded server `refused`, whose speed would flatter it.
+    """
 
     seconds: float = 0.0
     times: "array[float]" = field(default_factory=lambda: array("d"))
     statuses: Counter[int] = field(default_factory=Counter)
     broken: int = 0
+    refused: int = 0
+
+    def record(self, reply: LoadReply, seconds: float) -> None:
+        self.statuses[reply.status] += 1
+        if reply.status == 503 and _REFUSAL in reply.body:
+            self.refused += 1
+        else:
+            self.times.append(seconds)
 
     @property
     def per_second(self) -> float:
@@ -148,8 +160,7 @@ class LoadClient(asyncio.Protocol):
             size, reply = parsed
             self._buffer = self._buffer[size:]
             now = time.perf_counter()
-            self._load.times.append(now - self._sent)
-            self._load.statuses[reply.status] += 1
+            self._load.record(reply, now - self._sent)
             self._handle_reply(reply, now)
 
     def _handle_reply(self, reply: LoadReply, now: float) -> None:

@@ -22,7 +22,6 @@ CONNECTIONS = 100
 BEHIND_SECONDS_MAX = 2
 
 _RECEIVE_BYTES = 1 << 16
-_REFUSAL = b'"reason":"overloaded"'
 
 
 class TimedReply(NamedTuple):
@@ -35,10 +34,9 @@ class TimedReply(NamedTuple):
 
 @dataclass
 class ScheduledLoad(Load):
-    """A load with all its replies. `times` leaves out the refusals, whose speed would flatter the server."""
+    """A load with all its replies."""
 
     replies: list[TimedReply] = field(default_factory=list)
-    refused: int = 0
 
 
 class _ScheduledConnections:
@@ -97,11 +95,7 @@ class _ScheduledConnections:
     def _record(self, reply: LoadReply, scheduled: float) -> None:
         seconds = time.perf_counter() - scheduled
         self.load.replies.append(TimedReply(scheduled - self.started, seconds, reply.status))
-        self.load.statuses[reply.status] += 1
-        if reply.status == 503 and _REFUSAL in reply.body:
-            self.load.refused += 1
-        else:
-            self.load.times.append(seconds)
+        self.load.record(reply, seconds)
         if seconds >= self._late_seconds:
             self.late += 1
 
