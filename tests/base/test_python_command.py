@@ -17,6 +17,7 @@ MAY_NAME_THE_INTERPRETER = {
     "integrations/find_installed.py",  # compares an installed command with it
     "cli/commands/install.py",  # a placeholder for uninstalling, which is never run
     "cli/resident/installed_files.py",  # notices when it is upgraded
+    "server/workers/supervisor.py",  # uvicorn starts the workers; it sets PYTHONSAFEPATH for them
     "verify.py",  # a single file for outsiders; it sets PYTHONSAFEPATH
 }
 

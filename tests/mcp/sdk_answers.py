@@ -7,6 +7,7 @@ from mcp_types import JSONRPCRequest
 
 from cortex.mcp import jsonrpc
 from cortex.mcp.connection import identify_stdio
+from cortex.mcp.project import ProjectResolver
 from cortex.mcp.server import build
 from cortex.mcp.session import ClientSession
 from cortex.mcp.transports.sdk_stream import Channel
@@ -22,7 +23,7 @@ def sdk_answers(*lines: bytes, settings: Settings | None = None) -> list[bytes]:
         async def deliver(item: SessionMessage) -> None:
             responses.append(jsonrpc.encode(item.message) + b"\n")
 
-        client = ClientSession(settings or load(), None, None, None, connection=identify_stdio())  # type: ignore[arg-type]
+        client = ClientSession(settings or load(), None, None, ProjectResolver(None), connection=identify_stdio())  # type: ignore[arg-type]
         channel = Channel(deliver)
         server_task = asyncio.create_task(channel.run(build(lambda _ctx: client)))
         for line in lines:

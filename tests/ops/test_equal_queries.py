@@ -31,10 +31,10 @@ class SlowRead:
         self._memory = memory
         original = Sources.read
 
-        async def read(sources: Sources, filters: Any, run: Callable[..., Any]) -> Any:
+        async def read(sources: Sources, filters: Any, run: Callable[..., Any], **options: Any) -> Any:
             self.count += 1
             is_first = self.count == 1
-            result = await original(sources, filters, run)
+            result = await original(sources, filters, run, **options)
             if is_first:
                 self._has_read.set()
                 await asyncio.wait_for(self.release.wait(), WAIT_SECONDS)

@@ -145,6 +145,7 @@ def test_embedding_resumes_after_a_pause(server: Server, memory_factory: Callabl
     server.extra = {"Retry-After": str(QUICK_RETRIES.pause_seconds_max + 0.5)}
     server.reply = lambda body: (429, b"") if len(server.asked) == 3 else vectors(body)
     memory = memory_factory(embedder=open_embedder(server, 60_000))
+    memory.hold_background()  # it could get the refusal instead of the command
     memory.call(StoreFacts(facts=[NewFact(content=f"Box {n} is full") for n in range(70)]))
 
     embedded = memory.call(EmbedFacts())
