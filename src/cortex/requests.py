@@ -68,6 +68,7 @@ from cortex.ops.sync.hub import ReadHubInfo, ReadHubStatus, SetHub, SyncHub, Uns
 from cortex.ops.sync.repair_clock import RepairClock
 from cortex.ops.sync.verdicts import ListHubVerdicts
 from cortex.ops.transfer.export import ExportFacts
+from cortex.ops.users.chains import ExportUserLedger, GetUserCheckpoint, VerifyUser
 from cortex.ops.users.listing import ListUsers
 from cortex.ops.users.requests import (
     AddUserMessages,
@@ -247,6 +248,7 @@ __all__ = [
     "ExportFacts",
     "ExportLedger",
     "ExportUser",
+    "ExportUserLedger",
     "ExportVotes",
     "ExtendSession",
     "FactFromMessage",
@@ -265,6 +267,7 @@ __all__ = [
     "ForgetTagged",
     "ForgetVersions",
     "ForkTree",
+    "GetUserCheckpoint",
     "ImportFiles",
     "ImportSource",
     "IndexCode",
@@ -416,6 +419,7 @@ __all__ = [
     "UseSession",
     "VerifyExternal",
     "VerifyLedger",
+    "VerifyUser",
     "VerifyVotes",
     "VerifyWorkspace",
     "WatchWorkspace",

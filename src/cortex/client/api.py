@@ -8,7 +8,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Self, TypeVar, cast
 
 from msgspec import Struct
 
@@ -29,6 +29,7 @@ from cortex.ops.users.requests import NarrowedRequest
 
 if TYPE_CHECKING:
     from cortex.client.client import Client
+    from cortex.client.lifetime import OpenMemory
     from cortex.learning.model import LearnReport
     from cortex.retrieval.embed.embedder import Embedder
 
@@ -45,6 +46,7 @@ class Cortex(Methods):
     Threads, event loops and forked processes may share one memory.
 
     `path` is a database file, the URL of a server, or ":memory:" for a temporary memory. `key` is the server's API key.
+    A `postgresql://` URL holds only the users of `for_user` (docs/guides/postgresql.md).
     `agent` is the author name that is recorded on changes. `path`, `project` and `agent` default to the settings.
 
     `progress` is called during long work with (done, total, label), from any thread. A total of 0 means unknown.
@@ -97,16 +99,16 @@ class Cortex(Methods):
         self._lifetime = MemoryLifetime(self._flags, self._progress, self._embedder)
         weakref.finalize(self, self._lifetime.close_in_background).atexit = False
 
-    async def _open_app(self) -> "App | Client":
+    async def _open_app(self) -> "OpenMemory":
         # Opening waits for locks, which must not block the caller's event loop.
         return self._lifetime.app or await asyncio.to_thread(self._lifetime.open)
 
     async def call(self, request: Request[R]) -> R:
         """Run any request and return the complete response."""
         app = await self._open_app()
-        if isinstance(app, App):
+        if isinstance(app, App) or self._lifetime.postgres:
             return await app.call(request)
-        return await app.call(request, progress=self._progress)
+        return await cast("Client", app).call(request, progress=self._progress)
 
     async def _call_in(self, project: str, request: Request[R]) -> R:
         """Run a request as a caller whose default project is `project`."""
@@ -116,7 +118,9 @@ class Cortex(Methods):
                 request = request.to_general()  # as its operation would, but without checking it twice
             caller = replace(app.context.caller, project=project)
             return await app.call(request, context=replace(app.context, caller=caller))
-        return await app.for_project(project).call(request, progress=self._progress)
+        if store := self._lifetime.postgres:
+            return await store.call(request, replace(store.caller, project=project))
+        return await cast("Client", app).for_project(project).call(request, progress=self._progress)
 
     def for_user(self, id: str, prefix: str = DEFAULT_PREFIX) -> UserMemory:  # noqa: A002
         """Return the view of one user of your application. Any non-empty string is an id, and ids must match exactly.
@@ -156,8 +160,11 @@ class Cortex(Methods):
         """
         from cortex.client.learning import learn_with_function  # slow to import
 
+        app = await self._open_app()
+        if self._lifetime.postgres:
+            raise Invalid("cannot learn from agent sessions on PostgreSQL", "use `memory.for_user(id).learn`")
         return await learn_with_function(
-            await self._open_app(),
+            cast("App | Client", app),
             model,
             make_absolute(Path(folder)),
             since=since,

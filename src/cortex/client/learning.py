@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from cortex.app import App, open_app
 from cortex.base.request_base import Run
@@ -21,6 +21,9 @@ from cortex.learning.target import LearnTarget
 from cortex.memory.project_location import locate_project
 from cortex.settings import Settings, holds_projects
 from cortex.settings.connections import bind_settings, unbind_settings
+
+if TYPE_CHECKING:
+    from cortex.client.lifetime import OpenMemory
 
 
 @asynccontextmanager
@@ -47,9 +50,9 @@ async def make_target(app: App | Client) -> LearnTarget:
 
 
 async def learn_in_view(
-    app: App | Client, call: Run, user: str, function: Callable[[str], Any] | None
+    app: "OpenMemory", call: Run, user: str, function: Callable[[str], Any] | None
 ) -> UserLearnReport:
-    settings = app.settings if isinstance(app, Client) else app.current_context().settings
+    settings = app.current_context().settings if isinstance(app, App) else app.settings
     return await learn_from_messages(call, user, choose_application_model(settings, function))
 
 

@@ -8,7 +8,7 @@ import warnings
 from collections.abc import Awaitable, Callable
 from concurrent.futures import CancelledError, Future
 from contextlib import ExitStack, suppress
-from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
+from typing import TYPE_CHECKING, Any, NoReturn, TypeAlias, TypeVar
 
 from msgspec import structs
 
@@ -25,7 +25,10 @@ from cortex.settings import Settings
 
 if TYPE_CHECKING:
     from cortex.client.client import Client
+    from cortex.postgres.store import PostgresStore
     from cortex.retrieval.embed.embedder import Embedder
+
+    OpenMemory: TypeAlias = App | Client | PostgresStore
 
 # This many synchronous calls run on their callers' threads at once. Further calls share one background loop.
 BLOCKING_LOOPS_MAX = 8
@@ -50,8 +53,11 @@ class MemoryLifetime:
         self._cleanup = ExitStack()
         self._settings: Settings | None = None
         # The app of the process that forked this one. It has no threads here, so it is never used or closed.
-        self._parent: App | Client | None = None
-        self.app: App | Client | None = None
+        self._parent: OpenMemory | None = None
+        self._parent_postgres: PostgresStore | None = None
+        self.app: OpenMemory | None = None
+        # The same object as `app`, if that is a PostgreSQL store.
+        self.postgres: PostgresStore | None = None
         self.is_closed = False
         self.enter_process()
         _unclosed.add(self)
@@ -62,14 +68,16 @@ class MemoryLifetime:
     def enter_process(self) -> None:
         """Start with no threads and no open app, as a new memory or a forked child does."""
         self._parent = self.app or self._parent
+        self._parent_postgres = self.postgres or self._parent_postgres
         self.app = None
+        self.postgres = None
         self._changing = threading.RLock()
         self._thread = LoopThread("cortex-api", self._close_client, _make_closed_error)
         self._client: Client | None = None
         # A stack, in which None stands for a loop that was not needed yet.
         self._idle_loops: list[BlockingLoop | None] = [None] * BLOCKING_LOOPS_MAX
 
-    def open(self) -> "App | Client":
+    def open(self) -> "OpenMemory":
         """Return this process's app or client, opening it if needed. Raises Invalid after `close`."""
         if (app := self.app) is not None:
             return app
@@ -78,7 +86,7 @@ class MemoryLifetime:
                 raise _make_closed_error()
             if self.app is None:
                 settings = self._settings or self._load_settings()
-                self.app = self._open_local(settings) if settings.url is None else self._open_client(settings)
+                self.app = self._open_backend(settings)
                 self._settings = settings
             return self.app
 
@@ -89,6 +97,8 @@ class MemoryLifetime:
             self.is_closed = True
             _unclosed.discard(self)
             try:
+                if self.postgres is not None:
+                    self.postgres.close()
                 if isinstance(app, App):
                     app.close()
                     if self._is_temporary and self._embedder is None:
@@ -104,8 +114,8 @@ class MemoryLifetime:
                 _thread.start_new_thread(self.close, ())
 
     def run(self, work: Callable[[], Awaitable[T]]) -> T:
-        """Run `work` and wait for it. For a local database it runs on this thread, which saves the thread switches."""
-        if not isinstance(self.open(), App) or _has_running_loop():
+        """Run `work` and wait for it. For a database it runs on this thread, which saves the thread switches."""
+        if self.open() is self._client or _has_running_loop():
             return self._run_in_background(work)
         loop = self._take_idle_loop()
         if loop is None:
@@ -152,8 +162,22 @@ class MemoryLifetime:
     def _load_settings(self) -> Settings:
         if self._is_temporary:
             return temporary_memory.make_settings(self._flags, _ARGUMENT_LABELS, self._cleanup)
-        settings = settings_module.load(flags=self._flags, written=_ARGUMENT_LABELS)
+        settings = settings_module.load(flags=self._flags, written=_ARGUMENT_LABELS, accepts_postgres=True)
         return structs.replace(settings, follows_connections="db" not in self._flags)
+
+    def _open_backend(self, settings: Settings) -> "OpenMemory":
+        if settings.postgres_url is not None:
+            return self._open_postgres(settings)
+        return self._open_local(settings) if settings.url is None else self._open_client(settings)
+
+    def _open_postgres(self, settings: Settings) -> "PostgresStore":
+        from cortex.postgres.opening import open_store  # few memories are on PostgreSQL
+
+        embedder = self._embedder
+        if embedder is None and self._parent_postgres is not None:
+            embedder = self._parent_postgres.embedder.local_model
+        self.postgres = open_store(settings, embedder)
+        return self.postgres
 
     def _open_local(self, settings: Settings) -> App:
         if isinstance(self._parent, App):

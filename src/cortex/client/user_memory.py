@@ -26,7 +26,8 @@ from cortex.ops.facts.read import FactHistory, FactView, ReadHistory, ShowFact
 from cortex.ops.facts.threads import MessagePage, ThreadPage
 from cortex.ops.facts.write import Clearable, RetractFact, StoreFact
 from cortex.ops.operation import Request
-from cortex.ops.users import requests
+from cortex.ops.users import chains, requests
+from cortex.ops.users.chains import UserCheckpoint, UserLedger, UserVerification
 from cortex.server.headers import USER_VIEW_PREFIX
 
 R = TypeVar("R", bound=Struct)
@@ -283,7 +284,8 @@ class UserMemory:
         Raises Unavailable if traces may remain there; calling it again finishes the work. Backups keep the text, and so
         do the synced machines in `unconfirmed` until they sync. The id can be used again, with an empty memory.
 
-        With `wait=False`, the text becomes unreadable at once, and a later sweep removes its traces.
+        With `wait=False`, the text becomes unreadable at once, and a later sweep removes its traces. PostgreSQL has no
+        sweep, and keeps traces until it reuses the space.
         """
         if None in (thread, before):  # a missing value must not widen the erasure
             raise Invalid("`thread` and `before` cannot be None", "pass a value, or leave the argument out")
@@ -291,6 +293,21 @@ class UserMemory:
             return await self._run_as_user(requests.EraseUser, {"wait": wait})
         arguments = {name: value for name, value in locals().items() if value is not UNSET}
         return await self._run_as_user(requests.EraseUserMessages, arguments)
+
+    async def checkpoint(self) -> UserCheckpoint:
+        """Return the latest signed checkpoint of the user's chain, on PostgreSQL. Keep its `note` elsewhere."""
+        return await self._run_as_user(chains.GetUserCheckpoint, {})
+
+    async def verify(self, checkpoint: str | None = None) -> UserVerification:
+        """Verify the user's chain and every stored text, on PostgreSQL. Check the result's `ok`.
+
+        With the `note` of an earlier checkpoint, this also detects a rollback.
+        """
+        return await self._run_as_user(chains.VerifyUser, locals())
+
+    async def export_ledger(self) -> UserLedger:
+        """Return the user's chain, on PostgreSQL. Save its `to_dict()` as a JSON file for the offline verifier."""
+        return await self._run_as_user(chains.ExportUserLedger, {})
 
 
 @explain_wrong_calls
@@ -318,3 +335,6 @@ class SyncUserMemory:
     learn = make_blocking(UserMemory.learn)
     export = make_blocking(UserMemory.export)
     erase = make_blocking(UserMemory.erase)
+    checkpoint = make_blocking(UserMemory.checkpoint)
+    verify = make_blocking(UserMemory.verify)
+    export_ledger = make_blocking(UserMemory.export_ledger)

@@ -120,6 +120,13 @@ def connect_reader(
     return _configure(connection, path, busy_timeout_ms, pages_kib)
 
 
+def connect_in_memory() -> apsw.Connection:
+    """Open an empty database in memory. It checks no foreign keys, so that it can hold a part of the rows."""
+    connection = apsw.Connection(":memory:", statementcachesize=STATEMENTS)
+    _configure(connection, Path(":memory:"), 0, limits.PAGES_KIB).execute("PRAGMA foreign_keys = OFF")
+    return connection
+
+
 def _connect_once(path: Path, busy_timeout_ms: int, vfs: str | None, pages_kib: int) -> apsw.Connection:
     try:
         with forks.GATE.delay_fork():

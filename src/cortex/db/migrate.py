@@ -13,6 +13,8 @@ from cortex.db.connect import APPLICATION_ID, Tx, query_integer, query_value
 from cortex.db.cortex4_file import is_cortex4, make_migration_error
 from cortex.errors import Corrupt, Invalid, Unavailable
 
+_FOLDER = Path(__file__).with_name("migrations")  # `importlib.resources` is slow to import
+
 
 @dataclass(frozen=True)
 class Migration:
@@ -28,8 +30,7 @@ class Migration:
 
 
 @cache
-def load_migrations() -> tuple[Migration, ...]:
-    folder = Path(__file__).with_name("migrations")  # `importlib.resources` is slow to import
+def load_migrations(folder: Path = _FOLDER) -> tuple[Migration, ...]:
     names = sorted(entry.name for entry in folder.iterdir() if entry.name.endswith(".sql"))
     migrations = tuple(
         Migration(int(name[:4]), name, folder.joinpath(name).read_text(encoding="utf-8")) for name in names

@@ -22,6 +22,7 @@ K = TypeVar("K")
 _DECLARED_IN = {
     "cortex.ingest.imports.import_request": "cortex.ingest.imports.import_files",
     "cortex.ops.erasure.requests": "cortex.ops.erasure.operations",
+    "cortex.ops.users.chains": "cortex.ops.users.operations",
     "cortex.ops.users.requests": "cortex.ops.users.operations",
 }
 _outputs: dict[type[Struct], Output] = {}

@@ -94,6 +94,8 @@ class NodeKey:
         self.votes_file = SeedFile(Path(f"{path}.votes"), "cortex-votes-key/v1", "votes log key", *hints)
         self.secret_file = SeedFile(Path(f"{path}.cluster"), "cortex-cluster-secret/v1", "cluster secret", *hints)
         self._seed: bytes | None = None
+        # Replaces the secret that is derived from this key, if another key has hashed the forgotten texts.
+        self.hash_secret: bytes | None = None
         self._votes_seeds: dict[str, bytes] = {}
         self._signers: dict[str, Signer] = {}
 

@@ -133,6 +133,8 @@ def _sign(secret: bytes, message: bytes) -> bytes:
 
 
 def derive_secret(key: "NodeKey") -> bytes | None:
+    if key.hash_secret is not None:
+        return key.hash_secret
     return _sign(key.read_seed(""), b"cortex-import-marks/v1") if key.exists() else None
 
 

@@ -13,7 +13,7 @@ from cortex.base.system.files import locate_restore_plan
 from cortex.base.system.invocation import ENVIRON, get_current_folder, make_absolute
 from cortex.errors import Invalid, TooLarge, Unavailable
 from cortex.settings import placeholders, project_detection, toml_file, value_types
-from cortex.settings.table import ENVIRONMENT_PREFIX, HOME_VARIABLES, SETTINGS, Setting, Settings
+from cortex.settings.table import ENVIRONMENT_PREFIX, HOME_VARIABLES, NO_FILE, SETTINGS, Setting, Settings
 from cortex.settings.value_types import RawSetting, Value
 
 # A repository's file has a low limit, because it comes with untrusted code. Parse time is quadratic in the number of
@@ -47,9 +47,13 @@ def load(
     environ: Mapping[str, str] = ENVIRON,
     cwd: Path | None = None,
     written: Mapping[str, str] = MappingProxyType({}),
+    accepts_postgres: bool = False,
 ) -> Settings:
-    """Return the settings that apply in `cwd`. `flags` are keyed by setting name. None means not passed."""
-    return resolve(flags=flags, environ=environ, cwd=cwd, written=written).settings
+    """Return the settings that apply in `cwd`. `flags` are keyed by setting name. None means not passed.
+
+    Raises Invalid if `db` is a PostgreSQL URL, unless the caller `accepts_postgres`.
+    """
+    return resolve(flags=flags, environ=environ, cwd=cwd, written=written, accepts_postgres=accepts_postgres).settings
 
 
 def resolve(
@@ -59,6 +63,7 @@ def resolve(
     cwd: Path | None = None,
     written: Mapping[str, str] = MappingProxyType({}),
     consents: bool = False,
+    accepts_postgres: bool = False,
 ) -> Loaded:
     """Like `load`, but also return each value's origin and the warnings.
 
@@ -90,8 +95,7 @@ def resolve(
         }
     resolved["home"] = home, home_origin
     values: dict[str, Any] = {name: value for name, (value, _) in resolved.items()}
-    # Resolve symlinks, because the signing key and other files are found from the database's path.
-    values["db"] = project_detection.resolve_path(values["db"])
+    values |= _locate_database(resolved, accepts_postgres=accepts_postgres)
     if os.access(locate_restore_plan(values["db"]), os.F_OK):
         from cortex.db.restore_journal import finish_restore  # a restore is rarely unfinished
 
@@ -100,13 +104,29 @@ def resolve(
     origins = {name: origin for name, (_, origin) in resolved.items()}
     settings = Settings(**values)
     is_named_by_file = "project" in from_repository and "project" not in from_environment | from_flags
-    _check_consent(settings, folder, repository_file if is_named_by_file else None, consents=consents)
+    if settings.postgres_url is None:
+        _check_consent(settings, folder, repository_file if is_named_by_file else None, consents=consents)
     return Loaded(
         settings,
         MappingProxyType(origins),
         (*_list_unknown_variables(environ), *_list_variable_warnings(environ, from_environment, folder, user_home)),
         is_named_by_file,
     )
+
+
+def _locate_database(resolved: ResolvedValues, *, accepts_postgres: bool) -> dict[str, object]:
+    location, origin = resolved["db"]
+    if isinstance(location, Path):
+        # Resolve symlinks, because the signing key and other files are found from the database's path.
+        return {"db": project_detection.resolve_path(location)}
+    if resolved["url"][0] is not None:  # a server's client has no use for it
+        return {"db": NO_FILE}
+    if not accepts_postgres:
+        raise Invalid(
+            f"{origin}: this command cannot use PostgreSQL, which holds only the memory of an application's users",
+            "pass the path of an SQLite database with --db",
+        )
+    return {"db": NO_FILE, "postgres_url": location}
 
 
 def _check_consent(settings: Settings, folder: Path, named_by: tuple[Path, Path] | None, *, consents: bool) -> None:
@@ -195,6 +215,8 @@ assert tuple(_BY_NAME) == Settings.__struct_fields__[: len(SETTINGS)], "SETTINGS
 
 
 def _parse_value(setting: Setting, raw: RawSetting) -> tuple[Value, str]:
+    if setting.name == "db" and value_types.is_postgres_url(raw.value):
+        return value_types.Secret(str(raw.value).strip()), raw.origin
     try:
         value = setting.kind.read(raw)
     except (Invalid, TooLarge) as error:

@@ -13,6 +13,8 @@ from cortex.settings.value_types import SettingType, Value
 ENVIRONMENT_PREFIX = "CORTEX_"
 # The variables that set `home`. The later one wins. CORTEX_DATA is the name that CORTEX 4 used.
 HOME_VARIABLES = ("CORTEX_DATA", "CORTEX_HOME")
+# A path at which no file can exist.
+NO_FILE = Path(os.devnull, "postgresql")
 
 
 class Setting(Struct, frozen=True):
@@ -43,6 +45,7 @@ class Settings(Struct, frozen=True, kw_only=True):
     project: str | None
     agent: str | None
     node_key: Path | None
+    signing_key: value_types.Secret | None = None
     readers: int
     batch_size: int
     busy_timeout_ms: int
@@ -147,7 +150,9 @@ class Settings(Struct, frozen=True, kw_only=True):
     code_commit_merges: Literal["on", "off"] = "off"
     resident: Literal["auto", "on", "off"] = "auto"
 
-    # The remaining fields are not settings. They say how `settings/connections` applies.
+    # The remaining fields are not settings. If `db` was set to this URL, it is now NO_FILE.
+    postgres_url: value_types.Secret | None = None
+    # The others say how `settings/connections` applies.
     # False if the caller named a database, which then has all projects.
     follows_connections: bool = True
     # True if `url` and `key` come from a connection, so that only its projects may use them.
@@ -220,12 +225,15 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("home", "environment", value_types.PATH, Path(),
             "The folder for Cortex's own files.", fallback="`CORTEX_DATA`, or else `~/.cortex`"),
     Setting("db", "config", value_types.PATH, Path("cortex.db"),
-            "The database file.", fallback="`cortex.db` in `home`"),
+            "The database file, or a PostgreSQL URL for an application's users.", fallback="`cortex.db` in `home`"),
     Setting("project", "repository", value_types.PROJECT, None,
             "The project to store facts in and to search.", fallback="detected from the folder"),
     Setting("agent", "config", value_types.AGENT, None, "The author name that is recorded with each change."),
     Setting("node_key", "config", value_types.PATH, None,
             "The file with the ledger's signing key.", fallback="`<db>.key`"),
+    Setting("signing_key", "environment", value_types.KEY, None,
+            "The secret that signs users' chains on PostgreSQL. It needs at least 32 characters.", secret=True,
+            fallback="the file `node_key`, if that is set"),
     Setting("readers", "config", value_types.READERS, limits.READERS_MAX,
             "The number of database connections for concurrent reads."),
     Setting("batch_size", "config", value_types.BATCH, limits.BATCH_OPS_MAX,

@@ -52,6 +52,8 @@ _URL = compile_lazily(r"([a-z][a-z0-9+.-]+):/|(file):", re.IGNORECASE)
 _ENDPOINT = compile_lazily(r"https?://[!-~]+", re.IGNORECASE)
 _WITNESS_FILE = compile_lazily(r"(file|git):(.+)", re.DOTALL)
 _WITNESS_URL = compile_lazily(r"(https?://[!-~]+) ([!-~]+\+[0-9a-f]{8}\+[A-Za-z0-9+/]+={0,2})")
+# SQLAlchemy's URLs also name a driver.
+_POSTGRES = compile_lazily(r"\s*postgres(?:ql)?(?:\+\w+)?://", re.IGNORECASE)
 _REDIS = compile_lazily(r"(?:rediss?|unix)://[!-~]+")
 _HOST = r"(?:[A-Za-z0-9](?:[A-Za-z0-9.-]{0,252})|[0-9A-Fa-f:]{2,45})"
 _NODE = r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}"
@@ -86,6 +88,10 @@ class SettingType(Struct, frozen=True):
 
     accepts: str
     read: Callable[[RawSetting], Value]
+
+
+def is_postgres_url(value: object) -> bool:
+    return isinstance(value, str) and "://" in value and _POSTGRES().match(value) is not None
 
 
 def describe_value(value: object) -> str:

@@ -1,4 +1,4 @@
-"""The SQL for chat messages. Each query but `list_users_with_messages` reads only one project."""
+"""The SQL for chat messages. Only the queries for retention read more than one project."""
 
 from collections.abc import Collection, Iterator
 from typing import Any
@@ -19,6 +19,7 @@ _IN_PROJECT = "r.project_id = (SELECT id FROM project WHERE name = :project)"
 _MESSAGE_ID = f"""r.meta ->> '$."{MESSAGE_ID}"'"""
 _SENT_AT = f"""ifnull(r.meta ->> '$."{SENT_AT}"', r.valid_from)"""
 _LEARNED_FROM = f"""r.meta ->> '$."{LEARNED_FROM}"'"""
+_IS_LEARNED = f"({_LEARNED_FROM} IS NOT NULL OR {KEPT_FROM} IS NOT NULL)"
 _IS_MESSAGE = f"r.thread IS NOT NULL AND r.seq IS NOT NULL AND r.meta ->> '$.role' IN {ROLES}"
 
 
@@ -116,6 +117,18 @@ def list_stranded_ids(tx: Tx, project: str, before: str | None) -> list[str]:
     return omit_kept(tx, [str(fact_id) for (fact_id,) in rows])
 
 
+def find_oldest_times(tx: Tx, row_ids: list[int] | None) -> tuple[str | None, str | None]:
+    """Return the earliest times by which retention selects a message, and a learned fact. None reads all revisions."""
+    among = "1" if row_ids is None else "r.id IN (SELECT value FROM json_each(:ids))"
+    oldest = f"min(CAST({_SENT_AT} AS TEXT))"
+    times: tuple[str | None, str | None] = tx.execute(
+        f"SELECT {oldest} FILTER (WHERE r.type = :type), {oldest} FILTER (WHERE {_IS_LEARNED})"
+        f" FROM revision AS r WHERE {among}",
+        {"ids": str(row_ids), "type": MESSAGE_TYPE},
+    ).get
+    return times
+
+
 def list_users_with_messages(
     tx: Tx, prefix: str, reach: ProjectAccess, *, before: str, or_kept: bool, past: str, limit: int
 ) -> list[str]:
@@ -123,7 +136,7 @@ def list_users_with_messages(
     within, bindings = reach.to_sql("p.name")
     is_selected = "r.type = :type"
     if or_kept:
-        is_selected = f"({is_selected} OR {_LEARNED_FROM} IS NOT NULL OR {KEPT_FROM} IS NOT NULL)"
+        is_selected = f"({is_selected} OR {_IS_LEARNED})"
     rows = tx.execute(
         f"SELECT p.name FROM project AS p WHERE p.name > :past AND p.name GLOB :users AND {within} AND EXISTS"
         f" (SELECT 1 FROM revision AS r WHERE r.project_id = p.id AND {is_selected} AND {_SENT_AT} < :before)"

@@ -20,6 +20,12 @@ WINDOW_SIDE_EMBEDDED_CHARS = 600
 WINDOW_MESSAGE_CHARS_MAX = 600
 _IS_SHORT = f"length(content) <= iif(type = '{MESSAGE_TYPE}', {WINDOW_MESSAGE_CHARS_MAX}, {WINDOW_TURN_CHARS_MAX})"
 
+_ALL_WINDOWS = (
+    "SELECT id, before_id, after_id FROM (SELECT id, lag(id) OVER turns AS before_id, lead(id) OVER turns"
+    f" AS after_id, {_IS_SHORT} AS is_short FROM revision WHERE retired_at IS NULL AND thread IS NOT NULL"
+    " AND seq IS NOT NULL WINDOW turns AS (PARTITION BY project_id, thread ORDER BY seq, rev))"
+    " WHERE coalesce(before_id, after_id) IS NOT NULL AND is_short"
+)
 EMBED = 2  # the task number in the table `pending`
 
 
@@ -28,6 +34,12 @@ def add_turn(tx: Tx, row_id: int) -> None:
     if turn is not None:
         for turn_id in {row_id, *_list_neighbours(tx, turn)}:
             _update_window(tx, turn_id)
+
+
+def add_all(tx: Tx) -> None:
+    """Create and index the windows of a database that has none. Their vectors are not queued."""
+    tx.execute(f"INSERT INTO turn_window {_ALL_WINDOWS}")
+    full_text.add_after(tx, 0, full_text.WINDOWS)
 
 
 def remove_turn(tx: Tx, row_id: int) -> None:
@@ -61,12 +73,7 @@ def has_window(tx: Tx, row_id: int) -> bool:
 
 def rebuild(tx: Tx) -> None:
     """Rebuild all windows, keeping the rows that are already correct. The caller rebuilds the full-text index."""
-    wanted: list[Any] = tx.execute(
-        "SELECT id, before_id, after_id FROM (SELECT id, lag(id) OVER turns AS before_id, lead(id) OVER turns"
-        f" AS after_id, {_IS_SHORT} AS is_short FROM revision WHERE retired_at IS NULL AND thread IS NOT NULL"
-        " AND seq IS NOT NULL WINDOW turns AS (PARTITION BY project_id, thread ORDER BY seq, rev))"
-        " WHERE coalesce(before_id, after_id) IS NOT NULL AND is_short"
-    ).fetchall()
+    wanted: list[Any] = tx.execute(_ALL_WINDOWS).fetchall()
     stored: set[Any] = set(tx.execute("SELECT id, before_id, after_id FROM turn_window").fetchall())
     for row_id, _, _ in stored - set(wanted):
         tx.execute("DELETE FROM turn_window WHERE id = ?", (row_id,))

@@ -12,6 +12,7 @@ from cortex.db.connect import Tx, query_value
 from cortex.memory.search import snippets
 from cortex.retrieval.index.full_text import Query
 from cortex.retrieval.index.fuse import ListName, Ranked
+from cortex.retrieval.index.vector_query import PASSAGE
 
 Relevance: TypeAlias = Literal["close", "far", "none"]
 
@@ -43,10 +44,10 @@ def judge_relevance(
     matcher = snippets.Matcher(tx, parsed)
     for row_id, _ in lists["text"][:_CHECKED_RESULTS]:
         text = query_value(tx, "SELECT labels || ' ' || content FROM revision_text WHERE id = ?", (row_id,))
-        if matcher.has_most_words(str(text)) or not _has_vector(tx, row_id):
+        if matcher.has_most_words(str(text)) or _awaits_vector(tx, row_id):
             return "close"
     return "far"
 
 
-def _has_vector(tx: Tx, row_id: int) -> bool:
-    return query_value(tx, "SELECT 1 FROM vector WHERE revision_id = ? LIMIT 1", (row_id,)) is not None
+def _awaits_vector(tx: Tx, row_id: int) -> bool:
+    return query_value(tx, "SELECT 1 FROM pending WHERE task = ? AND revision_id = ?", (PASSAGE, row_id)) is not None

@@ -48,6 +48,9 @@ async def apply(erasure: Erasure, places: Iterable[Place] | None = None) -> None
     Once a part is erased, neither a failure nor an interruption stops the cleaning of this machine, because a retry
     would lack the text. The error is raised at the end.
     """
+    if erasure.stores.settings.postgres_url is not None:
+        await _erase_on_postgres(erasure)
+        return
     failures: list[Exception] = []
     interruptions: list[asyncio.CancelledError] = []
 
@@ -73,6 +76,13 @@ async def apply(erasure: Erasure, places: Iterable[Place] | None = None) -> None
             await tell_peers(store.ctx, erasure.outcome)
     if failures:
         raise failures[0]
+
+
+async def _erase_on_postgres(erasure: Erasure) -> None:
+    """Erase the rows. This machine has no file with the text, and Cortex cannot scrub the server's."""
+    await _erase_facts(erasure)
+    await _clear_caches(erasure)
+    erasure.outcome.gaps.add("postgres")
 
 
 async def _scrub_or_defer(erasure: Erasure, store: LocalStore) -> None:
@@ -299,6 +309,8 @@ PLACES = (
 
 async def check_earlier_erasure(ctx: Context, erasure: Erasure) -> None:
     """Find the backups and machines that may still have the calling user's erased facts."""
+    if ctx.settings.postgres_url is not None:
+        return
     if period := await ctx.database.read(partial(read_erased_period, project=ctx.caller.project)):
         erasure.outcome.is_repeated = True
         await _find_backups(erasure.stores, erasure.outcome, *period)

@@ -26,7 +26,15 @@ R = TypeVar("R", ForgetReceipt, ForgottenFacts)
 
 # Something that an erasure could not clean or check.
 Gap: TypeAlias = Literal[
-    "truncated prompt", "server episodes", "server backups", "followed state", "redis", "activity", "log", "residue"
+    "truncated prompt",
+    "server episodes",
+    "server backups",
+    "followed state",
+    "redis",
+    "activity",
+    "log",
+    "residue",
+    "postgres",
 ]
 _GAPS: dict[Gap, str] = {
     "truncated prompt": "The session's saved prompt may still end in the first words of the quote.",
@@ -40,6 +48,7 @@ _GAPS: dict[Gap, str] = {
     "activity": "The activity record could not be updated and still has the fact ids: `cortex doctor` tries again.",
     "log": "A reader is using the write-ahead log: when it is done, run `cortex doctor` to finish erasing.",
     "residue": "The text is still in the database file, outside its facts: another program may have copied it there.",
+    "postgres": "PostgreSQL keeps erased text in its files and write-ahead log until it reuses the space.",
 }
 # A step whose error is reported in the receipt instead of being raised.
 FailedStep: TypeAlias = Literal["search", "hashes", "activity", "upload"]
@@ -113,7 +122,7 @@ class ErasureOutcome(Struct):
             or self.unscrubbed
             or self.backups
             or self.uploads_left
-            or self.gaps & {"server backups", "followed state", "activity", "log", "residue"}
+            or self.gaps & {"server backups", "followed state", "activity", "log", "residue", "postgres"}
             or "search" in self.errors
             or self.has_older_server
             or any(plan.former_places for plan in self.plans)

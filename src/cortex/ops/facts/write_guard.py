@@ -20,6 +20,8 @@ F = TypeVar("F", bound=ChangedFact)
 
 async def read_warnings(ctx: Context) -> list[str]:
     """Return warnings for the next write if the clock has jumped or changes are not reaching the hub."""
+    if ctx.settings.postgres_url is not None:  # a user's own chain may rest for any time
+        return []
     find = partial(_find_warnings, settings=ctx.settings, now=ctx.now())
     warnings = ctx.database.try_read_now(find)
     return await ctx.database.read(find) if warnings is None else warnings

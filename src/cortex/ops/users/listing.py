@@ -33,6 +33,16 @@ class ListUsers(Request[UserPage], frozen=True, kw_only=True):
     limit: fields.Limit = limits.PAGE_DEFAULT
     cursor: fields.Cursor | None = None
 
+    def check(self) -> None:
+        if self.cursor is not None and not is_user_project(make_name_start(self.prefix) + self.cursor):
+            raise Invalid("invalid cursor", "pass the `next` value of the previous page")
+
+    def build_page(self, users: list[UserSummary]) -> UserPage:
+        """Build the response from up to one user more than the limit."""
+        if len(users) <= self.limit:
+            return UserPage(users=users, next=None)
+        return UserPage(users=users[:-1], next=users[-2].project.removeprefix(make_name_start(self.prefix)))
+
 
 @operation(
     "project.list_users",
@@ -50,8 +60,6 @@ async def list_users(ctx: Context, request: ListUsers) -> UserPage:
     Ids are not stored, so each user appears as the name of their project.
     """
     start = make_name_start(request.prefix)
-    if request.cursor is not None and not is_user_project(start + request.cursor):
-        raise Invalid("invalid cursor", "pass the `next` value of the previous page")
     # The plus sign makes SQLite start at the cursor, and not at the beginning of an API key's range.
     within, patterns = ctx.reach.to_sql("+p.name")
     bindings = {
@@ -72,7 +80,4 @@ async def list_users(ctx: Context, request: ListUsers) -> UserPage:
         )
         return [UserSummary(project=name, changed_at=at) for name, at in rows]
 
-    users = await ctx.database.read(read)
-    if len(users) <= request.limit:
-        return UserPage(users=users, next=None)
-    return UserPage(users=users[:-1], next=users[-2].project.removeprefix(start))
+    return request.build_page(await ctx.database.read(read))

@@ -22,7 +22,7 @@ from cortex.ops.facts.read import FactPage, ListFacts, ReadHistory
 from cortex.ops.facts.threads import MessagePage, ThreadPage
 from cortex.ops.operation import Effect, Operation, operation
 from cortex.ops.search.search import SearchResult
-from cortex.ops.users import requests
+from cortex.ops.users import chains, requests
 from cortex.ops.users.requests import LearningOutcome, LearningPrompt, UserExportPage
 
 # Loaded by name, like the routes, because it is in a higher layer and slow to import.
@@ -197,6 +197,38 @@ async def apply_reply(store: UserStore, request: requests.ApplyLearningReply) ->
     return cast("LearningOutcome", await importlib.import_module(_LEARNING).apply_reply(store.call, request))
 
 
+@_user_operation("checkpoint", "read", {})
+async def get_checkpoint(store: UserStore, request: chains.GetUserCheckpoint) -> chains.UserCheckpoint:
+    """Get the latest checkpoint of a user's chain, on PostgreSQL.
+
+    Keep its `note` outside the database. A later verification can then detect a rollback.
+    """
+    raise _make_shared_ledger_error("checkpoint")
+
+
+@_user_operation("verify", "read", {}, slow=True)
+async def verify(store: UserStore, request: chains.VerifyUser) -> chains.UserVerification:
+    """Verify a user's chain and every stored text, on PostgreSQL.
+
+    Check the result's `ok`. With an earlier `checkpoint`, this also detects a rollback.
+    """
+    raise _make_shared_ledger_error("verify")
+
+
+@_user_operation("ledger", "read", {}, slow=True)
+async def export_ledger(store: UserStore, request: chains.ExportUserLedger) -> chains.UserLedger:
+    """Export a user's chain for the offline verifier, on PostgreSQL."""
+    raise _make_shared_ledger_error("export")
+
+
+def _make_shared_ledger_error(command: str) -> Invalid:
+    """Return SQLite's response to a request about a chain. `postgres/store.py` runs these requests itself."""
+    return Invalid(
+        "a user has no chain of their own in SQLite, where one ledger covers all users",
+        f"use `cortex ledger {command}`",
+    )
+
+
 OPERATIONS = (
     add,
     search,
@@ -211,4 +243,7 @@ OPERATIONS = (
     erase_messages,
     build_prompt,
     apply_reply,
+    get_checkpoint,
+    verify,
+    export_ledger,
 )

@@ -205,10 +205,10 @@ def add(tx: Tx, row_id: int, index: Index = FACTS) -> None:
     tx.execute(index.adding, _read_row(tx, row_id, index))
 
 
-def add_after(tx: Tx, last_id: int) -> None:
-    columns = ", ".join((*FACTS.searched, "project"))
+def add_after(tx: Tx, last_id: int, index: Index = FACTS) -> None:
+    columns = ", ".join((*index.searched, "project"))
     tx.execute(
-        f"INSERT INTO {FACTS.table} (rowid, {columns}) SELECT id, {columns} FROM {FACTS.view} WHERE id > ?", (last_id,)
+        f"INSERT INTO {index.table} (rowid, {columns}) SELECT id, {columns} FROM {index.view} WHERE id > ?", (last_id,)
     )
 
 

@@ -1,0 +1,11 @@
+# The tests in tests/postgres start PostgreSQL themselves, and are skipped if it is unavailable.
+.PHONY: postgres
+
+programs soak: postgres
+
+postgres: environment
+	@$(MAKE) --silent .venv/postgres/ready || echo "warning: PostgreSQL is missing: install micromamba to test it" >&2
+
+.venv/postgres/ready:
+	$(call conda_create,$(@D),postgresql=18 pgvector=0.8)
+	touch $@

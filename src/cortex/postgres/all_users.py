@@ -1,0 +1,59 @@
+"""The only two requests that cross users: listing them, and retention. Both read just the table `chain`."""
+
+from collections.abc import Awaitable, Callable, Iterator
+from itertools import islice
+
+from cortex.base import limits
+from cortex.base.user_projects import make_name_start
+from cortex.errors import Corrupt
+from cortex.memory.project_access import ProjectAccess
+from cortex.ops.erasure.requests import ForgottenFacts
+from cortex.ops.erasure.retention import ExpiredMessages, ExpireMessages, ForgetMessages
+from cortex.ops.users.listing import ListUsers, UserPage, UserSummary
+from cortex.postgres.connections import Connections
+from cortex.postgres.signing import RESTORE_HINT
+
+
+def list_users(connections: Connections, reach: ProjectAccess, request: ListUsers) -> UserPage:
+    users = _iter_users(connections, reach, request.prefix, "changed_at IS NOT NULL", after=request.cursor or "")
+    return request.build_page(list(islice(users, request.limit + 1)))
+
+
+async def expire_messages(
+    connections: Connections,
+    reach: ProjectAccess,
+    request: ExpireMessages,
+    erase: Callable[[str, ForgetMessages], Awaitable[ForgottenFacts]],
+) -> ExpiredMessages:
+    oldest = "oldest_message_at" if request.keep_learned else "least(oldest_message_at, oldest_learned_at)"
+    own = ForgetMessages(before=request.before, keep_learned=request.keep_learned)
+    users = 0
+    facts = 0
+    damaged = []
+    for user in _iter_users(connections, reach, request.prefix, f"{oldest} < %s", str(request.before)):
+        try:
+            erased = await erase(user.project, own)
+        except Corrupt:  # Otherwise no run would ever reach the later users.
+            damaged.append(user.project)
+            continue
+        users += bool(erased.facts)
+        facts += erased.facts
+    if damaged:
+        raise Corrupt(
+            f"the old messages are erased, except in {len(damaged)} damaged users such as {damaged[0]}", RESTORE_HINT
+        )
+    return ExpiredMessages(users=users, facts=facts, unconfirmed=[], unscrubbed=facts)
+
+
+def _iter_users(
+    connections: Connections, reach: ProjectAccess, prefix: str, condition: str, *parameters: str, after: str = ""
+) -> Iterator[UserSummary]:
+    start = make_name_start(prefix)
+    query = (
+        f"SELECT project, changed_at FROM cortex.chain WHERE project > %s AND project < %s AND {condition}"
+        f" ORDER BY project LIMIT {limits.PAGE_MAX + 1}"
+    )
+    past = start + after
+    while rows := connections.fetch(query, (past, f"{start}g", *parameters)):
+        yield from (UserSummary(project=project, changed_at=at) for project, at in rows if reach.includes(project))
+        past = rows[-1][0]

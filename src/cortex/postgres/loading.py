@@ -1,0 +1,168 @@
+"""Brings a working copy up to date with PostgreSQL. The caller holds the user's lock or reads from one snapshot."""
+
+from collections.abc import Collection, Sequence
+from typing import Any, Literal, TypeAlias
+
+import msgspec
+
+from cortex.db.connect import Tx, query_integer
+from cortex.errors import Corrupt
+from cortex.ledger import chain
+from cortex.ledger.checkpoint import Signer
+from cortex.ledger.mark_entries import ENTRY_KIND
+from cortex.memory import change_versions
+from cortex.memory.search import dialogue_windows, near_duplicates
+from cortex.postgres import tables
+from cortex.postgres.connections import Connection
+from cortex.postgres.signing import RESTORE_HINT
+from cortex.postgres.tables import ENTRY_COLUMNS, LOG_ID, PROJECT_ID, REVISION_COLUMNS, ChainRow
+from cortex.postgres.working_copy import WorkingCopy
+from cortex.retrieval.index import full_text
+
+# Every copy has the revisions, their full-text index, the marks and the links. The other parts are loaded on demand:
+# the minhashes, the hashes of forgotten texts, and the whole chain with its API keys and erased facts.
+Part: TypeAlias = Literal["likeness", "forgotten", "history"]
+ALL_PARTS: tuple[Part, ...] = ("likeness", "forgotten", "history")
+
+Rows: TypeAlias = list[tuple[Any, ...]]
+
+_INSERT_REVISION = (
+    f"INSERT INTO revision ({', '.join(REVISION_COLUMNS)}, project_id, log, retired_log)"
+    f" VALUES ({'?, ' * len(REVISION_COLUMNS)}{PROJECT_ID}, {LOG_ID},"
+    f" iif(?{REVISION_COLUMNS.index('retired_idx') + 1} IS NULL, NULL, {LOG_ID}))"
+)
+_INSERT_ENTRY = (
+    f"INSERT OR IGNORE INTO transactions ({', '.join(ENTRY_COLUMNS)}, log, project)"
+    f" VALUES ({'?, ' * len(ENTRY_COLUMNS)}{LOG_ID}, iif(?2 = 'origin', NULL, (SELECT name FROM project)))"
+)
+_INSERT_ERASED = (
+    "INSERT OR IGNORE INTO fact (id, tail, project_id, erased_at)"
+    f" SELECT subject, '', {PROJECT_ID}, ts FROM transactions WHERE kind = 'erase'"
+)
+_RETIRE = (
+    "UPDATE revision SET (retired_at, retired_log, retired_idx) ="
+    f" (SELECT ts, log, idx FROM transactions WHERE log = {LOG_ID} AND idx = ?) WHERE rev = ? RETURNING id"
+)
+
+
+class CopyLoader:
+    """One update of a working copy. `signer` is that of the user's chain."""
+
+    def __init__(self, connection: Connection, copy: WorkingCopy, signer: Signer) -> None:
+        self._connection = connection
+        self._copy = copy
+        self._tx = copy.tx
+        self._signer = signer
+
+    def update(self, parts: Collection[Part]) -> None:
+        copy = self._copy
+        rows = self._select("chain", ChainRow.__struct_fields__)
+        row = ChainRow(*rows[0]) if rows else ChainRow()
+        if row != copy.row:
+            if not self._apply_new_entries():
+                copy.clear()
+                self._load_user(row)
+            self._store_state(row)
+            copy.row = row
+        loaders = {"likeness": self._load_likeness, "forgotten": self._load_forgotten, "history": self._load_history}
+        for part in set(parts) - copy.parts:
+            loaders[part]()
+            copy.parts.add(part)
+
+    def _load_user(self, row: ChainRow) -> None:
+        if not row.size:
+            if self._select("revision", ("id",), "true LIMIT 1"):
+                raise Corrupt("the user has stored texts, but no row in the table `chain`", RESTORE_HINT)
+            return
+        tx = self._tx
+        tx.execute("INSERT INTO project (id, name) VALUES (?, ?)", (PROJECT_ID, self._copy.project))
+        chain.create_log(tx, self._signer.name, self._signer.vkey, at=row.ts, active=True)
+        tx.executemany(_INSERT_ENTRY, self._select("entry", ENTRY_COLUMNS, f"kind = '{ENTRY_KIND}'"))
+        self._insert_revisions(self._select("revision", REVISION_COLUMNS))
+        dialogue_windows.add_all(tx)
+
+    def _apply_new_entries(self) -> bool:
+        """Add other hosts' changes. Return False if the copy must be loaded again, as after an erasure or a restore."""
+        known = self._copy.row
+        if known is None or not known.size:
+            return False
+        entries = self._select("entry", ENTRY_COLUMNS, f"idx >= {known.size - 1:d} ORDER BY idx")
+        if not entries or entries.pop(0)[-1] != known.head or any(kind == "erase" for _, kind, *_ in entries):
+            return False
+        if not entries:
+            return True
+        tx = self._tx
+        tx.executemany(_INSERT_ENTRY, entries)
+        for idx, kind, parent, *_ in entries:
+            if kind in {"revise", "retract"} and (row_id := tx.execute(_RETIRE, (idx, parent)).get):
+                dialogue_windows.remove_turn(tx, row_id)
+                near_duplicates.remove(tx, row_id)
+        is_new = f"id > {_find_last_id(tx):d}"
+        self._insert_revisions(self._select("revision", REVISION_COLUMNS, is_new))
+        current: Rows = tx.execute(f"SELECT id FROM revision WHERE {is_new} AND +retired_at IS NULL").fetchall()
+        for (row_id,) in current:
+            dialogue_windows.add_turn(tx, row_id)
+        if "likeness" in self._copy.parts:
+            self._load_likeness(is_new)
+        if "history" in self._copy.parts:
+            last_seq = query_integer(tx, "SELECT ifnull(max(seq), 0) FROM attribution")
+            self._load_plain_table("attribution", f"seq > {last_seq:d}")
+        return True
+
+    def _insert_revisions(self, rows: Rows) -> None:
+        tx = self._tx
+        last_id = _find_last_id(tx)
+        tx.executemany(_INSERT_REVISION, ((tables.unescape_content(row[0]), *row[1:]) for row in rows))
+        tx.execute(
+            "INSERT OR IGNORE INTO fact (id, tail, project_id) SELECT fact_id, '', project_id FROM revision"
+            " WHERE id > ?",
+            (last_id,),
+        )
+        full_text.add_after(tx, last_id)
+
+    def _store_state(self, row: ChainRow) -> None:
+        tx = self._tx
+        tx.execute(
+            "UPDATE ledger_log SET size = ?1, head = ?2, range = ?3, ts = ?4, clock = ?5, checkpoints = 1,"
+            " sealed_size = ?1, sealed_at = ?4",
+            (row.size, row.head, row.range, row.ts, row.clock),
+        )
+        tx.execute("UPDATE file_state SET attribution_head = ?", (row.attribution_head,))
+        change_versions.mark_changed(tx, [self._copy.project])
+        tx.execute("DELETE FROM pending")
+        self._load_plain_table("pending")
+        if row.links != (self._copy.row or ChainRow()).links:
+            links = msgspec.json.decode(row.links)
+            for table in tables.LINK_TABLES:
+                tx.execute(f"DELETE FROM {table}")
+                if rows := links.get(table):
+                    tx.executemany(f"INSERT INTO {table} VALUES ({', '.join('?' * len(rows[0]))})", rows)
+
+    def _load_likeness(self, condition: str = "true") -> None:
+        self._tx.executemany(
+            "INSERT OR IGNORE INTO likeness (mark, revision_id) SELECT value, ? FROM json_each(?)",
+            self._select("revision", ("id", "minhashes"), condition),
+        )
+
+    def _load_forgotten(self) -> None:
+        self._load_plain_table("forgotten_part")
+
+    def _load_history(self) -> None:
+        self._tx.executemany(_INSERT_ENTRY, self._select("entry", ENTRY_COLUMNS))
+        self._tx.execute(_INSERT_ERASED)
+        self._load_plain_table("attribution")
+
+    def _load_plain_table(self, table: str, condition: str = "true") -> None:
+        columns = tables.PLAIN_TABLES[table]
+        self._tx.executemany(
+            f"INSERT OR IGNORE INTO {table} ({', '.join(columns)}) VALUES ({', '.join('?' * len(columns))})",
+            self._select(table, columns, condition),
+        )
+
+    def _select(self, table: str, columns: Sequence[str], condition: str = "true") -> Rows:
+        query = f"SELECT {', '.join(columns)} FROM cortex.{table} WHERE project = %s AND {condition}"
+        return self._connection.execute(query, (self._copy.project,), binary=True).fetchall()
+
+
+def _find_last_id(tx: Tx) -> int:
+    return query_integer(tx, "SELECT ifnull(max(id), 0) FROM revision")

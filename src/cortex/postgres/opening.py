@@ -1,0 +1,18 @@
+"""Opens the PostgreSQL store. This module can be imported without the extra `postgres`."""
+
+from typing import TYPE_CHECKING
+
+from cortex.errors import Unavailable, advise_extra
+from cortex.settings import Settings
+
+if TYPE_CHECKING:
+    from cortex.postgres.store import PostgresStore
+    from cortex.retrieval.embed.embedder import Embedder
+
+
+def open_store(settings: Settings, embedder: "Embedder | None" = None) -> "PostgresStore":
+    try:
+        from cortex.postgres.store import PostgresStore
+    except ImportError as error:
+        raise Unavailable(f"cannot use PostgreSQL: {error}", advise_extra("postgres")) from None
+    return PostgresStore(settings, embedder)

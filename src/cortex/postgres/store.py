@@ -1,0 +1,211 @@
+"""An open PostgreSQL database, which runs the requests of users' views."""
+
+import asyncio
+import contextvars
+from collections.abc import Awaitable, Callable
+from contextlib import ExitStack, closing
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, Any, TypeVar, cast
+
+from msgspec import Struct, structs
+
+from cortex.app import get_default_actor
+from cortex.base import metrics, tracing
+from cortex.base.request_base import R, Request
+from cortex.base.system import blocking
+from cortex.base.system.thread_pool import ThreadPool
+from cortex.base.user_projects import is_user_project
+from cortex.db.connect import query_value
+from cortex.dispatch.invoke import permit, require_operation, validate
+from cortex.dispatch.local_backend import run_on_database
+from cortex.errors import CortexError, TooLarge
+from cortex.memory.background.embedder_handle import EmbedderHandle
+from cortex.memory.runtime.answer_cache import AnswerCache
+from cortex.memory.runtime.store_pace import StorePace
+from cortex.ops.context import Caller, Context
+from cortex.ops.erasure.retention import ExpireMessages
+from cortex.ops.facts.read import ShowFact
+from cortex.ops.journal import LocalJournal
+from cortex.ops.operation import Operation
+from cortex.ops.permissions import ACTING_KEY
+from cortex.ops.search.recall import Recall
+from cortex.ops.search.search import SearchFacts
+from cortex.ops.users.chains import ExportUserLedger, GetUserCheckpoint, VerifyUser
+from cortex.ops.users.listing import ListUsers
+from cortex.ops.users.requests import NarrowedRequest
+from cortex.postgres import all_users, chains, operations, schema, signing
+from cortex.postgres.connections import POSTGRES_CONNECTIONS_MAX, Connections, translate_errors
+from cortex.postgres.indexing import Indexer
+from cortex.postgres.transactions import UserTransactions
+from cortex.postgres.vectors import StoredVectors, UserSemanticIndex
+from cortex.postgres.working_copy import WorkingCopy
+from cortex.settings import Settings
+from cortex.votes.keys.keyring import Keyring
+
+if TYPE_CHECKING:
+    from cortex.retrieval.embed.embedder import Embedder
+
+# A user whose working copy has reached this size can still be read and erased.
+USER_BYTES_MAX = 1 << 30
+# The journal must not sign checkpoints, because each transaction ends with one.
+_NEVER = 10**12
+
+T = TypeVar("T")
+
+
+class PostgresStore:
+    """The users' memory in the database at `settings.postgres_url`. Threads and event loops may share it."""
+
+    def __init__(self, settings: Settings, embedder: "Embedder | None" = None) -> None:
+        assert settings.postgres_url is not None, "the store needs a URL"
+        self.settings = structs.replace(settings, checkpoint_leaves=_NEVER, checkpoint_seconds=_NEVER)
+        self.caller = Caller(actor=get_default_actor(settings), face="python", project="")
+        self.embedder = EmbedderHandle(settings, embedder)
+        self._store_pace = StorePace()
+        seed = signing.load_seed(settings)
+        with ExitStack() as cleanup:
+            self.connections = cleanup.enter_context(closing(Connections(settings.postgres_url)))
+            with translate_errors(), closing(self.connections.connect()) as connection:
+                info = schema.prepare_schema(connection, signing.compute_public_key(seed))
+            self.vectors = StoredVectors(self.connections, info, self.embedder)
+            self.transactions = UserTransactions(self.connections, info.id, seed)
+            cleanup.callback(self.transactions.copies.close)
+            self.indexer = cleanup.enter_context(closing(Indexer(self.transactions, self.vectors)))
+            # Requests also wait for the embedder and for each other, so there are more threads than connections.
+            self._threads = cleanup.enter_context(ThreadPool(4 * POSTGRES_CONNECTIONS_MAX, "cortex-postgres"))
+            self._cleanup = cleanup.pop_all()
+
+    def close(self) -> None:
+        self._cleanup.close()
+
+    async def call(self, request: Request[R], caller: Caller | None = None, *, decoded: bool = False) -> R:
+        """Check and run a request. A caller whose project is a user's is confined to that user."""
+        operation = require_operation(request)
+        caller = caller or self.caller
+        result = "internal"
+        try:
+            if is_user_project(caller.project):
+                caller = _confine(caller, caller.project)
+            operations.check_supported(operation, is_user_view=caller.grant.is_user_view)
+            permit(caller.grant, operation)
+            with tracing.start_span(operation.name):
+                checked = validate(operation, request, decoded=decoded)
+                if operation.for_user:
+                    caller = _confine(caller, checked.choose_default_project(caller.project))
+                response = await self.run_blocking(partial(self._run, caller, checked))
+            result = "ok"
+            return cast("R", response)
+        except CortexError as error:
+            result = error.kind
+            raise
+        finally:
+            metrics.OPERATIONS.labels(operation.name, caller.face, result).inc()
+
+    async def run_blocking(self, work: Callable[[], Awaitable[T]]) -> T:
+        """Run work that blocks its thread. Once it has started, it finishes even if an async caller is cancelled."""
+        if blocking.is_blocking_call():
+            return await work()
+        return await asyncio.wrap_future(self._threads.submit(contextvars.copy_context().run, _run_in_new_loop, work))
+
+    async def _run(self, caller: Caller, request: Request[Any]) -> Any:
+        match request:
+            case NarrowedRequest():
+                return await self._run(caller, request.to_general())
+            case ListUsers():
+                return all_users.list_users(self.connections, caller.grant.reach, request)
+            case ExpireMessages():
+                return await all_users.expire_messages(
+                    self.connections,
+                    caller.grant.reach,
+                    request,
+                    lambda project, own: self._run(_confine(caller, project), own),
+                )
+            case GetUserCheckpoint():
+                return await chains.read_checkpoint(self.transactions, caller.project)
+            case ExportUserLedger():
+                return await chains.export_chain(self.transactions, caller.project)
+            case VerifyUser():
+                return await chains.verify_chain(self.transactions, caller.project, request.checkpoint)
+        operation = require_operation(request)
+        run = self._read if operation.effect == "read" else self._write
+        return await run(caller, operation, request)
+
+    async def _read(self, caller: Caller, operation: Operation, request: Request[R]) -> R:
+        """Run a read. A search that finds its copy unprepared starts again after the missing steps."""
+        parts = operations.PARTS_BY_OPERATION[operation.name]
+        uses_index = isinstance(request, SearchFacts | Recall | ShowFact)
+        run = partial(self._run_on_copy, caller, operation, request)
+
+        async def run_if_prepared(copy: WorkingCopy) -> R | None:
+            if uses_index and self.indexer.has_work(copy):
+                return None
+            if isinstance(request, SearchFacts) and _lacks_near_duplicates(copy):
+                return None
+            return await run(copy)
+
+        if (response := await self.transactions.read(caller.project, run_if_prepared, parts)) is not None:
+            return response
+        embeds = isinstance(request, SearchFacts | Recall) and bool(request.query) and request.mode != "text"
+        await self.indexer.index_before_read(caller.project, embeds=embeds)
+        return await self.transactions.read(caller.project, run, (*parts, "likeness"))
+
+    async def _write(self, caller: Caller, operation: Operation, request: Request[R]) -> R:
+        async def run(copy: WorkingCopy) -> R:
+            if operation.growing and copy.measure_bytes() >= USER_BYTES_MAX:
+                raise TooLarge(
+                    f"this user's memory has reached {USER_BYTES_MAX >> 20} MiB", "erase some of their old messages"
+                )
+            self.transactions.start_chain(copy, caller.actor)
+            return await self._run_on_copy(caller, operation, request, copy)
+
+        parts = operations.PARTS_BY_OPERATION[operation.name]
+        return await self.transactions.write(caller.project, run, parts, is_slow=operation.slow)
+
+    async def _run_on_copy(self, caller: Caller, operation: Operation, request: Request[R], copy: WorkingCopy) -> R:
+        acting = ACTING_KEY.set(caller.grant.key)
+        try:
+            response = await run_on_database(self._create_context(caller, copy), operation, request)
+        finally:
+            ACTING_KEY.reset(acting)
+        if self.indexer.has_work(copy):
+            self.indexer.schedule(copy.project)
+        return response
+
+    def _create_context(self, caller: Caller, copy: WorkingCopy) -> Context:
+        assert copy.row is not None, "the copy is loaded"
+        key = signing.make_user_key(self.transactions.seed, copy.row.hash_secret)
+        return Context(
+            database=copy,
+            journal=LocalJournal(copy, self.settings, key),
+            settings=self.settings,
+            node_key=key,
+            semantic_index=UserSemanticIndex(self.vectors, copy),
+            answers=AnswerCache(copy, 0, 0),
+            keyring=Keyring(self.settings.home),
+            caller=caller,
+            invoke_request=_invoke_on_copy,
+            store_pace=self._store_pace,
+        )
+
+
+def _confine(caller: Caller, project: str) -> Caller:
+    # No other caller uses the working copy, so an erasure need not pause for them.
+    return replace(caller, project=project, grant=caller.grant.confine_to(project), folder=None, alone=True)
+
+
+def _lacks_near_duplicates(copy: WorkingCopy) -> bool:
+    """Check whether a search needs minhashes that are not loaded. Only hits outside a thread list near duplicates."""
+    return "likeness" not in copy.parts and bool(query_value(copy.tx, "SELECT 1 FROM revision WHERE thread IS NULL"))
+
+
+async def _invoke_on_copy(ctx: Context, request: Request[Struct], *, decoded: bool = False) -> Struct:
+    """Run a request that another operation sends, in the same transaction."""
+    operation = require_operation(request)
+    permit(ctx.caller.grant, operation)
+    return await run_on_database(ctx, operation, validate(operation, request, decoded=decoded))
+
+
+def _run_in_new_loop(work: Callable[[], Awaitable[T]]) -> T:
+    with closing(blocking.BlockingLoop()) as loop:
+        return loop.run(work)

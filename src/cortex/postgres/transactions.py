@@ -1,0 +1,177 @@
+"""Runs work on a user's working copy: a read after checking that the copy is current, a write under the user's lock."""
+
+from collections.abc import Awaitable, Callable, Collection, Iterator
+from contextlib import contextmanager
+from functools import partial
+from typing import TypeAlias, TypeVar
+
+import apsw
+import msgspec
+import psycopg
+
+from cortex.base import times
+from cortex.base.system import forks
+from cortex.errors import Corrupt, CortexError
+from cortex.ledger import chain, checkpoint
+from cortex.ops.journal import OutcomeUnknown
+from cortex.postgres import signing
+from cortex.postgres.connections import Connection, Connections, describe_error, is_lost_connection, translate_errors
+from cortex.postgres.loading import CopyLoader, Part
+from cortex.postgres.saving import Changes, CopySaver, record_changes
+from cortex.postgres.working_copy import USER_WAIT_SECONDS, CopyCache, WorkingCopy
+
+# PostgreSQL takes a user's lock from a host that is silent for this long. A slow operation is an erasure.
+LOCK_HOLD_SECONDS = 20
+SLOW_LOCK_HOLD_SECONDS = 900
+
+T = TypeVar("T")
+Work: TypeAlias = Callable[[WorkingCopy], Awaitable[T]]
+
+_READ_STAMP = "SELECT stamp FROM cortex.chain WHERE project = %s"
+
+
+class UserTransactions:
+    """Access to every user's rows. Its methods block their thread, and may run `work` twice."""
+
+    def __init__(self, connections: Connections, store_id: str, seed: bytes) -> None:
+        self.copies = CopyCache()
+        self.seed = seed
+        self._connections = connections
+        self._store_id = store_id
+
+    def make_signer(self, project: str) -> checkpoint.Signer:
+        return checkpoint.Signer(signing.name_origin(self._store_id, project), self.seed)
+
+    async def read(self, project: str, work: Work[T], parts: Collection[Part] = (), *, reloads: bool = False) -> T:
+        """Run `work` on a copy that has every write committed so far. `reloads` reads all rows again."""
+        return await _run_with_retry(partial(self._read_once, project, work, parts, reloads=reloads))
+
+    async def write(self, project: str, work: Work[T], parts: Collection[Part] = (), *, is_slow: bool = False) -> T:
+        """Run `work`, and commit its changes in one transaction.
+
+        As in SQLite, the commands that precede a CortexError still take effect, since its message may rely on that.
+        """
+        return await _run_with_retry(partial(self._write_once, project, work, parts, is_slow=is_slow))
+
+    def start_chain(self, copy: WorkingCopy, actor: str, at: str | None = None) -> None:
+        """Start the chain of a user who has none. It is saved only if another entry follows."""
+        if chain.find_active_log(copy.tx) is None:
+            signer = self.make_signer(copy.project)
+            chain.start_log(copy.tx, signer.name, signer.vkey, at=at or times.now(), actor=actor)
+
+    async def _read_once(
+        self, project: str, work: Work[T], parts: Collection[Part], *, reloads: bool
+    ) -> T | CortexError:
+        with self._borrow_copy(project) as copy:
+            if reloads:
+                copy.clear()
+            with self._connections.borrow() as connection:
+                if not (_has_parts(copy, parts) and _is_current(copy, connection.execute(_READ_STAMP, (project,)))):
+                    self._update_from_snapshot(connection, copy, parts)
+            return await _capture_error(work(copy))
+
+    async def _write_once(
+        self, project: str, work: Work[T], parts: Collection[Part], *, is_slow: bool
+    ) -> T | CortexError:
+        with self._borrow_copy(project) as copy, self._connections.borrow() as connection:
+            if not _has_parts(copy, parts):  # A large user takes long to load, so do that without the lock.
+                self._update_from_snapshot(connection, copy, parts)
+            if not _is_current(copy, _lock_user(connection, project, is_slow=is_slow)):
+                self._update(connection, copy, parts)
+            signer = self.make_signer(project)
+            check_signature(copy, signer)
+            copy.connection = connection
+            with record_changes(copy.tx) as changes:
+                result = await _capture_error(work(copy))
+            copy.connection = None
+            _commit(connection, copy, changes, signer)
+            return result
+
+    @contextmanager
+    def _borrow_copy(self, project: str) -> Iterator[WorkingCopy]:
+        # A forked child would inherit the locks that SQLite and libpq hold.
+        with forks.GATE.delay_fork(), self.copies.borrow(project) as copy:
+            yield copy
+
+    def _update_from_snapshot(self, connection: Connection, copy: WorkingCopy, parts: Collection[Part]) -> None:
+        connection.execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
+        self._update(connection, copy, parts)
+        connection.commit()
+
+    def _update(self, connection: Connection, copy: WorkingCopy, parts: Collection[Part]) -> None:
+        try:
+            CopyLoader(connection, copy, self.make_signer(copy.project)).update(parts)
+        except (apsw.ConstraintError, apsw.SQLError, msgspec.DecodeError) as error:
+            raise Corrupt(f"the user's rows were edited outside Cortex: {error}", signing.RESTORE_HINT) from None
+
+
+def check_signature(copy: WorkingCopy, signer: checkpoint.Signer) -> None:
+    """Raise Corrupt unless the end of the chain is signed. Otherwise the next write would sign a forged history."""
+    state = chain.find_active_log(copy.tx)
+    if state is None or copy.row is None:
+        return
+    # Ed25519 is deterministic, and signing is faster than verifying.
+    if checkpoint.sign(checkpoint.Checkpoint(state.origin, state.size, state.root), signer) != copy.row.checkpoint:
+        raise Corrupt("the user's chain does not match its signed checkpoint", signing.RESTORE_HINT)
+
+
+async def _run_with_retry(attempt: Callable[[], Awaitable[T | CortexError]]) -> T:
+    with translate_errors():
+        try:
+            result = await attempt()
+        except psycopg.Error as error:
+            if not is_lost_connection(error):
+                raise
+            result = await attempt()
+    if isinstance(result, CortexError):
+        raise result
+    return result
+
+
+async def _capture_error(work: Awaitable[T]) -> T | CortexError:
+    """Return an operation's own error, which leaves the copy intact."""
+    try:
+        return await work
+    except CortexError as error:
+        return error
+
+
+def _has_parts(copy: WorkingCopy, parts: Collection[Part]) -> bool:
+    return copy.row is not None and copy.parts.issuperset(parts)
+
+
+def _is_current(copy: WorkingCopy, stamps: psycopg.Cursor[tuple[object, ...]]) -> bool:
+    (stamp,) = stamps.fetchone() or (0,)
+    return copy.row is not None and copy.row.stamp == stamp
+
+
+def _lock_user(connection: Connection, project: str, *, is_slow: bool) -> psycopg.Cursor[tuple[object, ...]]:
+    """Begin a transaction, lock the user's row or create it, and select its stamp."""
+    hold_seconds = SLOW_LOCK_HOLD_SECONDS if is_slow else LOCK_HOLD_SECONDS
+    connection.execute(
+        "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL citus.propagate_set_commands = 'local';"
+        f" SET LOCAL lock_timeout = '{USER_WAIT_SECONDS}s';"
+        f" SET LOCAL idle_in_transaction_session_timeout = '{hold_seconds}s'"
+    )
+    return connection.execute(
+        "INSERT INTO cortex.chain AS c (project) VALUES (%s) ON CONFLICT (project) DO UPDATE SET stamp = c.stamp"
+        " RETURNING stamp",
+        (project,),
+    )
+
+
+def _commit(connection: Connection, copy: WorkingCopy, changes: Changes, signer: checkpoint.Signer) -> None:
+    state = chain.find_active_log(copy.tx)
+    if state is None or state.size == 1:  # A request that stored nothing must not create the user.
+        copy.clear()
+        return
+    # Even a retry that changed nothing commits. It then waits for a synchronous standby, as the original would have.
+    saver = CopySaver(connection, copy, changes, signer)
+    row = saver.save()
+    try:
+        connection.commit()
+    except psycopg.Error as error:
+        raise OutcomeUnknown(f"PostgreSQL did not confirm the commit: {describe_error(error)}") from None
+    copy.row = row
+    if saver.erased_ids:
+        copy.clear()
