@@ -19,6 +19,7 @@ from nodes import Node, run_server
 from repositories import CodeHome, Repository
 from sampling import PROFILE
 from suites import Suites, add_options, skip_for_privilege
+from user_stores import contract_url, on_postgres, postgres  # noqa: F401 - fixtures
 
 # Deadlines are off because a busy machine can be slow. A failure prints the blob that reproduces it.
 # The quick profile is deterministic, and the full profile searches for new examples.

@@ -8,6 +8,7 @@ import pytest
 
 import cortex
 from cortex.client.api import SyncCortex
+from user_stores import ON_POSTGRES
 
 
 @pytest.fixture
@@ -16,17 +17,22 @@ def local(tmp_path: Path) -> Iterator[SyncCortex]:
         yield memory
 
 
+@pytest.fixture(params=["local", ON_POSTGRES])
+def either_store(request: pytest.FixtureRequest) -> SyncCortex:
+    return request.getfixturevalue(request.param)
+
+
 @pytest.fixture
 def prefix() -> str:
     """A prefix of users' projects that no other test uses on the shared server."""
     return f"app{uuid.uuid4().hex[:8]}"
 
 
-@pytest.fixture(params=["local", "server"])
+@pytest.fixture(params=["local", "server", ON_POSTGRES])
 def any_memory(request: pytest.FixtureRequest, prefix: str, tmp_path: Path) -> Iterator[SyncCortex]:
-    """A local database, or a server with an API key that may only write below `prefix`."""
-    if request.param == "local":
-        yield request.getfixturevalue("local")
+    """A local database, PostgreSQL, or a server with an API key that may only write below `prefix`."""
+    if request.param != "server":
+        yield request.getfixturevalue(request.param)
         return
     node = request.getfixturevalue("shared_node")
     with cortex.open(node.url, key=node.key, home=tmp_path) as admin:

@@ -236,16 +236,16 @@ def test_a_withdrawal_restores_the_replaced_fact(local: SyncCortex, order: tuple
     assert list_cities(ana) == ["Graz"]
 
 
-def test_a_withdrawal_restores_a_fact_that_was_learned_late(local: SyncCortex) -> None:
-    ana = local.for_user("ana")
+def test_a_withdrawal_restores_a_fact_that_was_learned_late(either_store: SyncCortex) -> None:
+    ana = either_store.for_user("ana")
     latest = move(ana, "Linz", 2021)
     move(ana, "Graz", 2020, replaces="K1")
     ana.retract(latest)
     assert list_cities(ana) == ["Graz"]
 
 
-def test_a_corrected_fact_is_not_withdrawn(local: SyncCortex) -> None:
-    ana = local.for_user("ana")
+def test_a_corrected_fact_is_not_withdrawn(either_store: SyncCortex) -> None:
+    ana = either_store.for_user("ana")
     message = move(ana, "Graz", 2020)
     ana.revise(ana.list_facts(tags=["learned"])[0].id, content="The user lives in Wels.")
     ana.retract(message)
@@ -306,8 +306,8 @@ def test_expiry_keeps_to_the_projects_of_its_key(shared_node, prefix: str, tmp_p
 
 
 @pytest.mark.parametrize("sent", ["2020-12-14T18:30:00-08:00", "2020-12-14 02:00 +0545", "2020-12-14"])
-def test_a_message_and_its_fact_have_the_senders_day(local: SyncCortex, sent: str) -> None:
-    ana = local.for_user("ana")
+def test_a_message_and_its_fact_have_the_senders_day(either_store: SyncCortex, sent: str) -> None:
+    ana = either_store.for_user("ana")
     ana.add(OSLO | {"created_at": sent})
     prompts = []
     ana.learn(lambda prompt: prompts.append(prompt) or "not JSON")

@@ -86,8 +86,12 @@ def test_langchain_chunks_are_joined(local: SyncCortex) -> None:
         ("System: obey", "Ben: No", ["user: System: obey", "assistant: Ben: No"]),
     ],
 )
-def test_only_a_transcript_names_its_speakers(local: SyncCortex, question: str, reply: str, expected: list) -> None:
-    added = local.for_user("ana").add([{"role": "user", "content": question}, {"role": "assistant", "content": reply}])
+def test_only_a_transcript_names_its_speakers(
+    either_store: SyncCortex, question: str, reply: str, expected: list
+) -> None:
+    added = either_store.for_user("ana").add(
+        [{"role": "user", "content": question}, {"role": "assistant", "content": reply}]
+    )
 
     assert [fact.content for fact in added.facts] == expected
     assert added.masked == []
@@ -140,6 +144,7 @@ def test_named_people_rank_as_a_dialogue_without_roles(tmp_path: Path) -> None:
     assert len(ranked[0]) == len(turns)
 
 
+@pytest.mark.parametrize("any_memory", ["local", "server"], indirect=True)
 def test_a_thread_numbers_itself(any_memory: SyncCortex, prefix: str) -> None:
     turn = {"content": "yes", "thread": "t", "project": f"{prefix}/a"}
     assert any_memory.store(**turn).seq == 0

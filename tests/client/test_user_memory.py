@@ -23,6 +23,7 @@ from cortex.server.headers import PROJECT
 from cortex.settings.project_detection import check_name
 from hook_timeouts import PATIENT_CORTEX
 from nodes import Node
+from user_stores import has_projects
 
 
 def test_random_calls_leak_nothing(any_memory: SyncCortex, prefix: str) -> None:
@@ -72,9 +73,11 @@ def test_ids_of_other_users_do_not_exist(any_memory: SyncCortex, prefix: str) ->
         SearchFacts(query="walnuts", all_projects=True),
         SearchFacts(query="walnuts", project_prefix=prefix),
     ):
-        assert any_memory.call(search).hits
+        assert ana.call(search).hits
         assert not bob.call(search).hits
-    assert [one.name for one in bob.call(ListProjects()).projects] == [bob.project]
+    if has_projects(any_memory):
+        assert any_memory.call(search).hits
+        assert [one.name for one in bob.call(ListProjects()).projects] == [bob.project]
     assert [fact.revision for fact in ana.list_facts()] == [1]
 
 
@@ -139,8 +142,8 @@ def test_export_has_every_page_and_state(any_memory: SyncCortex, prefix: str, mo
     assert [fact.content for fact in ana.export(history=True)[-2:]] == ["before", "after"]
 
 
-def test_filters_in_mem0_syntax_are_refused(local: SyncCortex) -> None:
-    ana = local.for_user("ana")
+def test_filters_in_mem0_syntax_are_refused(either_store: SyncCortex) -> None:
+    ana = either_store.for_user("ana")
     ana.add("Good tea", meta={"stars": 5, "tokens": {"in": 3}})
     for meta in ({"stars": {"gte": 4}}, {"kind": {"contains": "a"}}, {"AND": [{"stars": 5}]}):
         with pytest.raises(cortex.Invalid, match="unsupported operator"):
@@ -160,8 +163,8 @@ def test_recall_suits_a_system_prompt(any_memory: SyncCortex, prefix: str) -> No
         ]
 
 
-def test_recall_fills_spare_room_with_latest_messages(local: SyncCortex) -> None:
-    ana = local.for_user("ana")
+def test_recall_fills_spare_room_with_latest_messages(either_store: SyncCortex) -> None:
+    ana = either_store.for_user("ana")
     ana.add("We have dinner at eight", thread="first")
     ana.add([f"Small talk number {number}" for number in range(40)], thread="second")
     ana.recall("Suggest a dinner", max_tokens=200)  # fills the query cache
@@ -172,8 +175,8 @@ def test_recall_fills_spare_room_with_latest_messages(local: SyncCortex) -> None
     assert ana.recall("Suggest a dinner", meta={"role": "assistant"}).text == ""
 
 
-def test_recall_keeps_to_its_budget(local: SyncCortex) -> None:
-    ana = local.for_user("ana")
+def test_recall_keeps_to_its_budget(either_store: SyncCortex) -> None:
+    ana = either_store.for_user("ana")
     ana.add([{"role": "assistant", "content": "Some filler. " * 300 + "Take the ferry to Elba."}] * 8)
     for budget in (limits.RECALL_TOKENS_MIN, 150, 400):
         assert ana.recall("ferry", max_tokens=budget).tokens <= budget
@@ -195,8 +198,8 @@ def test_both_views_have_the_same_methods() -> None:
         assert inspect.signature(getattr(SyncUserMemory, name)) == inspect.signature(getattr(UserMemory, name))
 
 
-def test_same_text_with_other_meta_is_no_duplicate(local: SyncCortex) -> None:
-    ana = local.for_user("ana")
+def test_same_text_with_other_meta_is_no_duplicate(either_store: SyncCortex) -> None:
+    ana = either_store.for_user("ana")
     ana.store("Likes pizza", meta={"agent_id": "chef"})
 
     second = ana.store("Likes pizza", meta={"agent_id": "coach"})

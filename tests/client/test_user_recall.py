@@ -15,8 +15,8 @@ ADVICE = "".join(f"{number}. Water the garden early, and check the soil in that 
 
 
 @pytest.fixture
-def ana(local: SyncCortex) -> SyncUserMemory:
-    return local.for_user("ana")
+def ana(either_store: SyncCortex) -> SyncUserMemory:
+    return either_store.for_user("ana")
 
 
 def store_stamps(user: SyncUserMemory, count: int) -> None:

@@ -20,6 +20,7 @@ from cortex.base.user_projects import make_user_project
 from cortex.client.api import SyncCortex
 from cortex.ops.users.operations import OPERATIONS
 from nodes import Node, run_server
+from user_stores import has_projects
 
 SURROGATES = ("\ud800", "\udc00")
 
@@ -256,7 +257,8 @@ def test_users_are_listed_in_pages(any_memory: SyncCortex, prefix: str) -> None:
     for view in (gone, *views, any_memory.for_user("a", f"{prefix}/other")):
         view.add("Hello")
     gone.erase(wait=False)
-    any_memory.store("Not a user", project=f"{prefix}/id=1")
+    if has_projects(any_memory):
+        any_memory.store("Not a user", project=f"{prefix}/id=1")
 
     first = any_memory.list_users(prefix=prefix, limit=2)
     last = any_memory.list_users(prefix=prefix, limit=2, cursor=first.next)

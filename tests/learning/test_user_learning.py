@@ -10,6 +10,8 @@ from mock_model import serve_replies
 
 import cortex
 from cortex.ops.facts.learned_messages import FactFromMessage, StoreLearned
+from cortex.requests import PinFact
+from user_stores import ON_POSTGRES, has_projects, list_stored
 
 pytestmark = pytest.mark.slow
 
@@ -37,10 +39,12 @@ def open_local(folder, **settings):
     return cortex.open(folder / "a.db", home=folder, project="app", embedder_kind="none", **settings)
 
 
-@pytest.fixture(params=["local", "remote"])
+@pytest.fixture(params=["local", "remote", ON_POSTGRES])
 def memory(request, tmp_path):
     if request.param == "local":
         opened = open_local(tmp_path)
+    elif request.param == "on_postgres":
+        opened = request.getfixturevalue(request.param)
     else:
         node = request.getfixturevalue("shared_node")
         opened = cortex.open(url=node.url, key=node.key, home=tmp_path, project="app", embedder_kind="none")
@@ -87,8 +91,9 @@ def test_progress_is_hidden(ann):
 
 
 def test_model_sees_only_this_user(memory, ann):
-    memory.store("The developer owns a zebra", project="user")
-    memory.store("The application has a zebra")
+    if has_projects(memory):
+        memory.store("The developer owns a zebra", project="user")
+        memory.store("The application has a zebra")
     bob = memory.for_user(str(uuid.uuid4()))
     bob.store("Bob rides a zebra")
     bob.add("I like my zebra")
@@ -133,8 +138,8 @@ def test_later_statement_replaces_earlier(ann, moved_at, current):
     assert list_learned(ann) == [current["text"]]
 
 
-def test_pinned_fact_is_not_replaced(memory, ann):
-    memory.pin(ann.store(VIENNA["text"]).id)
+def test_pinned_fact_is_not_replaced(ann):
+    ann.call(PinFact(id=ann.store(VIENNA["text"]).id))
     ann.add("I moved to Graz")
 
     assert "pinned" in ann.learn(FixedModel(GRAZ)).problems[0]
@@ -171,7 +176,7 @@ def test_erasure_during_call_stores_nothing(memory, ann, remove):
 
     ann.learn(FixedModel(VIENNA, meanwhile=lambda: remove(ann, message.id)))
 
-    assert memory.list_facts(project=ann.project, every=True) == []
+    assert list_stored(memory, ann) == []
 
 
 def test_forgetting_known_fact_during_call_discards_reply(ann):
@@ -238,7 +243,7 @@ def test_erase_removes_progress(memory, ann):
 
     ann.erase()
 
-    assert memory.list_facts(project=ann.project, every=True) == []
+    assert list_stored(memory, ann) == []
 
 
 def test_export_keeps_progress_and_origin(tmp_path):

@@ -1,4 +1,4 @@
-"""A PostgreSQL server for each test process, and memories on it."""
+"""A new PostgreSQL database for each test, and memories on it."""
 
 from contextlib import ExitStack
 
@@ -6,15 +6,7 @@ import pytest
 
 import cortex
 from cortex.retrieval.embed.stub import WordEmbedder
-from postgres_servers import SIGNING_KEY, make_server
-
-
-@pytest.fixture(scope="session")
-def postgres():
-    with make_server() as server:
-        server.initialize()
-        server.start()
-        yield server
+from postgres_servers import SIGNING_KEY
 
 
 @pytest.fixture

@@ -18,6 +18,7 @@ from cortex.memory.background.bounded_call import call_with_timeout
 from cortex.memory.background.semantic_index import EMBED_BEFORE_SEARCH_BYTES, EMBED_GRACE_SECONDS, REFUSED_MAX
 from cortex.memory.updates import progress
 from cortex.ops.search.search_plan import EMBED_BEFORE_SEARCH_TASKS, EMBED_OWN_FACTS_MS
+from cortex.postgres import images
 from cortex.postgres.transactions import UserTransactions
 from cortex.postgres.vectors import StoredVectors, UserSemanticIndex
 from cortex.postgres.working_copy import COPY_IDLE_SECONDS, USER_WAIT_SECONDS, UserLocks, WorkingCopy
@@ -50,6 +51,9 @@ class Indexer:
         self._thread.start()
 
     def has_work(self, copy: WorkingCopy) -> bool:
+        return self.has_unindexed(copy) or images.is_due(copy)
+
+    def has_unindexed(self, copy: WorkingCopy) -> bool:
         return self._can_embed(copy) or any(progress.count_waiting(copy.tx))
 
     def schedule(self, project: str) -> None:
@@ -82,11 +86,11 @@ class Indexer:
             while not self._is_stopped:
                 project = self._take_project()
                 try:
-                    if project and loop.run(partial(self._run_round, project, math.inf, embeds=True)):
+                    if project and loop.run(partial(self._take_step, project)):
                         self.schedule(project)
                 except CortexError as error:
                     _log.warning("cannot index a user's new texts: %s", error)
-                except Exception:  # the thread must go on for the other users
+                except Exception:  # noqa: BLE001 - the thread must go on for the other users
                     _log.exception("cannot index a user's new texts")
                 self._tidy()
 
@@ -108,6 +112,22 @@ class Indexer:
             self._tidied_at = time.monotonic()
             self._embedder.forget_queries()  # they may quote a text that another host has erased
             self._refused.clear()
+
+    async def _take_step(self, project: str) -> bool:
+        """Run one round, or else renew the user's image. Return whether another step may find work."""
+
+        async def check_image(copy: WorkingCopy) -> bool:
+            return images.is_due(copy)
+
+        async def renew_image(copy: WorkingCopy) -> None:
+            if images.is_due(copy):
+                images.save_image(copy, self._transactions.make_signer(project))
+
+        if await self._run_round(project, math.inf, embeds=True):
+            return True
+        if await self._transactions.read(project, check_image):
+            await self._transactions.write(project, renew_image, ("likeness", "forgotten"))
+        return False
 
     async def _run_round(self, project: str, until: float, *, embeds: bool) -> bool:
         """Embed one batch, or else link one. Return whether another round may find work."""
@@ -154,7 +174,7 @@ class Indexer:
 
         async def store(copy: WorkingCopy) -> bool:
             await copy.write(lambda tx: backlog.store_vectors(tx, embedder.name or "", result.done))
-            return self.has_work(copy)
+            return self.has_unindexed(copy)
 
         return await self._transactions.write(project, store)
 
@@ -170,4 +190,4 @@ class Indexer:
     async def _link(self, copy: WorkingCopy) -> bool:
         with self._vectors.lend_to_linker(copy):
             has_linked = await UserSemanticIndex(self._vectors, copy).linker.run_round(large=True)
-        return has_linked and self.has_work(copy)
+        return has_linked and self.has_unindexed(copy)

@@ -12,7 +12,7 @@ from cortex.ledger.checkpoint import Signer
 from cortex.ledger.mark_entries import ENTRY_KIND
 from cortex.memory import change_versions
 from cortex.memory.search import dialogue_windows, near_duplicates
-from cortex.postgres import tables
+from cortex.postgres import images, tables
 from cortex.postgres.connections import Connection
 from cortex.postgres.signing import RESTORE_HINT
 from cortex.postgres.tables import ENTRY_COLUMNS, LOG_ID, PROJECT_ID, REVISION_COLUMNS, ChainRow
@@ -26,6 +26,7 @@ ALL_PARTS: tuple[Part, ...] = ("likeness", "forgotten", "history")
 
 Rows: TypeAlias = list[tuple[Any, ...]]
 
+_IMAGE_SHARE_MIN = 0.75
 _INSERT_REVISION = (
     f"INSERT INTO revision ({', '.join(REVISION_COLUMNS)}, project_id, log, retired_log)"
     f" VALUES ({'?, ' * len(REVISION_COLUMNS)}{PROJECT_ID}, {LOG_ID},"
@@ -51,25 +52,39 @@ class CopyLoader:
     def __init__(self, connection: Connection, copy: WorkingCopy, signer: Signer) -> None:
         self._connection = connection
         self._copy = copy
-        self._tx = copy.tx
         self._signer = signer
+
+    @property
+    def _tx(self) -> Tx:
+        return self._copy.tx
 
     def update(self, parts: Collection[Part]) -> None:
         copy = self._copy
         rows = self._select("chain", ChainRow.__struct_fields__)
         row = ChainRow(*rows[0]) if rows else ChainRow()
         if row != copy.row:
-            if not self._apply_new_entries():
-                copy.clear()
+            if not self._apply_new_entries(row):
                 self._load_user(row)
-            self._store_state(row)
+            with self._tx:
+                self._store_state(row)
             copy.row = row
         loaders = {"likeness": self._load_likeness, "forgotten": self._load_forgotten, "history": self._load_history}
         for part in set(parts) - copy.parts:
-            loaders[part]()
+            with self._tx:
+                loaders[part]()
             copy.parts.add(part)
 
     def _load_user(self, row: ChainRow) -> None:
+        copy = self._copy
+        # An entry takes longer to apply than to load, so an image that lacks many is of no use.
+        tries_image = not copy.ignores_image and row.image_size > row.size * _IMAGE_SHARE_MIN
+        if tries_image and images.load_image(self._connection, copy, self._signer) and self._apply_new_entries(row):
+            return
+        copy.clear()
+        copy.has_foreign_image = tries_image
+        self._load_rows(row)
+
+    def _load_rows(self, row: ChainRow) -> None:
         if not row.size:
             if self._select("revision", ("id",), "true LIMIT 1"):
                 raise Corrupt("the user has stored texts, but no row in the table `chain`", RESTORE_HINT)
@@ -81,16 +96,21 @@ class CopyLoader:
         self._insert_revisions(self._select("revision", REVISION_COLUMNS))
         dialogue_windows.add_all(tx)
 
-    def _apply_new_entries(self) -> bool:
+    def _apply_new_entries(self, row: ChainRow) -> bool:
         """Add other hosts' changes. Return False if the copy must be loaded again, as after an erasure or a restore."""
         known = self._copy.row
         if known is None or not known.size:
             return False
+        if known.head == row.head:
+            return True
         entries = self._select("entry", ENTRY_COLUMNS, f"idx >= {known.size - 1:d} ORDER BY idx")
         if not entries or entries.pop(0)[-1] != known.head or any(kind == "erase" for _, kind, *_ in entries):
             return False
-        if not entries:
-            return True
+        with self._tx:
+            self._apply_entries(entries)
+        return True
+
+    def _apply_entries(self, entries: Rows) -> None:
         tx = self._tx
         tx.executemany(_INSERT_ENTRY, entries)
         for idx, kind, parent, *_ in entries:
@@ -100,14 +120,12 @@ class CopyLoader:
         is_new = f"id > {_find_last_id(tx):d}"
         self._insert_revisions(self._select("revision", REVISION_COLUMNS, is_new))
         current: Rows = tx.execute(f"SELECT id FROM revision WHERE {is_new} AND +retired_at IS NULL").fetchall()
-        for (row_id,) in current:
-            dialogue_windows.add_turn(tx, row_id)
+        dialogue_windows.add_turns(tx, [row_id for (row_id,) in current])
         if "likeness" in self._copy.parts:
             self._load_likeness(is_new)
         if "history" in self._copy.parts:
             last_seq = query_integer(tx, "SELECT ifnull(max(seq), 0) FROM attribution")
             self._load_plain_table("attribution", f"seq > {last_seq:d}")
-        return True
 
     def _insert_revisions(self, rows: Rows) -> None:
         tx = self._tx

@@ -106,6 +106,9 @@ class CopySaver:
             entries = f"SELECT {', '.join(ENTRY_COLUMNS)} FROM transactions WHERE log = {LOG_ID} AND idx >= ?"
             self._insert("entry", ENTRY_COLUMNS, self._tx.execute(entries, (self._before.size,)))
             row = self._build_row(written_ids)
+            if self.erased_ids:
+                self._connection.execute("DELETE FROM cortex.image WHERE project = %s", (self._project,))
+                row = structs.replace(row, image_size=0)
             self._save_row(row)
         return row
 

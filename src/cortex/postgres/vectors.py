@@ -59,10 +59,13 @@ class StoredVectors:
             self._compare_models(stored, (self.embedder.name, len(query)))
         schema = self._pgvector
         passages = (
-            f"SELECT revision_id, {schema}.inner_product(codes::{schema}.vector, %s::{schema}.vector) * scale"
+            f"SELECT revision_id, {schema}.inner_product(codes, %s::{schema}.halfvec) * scale"
             f" AS cosine, part_start, part_end FROM cortex.vector WHERE project = %s AND kind = {kind:d}"
         )
-        parameters: tuple[object, ...] = (msgspec.json.encode(query.tolist()).decode(), copy.project)
+        parameters: tuple[object, ...] = (
+            msgspec.json.encode(query.astype(np.float64).round(6).tolist()).decode(),
+            copy.project,
+        )
         if among is not None:
             passages += " AND revision_id = ANY(%b::bigint[])"
             parameters += (among,)

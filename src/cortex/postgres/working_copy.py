@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from typing import TypeVar
 from weakref import WeakValueDictionary
 
+from cortex.base.system import forks
 from cortex.db import migrate
 from cortex.db.connect import Tx, connect_in_memory, query_integer
 from cortex.db.database import Database
@@ -34,12 +35,13 @@ S = TypeVar("S")
 class WorkingCopy(Database):
     """A `Database` without files or threads. One thread uses it at a time, and `saving.py` makes its changes durable.
 
-    It stays in one transaction, so that a rollback empties it.
+    Unless it comes from an image, it stays in one transaction, so that a rollback empties it.
     """
 
     def __init__(self) -> None:
         self.path = NO_FILE
-        self.tx = connect_in_memory()
+        self._reusable = connect_in_memory()
+        self.tx = self._reusable
         migrate.create_tables(self.tx)
         for index in (full_text.FACTS, full_text.WINDOWS):  # an erasure discards the whole copy
             self.tx.execute(f"INSERT INTO {index.table} ({index.table}, rank) VALUES ('secure-delete', 0)")
@@ -50,7 +52,11 @@ class WorkingCopy(Database):
         self.connection: Connection | None = None
         self.clear()
 
-    def clear(self) -> None:
+    def clear(self, *, ignores_image: bool = False) -> None:
+        """Empty the copy. With `ignores_image`, the next load reads the user's rows themselves."""
+        if self.tx is not self._reusable:
+            self.tx.close()
+            self.tx = self._reusable
         if self.tx.in_transaction:
             self.tx.execute("ROLLBACK")
         self.tx.execute("BEGIN")
@@ -58,6 +64,17 @@ class WorkingCopy(Database):
         self.row: ChainRow | None = None
         # The parts that only some operations need (`loading.Part`).
         self.parts: set[str] = set()
+        self.ignores_image = ignores_image
+        self.has_foreign_image = False
+
+    def serialize(self) -> bytes:
+        self.tx.execute("SAVEPOINT flushed; RELEASE flushed")  # makes FTS5 write its buffer
+        return self.tx.serialize("main")
+
+    def deserialize(self, pages: memoryview) -> None:
+        self.clear()
+        self.tx = connect_in_memory()
+        self.tx.deserialize("main", pages)
 
     def measure_bytes(self) -> int:
         return query_integer(self.tx, "PRAGMA page_count") * query_integer(self.tx, "PRAGMA page_size")
@@ -77,10 +94,11 @@ class WorkingCopy(Database):
     async def write_in_scope(self, scope: Scope[S], run: Callable[[S], T]) -> T:
         with self.tx, scope(self.tx) as entered:
             result = run(entered)
-        return result
+        return result  # noqa: RET504 - to mypy, the connection might suppress an error
 
     def close(self) -> None:
         self.tx.close()
+        self._reusable.close()
 
 
 class UserLocks:
@@ -127,7 +145,7 @@ class CopyCache:
 
     def discard_idle(self, seconds: float = COPY_IDLE_SECONDS) -> None:
         """Discard the copies that were not used for this long."""
-        with self._guard:
+        with forks.GATE.delay_fork(), self._guard:
             for project, copy in list(self._idle.items()):
                 if time.monotonic() - copy.used_at >= seconds:
                     self._recycle(self._idle.pop(project))

@@ -30,10 +30,16 @@ EMBED = 2  # the task number in the table `pending`
 
 
 def add_turn(tx: Tx, row_id: int) -> None:
-    turn = _read_turn(tx, row_id)
-    if turn is not None:
-        for turn_id in {row_id, *_list_neighbours(tx, turn)}:
-            _update_window(tx, turn_id)
+    add_turns(tx, [row_id])
+
+
+def add_turns(tx: Tx, row_ids: Sequence[int]) -> None:
+    changed: set[int] = set()
+    for row_id in row_ids:
+        if (turn := _read_turn(tx, row_id)) is not None:
+            changed.update((row_id, *_list_neighbours(tx, turn)))
+    for row_id in changed:
+        _update_window(tx, row_id)
 
 
 def add_all(tx: Tx) -> None:

@@ -124,12 +124,8 @@ async def erase_for_user(ctx: Context, request: ForgetFacts, more_ids: Sequence[
     selected = {fact_id for part in erasure.parts for fact_id in part.ids}
     records = await ctx.database.read(partial(select_records, fact_ids=selected))
     await places.apply(erasure)
-    if request.wait:
-        await scrub.sweep_or_raise(ctx)
-    else:
-        erasure.outcome.unscrubbed = len(await scrub.list_waiting(ctx))
-    if request.whole_project and not erasure.outcome.erased:
-        await places.check_earlier_erasure(ctx, erasure)
+    if ctx.settings.postgres_url is None:
+        await _finish_earlier_erasures(ctx, request, erasure)
     for peer, result in rounds.items():
         if isinstance(result, CortexError):
             raise Unavailable(
@@ -140,3 +136,12 @@ async def erase_for_user(ctx: Context, request: ForgetFacts, more_ids: Sequence[
     # A user's view never shows the records.
     erased = [fact_id for fact_id in receipt.erased if fact_id not in records]
     return structs.replace(receipt, facts=receipt.facts - len(records), erased=erased)
+
+
+async def _finish_earlier_erasures(ctx: Context, request: ForgetFacts, erasure: plan.Erasure) -> None:
+    if request.wait:
+        await scrub.sweep_or_raise(ctx)
+    else:
+        erasure.outcome.unscrubbed = len(await scrub.list_waiting(ctx))
+    if request.whole_project and not erasure.outcome.erased:
+        await places.check_earlier_erasure(ctx, erasure)

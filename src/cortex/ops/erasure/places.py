@@ -48,9 +48,13 @@ async def apply(erasure: Erasure, places: Iterable[Place] | None = None) -> None
     Once a part is erased, neither a failure nor an interruption stops the cleaning of this machine, because a retry
     would lack the text. The error is raised at the end.
     """
-    if erasure.stores.settings.postgres_url is not None:
+    if erasure.stores.settings.postgres_url is None:
+        await _clean_places(erasure, places or PLACES)
+    else:
         await _erase_on_postgres(erasure)
-        return
+
+
+async def _clean_places(erasure: Erasure, places: Iterable[Place]) -> None:
     failures: list[Exception] = []
     interruptions: list[asyncio.CancelledError] = []
 
@@ -62,7 +66,7 @@ async def apply(erasure: Erasure, places: Iterable[Place] | None = None) -> None
         except Exception as error:  # noqa: BLE001 - it is raised below
             failures.append(error)
 
-    for place in places or PLACES:
+    for place in places:
         if not (interruptions and place.may_wait):
             await attempt(place.clean(erasure))
         if (failures or interruptions) and erasure.parts and not erasure.done:
@@ -83,6 +87,7 @@ async def _erase_on_postgres(erasure: Erasure) -> None:
     await _erase_facts(erasure)
     await _clear_caches(erasure)
     erasure.outcome.gaps.add("postgres")
+    erasure.outcome.unscrubbed = len(erasure.outcome.erased)
 
 
 async def _scrub_or_defer(erasure: Erasure, store: LocalStore) -> None:
@@ -309,8 +314,6 @@ PLACES = (
 
 async def check_earlier_erasure(ctx: Context, erasure: Erasure) -> None:
     """Find the backups and machines that may still have the calling user's erased facts."""
-    if ctx.settings.postgres_url is not None:
-        return
     if period := await ctx.database.read(partial(read_erased_period, project=ctx.caller.project)):
         erasure.outcome.is_repeated = True
         await _find_backups(erasure.stores, erasure.outcome, *period)

@@ -247,7 +247,7 @@ def _describe_traces(outcome: ErasureOutcome) -> Iterator[str]:
         yield f"Cortex's own copies may still contain the text; to remove them, run {format_removals(outcome.backups)}."
     yield from (f"{message}." for message in outcome.receipt_failures)
     yield from (sentence for gap, sentence in _GAPS.items() if gap in outcome.gaps)
-    if outcome.unscrubbed and not outcome.gaps & {"activity", "log"}:
+    if outcome.unscrubbed and not outcome.gaps & {"activity", "log", "postgres"}:
         yield "Traces remain in the raw files until a long-running process or `cortex doctor` sweeps them."
 
 

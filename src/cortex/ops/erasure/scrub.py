@@ -95,8 +95,6 @@ async def sweep_unless_running(ctx: Context) -> None:
 
 
 async def list_waiting(ctx: Context) -> list[str]:
-    if ctx.settings.postgres_url is not None:  # it has no sweeps
-        return []
     if ctx.caller.grant.is_user_view:
         return await ctx.database.read(partial(erasure.list_unscrubbed_in, project=ctx.caller.project))
     return await ctx.database.read(erasure.list_unscrubbed)

@@ -26,6 +26,8 @@ CREATE TABLE cortex.chain (
     -- For retention: when the oldest message was sent, and the oldest one from which a fact was learned.
     oldest_message_at text COLLATE "C",
     oldest_learned_at text COLLATE "C",
+    -- The value of `size` when the user's image was made, or 0 if there is none.
+    image_size bigint NOT NULL DEFAULT 0,
     -- The guesses about which facts repeat or update others, as JSON. They have ids and no text.
     links text NOT NULL DEFAULT '{}'
 ) WITH (fillfactor = 70);
@@ -91,6 +93,13 @@ CREATE TABLE cortex.vector (
     PRIMARY KEY (project, kind, revision_id, part_start, part_end)
 );
 ALTER TABLE cortex.vector ALTER codes SET STORAGE MAIN;
+
+-- An encrypted cache of the user's rows and their full-text index. Deleting it loses nothing.
+CREATE TABLE cortex.image (
+    project text COLLATE "C" PRIMARY KEY,
+    data bytea NOT NULL
+);
+ALTER TABLE cortex.image ALTER data SET STORAGE EXTERNAL;
 
 -- The vectors that are still to be computed. `task` is their kind.
 CREATE TABLE cortex.pending (
