@@ -5,16 +5,19 @@ import shutil
 import socket
 import subprocess
 import tempfile
+import time
 import uuid
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from urllib.parse import urlsplit
 
 from suites import needs
 
 INSTALLATION = Path(__file__).resolve().parents[1] / ".venv" / "postgres"
 PASSWORD = "tr0ub4dor-pg"
 SIGNING_KEY = "a-signing-key-that-only-tests-use"
+WAIT_SECONDS = 120
 
 needs_postgres = needs("PostgreSQL", (INSTALLATION / "ready").exists())
 
@@ -31,6 +34,19 @@ def run_sql(url: str, query: str, *parameters: object) -> list[tuple]:
     with psycopg.connect(url, autocommit=True) as connection:
         cursor = connection.execute(query, parameters or None)
         return cursor.fetchall() if cursor.description else []
+
+
+def wait_until(condition: Callable[[], object]) -> None:
+    deadline = time.monotonic() + WAIT_SECONDS
+    while not condition():
+        assert time.monotonic() < deadline, "the awaited event did not happen"
+        time.sleep(0.05)
+
+
+def wait_for_sessions(url: str, condition: str, count: int = 1) -> None:
+    """Wait until at least `count` sessions in the database meet a condition on `pg_stat_activity`."""
+    query = f"SELECT pid FROM pg_stat_activity WHERE datname = current_database() AND {condition}"
+    wait_until(lambda: len(run_sql(url, query)) >= count)
 
 
 class PostgresServer:
@@ -64,9 +80,18 @@ class PostgresServer:
         options = f"-h 127.0.0.1 -p {self.port} -k '' -c fsync=off"
         self.run("pg_ctl", "start", "-D", self.data, "-o", options, "-l", self.folder / "log")
 
-    def stop(self) -> None:
+    def start_as_standby(self, primary: "PostgresServer") -> None:
+        """Copy `primary`, and make its commits wait for this server."""
+        url = primary.make_url()
+        self.run("pg_basebackup", "-d", url, "-D", self.data, "--write-recovery-conf", "--checkpoint=fast", "--no-sync")
+        self.start()
+        run_sql(url, "ALTER SYSTEM SET synchronous_standby_names = '*'")
+        run_sql(url, "SELECT pg_reload_conf()")
+        wait_until(lambda: run_sql(url, "SELECT pid FROM pg_stat_replication WHERE sync_state = 'sync'"))
+
+    def stop(self, mode: str = "immediate") -> None:
         if (self.data / "postmaster.pid").exists():
-            self.run("pg_ctl", "stop", "-D", self.data, "-m", "immediate")
+            self.run("pg_ctl", "stop", "-D", self.data, "-m", mode)
 
     def make_url(self, database: str = "postgres", user: str = "postgres") -> str:
         return f"postgresql://{user}:{PASSWORD}@127.0.0.1:{self.port}/{database}"
@@ -91,3 +116,31 @@ def make_server() -> Iterator[PostgresServer]:
             yield server
         finally:
             server.stop()
+
+
+@contextmanager
+def run_pgbouncer(url: str, folder: Path) -> Iterator[str]:
+    """Yield the URL of a pooler in transaction mode, which resets a connection after each transaction."""
+    target = urlsplit(url)
+    port = find_free_port()
+    (folder / "users").write_text(f'"{target.username}" "{target.password}"\n')
+    (folder / "pgbouncer.ini").write_text(
+        f"[databases]\n* = host=127.0.0.1 port={target.port}\n"
+        f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\n"
+        "auth_type = scram-sha-256\nauth_file = users\n"
+        "pool_mode = transaction\ndefault_pool_size = 2\nserver_round_robin = 1\nserver_reset_query_always = 1\n"
+    )
+    folder.chmod(0o755)
+    options = ["--user=nobody"] if os.geteuid() == 0 else []
+    with subprocess.Popen(["pgbouncer", *options, "pgbouncer.ini"], cwd=folder) as pooler:
+
+        def is_listening() -> bool:
+            assert pooler.poll() is None, "PgBouncer has exited"
+            with socket.socket() as probe:
+                return probe.connect_ex(("127.0.0.1", port)) == 0
+
+        try:
+            wait_until(is_listening)
+            yield url.replace(f":{target.port}/", f":{port}/")
+        finally:
+            pooler.kill()

@@ -4,22 +4,27 @@ Nothing here keeps state in a server session, so a pooler may run each transacti
 """
 
 import re
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Any, TypeAlias
+from typing import Any, Self, TypeAlias
 
 import psycopg
 from psycopg import errors
 from psycopg.conninfo import conninfo_to_dict
 from psycopg_pool import ConnectionPool, PoolClosed, PoolTimeout
 
+from cortex.base.system import forks
 from cortex.errors import CortexError, Forbidden, Invalid, Unauthenticated, Unavailable
 
 POSTGRES_CONNECTIONS_MAX = 8
 CONNECT_SECONDS = 5
 # The pool doubles its pause between attempts. Starting over after this time lets it notice a failover soon.
-_RECONNECT_SECONDS = 2
+_RECONNECT_SECONDS = 1
 _RETRY_AFTER_MS = 1_000
+_TRANSACTION_TIMEOUT_VERSION = 170_000
+# The SQLSTATEs of a failed connection, a shutdown, and the two time limits of a transaction.
+_DISCONNECTION_CODES = ("08", "57P", "25P03", "25P04")
 
 # The URL can override each of these.
 _DEFAULTS = {
@@ -31,9 +36,19 @@ _DEFAULTS = {
     "tcp_user_timeout": 30_000,
 }
 # libpq would take a part of a password with `@` or `/` for the host or the database, and quote it in its errors.
-_UNAMBIGUOUS_ADDRESS = re.compile(r"([^@/?]*@)?[^@]*")
+# The same holds for a parameter that precedes the `?`.
+_UNAMBIGUOUS_ADDRESS = re.compile(r"([^@/?]*@)?[^@?=]*(\?[^@]*)?")
 
 Connection: TypeAlias = psycopg.Connection[tuple[Any, ...]]
+
+
+class _PooledConnection(Connection):
+    """A connection that the pool's thread opens. A child that was forked meanwhile would inherit OpenSSL's locks."""
+
+    @classmethod
+    def connect(cls, *arguments: Any, **options: Any) -> Self:
+        with forks.GATE.delay_fork():
+            return super().connect(*arguments, **options)
 
 
 class Connections:
@@ -43,10 +58,10 @@ class Connections:
         self._options: dict[str, Any] = _DEFAULTS | _parse_url(url) | {"client_encoding": "UTF8"}
         self._options |= {"autocommit": True, "prepare_threshold": None}
         self._pool: ConnectionPool[Connection] = ConnectionPool(
+            connection_class=_PooledConnection,
             kwargs=self._options,
             min_size=0,
             max_size=POSTGRES_CONNECTIONS_MAX,
-            timeout=CONNECT_SECONDS,
             reconnect_timeout=_RECONNECT_SECONDS,
             num_workers=1,
             name="cortex",
@@ -59,11 +74,13 @@ class Connections:
             return psycopg.connect(**self._options)
         except psycopg.Error as error:
             raise _explain_refusal(error) from None
+        except UnicodeError:
+            raise Invalid("invalid PostgreSQL URL", "check its host name") from None
 
     @contextmanager
     def borrow(self) -> Iterator[Connection]:
         """Lend a connection. A transaction that is still open at the end is rolled back."""
-        connection = self._pool.getconn()
+        connection = self._wait_for_connection()
         try:
             yield connection
         except psycopg.Error as error:
@@ -88,18 +105,41 @@ class Connections:
     def close(self) -> None:
         self._pool.close()
 
+    def _wait_for_connection(self) -> Connection:
+        deadline = time.monotonic() + CONNECT_SECONDS
+        while True:  # A pool that has given up starts over only for a new request.
+            try:
+                return self._pool.getconn(_RECONNECT_SECONDS)
+            except PoolTimeout:
+                if time.monotonic() >= deadline:
+                    raise
+
     def _fetch_once(self, query: str, parameters: tuple[Any, ...]) -> list[tuple[Any, ...]]:
-        with self.borrow() as connection:
+        with forks.GATE.delay_fork(), self.borrow() as connection:
             return connection.execute(query, parameters).fetchall()
 
 
+def begin_locking(connection: Connection, wait_seconds: int, hold_seconds: int) -> None:
+    """Begin a transaction that the server ends if this host freezes, so that other hosts get its locks."""
+    limits = {"lock_timeout": wait_seconds, "idle_in_transaction_session_timeout": hold_seconds}
+    # A session does not count as idle while the host has a large result to read, or is in the middle of a pipeline.
+    limits["tcp_user_timeout"] = hold_seconds
+    if connection.info.server_version >= _TRANSACTION_TIMEOUT_VERSION:
+        limits["transaction_timeout"] = wait_seconds + hold_seconds
+    # A stricter isolation level would hide the work of the host that held a lock before.
+    connection.execute(
+        "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL citus.propagate_set_commands = 'local'"
+        + "".join(f"; SET LOCAL {name} = '{seconds}s'" for name, seconds in limits.items())
+    )
+
+
 def is_lost_connection(error: psycopg.Error) -> bool:
-    """Check whether the server has gone away or has become a standby."""
+    """Check whether the server has gone away, has ended the session or has become a standby."""
     if isinstance(error, PoolTimeout | PoolClosed):
         return False
     if error.sqlstate is None:
         return isinstance(error, psycopg.OperationalError)
-    return error.sqlstate.startswith(("08", "57P")) or isinstance(error, errors.ReadOnlySqlTransaction)
+    return error.sqlstate.startswith(_DISCONNECTION_CODES) or isinstance(error, errors.ReadOnlySqlTransaction)
 
 
 @contextmanager
@@ -128,7 +168,10 @@ def _translate(error: psycopg.Error) -> CortexError:
         return make_busy_error()
     reason = describe_error(error)
     if isinstance(error, errors.InsufficientPrivilege):
-        return Forbidden(f"PostgreSQL refused access: {reason}", "make this role the owner of a schema named `cortex`")
+        return Forbidden(
+            f"PostgreSQL refused access: {reason}",
+            "make this role the owner of a schema named `cortex`, and grant it USAGE on pgvector's schema",
+        )
     if is_lost_connection(error):
         return Unavailable(f"lost the connection to PostgreSQL: {reason}", "try again", _RETRY_AFTER_MS)
     return Unavailable(f"PostgreSQL failed: {reason}", "see the server's log")
@@ -139,10 +182,12 @@ def make_busy_error() -> Unavailable:
 
 
 def _explain_refusal(error: psycopg.Error) -> CortexError:
+    # libpq reports no error code for a failed connection. The message has a line for each host of the URL.
+    if refusal := re.search(r"(\w+ authentication failed|no password supplied).*", str(error)):
+        return Unauthenticated(
+            f"cannot sign in to PostgreSQL: {refusal[0]}", "check the user and the password in the URL"
+        )
     reason = describe_error(error).removeprefix("connection failed: ")
-    # libpq reports no error code for a failed connection.
-    if "authentication failed" in reason or "no password supplied" in reason:
-        return Unauthenticated(f"cannot sign in to PostgreSQL: {reason}", "check the user and the password in the URL")
     return Unavailable(f"cannot connect to PostgreSQL: {reason}", "check the URL, and that the server is running")
 
 
@@ -160,12 +205,12 @@ def _parse_url(url: str) -> dict[str, Any]:
         options = conninfo_to_dict(f"postgresql://{address}")
     except (psycopg.Error, UnicodeError):
         options = None
-    if options is not None and _UNAMBIGUOUS_ADDRESS.fullmatch(address):
+    if options is not None and "\0" not in address and _UNAMBIGUOUS_ADDRESS.fullmatch(address):
         ports = str(options.get("port", ""))
         if re.fullmatch(r"[0-9,]*", ports):
             return options
     raise Invalid(
         "invalid PostgreSQL URL",
         "use postgresql://USER:PASSWORD@HOST:PORT/DATABASE with only libpq's parameters,"
-        " and percent-encode any `@`, `/`, `?`, `%` or space in a name or the password",
+        " and percent-encode any `@`, `/`, `?`, `%`, `=` or space in a name or the password",
     )

@@ -8,10 +8,13 @@ import psycopg
 
 from cortex.db.migrate import Migration, load_migrations
 from cortex.errors import Conflict, Corrupt, Invalid, Unavailable
-from cortex.postgres.connections import Connection, describe_error
+from cortex.postgres.connections import Connection, begin_locking, describe_error
 
 # The first version with the type `halfvec`.
 PGVECTOR_VERSION_MIN = (0, 7)
+# A starting host waits this long for the others, and loses its turn if it is silent for the shorter time.
+SETUP_WAIT_SECONDS = 600
+SETUP_HOLD_SECONDS = 20
 _MIGRATIONS = Path(__file__).with_name("migrations")
 _MIGRATION_LOCK = int.from_bytes(b"cortex")
 _EXTENSION = "SELECT extnamespace::regnamespace::text, extversion FROM pg_extension WHERE extname = %s"
@@ -34,9 +37,11 @@ def prepare_schema(connection: Connection, public_key: bytes) -> StoreInfo:
     """Bring the schema up to date. Any number of hosts may call this at once."""
     if (encoding := connection.execute("SHOW server_encoding").fetchall()[0][0]) != "UTF8":
         raise Invalid(f"the database has the encoding {encoding}", "create it with `ENCODING 'UTF8'`")
-    # A stricter default would hide the work of the host that held the lock before.
-    connection.execute("BEGIN ISOLATION LEVEL READ COMMITTED")
-    connection.execute("SELECT pg_advisory_xact_lock(%s)", (_MIGRATION_LOCK,))
+    begin_locking(connection, SETUP_WAIT_SECONDS, SETUP_HOLD_SECONDS)
+    try:
+        connection.execute("SELECT pg_advisory_xact_lock(%s)", (_MIGRATION_LOCK,))
+    except psycopg.errors.LockNotAvailable:
+        raise Unavailable("another host is still migrating the database", "try again when it has finished") from None
     pgvector = _require_pgvector(connection)
     for migration in _list_pending(connection):
         connection.execute(migration.sql.replace("@pgvector@", pgvector))

@@ -15,7 +15,14 @@ from cortex.errors import Corrupt, CortexError
 from cortex.ledger import chain, checkpoint
 from cortex.ops.journal import OutcomeUnknown
 from cortex.postgres import signing
-from cortex.postgres.connections import Connection, Connections, describe_error, is_lost_connection, translate_errors
+from cortex.postgres.connections import (
+    Connection,
+    Connections,
+    begin_locking,
+    describe_error,
+    is_lost_connection,
+    translate_errors,
+)
 from cortex.postgres.loading import CopyLoader, Part
 from cortex.postgres.saving import Changes, CopySaver, record_changes
 from cortex.postgres.working_copy import USER_WAIT_SECONDS, CopyCache, WorkingCopy
@@ -64,7 +71,7 @@ class UserTransactions:
     ) -> T | CortexError:
         with self._borrow_copy(project) as copy:
             if reloads:
-                copy.clear()
+                copy.clear(ignores_image=True)
             with self._connections.borrow() as connection:
                 if not (_has_parts(copy, parts) and _is_current(copy, connection.execute(_READ_STAMP, (project,)))):
                     self._update_from_snapshot(connection, copy, parts)
@@ -147,12 +154,7 @@ def _is_current(copy: WorkingCopy, stamps: psycopg.Cursor[tuple[object, ...]]) -
 
 def _lock_user(connection: Connection, project: str, *, is_slow: bool) -> psycopg.Cursor[tuple[object, ...]]:
     """Begin a transaction, lock the user's row or create it, and select its stamp."""
-    hold_seconds = SLOW_LOCK_HOLD_SECONDS if is_slow else LOCK_HOLD_SECONDS
-    connection.execute(
-        "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL citus.propagate_set_commands = 'local';"
-        f" SET LOCAL lock_timeout = '{USER_WAIT_SECONDS}s';"
-        f" SET LOCAL idle_in_transaction_session_timeout = '{hold_seconds}s'"
-    )
+    begin_locking(connection, USER_WAIT_SECONDS, SLOW_LOCK_HOLD_SECONDS if is_slow else LOCK_HOLD_SECONDS)
     return connection.execute(
         "INSERT INTO cortex.chain AS c (project) VALUES (%s) ON CONFLICT (project) DO UPDATE SET stamp = c.stamp"
         " RETURNING stamp",
