@@ -51,7 +51,7 @@ RUN --mount=type=cache,target=/models \
     && chmod -R a+rX /package
 
 FROM libraries AS extras
-ARG EXTRAS="cluster otel redis s3 timestamps"
+ARG EXTRAS="cluster otel postgres redis s3 timestamps"
 COPY pyproject.toml ./
 RUN python3 -c 'import sys, tomllib; extras = tomllib.load(open("pyproject.toml", "rb"))["project"]["optional-dependencies"]; \
         sys.stderr.writelines(f"WARNING: this version has no extra {name}\n" for name in sys.argv[1:] if name not in extras); \

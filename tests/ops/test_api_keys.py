@@ -49,10 +49,11 @@ def test_key_grants_its_configured_permissions(memory: Memory) -> None:
     plain = memory.call(CreateKey(name="reader"))
 
     assert (
-        Permissions("write", ProjectAccess(("billing*",)), "bot", limited.id) == admit_key(memory, limited.secret).grant
+        Permissions("write", ProjectAccess(("billing*",)), "bot", limited.id, key_name="ci")
+        == admit_key(memory, limited.secret).grant
     )
     assert (
-        Permissions("read", EVERYWHERE, None, plain.id, taken=frozenset({"bot"}))
+        Permissions("read", EVERYWHERE, None, plain.id, taken=frozenset({"bot"}), key_name="reader")
         == admit_key(memory, plain.secret).grant
     )
 

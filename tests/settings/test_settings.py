@@ -298,7 +298,7 @@ def test_settings_can_be_set_in_the_config_file(person: Path, repo: Path) -> Non
     loaded = load(person, repo)
 
     home = person / ".cortex"
-    paths_and_names = (home, home / "a.db", "owner/repo", "ana@desk", Path("/keys/node"))
+    paths_and_names = (home, home / "a.db", "owner/repo", "ana@desk", Path("/keys/node"), None)
     embedder = ("http", "multilingual", home / "models", "http://127.0.0.1:80/v1", "a model", "sk-1", 888)
     witnesses = (f"file:{home / 'seen'}", "git:/repo", "https://w.example w.example+01234567+AAAA")
     watch = ("http://127.0.0.1:81/tsr", person / "roots.pem", 0, 7, "https://127.0.0.1/hook?key=a")
@@ -321,6 +321,7 @@ def test_settings_can_be_set_in_the_config_file(person: Path, repo: Path) -> Non
     assert msgspec.structs.astuple(loaded.settings)[: len(SETTINGS)] == expected
     assert {name for name, origin in loaded.origins.items() if origin == "default"} == {
         "home",
+        "signing_key",
         "admin_passphrase",
         "backup_passphrase",
         "cluster_token",

@@ -1,5 +1,6 @@
 """Exit codes and error output."""
 
+import re
 from dataclasses import dataclass
 
 import click
@@ -73,6 +74,7 @@ def describe_error(error: CortexError) -> ErrorText:
 
 def describe_usage_error(error: click.ClickException) -> ErrorText:
     message = error.format_message().replace(MARK, "").strip().rstrip(".")
+    message = re.sub(r"://\S*@", "://…@", message)  # click quotes a misplaced URL with its password
     context = error.ctx if isinstance(error, click.UsageError) else None
     hints: list[str] = []
     if isinstance(error, click.NoSuchOption):

@@ -17,6 +17,7 @@ def load(
     *,
     file: bool = False,
     is_installed: bool = False,
+    accepts_postgres: bool = False,
 ) -> settings.Loaded:
     """Load the settings and print any warnings to standard error.
 
@@ -29,7 +30,7 @@ def load(
     flags = {**global_options.flags, **{name: value for name, (_, value) in options.items()}}
     origins = {name: f"flag {option}" for name, (option, _) in options.items()}
     try:
-        loaded = settings.resolve(flags=flags, written=origins)
+        loaded = settings.resolve(flags=flags, written=origins, accepts_postgres=accepts_postgres)
     except Forbidden as error:  # The repository's config names a project that needs the user's consent.
         question = f"{terminal.one_line(error.message)}.\nLet this repository read and write that project?"
         if global_options.json or not (terminal.is_interactive() and terminal.confirm(question)):

@@ -44,6 +44,8 @@ GC_ROUNDS_PER_FULL = 400
 # How often a server checks whether its database has joined or left a cluster.
 MEMBERSHIP_POLL_SECONDS = 0.5
 
+NO_KEY_NOTE = "No API key exists yet. To create one, run: cortex key create --name me --scopes admin"
+
 
 def run(
     settings: Settings,
@@ -199,7 +201,7 @@ async def prepare_api_keys(app: App, note: Callable[[str], None]) -> None:
     if await app.context.database.read(api_keys.has_valid_key):
         disk_reserve.fill_reserve(settings.db)
     elif settings.log_format == "text":  # a JSON log is read by programs, so it gets no advice
-        note("No API key exists yet. To create one, run: cortex key create --name me --scopes admin")
+        note(NO_KEY_NOTE)
 
 
 async def is_member(app: App) -> bool:
@@ -243,8 +245,11 @@ def build_site(
     if not alone:
         parts |= dict.fromkeys(("openapi.json", "docs"), DocsApp())
     parts |= {"health": HealthPart(app), "metrics": MetricsPart(app, authenticator)}
-    settings = app.context.settings
-    site: Any = RequestObserver(traced(HostCheck(PathRouter(parts, talking=guarded), settings)), access)
+    return add_middleware(PathRouter(parts, talking=guarded), app.context.settings, access, traced)
+
+
+def add_middleware(router: PathRouter, settings: Settings, access: AccessLog, traced: traces.Wrap) -> ASGIApp:
+    site: Any = RequestObserver(traced(HostCheck(router, settings)), access)
     if settings.serve_proxies:
         # Use the last forwarded address that is not a trusted proxy. The client may have forged earlier ones.
         site = ProxyHeadersMiddleware(site, [*settings.serve_proxies])

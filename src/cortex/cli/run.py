@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar, cast
@@ -39,6 +39,7 @@ if TYPE_CHECKING:
 
 R = TypeVar("R", bound=Struct)
 
+_POSTGRES_COMMANDS = frozenset({"key.create", "key.list", "key.revoke"})
 _EMPTY_RESULTS: dict[str, dict[str, object]] = {
     "project.list": {"projects": []},
     "fact.list": {"facts": [], "next": None},
@@ -69,7 +70,8 @@ def run_operation(operation: Operation, data: dict[str, object], options: Global
     request = decode(operation, data)
     request.check()  # validate first, so that an invalid request does not create a database
     stream = _Stream()
-    loaded = load(options)
+    needs_no_file = operation.name in _POSTGRES_COMMANDS or request.opens(operation.file) == "unused"
+    loaded = load(options, accepts_postgres=needs_no_file)
     settings = loaded.settings
     admit_operation(settings, operation, request)
     if named := getattr(request, "project", None):
@@ -213,6 +215,8 @@ def _dispatch(
     """Run a request on the configured server, on a local server for the same database, or directly on the database."""
     if request.opens(operation.file) == "unused":
         return _run_on_database(settings, operation, request, stream)
+    if settings.postgres_url is not None:
+        return _run_on_postgres(settings, request)
     if operation.name == "key.revoke" and settings.url is None:
         from cortex.ops.node import disk_reserve  # no other command needs it
 
@@ -302,6 +306,14 @@ def _run_on_database(
             return _run(context, operation, request)
         except Locked as error:
             return _run(_prompt_for_passphrase(context, error), operation, request)
+
+
+def _run_on_postgres(settings: Settings, request: Request[Any]) -> Struct:
+    from cortex.postgres.opening import open_store  # few memories are on PostgreSQL
+
+    # Managing API keys must not depend on having the servers' embedder.
+    with closing(open_store(structs.replace(settings, embedder_kind="none"))) as store:
+        return cast("Struct", asyncio.run(store.call(request, replace(store.caller, face="cli"))))
 
 
 def _run_on_server(

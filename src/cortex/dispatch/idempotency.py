@@ -27,7 +27,7 @@ from cortex.errors import Conflict, CortexError, Invalid, KeyReused
 from cortex.ledger.chain import LogAppender
 from cortex.memory import lookup
 from cortex.memory.model import RevisionContent, StoredFact
-from cortex.ops.context import Context
+from cortex.ops.context import Caller, Context
 from cortex.ops.facts.commands import FactsStored
 from cortex.ops.facts.write import StoreFact, StoreFacts
 from cortex.ops.journal import Command, Journal, Proposal
@@ -49,7 +49,7 @@ R = TypeVar("R")
 
 # The placeholder for a response that must not be saved or might quote a forgotten fact. NULL means that the response is
 # still pending.
-_NOT_SAVED = b""
+NOT_SAVED = b""
 # The first byte of a response whose mask is in the private database.
 _MASKED = b"\0"
 
@@ -121,6 +121,10 @@ class RequestKey:
         """The seed from which every cluster member derives the ids of this request's facts and votes."""
         return f"{self.api_key} {self.route} {self.name.hex()}"
 
+    def check_request(self, earlier: bytes) -> None:
+        if earlier != self.request:
+            raise KeyReused("this Idempotency-Key was used for another request", "use a new one for each request")
+
 
 class _AlreadyApplied(Exception):
     """Another attempt has already applied the change."""
@@ -138,13 +142,9 @@ class IdempotentRequests:
         Raises KeyReused if the key belongs to another request, and Conflict if the response was not saved.
         """
         permit(ctx.caller.grant, operation)
-        if not 1 <= len(name) <= REPEAT_KEY_CHARS_MAX:
-            raise Invalid(
-                f"the Idempotency-Key has {len(name)} characters", f"use 1 to {REPEAT_KEY_CHARS_MAX} characters"
-            )
         if operation.for_user:  # in a cluster, one key would otherwise give the facts of two users the same id
             route = f"{route} {request.choose_default_project(ctx.caller.project)}"
-        claim = _build_claim(ctx, request, route, name)
+        claim = build_claim(ctx.caller, request, route, name, ctx.now())
         while (running := self._running.get(claim.place)) is not None:
             await running.wait()
         self._running[claim.place] = finished = asyncio.Event()
@@ -160,7 +160,7 @@ class IdempotentRequests:
 
     async def _run_once(self, ctx: Context, operation: Operation, request: Request[Any], claim: RequestKey) -> Struct:
         if ctx.cluster is not None:
-            request = await add_vote_ids(ctx.database, request, claim.id_seed, _compute_cutoff(claim))
+            request = await add_vote_ids(ctx.database, request, claim.id_seed, compute_cutoff(claim.at))
         may_save = not operation.secret
         recorded: object = None
         needs_claim = False
@@ -170,7 +170,7 @@ class IdempotentRequests:
             # Most operations return their command's result, so the response can be saved together with the change.
             only = result[0] if isinstance(result, list) and len(result) == 1 else result
             is_saved = _write_claim(
-                tx, claim, _encode_response(only) if may_save and type(only) is operation.response else None
+                tx, claim, encode_response(only) if may_save and type(only) is operation.response else None
             )
             recorded = only if is_saved else None
             needs_claim |= _would_apply_twice(request, result)
@@ -191,7 +191,7 @@ class IdempotentRequests:
             raise
         if recorded == answer:
             return answer
-        saved = await _mask_response(ctx, claim, _encode_response(answer)) if may_save else _NOT_SAVED
+        saved = await _mask_response(ctx, claim, encode_response(answer)) if may_save else NOT_SAVED
         try:
             await ctx.database.write(lambda tx: _save_response(tx, claim, saved))
         except CortexError:
@@ -235,7 +235,7 @@ class _ClaimingJournal:
         inner: Command[Any] = command
         if (claim := self._ids_from) is not None and isinstance(inner, FactsStored):
             inner = KeyedFactsStored(
-                actor=inner.actor, at=inner.at, store=inner, key=claim.id_seed, expired_at=_compute_cutoff(claim)
+                actor=inner.actor, at=inner.at, store=inner, key=claim.id_seed, expired_at=compute_cutoff(claim.at)
             )
         claimed = _ClaimedCommand(actor=command.actor, at=command.at, inner=inner, on_result=self._claimed)
         return cast("R", await self._own.commit(claimed))
@@ -294,7 +294,7 @@ async def _mask_response(ctx: Context, claim: RequestKey, body: bytes) -> bytes:
         private = await ctx.private.open()
         await private.database.write(lambda tx: _write_claim(tx, claim.for_mask, mask))
     except CortexError:
-        return _NOT_SAVED  # The request has succeeded, and a retry reports the missing response.
+        return NOT_SAVED  # The request has succeeded, and a retry reports the missing response.
     return _MASKED + _apply_mask(body, mask)
 
 
@@ -303,7 +303,11 @@ async def _read_response(ctx: Context, operation: Operation, earlier: _EarlierRe
     if body and body.startswith(_MASKED):
         private = await ctx.private.open()
         mask = await private.database.read(lambda tx: _find_earlier(tx, earlier.claim.for_mask))
-        body = _apply_mask(body.removeprefix(_MASKED), mask.saved) if mask and mask.saved else _NOT_SAVED
+        body = _apply_mask(body.removeprefix(_MASKED), mask.saved) if mask and mask.saved else NOT_SAVED
+    return decode_response(operation, body)
+
+
+def decode_response(operation: Operation, body: bytes | None) -> Struct:
     if not body:
         raise Conflict(
             "this request has already been processed, and its response was not saved",
@@ -317,25 +321,27 @@ def _apply_mask(body: bytes, mask: bytes) -> bytes:
     return (int.from_bytes(body) ^ int.from_bytes(mask)).to_bytes(len(body))
 
 
-def _build_claim(ctx: Context, request: Request[Any], route: str, name: str) -> RequestKey:
+def build_claim(caller: Caller, request: Request[Any], route: str, name: str, at: str) -> RequestKey:
+    if not 1 <= len(name) <= REPEAT_KEY_CHARS_MAX:
+        raise Invalid(f"the Idempotency-Key has {len(name)} characters", f"use 1 to {REPEAT_KEY_CHARS_MAX} characters")
     encoded = msgspec.json.encode(
-        (ctx.caller.actor, ctx.caller.project, request), enc_hook=encode_as_typed, order="deterministic"
+        (caller.actor, caller.project, request), enc_hook=encode_as_typed, order="deterministic"
     )
     return RequestKey(
-        api_key=ctx.caller.grant.key or "",
+        api_key=caller.grant.key or "",
         route=route,
         name=hashlib.sha256(name.encode()).digest(),
         # Use an HMAC with the Idempotency-Key, which is never stored. A plain digest could confirm a guess at a
         # forgotten text.
         request=hmac.digest(name.encode(), encoded, "sha256"),
         attempt=os.urandom(16),
-        at=ctx.now(),
+        at=at,
     )
 
 
-def _encode_response(answer: object) -> bytes:
+def encode_response(answer: object) -> bytes:
     body = msgspec.json.encode(answer)
-    return body if len(body) <= REPEAT_ANSWER_BYTES_MAX else _NOT_SAVED
+    return body if len(body) <= REPEAT_ANSWER_BYTES_MAX else NOT_SAVED
 
 
 _PLACE = "api_key = ? AND route = ? AND name = ?"
@@ -345,15 +351,14 @@ _FIND = f"SELECT request, attempt, answer, at FROM repeat WHERE {_PLACE}"
 def _find_earlier(tx: Tx, claim: RequestKey) -> _EarlierRequest | None:
     """Find an earlier run of this request, if any. Raises KeyReused if its key belongs to another request."""
     row: Any = tx.execute(_FIND, claim.place).fetchone()
-    if row is None or row[3] <= _compute_cutoff(claim):
+    if row is None or row[3] <= compute_cutoff(claim.at):
         return None
-    if row[0] != claim.request:
-        raise KeyReused("this Idempotency-Key was used for another request", "use a new one for each request")
+    claim.check_request(row[0])
     return _EarlierRequest(replace(claim, attempt=row[1]), row[2])
 
 
-def _compute_cutoff(claim: RequestKey) -> str:
-    return times.to_stored(times.parse(claim.at) - timedelta(seconds=REPEAT_SECONDS))
+def compute_cutoff(now: str) -> str:
+    return times.to_stored(times.parse(now) - timedelta(seconds=REPEAT_SECONDS))
 
 
 def _write_claim(tx: Tx, claim: RequestKey, answer: bytes | None) -> bool:
@@ -364,7 +369,7 @@ def _write_claim(tx: Tx, claim: RequestKey, answer: bytes | None) -> bool:
     row: Any = tx.execute(_FIND, claim.place).fetchone()
     if row is not None and row[1] == claim.attempt:
         return row[2] is not None
-    if row is not None and row[3] > _compute_cutoff(claim):
+    if row is not None and row[3] > compute_cutoff(claim.at):
         raise _AlreadyApplied
     newest = _make_room(tx, claim)
     tx.execute(
@@ -379,7 +384,7 @@ def _make_room(tx: Tx, claim: RequestKey) -> int:
     max_id = query_value(tx, "SELECT max(id) FROM repeat")
     newest = max_id if isinstance(max_id, int) else 0
     oldest: list[Any] = tx.execute("SELECT id, at FROM repeat ORDER BY id LIMIT 2").fetchall()
-    expired = [number for number, at in oldest if at <= _compute_cutoff(claim) or number <= newest - REPEATS_MAX]
+    expired = [number for number, at in oldest if at <= compute_cutoff(claim.at) or number <= newest - REPEATS_MAX]
     # Delete one row at a time. A multi-row statement creates a savepoint, which makes FTS5 flush its buffers.
     for number in expired:
         tx.execute("DELETE FROM repeat WHERE id = ?", (number,))
@@ -393,7 +398,7 @@ def _save_response(tx: Tx, claim: RequestKey, answer: bytes) -> None:
     if row is None or row[1] != claim.attempt:
         with suppress(_AlreadyApplied):
             _write_claim(tx, claim, answer)
-    elif row[2] is None or _NOT_SAVED not in {row[2], answer}:
+    elif row[2] is None or NOT_SAVED not in {row[2], answer}:
         tx.execute(f"UPDATE repeat SET answer = ? WHERE {_PLACE}", (answer, *claim.place))
 
 

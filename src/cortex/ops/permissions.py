@@ -30,6 +30,7 @@ class Permissions:
     expires_at: str | None = None
     # True if `reach` is narrowed to the project of one user of an application.
     is_user_view: bool = False
+    key_name: str | None = None
 
     def confine_to(self, project: str) -> "Permissions":
         """Narrow the access to a user's project. Raises Forbidden if the caller may not access it."""

@@ -43,16 +43,17 @@ PARTS_BY_OPERATION: dict[str, tuple[Part, ...]] = {
 }
 CHAIN_OPERATIONS = frozenset({"user.checkpoint", "user.verify", "user.ledger"})
 ALL_USERS_OPERATIONS = frozenset({"project.list_users", "message.expire"})
-SUPPORTED_OPERATIONS = frozenset({*PARTS_BY_OPERATION, *CHAIN_OPERATIONS, *ALL_USERS_OPERATIONS})
+KEY_OPERATIONS = frozenset({"key.create", "key.list", "key.info", "key.revoke"})
+SUPPORTED_OPERATIONS = frozenset({*PARTS_BY_OPERATION, *CHAIN_OPERATIONS, *ALL_USERS_OPERATIONS, *KEY_OPERATIONS})
 
 
 def check_supported(operation: Operation, *, is_user_view: bool) -> None:
     if operation.name not in SUPPORTED_OPERATIONS:
         raise Invalid(
             f"`{operation.method}` is not available on PostgreSQL, which holds only an application's users",
-            "use `memory.for_user(id)`, or an SQLite database for everything else",
+            "use `memory.for_user(id)` or the routes under /v1/users, and an SQLite database for everything else",
         )
-    if not (is_user_view or operation.for_user or operation.name in ALL_USERS_OPERATIONS):
+    if not (is_user_view or operation.for_user or operation.name in ALL_USERS_OPERATIONS | KEY_OPERATIONS):
         raise Invalid(
             f"`{operation.method}` needs a user, because PostgreSQL holds only the memory of an application's users",
             "use the methods of `memory.for_user(id)`, or the routes under /v1/users",

@@ -3,6 +3,7 @@
 import asyncio
 import contextvars
 from collections.abc import Awaitable, Callable
+from concurrent.futures import Future
 from contextlib import ExitStack, closing
 from dataclasses import replace
 from functools import partial
@@ -11,15 +12,16 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 from msgspec import Struct, structs
 
 from cortex.app import get_default_actor
-from cortex.base import metrics, tracing
+from cortex.base import metrics, times, tracing
 from cortex.base.request_base import R, Request
 from cortex.base.system import blocking
 from cortex.base.system.thread_pool import ThreadPool
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import query_value
+from cortex.dispatch.idempotency import build_claim
 from cortex.dispatch.invoke import permit, require_operation, validate
 from cortex.dispatch.local_backend import run_on_database
-from cortex.errors import CortexError, TooLarge
+from cortex.errors import CortexError, Invalid, TooLarge
 from cortex.memory.background.embedder_handle import EmbedderHandle
 from cortex.memory.runtime.answer_cache import AnswerCache
 from cortex.memory.runtime.store_pace import StorePace
@@ -27,6 +29,7 @@ from cortex.ops.context import Caller, Context
 from cortex.ops.erasure.retention import ExpireMessages
 from cortex.ops.facts.read import ShowFact
 from cortex.ops.journal import LocalJournal
+from cortex.ops.node.api_keys import ReadKeyInfo, describe_permissions
 from cortex.ops.operation import Operation
 from cortex.ops.permissions import ACTING_KEY
 from cortex.ops.search.recall import Recall
@@ -34,7 +37,7 @@ from cortex.ops.search.search import SearchFacts
 from cortex.ops.users.chains import ExportUserLedger, GetUserCheckpoint, VerifyUser
 from cortex.ops.users.listing import ListUsers
 from cortex.ops.users.requests import NarrowedRequest
-from cortex.postgres import all_users, chains, operations, schema, signing
+from cortex.postgres import all_users, api_keys, chains, operations, saved_responses, schema, signing
 from cortex.postgres.connections import POSTGRES_CONNECTIONS_MAX, Connections, translate_errors
 from cortex.postgres.indexing import Indexer
 from cortex.postgres.transactions import UserTransactions
@@ -63,6 +66,7 @@ class PostgresStore:
         self.caller = Caller(actor=get_default_actor(settings), face="python", project="")
         self.embedder = EmbedderHandle(settings, embedder)
         self._store_pace = StorePace()
+        self._is_closed = False
         seed = signing.load_seed(settings)
         with ExitStack() as cleanup:
             self.connections = cleanup.enter_context(closing(Connections(settings.postgres_url)))
@@ -77,23 +81,31 @@ class PostgresStore:
             self._cleanup = cleanup.pop_all()
 
     def close(self) -> None:
+        self._is_closed = True
         self._cleanup.close()
 
-    async def call(self, request: Request[R], caller: Caller | None = None, *, decoded: bool = False) -> R:
-        """Check and run a request. A caller whose project is a user's is confined to that user."""
+    async def call(
+        self,
+        request: Request[R],
+        caller: Caller | None = None,
+        *,
+        decoded: bool = False,
+        idempotency_key: str | None = None,
+    ) -> R:
+        """Check and run a request. A caller whose project is a user's is confined to that user.
+
+        A write to a user that repeats an `idempotency_key` returns the original response.
+        """
         operation = require_operation(request)
         caller = caller or self.caller
         result = "internal"
         try:
-            if is_user_project(caller.project):
-                caller = _confine(caller, caller.project)
-            operations.check_supported(operation, is_user_view=caller.grant.is_user_view)
-            permit(caller.grant, operation)
+            caller = admit_caller(caller, operation)
             with tracing.start_span(operation.name):
                 checked = validate(operation, request, decoded=decoded)
                 if operation.for_user:
                     caller = _confine(caller, checked.choose_default_project(caller.project))
-                response = await self.run_blocking(partial(self._run, caller, checked))
+                response = await self.run_blocking(partial(self._run, caller, checked, idempotency_key))
             result = "ok"
             return cast("R", response)
         except CortexError as error:
@@ -106,12 +118,18 @@ class PostgresStore:
         """Run work that blocks its thread. Once it has started, it finishes even if an async caller is cancelled."""
         if blocking.is_blocking_call():
             return await work()
-        return await asyncio.wrap_future(self._threads.submit(contextvars.copy_context().run, _run_in_new_loop, work))
+        try:
+            future: Future[T] = self._threads.submit(contextvars.copy_context().run, _run_in_new_loop, work)
+        except RuntimeError:
+            if not self._is_closed:
+                raise
+            raise Invalid("the memory is closed", "open it again") from None
+        return await asyncio.wrap_future(future)
 
-    async def _run(self, caller: Caller, request: Request[Any]) -> Any:
+    async def _run(self, caller: Caller, request: Request[Any], idempotency_key: str | None = None) -> Any:
         match request:
             case NarrowedRequest():
-                return await self._run(caller, request.to_general())
+                return await self._run(caller, request.to_general(), idempotency_key)
             case ListUsers():
                 return all_users.list_users(self.connections, caller.grant.reach, request)
             case ExpireMessages():
@@ -128,8 +146,17 @@ class PostgresStore:
             case VerifyUser():
                 return await chains.verify_chain(self.transactions, caller.project, request.checkpoint)
         operation = require_operation(request)
-        run = self._read if operation.effect == "read" else self._write
-        return await run(caller, operation, request)
+        if operation.name in operations.KEY_OPERATIONS:
+            return await self._manage_keys(caller, operation, request)
+        if operation.effect == "read":
+            return await self._read(caller, operation, request)
+        return await self._write(caller, operation, request, idempotency_key)
+
+    async def _manage_keys(self, caller: Caller, operation: Operation, request: Request[Any]) -> Any:
+        if isinstance(request, ReadKeyInfo):  # any key may ask for this, so it must not take the lock
+            return describe_permissions(caller.grant)
+        with api_keys.edit_keys(self.connections) as copy:
+            return await operation.run(self._create_context(caller, copy), request)
 
     async def _read(self, caller: Caller, operation: Operation, request: Request[R]) -> R:
         """Run a read. A search that finds its copy unprepared starts again after the missing steps."""
@@ -138,7 +165,7 @@ class PostgresStore:
         run = partial(self._run_on_copy, caller, operation, request)
 
         async def run_if_prepared(copy: WorkingCopy) -> R | None:
-            if uses_index and self.indexer.has_work(copy):
+            if uses_index and self.indexer.has_unindexed(copy):
                 return None
             if isinstance(request, SearchFacts) and _lacks_near_duplicates(copy):
                 return None
@@ -150,17 +177,23 @@ class PostgresStore:
         await self.indexer.index_before_read(caller.project, embeds=embeds)
         return await self.transactions.read(caller.project, run, (*parts, "likeness"))
 
-    async def _write(self, caller: Caller, operation: Operation, request: Request[R]) -> R:
+    async def _write(self, caller: Caller, operation: Operation, request: Request[R], key: str | None) -> R:
+        claim = None if key is None else build_claim(caller, request, operation.name, key, times.now())
+
         async def run(copy: WorkingCopy) -> R:
             if operation.growing and copy.measure_bytes() >= USER_BYTES_MAX:
                 raise TooLarge(
                     f"this user's memory has reached {USER_BYTES_MAX >> 20} MiB", "erase some of their old messages"
                 )
-            self.transactions.start_chain(copy, caller.actor)
+            api_keys.add_key_name(copy.tx, caller.grant)
             return await self._run_on_copy(caller, operation, request, copy)
 
+        async def run_once(copy: WorkingCopy) -> R:
+            self.transactions.start_chain(copy, caller.actor)
+            return await saved_responses.write_once(copy, operation, claim, partial(run, copy))
+
         parts = operations.PARTS_BY_OPERATION[operation.name]
-        return await self.transactions.write(caller.project, run, parts, is_slow=operation.slow)
+        return await self.transactions.write(caller.project, run_once, parts, is_slow=operation.slow)
 
     async def _run_on_copy(self, caller: Caller, operation: Operation, request: Request[R], copy: WorkingCopy) -> R:
         acting = ACTING_KEY.set(caller.grant.key)
@@ -187,6 +220,15 @@ class PostgresStore:
             invoke_request=_invoke_on_copy,
             store_pace=self._store_pace,
         )
+
+
+def admit_caller(caller: Caller, operation: Operation) -> Caller:
+    """Confine a user's view to its user, and check that PostgreSQL and the caller's API key allow the operation."""
+    if is_user_project(caller.project):
+        caller = _confine(caller, caller.project)
+    operations.check_supported(operation, is_user_view=caller.grant.is_user_view)
+    permit(caller.grant, operation)
+    return caller
 
 
 def _confine(caller: Caller, project: str) -> Caller:

@@ -46,7 +46,7 @@ class Authenticator:
 
     def admit(self, headers: Headers, *, allow_stale: bool = False) -> ApiKeyAccess:
         """Authenticate the API key in `Authorization: Bearer`. Raises Unauthenticated or RateLimited."""
-        secret = _read_bearer_token(headers)
+        secret = read_bearer_token(headers)
         return _OWNER if self._is_owner_secret(secret) else self._keys.admit(secret, allow_stale=allow_stale)
 
     def recheck(self, headers: Headers) -> ApiKeyAccess | None:
@@ -54,12 +54,12 @@ class Authenticator:
 
         Raises Unauthenticated if the request has no key, and Unavailable if the key cannot be checked.
         """
-        secret = _read_bearer_token(headers)
+        secret = read_bearer_token(headers)
         return _OWNER if self._is_owner_secret(secret) else self._keys.find_access(secret)
 
     def make_unchanged_check(self, admitted: ApiKeyAccess, headers: Headers) -> Callable[[], bool]:
         """Return a function that checks whether the request's API key still has exactly the `admitted` access."""
-        return partial(self._keys.is_unchanged, hash_secret(_read_bearer_token(headers)), admitted)
+        return partial(self._keys.is_unchanged, hash_secret(read_bearer_token(headers)), admitted)
 
     def readmit(self, hashed: bytes) -> ApiKeyAccess:
         """Authenticate a dashboard session by its API key's digest. Raises Unauthenticated or RateLimited."""
@@ -96,38 +96,42 @@ class Authenticator:
         return secrets.compare_digest(secret.encode(), self.own_secret.encode())
 
     def _create_context(self, admitted: ApiKeyAccess, agent: str, project: str, face: str) -> Context:
-        caller = self._create_caller(admitted, unquote(agent), unquote(project), face)
+        own = replace(self._app.context.caller, project=self._own_project)
+        caller = create_caller(own, admitted, unquote(agent), unquote(project), face)
         return confine(replace(self._app.context, caller=caller))
 
-    def _create_caller(self, admitted: ApiKeyAccess, agent: str, project: str, face: str) -> Caller:
-        grant = admitted.grant
-        if agent and sanitize_actor_name(agent) != agent:
-            raise Invalid(f"invalid agent name {agent[:60]!r}", "use only letters, digits, dots, dashes, '_' and '@'")
-        default_actor = self._app.context.caller.actor if admitted is _OWNER else sanitize_actor_name(admitted.name)
-        if grant.agent is not None and is_client_agent(agent):
-            agent = grant.agent  # `install` chose the AI tool's name, so it is only a default
-        grant.check_agent(agent or grant.agent or default_actor)
-        return Caller(
-            actor=grant.agent or agent or default_actor,
-            face=face,
-            project=self._choose_project(admitted, project),
-            claimed=grant.agent is None and admitted is not _OWNER,
-            # A local command embeds pending facts before searching, as it would without a server. Hooks also
-            # authenticate as the owner, but they name no agent and must not wait for embedding.
-            alone=admitted is _OWNER and face == "rest" and bool(agent),
-            grant=grant,
-        )
 
-    def _choose_project(self, admitted: ApiKeyAccess, requested: str) -> str:
-        if requested:
-            return project_detection.check_name(requested.removeprefix(USER_VIEW_PREFIX))
-        patterns = admitted.grant.reach.patterns
-        if patterns is not None and len(patterns) == 1 and "*" not in patterns[0]:
-            return patterns[0]
-        return self._own_project
+def create_caller(own: Caller, admitted: ApiKeyAccess, agent: str, project: str, face: str) -> Caller:
+    """Build a request's caller. `own` is the server's, which has the default project and the owner's name."""
+    grant = admitted.grant
+    if agent and sanitize_actor_name(agent) != agent:
+        raise Invalid(f"invalid agent name {agent[:60]!r}", "use only letters, digits, dots, dashes, '_' and '@'")
+    default_actor = own.actor if admitted is _OWNER else sanitize_actor_name(admitted.name)
+    if grant.agent is not None and is_client_agent(agent):
+        agent = grant.agent  # `install` chose the AI tool's name, so it is only a default
+    grant.check_agent(agent or grant.agent or default_actor)
+    return Caller(
+        actor=grant.agent or agent or default_actor,
+        face=face,
+        project=_choose_project(admitted, project, own.project),
+        claimed=grant.agent is None and admitted is not _OWNER,
+        # A local command embeds pending facts before searching, as it would without a server. Hooks also
+        # authenticate as the owner, but they name no agent and must not wait for embedding.
+        alone=admitted is _OWNER and face == "rest" and bool(agent),
+        grant=grant,
+    )
 
 
-def _read_bearer_token(headers: Headers) -> str:
+def _choose_project(admitted: ApiKeyAccess, requested: str, default: str) -> str:
+    if requested:
+        return project_detection.check_name(requested.removeprefix(USER_VIEW_PREFIX))
+    patterns = admitted.grant.reach.patterns
+    if patterns is not None and len(patterns) == 1 and "*" not in patterns[0]:
+        return patterns[0]
+    return default
+
+
+def read_bearer_token(headers: Headers) -> str:
     kind, _, secret = headers.get("authorization", "").partition(" ")
     if kind.lower() != "bearer" or not secret.strip():
         raise Unauthenticated(

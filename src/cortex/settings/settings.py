@@ -124,7 +124,7 @@ def _locate_database(resolved: ResolvedValues, *, accepts_postgres: bool) -> dic
     if not accepts_postgres:
         raise Invalid(
             f"{origin}: this command cannot use PostgreSQL, which holds only the memory of an application's users",
-            "pass the path of an SQLite database with --db",
+            "use PostgreSQL with `cortex serve`, `cortex key` or Python, or pass an SQLite database with --db",
         )
     return {"db": NO_FILE, "postgres_url": location}
 
@@ -217,6 +217,9 @@ assert tuple(_BY_NAME) == Settings.__struct_fields__[: len(SETTINGS)], "SETTINGS
 def _parse_value(setting: Setting, raw: RawSetting) -> tuple[Value, str]:
     if setting.name == "db" and value_types.is_postgres_url(raw.value):
         return value_types.Secret(str(raw.value).strip()), raw.origin
+    if setting.name == "db" and value_types.resembles_postgres_url(raw.value):
+        # As a path, it would create an SQLite database with the password in its name.
+        raise Invalid(f"{raw.origin}: invalid PostgreSQL URL", "use postgresql://USER:PASSWORD@HOST:PORT/DATABASE")
     try:
         value = setting.kind.read(raw)
     except (Invalid, TooLarge) as error:

@@ -94,10 +94,19 @@ def is_postgres_url(value: object) -> bool:
     return isinstance(value, str) and "://" in value and _POSTGRES().match(value) is not None
 
 
+def resembles_postgres_url(value: object) -> bool:
+    """Check for a mistyped or quoted URL, or for libpq's other syntax."""
+    if not isinstance(value, str) or not (":" in value[2:] or "=" in value):  # most paths need no pattern
+        return False
+    return re.search(r"(?i)postgres(ql)?(://|[:/]+[^/]*:.*@)|(^|\s)(host|dbname|password)=", value) is not None
+
+
 def describe_value(value: object) -> str:
     """Describe a value briefly for an error message. `repr` fails on deep tables and huge numbers."""
     if isinstance(value, dict | list | tuple):
         return "a table" if isinstance(value, dict) else "a list"
+    if is_postgres_url(value) or resembles_postgres_url(value):
+        return "a PostgreSQL URL"
     if isinstance(value, int) and value.bit_length() > 64:
         return "a very large number"
     return repr(value)[:_SHOWN_CHARS] if value != "" else "empty"

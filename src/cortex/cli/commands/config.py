@@ -16,6 +16,8 @@ from cortex.cli.click_classes import CommandLine, read_globals
 from cortex.errors import Conflict, Invalid, Unavailable
 from cortex.settings import project_detection, toml_file
 from cortex.settings.settings import SETTINGS_FILE_BYTES_MAX, find_setting, parse_argument, parse_config
+from cortex.settings.table import NO_FILE
+from cortex.settings.value_types import is_postgres_url
 
 _HIDDEN = "(set, not shown)"
 
@@ -47,7 +49,7 @@ def show(ctx: click.Context, name: str) -> int:
     from cortex.cli.run import print_result
 
     options = read_globals(ctx)
-    loaded = load(options)
+    loaded = load(options, accepts_postgres=True)
     chosen = [setting for setting in settings.SETTINGS if name in setting.key] or [find_setting(name)]
     shown = ShownSettings(settings=[_describe_setting(setting, loaded) for setting in chosen])
     if options.json:
@@ -81,10 +83,12 @@ def set_setting(ctx: click.Context, /, name: str, value: str | None, *, unset: b
         raise Invalid("expected either a VALUE or --unset", f"{setting.key} takes {setting.kind.accepts}")
     if value == "-":
         value = Inputs().read_stdin()
+    if is_postgres_url(value):
+        raise Invalid("cannot save a PostgreSQL URL, which may contain a password", "set CORTEX_DB, or pass --db")
     parsed = None if value is None else _to_plain(parse_argument(setting, value))
     file = settings.home() / settings.CONFIG_FILE
     is_new = write_setting(file, setting.key, parsed)
-    loaded = settings.resolve()
+    loaded = settings.resolve(accepts_postgres=True)
     shown = _describe_setting(setting, loaded)
     if not unset and not shown.origin.startswith(str(file)):
         terminal.note([terminal.one_line(f"warning: saved in {file}, but {shown.origin} overrides it")])
@@ -159,7 +163,10 @@ def _describe_setting(setting: settings.Setting, loaded: settings.Loaded) -> Sho
     if value is None and setting.name == "project":
         value = project_detection.detect(get_current_folder(), home=project_detection.find_user_home() or Path("/"))
         origin = "found from the working directory"
-    if value is None and setting.name == "node_key":
+    is_postgres = loaded.settings.db == NO_FILE
+    if is_postgres and setting.name == "db":
+        value = "(a PostgreSQL URL, not shown)"
+    if value is None and setting.name == "node_key" and not is_postgres:
         value = loaded.settings.node_key_path
     if setting.secret and value is not None:
         value = _HIDDEN

@@ -7,8 +7,10 @@ import click
 
 from cortex.cli.click_classes import CommandLine, read_globals
 from cortex.cli.commands import mcp
-from cortex.cli.load_settings import load
+from cortex.cli.load_settings import load, require_file
 from cortex.errors import Invalid
+from cortex.postgres.opening import explain_missing_extra
+from cortex.settings.table import NO_FILE
 
 
 @click.command(cls=CommandLine)
@@ -34,6 +36,8 @@ def serve(
     """Run a server with REST, MCP and a dashboard on one port.
 
     The server prints its URL and runs until you press Ctrl-C. Clients need an API key from `cortex key create`.
+
+    If --db is a PostgreSQL URL, it serves only the REST routes for an application's users and for API keys.
     """
     if stdio:
         if host or port or mcp_port or workers or http2:
@@ -53,7 +57,13 @@ def serve(
         "mcp_listen": ("--mcp-port", None if mcp_port is None else "on"),
         "edge_mode": ("--edge-mode", "on" if edge_mode else None),
     }
-    settings = load(read_globals(ctx), options).settings
-    run = importlib.import_module("cortex.cli.node" if settings.serve_workers == 1 else "cortex.cli.workers").run
+    loaded = load(read_globals(ctx), options, accepts_postgres=True)
+    settings = loaded.settings
+    if settings.db == NO_FILE:
+        require_file(loaded)  # with `url`, the settings drop a PostgreSQL URL
+        with explain_missing_extra():
+            run = importlib.import_module("cortex.cli.postgres_node").run
+    else:
+        run = importlib.import_module("cortex.cli.node" if settings.serve_workers == 1 else "cortex.cli.workers").run
     run(settings, lambda url: terminal.say([url]), note=lambda text: terminal.note([text]), http2=http2)
     return 0

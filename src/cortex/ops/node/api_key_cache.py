@@ -2,8 +2,9 @@
 
 import asyncio
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from functools import partial
 
 from cortex.base import limits, times
 from cortex.base.system import server_state
@@ -45,10 +46,7 @@ class ApiKeyCache:
         self._database = database
         # Each key's access, and the database version at which it was last read.
         self._known: dict[bytes, tuple[int | None, ApiKeyAccess | None]] = {}
-        # For each key: how many requests are left, and when that was computed.
-        self._left = server_state.current.open_table("rate_limits", tuple[float, float])
-        self._noted: dict[str, float] = {}
-        self._noting: set[asyncio.Task[None]] = set()
+        self._admission = KeyAdmission(partial(_write_last_used, database), clock)
 
     def admit(self, secret: str, *, allow_stale: bool = False) -> ApiKeyAccess:
         """Admit a request. Raises Unauthenticated for an unknown, revoked or expired key, or RateLimited."""
@@ -56,24 +54,7 @@ class ApiKeyCache:
 
     def readmit(self, hashed: bytes, *, allow_stale: bool = False) -> ApiKeyAccess:
         """Admit a request by the key's digest, for example for a user who signed in earlier."""
-        access = self._look_up(hashed)
-        if access is None:
-            raise Unauthenticated(
-                "the API key is not valid", "it may have been revoked; create one with `cortex key create --name N`"
-            )
-        if access.is_stale and not allow_stale:
-            raise MemberRemoved
-        if has_expired(access.grant.expires_at, self._clock()):
-            raise Unauthenticated(
-                f"the API key expired at {str(access.grant.expires_at)[:19]}Z",
-                "ask for a new one; an admin creates it with `cortex key create --name N`",
-            )
-        assert access.grant.key is not None
-        if access.per_minute is not None:
-            self._take_token(access.grant.key, access.per_minute)
-        if time.monotonic() - self._noted.get(access.grant.key, -limits.KEY_USED_SECONDS) >= limits.KEY_USED_SECONDS:
-            self._record_use(access.grant.key)
-        return access
+        return self._admission.admit(self._look_up(hashed), allow_stale=allow_stale)
 
     def find_access(self, secret: str) -> ApiKeyAccess | None:
         """Look up a key without counting a request. Return None if it is not valid. Raises Unavailable."""
@@ -90,9 +71,7 @@ class ApiKeyCache:
             return False
 
     async def flush_usage(self) -> None:
-        """Wait for pending last-use updates. Call this before closing the database."""
-        if self._noting:
-            await asyncio.wait(self._noting)
+        await self._admission.flush_usage()
 
     def _look_up(self, hashed: bytes) -> ApiKeyAccess | None:
         version = self._database.version()
@@ -112,6 +91,42 @@ class ApiKeyCache:
             self._known.clear()
         self._known[hashed] = version, cached
         return cached
+
+
+class KeyAdmission:
+    """The checks of a key that was looked up: its expiry and its rate limit. `write_use` saves its time of last use."""
+
+    def __init__(self, write_use: Callable[[str], Awaitable[None]], clock: Callable[[], str] = times.now) -> None:
+        self._write_use = write_use
+        self._clock = clock
+        # For each key: how many requests are left, and when that was computed.
+        self._left = server_state.current.open_table("rate_limits", tuple[float, float])
+        self._noted: dict[str, float] = {}
+        self._noting: set[asyncio.Task[None]] = set()
+
+    def admit(self, access: ApiKeyAccess | None, *, allow_stale: bool = False) -> ApiKeyAccess:
+        if access is None:
+            raise Unauthenticated(
+                "the API key is not valid", "it may have been revoked; create one with `cortex key create --name N`"
+            )
+        if access.is_stale and not allow_stale:
+            raise MemberRemoved
+        if has_expired(access.grant.expires_at, self._clock()):
+            raise Unauthenticated(
+                f"the API key expired at {str(access.grant.expires_at)[:19]}Z",
+                "ask for a new one; an admin creates it with `cortex key create --name N`",
+            )
+        assert access.grant.key is not None
+        if access.per_minute is not None:
+            self._take_token(access.grant.key, access.per_minute)
+        if time.monotonic() - self._noted.get(access.grant.key, -limits.KEY_USED_SECONDS) >= limits.KEY_USED_SECONDS:
+            self._record_use(access.grant.key)
+        return access
+
+    async def flush_usage(self) -> None:
+        """Wait for pending last-use updates. Call this before closing the database."""
+        if self._noting:
+            await asyncio.wait(self._noting)
 
     def _take_token(self, key: str, per_minute: int) -> None:
         """Take one token from the key's rate-limit bucket. It holds a minute's worth and refills at a constant rate."""
@@ -138,7 +153,7 @@ class ApiKeyCache:
 
     def _record_use(self, key: str) -> None:
         self._noted[key] = time.monotonic()
-        task = asyncio.ensure_future(_write_last_used(self._database, key))
+        task = asyncio.ensure_future(self._write_use(key))
         self._noting.add(task)
         task.add_done_callback(self._noting.discard)
 
@@ -160,9 +175,17 @@ def _read_access(tx: Tx, hashed: bytes) -> list[ApiKeyAccess]:
     if row is None:
         return []
     key = api_keys.decode_key_row(row)
-    reach = EVERYWHERE if key.projects is None else ProjectAccess(tuple(key.projects))
     taken = list_key_agents(tx) if key.agent is None else frozenset[str]()
-    grant = Permissions(
-        scope=key.scopes[-1], reach=reach, agent=key.agent, key=key.id, taken=taken, expires_at=key.expires_at
+    return [ApiKeyAccess(key.name, build_permissions(key, taken), key.per_minute, is_removed(tx))]
+
+
+def build_permissions(key: api_keys.ApiKey, taken: frozenset[str]) -> Permissions:
+    return Permissions(
+        scope=key.scopes[-1],
+        reach=EVERYWHERE if key.projects is None else ProjectAccess(tuple(key.projects)),
+        agent=key.agent,
+        key=key.id,
+        taken=taken,
+        expires_at=key.expires_at,
+        key_name=key.name,
     )
-    return [ApiKeyAccess(key.name, grant, key.per_minute, is_removed(tx))]

@@ -20,7 +20,7 @@ from cortex.ops.node import disk_reserve
 from cortex.ops.node_state.api_key_expiry import has_expired, parse_expiry
 from cortex.ops.node_state.api_key_records import ApiKeyRecord, KeysChanged, read_records
 from cortex.ops.operation import Cli, Request, operation
-from cortex.ops.permissions import SCOPES, Scope
+from cortex.ops.permissions import SCOPES, Permissions, Scope
 
 KEYS_MAX = 10_000
 KEY_PATTERNS_MAX = 64
@@ -259,7 +259,10 @@ class ReadKeyInfo(Request[KeyInfo], frozen=True, kw_only=True):
 )
 async def read_key_info(ctx: Context, request: ReadKeyInfo) -> KeyInfo:
     """Show the permissions and expiry of your own API key."""
-    grant = ctx.caller.grant
+    return describe_permissions(ctx.caller.grant)
+
+
+def describe_permissions(grant: Permissions) -> KeyInfo:
     projects = None if grant.reach.patterns is None else list(grant.reach.patterns)
     return KeyInfo(scope=grant.scope, projects=projects, agent=grant.agent, expires_at=grant.expires_at)
 

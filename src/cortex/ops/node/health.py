@@ -7,6 +7,7 @@ from msgspec import Meta
 from cortex.base import limits, metrics
 from cortex.base.result import Result
 from cortex.db.connect import Tx, query_integer
+from cortex.memory.background.embedder_handle import EmbedderHandle
 from cortex.memory.runtime.resource_guard import is_disk_full
 from cortex.ops.context import Context
 from cortex.ops.node_state.removed_member import is_removed
@@ -63,7 +64,11 @@ async def health(ctx: Context, request: ReadHealth) -> Health:
     Covers the database, ledger, embedder, connections and cluster. It responds at once even under load, and needs no
     API key.
     """
-    checks = [*_check_storage(ctx), _check_embeddings(ctx), _check_connections(), _check_cluster(ctx)]
+    embeddings = check_embeddings(ctx.semantic_index.embedder)
+    return summarize([*_check_storage(ctx), embeddings, check_connections(), _check_cluster(ctx)])
+
+
+def summarize(checks: list[HealthCheck]) -> Health:
     return Health(status=max((check.status for check in checks), key=_STATES.index), checks=checks)
 
 
@@ -106,8 +111,7 @@ def _check_ledger(last: list[LastRun]) -> HealthCheck:
     return _build_check("ledger", "ok", "the last verification found nothing wrong" if last else "not verified yet")
 
 
-def _check_embeddings(ctx: Context) -> HealthCheck:
-    embedder = ctx.semantic_index.embedder
+def check_embeddings(embedder: EmbedderHandle) -> HealthCheck:
     if embedder.unwanted:
         return _build_check("embeddings", "ok", "turned off: full-text search only")
     if embedder.absent:
@@ -136,7 +140,7 @@ def _check_cluster(ctx: Context) -> HealthCheck:
     return _build_check("cluster", "degraded", "no majority: votes wait, facts work")
 
 
-def _check_connections() -> HealthCheck:
+def check_connections() -> HealthCheck:
     limit = metrics.CONNECTIONS_LIMIT.labels().value
     if not limit:
         return _build_check("connections", "ok", "this process accepts no connections")

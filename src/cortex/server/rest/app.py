@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+from abc import ABC, abstractmethod
 from collections.abc import Mapping
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
@@ -52,11 +53,64 @@ _EMBEDDING = frozenset({SearchFacts, SearchUser, Recall, RecallUser, StoreFact})
 logger = logging.getLogger("cortex.rest.rest")
 
 
-class Rest:
+class RestBase(ABC):
+    """The deadline, the routing and the error responses of a request, on SQLite and on PostgreSQL."""
+
+    def __init__(self, deadline_ms: int) -> None:
+        self._deadline_ms = deadline_ms
+        self._deadlines = Deadlines(deadline_ms / 1_000)
+
+    async def _handle_uncached(self, scope: Scope, receive: Receive, send: Send) -> None:
+        headers = decode_headers(scope["headers"])
+        task = self._deadlines.begin()
+        try:
+            reply = await self._reply(scope, headers, receive, send)
+        except CortexError as error:
+            # HTTP requires 412 instead of 409 if the client sent If-Match.
+            status = 412 if isinstance(error, RevisionConflict) and "if-match" in headers else None
+            answer = problems.build_response(scope, error, status)
+        except asyncio.CancelledError as ended:
+            if ended.args == (LEFT,):
+                task.uncancel()
+                request_info(scope).status = CLIENT_LEFT
+                return
+            if not self._deadlines.uncancel_if_expired(task):
+                raise
+            answer = problems.build_response(scope, _make_deadline_error(self._deadline_ms))
+        except Exception:  # log any unexpected error and return a generic 500
+            logger.exception("%s %s failed", request_info(scope).method, request_info(scope).route)
+            answer = problems.build_response(scope, Internal("the request failed", "the server's log has the details"))
+        else:
+            if reply is not None:
+                await _send(reply, scope, send)
+            return
+        finally:
+            self._deadlines.finish(task)
+        await answer(scope, receive, send)
+
+    def _find_route(self, scope: Scope) -> tuple[HttpRoute, dict[str, str]]:
+        methods, path_fields = self._match_path(scope)
+        route = methods.get("GET" if scope["method"] == "HEAD" else scope["method"])
+        if route is None:
+            raise _make_no_route_error(scope["method"], scope["path"], methods)
+        return route, path_fields
+
+    @abstractmethod
+    async def _reply(
+        self, scope: Scope, headers: Mapping[str, str], receive: Receive, send: Send
+    ) -> EncodedResponse | None:
+        """Return the response, or None if it was already sent."""
+
+    @abstractmethod
+    def _match_path(self, scope: Scope) -> tuple[dict[str, HttpRoute], dict[str, str]]:
+        """Return the path's routes by method, and its field values."""
+
+
+class Rest(RestBase):
     """The ASGI app for `/v1/…`, which requires an API key."""
 
     def __init__(self, app: App, authenticator: Authenticator) -> None:
-        self._app = app
+        super().__init__(app.context.settings.serve_deadline_ms)
         self._authenticator = authenticator
         self._file_handler = file_requests.FileRequestHandler(app)
         routes = build_routes(MEMORY_OPERATIONS)
@@ -65,7 +119,6 @@ class Rest:
         self._idempotent_requests = IdempotentRequests()
         self._response_cache = ResponseCache(app.context)
         self._overload = OverloadGuard(app.context.database, authenticator)
-        self._deadlines = Deadlines(app.context.settings.serve_deadline_ms / 1_000)
 
     @cached_property
     def _code_table(self) -> RouteTable:
@@ -112,34 +165,6 @@ class Rest:
             scope, may_write=operation.effect == "write", may_embed=operation.request in _EMBEDDING
         )
 
-    async def _handle_uncached(self, scope: Scope, receive: Receive, send: Send) -> None:
-        headers = decode_headers(scope["headers"])
-        task = self._deadlines.begin()
-        try:
-            reply = await self._reply(scope, headers, receive, send)
-        except CortexError as error:
-            # HTTP requires 412 instead of 409 if the client sent If-Match.
-            status = 412 if isinstance(error, RevisionConflict) and "if-match" in headers else None
-            answer = problems.build_response(scope, error, status)
-        except asyncio.CancelledError as ended:
-            if ended.args == (LEFT,):
-                task.uncancel()
-                request_info(scope).status = CLIENT_LEFT
-                return
-            if not self._deadlines.uncancel_if_expired(task):
-                raise
-            answer = problems.build_response(scope, _make_deadline_error(self._app.context.settings.serve_deadline_ms))
-        except Exception:  # log any unexpected error and return a generic 500
-            logger.exception("%s %s failed", request_info(scope).method, request_info(scope).route)
-            answer = problems.build_response(scope, Internal("the request failed", "the server's log has the details"))
-        else:
-            if reply is not None:
-                await _send(reply, scope, send)
-            return
-        finally:
-            self._deadlines.finish(task)
-        await answer(scope, receive, send)
-
     async def _reply(
         self, scope: Scope, headers: Mapping[str, str], receive: Receive, send: Send
     ) -> EncodedResponse | None:
@@ -147,7 +172,7 @@ class Rest:
         method = scope["method"]
         info = request_info(scope)
         if method == "OPTIONS":
-            return _build_options_response(self._match_path(scope)[0])
+            return build_options_response(self._match_path(scope)[0])
         admitted = self._authenticator.admit(headers, allow_stale=scope["path"] == _CLUSTER_STATUS_PATH)
         info.key = admitted.grant.key
         if scope["path"] == SYNC_PATH and method == "POST":
@@ -169,7 +194,7 @@ class Rest:
         body = b"" if route.method in BY_QUERY else await bodies.read(headers, receive)
         if route.operation.effect == "read":
             scope[READING] = asyncio.current_task()
-        request = route.read(_add_revision_condition(route, path_fields, headers), scope["query_string"], body)
+        request = route.read(add_revision_condition(route, path_fields, headers), scope["query_string"], body)
         # A store request with `batch` decodes to another operation's request, so switch to that route.
         route = route if type(request) is route.operation.request else self._route_of[type(request)]
         answer = await self._run(route, request, context, headers.get("idempotency-key"))
@@ -191,13 +216,6 @@ class Rest:
         methods, path_fields = self._table.find(scope["path"], scope["raw_path"])
         return (methods, path_fields) if methods else self._code_table.find(scope["path"], scope["raw_path"])
 
-    def _find_route(self, scope: Scope) -> tuple[HttpRoute, dict[str, str]]:
-        methods, path_fields = self._match_path(scope)
-        route = methods.get("GET" if scope["method"] == "HEAD" else scope["method"])
-        if route is None:
-            raise _make_no_route_error(scope["method"], scope["path"], methods)
-        return route, path_fields
-
     async def _run(self, route: HttpRoute, request: Request[Any], context: Context, name: str | None) -> Struct:
         """Run the operation. A write that repeats an idempotency key gets the original result instead."""
         if name is None or route.method != "POST" or route.operation.effect != "write":
@@ -210,9 +228,7 @@ async def _send(reply: EncodedResponse, scope: Scope, send: Send) -> None:
     await send({"type": "http.response.body", "body": b"" if scope["method"] == "HEAD" else reply.body})
 
 
-def _add_revision_condition(
-    route: HttpRoute, path_fields: dict[str, Any], headers: Mapping[str, str]
-) -> dict[str, Any]:
+def add_revision_condition(route: HttpRoute, path_fields: dict[str, Any], headers: Mapping[str, str]) -> dict[str, Any]:
     condition = headers.get("if-match")
     if condition is None or not route.conditional:
         return path_fields
@@ -220,7 +236,7 @@ def _add_revision_condition(
     return path_fields if revision is None else {**path_fields, "if_revision": revision}
 
 
-def _build_options_response(methods: Mapping[str, HttpRoute]) -> EncodedResponse:
+def build_options_response(methods: Mapping[str, HttpRoute]) -> EncodedResponse:
     return EncodedResponse(204, [(b"allow", _list_allowed_methods(methods).encode())], b"")
 
 

@@ -20,6 +20,7 @@ from starlette.types import Receive, Scope, Send
 from cortex.base import limits
 from cortex.dispatch.catalog import load_operations
 from cortex.errors import NotFound
+from cortex.ops.operation import Operation
 from cortex.server import problems
 from cortex.server.rest import openapi
 from cortex.server.rest.routes import BY_QUERY, HttpRoute, build_routes
@@ -29,6 +30,9 @@ _SHOWN_CHOICES = 8
 
 class DocsApp:
     """The ASGI app for /openapi.json and /docs. Both are slow to build, so that happens in a thread on first use."""
+
+    def __init__(self, only: tuple[Operation, ...] | None = None) -> None:
+        self._only = only
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         path = scope["path"]
@@ -42,26 +46,29 @@ class DocsApp:
 
     @cached_property
     def _document(self) -> Response:
-        document = openapi.build_document(build_routes(load_operations()))
+        _, document = self._describe_routes()
         return Response(
             msgspec.json.encode(document), media_type="application/json", headers=_build_security_headers("'none'")
         )
 
     @cached_property
     def _page(self) -> Response:
-        text, style = render_page()
+        text, style = render_page(*self._describe_routes())
         allowed = f"'sha256-{base64.b64encode(hashlib.sha256(style.encode()).digest()).decode()}'"
         return Response(text, media_type="text/html", headers=_build_security_headers(allowed))
 
+    def _describe_routes(self) -> tuple[tuple[HttpRoute, ...], openapi.Schema]:
+        routes = build_routes(self._only or load_operations())
+        return routes, openapi.build_document(routes, has_sync=self._only is None)
 
-def render_page() -> tuple[str, str]:
+
+def render_page(routes: tuple[HttpRoute, ...], document: openapi.Schema) -> tuple[str, str]:
     """Return the HTML reference page and its inline style sheet."""
-    routes = build_routes(load_operations())
-    document = openapi.build_document(routes)
     subjects: dict[str, list[dict[str, Any]]] = {subject: [] for subject in openapi.SUBJECTS}
     for route in routes:
         spec = document["paths"][route.path][route.method.lower()]
         subjects[spec["tags"][0]].append(_describe_route(route, spec, document))
+    subjects = {subject: described for subject, described in subjects.items() if described}
     folder = files("cortex.server.rest")
     style = (folder / "docs.css").read_text(encoding="utf-8")
     templates = Environment(autoescape=True)

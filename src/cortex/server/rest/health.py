@@ -1,6 +1,7 @@
 """The unauthenticated `/health` endpoints, for load balancers, orchestrators and people."""
 
 import time
+from abc import ABC, abstractmethod
 from dataclasses import replace
 
 import msgspec
@@ -11,7 +12,7 @@ from cortex.app import App
 from cortex.errors import NotFound, Unavailable
 from cortex.memory.project_access import ProjectAccess
 from cortex.ops.context import Caller
-from cortex.ops.node.health import ReadHealth
+from cortex.ops.node.health import Health, ReadHealth
 from cortex.ops.permissions import Permissions
 from cortex.server import problems
 
@@ -24,12 +25,10 @@ _ANONYMOUS = Caller(
 )
 
 
-class HealthPart:
+class HealthEndpoints(ABC):
     """The ASGI app for /health and /health/ready (200 or 503), and /health/live (always 200)."""
 
-    def __init__(self, app: App) -> None:
-        self._app = app
-        self._context = replace(app.context, caller=_ANONYMOUS)
+    def __init__(self) -> None:
         self._until = 0.0
         self._cached_response = Response()
 
@@ -46,11 +45,29 @@ class HealthPart:
             behind = Unavailable("this node has not caught up with its cluster", "`cortex cluster status` says why")
             return problems.build_response(scope, behind)
         if time.monotonic() >= self._until:
-            health = await self._app.call(ReadHealth(), context=self._context)
+            health = await self._read_health()
             status = 200 if health.ok else 503
             self._cached_response = Response(msgspec.json.encode(health), status, media_type="application/json")
             self._until = time.monotonic() + HEALTH_SECONDS
         return self._cached_response
+
+    @abstractmethod
+    async def _read_health(self) -> Health: ...
+
+    def _is_behind_cluster(self) -> bool:
+        return False
+
+
+class HealthPart(HealthEndpoints):
+    """The health endpoints of a server on SQLite."""
+
+    def __init__(self, app: App) -> None:
+        super().__init__()
+        self._app = app
+        self._context = replace(app.context, caller=_ANONYMOUS)
+
+    async def _read_health(self) -> Health:
+        return await self._app.call(ReadHealth(), context=self._context)
 
     def _is_behind_cluster(self) -> bool:
         """Check whether this node is in cluster.peers and is still catching up, or has left."""

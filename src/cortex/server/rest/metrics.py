@@ -23,10 +23,11 @@ from cortex.db.connect import Tx
 from cortex.errors import CortexError, Forbidden, NotFound
 from cortex.ledger import chain
 from cortex.memory.background import backlog
+from cortex.ops.node.api_key_cache import ApiKeyAccess
 from cortex.ops.node.backup_status import BackupStatus, read_backup_status
 from cortex.ops.verification import run_history
 from cortex.server import problems
-from cortex.server.authentication import Authenticator
+from cortex.server.authentication import Authenticator, Headers
 from cortex.server.headers import decode_headers, is_local
 from cortex.server.request_info import request_info
 from cortex.votes import log as votes
@@ -41,7 +42,7 @@ class MetricsPart:
         self._app = app
         self._authenticator = authenticator
         database = app.context.database
-        metrics.BUILD.labels(__version__, platform.python_version(), apsw.sqlite_lib_version()).set(1)
+        record_build()
         metrics.WRITES_WAITING.labels().follow(lambda: database.writes_waiting)
         metrics.READS_WAITING.labels().follow(lambda: database.reads_waiting)
 
@@ -54,22 +55,12 @@ class MetricsPart:
 
     async def _answer(self, scope: Scope) -> Response:
         headers = decode_headers(scope["headers"])
-        if "authorization" in headers or not is_local(scope, headers):
-            admitted = self._authenticator.admit(headers)
-            request_info(scope).key = admitted.grant.key
-            if admitted.grant.reach.limited:
-                raise Forbidden(
-                    "the metrics cover all projects, but this API key is limited to some",
-                    "use a key with access to all projects",
-                )
-        if scope["method"] not in {"GET", "HEAD"} or scope["path"] != "/metrics":
-            raise NotFound("not found: use GET /metrics")
+        check_request(scope, self._authenticator.admit(headers) if needs_key(scope, headers) else None)
         if metrics.workers is not None:
             await metrics.workers.refresh()
         await self._update_database_metrics()
         _set_backup_metrics(read_backup_status(self._app.context.settings))
-        encode, media_type = choose_encoder(headers.get("accept", ""))
-        return Response(encode(_MetricsCollector()), headers={"content-type": media_type})
+        return encode_metrics(headers)
 
     async def _update_database_metrics(self) -> None:
         """Update the database metrics. If the read fails or times out, omit them rather than report stale values."""
@@ -92,6 +83,31 @@ class MetricsPart:
         for log, at in verified.items():
             metrics.LAST_VERIFICATION.labels(log).set(at)
         metrics.EMBEDDING_PENDING.labels().set(pending)
+
+
+def record_build() -> None:
+    metrics.BUILD.labels(__version__, platform.python_version(), apsw.sqlite_lib_version()).set(1)
+
+
+def needs_key(scope: Scope, headers: Headers) -> bool:
+    return "authorization" in headers or not is_local(scope, headers)
+
+
+def check_request(scope: Scope, admitted: ApiKeyAccess | None) -> None:
+    if admitted is not None:
+        request_info(scope).key = admitted.grant.key
+        if admitted.grant.reach.limited:
+            raise Forbidden(
+                "the metrics cover all projects, but this API key is limited to some",
+                "use a key with access to all projects",
+            )
+    if scope["method"] not in {"GET", "HEAD"} or scope["path"] != "/metrics":
+        raise NotFound("not found: use GET /metrics")
+
+
+def encode_metrics(headers: Headers) -> Response:
+    encode, media_type = choose_encoder(headers.get("accept", ""))
+    return Response(encode(_MetricsCollector()), headers={"content-type": media_type})
 
 
 def _set_backup_metrics(status: BackupStatus | None) -> None:

@@ -73,7 +73,7 @@ def get_schema_name(kind: type) -> str:
     return _PUBLISHED_NAMES.get(kind.__name__, kind.__name__)
 
 
-def build_document(routes: Iterable[HttpRoute]) -> Schema:
+def build_document(routes: Iterable[HttpRoute], *, has_sync: bool = True) -> Schema:
     routes = tuple(routes)
     types = {kind for route in routes for kind in (route.operation.request, route.operation.response)}
     ordered = sorted(types | {SyncMessage}, key=lambda kind: kind.__name__)
@@ -86,7 +86,8 @@ def build_document(routes: Iterable[HttpRoute]) -> Schema:
     for route in routes:
         described = _describe_operation(route, schemas, taken)
         paths.setdefault(route.path, {})[route.method.lower()] = described
-    paths["/v1/sync"] = {"post": _describe_sync()}
+    if has_sync:
+        paths["/v1/sync"] = {"post": _describe_sync()}
     answers = {get_schema_name(kind) for kind in types} - {get_schema_name(route.operation.request) for route in routes}
     used = _find_referenced_schemas({name: schemas[name] for name in answers} | {"": paths}, schemas)
     return {
