@@ -45,6 +45,7 @@ EXTRAS: tuple[ExtraCommand, ...] = (
     ExtraCommand("stop", "cortex.cli.commands.stop:stop"),
     ExtraCommand("restore", "cortex.cli.commands.maintenance:restore"),
     ExtraCommand("migrate", "cortex.cli.commands.maintenance:migrate"),
+    ExtraCommand("copy-users", "cortex.cli.commands.copy_users:copy_users"),
     ExtraCommand("mirror sync", "cortex.cli.commands.mirror:sync"),
     ExtraCommand("mirror follow", "cortex.cli.commands.mirror:follow"),
     ExtraCommand("mirror status", "cortex.cli.commands.mirror:status"),

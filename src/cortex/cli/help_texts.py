@@ -61,7 +61,7 @@ AREAS = {
     "setup": Area(
         "Configure, diagnose, back up, upgrade or uninstall Cortex",
         "quickstart install uninstall status doctor config init backup restore migrate model embed reindex stop hook"
-        " pause benchmark completion help",
+        " pause copy-users benchmark completion help",
     ),
 }
 

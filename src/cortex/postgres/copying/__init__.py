@@ -1,0 +1,1 @@
+"""The copy of an application's users from an SQLite database."""

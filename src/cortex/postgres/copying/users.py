@@ -1,0 +1,199 @@
+"""Copies each user in one transaction. No progress is stored: a later run compares the entries of both sides."""
+
+import asyncio
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator
+from functools import partial
+from typing import Any, NamedTuple
+
+from msgspec import Struct, structs
+
+from cortex.base.plurals import format_count
+from cortex.base.progress import Progress
+from cortex.db.connect import Tx, query_integer, query_value
+from cortex.errors import Conflict, Corrupt, TooLarge
+from cortex.memory.application_data import MESSAGE_TYPE
+from cortex.memory.changes.derived_data import EXTRACT
+from cortex.memory.replication.rule import MergeEntry
+from cortex.postgres import saved_responses, signing
+from cortex.postgres.copying import replay
+from cortex.postgres.copying.source import SourceUsers
+from cortex.postgres.loading import ALL_PARTS
+from cortex.postgres.store import USER_BYTES_MAX, PostgresStore
+from cortex.postgres.working_copy import WorkingCopy
+
+_CATCH_UP_HINT = "stop all writes to the source, then run again with --catch-up, which also applies its erasures"
+_NAMED_IDS_MAX = 20
+
+
+class FailedUser(Struct, frozen=True):
+    """A user of whom PostgreSQL lacks some or all changes."""
+
+    project: str
+    error: str
+    hint: str
+
+
+class CopyReport(Struct, kw_only=True):
+    """The numbers of users, and of the messages and missing vectors that this run has added."""
+
+    users: int
+    copied: int = 0
+    already_copied: int = 0
+    messages: int = 0
+    pending_vectors: int = 0
+    failed: list[FailedUser] = []
+    notes: list[str] = []
+
+    @property
+    def exit_code(self) -> int:
+        return int(bool(self.failed))
+
+
+class _Added(NamedTuple):
+    messages: int
+    pending_vectors: int
+
+
+class UserCopier:
+    """One run. With `catches_up`, it also updates the users who have changed only in the source since their copy.
+
+    That is not the default, because an operator may have erased the source's users precisely because they are copied.
+    """
+
+    def __init__(self, source: SourceUsers, store: PostgresStore, *, catches_up: bool) -> None:
+        self._source = source
+        self._store = store
+        self._catches_up = catches_up
+        self._model = self._choose_model()
+
+    async def copy_all(self, progress: Progress) -> CopyReport:
+        source = self._source
+        report = CopyReport(users=len(source.projects))
+        for done, project in enumerate(source.projects):
+            progress(done, report.users, "users")
+            await asyncio.sleep(0)  # receive the cancellation after Ctrl-C
+            try:
+                added = await self._copy_user(project)
+            except (Conflict, Corrupt, TooLarge) as error:
+                report.failed.append(FailedUser(project, error.message, error.hint))
+                continue
+            if added is None:
+                report.already_copied += 1
+                continue
+            report.copied += 1
+            report.messages += added.messages
+            report.pending_vectors += added.pending_vectors
+        report.notes += self._list_notes(report)
+        for project in source.end_snapshot():
+            report.failed.append(FailedUser(project, "the user changed in the source during this run", _CATCH_UP_HINT))
+        return report
+
+    def _choose_model(self) -> tuple[str, int] | None:
+        """Return the model whose vectors are reused. Without an embedder, assume that the hosts keep the source's."""
+        [(stored_name,)] = self._store.connections.fetch("SELECT embedder FROM cortex.store", ())
+        model: tuple[str, int] | None = self._source.tx.execute(
+            "SELECT name, dimension FROM embedder WHERE name = ifnull(?, name) ORDER BY id DESC LIMIT 1",
+            (stored_name or self._store.embedder.name,),
+        ).get
+        if model is not None and self._source.projects:
+            self._store.vectors.claim_model(*model)
+        return model
+
+    async def _copy_user(self, project: str) -> _Added | None:
+        entries = self._source.list_entries(project)
+        query = "SELECT subject, kind, digest FROM cortex.entry WHERE project = %s AND idx > 0 ORDER BY idx"
+        if not _list_missing(entries, self._store.connections.fetch(query, (project,))):
+            return None
+        transactions = self._store.transactions
+        try:
+            return await transactions.write(project, partial(self._fill, entries), ALL_PARTS, is_slow=True)
+        finally:
+            transactions.copies.discard_idle(0)
+
+    async def _fill(self, entries: list[MergeEntry], copy: WorkingCopy) -> _Added | None:
+        tx = copy.tx
+        stored = tx.execute("SELECT subject, kind, digest FROM transactions WHERE idx > 0 ORDER BY idx").fetchall()
+        missing = _list_missing(entries, stored)
+        if not missing:  # another run was faster
+            return None
+        if len(stored) + len(missing) != len(entries):
+            raise _make_conflict(tx, missing, was_copied=len(missing) < len(entries))
+        if stored and not self._catches_up:
+            raise Conflict("the user has changed in the source since the copy", _CATCH_UP_HINT)
+        with tx:  # An error must undo all of this, or the part before it would be committed.
+            self._store.transactions.start_chain(copy, self._store.caller.actor, missing[0].ts)
+            replay.replay_entries(self._source.tx, tx, copy.project, missing)
+            if copy.measure_bytes() >= USER_BYTES_MAX:
+                raise TooLarge(
+                    f"the user's memory exceeds {USER_BYTES_MAX >> 20} MiB", "erase their old messages in the source"
+                )
+            replay.copy_links(self._source.tx, tx)
+            if self._model is not None:
+                replay.copy_vectors(self._source.tx, tx, *self._model)
+            self._copy_hashes(copy)
+        if stored and any(entry.kind == "erase" for entry in missing):
+            assert copy.connection is not None, "a write holds the user's lock"
+            saved_responses.clear_responses(copy.connection, copy.project)
+        count_messages = "SELECT count(*) FROM revision WHERE idx > ? AND number = 1 AND type = ?"
+        return _Added(
+            query_integer(tx, count_messages, (len(stored), MESSAGE_TYPE)),
+            query_integer(tx, "SELECT count(*) FROM pending WHERE task <> ?", (EXTRACT,)),
+        )
+
+    def _copy_hashes(self, copy: WorkingCopy) -> None:
+        """Keep forgotten texts blocked. The secret can change, because the source has every erasure of this user."""
+        if hashes := self._source.list_hashes(copy.project):
+            assert copy.row is not None, "the copy is loaded"
+            assert self._source.hash_secret is not None, "a source with hashes has a key"
+            copy.tx.executemany("INSERT OR IGNORE INTO forgotten_part VALUES (?, ?)", hashes)
+            secret = signing.encrypt_hash_secret(self._store.transactions.seed, self._source.hash_secret)
+            copy.row = structs.replace(copy.row, hash_secret=secret)
+
+    def _list_notes(self, report: CopyReport) -> Iterator[str]:
+        source = self._source
+        if report.pending_vectors:
+            yield (
+                f"the source lacks {format_count(report.pending_vectors, 'vector')} of the hosts' embedding model;"
+                " a host with that model computes a user's vectors after their first request"
+            )
+        for project, fact_id in source.list_disputed():
+            yield f"{project}: fact {fact_id} is disputed or resolved as false; to hide it on PostgreSQL, retract it"
+        yield (
+            "not copied: votes, API keys, the record of which API key wrote what, and"
+            f" {format_count(source.count_other_projects(), 'other project')}"
+        )
+        yield (
+            f"{source.tx.filename} still holds the users' data, and an erasure on PostgreSQL does not reach it;"
+            " after the switch, delete it and its backups, or erase its users"
+        )
+
+
+def _list_missing(entries: list[MergeEntry], stored: Iterable[tuple[Any, ...]]) -> list[MergeEntry]:
+    """Return the entries that PostgreSQL lacks. The order matters only among the revisions of one fact or mark."""
+    digests = defaultdict(list)
+    for subject, kind, digest in stored:
+        digests[subject, kind].append(digest)
+    seen: Counter[tuple[str, str]] = Counter()
+    missing = []
+    for entry in entries:
+        key = (entry.subject, entry.kind)
+        if digests[key][seen[key] : seen[key] + 1] != [entry.digest]:
+            missing.append(entry)
+        seen[key] += 1
+    return missing
+
+
+def _make_conflict(tx: Tx, missing: list[MergeEntry], *, was_copied: bool) -> Conflict:
+    """Refuse to merge, because the source's texts could be ones that the user has erased on PostgreSQL."""
+    hint = "repeat the source's changes on PostgreSQL through the user's view, or copy into an empty database"
+    if not was_copied:
+        return Conflict("the user already has another history on PostgreSQL", hint)
+    erased_ids = [entry.subject for entry in missing if entry.kind == "erase"]
+    is_stored = "SELECT 1 FROM revision WHERE fact_id = ?"
+    if ids := [fact_id for fact_id in erased_ids if query_value(tx, is_stored, (fact_id,))]:
+        hint = (
+            f"PostgreSQL still has {format_count(len(ids), 'fact')} that the source forgot; pass these ids to"
+            f" `forget` on the user's view, then run again: {', '.join(ids[:_NAMED_IDS_MAX])}"
+        )
+    return Conflict("the source and PostgreSQL each have changes that the other lacks", hint)
