@@ -1,4 +1,4 @@
-"""`cortex serve` and the other commands on PostgreSQL, as real processes."""
+"""The server and the commands on PostgreSQL. The servers are real processes."""
 
 import json
 import os

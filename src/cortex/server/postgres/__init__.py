@@ -1,1 +1,1 @@
-"""The parts of a server whose users and API keys are in PostgreSQL. It keeps nothing on its disk."""
+"""The parts of a server whose users and API keys are in PostgreSQL."""

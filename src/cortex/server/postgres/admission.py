@@ -26,7 +26,7 @@ LOOKUP_CONNECTIONS_MAX = 4
 T = TypeVar("T")
 
 
-class Overloaded(Exception):
+class OverloadError(Exception):
     """A queue is full, so the request was not run."""
 
 
@@ -43,7 +43,7 @@ class Lookups:
         """Authenticate a request. Nothing is cached, so a revocation on any host holds at once."""
         hashed = hash_secret(read_bearer_token(headers))
         if self._waiting >= LOOKUPS_WAITING_MAX:
-            raise Overloaded
+            raise OverloadError
         return self._admission.admit(await self.run(partial(api_keys.find_access, hashed=hashed)))
 
     async def run(self, query: Callable[[Connections], T], seconds: int = CONNECT_SECONDS) -> T:
@@ -83,10 +83,10 @@ class RequestQueue:
 
     @asynccontextmanager
     async def take_turn(self, name: str) -> AsyncIterator[None]:
-        """Wait behind the other requests with this name. Raises Overloaded."""
+        """Wait behind the other requests with this name. Raises OverloadError."""
         queue = self._users.get(name) or _UserQueue()
         if self.is_full() or queue.size >= USER_REQUESTS_MAX:
-            raise Overloaded
+            raise OverloadError
         self._users[name] = queue
         self._size += 1
         queue.size += 1

@@ -1,4 +1,4 @@
-"""`/health` and `/metrics` on PostgreSQL."""
+"""The `/health` and `/metrics` endpoints on PostgreSQL."""
 
 import asyncio
 import logging
@@ -13,7 +13,7 @@ from cortex.postgres.connections import Connections
 from cortex.server import problems
 from cortex.server.headers import decode_headers
 from cortex.server.overload import REST_REFUSAL
-from cortex.server.postgres.admission import Lookups, Overloaded, RequestQueue
+from cortex.server.postgres.admission import Lookups, OverloadError, RequestQueue
 from cortex.server.rest import metrics
 from cortex.server.rest.health import HealthEndpoints
 
@@ -64,7 +64,7 @@ class PostgresMetrics:
         try:
             admitted = await self._lookups.admit(headers) if metrics.needs_key(scope, headers) else None
             metrics.check_request(scope, admitted)
-        except Overloaded:
+        except OverloadError:
             await REST_REFUSAL.send(scope, send)
         except CortexError as error:
             await problems.build_response(scope, error)(scope, receive, send)

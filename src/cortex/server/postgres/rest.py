@@ -21,7 +21,7 @@ from cortex.server.authentication import create_caller
 from cortex.server.headers import AGENT, FOR_MODEL, PROJECT
 from cortex.server.http1 import READING
 from cortex.server.overload import REST_REFUSAL
-from cortex.server.postgres.admission import Lookups, Overloaded, RequestQueue
+from cortex.server.postgres.admission import Lookups, OverloadError, RequestQueue
 from cortex.server.request_info import request_info
 from cortex.server.rest import bodies, responses
 from cortex.server.rest.app import RestBase, add_revision_condition, build_options_response
@@ -62,7 +62,7 @@ class PostgresRest(RestBase):
             return build_options_response(self._match_path(scope)[0])
         try:
             return await self._run_route(scope, headers, receive)
-        except Overloaded:
+        except OverloadError:
             await REST_REFUSAL.send(scope, send)
             return None
 
@@ -70,7 +70,7 @@ class PostgresRest(RestBase):
         route, path_fields = self._find_route(scope)
         request_info(scope).route = route.path
         if self._queue.is_full() and not _skips_queue(route):
-            raise Overloaded  # before the lookup and the body, which take time from the accepted requests
+            raise OverloadError  # before the lookup and the body, which take time from the accepted requests
         caller = admit_caller(await self._authenticate(scope, headers), route.operation)
         if not route.has_deadline:
             self._deadlines.finish(asyncio.current_task())
