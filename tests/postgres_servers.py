@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 
 from suites import needs
 
-INSTALLATION = Path(__file__).resolve().parents[1] / ".venv" / "postgres"
+INSTALLATION = (Path(__file__).parents[1] / ".venv" / "postgres").resolve()
 PASSWORD = "tr0ub4dor-pg"
 SIGNING_KEY = "a-signing-key-that-only-tests-use"
 WAIT_SECONDS = 120
@@ -49,6 +49,18 @@ def wait_for_sessions(url: str, condition: str, count: int = 1) -> None:
     wait_until(lambda: len(run_sql(url, query)) >= count)
 
 
+def copy_installation(folder: Path) -> None:
+    """Copy PostgreSQL to a folder with a shorter path, and replace the path that micromamba wrote into its programs."""
+    unneeded = shutil.ignore_patterns("include", "terminfo", "man", "doc", "*.a")
+    shutil.copytree(INSTALLATION, folder, symlinks=True, ignore=unneeded, dirs_exist_ok=True)
+    old_path = bytes(INSTALLATION)
+    new_path = bytes(folder).rjust(len(old_path), b"/")
+    assert len(new_path) == len(old_path)
+    for name in ("initdb", "postgres"):
+        program = folder / "bin" / name
+        program.write_bytes(program.read_bytes().replace(old_path, new_path))
+
+
 class PostgresServer:
     """A server in `folder`. It refuses to run as root, so root runs it as `nobody`."""
 
@@ -60,9 +72,10 @@ class PostgresServer:
         self._programs = INSTALLATION / "bin"
         if os.geteuid() == 0:
             self.user = "nobody"
-            shutil.chown(folder, self.user)
             if not all(parent.stat().st_mode & 0o001 for parent in self._programs.parents):
-                self._programs = shutil.copytree(INSTALLATION, folder / "postgres", symlinks=True) / "bin"
+                copy_installation(folder)
+                self._programs = folder / "bin"
+            subprocess.run(["chown", "-R", self.user, folder], check=True)
 
     def run(self, program: str, *arguments: object) -> None:
         command = [self._programs / program, *map(str, arguments)]
@@ -110,7 +123,7 @@ class PostgresServer:
 def make_server() -> Iterator[PostgresServer]:
     """Yield a server that has no data yet, and stop it at the end."""
     # `nobody` cannot enter pytest's temporary folders.
-    with tempfile.TemporaryDirectory(prefix="cortex-postgres-", dir="/tmp") as folder:
+    with tempfile.TemporaryDirectory(prefix="pg-", dir="/tmp") as folder:
         server = PostgresServer(Path(folder))
         try:
             yield server

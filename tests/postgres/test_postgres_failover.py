@@ -153,7 +153,7 @@ def test_no_acknowledged_message_is_lost_or_doubled(tmp_path, capsys):
                 for host in hosts
                 for number in host.fact_ids.keys() & numbers
             }
-            stored = [(fact.content, fact.id) for fact in user.export(history=True)]
+            stored = [(fact.content.removeprefix("user: "), fact.id) for fact in user.export(history=True)]
             assert len(stored) == len(numbers)
             assert set(stored) == acknowledged
             check_chain(user, checkpoint, tmp_path)

@@ -121,16 +121,16 @@ class Connections:
 
 def begin_locking(connection: Connection, wait_seconds: int, hold_seconds: int) -> None:
     """Begin a transaction that the server ends if this host freezes, so that other hosts get its locks."""
-    limits = {"lock_timeout": wait_seconds, "idle_in_transaction_session_timeout": hold_seconds}
+    limits = {"idle_in_transaction_session_timeout": hold_seconds}
     # A session does not count as idle while the host has a large result to read, or is in the middle of a pipeline.
     limits["tcp_user_timeout"] = hold_seconds
     if connection.info.server_version >= _TRANSACTION_TIMEOUT_VERSION:
         limits["transaction_timeout"] = wait_seconds + hold_seconds
+    set_limits = "; ".join(f"SET LOCAL {name} = '{seconds}s'" for name, seconds in limits.items())
     # A stricter isolation level would hide the work of the host that held a lock before.
-    connection.execute(
-        "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL citus.propagate_set_commands = 'local'"
-        + "".join(f"; SET LOCAL {name} = '{seconds}s'" for name, seconds in limits.items())
-    )
+    connection.execute(f"BEGIN ISOLATION LEVEL READ COMMITTED; {set_limits}")
+    # Citus sends this whole string to the worker, which would log a warning if it included the BEGIN.
+    connection.execute(f"SET LOCAL citus.propagate_set_commands = 'local'; SET LOCAL lock_timeout = '{wait_seconds}s'")
 
 
 def is_lost_connection(error: psycopg.Error) -> bool:

@@ -37,11 +37,7 @@ def prepare_schema(connection: Connection, public_key: bytes) -> StoreInfo:
     """Bring the schema up to date. Any number of hosts may call this at once."""
     if (encoding := connection.execute("SHOW server_encoding").fetchall()[0][0]) != "UTF8":
         raise Invalid(f"the database has the encoding {encoding}", "create it with `ENCODING 'UTF8'`")
-    begin_locking(connection, SETUP_WAIT_SECONDS, SETUP_HOLD_SECONDS)
-    try:
-        connection.execute("SELECT pg_advisory_xact_lock(%s)", (_MIGRATION_LOCK,))
-    except psycopg.errors.LockNotAvailable:
-        raise Unavailable("another host is still migrating the database", "try again when it has finished") from None
+    _lock_schema(connection)
     pgvector = _require_pgvector(connection)
     for migration in _list_pending(connection):
         connection.execute(migration.sql.replace("@pgvector@", pgvector))
@@ -51,9 +47,21 @@ def prepare_schema(connection: Connection, public_key: bytes) -> StoreInfo:
         )
     store_id, embedder = _identify_store(connection, public_key)
     if connection.execute(_EXTENSION, ("citus",)).fetchone():
+        # In the transaction that created the schema, Citus would need a superuser to copy our role to the workers.
+        connection.execute("COMMIT")
+        _lock_schema(connection)
         _distribute_tables(connection)
     connection.execute("COMMIT")
     return StoreInfo(store_id, pgvector, embedder)
+
+
+def _lock_schema(connection: Connection) -> None:
+    """Begin a transaction, and wait until no other host is setting up the database."""
+    begin_locking(connection, SETUP_WAIT_SECONDS, SETUP_HOLD_SECONDS)
+    try:
+        connection.execute("SELECT pg_advisory_xact_lock(%s)", (_MIGRATION_LOCK,))
+    except psycopg.errors.LockNotAvailable:
+        raise Unavailable("another host is still migrating the database", "try again when it has finished") from None
 
 
 def _require_pgvector(connection: Connection) -> str:
