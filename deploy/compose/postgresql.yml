@@ -18,8 +18,8 @@ x-server: &server
       condition: service_healthy
   read_only: true
   cap_drop: [ALL]
-  # A server stores nothing. This replaces the volume that the image declares.
-  tmpfs: ["/data:ro,mode=755"]
+  # A server stores nothing, so the volume that the image declares stays empty.
+  volumes: ["empty:/data:ro"]
   environment:
     CORTEX_DB: postgresql://cortex@postgres/cortex
     # Outside the URL, the password needs no percent-encoding.
@@ -51,4 +51,5 @@ services:
     ports: ["${PUBLISH_ADDRESS:-127.0.0.1}:8482:8484"]
 
 volumes:
+  empty:
   postgres:

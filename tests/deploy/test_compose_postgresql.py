@@ -25,6 +25,7 @@ OVERRIDE = """
   {name}:
     image: {image}
     pull_policy: never
+    restart: "no"
     build: !reset null
     ports: !reset []
     depends_on: !reset null
