@@ -16,7 +16,8 @@ from local_model import MODELS, needs_model
 pytestmark = pytest.mark.slow
 
 
-INSTALLED = [name for name in (*products.OWN, *products.PEERS) if products.explain_missing(name) is None]
+EMBEDDED = [name for name in (*products.OWN, *products.PEERS) if name != products.MEM0_PGVECTOR]
+INSTALLED = [name for name in EMBEDDED if products.explain_missing(name) is None]
 
 
 @pytest.fixture

@@ -1,6 +1,7 @@
 """The `cortex benchmark` command."""
 
 import importlib
+import signal
 from typing import Any
 
 import click
@@ -40,7 +41,7 @@ class _Sizes(click.ParamType[tuple[int, ...]]):
     default="",
     metavar="LIST",
     help="Products to compare with, if installed: chromadb, lancedb, sqlite-vec, usearch. For applications:"
-    " SqliteStore, mem0, mem0-faiss.",
+    " SqliteStore, mem0, mem0-faiss, mem0-pgvector.",
 )
 @click.option("--facts", type=_Sizes(), default=(), metavar="LIST", help="Numbers of facts or messages: 10000,100000.")
 @click.option("--entries", type=_Sizes(), default=(), metavar="LIST", help="Ledger sizes to verify: 10000,100000.")
@@ -48,6 +49,13 @@ class _Sizes(click.ParamType[tuple[int, ...]]):
     "--files", type=_Sizes(), default=(), metavar="LIST", help="Project sizes for the code suite: 1500,15000."
 )
 @click.option("--users", type=_Sizes(), default=(), metavar="LIST", help="Numbers of users for applications: 100,1000.")
+@click.option(
+    "--postgres",
+    default="",
+    metavar="URL",
+    help="Run applications in temporary databases on this scratch PostgreSQL server. --users then lists the users'"
+    " sizes in messages.",
+)
 @click.option("--repository", default="", metavar="PATH", help="Run the code suite on a clone of this repository.")
 @click.option(
     "--data",
@@ -81,6 +89,8 @@ def benchmark(ctx: click.Context, /, named_suite: str | None, **flags: Any) -> i
     table = importlib.import_module("cortex.bench.table")
     names = tuple(name.strip() for name in flags.pop("against").split(",") if name.strip())
     options = bench.Options(against=names, **flags)
+    if options.postgres:  # Drop the temporary databases, as after Ctrl-C.
+        signal.signal(signal.SIGTERM, signal.default_int_handler)
     with show_progress() as progress:
         result = bench.run(options, progress)
     if read_globals(ctx).json:

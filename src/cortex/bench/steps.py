@@ -33,6 +33,7 @@ class Options(Struct, frozen=True, kw_only=True):
     entries: tuple[int, ...] = ()
     files: tuple[int, ...] = ()
     users: tuple[int, ...] = ()
+    postgres: str = ""
     repository: str = ""
     data: str = ""
     results: str = ""

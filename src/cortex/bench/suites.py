@@ -66,7 +66,7 @@ _SUITE_OPTIONS = MappingProxyType(
         "commands": {"facts"},
         "vectors": {"against", "facts"},
         "retrieval": {"data", "results"},
-        "applications": {"against", "data", "facts", "users"},
+        "applications": {"against", "data", "facts", "users", "postgres"},
         "month": {"data", "results", "agent"},
         "sessions": {"data", "results", "first", "labels"},
         "notes": {"data"},

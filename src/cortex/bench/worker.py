@@ -50,6 +50,8 @@ _PROBES = MappingProxyType(
         "memory among messages": ("cortex.bench.applications.scale", "measure_memory"),
         "calls among messages": ("cortex.bench.applications.scale", "measure_calls"),
         "sweep": ("cortex.bench.applications.scale", "measure_sweep"),
+        "searches on PostgreSQL": ("cortex.bench.applications.postgres", "compare_searches"),
+        "growth on PostgreSQL": ("cortex.bench.applications.postgres", "measure_growth"),
         "recalled text": ("cortex.bench.applications.conversations", "probe_text"),
         "conversations": ("cortex.bench.applications.conversations", "probe"),
         "play month": ("cortex.bench.month.player", "play"),

@@ -14,10 +14,11 @@ import msgspec
 import cortex
 from cortex.bench import figures, fixture
 from cortex.bench.applications import evidence, products
-from cortex.bench.applications.products import FOR_USER, MEM0, MEM0_FAISS, BenchTurn, ChatProduct
-from cortex.bench.applications.suite import read_plan
+from cortex.bench.applications.products import FOR_USER, MEM0, POSTGRES, BenchTurn, ChatProduct
+from cortex.bench.applications.suite import ApplicationsPlan, read_plan
 from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure
+from cortex.bench.process_tree import ServerLap
 from cortex.bench.retrieval import probes, scores
 from cortex.bench.retrieval.collection import Collection, Question
 from cortex.bench.task import Task
@@ -31,6 +32,7 @@ _AT_ONCE = "for_user, searched at once"
 _BARE = "for_user, role and content only"
 _QUESTIONS_PER_ROUND = 32
 _RECALL_LOSS_TARGET = figures.at_most(0.02)
+_POSTGRES_RECALL_TARGET = figures.at_most(0.01)
 _SEARCH_TARGET = figures.at_most(0.5)
 
 # Each user's exchanges, in order.
@@ -50,14 +52,16 @@ def probe(task: Task) -> list[Figure]:
     plan = read_plan(task)
     collection = plan.conversations
     assert collection is not None, "this probe runs only with --data"
-    embedder = _open_embedder(task)
+    embedder = open_embedder(task)
     exchanges = _split_exchanges(collection)
+    samples = _compare_products(task, plan, embedder, exchanges, collection.questions)
+    if POSTGRES in samples:
+        return list(_list_figures(samples, POSTGRES))
     bare = {user: list(map(_strip_turns, chat)) for user, chat in exchanges.items()}
-    samples = _compare_products(task, plan.products, embedder, exchanges, collection.questions)
     samples[_AT_ONCE] = _ask_at_once(task.path / "at-once.db", embedder, exchanges, collection.questions)
     samples[_BARE] = _ask_at_once(task.path / "bare.db", embedder, bare, collection.questions)
     samples[_LOADER] = _run_loader(task, collection, sum(map(len, exchanges.values())))
-    return list(_list_figures(samples))
+    return list(_list_figures(samples, FOR_USER))
 
 
 def probe_text(task: Task) -> list[Figure]:
@@ -65,7 +69,7 @@ def probe_text(task: Task) -> list[Figure]:
     collection = read_plan(task).conversations
     assert collection is not None, "this probe runs only with --data"
     add_ms = []
-    with cortex.open(task.path / "text.db", embedder=_open_embedder(task)) as memory:
+    with cortex.open(task.path / "text.db", embedder=open_embedder(task)) as memory:
         product = products.ViewProduct(memory)
         for user, chat in _split_exchanges(collection).items():
             with products.time_writes(FOR_USER, quick=task.quick) as lap:
@@ -78,7 +82,7 @@ def probe_text(task: Task) -> list[Figure]:
         return [*evidence.measure_evidence(memory, collection), cost]
 
 
-def _open_embedder(task: Task) -> Embedder:
+def open_embedder(task: Task) -> Embedder:
     settings = fixture.load_settings(task.path / "none.db", {})
     if (why := choose.explain_unavailable(settings)) is not None:
         raise Unavailable(why)
@@ -110,21 +114,26 @@ def _strip_turns(turns: list[BenchTurn]) -> list[BenchTurn]:
 
 
 def _compare_products(
-    task: Task, names: list[str], embedder: Embedder, exchanges: _Exchanges, questions: list[Question]
+    task: Task, plan: ApplicationsPlan, embedder: Embedder, exchanges: _Exchanges, questions: list[Question]
 ) -> dict[str, _ChatSamples]:
     """Add all conversations, then ask all questions. The products take turns, so that they see the same machine."""
-    samples = {name: _ChatSamples() for name in names}
+    samples = {name: _ChatSamples() for name in plan.products}
+    server_pids = {name: database.server_pid for name, database in plan.databases.items()}
     with ExitStack() as stack:
         opened: dict[str, ChatProduct] = {}
-        for name in names:
-            if name in (MEM0, MEM0_FAISS):
-                opened[name] = products.Mem0Product(name, list(exchanges), task.path, embedder)
+        for name in plan.products:
+            if name in products.MEM0_STORES:
+                opened[name] = products.Mem0Product(
+                    name, list(exchanges), task.path, embedder, plan.databases.get(name)
+                )
+            elif name == POSTGRES:
+                opened[name] = products.ViewProduct(products.open_postgres(stack, plan.databases[name], embedder))
             else:
                 opened[name] = products.open_product(stack, name, task.path / f"{name}.db", embedder)
         for user, chat in exchanges.items():
             for name, product in opened.items():
                 gc.freeze()  # Otherwise one product would pay for collections of the others' objects.
-                with products.time_writes(name, quick=task.quick) as lap:
+                with products.time_writes(name, server_pids.get(name), quick=task.quick) as lap:
                     for exchange in chat:
                         product.add(user, exchange)
                     product.search(user, "warm up", scores.TOP_K)
@@ -132,7 +141,7 @@ def _compare_products(
         for start in range(0, len(questions), _QUESTIONS_PER_ROUND):
             batch = questions[start : start + _QUESTIONS_PER_ROUND]
             for name, product in opened.items():
-                with Lap() as lap:
+                with ServerLap(server_pids.get(name)) as lap:
                     samples[name].recalls += [_measure_recall(product, question) for question in batch]
                 samples[name].search_ms.append(lap.cpu_ms / len(batch))
     return samples
@@ -170,19 +179,23 @@ def _measure_recall(product: ChatProduct, question: Question) -> float:
     return scores.judge(question, scores.Answered(turn_ids, ms=0)).recall_10
 
 
-def _list_figures(samples: dict[str, _ChatSamples]) -> Iterator[Figure]:
+def _list_figures(samples: dict[str, _ChatSamples], subject: str) -> Iterator[Figure]:
     recalls = {name: statistics.fmean(measured.recalls) for name, measured in samples.items()}
     for name, measured in samples.items():
         yield figures.make_figure(f"{name}: recall@10", "", [recalls[name]])
         if measured.search_ms:
             yield figures.make_figure(f"{name}: search", "ms", measured.search_ms)
             yield figures.make_figure(f"{name}: add", "ms", measured.add_ms)
-    loss = round(recalls[_LOADER] - recalls[_AT_ONCE], 4)
-    yield figures.make_figure(f"loader minus {_AT_ONCE}: recall@10", "", [loss], _RECALL_LOSS_TARGET)
-    for name in products.PEERS:
-        if name in samples:
-            label = f"{FOR_USER} against {name}"
-            ours = samples[FOR_USER]
-            target = _SEARCH_TARGET if name == MEM0 else None
+    if subject == POSTGRES:
+        gap = round(abs(recalls[FOR_USER] - recalls[POSTGRES]), 4)
+        yield figures.make_figure("difference from SQLite: recall@10", "", [gap], _POSTGRES_RECALL_TARGET)
+    else:
+        loss = round(recalls[_LOADER] - recalls[_AT_ONCE], 4)
+        yield figures.make_figure(f"loader minus {_AT_ONCE}: recall@10", "", [loss], _RECALL_LOSS_TARGET)
+    for name in (FOR_USER, *products.PEERS):
+        if name in samples and name != subject:
+            label = f"{subject} against {name}"
+            ours = samples[subject]
+            target = _SEARCH_TARGET if (subject, name) == (FOR_USER, MEM0) else None
             yield figures.make_ratio_figure(f"{label}: search", ours.search_ms, samples[name].search_ms, target)
             yield figures.make_ratio_figure(f"{label}: add", ours.add_ms, samples[name].add_ms)

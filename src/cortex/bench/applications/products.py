@@ -1,6 +1,7 @@
 """The compared products behind one interface. Optional packages are imported only when their product is opened."""
 
 import importlib
+import secrets
 import sys
 import time
 from collections.abc import Iterator, Sequence
@@ -15,6 +16,7 @@ from msgspec import Struct
 import cortex
 from cortex.bench.clock import Lap
 from cortex.bench.memory.peers import find_version
+from cortex.bench.process_tree import ServerLap
 from cortex.client.api import SyncCortex
 from cortex.errors import Unavailable
 from cortex.retrieval.embed.embedder import Embedder, embed_texts
@@ -25,8 +27,11 @@ CORTEX_STORE = "CortexStore"
 SQLITE_STORE = "SqliteStore"
 MEM0 = "mem0"
 MEM0_FAISS = "mem0-faiss"
+MEM0_PGVECTOR = "mem0-pgvector"
+POSTGRES = "for_user on PostgreSQL"
+MEM0_STORES = (MEM0, MEM0_FAISS, MEM0_PGVECTOR)
 OWN = (FOR_USER, CORTEX_STORE)
-PEERS = (SQLITE_STORE, MEM0, MEM0_FAISS)
+PEERS = (SQLITE_STORE, *MEM0_STORES)
 
 # The distributions that each product needs. The first one gives a peer's version.
 PACKAGES = MappingProxyType(
@@ -36,6 +41,8 @@ PACKAGES = MappingProxyType(
         SQLITE_STORE: ("langgraph-checkpoint-sqlite",),
         MEM0: ("mem0ai", "fastembed"),
         MEM0_FAISS: ("mem0ai", "faiss-cpu"),
+        MEM0_PGVECTOR: ("mem0ai",),
+        POSTGRES: ("psycopg", "psycopg-pool"),
     }
 )
 
@@ -44,6 +51,13 @@ _IDLE_SECONDS = 2.5
 _IDLE_SECONDS_QUICK = 0.05
 _IDLE_CPU_MS_MAX = 25
 _FILTER = MappingProxyType({"role": "user"})
+
+
+class ScratchDatabase(Struct, frozen=True):
+    """A temporary PostgreSQL database, and the main process of its server."""
+
+    url: str
+    server_pid: int
 
 
 class BenchTurn(Struct, frozen=True, kw_only=True):
@@ -124,15 +138,17 @@ class StoreProduct:
 
 
 class Mem0Product:
-    """mem0 without its language model, on embedded Qdrant with BM25 or on FAISS.
+    """mem0 without its language model, on embedded Qdrant with BM25, on FAISS, or on pgvector in `database`.
 
-    Each user has a separate store, because embedded Qdrant scans all users and FAISS filters them after ranking.
+    Each user has a separate store, because embedded Qdrant scans all users and the others filter after ranking.
     """
 
-    def __init__(self, name: str, users: Sequence[str], folder: Path, embedder: Embedder) -> None:
+    def __init__(
+        self, name: str, users: Sequence[str], folder: Path, embedder: Embedder, database: ScratchDatabase | None
+    ) -> None:
         # With spaCy, mem0 is slower, finds no more, and downloads a model without asking.
         sys.modules["spacy"] = None  # type: ignore[assignment]
-        self._memories = {user: _open_mem0(name, folder / name / user, embedder) for user in users}
+        self._memories = {user: _open_mem0(name, folder / name / user, embedder, database) for user in users}
         self._turn_ids: dict[str, str] = {}
 
     def add(self, user: str, turns: Sequence[BenchTurn]) -> None:
@@ -166,12 +182,16 @@ def open_product(stack: ExitStack, name: str, path: Path, embedder: Embedder) ->
     return StoreProduct(importlib.import_module("cortex.integrations.langgraph").CortexStore(memory))
 
 
+def open_postgres(stack: ExitStack, database: ScratchDatabase, embedder: Embedder) -> SyncCortex:
+    return stack.enter_context(cortex.open(database.url, embedder=embedder, signing_key=secrets.token_hex()))
+
+
 @contextmanager
-def time_writes(name: str, *, quick: bool) -> Iterator[Lap]:
+def time_writes(name: str, server_pid: int | None = None, *, quick: bool) -> Iterator[Lap]:
     """Measure a block and the background work that it causes. The probe's time limit bounds the wait."""
-    with Lap() as total:
+    with ServerLap(server_pid) as total:
         yield total
-        is_busy = name in OWN
+        is_busy = name in (*OWN, POSTGRES)
         while is_busy:
             with Lap() as pause:
                 time.sleep(_IDLE_SECONDS_QUICK if quick else _IDLE_SECONDS)
@@ -195,12 +215,17 @@ def _open_sqlite_store(stack: ExitStack, path: Path, embedder: Embedder) -> Any:
     return store
 
 
-def _open_mem0(name: str, folder: Path, embedder: Embedder) -> Any:
+def _open_mem0(name: str, folder: Path, embedder: Embedder, database: ScratchDatabase | None) -> Any:
     folder.mkdir(parents=True)
-    vectors = {"path": str(folder / "vectors"), "embedding_model_dims": _count_dimensions(embedder)}
+    vectors: dict[str, object] = {"embedding_model_dims": _count_dimensions(embedder)}
+    if database is None:
+        vectors["path"] = str(folder / "vectors")
+    else:
+        vectors |= {"connection_string": database.url, "collection_name": secrets.token_hex(8), "maxconn": 1}
     stores = {
         MEM0: {"provider": "qdrant", "config": vectors},
         MEM0_FAISS: {"provider": "faiss", "config": vectors | {"distance_strategy": "cosine"}},
+        MEM0_PGVECTOR: {"provider": "pgvector", "config": vectors},
     }
     # mem0 always creates clients for a language model and an embedder. Neither is called.
     unused = {"provider": "openai", "config": {"api_key": "unused"}}

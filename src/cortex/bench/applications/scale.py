@@ -16,7 +16,7 @@ from cortex.bench.applications import products
 from cortex.bench.applications.growth import CachedWordEmbedder
 from cortex.bench.applications.suite import GROWTH_TARGET, MESSAGES_PER_USER, name_peak_memory, read_plan
 from cortex.bench.clock import Lap
-from cortex.bench.figures import Figure
+from cortex.bench.figures import Figure, Target
 from cortex.bench.task import Task
 from cortex.client.api import SyncCortex
 from cortex.client.user_memory import SyncUserMemory
@@ -53,16 +53,16 @@ def load(task: Task) -> list[Figure]:
 
 
 def _add_users(task: Task, size: int, users: range, texts: Iterator[str]) -> None:
-    with _open_memory(task, size, vectors_sidecar_from=0) as memory:  # a user's search needs no graph
+    with open_memory(task, size, vectors_sidecar_from=0) as memory:  # a user's search needs no graph
         for user in users:
-            memory.for_user(f"u{user}").add(_to_messages(list(islice(texts, MESSAGES_PER_USER))))
+            memory.for_user(f"u{user}").add(to_messages(list(islice(texts, MESSAGES_PER_USER))))
             if user % _USERS_EMBEDDED_TOGETHER == 0:
                 memory.embed()
         memory.embed()
 
 
 def measure_memory(task: Task) -> list[Figure]:
-    with _open_memory(task, task.size) as memory:
+    with open_memory(task, task.size) as memory:
         for operation, calls in _CALLS:
             _time_round(memory, task.size, operation, range(1 if task.quick else calls), quick=task.quick)
     return [figures.build_memory_figure(name_peak_memory(task.size), [clock.read_peak_mib()])]
@@ -72,7 +72,7 @@ def measure_calls(task: Task) -> list[Figure]:
     """The databases take turns, so that a change in the machine's speed cancels out of the ratios."""
     results = []
     with ExitStack() as stack:
-        memories = {size: stack.enter_context(_open_memory(task, size)) for size in read_plan(task).messages}
+        memories = {size: stack.enter_context(open_memory(task, size)) for size in read_plan(task).messages}
         gc.freeze()
         for operation, calls in _CALLS:
             timings: dict[int, list[float]] = {size: [] for size in memories}
@@ -80,16 +80,21 @@ def measure_calls(task: Task) -> list[Figure]:
             for numbers in [range(1, 2)] if task.quick else rounds:
                 for size, memory in memories.items():
                     timings[size].append(_time_round(memory, size, operation, numbers, quick=task.quick))
-            results += [figures.make_figure(f"{operation}, {size:,} messages", "ms", timings[size]) for size in timings]
-            for fewer, more in pairwise(timings):
-                label = f"{operation}, {more:,} against {fewer:,} messages"
-                results.append(figures.make_ratio_figure(label, timings[more], timings[fewer], GROWTH_TARGET))
+            results += list_growth_figures(operation, timings, GROWTH_TARGET)
+    return results
+
+
+def list_growth_figures(operation: str, timings: dict[int, list[float]], target: Target) -> list[Figure]:
+    results = [figures.make_figure(f"{operation}, {size:,} messages", "ms", timings[size]) for size in timings]
+    for fewer, more in pairwise(timings):
+        label = f"{operation}, {more:,} against {fewer:,} messages"
+        results.append(figures.make_ratio_figure(label, timings[more], timings[fewer], target))
     return results
 
 
 def measure_sweep(task: Task) -> list[Figure]:
     """Erase a user and sweep, while another user writes through other connections. Then search the files."""
-    with _open_memory(task, task.size) as memory, _open_memory(task, task.size) as other:
+    with open_memory(task, task.size) as memory, open_memory(task, task.size) as other:
         leaving = memory.for_user("leaving")
         staying = other.for_user("staying")
         for number, text in enumerate(corpus.generate_facts(2 if task.quick else MESSAGES_PER_USER)):
@@ -143,14 +148,14 @@ def _prepare_call(view: SyncUserMemory, operation: str, number: int) -> Callable
     calls: dict[str, Callable[[], object]] = {
         "search": lambda: view.search(query),
         "recall": lambda: view.recall(query),
-        "add": lambda: view.add(_to_messages(texts)),
+        "add": lambda: view.add(to_messages(texts)),
         "forget": lambda: view.forget(facts[number % len(facts)].id, wait=False),
         "erase": lambda: view.erase(wait=False),
     }
     return calls[operation]
 
 
-def _to_messages(texts: Sequence[str]) -> list[dict[str, str]]:
+def to_messages(texts: Sequence[str]) -> list[dict[str, str]]:
     return [{"role": "assistant" if number % 2 else "user", "content": text} for number, text in enumerate(texts)]
 
 
@@ -158,9 +163,10 @@ def _locate(task: Task, size: int) -> Path:
     return task.path / f"messages-{size}.db"
 
 
-def _open_memory(task: Task, size: int, **settings: Any) -> SyncCortex:
+def open_memory(task: Task, size: int, embedder: CachedWordEmbedder | None = None, **settings: Any) -> SyncCortex:
     """Open a database without scheduled sweeps, merges and verification, whose time a random call would pay for."""
     sweeper.SWEEP_AFTER_SECONDS = task.seconds
+    embedder = embedder or CachedWordEmbedder()
     return cortex.open(
-        _locate(task, size), embedder=CachedWordEmbedder(), verify_every_seconds=0, verify_full_seconds=0, **settings
+        _locate(task, size), embedder=embedder, verify_every_seconds=0, verify_full_seconds=0, **settings
     )

@@ -1,6 +1,7 @@
 """The runner of the `applications` suite. It measures growth with the number of users, and recall on conversations."""
 
 import time
+from contextlib import ExitStack
 from itertools import pairwise
 from pathlib import Path
 
@@ -11,6 +12,7 @@ from cortex.base import times
 from cortex.base.progress import Progress
 from cortex.bench import figures, machine, steps
 from cortex.bench.applications import products
+from cortex.bench.applications.products import ScratchDatabase
 from cortex.bench.figures import Benchmark, Figure, PeerProduct
 from cortex.bench.memory.peers import find_version
 from cortex.bench.retrieval import datasets, locomo, longmemeval
@@ -18,7 +20,7 @@ from cortex.bench.retrieval.collection import Collection
 from cortex.bench.retrieval.suite import shorten_collection
 from cortex.bench.steps import Options, Step, StepCounter
 from cortex.bench.task import Task
-from cortex.errors import Invalid
+from cortex.errors import Invalid, Unavailable, advise_extra
 
 ITEMS_PER_USER = 20
 MESSAGES_PER_USER = 200
@@ -30,40 +32,56 @@ BENCH_MESSAGE_BYTES = 4 << 10
 
 _USERS = (100, 1_000, 10_000)
 _USERS_QUICK = (2, 4)
+_USER_SIZES = (50, 500, 5_000, 50_000)
+_POSTGRES_SEARCHES = "searches on PostgreSQL"
 _PLAN_FILE = "plan.json"
 
 
 class ApplicationsPlan(Struct, frozen=True):
-    """The probes' input: the products that can run, the numbers of users and messages, and the conversations."""
+    """The probes' input: the products that can run, the numbers of users and messages, and the conversations.
+
+    With `--postgres`, `users` has the users' sizes, and `databases` is keyed by product, probe or number of messages.
+    """
 
     products: list[str]
     users: list[int]
     messages: list[int]
     conversations: Collection | None
+    databases: dict[str, ScratchDatabase] = {}
 
 
 def run(options: Options, progress: Progress) -> Benchmark:
     started_at = times.now()
     started = time.monotonic()
-    reasons = {name: _explain_skipped(name, options) for name in (*products.OWN, *options.against)}
+    own = (products.FOR_USER, products.POSTGRES) if options.postgres else products.OWN
+    reasons = {name: _explain_skipped(name, options) for name in (*own, *options.against)}
     names = [name for name, why in reasons.items() if why is None]
     plan = ApplicationsPlan(names, _choose_users(options), sorted(set(options.facts)), _read_conversations(options))
     items = ITEMS_PER_USER * sum(plan.users)
     probes = ["many users"] if plan.users else []
+    if options.postgres and plan.users:
+        items = sum(plan.users)
+        probes = [_POSTGRES_SEARCHES]
     if plan.conversations is not None:
         items += len(plan.conversations.documents)
         if plan.conversations.form == locomo.FORM:
             probes.append("conversations")
         else:
             probes.append("recalled text")
+    if options.postgres and plan.messages:
+        probes.append("growth on PostgreSQL")
     planned = [Step(name=probe, probe=probe, seconds=BENCH_APPLICATIONS_SECONDS) for probe in probes]
-    planned += _plan_message_steps(plan.messages)
-    with steps.make_temporary_folder(BENCH_ITEM_BYTES * items + BENCH_MESSAGE_BYTES * sum(plan.messages)) as folder:
+    needed_bytes = BENCH_ITEM_BYTES * items + BENCH_MESSAGE_BYTES * sum(plan.messages)
+    with ExitStack() as databases, steps.make_temporary_folder(needed_bytes) as folder:
+        if options.postgres:
+            _create_databases(databases, options.postgres, plan)
+        else:
+            planned += _plan_message_steps(plan.messages)
         described = machine.describe(folder, quick=options.quick)
         (folder / _PLAN_FILE).write_bytes(msgspec.json.encode(plan))
         results = steps.run_steps(planned, folder, StepCounter(progress, len(planned)), quick=options.quick)
     results += _compare_memory(results, plan.messages)
-    results += [figures.skip_figure(name, "", why) for name in products.OWN if (why := reasons[name])]
+    results += [figures.skip_figure(name, "", why) for name in own if (why := reasons[name])]
     return Benchmark(
         suite=options.suite,
         started_at=started_at,
@@ -80,6 +98,21 @@ def read_plan(task: Task) -> ApplicationsPlan:
 
 def name_peak_memory(messages: int) -> str:
     return f"peak memory, {messages:,} messages"
+
+
+def _create_databases(stack: ExitStack, url: str, plan: ApplicationsPlan) -> None:
+    """Add the databases to the plan. This process drops them, because a probe may be killed."""
+    try:
+        from cortex.bench.applications import scratch_server  # it needs an extra
+    except ImportError as error:
+        raise Unavailable(f"cannot use PostgreSQL: {error}", advise_extra("postgres")) from None
+    keys = [str(size) for size in plan.messages]
+    if plan.users:
+        keys.append(_POSTGRES_SEARCHES)
+    if plan.conversations is not None:
+        keys += [name for name in plan.products if name in (products.POSTGRES, products.MEM0_PGVECTOR)]
+    for key in keys:
+        plan.databases[key] = stack.enter_context(scratch_server.create_database(url))
 
 
 def _plan_message_steps(sizes: list[int]) -> list[Step]:
@@ -108,7 +141,10 @@ def _compare_memory(results: list[Figure], sizes: list[int]) -> list[Figure]:
 
 
 def _explain_skipped(name: str, options: Options) -> str | None:
-    if name in (products.MEM0, products.MEM0_FAISS) and not options.data:
+    if name == products.MEM0_PGVECTOR and not options.postgres:
+        return "it is compared only with --postgres"
+    needing_data = products.PEERS if options.postgres else products.MEM0_STORES
+    if name in needing_data and not options.data:
         return "it is compared only with --data"
     return products.explain_missing(name)
 
@@ -116,6 +152,8 @@ def _explain_skipped(name: str, options: Options) -> str | None:
 def _choose_users(options: Options) -> list[int]:
     if options.users or options.data or options.facts:
         return sorted(set(options.users))
+    if options.postgres:
+        return list(_USER_SIZES[:1] if options.quick else _USER_SIZES)
     return list(_USERS_QUICK if options.quick else _USERS)
 
 
@@ -126,8 +164,8 @@ def _read_conversations(options: Options) -> Collection | None:
     collection = longmemeval.pool_answer_sessions(path) if longmemeval.has_format(path) else datasets.read(path)
     if collection.form not in (locomo.FORM, longmemeval.FORM):
         raise Invalid(f"{options.data} has no conversations", "pass a file in the format of LoCoMo or LongMemEval")
-    if collection.form == longmemeval.FORM and options.against:
-        raise Invalid("cannot compare other products on LongMemEval", "omit --against, or pass LoCoMo")
+    if collection.form == longmemeval.FORM and (options.against or options.postgres):
+        raise Invalid("cannot compare other products on LongMemEval", "omit --against and --postgres, or pass LoCoMo")
     return shorten_collection(collection) if options.quick else collection
 
 
