@@ -419,3 +419,19 @@ def test_wrong_arguments_are_explained(source, copy, run_cortex, database_url):
     assert "is a URL" in run_cortex("copy-users", database_url, exit_code=2)["error"]["message"]
     source.touch()
     assert "older schema" in copy(exit_code=2)["error"]["message"]
+
+
+def test_erasure_before_the_first_copy_is_not_undone(old, copy, open_host):
+    old.for_user("ann").add(SECRET_MESSAGE)
+    user = open_host().for_user("ann")
+    user.erase()
+
+    assert "had an erasure on PostgreSQL" in json.dumps(copy(exit_code=1))
+    assert list_texts(user) == []
+    assert user.verify().ok
+
+    old.for_user("ann").erase()
+    copy()
+    user.add("Hello again")
+    assert list_texts(user) == ["Hello again"]
+    assert user.verify().ok

@@ -2,7 +2,10 @@
 
 import asyncio
 import json
+import os
 import re
+import subprocess
+import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -10,6 +13,7 @@ from pathlib import Path
 import pytest
 
 import cortex
+from cortex import verify
 from cortex.postgres import images, store, tables, working_copy
 from cortex.requests import ListProjects
 from cortex.retrieval.embed.stub import WordEmbedder
@@ -18,6 +22,10 @@ from postgres_servers import SIGNING_KEY, needs_postgres, run_sql
 
 pytestmark = [pytest.mark.slow, needs_postgres]
 
+DOCS = Path(__file__).parents[2] / "docs"
+USER_TABLES = (
+    "SELECT table_name FROM information_schema.columns WHERE table_schema = 'cortex' AND column_name = 'project'"
+)
 LONG_CHAT = [f"The zebra has {number} stripes" for number in range(images.IMAGE_REVISIONS_MIN + 2)]
 
 
@@ -37,12 +45,13 @@ def finish_indexing(memory):
     assert memory._lifetime.postgres.indexer.wait_until_idle(60)
 
 
+def read_statements(heading):
+    return re.search(f"## {heading}.*?```sql(.*?)```", (DOCS / "reference/postgresql.md").read_text(), re.DOTALL)[1]
+
+
 def read_tables(url):
     """Return the rows of each table of users' data that has any, as text."""
-    query = (
-        "SELECT table_name FROM information_schema.columns WHERE table_schema = 'cortex' AND column_name = 'project'"
-    )
-    rows = {table: run_sql(url, f"SELECT t::text FROM cortex.{table} AS t") for (table,) in run_sql(url, query)}
+    rows = {table: run_sql(url, f"SELECT t::text FROM cortex.{table} AS t") for (table,) in run_sql(url, USER_TABLES)}
     return {table: str(texts) for table, texts in rows.items() if texts}
 
 
@@ -98,7 +107,6 @@ def test_forget_removes_the_vectors_of_neighbouring_windows(open_host, database_
 def test_a_request_that_stores_nothing_creates_no_user(open_host, database_url):
     ana = open_host().for_user("ana")
     assert ana.search("tea") == []
-    assert ana.erase().facts == 0
     with pytest.raises(cortex.NotFound):
         ana.retract("abcd1234")
 
@@ -120,6 +128,40 @@ def test_embedding_holds_no_lock_and_revives_nothing(open_host, database_url):
     assert hit.explain[0].score == pytest.approx(1, abs=0.01)
 
 
+def test_a_slow_query_embedding_delays_no_other_request(open_host):
+    embedder = GatedEmbedder()
+    ana = open_host(embedder=embedder).for_user("ana")
+    with ThreadPoolExecutor(1) as pool:
+        search = pool.submit(ana.search, "tea")
+        assert embedder.entered.wait(60)
+
+        assert ana.list_facts() == []
+
+        embedder.released.set()
+        assert search.result() == []
+
+
+def test_the_guide_runs(database_url, tmp_path):
+    guide = (DOCS / "guides/postgresql.md").read_text()
+    program = re.sub(r'postgresql://[^"]*', database_url, "".join(re.findall(r"```python(.*?)```", guide, re.DOTALL)))
+    environment = os.environ | {"CORTEX_SIGNING_KEY": SIGNING_KEY, "CORTEX_EMBEDDER_KIND": "none"}
+
+    assert b"peanuts" in subprocess.check_output([sys.executable, "-c", program], cwd=tmp_path, env=environment)
+    arguments = re.search(r"python3 verify.py (.*)", guide)[1].split()
+    subprocess.run([sys.executable, "-I", verify.__file__, *arguments], cwd=tmp_path, check=True)
+
+
+def test_the_reference_deletes_a_user_from_every_table(open_host, database_url):
+    ana = open_host(embedder=None, embedder_kind="none").for_user("ana")
+    ana.add("Hello")
+    statements = read_statements("Repair or delete a damaged user")
+
+    run_sql(database_url, statements.replace(":'project'", f"'{ana.project}'"))
+
+    assert set(re.findall(r"cortex\.(\w+)", statements)) == {table for (table,) in run_sql(database_url, USER_TABLES)}
+    assert ana.export() == []
+
+
 def test_a_search_embeds_what_another_host_left(open_host, database_url):
     open_host(embedder=None, embedder_kind="none").for_user("ana").add(["I like tea", "I live in Oslo"])
     assert "vector" not in read_tables(database_url)
@@ -132,9 +174,8 @@ def test_the_reference_changes_the_model(open_host, database_url):
     with open_host() as memory:
         memory.for_user("ana").add(LONG_CHAT)
         finish_indexing(memory)
-    page = Path(__file__).parents[2] / "docs/reference/postgresql.md"
 
-    run_sql(database_url, re.search(r"## Change the embedding model.*?```sql(.*?)```", page.read_text(), re.DOTALL)[1])
+    run_sql(database_url, read_statements("Change the embedding model"))
 
     ana = open_host(embedder=WordEmbedder(96, "newer")).for_user("ana")
     assert ana.search("77 stripes", mode="semantic")[0].fact.content == "user: The zebra has 77 stripes"

@@ -1,5 +1,6 @@
 """Random calls give the same results on SQLite and on PostgreSQL, whichever host gets them and whatever it has cached."""
 
+import itertools
 import json
 import random
 import re
@@ -11,6 +12,7 @@ import msgspec
 import pytest
 
 import cortex
+from cortex.base import ids
 from cortex.postgres import images
 from cortex.requests import PinFact
 from cortex.retrieval.embed.stub import WordEmbedder
@@ -19,14 +21,30 @@ from user_stores import needs_contract_database
 
 pytestmark = [pytest.mark.slow, needs_contract_database]
 
-WORDS = ["tea", "coffee", "garden", "running", "Oslo", "Bergen", "sister", "birthday", "allergic", "peanuts", "Straße", "東京都", "naïve", "100%", "o'clock", "nul\x00byte", "\uffff0"]
+WORDS = [
+    "tea",
+    "coffee",
+    "garden",
+    "running",
+    "Oslo",
+    "Bergen",
+    "sister",
+    "birthday",
+    "allergic",
+    "peanuts",
+    "Straße",
+    "東京都",
+    "naïve",
+    "100%",
+    "o'clock",
+    "nul\x00byte",
+    "\uffff0",
+]
 THREADS = ("chat", "Trip", "trip")
 # Above 100 revisions, SQLite's vector search is approximate, so it may differ from PostgreSQL's exact one.
 REVISIONS_MAX = 70
 # These depend on the store's ledger and files, or on random values.
 STORE_FIELDS = {"entry", "digest", "note", "state", "unscrubbed", "next", "ticket"}
-# These lists are sorted by id, or are cut after such a sort.
-UNORDERED_FIELDS = {"erased", "copies", "similar_to"}
 FACT_ID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 TIME = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+Z")
 TODAY = re.compile("|".join(str(datetime.now(UTC).date() + timedelta(days)) for days in (0, 1)))
@@ -42,13 +60,11 @@ class Side:
     def pick_id(self, source):
         return source.choice(self.ids[-12:] or ["0" * 32])
 
-    def normalize(self, value, name=""):
+    def normalize(self, value):
         """Replace ids by their order of appearance, and the times of this run by a placeholder."""
         if isinstance(value, dict):
-            return {key: self.normalize(item, key) for key, item in value.items() if key not in STORE_FIELDS}
+            return {key: self.normalize(item) for key, item in value.items() if key not in STORE_FIELDS}
         if isinstance(value, list | tuple):
-            if name in UNORDERED_FIELDS:
-                return len(value)
             return [self.normalize(item) for item in value]
         if not isinstance(value, str):
             return value
@@ -184,6 +200,9 @@ def allow_rounding(value):
 @pytest.mark.parametrize("seed", [1, 2, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(3, 23))])
 def test_random_calls_agree_on_postgres(contract_url, tmp_path, monkeypatch, seed):
     monkeypatch.setattr(images, "IMAGE_REVISIONS_MIN", 10)
+    # Ids break ties, and those of one millisecond would be in a random order.
+    numbers = itertools.count(uuid.UUID(ids.uuid7(0)).int)
+    monkeypatch.setattr(ids, "uuid7", lambda _micros: str(uuid.UUID(int=next(numbers))))
     source = random.Random(seed)
     name = str(uuid.uuid4())
     options = {"home": tmp_path, "embedder": WordEmbedder(), "signing_key": SIGNING_KEY}

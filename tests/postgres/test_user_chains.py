@@ -131,3 +131,22 @@ def test_sqlite_points_to_its_ledger():
         for method in (ana.checkpoint, ana.verify, ana.export_ledger):
             with pytest.raises(cortex.Invalid, match="cortex ledger"):
                 method()
+
+
+@pytest.mark.parametrize("verifies", [True, False])
+def test_an_image_of_damaged_rows_does_not_outlast_their_repair(open_host, database_url, verifies):
+    first, second, third = (open_host(embedder=None, embedder_kind="none") for _ in range(3))
+    first.for_user("ana").add(["My secret", "Hello"])
+    run_sql(database_url, "CREATE TABLE saved AS SELECT * FROM cortex.revision WHERE id = 1")
+    run_sql(database_url, "DELETE FROM cortex.revision WHERE id = 1")
+    second.for_user("ana").add([f"Message {number}" for number in range(images.IMAGE_REVISIONS_MIN)])
+    assert second._lifetime.postgres.indexer.wait_until_idle(60)
+    run_sql(database_url, "INSERT INTO cortex.revision TABLE saved")
+    ana = third.for_user("ana")
+
+    if verifies:
+        assert ana.verify().ok
+        assert ana.search("secret")
+    ana.erase()
+
+    assert run_sql(database_url, "SELECT id FROM cortex.revision") == []

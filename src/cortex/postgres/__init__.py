@@ -1,1 +1,1 @@
-"""The memory of an application's users on PostgreSQL. DESIGN.md explains how it works."""
+"""The memory of an application's users on PostgreSQL."""

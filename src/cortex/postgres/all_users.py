@@ -4,14 +4,17 @@ from collections.abc import Awaitable, Callable, Iterator
 from itertools import islice
 
 from cortex.base import limits
+from cortex.base.plurals import format_count
 from cortex.base.user_projects import make_name_start
-from cortex.errors import Corrupt
+from cortex.errors import Corrupt, CortexError, Unavailable
 from cortex.memory.project_access import ProjectAccess
 from cortex.ops.erasure.requests import ForgottenFacts
 from cortex.ops.erasure.retention import ExpiredMessages, ExpireMessages, ForgetMessages
 from cortex.ops.users.listing import ListUsers, UserPage, UserSummary
 from cortex.postgres.connections import Connections
-from cortex.postgres.signing import RESTORE_HINT
+
+# Retention stops after this many users were unavailable, because the database itself may be.
+_UNAVAILABLE_USERS_MAX = 5
 
 
 def list_users(connections: Connections, reach: ProjectAccess, request: ListUsers) -> UserPage:
@@ -29,20 +32,29 @@ async def expire_messages(
     own = ForgetMessages(before=request.before, keep_learned=request.keep_learned)
     users = 0
     facts = 0
-    damaged = []
+    failures: dict[str, CortexError] = {}
     for user in _iter_users(connections, reach, request.prefix, f"{oldest} < %s", str(request.before)):
         try:
             erased = await erase(user.project, own)
-        except Corrupt:  # Otherwise no run would ever reach the later users.
-            damaged.append(user.project)
+        except (Corrupt, Unavailable) as error:  # Otherwise no run would ever reach the later users.
+            failures[user.project] = error
+            if sum(isinstance(each, Unavailable) for each in failures.values()) == _UNAVAILABLE_USERS_MAX:
+                break
             continue
         users += bool(erased.facts)
         facts += erased.facts
-    if damaged:
-        raise Corrupt(
-            f"the old messages are erased, except in {len(damaged)} damaged users such as {damaged[0]}", RESTORE_HINT
-        )
+    if failures:
+        raise _summarize_failures(failures, users)
     return ExpiredMessages(users=users, facts=facts, unconfirmed=[], unscrubbed=facts)
+
+
+def _summarize_failures(failures: dict[str, CortexError], users: int) -> CortexError:
+    project, error = failures.popitem()
+    others = f" and {len(failures)} more" if failures else ""
+    error.message = (
+        f"expired the messages of only {format_count(users, 'user')}; {project}{others} failed: {error.message}"
+    )
+    return error
 
 
 def _iter_users(

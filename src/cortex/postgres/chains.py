@@ -40,8 +40,20 @@ async def export_chain(transactions: UserTransactions, project: str) -> UserLedg
 async def verify_chain(transactions: UserTransactions, project: str, note: str | None) -> UserVerification:
     signer = transactions.make_signer(project)
     earlier = None if note is None else _parse_earlier(note, signer)
+    report = await _verify_user(transactions, project, earlier, reloads=True)
+    # An image that was made of damaged rows would outlast their repair.
+    has_image = transactions.connections.fetch("SELECT 1 FROM cortex.image WHERE project = %s", (project,))
+    if report.ok and has_image and not (await _verify_user(transactions, project, None, reloads=False)).ok:
+        transactions.connections.fetch("DELETE FROM cortex.image WHERE project = %s RETURNING 1", (project,))
+    return report
+
+
+async def _verify_user(
+    transactions: UserTransactions, project: str, earlier: checkpoint.Checkpoint | None, *, reloads: bool
+) -> UserVerification:
+    signer = transactions.make_signer(project)
     try:
-        return await transactions.read(project, partial(_verify_copy, signer, earlier), ALL_PARTS, reloads=True)
+        return await transactions.read(project, partial(_verify_copy, signer, earlier), ALL_PARTS, reloads=reloads)
     except Corrupt as error:
         findings = Findings()
         findings.add("FACT_CHANGED", error.message, origin=signer.name)

@@ -161,7 +161,7 @@ def _translate(error: psycopg.Error) -> CortexError:
     if isinstance(error, PoolTimeout):
         return Unavailable(
             f"cannot get a connection to PostgreSQL within {CONNECT_SECONDS} s",
-            "check that the server is running and accepts connections, then try again",
+            "check that the server is running, accepts connections and is not overloaded, then try again",
             _RETRY_AFTER_MS,
         )
     if isinstance(error, errors.LockNotAvailable):

@@ -1,7 +1,6 @@
 """The image of a working copy: a cache in PostgreSQL that spares the next host from indexing all of a user's texts.
 
-It is encrypted, so an edit of the database cannot put a text into it that verification would miss.
-An erasure deletes it.
+It is encrypted, so that only a host can write it. An erasure deletes it.
 """
 
 import hashlib
@@ -26,8 +25,9 @@ if sys.version_info >= (3, 14):
 else:
     from backports import zstd
 
-# Fewer revisions load faster from their rows.
+# A user below both of these loads faster from their rows. An empty copy has half a megabyte.
 IMAGE_REVISIONS_MIN = 128
+_IMAGE_BYTES_MIN = 1 << 20
 IMAGE_BYTES_MAX = 256 << 20
 # An image is replaced after this many new entries, or after this fraction of the user's revisions if that is more.
 _NEW_ENTRIES_MIN = 16
@@ -51,8 +51,10 @@ def is_due(copy: WorkingCopy) -> bool:
     if new_entries < _NEW_ENTRIES_MIN:
         return False
     revisions = query_integer(copy.tx, "SELECT count(*) FROM revision")
-    is_outdated = IMAGE_REVISIONS_MIN <= revisions <= new_entries * _NEW_ENTRIES_ONE_IN
-    return is_outdated and copy.measure_bytes() <= IMAGE_BYTES_MAX
+    if not revisions or revisions > new_entries * _NEW_ENTRIES_ONE_IN:
+        return False
+    size_bytes = copy.measure_bytes()
+    return (revisions >= IMAGE_REVISIONS_MIN or size_bytes >= _IMAGE_BYTES_MIN) and size_bytes <= IMAGE_BYTES_MAX
 
 
 def save_image(copy: WorkingCopy, signer: Signer) -> None:

@@ -7,7 +7,7 @@ import logging
 import math
 import threading
 import time
-from contextlib import closing, nullcontext
+from contextlib import closing
 from functools import partial
 
 from cortex.base import limits
@@ -131,16 +131,19 @@ class Indexer:
 
     async def _run_round(self, project: str, until: float, *, embeds: bool) -> bool:
         """Embed one batch, or else link one. Return whether another round may find work."""
+        is_urgent = until < math.inf  # only a read has a deadline
 
         async def plan(copy: WorkingCopy) -> tuple[list[embed_batch.EmbedTask], bool]:
-            tasks = self._choose_tasks(copy, is_urgent=until < math.inf) if embeds else []
+            tasks = self._choose_tasks(copy, is_urgent=is_urgent) if embeds else []
             return tasks, not tasks and self._can_link(copy)
 
-        wait_seconds = max(0, min(USER_WAIT_SECONDS, until - time.monotonic()))
-        with self._rounds.hold(project, wait_seconds) if embeds else nullcontext():
+        if is_urgent:  # A read must not wait for a round with texts that it would skip.
             tasks, can_link = await self._transactions.read(project, plan)
-            if tasks:
-                return await self._embed(project, tasks, until)
+        if not is_urgent or tasks:
+            with self._rounds.hold(project, max(0, min(USER_WAIT_SECONDS, until - time.monotonic()))):
+                tasks, can_link = await self._transactions.read(project, plan)
+                if tasks:
+                    return await self._embed(project, tasks, until)
         return can_link and await self._transactions.write(project, self._link)
 
     def _can_embed(self, copy: WorkingCopy) -> bool:

@@ -104,10 +104,11 @@ class CopyLoader:
         if known.head == row.head:
             return True
         entries = self._select("entry", ENTRY_COLUMNS, f"idx >= {known.size - 1:d} ORDER BY idx")
-        if not entries or entries.pop(0)[-1] != known.head or any(kind == "erase" for _, kind, *_ in entries):
+        continues_copy = entries and entries[0][ENTRY_COLUMNS.index("hash")] == known.head
+        if not continues_copy or any(kind == "erase" for _, kind, *_ in entries[1:]):
             return False
         with self._tx:
-            self._apply_entries(entries)
+            self._apply_entries(entries[1:])
         return True
 
     def _apply_entries(self, entries: Rows) -> None:

@@ -38,6 +38,7 @@ _READ_REVISIONS = (
     " (SELECT mark FROM likeness WHERE revision_id = r.id UNION SELECT mark FROM likeness_recent"
     " WHERE revision_id = r.id)) FROM json_each(?) AS j CROSS JOIN revision AS r ON r.id = j.value"
 )
+_RETIRE = "UPDATE cortex.revision SET retired_at = %s, retired_idx = %s WHERE project = %s AND id = %s"
 _CHANGED_AT = f"SELECT recorded_at FROM revision WHERE type <> '{PROGRESS_TYPE}' ORDER BY id DESC LIMIT 1"
 
 
@@ -113,9 +114,15 @@ class CopySaver:
         return row
 
     def _save_revisions(self) -> list[int]:
-        changes = [change for change in self._changes["revision"] if change.new.keys() != {"is_recent"}]
-        self._delete("revision", "id", [old["id"] for old, _ in changes if old])
-        written_ids = sorted((old or new)["id"] for old, new in changes if new)
+        self._delete("revision", "id", self.erased_ids)
+        written_ids = []
+        for old, new in self._changes["revision"]:
+            if "rev" in new:
+                written_ids.append((old or new)["id"])
+            elif changed := [name for name in REVISION_COLUMNS if name in new]:
+                assert changed == ["retired_at", "retired_idx"], "a stored revision can only be retired"
+                self._connection.execute(_RETIRE, (new["retired_at"], new["retired_idx"], self._project, old["id"]))
+        written_ids.sort()
         rows: Any = self._tx.execute(_READ_REVISIONS, (str(written_ids),))
         escaped = ((tables.escape_content(row[0]), *row[1:]) for row in rows)
         self._insert("revision", (*REVISION_COLUMNS, "minhashes"), escaped)
@@ -129,7 +136,7 @@ class CopySaver:
         for kind, revision_id, *_ in added:
             outdated[kind].add(revision_id)
         for kind, ids in outdated.items():
-            self._delete("vector", f"kind = {kind} AND revision_id", list(ids))
+            self._delete("vector", "revision_id", list(ids), f"kind = {kind}")
         self._insert("vector", _VECTOR_COLUMNS, ((*row[:-1], _format_codes(row[-1])) for row in added))
 
     def _save_plain_table(self, table: str) -> None:
@@ -181,9 +188,9 @@ class CopySaver:
             f"UPDATE cortex.chain SET {assignments} WHERE project = %s", (*values.values(), self._project)
         )
 
-    def _delete(self, table: str, column: str, ids: list[int]) -> None:
+    def _delete(self, table: str, column: str, ids: list[int], condition: str = "true") -> None:
         if ids:
-            query = f"DELETE FROM cortex.{table} WHERE project = %s AND {column} = ANY(%s::bigint[])"
+            query = f"DELETE FROM cortex.{table} WHERE project = %s AND {condition} AND {column} = ANY(%s::bigint[])"
             self._connection.execute(query, (self._project, ids))
 
     def _insert(self, table: str, columns: Sequence[str], rows: Iterable[Sequence[object]]) -> None:

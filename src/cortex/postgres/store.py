@@ -4,16 +4,16 @@ import asyncio
 import contextvars
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
-from msgspec import Struct, structs
+from msgspec import Struct, json, structs
 
 from cortex.app import get_default_actor
 from cortex.base import metrics, times, tracing
-from cortex.base.request_base import R, Request
+from cortex.base.request_base import R, Request, encode_custom
 from cortex.base.system import blocking
 from cortex.base.system.thread_pool import ThreadPool
 from cortex.base.user_projects import is_user_project
@@ -22,9 +22,11 @@ from cortex.dispatch.idempotency import build_claim
 from cortex.dispatch.invoke import permit, require_operation, validate
 from cortex.dispatch.local_backend import run_on_database
 from cortex.errors import CortexError, Invalid, TooLarge
-from cortex.memory.background.embedder_handle import EmbedderHandle
+from cortex.memory.background.embedder_handle import QUERY_REMEMBERED_CHARS_MAX, EmbedderHandle
 from cortex.memory.runtime.answer_cache import AnswerCache
 from cortex.memory.runtime.store_pace import StorePace
+from cortex.memory.search.period_ranking import choose_words
+from cortex.memory.search.time_phrases import find_time_phrase
 from cortex.ops.context import Caller, Context
 from cortex.ops.erasure.retention import ExpireMessages
 from cortex.ops.facts.read import ShowFact
@@ -51,6 +53,7 @@ if TYPE_CHECKING:
 
 # A user whose working copy has reached this size can still be read and erased.
 USER_BYTES_MAX = 1 << 30
+_QUICK_WRITE_BYTES_MAX = 1 << 20
 # The journal must not sign checkpoints, because each transaction ends with one.
 _NEVER = 10**12
 
@@ -164,6 +167,10 @@ class PostgresStore:
         uses_index = isinstance(request, SearchFacts | Recall | ShowFact)
         run = partial(self._run_on_copy, caller, operation, request)
 
+        query = request.query if isinstance(request, SearchFacts | Recall) and request.mode != "text" else None
+        if query:
+            await self._embed_ahead(query)
+
         async def run_if_prepared(copy: WorkingCopy) -> R | None:
             if uses_index and self.indexer.has_unindexed(copy):
                 return None
@@ -173,9 +180,16 @@ class PostgresStore:
 
         if (response := await self.transactions.read(caller.project, run_if_prepared, parts)) is not None:
             return response
-        embeds = isinstance(request, SearchFacts | Recall) and bool(request.query) and request.mode != "text"
-        await self.indexer.index_before_read(caller.project, embeds=embeds)
+        await self.indexer.index_before_read(caller.project, embeds=bool(query))
         return await self.transactions.read(caller.project, run, (*parts, "likeness"))
+
+    async def _embed_ahead(self, query: str) -> None:
+        """Cache a query's vector from an embedder that may be slow, so that the user's other requests need not wait."""
+        embedder = self.embedder
+        if embedder.local_model or len(query) > QUERY_REMEMBERED_CHARS_MAX or embedder.explain_unavailable():
+            return
+        with suppress(CortexError):  # the search reports it
+            await embedder.embed_query(choose_words(query, find_time_phrase(query, times.now())))
 
     async def _write(self, caller: Caller, operation: Operation, request: Request[R], key: str | None) -> R:
         claim = None if key is None else build_claim(caller, request, operation.name, key, times.now())
@@ -193,7 +207,8 @@ class PostgresStore:
             return await saved_responses.write_once(copy, operation, claim, partial(run, copy))
 
         parts = operations.PARTS_BY_OPERATION[operation.name]
-        return await self.transactions.write(caller.project, run_once, parts, is_slow=operation.slow)
+        is_slow = operation.slow or len(json.encode(request, enc_hook=encode_custom)) > _QUICK_WRITE_BYTES_MAX
+        return await self.transactions.write(caller.project, run_once, parts, is_slow=is_slow)
 
     async def _run_on_copy(self, caller: Caller, operation: Operation, request: Request[R], copy: WorkingCopy) -> R:
         acting = ACTING_KEY.set(caller.grant.key)

@@ -1,5 +1,6 @@
 """Runs work on a user's working copy: a read after checking that the copy is current, a write under the user's lock."""
 
+import threading
 from collections.abc import Awaitable, Callable, Collection, Iterator
 from contextlib import contextmanager
 from functools import partial
@@ -11,11 +12,13 @@ import psycopg
 
 from cortex.base import times
 from cortex.base.system import forks
-from cortex.errors import Corrupt, CortexError
+from cortex.db.connect import query_integer
+from cortex.errors import Corrupt, CortexError, Unavailable
 from cortex.ledger import chain, checkpoint
 from cortex.ops.journal import OutcomeUnknown
 from cortex.postgres import signing
 from cortex.postgres.connections import (
+    POSTGRES_CONNECTIONS_MAX,
     Connection,
     Connections,
     begin_locking,
@@ -25,11 +28,13 @@ from cortex.postgres.connections import (
 )
 from cortex.postgres.loading import CopyLoader, Part
 from cortex.postgres.saving import Changes, CopySaver, record_changes
-from cortex.postgres.working_copy import USER_WAIT_SECONDS, CopyCache, WorkingCopy
+from cortex.postgres.working_copy import USER_WAIT_SECONDS, CopyCache, WorkingCopy, hold_lock
 
-# PostgreSQL takes a user's lock from a host that is silent for this long. A slow operation is an erasure.
+# PostgreSQL takes a user's lock from a host that is silent for this long. Erasures and large writes are slow.
 LOCK_HOLD_SECONDS = 20
 SLOW_LOCK_HOLD_SECONDS = 900
+# Writes may wait for locks or a standby, so they leave some connections to the reads.
+_WRITERS_MAX = POSTGRES_CONNECTIONS_MAX - 2
 
 T = TypeVar("T")
 Work: TypeAlias = Callable[[WorkingCopy], Awaitable[T]]
@@ -43,8 +48,9 @@ class UserTransactions:
     def __init__(self, connections: Connections, store_id: str, seed: bytes) -> None:
         self.copies = CopyCache()
         self.seed = seed
-        self._connections = connections
+        self.connections = connections
         self._store_id = store_id
+        self._writers = threading.Semaphore(_WRITERS_MAX)
 
     def make_signer(self, project: str) -> checkpoint.Signer:
         return checkpoint.Signer(signing.name_origin(self._store_id, project), self.seed)
@@ -61,7 +67,7 @@ class UserTransactions:
         return await _run_with_retry(partial(self._write_once, project, work, parts, is_slow=is_slow))
 
     def start_chain(self, copy: WorkingCopy, actor: str, at: str | None = None) -> None:
-        """Start the chain of a user who has none. It is saved only if another entry follows."""
+        """Start the chain of a user who has none."""
         if chain.find_active_log(copy.tx) is None:
             signer = self.make_signer(copy.project)
             chain.start_log(copy.tx, signer.name, signer.vkey, at=at or times.now(), actor=actor)
@@ -72,18 +78,24 @@ class UserTransactions:
         with self._borrow_copy(project) as copy:
             if reloads:
                 copy.clear(ignores_image=True)
-            with self._connections.borrow() as connection:
-                if not (_has_parts(copy, parts) and _is_current(copy, connection.execute(_READ_STAMP, (project,)))):
-                    self._update_from_snapshot(connection, copy, parts)
+            with self.connections.borrow() as connection:
+                self._update_from_snapshot(connection, copy, parts)
             return await _capture_error(work(copy))
 
     async def _write_once(
         self, project: str, work: Work[T], parts: Collection[Part], *, is_slow: bool
     ) -> T | CortexError:
-        with self._borrow_copy(project) as copy, self._connections.borrow() as connection:
-            if not _has_parts(copy, parts):  # A large user takes long to load, so do that without the lock.
-                self._update_from_snapshot(connection, copy, parts)
+        with (
+            self._borrow_copy(project) as copy,
+            hold_lock(self._writers, USER_WAIT_SECONDS, _make_crowded_error),
+            self.connections.borrow() as connection,
+        ):
+            # A large user takes long to load, so do that without the lock.
+            self._update_from_snapshot(connection, copy, parts)
             if not _is_current(copy, _lock_user(connection, project, is_slow=is_slow)):
+                self._update(connection, copy, parts)
+            if is_slow and _lacks_rows(connection, copy):
+                copy.clear(ignores_image=True)
                 self._update(connection, copy, parts)
             signer = self.make_signer(project)
             check_signature(copy, signer)
@@ -91,7 +103,13 @@ class UserTransactions:
             with record_changes(copy.tx) as changes:
                 result = await _capture_error(work(copy))
             copy.connection = None
-            _commit(connection, copy, changes, signer)
+            state = chain.find_active_log(copy.tx)
+            # An unknown user's erasure is recorded, so that no copy from SQLite brings their text later.
+            has_erased = is_slow and not isinstance(result, CortexError)
+            if state is not None and (state.size > 1 or has_erased):
+                _commit(connection, copy, changes, signer)
+            else:  # Any other request that stored nothing must not create the user.
+                copy.clear()
             return result
 
     @contextmanager
@@ -101,6 +119,8 @@ class UserTransactions:
             yield copy
 
     def _update_from_snapshot(self, connection: Connection, copy: WorkingCopy, parts: Collection[Part]) -> None:
+        if _has_parts(copy, parts) and _is_current(copy, connection.execute(_READ_STAMP, (copy.project,))):
+            return
         connection.execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
         self._update(connection, copy, parts)
         connection.commit()
@@ -152,6 +172,16 @@ def _is_current(copy: WorkingCopy, stamps: psycopg.Cursor[tuple[object, ...]]) -
     return copy.row is not None and copy.row.stamp == stamp
 
 
+def _lacks_rows(connection: Connection, copy: WorkingCopy) -> bool:
+    """Check for rows that an operator has restored since the copy was loaded. An erasure would miss them."""
+    [(stored,)] = connection.execute("SELECT count(*) FROM cortex.revision WHERE project = %s", (copy.project,))
+    return bool(stored != query_integer(copy.tx, "SELECT count(*) FROM revision"))
+
+
+def _make_crowded_error() -> Unavailable:
+    return Unavailable("too many writes are waiting for PostgreSQL", "try again", 1_000)
+
+
 def _lock_user(connection: Connection, project: str, *, is_slow: bool) -> psycopg.Cursor[tuple[object, ...]]:
     """Begin a transaction, lock the user's row or create it, and select its stamp."""
     begin_locking(connection, USER_WAIT_SECONDS, SLOW_LOCK_HOLD_SECONDS if is_slow else LOCK_HOLD_SECONDS)
@@ -163,10 +193,6 @@ def _lock_user(connection: Connection, project: str, *, is_slow: bool) -> psycop
 
 
 def _commit(connection: Connection, copy: WorkingCopy, changes: Changes, signer: checkpoint.Signer) -> None:
-    state = chain.find_active_log(copy.tx)
-    if state is None or state.size == 1:  # A request that stored nothing must not create the user.
-        copy.clear()
-        return
     # Even a retry that changed nothing commits. It then waits for a synchronous standby, as the original would have.
     saver = CopySaver(connection, copy, changes, signer)
     row = saver.save()

@@ -101,6 +101,18 @@ class WorkingCopy(Database):
         self._reusable.close()
 
 
+@contextmanager
+def hold_lock(
+    lock: "threading.Lock | threading.Semaphore", wait_seconds: float, make_error: Callable[[], Exception]
+) -> Iterator[None]:
+    if not lock.acquire(timeout=wait_seconds):
+        raise make_error()
+    try:
+        yield
+    finally:
+        lock.release()
+
+
 class UserLocks:
     """A lock for each user, within this process."""
 
@@ -113,12 +125,8 @@ class UserLocks:
         """Hold the user's lock. Raises Unavailable if it is not free in time."""
         with self._guard:
             lock = self._locks.setdefault(project, threading.Lock())
-        if not lock.acquire(timeout=wait_seconds):
-            raise make_busy_error()
-        try:
+        with hold_lock(lock, wait_seconds, make_busy_error):
             yield
-        finally:
-            lock.release()
 
 
 class CopyCache:

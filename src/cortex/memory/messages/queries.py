@@ -120,7 +120,7 @@ def list_stranded_ids(tx: Tx, project: str, before: str | None) -> list[str]:
 def find_oldest_times(tx: Tx, row_ids: list[int] | None) -> tuple[str | None, str | None]:
     """Return the earliest times by which retention selects a message, and a learned fact. None reads all revisions."""
     among = "1" if row_ids is None else "r.id IN (SELECT value FROM json_each(:ids))"
-    oldest = f"min(CAST({_SENT_AT} AS TEXT))"
+    oldest = f"min(format('%s', {_SENT_AT}))"  # a caller can put anything in `meta`, and this yields text without NUL
     times: tuple[str | None, str | None] = tx.execute(
         f"SELECT {oldest} FILTER (WHERE r.type = :type), {oldest} FILTER (WHERE {_IS_LEARNED})"
         f" FROM revision AS r WHERE {among}",

@@ -125,7 +125,7 @@ async def erase_for_user(ctx: Context, request: ForgetFacts, more_ids: Sequence[
     records = await ctx.database.read(partial(select_records, fact_ids=selected))
     await places.apply(erasure)
     if ctx.settings.postgres_url is None:
-        await _finish_earlier_erasures(ctx, request, erasure)
+        await _sweep_user(ctx, request, erasure)
     for peer, result in rounds.items():
         if isinstance(result, CortexError):
             raise Unavailable(
@@ -138,7 +138,8 @@ async def erase_for_user(ctx: Context, request: ForgetFacts, more_ids: Sequence[
     return structs.replace(receipt, facts=receipt.facts - len(records), erased=erased)
 
 
-async def _finish_earlier_erasures(ctx: Context, request: ForgetFacts, erasure: plan.Erasure) -> None:
+async def _sweep_user(ctx: Context, request: ForgetFacts, erasure: plan.Erasure) -> None:
+    """Sweep or count the traces of this and the user's earlier erasures."""
     if request.wait:
         await scrub.sweep_or_raise(ctx)
     else:

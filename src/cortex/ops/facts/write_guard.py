@@ -20,8 +20,6 @@ F = TypeVar("F", bound=ChangedFact)
 
 async def read_warnings(ctx: Context) -> list[str]:
     """Return warnings for the next write if the clock has jumped or changes are not reaching the hub."""
-    if ctx.settings.postgres_url is not None:  # a user's own chain may rest for any time
-        return []
     find = partial(_find_warnings, settings=ctx.settings, now=ctx.now())
     warnings = ctx.database.try_read_now(find)
     return await ctx.database.read(find) if warnings is None else warnings
@@ -55,7 +53,10 @@ def _find_warnings(tx: Tx, settings: Settings, now: str) -> list[str]:
     last = query_value(tx, "SELECT ts FROM ledger_log WHERE active = 1 AND log = 'transactions'")
     if isinstance(last, str) and times.is_stored(last):
         gap_seconds = (times.to_micros(now) - times.to_micros(last)) // 1_000_000
-        if gap_seconds > limits.CLOCK_JUMP_DAYS * 86_400:
+        if settings.postgres_url is not None:  # a user's own chain may rest for any time
+            if -gap_seconds > limits.CLOCK_STEP_SECONDS:
+                warnings.append(f"the user's chain is dated {last}, ahead of the clock; check the clocks of all hosts")
+        elif gap_seconds > limits.CLOCK_JUMP_DAYS * 86_400:
             warnings.append(
                 f"the clock shows {now}, {gap_seconds // 86_400} days after the last change; check that it is correct"
             )

@@ -12,6 +12,7 @@ from cortex.base.plurals import format_count
 from cortex.base.progress import Progress
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import Conflict, Corrupt, TooLarge
+from cortex.ledger import chain
 from cortex.memory.application_data import MESSAGE_TYPE
 from cortex.memory.changes.derived_data import EXTRACT
 from cortex.memory.replication.rule import MergeEntry
@@ -121,9 +122,14 @@ class UserCopier:
             raise _make_conflict(tx, missing, was_copied=len(missing) < len(entries))
         if stored and not self._catches_up:
             raise Conflict("the user has changed in the source since the copy", _CATCH_UP_HINT)
+        was_erased = not stored and chain.find_active_log(tx) is not None
         with tx:  # An error must undo all of this, or the part before it would be committed.
             self._store.transactions.start_chain(copy, self._store.caller.actor, missing[0].ts)
             replay.replay_entries(self._source.tx, tx, copy.project, missing)
+            if was_erased and query_value(tx, "SELECT 1 FROM revision"):
+                raise Conflict(
+                    "the user had an erasure on PostgreSQL before their first copy", "erase them in the source too"
+                )
             if copy.measure_bytes() >= USER_BYTES_MAX:
                 raise TooLarge(
                     f"the user's memory exceeds {USER_BYTES_MAX >> 20} MiB", "erase their old messages in the source"
