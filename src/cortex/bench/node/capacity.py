@@ -1,12 +1,14 @@
 """The most requests that a server completes with one and two workers, and what it does when offered twice as many."""
 
 import statistics
+import time
 from collections.abc import Iterator
+from pathlib import Path
 
 from cortex.base import limits
 from cortex.bench import figures
 from cortex.bench.figures import Figure
-from cortex.bench.node import http_load, open_load, rest, steady
+from cortex.bench.node import http_load, node_files, open_load, rest, steady
 from cortex.bench.node.mixes import RequestMix
 from cortex.bench.node.node_process import ServedNode
 from cortex.bench.node.open_load import TimedReply
@@ -25,6 +27,8 @@ _ROUNDS = 5
 _ROUND_REQUESTS = 4_000
 _OVERLOAD_SECONDS = 15
 _CALM_SECONDS = 5
+_BACKLOG_SECONDS_MAX = 120
+_BACKLOG_POLL_SECONDS = 0.1
 # A quick run has one round, and this share of the requests and seconds.
 _QUICK_SHARE = 0.025
 
@@ -32,16 +36,22 @@ _QUICK_SHARE = 0.025
 def measure_workers(task: Task) -> list[Figure]:
     """Send the same requests to a server with one worker and to one with two, in turns."""
     count = round(_ROUND_REQUESTS * _choose_share(task))
-    with steady.serve_copy(task, "text", 1) as (one_worker, _), steady.serve_copy(task, "text", 2) as (two_workers, _):
+    with (
+        steady.serve_copy(task, "text", 1) as (one_worker, one_worker_path),
+        steady.serve_copy(task, "text", 2) as (two_workers, two_worker_path),
+    ):
         mix = RequestMix(one_worker, task.size, "text")
         steady.calibrate_mix(one_worker, mix, "text", count, steady.RATES[0])
         steady.warm_up(two_workers, mix.take(count), steady.RATES[0])
-        one_worker_rates = []
-        two_worker_rates = []
+        one_worker_rates: list[float] = []
+        two_worker_rates: list[float] = []
         for _ in range(1 if task.quick else _ROUNDS):
+            lead_in = mix.take(count // 4)
             requests = mix.take(count)
-            one_worker_rates.append(_measure_rate(one_worker, requests))
-            two_worker_rates.append(_measure_rate(two_workers, requests))
+            for served, rates in ((one_worker, one_worker_rates), (two_workers, two_worker_rates)):
+                _wait_for_backlogs(one_worker_path, two_worker_path)
+                _measure_rate(served, lead_in)  # the new links have invalidated the cached results
+                rates.append(_measure_rate(served, requests))
     return [
         figures.make_figure("capacity of one worker", "/s", one_worker_rates, note=mix.describe()),
         figures.make_figure("capacity of two workers", "/s", two_worker_rates),
@@ -65,6 +75,15 @@ def measure_overload(task: Task) -> list[Figure]:
 
 def _choose_share(task: Task) -> float:
     return _QUICK_SHARE if task.quick else 1
+
+
+def _wait_for_backlogs(*paths: Path) -> None:
+    """Wait until the servers have done the work that they postponed. It would take a core from the next measurement."""
+    deadline = time.monotonic() + _BACKLOG_SECONDS_MAX
+    while any(any(node_files.count_backlog(path, embedding=False).values()) for path in paths):
+        if time.monotonic() > deadline:
+            raise Unavailable(f"a server did not finish its background work within {_BACKLOG_SECONDS_MAX} s")
+        time.sleep(_BACKLOG_POLL_SECONDS)
 
 
 def _measure_rate(served: ServedNode, requests: list[bytes]) -> float:
