@@ -1,6 +1,7 @@
 """A server refuses new requests while the accepted ones wait too long. The queues run on a simulated clock."""
 
 import asyncio
+import json
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
@@ -14,6 +15,7 @@ from in_process_node import InProcessNode, Log
 
 from cortex.base import limits, queue_pace
 from cortex.memory.background import bounded_call
+from cortex.ops.search import search
 from cortex.server import overload
 from memory_harness import Memory
 
@@ -230,6 +232,93 @@ def test_tool_call_is_refused_but_the_handshake_is_not(busy: BusyNode) -> None:
     assert call.status_code == 503
     assert call.headers["retry-after"] == "1"
     assert "the server is overloaded" in call.json()["error"]["message"]
+
+
+async def send_burst(busy: BusyNode, count: int, seconds_each: float, patch: pytest.MonkeyPatch) -> list[int]:
+    """Send hybrid searches that all arrive before the first one ends, and return their statuses."""
+    all_arrived = asyncio.Event()
+    run_query = search.run_query
+
+    async def run_slowly(ctx: Any, request: search.SearchFacts, query: Any) -> search.SearchResult:
+        if request.mode == "hybrid":
+            await all_arrived.wait()
+        result = await run_query(ctx, request, query)
+        busy.seconds += seconds_each
+        return result
+
+    patch.setattr(search, "run_query", run_slowly)
+    transport = httpx2.ASGITransport(app=busy.node.site)
+    async with httpx2.AsyncClient(transport=transport, base_url="http://localhost", headers=busy.key) as http:
+        burst = asyncio.gather(*(http.get(f"/v1/search?query=word{number}") for number in range(count)))
+        # Other work does not wait behind the burst.
+        for path in ("/v1/keys", "/v1/search?query=deploy&mode=text"):
+            assert (await http.get(path)).status_code == 200
+        all_arrived.set()
+        return [response.status_code for response in await burst]
+
+
+def test_end_of_a_slow_burst_is_refused(busy: BusyNode, monkeypatch: pytest.MonkeyPatch) -> None:
+    statuses = busy.node.memory.run(send_burst(busy, 200, 0.05, monkeypatch))
+
+    assert set(statuses[: limits.OVERLOAD_WAITING_MIN]) == {200}
+    assert set(statuses[100:]) == {503}
+    assert busy.node.get("/v1/search?query=deploy", headers=busy.key).status_code == 200
+
+
+@pytest.mark.parametrize(("count", "seconds_each"), [(200, 0.001), (32, 1)], ids=["quick", "few"])
+def test_ordinary_burst_is_completed(
+    busy: BusyNode, monkeypatch: pytest.MonkeyPatch, count: int, seconds_each: float
+) -> None:
+    assert set(busy.node.memory.run(send_burst(busy, count, seconds_each, monkeypatch))) == {200}
+
+
+@pytest.mark.parametrize("is_granted", [False, True], ids=["while waiting", "as its turn comes"])
+def test_cancelled_search_passes_its_turn_on(is_granted: bool) -> None:
+    async def run() -> None:
+        queue = overload.SearchQueue()
+        for _ in range(overload.SEARCHES_RUNNING_MAX):
+            await queue.__aenter__()
+        cancelled = asyncio.create_task(queue.__aenter__())
+        following = asyncio.create_task(queue.__aenter__())
+        await asyncio.sleep(0)
+        if not is_granted:
+            cancelled.cancel()
+        await queue.__aexit__()
+        cancelled.cancel()
+        await asyncio.wait_for(following, 60)
+
+    asyncio.run(run())
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_owner", [False, True])
+def test_websocket_tool_call_is_refused_unless_it_is_the_owners(
+    busy: BusyNode, monkeypatch: pytest.MonkeyPatch, is_owner: bool
+) -> None:
+    monkeypatch.setattr(busy.database, "are_reads_overloaded", lambda: True)
+    secret = f"Bearer {busy.node.authenticator.own_secret}" if is_owner else busy.key["authorization"]
+    headers = [(b"host", b"localhost"), (b"authorization", secret.encode())]
+    scope = {"type": "websocket", "path": "/mcp", "raw_path": b"/mcp", "query_string": b"", "headers": headers}
+    call = {**TOOL_CALL, "params": {"name": "cortex_store", "arguments": STORE[2]}}
+
+    async def talk() -> Any:
+        incoming: asyncio.Queue[Any] = asyncio.Queue()
+        outgoing: asyncio.Queue[Any] = asyncio.Queue()
+        serving = asyncio.create_task(busy.node.site(scope, incoming.get, outgoing.put))
+        incoming.put_nowait({"type": "websocket.connect"})
+        await outgoing.get()
+        for message in (INITIALIZE, call):
+            incoming.put_nowait({"type": "websocket.receive", "text": json.dumps(message)})
+            reply = await outgoing.get()
+        incoming.put_nowait({"type": "websocket.disconnect"})
+        await serving
+        await busy.node.mcp.close()
+        return json.loads(reply["text"])["result"]
+
+    result = busy.node.memory.run(talk())
+
+    assert result["isError"] != is_owner
+    assert ("the server is overloaded" in result["content"][0]["text"]) != is_owner
 
 
 def test_refusals_share_one_log_line(busy: BusyNode, capture_log: Callable[..., Log]) -> None:

@@ -29,7 +29,7 @@ from cortex.server.node_file import NodeAddress
 from cortex.server.observe import node_log, traces
 from cortex.server.observe.access_log import AccessLog
 from cortex.server.observe.middleware import RequestObserver
-from cortex.server.overload import OverloadGuard, ToolCallGuard
+from cortex.server.overload import ToolCallGuard
 from cortex.server.rest.app import Rest
 from cortex.server.rest.docs_pages import DocsApp
 from cortex.server.rest.health import HealthPart
@@ -237,7 +237,7 @@ def build_site(
     app: App, authenticator: Authenticator, access: AccessLog, traced: traces.Wrap, mcp: ASGIApp, *, alone: bool = False
 ) -> ASGIApp:
     """Mount all parts of the server at their paths. With `alone`, omit REST and the dashboard."""
-    guarded = ToolCallGuard(mcp, OverloadGuard(app.context.database, authenticator))
+    guarded = ToolCallGuard(mcp, authenticator.overload)
     parts: dict[str, ASGIApp] = {"mcp": guarded, "sse": mcp, "messages": mcp}
     parts |= {"": guarded} if alone else {"": Dashboard(app, authenticator), "v1": Rest(app, authenticator)}
     if not alone:

@@ -64,6 +64,8 @@ async def call(
         raise MCPError(code=INVALID_PARAMS, message=f"Unknown tool: {params.name[:100]!r}. Available tools: {names}")
     name = lists.format_tool_name(operation.tool_name, session.settings)
     try:
+        if session.overload is not None:
+            session.overload.refuse_if_overloaded(may_write=operation.effect == "write")
         values = dict(params.arguments or {})
         form = _choose_format(session, calling, arguments.take_max_tokens(operation, values))
         return await _answer(session, calling, operation, arguments.decode_arguments(operation, values, name), form)

@@ -3,8 +3,9 @@
 import asyncio
 import time
 from collections.abc import Awaitable, Callable
+from contextlib import nullcontext
 from dataclasses import replace
-from typing import Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from mcp.shared.exceptions import MCPError
 from mcp.types import INTERNAL_ERROR, INVALID_PARAMS
@@ -23,6 +24,9 @@ from cortex.ops.context import Caller, Context
 from cortex.ops.operation import Request
 from cortex.ops.permissions import EVERYTHING, Permissions
 from cortex.settings import Settings
+
+if TYPE_CHECKING:
+    from cortex.server.overload import OverloadGuard
 
 MCP_PROGRESS_MS = 100
 
@@ -51,6 +55,7 @@ class ClientSession:
         resolver: ProjectResolver,
         grant: Permissions = EVERYTHING,
         connection: McpConnection | None = None,
+        overload: "OverloadGuard | None" = None,
     ) -> None:
         self._recorder = ActivityRecorder(settings, connection or McpConnection())
         # Only a client that started Cortex on this machine has a known process, also if a local server answers it.
@@ -58,6 +63,7 @@ class ClientSession:
         self.settings = settings
         self.resolver = resolver
         self.grant = grant
+        self.overload = overload
         self._opened = opened
         self._identify = identify
         self._calls_running = 0
@@ -92,7 +98,8 @@ class ClientSession:
             folder = self.resolver.get_known_folder(caller.project) if self.grant.key is None else None
             if folder != context.caller.folder:  # anchors are checked in the client's own worktree
                 context = replace(context, caller=replace(context.caller, folder=folder))
-            return await _call_with_progress(app, context, calling, request)
+            async with self.overload.take_turn(request, self.grant) if self.overload else nullcontext():
+                return await _call_with_progress(app, context, calling, request)
         finally:
             self._calls_running -= 1
 

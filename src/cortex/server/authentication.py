@@ -16,6 +16,7 @@ from cortex.ops.node.api_key_cache import ApiKeyAccess, ApiKeyCache
 from cortex.ops.node.api_keys import hash_secret
 from cortex.ops.permissions import EVERYTHING
 from cortex.server.headers import AGENT, FOLDER, FOR_MODEL, PROJECT, SUBFOLDER, USER_VIEW_PREFIX
+from cortex.server.overload import OverloadGuard
 from cortex.settings import project_detection
 
 CALLERS_MAX = 1_000
@@ -38,6 +39,8 @@ class Authenticator:
 
     def __init__(self, app: App, own_secret: str | None = None) -> None:
         self.own_secret = own_secret or create_owner_secret()
+        # All interfaces share the guard, as they share the rate limits.
+        self.overload = OverloadGuard(app.context.database, self.is_owner)
         self._app = app
         self._keys = ApiKeyCache(app.context.database, app.context.now)
         # Contexts are cached by API key and headers, because the same few callers send most requests.

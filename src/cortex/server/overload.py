@@ -1,24 +1,41 @@
-"""Refusal of new requests while the accepted ones wait too long. It comes before authentication and decoding."""
+"""Refusal of new requests while the accepted ones wait too long, usually before authentication and decoding."""
 
 import asyncio
 import time
+from collections import defaultdict, deque
+from collections.abc import Callable, Mapping
+from contextlib import AbstractAsyncContextManager, nullcontext
+from functools import partial
 
 import msgspec
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from cortex.base import limits
+from cortex.base.queue_pace import QueuePace
 from cortex.db.database import Database
 from cortex.errors import Unavailable
 from cortex.memory.background import bounded_call
+from cortex.ops.permissions import Permissions
+from cortex.ops.search.recall import Recall
+from cortex.ops.search.search import SearchFacts
+from cortex.ops.users.requests import RecallUser, SearchUser
 from cortex.server import problems
-from cortex.server.authentication import Authenticator
 from cortex.server.body_budget import replay_first
 from cortex.server.headers import decode_headers
 from cortex.server.request_info import request_info
 
-_OVERLOADED = Unavailable(
-    "the server is overloaded, so it did not run the request", "try again", retry_after_ms=1_000, reason="overloaded"
+SEARCHES = (SearchFacts, SearchUser, Recall, RecallUser)
+# Searches of one mode that run at once. This is enough to keep the embedder's threads and the readers busy.
+SEARCHES_RUNNING_MAX = bounded_call.APART_MAX
+
+_make_refusal = partial(
+    Unavailable,
+    "the server is overloaded, so it did not run the request",
+    "try again",
+    retry_after_ms=1_000,
+    reason="overloaded",
 )
+_OVERLOADED = _make_refusal()
 _JSON_RPC_INTERNAL_ERROR = -32603
 
 # A request that is not cached needs about four iterations of the event loop, so each may take a quarter of the wait.
@@ -71,11 +88,12 @@ class LoopPace:
         if not self._requests:
             self._started_at = time.monotonic()
             asyncio.get_running_loop().call_soon(self._end_batch)
-            if self._started_at - self._ended_at > limits.OVERLOAD_WAIT_MS / 1_000:
-                self._slow_batches = 0
         self._requests += 1
 
     def is_overloaded(self) -> bool:
+        now = self._started_at if self._requests else time.monotonic()
+        if now - self._ended_at > limits.OVERLOAD_WAIT_MS / 1_000:
+            self._slow_batches = 0
         return self._slow_batches >= _SLOW_BATCHES_MIN
 
     def _end_batch(self) -> None:
@@ -87,23 +105,80 @@ class LoopPace:
         self._requests = 0
 
 
+class SearchQueue:
+    """A limit on running searches. The others wait here, where they delay no other work and can still be refused.
+
+    A burst arrives before any queue has a pace. Its end is refused once the first searches have shown the pace.
+    """
+
+    def __init__(self) -> None:
+        self._running = 0
+        self._waiting: deque[asyncio.Future[bool]] = deque()
+        self._pace = QueuePace()
+
+    def is_overloaded(self) -> bool:
+        return self._pace.is_overloaded(len(self._waiting) + 1)
+
+    async def __aenter__(self) -> None:
+        if self._running < SEARCHES_RUNNING_MAX:
+            self._running += 1
+            return
+        turn = asyncio.get_running_loop().create_future()
+        self._waiting.append(turn)
+        try:
+            is_admitted = await asyncio.shield(turn)
+        except asyncio.CancelledError:
+            if not turn.done():
+                self._waiting.remove(turn)
+            elif turn.result():
+                await self.__aexit__()
+            raise
+        if not is_admitted:
+            raise _make_refusal()
+
+    async def __aexit__(self, *_error: object) -> None:
+        if self._waiting:
+            self._waiting.popleft().set_result(True)
+        else:
+            self._running -= 1
+        self._pace.record_start(len(self._waiting))
+        while self._pace.is_overloaded(len(self._waiting)):
+            self._waiting.pop().set_result(False)
+
+
 class OverloadGuard:
     """The decision whether to refuse a request, from the queues that it would wait in."""
 
-    def __init__(self, database: Database, authenticator: Authenticator) -> None:
+    def __init__(self, database: Database, is_owner: Callable[[Mapping[str, str]], bool]) -> None:
         self._database = database
-        self._authenticator = authenticator
+        self._is_owner = is_owner
+        # Each mode has its own queue, so that a full-text search does not wait for a slow model.
+        self._searches: defaultdict[str, SearchQueue] = defaultdict(SearchQueue)
         self.loop_pace = LoopPace()
 
     def should_refuse(self, scope: Scope, *, may_write: bool = True, may_embed: bool = True) -> bool:
-        is_overloaded = (
+        is_overloaded = self._is_overloaded(may_write=may_write, may_embed=may_embed)
+        # The owner's commands and hooks use the server only as a shortcut to the database, and do not retry.
+        return is_overloaded and not self._is_owner(decode_headers(scope["headers"]))
+
+    def refuse_if_overloaded(self, *, may_write: bool) -> None:
+        if self._is_overloaded(may_write=may_write, may_embed=True):
+            raise _make_refusal()
+
+    def take_turn(self, request: object, grant: Permissions) -> AbstractAsyncContextManager[None]:
+        """Return the block in which to run a request. Entering it raises Unavailable if the wait would be too long."""
+        if grant.key is not None and isinstance(request, SEARCHES):
+            return self._searches[request.mode]
+        return nullcontext()
+
+    def _is_overloaded(self, *, may_write: bool, may_embed: bool) -> bool:
+        return (
             self.loop_pace.is_overloaded()
             or self._database.are_reads_overloaded()
             or (may_embed and bounded_call.is_overloaded())
+            or (may_embed and any(map(SearchQueue.is_overloaded, self._searches.values())))
             or (may_write and self._database.are_writes_overloaded())
         )
-        # The owner's commands and hooks use the server only as a shortcut to the database, and do not retry.
-        return is_overloaded and not self._authenticator.is_owner(decode_headers(scope["headers"]))
 
 
 class ToolCallGuard:

@@ -117,9 +117,9 @@ class ApiKeyAuthenticator:
             if incoming.stateless_connection is not None:
                 connection = connection._replace(id=incoming.stateless_connection)
                 resolver.is_stateless = True
-            return ClientSession(
-                settings, self._get_app, self._identify(resolver, url_project), resolver, admitted.grant, connection
-            )
+            identify = self._identify(resolver, url_project)
+            overload = self._authenticator.overload if admitted.grant.key else None
+            return ClientSession(settings, self._get_app, identify, resolver, admitted.grant, connection, overload)
 
         return IncomingMessage(headers, admitted.grant.key, open_session)
 

@@ -21,15 +21,14 @@ from cortex.ops.facts.write import StoreFact
 from cortex.ops.node.api_keys import ListKeys, RevokeKey
 from cortex.ops.node.edge import ReadEdgeHealth, ReadEdgeMetrics
 from cortex.ops.operation import Request
-from cortex.ops.search.recall import Recall
-from cortex.ops.search.search import SearchFacts, depends_only_on_cached_result
-from cortex.ops.users.requests import RecallUser, SearchUser
+from cortex.ops.search.search import depends_only_on_cached_result
+from cortex.ops.users.requests import SearchUser
 from cortex.server import problems
 from cortex.server.authentication import Authenticator
 from cortex.server.body_budget import replay_first
 from cortex.server.headers import decode_headers
 from cortex.server.http1 import LEFT, READING
-from cortex.server.overload import REST_REFUSAL, OverloadGuard
+from cortex.server.overload import REST_REFUSAL, SEARCHES
 from cortex.server.problems import HttpError
 from cortex.server.request_info import CLIENT_LEFT, request_info
 from cortex.server.rest import bodies, file_requests, responses
@@ -47,7 +46,7 @@ _CLUSTER_STATUS_PATH = "/v1/cluster/status"
 # An overloaded server still runs these, so that an admin can inspect it and revoke the API key that causes the load.
 _NEVER_REFUSED = frozenset({ListKeys, RevokeKey, ReadEdgeHealth, ReadEdgeMetrics})
 # The frequent requests that wait for the embedder.
-_EMBEDDING = frozenset({SearchFacts, SearchUser, Recall, RecallUser, StoreFact})
+_EMBEDDING = frozenset({*SEARCHES, StoreFact})
 
 logger = logging.getLogger("cortex.rest.rest")
 
@@ -64,7 +63,7 @@ class Rest:
         self._route_of = {route.operation.request: route for route in routes}
         self._idempotent_requests = IdempotentRequests()
         self._response_cache = ResponseCache(app.context)
-        self._overload = OverloadGuard(app.context.database, authenticator)
+        self._overload = authenticator.overload
         self._deadlines = Deadlines(app.context.settings.serve_deadline_ms / 1_000)
 
     @cached_property
@@ -78,7 +77,6 @@ class Rest:
         return SyncRoute()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        self._overload.loop_pace.record_request()
         cached = None
         is_complete = True
         body = b""
@@ -91,7 +89,9 @@ class Rest:
             cached = self._response_cache.get(scope, body, request_info(scope))
         if cached is not None:
             await _send(cached, scope, send)  # even in overload, since a refusal would cost as much
-        elif self._should_refuse(scope):
+            return
+        self._overload.loop_pace.record_request()
+        if self._should_refuse(scope):
             await REST_REFUSAL.send(scope, send)
         else:
             await self._handle_uncached(scope, receive, send)
@@ -118,6 +118,7 @@ class Rest:
         try:
             reply = await self._reply(scope, headers, receive, send)
         except CortexError as error:
+            request_info(scope).is_refused = error.reason == "overloaded"
             # HTTP requires 412 instead of 409 if the client sent If-Match.
             status = 412 if isinstance(error, RevisionConflict) and "if-match" in headers else None
             answer = problems.build_response(scope, error, status)
@@ -172,7 +173,8 @@ class Rest:
         request = route.read(_add_revision_condition(route, path_fields, headers), scope["query_string"], body)
         # A store request with `batch` decodes to another operation's request, so switch to that route.
         route = route if type(request) is route.operation.request else self._route_of[type(request)]
-        answer = await self._run(route, request, context, headers.get("idempotency-key"))
+        async with self._overload.take_turn(request, admitted.grant):
+            answer = await self._run(route, request, context, headers.get("idempotency-key"))
         if route.method == "GET":
             reply = responses.encode_get_response(route.form, scope["path"], scope["query_string"], headers, answer)
         else:
