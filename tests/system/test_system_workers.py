@@ -629,6 +629,39 @@ def test_stuck_workers_are_replaced(tmp_path: Path) -> None:
             assert client.get("/v1/projects").status_code == 200
 
 
+def test_worker_that_is_stopped_during_a_write_does_not_block_the_others(tmp_path: Path) -> None:
+    # The first worker that commits after the marker was created stops, with its turn and SQLite's lock.
+    marker = tmp_path / "stop"
+    variables = customize_python(
+        tmp_path / "site",
+        "import contextlib, os, signal\n"
+        "from cortex.db.writer import Writer\n"
+        "from cortex.server.workers import supervisor\n"
+        "supervisor.HUNG_SECONDS = 600\n"
+        "def stop_and_commit(*arguments, commit=Writer._commit):\n"
+        "    with contextlib.suppress(FileNotFoundError):\n"
+        f"        os.remove({str(marker)!r})\n"
+        "        signal.raise_signal(signal.SIGSTOP)\n"
+        "    commit(*arguments)\n"
+        "Writer._commit = stop_and_commit\n",
+    )
+    with (
+        start_node(tmp_path / "home", **TWO_WORKERS, **variables) as (process, url, secret),
+        ThreadPoolExecutor(1) as pool,
+        reach_each_worker(process.pid, url, secret) as (first, second),
+    ):
+        workers = list_workers(process.pid)
+        try:
+            marker.touch()
+            pool.submit(first.post, "/v1/facts", json={"content": "Never acknowledged"})
+            wait_for(lambda: not marker.exists())
+
+            assert second.post("/v1/facts", json={"content": "Not held up"}).status_code == 201
+        finally:
+            for worker in filter(is_running, workers):
+                os.kill(worker, signal.SIGCONT)
+
+
 @pytest.fixture(scope="module")
 def node_under_nohup(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
     with ExitStack() as stack:

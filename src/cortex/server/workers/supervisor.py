@@ -8,7 +8,7 @@ import socket
 import sys
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from multiprocessing import reduction
 from typing import Any
 
@@ -25,6 +25,8 @@ from cortex.server.workers.shared_memory import SharedMemory, create_memory
 # A worker is replaced if its event loop sends no report for this long. A replacement has longer to send its first.
 HUNG_SECONDS = 60
 START_SECONDS = 300
+# A worker that a signal has suspended is replaced sooner, because it may hold the write lock.
+SUSPENDED_SECONDS = 2
 # A stopping worker finishes its requests, and then closes the database. After this long it is killed.
 STOP_SECONDS = limits.HTTP_STOP_SECONDS + 15
 _POLL_SECONDS = 0.02
@@ -91,7 +93,7 @@ class Supervisor(Multiprocess):
             if self.should_exit.is_set():
                 return
             if process.exitcode is None:
-                if self._heartbeats[number].check():
+                if self._heartbeats[number].check(is_suspended=_is_suspended(process.pid)):
                     continue
                 logger.warning("worker %d does not respond; killing it", process.pid)
             process.kill()
@@ -163,7 +165,7 @@ class _Heartbeat:
     def has_started(self) -> bool:
         return self._memory.read_report_time(self._number) != self._before_start
 
-    def check(self) -> bool:
+    def check(self, *, is_suspended: bool) -> bool:
         """Return False if the worker has been silent for too long."""
         latest = self._memory.read_report_time(self._number)
         if latest != self._latest:
@@ -172,7 +174,16 @@ class _Heartbeat:
             return True
         self._silent_checks += 1
         limit_seconds = HUNG_SECONDS if self.has_started() else START_SECONDS
+        if is_suspended:
+            limit_seconds = SUSPENDED_SECONDS
         return self._silent_checks * _CHECK_SECONDS < limit_seconds
+
+
+def _is_suspended(pid: int | None) -> bool:
+    if sys.platform == "linux" and pid is not None:
+        with suppress(ChildProcessError):  # it has just exited
+            return os.waitid(os.P_PID, pid, os.WSTOPPED | os.WNOHANG | os.WNOWAIT) is not None
+    return False
 
 
 @contextmanager
