@@ -74,7 +74,7 @@ def test_long_read_is_stopped_and_runs_again_on_a_thread(reads: TimedReads) -> N
 
 
 def test_slow_reads_use_threads_until_they_are_brief_again(reads: TimedReads) -> None:
-    places = [reads.read(0.01) for _ in range(20)]
+    places = [reads.read(0.015) for _ in range(20)]
     assert places[-5:] == [["thread"]] * 5
 
     for _ in range(10):

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from typing import Any
 
 from cortex.base.queue_pace import QueuePace
+from cortex.base.system import machine
 from cortex.db.connect import Tx
 from cortex.db.readers import BUSY, Readers
 from cortex.errors import Unavailable
@@ -17,6 +18,8 @@ from cortex.errors import Unavailable
 READ_SECONDS_MAX = 0.02
 # While the average is above this, most reads go to threads.
 AVERAGE_SECONDS_MAX = 0.005
+# With two cores or fewer, the threads run one read at a time too, so they only help against long delays.
+FEW_CORES_AVERAGE_SECONDS_MAX = 0.008
 _AVERAGED_READS = 16
 # The next attempt then waits for this multiple of the last one's time.
 _PAUSE_FACTOR = 20
@@ -46,6 +49,7 @@ class BriefReads:
     def __init__(self, readers: Readers) -> None:
         self._readers = readers
         self._average_seconds = 0.0
+        self._average_seconds_max = AVERAGE_SECONDS_MAX if machine.count_cores() > 2 else FEW_CORES_AVERAGE_SECONDS_MAX
         self._paused_until = 0.0
         self._turn = asyncio.Lock()
         self._waiting = 0
@@ -79,6 +83,6 @@ class BriefReads:
         seconds = stopwatch.read_seconds()
         # One stall of the whole process must not send the next hundreds of reads to threads.
         self._average_seconds += (min(seconds, READ_SECONDS_MAX) - self._average_seconds) / _AVERAGED_READS
-        if self._average_seconds > AVERAGE_SECONDS_MAX:
+        if self._average_seconds > self._average_seconds_max:
             self._paused_until = time.monotonic() + _PAUSE_FACTOR * seconds
         return BUSY if stopwatch.has_expired else result
