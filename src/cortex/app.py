@@ -14,7 +14,7 @@ from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system import machine
 from cortex.base.system.invocation import get_current_folder, locate_folder
 from cortex.db.database import Database
-from cortex.dispatch.invoke import invoke_request
+from cortex.dispatch.invoke import invoke, invoke_request, require_operation
 from cortex.ledger.node_key import NodeKey
 from cortex.memory import private_record
 from cortex.memory.background.embedder_handle import EmbedderHandle
@@ -62,7 +62,7 @@ class App:
     async def call(self, request: Request[R], *, context: Context | None = None) -> R:
         """Run the operation for `request`. `context`, if given, replaces the application's own."""
         Database.expire_versions()
-        return cast("R", await invoke_request(context or self.current_context(), request))
+        return cast("R", await invoke(context or self.current_context(), require_operation(request), request))
 
     def reopen_after_fork(self, embedder: "Embedder | None") -> "App":
         """Open the same database for the same caller in a forked child, which shares the parent's loaded model."""

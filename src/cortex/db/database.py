@@ -24,7 +24,6 @@ from cortex.db.connect import (
     enable_wal,
     is_connected,
     is_writable,
-    query_integer,
     set_lock_wait,
 )
 from cortex.db.idle_file import is_outdated
@@ -200,7 +199,8 @@ class Database:
         cls._call = object()
 
     def _read_version(self, tx: Tx) -> int:
-        return self._version_offset + query_integer(tx, "PRAGMA data_version")
+        version: int = tx.execute("PRAGMA data_version").get
+        return self._version_offset + version
 
     def order_writes(self, take_turn: Callable[[], AbstractContextManager[object]]) -> None:
         """Run each write transaction inside `take_turn`, which waits for the writers of other processes."""

@@ -52,7 +52,7 @@ class LocalBackend:
         return nullcontext()
 
     async def follow_renames(self, project: str) -> None:
-        if not (self.has_private() and self._ctx.database.try_read_now(projects.has_renames)):
+        if not (self._ctx.database.try_read_cached(projects.has_renames) and self.has_private()):
             return
         from cortex.ingest import renames  # few memories have a renamed project
 

@@ -3,8 +3,9 @@
 Each step reads the operation's declaration, and imports its code only if it has work to do.
 """
 
-from collections.abc import Awaitable, Sequence
-from typing import TYPE_CHECKING, TypeVar, cast
+from collections.abc import Awaitable, Callable, Sequence
+from functools import cache
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from msgspec import Struct
 
@@ -40,9 +41,15 @@ def check_repository(call: OperationCall, request: Request[R]) -> Awaitable[R]:
     step = call.operation.repository
     if step is None or is_following_suspended() or call.backend.settings.is_private_file:
         return call.proceed(request)
+    return _load_repository_step()(call, step, request)
+
+
+@cache
+def _load_repository_step() -> Callable[..., Awaitable[Any]]:
+    """Import the step once. An `import` statement would cost every cached search a few microseconds."""
     from cortex.repository import steps
 
-    return steps.run_step(call, step, request)
+    return steps.run_step
 
 
 def follow_files(call: OperationCall, request: Request[R]) -> Awaitable[R]:

@@ -98,8 +98,8 @@ def awaits_episodes(settings: Settings) -> bool:
 
 def find_loss(settings: Settings) -> PrivateLoss | None:
     """Return the loss if the private database is missing or empty although it existed."""
-    has_record = os.access(f"{settings.db}.privacy", os.F_OK)
-    if not (has_record or settings.url or os.access(f"{settings.db}.hub", os.F_OK)):
+    has_record = os.access(f"{settings.db!s}.privacy", os.F_OK)
+    if not (has_record or settings.url or os.access(f"{settings.db!s}.hub", os.F_OK)):
         return None
     # Read the record first: a process that creates the database writes the record last.
     record = read_record(settings)

@@ -74,7 +74,7 @@ def locate_project(settings: Settings, folder: Path, tx: Tx | None = None) -> Pr
 
 def may_follow_files(settings: Settings) -> bool:
     """Check whether this machine may follow files for a memory. Most have none, and pay only for this check."""
-    return settings.url is not None or os.access(f"{settings.db}.followed", os.F_OK)
+    return settings.url is not None or os.access(f"{settings.db!s}.followed", os.F_OK)
 
 
 class RenameWatcher:

@@ -58,15 +58,12 @@ class PipelineStep(Protocol):
         """Run the step."""
 
 
-class OperationCall:
+class OperationCall(Struct, frozen=True):
     """A permitted and valid call of an operation, with the steps that remain."""
 
-    __slots__ = ("_steps", "backend", "operation")
-
-    def __init__(self, backend: Backend, operation: Operation, steps: Sequence[PipelineStep]) -> None:
-        self.backend = backend
-        self.operation = operation
-        self._steps = steps
+    backend: Backend
+    operation: Operation
+    _steps: Sequence[PipelineStep]
 
     def proceed(self, request: Request[R], /) -> Awaitable[R]:
         """Pass a request of this operation to the next step, or to the backend after the last step."""

@@ -162,8 +162,9 @@ def search_projects(ctx: Context, project: str | None, *, every: bool) -> tuple[
     names = list_projects(ctx, project, every=every)
     if names is None or is_user_project(names[0]):
         return names
-    personal = (project_detection.USER,) if ctx.reach.includes(project_detection.USER) and not ctx.hides_user else ()
-    return tuple(dict.fromkeys((*names, *personal)))
+    if project_detection.USER in names or ctx.hides_user or not ctx.reach.includes(project_detection.USER):
+        return names
+    return (*names, project_detection.USER)
 
 
 def filters(
@@ -175,9 +176,12 @@ def filters(
     thread: str | None = None,
 ) -> Filters:
     """Build the filters of a request. Raises Invalid for a value that no fact can have."""
-    for name, texts in (("a type", types), ("a tag", tags), ("key", [key]), ("thread", [thread])):
-        for text in texts:
-            check_name(name, text)
+    for kind in types:
+        check_name("a type", kind)
+    for tag in tags:
+        check_name("a tag", tag)
+    check_name("key", key)
+    check_name("thread", thread)
     return Filters(
         projects=names,
         reach=ctx.reach,

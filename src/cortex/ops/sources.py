@@ -1,10 +1,9 @@
 """The sources of facts that a caller reads: the shared database or a server, and the private database."""
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import TypeVar
 
-from msgspec import structs
+from msgspec import Struct, structs
 
 from cortex.db.connect import Tx
 from cortex.memory.lookup import Filters
@@ -16,8 +15,7 @@ from cortex.settings.project_detection import USER
 T = TypeVar("T")
 
 
-@dataclass(frozen=True)
-class Sources:
+class Sources(Struct, frozen=True):
     """The context of each local database, the shared one first. A server's client has only the private one."""
 
     contexts: tuple[Context, ...]

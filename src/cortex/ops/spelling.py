@@ -28,12 +28,10 @@ _LABELS_INLINE_MAX = 8
 
 async def respell_projects(ctx: Context, request: Q) -> tuple[Context, Q]:
     """Give the caller's default project and the request's projects the spelling of existing ones."""
-    facts = getattr(request, "facts", None) or ()
-    batch = [fact for fact in facts if get_project(fact)]
-    named = get_project(request)
+    batch = [*filter(None, map(get_project, getattr(request, "facts", None) or ()))]
     changed: dict[str, str] = {}
     first: dict[str, str] = {}
-    for name in dict.fromkeys((*(fact.project for fact in batch), named or ctx.caller.project)):
+    for name in dict.fromkeys((*batch, get_project(request) or ctx.caller.project)):
         if name and (stored := await spell_project(ctx, name, first.get(name.lower()))) != name:
             changed[name] = stored
         elif batch and ctx.reach.includes(name):
@@ -93,6 +91,8 @@ async def spell_project(ctx: Context, name: str, pending: str | None = None) -> 
 async def respell_labels(ctx: Context, operation: Operation, request: Q) -> Q:
     """Give the fact keys, types and tags of a request the spelling of existing ones in the database of `ctx`."""
     if operation.for_user:  # the requests that it sends are respelled
+        return request
+    if operation.labels is None and not getattr(request, "types", None):
         return request
     is_store = operation.labels == "new"
     facts = getattr(request, "facts", [request]) if is_store or operation.labels == "revised" else []

@@ -5,7 +5,7 @@ import time
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from contextlib import suppress
-from functools import cache, partial
+from functools import partial
 from typing import TYPE_CHECKING, TypeVar, cast
 
 from msgspec import Struct, convert, structs
@@ -91,9 +91,10 @@ class CheckedCall:
         return None
 
     def _find_clone(self, project: str) -> "Clone | None":
-        folder = None
-        with suppress(OSError):  # the working directory may have been deleted
+        try:
             folder = self.caller.folder and make_absolute(self.caller.folder)
+        except OSError:  # the working directory was deleted
+            folder = None
         key = self.settings.db, self.settings.url, project, folder, self.caller.project
         expiry, clone = _clones.get(key, (0, None))
         if expiry < time.monotonic():
@@ -133,25 +134,18 @@ async def _mark_result(call: CheckedCall, result: R) -> R:
     return cast("R", _mark_facts(result, names)) if names else result
 
 
-def _list_facts(result: object) -> list[Fact]:
-    facts = []
-    values = [result]
-    for value in values:  # The list grows as nested values are found.
-        if isinstance(value, list):
-            values.extend(value)
-            continue
-        if isinstance(value, Fact):
-            facts.append(value)
-        kind: type = type(value)
-        for name in _list_fact_fields(kind):
-            if part := getattr(value, name):
-                values.append(part)  # noqa: PERF401 - a generator is slower, and every cached search runs this
+def _list_facts(value: object) -> list[Fact]:
+    if hits := getattr(value, "hits", None):  # every cached search runs this, and the general walk is slow
+        facts = []
+        for hit in hits:
+            facts.append(hit.fact)
+            facts += hit.later
+        return facts
+    facts = [value] if isinstance(value, Fact) else []
+    parts = value if isinstance(value, list) else [getattr(value, name, None) for name in _FACT_FIELDS]
+    for part in filter(None, parts):
+        facts += _list_facts(part)
     return facts
-
-
-@cache
-def _list_fact_fields(kind: type) -> tuple[str, ...]:
-    return tuple(name for name in _FACT_FIELDS if hasattr(kind, name))
 
 
 def _mark_facts(value: object, names: Mapping[str, list[str]]) -> object:

@@ -190,7 +190,7 @@ class Settings(Struct, frozen=True, kw_only=True):
 
     @property
     def is_private_file(self) -> bool:
-        return self.db.suffix == ".private"
+        return str(self.db).endswith(".private")  # `Path.suffix` is slow, and every request checks this
 
     def for_private_file(self) -> "Settings":
         """Return the settings for the private database, which shares the signing key and uses no external service."""

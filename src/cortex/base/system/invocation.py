@@ -9,6 +9,7 @@ import sys
 from collections.abc import Callable, Iterator, Mapping, MutableMapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from contextvars import ContextVar
+from functools import lru_cache
 from pathlib import Path
 from typing import Any, Literal, TextIO
 
@@ -55,7 +56,7 @@ class Invocation:
 
     def find_folder(self) -> Path:
         """Return the working directory. Raises OSError if it was deleted."""
-        return Path.cwd()  # noqa: TID251
+        return _parse_folder(os.getcwd())  # noqa: PTH109
 
     def get_stream(self, name: StreamName) -> TextIO | None:
         stream: TextIO | None = getattr(sys, name)
@@ -76,6 +77,9 @@ class Invocation:
         """Call `stop` from another thread if the client disconnects. A standalone command gets Ctrl-C instead."""
         return nullcontext()
 
+
+# Parsing the working directory takes several times as long as reading it.
+_parse_folder = lru_cache(maxsize=1)(Path)
 
 OWN = Invocation()
 CURRENT: ContextVar[Invocation] = ContextVar("invocation", default=OWN)

@@ -405,7 +405,7 @@ def _decode_result(encoded: bytes, kind: type[R]) -> CachedResult[R] | None:
 
 def copy_lists(answer: R) -> R:
     """Return the result with its lists copied, because callers may modify them."""
-    lists = {name: list(field) for name in answer.__struct_fields__ if isinstance(field := getattr(answer, name), list)}
+    lists = {name: field.copy() for name, field in structs.asdict(answer).items() if type(field) is list}
     return structs.replace(answer, **lists)
 
 

@@ -30,19 +30,21 @@ class CacheSlot:
 
     def __init__(self, ctx: Context, query: OpenQuery, request: Struct, embedder_problem: str | None) -> None:
         self._ctx = ctx
-        self._request = structs.replace(request, consistency="local")
+        self._request = structs.replace(request, consistency="local", project=None)
         self._projects = query.filters.projects
         *others, owner = query.sources.contexts
         self._answers = owner.answers
-        versions = [other.answers.read_versions(self._projects) for other in others]
-        keeps_user = owner.database.try_read_now(has_private_user_project) if others else False
+        versions: list[object] = []
+        keeps_user: bool | None = False
         if others:
+            versions += [other.answers.read_versions(self._projects) for other in others]
+            keeps_user = owner.database.try_read_now(has_private_user_project)
             versions.append(owner.database.try_read_now(opening.read_version))
         self._is_usable = ctx.server is None and None not in versions and keeps_user is not None
         # The key has everything that a result depends on, other than the cache's own database and the time.
         folder = query.filters.viewpoint and query.filters.viewpoint.folder
-        asked = (type(request).__name__, structs.replace(self._request, project=None), query.phrase, folder)
-        reach = ctx.reach.patterns, ctx.reach.hidden
+        asked = (type(request).__name__, self._request, query.phrase, folder)
+        reach = ctx.caller.grant.reach.patterns, ctx.hidden_projects
         visible = (self._projects, query.filters.without_tag if others else None, reach, keeps_user)
         environment = (ctx.semantic_index.embedder.name, embedder_problem, ctx.settings.search_fusion)
         self._key = msgspec.msgpack.encode((asked, visible, versions, environment), enc_hook=encode_custom)

@@ -1,6 +1,5 @@
 """The query that search and recall have in common. Its filters are built once, for all sources."""
 
-from dataclasses import dataclass
 from typing import Annotated, Any, TypeVar
 
 from msgspec import Meta, Struct, structs
@@ -47,8 +46,7 @@ class FactQuery(_QueryWords[R], frozen=True, kw_only=True):
         fields.check_range(self.since, self.until)
 
 
-@dataclass(frozen=True)
-class OpenQuery:
+class OpenQuery(Struct, frozen=True):
     """A query, the sources that the caller may read, and the filters and time phrase that apply to all of them."""
 
     request: FactQuery[Any]
@@ -75,7 +73,8 @@ async def open_query(ctx: Context, request: FactQuery[Any], *, for_briefing: boo
     if names and ctx.server is not None:  # The server respells the project only for its own facts.
         names = (await spelling.spell_project(ctx, names[0]), *names[1:])
     filters = respelled.build_filters(ctx, names, thread=request.thread).without_false(request.known_at)
-    filters = filters.with_dates(request.since, request.until)
+    if request.since or request.until:
+        filters = filters.with_dates(request.since, request.until)
     if not for_briefing:
         filters = session_questions.exclude_sessions(filters)
     elif ctx.caller.face == "mcp" and (own_tag := captured.find_own_tag(ctx.caller.actor)) not in request.tags:

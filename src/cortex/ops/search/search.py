@@ -125,7 +125,8 @@ async def run_query(ctx: Context, request: SearchFacts, query: OpenQuery) -> Sea
         result = structs.replace(result, notes=[*result.notes, split])
     if result.hits and await learned.has_learned(query.sources):
         result = structs.replace(result, hits=await _add_assessment_caveats(query, result.hits))
-    if states := await check_facts(ctx, [hit.fact for hit in result.hits if hit.fact.meta and not hit.fact.anchors]):
+    unchecked = [hit.fact for hit in result.hits if hit.fact.meta and not hit.fact.anchors]
+    if unchecked and (states := await check_facts(ctx, unchecked)):
         hits = [
             hit if hit.fact.anchors else structs.replace(hit, fact=stored.attach_states(hit.fact, states))
             for hit in result.hits
@@ -184,11 +185,7 @@ async def _search_cached(ctx: Context, request: SearchFacts, query: OpenQuery) -
         return await _search_uncached(ctx, request, query, None)
     embedder_problem = ctx.semantic_index.embedder.explain_unavailable()
     slot = CacheSlot(ctx, query, request, embedder_problem)
-
-    def renew(tx: Tx, before: CachedResult[SearchResult]) -> CachedResult[SearchResult] | None:
-        return _revalidate(tx, ctx, request, query.filters, before)
-
-    if cached := await slot.find(SearchResult, renew):
+    if cached := await slot.find(SearchResult, lambda tx, before: _revalidate(tx, ctx, request, query.filters, before)):
         return cached
     return await slot.compute_once(lambda: _search_and_cache(ctx, request, query, slot, embedder_problem))
 
