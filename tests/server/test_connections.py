@@ -2,9 +2,10 @@
 
 import asyncio
 import signal
+import socket
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager, suppress
+from contextlib import ExitStack, asynccontextmanager, closing, suppress
 from typing import Any
 
 import pytest
@@ -316,3 +317,19 @@ def test_read_is_interrupted_when_the_client_disconnects(memory: Memory, monkeyp
 
     memory._runner.run(run())
     memory.close()
+
+
+def test_waiting_connections_are_accepted_together() -> None:
+    async def count_iterations() -> int:
+        async with serve_app(echo) as connect:
+            _, writer = await connect()
+            with closing(writer), ExitStack() as stack:
+                for _ in range(100):
+                    stack.enter_context(socket.create_connection(writer.get_extra_info("peername")))
+                iterations = 0
+                while metrics.CONNECTIONS.labels().value <= 100:
+                    await asyncio.sleep(0)
+                    iterations += 1
+        return iterations
+
+    assert uvloop.run(count_iterations()) < 50

@@ -1,6 +1,8 @@
 """uvicorn, configured with limits, without its own logging, and with graceful shutdown."""
 
+import asyncio
 import errno
+import logging
 import signal
 import socket
 import ssl
@@ -8,7 +10,7 @@ import sys
 import threading
 import time
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from types import FrameType
 from typing import Any
 
@@ -28,6 +30,14 @@ HTTP_IDLE_SECONDS = 75
 OTHER_FILES = 256
 
 _SIGNALS = (signal.SIGTERM, signal.SIGINT)
+
+# The connections that are accepted in one iteration of the event loop.
+ACCEPTS_MAX = 256
+# How long a server leaves connections waiting before it looks again, and how long it pauses after an error.
+DEFER_SECONDS = 0.001
+ERROR_PAUSE_SECONDS = 1
+
+logger = logging.getLogger("cortex.serving.server")
 
 
 def listen(host: str, port: int, *, dual_stack: bool = False) -> socket.socket:
@@ -64,7 +74,8 @@ async def serve(
     `ending` is called first at shutdown, to close streams that would never finish. `more` sockets share the connection
     limit.
     """
-    await MainServer(configure(site, settings), ready, ending).serve(sockets=[listening, *more])
+    create = MainServer if sys.platform == "win32" else AcceptingServer
+    await create(configure(site, settings), ready, ending).serve(sockets=[listening, *more])
 
 
 def configure(site: ASGIApp, settings: Settings) -> uvicorn.Config:
@@ -157,6 +168,70 @@ class MainServer(BoundedServer):
         if self._ending is not None:
             await self._ending()
         await super().shutdown(sockets)
+
+
+class AcceptingServer(MainServer):
+    """A server that accepts all waiting connections at once. It needs `add_reader`, which Windows lacks.
+
+    uvloop accepts one in each iteration. Under load, a burst would wait in the system's queue, where no request can be
+    refused and no health check can pass the others.
+    """
+
+    async def startup(self, sockets: list[socket.socket] | None = None) -> None:
+        self._opening: set[asyncio.Task[None]] = set()
+        await super().startup([])
+        for listening in sockets or ():
+            listening.setblocking(False)  # noqa: FBT003
+            self._watch(listening)
+
+    async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
+        for listening in sockets or ():
+            asyncio.get_running_loop().remove_reader(listening)
+        for task in self._opening:
+            task.cancel()
+        await super().shutdown(sockets)
+
+    def _should_accept(self) -> bool:
+        return True
+
+    def _watch(self, listening: socket.socket) -> None:
+        if not self.should_exit:
+            asyncio.get_running_loop().add_reader(listening, self._accept, listening)
+
+    def _pause(self, listening: socket.socket, seconds: float) -> None:
+        loop = asyncio.get_running_loop()
+        loop.remove_reader(listening)
+        loop.call_later(seconds, self._watch, listening)
+
+    def _accept(self, listening: socket.socket) -> None:
+        for _ in range(ACCEPTS_MAX):
+            if not self._should_accept():
+                break
+            try:
+                connection, _ = listening.accept()
+            except (BlockingIOError, ConnectionAbortedError):
+                return
+            except OSError as error:  # for example, no file descriptor is left
+                logger.warning("cannot accept a connection: %s", error)
+                self._pause(listening, ERROR_PAUSE_SECONDS)
+                return
+            task = asyncio.create_task(self._open(connection))
+            self._opening.add(task)
+            task.add_done_callback(self._opening.discard)
+        self._pause(listening, DEFER_SECONDS)
+
+    async def _open(self, connection: socket.socket) -> None:
+        with suppress(OSError):  # the client left, or its TLS handshake failed
+            await asyncio.get_running_loop().connect_accepted_socket(
+                self._create_protocol, connection, ssl=self.config.ssl
+            )
+
+    def _create_protocol(self) -> asyncio.Protocol:
+        create: Callable[..., Any] = self.config.http_protocol_class
+        protocol: asyncio.Protocol = create(
+            config=self.config, server_state=self.server_state, app_state=self.lifespan.state
+        )
+        return protocol
 
 
 def raise_file_limit(count: int) -> None:
