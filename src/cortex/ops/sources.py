@@ -63,6 +63,6 @@ async def open_sources(ctx: Context) -> Sources:
     """Open the databases that the caller may read. An API key never gets the private one."""
     if ctx.local_projects is not None:
         return Sources((ctx.local_projects, ctx))
-    if ctx.caller.grant.key is None and not ctx.settings.is_private_file and ctx.private.exists():
+    if ctx.caller.grant.key is None and ctx.private.exists() and not ctx.settings.is_private_file:
         return Sources((ctx, await ctx.private.open(ctx)))
     return Sources((ctx,))

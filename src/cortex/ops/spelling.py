@@ -10,6 +10,7 @@ from typing import TypeVar, cast
 
 from msgspec import Struct, structs
 
+from cortex.base import limits
 from cortex.base.request_base import Request, get_project, replace_projects, spans_all_projects
 from cortex.db.connect import Tx
 from cortex.errors import CortexError
@@ -28,10 +29,15 @@ _LABELS_INLINE_MAX = 8
 
 async def respell_projects(ctx: Context, request: Q) -> tuple[Context, Q]:
     """Give the caller's default project and the request's projects the spelling of existing ones."""
-    batch = [*filter(None, map(get_project, getattr(request, "facts", None) or ()))]
+    facts = getattr(request, "facts", None) or ()
+    own = get_project(request) or ctx.caller.project
+    is_plain = not facts and own.isascii() and len(own) <= limits.NAME_CHARS_MAX
+    if is_plain and ctx.database.try_read_cached(projects.has_facts, own):
+        return ctx, request  # the usual case, which precedes every cached search
+    batch = [*filter(None, map(get_project, facts))]
     changed: dict[str, str] = {}
     first: dict[str, str] = {}
-    for name in dict.fromkeys((*batch, get_project(request) or ctx.caller.project)):
+    for name in dict.fromkeys((*batch, own)):
         if name and (stored := await spell_project(ctx, name, first.get(name.lower()))) != name:
             changed[name] = stored
         elif batch and ctx.reach.includes(name):

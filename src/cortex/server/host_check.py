@@ -1,6 +1,7 @@
 """Checks that apply to every request: its Host and Origin, its URL length and its headers."""
 
 import re
+from collections.abc import Awaitable
 from functools import lru_cache
 from ipaddress import ip_address
 
@@ -30,23 +31,20 @@ class HostCheck:
         # Cached, because the same few host names recur.
         self._known = lru_cache(limits.HOSTS_MAX)(self._is_known)
 
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+    def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
         if scope["type"] == "lifespan":
-            await self._site(scope, receive, send)
-            return
+            return self._site(scope, receive, send)
         headers = dict(scope["headers"])
         try:
             self._check(scope, headers)
         except (Invalid, Forbidden) as error:
-            await _refuse(scope, receive, send, error)
-            return
+            return _refuse(scope, receive, send, error)
         origin = headers.get(b"origin")
         if origin is None or scope["type"] != "http" or origin.decode("latin-1").lower() not in self._origins:
-            await self._site(scope, receive, send)
-        elif scope["method"] == "OPTIONS" and b"access-control-request-method" in headers:
-            await _answer_preflight(headers, send)
-        else:
-            await self._site(scope, receive, _add_cors_headers(send, origin))
+            return self._site(scope, receive, send)
+        if scope["method"] == "OPTIONS" and b"access-control-request-method" in headers:
+            return _answer_preflight(headers, send)
+        return self._site(scope, receive, _add_cors_headers(send, origin))
 
     def _check(self, scope: Scope, headers: dict[bytes, bytes]) -> None:
         if len(headers) != len(scope["headers"]) or len(headers) > limits.HTTP_HEADERS_MAX:

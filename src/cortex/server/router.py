@@ -1,8 +1,7 @@
 """The top-level ASGI routers, which dispatch requests by path or by port."""
 
 import re
-from collections.abc import Mapping
-from typing import Any
+from collections.abc import Awaitable, Mapping
 from urllib.parse import quote
 
 from starlette.types import ASGIApp, Receive, Scope, Send
@@ -23,23 +22,21 @@ class PathRouter:
         self._parts = parts
         self._talking = talking
 
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+    def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
         if scope["type"] == "lifespan":
-            await _acknowledge_lifespan(receive, send)
-            return
+            return _acknowledge_lifespan(receive, send)
         first = scope["path"][1:].partition("/")[0]
         if first == "facts" and _LEGACY_VOTE_PATH.fullmatch(scope["path"]):
             _rewrite_legacy_path(scope)
             first = "v1"
         if first in self._parts:
             request_info(scope).route = f"/{first}"
-        part: Any = self._parts.get(first) or self._parts[""]
+        part = self._parts.get(first) or self._parts[""]
         if scope["type"] == "websocket" and part is not self._talking:
-            await send(
+            return send(
                 {"type": "websocket.close", "code": 1008, "reason": "this path does not accept WebSocket connections"}
             )
-            return
-        await part(scope, receive, send)
+        return part(scope, receive, send)
 
 
 class PortRouter:

@@ -1,5 +1,6 @@
 """Middleware that gives each request an ID, and counts, times and logs it."""
 
+from collections.abc import Awaitable
 from time import perf_counter
 
 from starlette.requests import ClientDisconnect
@@ -31,7 +32,7 @@ class RequestObserver:
             await self._observe_websocket(info, scope, receive, send)
             return
 
-        async def send_with_request_id(message: Message) -> None:
+        def send_with_request_id(message: Message) -> "Awaitable[None]":
             if message["type"] == "http.response.start":
                 info.status = message["status"]
                 # Copy the message, because a cached response may reuse it.
@@ -39,7 +40,7 @@ class RequestObserver:
                 message = {**message, "headers": headers}
             else:
                 info.bytes += len(message.get("body", b""))
-            await send(message)
+            return send(message)
 
         started = perf_counter()
         self._answering += 1

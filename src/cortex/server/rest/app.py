@@ -78,18 +78,14 @@ class Rest:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         cached = None
-        is_complete = True
-        body = b""
-        if self._response_cache.needs_body(scope):
-            first = await receive()
-            is_complete = not first.get("more_body")
-            body = first.get("body", b"")
-            receive = replay_first(first, receive)
-        if is_complete:
-            cached = self._response_cache.get(scope, body, request_info(scope))
+        first = await receive() if self._response_cache.needs_body(scope) else {}
+        if not first.get("more_body"):
+            cached = self._response_cache.get(scope, first.get("body", b""), request_info(scope))
         if cached is not None:
             await _send(cached, scope, send)  # even in overload, since a refusal would cost as much
             return
+        if first:
+            receive = replay_first(first, receive)
         self._overload.loop_pace.record_request()
         if self._should_refuse(scope):
             await REST_REFUSAL.send(scope, send)
