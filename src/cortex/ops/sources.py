@@ -1,10 +1,9 @@
 """The sources of facts that a caller reads: the shared database or a server, and the private database."""
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import TypeVar
 
-from msgspec import structs
+from msgspec import Struct, structs
 
 from cortex.db.connect import Tx
 from cortex.memory.lookup import Filters
@@ -16,8 +15,7 @@ from cortex.settings.project_detection import USER
 T = TypeVar("T")
 
 
-@dataclass(frozen=True)
-class Sources:
+class Sources(Struct, frozen=True):
     """The context of each local database, the shared one first. A server's client has only the private one."""
 
     contexts: tuple[Context, ...]
@@ -65,6 +63,6 @@ async def open_sources(ctx: Context) -> Sources:
     """Open the databases that the caller may read. An API key never gets the private one."""
     if ctx.local_projects is not None:
         return Sources((ctx.local_projects, ctx))
-    if ctx.caller.grant.key is None and not ctx.settings.is_private_file and ctx.private.exists():
+    if ctx.caller.grant.key is None and ctx.private.exists() and not ctx.settings.is_private_file:
         return Sources((ctx, await ctx.private.open(ctx)))
     return Sources((ctx,))

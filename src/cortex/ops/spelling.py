@@ -10,6 +10,7 @@ from typing import TypeVar, cast
 
 from msgspec import Struct, structs
 
+from cortex.base import limits
 from cortex.base.request_base import Request, get_project, replace_projects, spans_all_projects
 from cortex.db.connect import Tx
 from cortex.errors import CortexError
@@ -29,11 +30,14 @@ _LABELS_INLINE_MAX = 8
 async def respell_projects(ctx: Context, request: Q) -> tuple[Context, Q]:
     """Give the caller's default project and the request's projects the spelling of existing ones."""
     facts = getattr(request, "facts", None) or ()
-    batch = [fact for fact in facts if get_project(fact)]
-    named = get_project(request)
+    own = get_project(request) or ctx.caller.project
+    is_plain = not facts and own.isascii() and len(own) <= limits.NAME_CHARS_MAX
+    if is_plain and ctx.database.try_read_cached(projects.has_facts, own):
+        return ctx, request  # the usual case, which precedes every cached search
+    batch = [*filter(None, map(get_project, facts))]
     changed: dict[str, str] = {}
     first: dict[str, str] = {}
-    for name in dict.fromkeys((*(fact.project for fact in batch), named or ctx.caller.project)):
+    for name in dict.fromkeys((*batch, own)):
         if name and (stored := await spell_project(ctx, name, first.get(name.lower()))) != name:
             changed[name] = stored
         elif batch and ctx.reach.includes(name):
@@ -93,6 +97,8 @@ async def spell_project(ctx: Context, name: str, pending: str | None = None) -> 
 async def respell_labels(ctx: Context, operation: Operation, request: Q) -> Q:
     """Give the fact keys, types and tags of a request the spelling of existing ones in the database of `ctx`."""
     if operation.for_user:  # the requests that it sends are respelled
+        return request
+    if operation.labels is None and not getattr(request, "types", None):
         return request
     is_store = operation.labels == "new"
     facts = getattr(request, "facts", [request]) if is_store or operation.labels == "revised" else []
