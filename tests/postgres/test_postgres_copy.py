@@ -15,7 +15,7 @@ import pytest
 
 import cortex
 from cortex.cli.main import main
-from cortex.requests import PinFact, SetHub, SyncHub
+from cortex.requests import PinFact, SetHub, SyncHub, UnsetHub
 from cortex.retrieval.embed.stub import WordEmbedder
 from postgres_servers import PASSWORD, SIGNING_KEY, needs_postgres, run_sql
 
@@ -345,6 +345,7 @@ def test_synced_logs_become_one_chain(old, own_node, copy, open_host):
     ids = [local.store(f"Fact {number}").id for number in range(4)]
     old.call(SetHub(url=own_node.url, key=own_node.key))
     old.call(SyncHub())
+    old.call(UnsetHub())  # Otherwise a sync in the background could prevent the conflicts.
     with cortex.open(own_node.url, key=own_node.key) as hub:
         remote = hub.for_user("ana")
         remote.retract(ids[3])
@@ -355,6 +356,7 @@ def test_synced_logs_become_one_chain(old, own_node, copy, open_host):
         local.revise(ids[3], content="Edited after a retraction")
         remote.forget(ids[2])
         local.revise(ids[2], content="Edited after an erasure")
+    old.call(SetHub(url=own_node.url, key=own_node.key))
     old.call(SyncHub())
 
     copy()
@@ -433,5 +435,19 @@ def test_erasure_before_the_first_copy_is_not_undone(old, copy, open_host):
     old.for_user("ann").erase()
     copy()
     user.add("Hello again")
-    assert list_texts(user) == ["Hello again"]
+    assert list_texts(user) == ["user: Hello again"]
     assert user.verify().ok
+
+
+def test_erasure_that_found_nothing_is_not_undone(old, copy, open_host):
+    old.for_user("ann").add("Hello", thread="first")
+    copy()
+    old.for_user("ann").add(SECRET_MESSAGE, thread="second")
+    user = open_host().for_user("ann")
+    assert user.erase(thread="second").facts == 0
+
+    assert "had an erasure on PostgreSQL" in copy("--catch-up", exit_code=1)["failed"][0]["error"]
+
+    old.for_user("ann").erase(thread="second")
+    copy("--catch-up")
+    assert list_texts(user) == ["user: Hello"]

@@ -6,7 +6,7 @@ import subprocess
 import sys
 import uuid
 from concurrent.futures import ThreadPoolExecutor, as_completed
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path
@@ -34,6 +34,7 @@ pytestmark = [pytest.mark.slow, needs_postgres]
 
 TEXT = "I am allergic to peanuts"
 MESSAGES = [{"role": "user", "content": TEXT}]
+WAITING_SESSIONS = "SELECT 1 FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND datname = current_database()"
 LONG_AGO = "2020-01-01T00:00:00.000000Z"
 
 
@@ -73,7 +74,7 @@ def make_variables(url, home):
 
 
 @contextmanager
-def run_site(url, folder, servers):
+def run_site(url, folder, servers, **variables):
     """Start servers together. Afterwards, check that they have written no file and logged no secret."""
     home = folder / "empty"
     home.mkdir(mode=0o555)
@@ -81,6 +82,7 @@ def run_site(url, folder, servers):
         "TMPDIR": str(home),
         "CORTEX_LOG_LEVEL": "debug",
         "CORTEX_SERVE_PORT": "0",
+        **variables,
     }
     with ExitStack() as stack:
         streams = {"stdout": subprocess.PIPE, "stderr": stack.enter_context((folder / "log").open("a"))}
@@ -313,9 +315,46 @@ def test_one_busy_user_does_not_block_others(site, user):
     assert len(site.list_texts(user)) == USER_REQUESTS_MAX
 
 
+def test_clients_that_leave_do_not_block_others(site, user):
+    with ThreadPoolExecutor(1) as pool, block_writes(site):
+        write = pool.submit(site.add, 0, user)
+        wait_for_sessions(site.url, "wait_event_type = 'Lock'")
+        for _ in range(40):
+            with suppress(httpx2.TimeoutException):
+                site.clients[0].post("/v1/users/list", json={"user": user}, timeout=0.05)
+        assert site.post(0, "list", user="other").status_code == 200
+
+    assert write.result().status_code == 200
+
+
+def test_retried_expiry_keeps_newer_messages(site, user):
+    def expire(server, before):
+        body = {"before": before, "prefix": "retried"}
+        return site.clients[server].post("/v1/messages/expire", headers={"idempotency-key": user}, json=body)
+
+    view = site.memory.for_user(user, prefix="retried")
+    view.add("An old message")
+    assert expire(0, "now").json()["facts"] == 1
+    view.add("A new message")
+
+    assert expire(1, "now").json()["facts"] == 0
+    assert expire(1, "1d").json()["kind"] == "key_reused"
+    assert len(view.export()) == 1
+
+
+def test_server_stops_while_a_write_waits(site, user, tmp_path):
+    with block_writes(site):
+        with run_site(site.url, tmp_path, 1, CORTEX_SERVE_DEADLINE_MS="2000") as stopping:
+            wait_until(lambda: stopping.add(0, user).is_server_error and run_sql(site.url, WAITING_SESSIONS))
+        # The server has exited before its wait for the lock timed out.
+        assert run_sql(site.url, WAITING_SESSIONS)
+
+    assert site.list_texts(user) == []
+
+
 def test_overload_is_refused_but_a_key_can_be_revoked(site, user):
     key = site.create_key(user, scopes=["write"])
-    users = [f"{user}-{number % 5}" for number in range(POSTGRES_REQUESTS_MAX + 2)]
+    users = [f"{user}-{number % 20}" for number in range(POSTGRES_REQUESTS_MAX + 2)]
     with ThreadPoolExecutor(len(users)) as pool, block_writes(site):
         requests = [pool.submit(site.add, 0, name, key) for name in users]
         for refused in islice(as_completed(requests), 2):

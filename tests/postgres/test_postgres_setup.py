@@ -63,6 +63,12 @@ def test_failed_migration_changes_nothing(database_url, check_refusal):
     assert run_sql(database_url, "SELECT tablename FROM pg_tables WHERE schemaname = 'cortex'") == [("pending",)]
 
 
+def test_incomplete_restore_is_refused(database_url, open_host, check_refusal):
+    open_host()
+    run_sql(database_url, "DROP TABLE cortex.vector")
+    check_refusal(Corrupt, "lacks these tables: vector")
+
+
 def test_owning_the_schema_is_enough(postgres, role, open_host, check_refusal):
     admin = postgres.make_url(role)
     run_sql(admin, f"ALTER DATABASE {role} OWNER TO postgres; REVOKE TEMPORARY ON DATABASE {role} FROM PUBLIC")

@@ -253,6 +253,7 @@ async def send_burst(busy: BusyNode, count: int, seconds_each: float, patch: pyt
         # Other work does not wait behind the burst.
         for path in ("/v1/keys", "/v1/search?query=deploy&mode=text"):
             assert (await http.get(path)).status_code == 200
+        assert (await http.post("/v1/users/recall", json={"user": "ana"})).status_code == 200
         all_arrived.set()
         return [response.status_code for response in await burst]
 

@@ -45,7 +45,10 @@ def run(settings: Settings, ready: Callable[[str], None], *, note: Callable[[str
     ):
         if settings.log_format == "text" and not api_keys.has_valid_key(store.connections):
             note(node.NO_KEY_NOTE)
-        runner.run(_serve(store, lookups, listening, ready, http2=http2))
+        try:
+            runner.run(_serve(store, lookups, listening, ready, http2=http2))
+        finally:
+            store.abort_requests()
 
 
 def _refuse_unsupported(settings: Settings) -> None:

@@ -4,9 +4,10 @@ Nothing here keeps state in a server session, so a pooler may run each transacti
 """
 
 import re
+import socket
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any, Self, TypeAlias
 
 import psycopg
@@ -57,6 +58,7 @@ class Connections:
     def __init__(self, url: str) -> None:
         self._options: dict[str, Any] = _DEFAULTS | _parse_url(url) | {"client_encoding": "UTF8"}
         self._options |= {"autocommit": True, "prepare_threshold": None}
+        self._borrowed: set[Connection] = set()
         self._pool: ConnectionPool[Connection] = ConnectionPool(
             connection_class=_PooledConnection,
             kwargs=self._options,
@@ -81,6 +83,7 @@ class Connections:
     def borrow(self) -> Iterator[Connection]:
         """Lend a connection. A transaction that is still open at the end is rolled back."""
         connection = self._wait_for_connection()
+        self._borrowed.add(connection)
         try:
             yield connection
         except psycopg.Error as error:
@@ -90,6 +93,7 @@ class Connections:
             raise
         finally:
             _end_transaction(connection)
+            self._borrowed.remove(connection)
             self._pool.putconn(connection)
 
     def fetch(self, query: str, parameters: tuple[Any, ...] = ()) -> list[tuple[Any, ...]]:
@@ -104,6 +108,13 @@ class Connections:
 
     def close(self) -> None:
         self._pool.close()
+
+    def disconnect(self) -> None:
+        """Close the pool, and cut the connections in use. A cancelled commit would instead report success."""
+        self.close()
+        for connection in self._borrowed.copy():
+            with suppress(OSError, psycopg.Error), socket.socket(fileno=socket.dup(connection.fileno())) as duplicate:
+                duplicate.shutdown(socket.SHUT_RDWR)
 
     def _wait_for_connection(self) -> Connection:
         deadline = time.monotonic() + CONNECT_SECONDS
@@ -170,7 +181,8 @@ def _translate(error: psycopg.Error) -> CortexError:
     if isinstance(error, errors.InsufficientPrivilege):
         return Forbidden(
             f"PostgreSQL refused access: {reason}",
-            "make this role the owner of a schema named `cortex`, and grant it USAGE on pgvector's schema",
+            "make this role the owner of a schema named `cortex` and its tables,"
+            " and grant it USAGE on pgvector's schema",
         )
     if is_lost_connection(error):
         return Unavailable(f"lost the connection to PostgreSQL: {reason}", "try again", _RETRY_AFTER_MS)

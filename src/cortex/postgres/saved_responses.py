@@ -16,12 +16,14 @@ from cortex.postgres.tables import LOG_ID
 from cortex.postgres.working_copy import WorkingCopy
 
 _USERS_PER_ROUND = 100
+# The value of `project` for a request that concerns all users.
+_ALL_USERS = "*"
 _FIND = "SELECT request, response FROM cortex.saved_response WHERE project = %s AND name = %s AND at > %s"
-_SAVE = (
+_UPSERT = (
     "INSERT INTO cortex.saved_response (project, name, request, at, response) VALUES (%s, %s, %s, %s, %s)"
-    " ON CONFLICT (project, name) DO UPDATE SET request = excluded.request, at = excluded.at,"
-    " response = excluded.response"
+    " ON CONFLICT (project, name) DO UPDATE SET"
 )
+_SAVE = f"{_UPSERT} request = excluded.request, at = excluded.at, response = excluded.response"
 _LIST_USERS = (
     "SELECT DISTINCT project FROM cortex.saved_response WHERE project > %s AND at <= %s"
     f" ORDER BY project LIMIT {_USERS_PER_ROUND}"
@@ -58,6 +60,17 @@ async def write_once(
     if claim is not None:
         _save_response(connection, copy.project, claim, idempotency.encode_response(response))
     return response
+
+
+def keep_first_value(connections: Connections, claim: RequestKey, value: str) -> str:
+    """Return the value that the first attempt of a request for all users has passed."""
+    connections.fetch(_DELETE, (_ALL_USERS, _ALL_USERS, idempotency.compute_cutoff(claim.at)))
+    [(request, first)] = connections.fetch(
+        f"{_UPSERT} request = saved_response.request RETURNING request, response",
+        (_ALL_USERS, _hash_name(claim), claim.request, claim.at, value.encode()),
+    )
+    claim.check_request(request)
+    return bytes(first).decode()
 
 
 def clear_responses(connection: Connection, project: str) -> None:

@@ -1,5 +1,6 @@
 """Creates and migrates the schema `cortex`, and checks that this host may use it."""
 
+import re
 import secrets
 from pathlib import Path
 from typing import NamedTuple
@@ -45,6 +46,7 @@ def prepare_schema(connection: Connection, public_key: bytes) -> StoreInfo:
             "INSERT INTO cortex.migration (number, name, sha256) VALUES (%s, %s, %s)",
             (migration.number, migration.name, migration.digest),
         )
+    _require_tables(connection)
     store_id, embedder = _identify_store(connection, public_key)
     if connection.execute(_EXTENSION, ("citus",)).fetchone():
         # In the transaction that created the schema, Citus would need a superuser to copy our role to the workers.
@@ -105,6 +107,17 @@ def _list_pending(connection: Connection) -> tuple[Migration, ...]:
                 "install the version of Cortex that created it",
             )
     return known[len(applied) :]
+
+
+def _require_tables(connection: Connection) -> None:
+    """Refuse an incomplete restore. By default, `psql` and `pg_restore` continue after an error."""
+    scripts = "\n".join(migration.sql for migration in load_migrations(_MIGRATIONS))
+    existing = {name for (name,) in connection.execute("SELECT tablename FROM pg_tables WHERE schemaname = 'cortex'")}
+    if missing := [name for name in re.findall(r"CREATE TABLE cortex\.(\w+)", scripts) if name not in existing]:
+        raise Corrupt(
+            f"the schema `cortex` lacks these tables: {', '.join(missing)}",
+            "restore the whole schema again, into a new database that has pgvector",
+        )
 
 
 def _identify_store(connection: Connection, public_key: bytes) -> tuple[str, str | None]:

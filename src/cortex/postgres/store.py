@@ -13,7 +13,7 @@ from msgspec import Struct, json, structs
 
 from cortex.app import get_default_actor
 from cortex.base import metrics, times, tracing
-from cortex.base.request_base import R, Request, encode_custom
+from cortex.base.request_base import Instant, R, Request, encode_custom
 from cortex.base.system import blocking
 from cortex.base.system.thread_pool import ThreadPool
 from cortex.base.user_projects import is_user_project
@@ -28,7 +28,7 @@ from cortex.memory.runtime.store_pace import StorePace
 from cortex.memory.search.period_ranking import choose_words
 from cortex.memory.search.time_phrases import find_time_phrase
 from cortex.ops.context import Caller, Context
-from cortex.ops.erasure.retention import ExpireMessages
+from cortex.ops.erasure.retention import ExpiredMessages, ExpireMessages
 from cortex.ops.facts.read import ShowFact
 from cortex.ops.journal import LocalJournal
 from cortex.ops.node.api_keys import ReadKeyInfo, describe_permissions
@@ -81,7 +81,14 @@ class PostgresStore:
             self.indexer = cleanup.enter_context(closing(Indexer(self.transactions, self.vectors)))
             # Requests also wait for the embedder and for each other, so there are more threads than connections.
             self._threads = cleanup.enter_context(ThreadPool(4 * POSTGRES_CONNECTIONS_MAX, "cortex-postgres"))
+            # An admin must be able to revoke the API key whose requests take all of those threads.
+            self._key_threads = cleanup.enter_context(ThreadPool(2, "cortex-postgres-keys"))
             self._cleanup = cleanup.pop_all()
+
+    def abort_requests(self) -> None:
+        """Make the unfinished requests fail, so that `close` does not wait for PostgreSQL."""
+        self.indexer.close()
+        self.connections.disconnect()
 
     def close(self) -> None:
         self._is_closed = True
@@ -108,7 +115,8 @@ class PostgresStore:
                 checked = validate(operation, request, decoded=decoded)
                 if operation.for_user:
                     caller = _confine(caller, checked.choose_default_project(caller.project))
-                response = await self.run_blocking(partial(self._run, caller, checked, idempotency_key))
+                threads = self._key_threads if operation.name in operations.KEY_OPERATIONS else None
+                response = await self.run_blocking(partial(self._run, caller, checked, idempotency_key), threads)
             result = "ok"
             return cast("R", response)
         except CortexError as error:
@@ -117,12 +125,14 @@ class PostgresStore:
         finally:
             metrics.OPERATIONS.labels(operation.name, caller.face, result).inc()
 
-    async def run_blocking(self, work: Callable[[], Awaitable[T]]) -> T:
+    async def run_blocking(self, work: Callable[[], Awaitable[T]], threads: ThreadPool | None = None) -> T:
         """Run work that blocks its thread. Once it has started, it finishes even if an async caller is cancelled."""
         if blocking.is_blocking_call():
             return await work()
         try:
-            future: Future[T] = self._threads.submit(contextvars.copy_context().run, _run_in_new_loop, work)
+            future: Future[T] = (threads or self._threads).submit(
+                contextvars.copy_context().run, _run_in_new_loop, work
+            )
         except RuntimeError:
             if not self._is_closed:
                 raise
@@ -136,12 +146,7 @@ class PostgresStore:
             case ListUsers():
                 return all_users.list_users(self.connections, caller.grant.reach, request)
             case ExpireMessages():
-                return await all_users.expire_messages(
-                    self.connections,
-                    caller.grant.reach,
-                    request,
-                    lambda project, own: self._run(_confine(caller, project), own),
-                )
+                return await self._expire_messages(caller, request, idempotency_key)
             case GetUserCheckpoint():
                 return await chains.read_checkpoint(self.transactions, caller.project)
             case ExportUserLedger():
@@ -154,6 +159,18 @@ class PostgresStore:
         if operation.effect == "read":
             return await self._read(caller, operation, request)
         return await self._write(caller, operation, request, idempotency_key)
+
+    async def _expire_messages(self, caller: Caller, request: ExpireMessages, key: str | None) -> ExpiredMessages:
+        if key is not None:  # A retry finishes the first attempt's work, but must not erase newer messages.
+            claim = build_claim(caller, request, require_operation(request).name, key, times.now())
+            before = saved_responses.keep_first_value(self.connections, claim, str(request.before))
+            request = structs.replace(request, before=Instant(before))
+        return await all_users.expire_messages(
+            self.connections,
+            caller.grant.reach,
+            request,
+            lambda project, own: self._run(_confine(caller, project), own),
+        )
 
     async def _manage_keys(self, caller: Caller, operation: Operation, request: Request[Any]) -> Any:
         if isinstance(request, ReadKeyInfo):  # any key may ask for this, so it must not take the lock
@@ -200,7 +217,11 @@ class PostgresStore:
                     f"this user's memory has reached {USER_BYTES_MAX >> 20} MiB", "erase some of their old messages"
                 )
             api_keys.add_key_name(copy.tx, caller.grant)
-            return await self._run_on_copy(caller, operation, request, copy)
+            response = await self._run_on_copy(caller, operation, request, copy)
+            if operation.slow:  # The slow writes are the erasures.
+                assert copy.row is not None, "the copy is loaded"
+                copy.row = structs.replace(copy.row, has_erasure=True)
+            return response
 
         async def run_once(copy: WorkingCopy) -> R:
             self.transactions.start_chain(copy, caller.actor)

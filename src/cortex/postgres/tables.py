@@ -44,6 +44,7 @@ class ChainRow(Struct, frozen=True):
     changed_at: str | None = None
     oldest_message_at: str | None = None
     oldest_learned_at: str | None = None
+    has_erasure: bool = False
     image_size: int = 0
     links: str = "{}"
 

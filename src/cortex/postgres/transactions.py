@@ -104,9 +104,8 @@ class UserTransactions:
                 result = await _capture_error(work(copy))
             copy.connection = None
             state = chain.find_active_log(copy.tx)
-            # An unknown user's erasure is recorded, so that no copy from SQLite brings their text later.
-            has_erased = is_slow and not isinstance(result, CortexError)
-            if state is not None and (state.size > 1 or has_erased):
+            assert copy.row is not None, "the copy is loaded"
+            if state is not None and (state.size > 1 or copy.row.has_erasure):
                 _commit(connection, copy, changes, signer)
             else:  # Any other request that stored nothing must not create the user.
                 copy.clear()

@@ -168,7 +168,7 @@ class OverloadGuard:
     def take_turn(self, request: object, grant: Permissions) -> AbstractAsyncContextManager[None]:
         """Return the block in which to run a request. Entering it raises Unavailable if the wait would be too long."""
         if grant.key is not None and isinstance(request, SEARCHES):
-            return self._searches[request.mode]
+            return self._searches[request.mode if request.query else "text"]
         return nullcontext()
 
     def _is_overloaded(self, *, may_write: bool, may_embed: bool) -> bool:

@@ -141,9 +141,11 @@ def _read_path(raw: RawSetting) -> Value:
         raise Invalid(f"the path {str(value)[:80]!r} contains a control character", BACKSLASH_HINT)
     if url := _URL().match(str(value)):
         # Show only the scheme, since a URL may contain a password.
-        raise Invalid(
-            f"expected a path, but got a URL ({url[1] or url[2]}:)", "to use a server, set --url or CORTEX_URL"
-        )
+        scheme = url[1] or url[2]
+        hint = "to use a server, set --url or CORTEX_URL"
+        if scheme.startswith("postgres"):
+            hint = "pass a PostgreSQL URL as a string, and only for `db`"
+        raise Invalid(f"expected a path, but got a URL ({scheme}:)", hint)
     return raw.base / _expand_tilde(Path(value), raw.person)
 
 

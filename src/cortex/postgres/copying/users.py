@@ -12,7 +12,6 @@ from cortex.base.plurals import format_count
 from cortex.base.progress import Progress
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import Conflict, Corrupt, TooLarge
-from cortex.ledger import chain
 from cortex.memory.application_data import MESSAGE_TYPE
 from cortex.memory.changes.derived_data import EXTRACT
 from cortex.memory.replication.rule import MergeEntry
@@ -113,6 +112,7 @@ class UserCopier:
             transactions.copies.discard_idle(0)
 
     async def _fill(self, entries: list[MergeEntry], copy: WorkingCopy) -> _Added | None:
+        assert copy.row is not None, "the copy is loaded"
         tx = copy.tx
         stored = tx.execute("SELECT subject, kind, digest FROM transactions WHERE idx > 0 ORDER BY idx").fetchall()
         missing = _list_missing(entries, stored)
@@ -122,13 +122,13 @@ class UserCopier:
             raise _make_conflict(tx, missing, was_copied=len(missing) < len(entries))
         if stored and not self._catches_up:
             raise Conflict("the user has changed in the source since the copy", _CATCH_UP_HINT)
-        was_erased = not stored and chain.find_active_log(tx) is not None
         with tx:  # An error must undo all of this, or the part before it would be committed.
             self._store.transactions.start_chain(copy, self._store.caller.actor, missing[0].ts)
             replay.replay_entries(self._source.tx, tx, copy.project, missing)
-            if was_erased and query_value(tx, "SELECT 1 FROM revision"):
+            if copy.row.has_erasure and query_value(tx, "SELECT 1 FROM revision WHERE idx > ?", (len(stored),)):
                 raise Conflict(
-                    "the user had an erasure on PostgreSQL before their first copy", "erase them in the source too"
+                    "the user had an erasure on PostgreSQL, which may concern texts that only the source has",
+                    _suggest_manual_merge(missing),
                 )
             if copy.measure_bytes() >= USER_BYTES_MAX:
                 raise TooLarge(
@@ -190,16 +190,24 @@ def _list_missing(entries: list[MergeEntry], stored: Iterable[tuple[Any, ...]]) 
     return missing
 
 
+def _suggest_manual_merge(missing: list[MergeEntry]) -> str:
+    return (
+        f"PostgreSQL lacks {format_count(len(missing), 'change')} since {missing[0].ts}; add through the user's view"
+        " what they have not asked to erase, then ignore this error, because later runs cannot recognize those texts"
+    )
+
+
 def _make_conflict(tx: Tx, missing: list[MergeEntry], *, was_copied: bool) -> Conflict:
     """Refuse to merge, because the source's texts could be ones that the user has erased on PostgreSQL."""
-    hint = "repeat the source's changes on PostgreSQL through the user's view, or copy into an empty database"
+    hint = _suggest_manual_merge(missing)
     if not was_copied:
         return Conflict("the user already has another history on PostgreSQL", hint)
     erased_ids = [entry.subject for entry in missing if entry.kind == "erase"]
     is_stored = "SELECT 1 FROM revision WHERE fact_id = ?"
     if ids := [fact_id for fact_id in erased_ids if query_value(tx, is_stored, (fact_id,))]:
+        more = f" and {len(ids) - _NAMED_IDS_MAX} more" if len(ids) > _NAMED_IDS_MAX else ""
         hint = (
-            f"PostgreSQL still has {format_count(len(ids), 'fact')} that the source forgot; pass these ids to"
-            f" `forget` on the user's view, then run again: {', '.join(ids[:_NAMED_IDS_MAX])}"
+            f"PostgreSQL still has {format_count(len(ids), 'fact')} that the source forgot; on the user's view, repeat"
+            f" that erasure or pass these ids to `forget`, then run again: {', '.join(ids[:_NAMED_IDS_MAX])}{more}"
         )
     return Conflict("the source and PostgreSQL each have changes that the other lacks", hint)

@@ -26,6 +26,8 @@ CREATE TABLE cortex.chain (
     -- For retention: when the oldest message was sent, and the oldest one from which a fact was learned.
     oldest_message_at text COLLATE "C",
     oldest_learned_at text COLLATE "C",
+    -- An erasure that found nothing leaves no entry, but a later copy from SQLite must still not bring the text.
+    has_erasure boolean NOT NULL DEFAULT false,
     -- The value of `size` when the user's image was made, or 0 if there is none.
     image_size bigint NOT NULL DEFAULT 0,
     -- The guesses about which facts repeat or update others, as JSON. They have ids and no text.

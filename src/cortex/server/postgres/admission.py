@@ -1,11 +1,11 @@
 """Authentication, and the limits on waiting requests. Use these classes on one event loop."""
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Mapping
-from contextlib import asynccontextmanager, suppress
+from collections.abc import Callable, Coroutine, Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from cortex.base.system.thread_pool import ThreadPool
 from cortex.errors import CortexError, Unavailable
@@ -57,7 +57,7 @@ class Lookups:
             self._waiting -= 1
 
     def close(self) -> None:
-        self._connections.close()
+        self._connections.disconnect()
         self._threads.shutdown()
 
     async def _record_use(self, key_id: str) -> None:
@@ -81,9 +81,22 @@ class RequestQueue:
     def is_full(self) -> bool:
         return self._size >= POSTGRES_REQUESTS_MAX
 
-    @asynccontextmanager
-    async def take_turn(self, name: str) -> AsyncIterator[None]:
-        """Wait behind the other requests with this name. Raises OverloadError."""
+    async def run_in_turn(self, name: str, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
+        """Run work after the other requests with this name. Raises OverloadError.
+
+        The work's thread cannot be interrupted, so it keeps its turn even if the client leaves.
+        """
+        with ExitStack() as turn:
+            queue = turn.enter_context(self._join_queue(name))
+            await queue.threads.acquire()
+            turn.callback(queue.threads.release)
+            task = asyncio.create_task(work())
+            task.add_done_callback(partial(_end_turn, turn.pop_all()))
+        await asyncio.wait([task])
+        return task.result()
+
+    @contextmanager
+    def _join_queue(self, name: str) -> Iterator[_UserQueue]:
         queue = self._users.get(name) or _UserQueue()
         if self.is_full() or queue.size >= USER_REQUESTS_MAX:
             raise OverloadError
@@ -91,10 +104,15 @@ class RequestQueue:
         self._size += 1
         queue.size += 1
         try:
-            async with queue.threads:
-                yield
+            yield queue
         finally:
             self._size -= 1
             queue.size -= 1
             if not queue.size:
                 del self._users[name]
+
+
+def _end_turn(turn: ExitStack, task: asyncio.Task[Any]) -> None:
+    turn.close()
+    if not task.cancelled():
+        task.exception()  # Otherwise asyncio logs the error of a request whose client has left.

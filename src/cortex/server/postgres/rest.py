@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import Mapping
-from contextlib import nullcontext
 from dataclasses import replace
 from typing import Any
 from urllib.parse import unquote
@@ -96,9 +95,14 @@ class PostgresRest(RestBase):
         self, route: HttpRoute, request: Request[Any], caller: Caller, headers: Mapping[str, str]
     ) -> Struct:
         key = headers.get("idempotency-key") if route.method == "POST" else None
-        async with nullcontext() if _skips_queue(route) else self._queue.take_turn(_name_queue(route, request, caller)):
+
+        async def call() -> Struct:
             response: Struct = await self._store.call(request, caller, decoded=True, idempotency_key=key)
-        return response
+            return response
+
+        if _skips_queue(route):
+            return await call()
+        return await self._queue.run_in_turn(_name_queue(route, request, caller), call)
 
 
 async def refuse_path(scope: Scope, receive: Receive, send: Send) -> None:
