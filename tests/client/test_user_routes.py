@@ -117,7 +117,8 @@ def test_api_key_limits_apply_to_every_route(routes: UserRoutes, shared_node: No
             body = dict(operation.example or {})
             routes.post(route, status=403, prefix="another", **body)
             reader.post(route, status=403, **body | {"user": "bob"})
-            reader.post(route, status=200 if operation.effect == "read" else 403, **body)
+            permitted = 400 if route in {"checkpoint", "verify", "ledger"} else 200  # SQLite has no chain per user
+            reader.post(route, status=permitted if operation.effect == "read" else 403, **body)
         listed = http.get("/v1/users", params={"prefix": routes.prefix}).json()
     assert [user["project"] for user in listed["users"]] == [project]
 
@@ -271,7 +272,7 @@ def test_users_are_listed_in_pages(any_memory: SyncCortex, prefix: str) -> None:
 
 def test_view_takes_the_fields_of_the_requests() -> None:
     methods = {"list": "list_facts", "delete": "forget", "messages": "list_messages", "threads": "list_threads"}
-    methods["erase_messages"] = "erase"
+    methods |= {"erase_messages": "erase", "ledger": "export_ledger"}
     for operation in OPERATIONS:
         name = operation.name.removeprefix("user.")
         if name not in {"erase", "export", "learn_prompt", "learn_reply"}:  # each is only a part of a method

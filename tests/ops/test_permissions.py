@@ -16,6 +16,7 @@ IN_REACH: dict[Scope, str] = {
         memory.candidates fact.dismissals item.search item.namespaces
         message.unread message.list message.threads project.list_users
         user.search user.recall user.list user.messages user.threads user.export user.learn_prompt
+        user.checkpoint user.verify user.ledger
         agent.list memory.audit transfer.documents memory.hook_facts code.search search.semantic code.similar
         code.embed code.map code.show code.outline code.callers code.callees code.references code.hierarchy
         code.impact code.tests code.dependencies code.cycles code.unused code.paths code.graph code.list_units

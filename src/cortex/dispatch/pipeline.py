@@ -5,7 +5,7 @@ Each step reads the operation's declaration, and imports its code only if it has
 
 from collections.abc import Awaitable, Callable, Sequence
 from functools import cache
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, TypeVar, cast
 
 from msgspec import Struct
 
@@ -13,7 +13,7 @@ from cortex.base.request_base import Request, asks_for_private, get_project
 from cortex.memory.project_location import may_follow_files
 from cortex.ops.calls import Backend, OperationCall, PipelineStep
 from cortex.ops.consistency import is_following_suspended
-from cortex.ops.operation import Operation
+from cortex.ops.operation import Operation, RepositoryStep
 
 if TYPE_CHECKING:
     from cortex.ops.erasure.requests import ErasureRequest
@@ -45,7 +45,7 @@ def check_repository(call: OperationCall, request: Request[R]) -> Awaitable[R]:
 
 
 @cache
-def _load_repository_step() -> Callable[..., Awaitable[Any]]:
+def _load_repository_step() -> Callable[[OperationCall, RepositoryStep, Request[R]], Awaitable[R]]:
     """Import the step once. An `import` statement would cost every cached search a few microseconds."""
     from cortex.repository import steps
 
