@@ -14,7 +14,7 @@ import pytest
 
 import cortex
 from cortex import verify
-from cortex.postgres import images, store, tables, working_copy
+from cortex.postgres import images, store, tables, vectors, working_copy
 from cortex.requests import ListProjects
 from cortex.retrieval.embed.stub import WordEmbedder
 from local_model import MODELS, needs_model
@@ -282,3 +282,20 @@ def test_the_local_model_links_an_update(open_host):
     assert first.search("When am I billed?")
 
     assert [fact.id for fact in second.show(old.id).later] == [new.id]
+
+
+def test_search_starts_again_after_another_hosts_erasure(open_host, monkeypatch):
+    reader, writer = (open_host().for_user("ana") for _ in range(2))
+    writer.store("Likes green tea")
+    rank = vectors.StoredVectors.rank
+
+    def rank_after_erasure(*arguments, **options):
+        monkeypatch.setattr(vectors.StoredVectors, "rank", rank)
+        writer.erase()
+        writer.store("Lives in Oslo")
+        writer.search("lives in Oslo", mode="semantic")
+        return rank(*arguments, **options)
+
+    monkeypatch.setattr(vectors.StoredVectors, "rank", rank_after_erasure)
+
+    assert [hit.fact.content for hit in reader.search("lives in Oslo", mode="semantic")] == ["Lives in Oslo"]

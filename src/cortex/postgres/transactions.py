@@ -2,7 +2,7 @@
 
 import threading
 from collections.abc import Awaitable, Callable, Collection, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from typing import TypeAlias, TypeVar
 
@@ -24,17 +24,19 @@ from cortex.postgres.connections import (
     begin_locking,
     describe_error,
     is_lost_connection,
+    make_busy_error,
     translate_errors,
 )
 from cortex.postgres.loading import CopyLoader, Part
 from cortex.postgres.saving import Changes, CopySaver, record_changes
-from cortex.postgres.working_copy import USER_WAIT_SECONDS, CopyCache, WorkingCopy, hold_lock
+from cortex.postgres.working_copy import USER_WAIT_SECONDS, CopyCache, OutdatedCopyError, WorkingCopy, hold_lock
 
 # PostgreSQL takes a user's lock from a host that is silent for this long. Erasures and large writes are slow.
 LOCK_HOLD_SECONDS = 20
 SLOW_LOCK_HOLD_SECONDS = 900
 # Writes may wait for locks or a standby, so they leave some connections to the reads.
 _WRITERS_MAX = POSTGRES_CONNECTIONS_MAX - 2
+_READ_ATTEMPTS = 10
 
 T = TypeVar("T")
 Work: TypeAlias = Callable[[WorkingCopy], Awaitable[T]]
@@ -57,7 +59,10 @@ class UserTransactions:
 
     async def read(self, project: str, work: Work[T], parts: Collection[Part] = (), *, reloads: bool = False) -> T:
         """Run `work` on a copy that has every write committed so far. `reloads` reads all rows again."""
-        return await _run_with_retry(partial(self._read_once, project, work, parts, reloads=reloads))
+        for _ in range(_READ_ATTEMPTS):
+            with suppress(OutdatedCopyError):
+                return await _run_with_retry(partial(self._read_once, project, work, parts, reloads=reloads))
+        raise make_busy_error()
 
     async def write(self, project: str, work: Work[T], parts: Collection[Part] = (), *, is_slow: bool = False) -> T:
         """Run `work`, and commit its changes in one transaction.

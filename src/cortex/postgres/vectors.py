@@ -17,7 +17,7 @@ from cortex.memory.search.reranking import ScoreTexts
 from cortex.memory.updates.tables import LINKABLE
 from cortex.postgres.connections import Connections
 from cortex.postgres.schema import StoreInfo
-from cortex.postgres.working_copy import WorkingCopy
+from cortex.postgres.working_copy import OutdatedCopyError, WorkingCopy
 from cortex.retrieval.index import vector_store
 from cortex.retrieval.index.vector_index import Query, VectorIndex
 from cortex.retrieval.index.vector_query import PASSAGE, VectorFilter, VectorHit
@@ -25,6 +25,9 @@ from cortex.settings import Settings
 from cortex.settings.table import NO_FILE
 
 _READ_MODEL = "SELECT embedder, dimension FROM cortex.store"
+_LATER_ERASURE = (
+    "SELECT NULL, NULL, NULL, NULL FROM cortex.entry WHERE project = %s AND idx >= %s AND kind = 'erase' LIMIT 1"
+)
 # The binary form of a `halfvec` begins with its dimension and two unused bytes.
 _HALFVEC_HEADER_BYTES = 4
 
@@ -71,7 +74,14 @@ class StoredVectors:
             parameters += (among,)
         if not each_passage:
             passages = f"SELECT DISTINCT ON (revision_id) * FROM ({passages}) AS p ORDER BY 1, 2 DESC, 3"
-        rows = self._select(copy, f"SELECT * FROM ({passages}) AS v ORDER BY 2 DESC, 1, 3 LIMIT {limit:d}", parameters)
+        nearest = f"SELECT * FROM ({passages}) AS v ORDER BY 2 DESC, 1, 3 LIMIT {limit:d}"
+        if copy.connection is None:  # A read has no lock. An empty first row reports an erasure, without a round trip.
+            assert copy.row is not None, "the copy is loaded"
+            nearest = f"({nearest}) UNION ALL ({_LATER_ERASURE}) ORDER BY 2 DESC NULLS FIRST, 1, 3"
+            parameters += (copy.project, copy.row.size)
+        rows = self._select(copy, nearest, parameters)
+        if rows and rows[0][0] is None:
+            raise OutdatedCopyError
         return [VectorHit(row_id, round(cosine, 6), start, end) for row_id, cosine, start, end in rows]
 
     @contextmanager

@@ -32,6 +32,10 @@ T = TypeVar("T")
 S = TypeVar("S")
 
 
+class OutdatedCopyError(Exception):
+    """Another host has erased rows during a read, so their ids may now belong to other texts."""
+
+
 class WorkingCopy(Database):
     """A `Database` without files or threads. One thread uses it at a time, and `saving.py` makes its changes durable.
 
