@@ -14,6 +14,17 @@ SCOPES: tuple[Scope, ...] = ("read", "write", "admin")
 
 
 @dataclass(frozen=True)
+class SignIn:
+    """The OAuth grant behind an access token. A person consented to it, or else the holder of the API key `parent_key`."""
+
+    person_id: str | None
+    parent_key: str | None
+    client_name: str
+    # The default project, if one was chosen at consent.
+    project: str | None
+
+
+@dataclass(frozen=True)
 class Permissions:
     """A caller's highest scope, its project access, and the agent that its API key is bound to, if any.
 
@@ -31,6 +42,8 @@ class Permissions:
     # True if `reach` is narrowed to the project of one user of an application.
     is_user_view: bool = False
     key_name: str | None = None
+    # Set for an access token. `key` is then the id of its grant, and `key_name` the name of the person or parent key.
+    sign_in: SignIn | None = None
 
     def confine_to(self, project: str) -> "Permissions":
         """Narrow the access to a user's project. Raises Forbidden if the caller may not access it."""

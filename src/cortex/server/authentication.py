@@ -42,7 +42,7 @@ class Authenticator:
         # All interfaces share the guard, as they share the rate limits.
         self.overload = OverloadGuard(app.context.database, self.is_owner)
         self._app = app
-        self._keys = ApiKeyCache(app.context.database, app.context.now)
+        self._keys = ApiKeyCache(app.context.database, app.context.now, app.context.settings.serve_public_url)
         # Contexts are cached by API key and headers, because the same few callers send most requests.
         self._contexts = lru_cache(CALLERS_MAX)(self._create_context)
         self._own_project = app.context.caller.project
@@ -128,6 +128,9 @@ def create_caller(own: Caller, admitted: ApiKeyAccess, agent: str, project: str,
 def _choose_project(admitted: ApiKeyAccess, requested: str, default: str) -> str:
     if requested:
         return project_detection.check_name(requested.removeprefix(USER_VIEW_PREFIX))
+    sign_in = admitted.grant.sign_in
+    if sign_in is not None and sign_in.project is not None:
+        return sign_in.project
     patterns = admitted.grant.reach.patterns
     if patterns is not None and len(patterns) == 1 and "*" not in patterns[0]:
         return patterns[0]

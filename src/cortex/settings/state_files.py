@@ -89,6 +89,12 @@ STATE_FILES: tuple[StateFile, ...] = (
         "The ledger continues under a new key, and imports no longer recognize forgotten text.",
         backup="encrypted",
     ),
+    StateFile(
+        "sign-in key",
+        ("<db>.sign-in-key",),
+        "The key that encrypts the identity provider's tokens and the registrations of OAuth clients.",
+        "Clients register again, and everyone signs in again.",
+    ),
     StateFile("settings", ("<home>/config.toml",), "Your settings.", "The defaults apply.", backup="encrypted"),
     StateFile(
         "vote receipts",

@@ -107,6 +107,15 @@ class Settings(Struct, frozen=True, kw_only=True):
     serve_connections: int
     serve_workers: int = 1
     serve_deadline_ms: int
+    serve_public_url: str | None = None
+    serve_token_seconds: int = 3_600
+    serve_client_hosts: tuple[str, ...] = ()
+    oidc_issuer: str | None = None
+    oidc_client_id: str | None = None
+    oidc_client_secret: value_types.Secret | None = None
+    oidc_rules: tuple[str, ...] = ()
+    oidc_groups_claim: str = "groups"
+    oidc_scopes: str | None = None
     mcp_port: int
     mcp_listen: Literal["on", "off"] = "off"
     edge_mode: Literal["on", "off"]
@@ -340,6 +349,23 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("serve.workers", "config", value_types.WORKERS, 1,
             "The number of processes in which `cortex serve` handles requests."),
     Setting("serve.deadline_ms", "config", value_types.DEADLINE, 30_000, "The time limit for one request."),
+    Setting("serve.public_url", "config", value_types.PUBLIC_URL, None,
+            "The URL at which people reach the server. Setting it turns on OAuth."),
+    Setting("serve.token_seconds", "config", value_types.TOKEN_SECONDS, 3_600,
+            "The lifetime of an access token. A person whom the provider disables loses access within this time."),
+    Setting("serve.client_hosts", "config", value_types.HOSTS, (),
+            "The hosts from which the server may fetch the metadata documents of OAuth clients."),
+    Setting("oidc.issuer", "config", value_types.ISSUER, None,
+            "The issuer URL of the OpenID Connect provider through which people sign in."),
+    Setting("oidc.client_id", "config", value_types.MODEL, None, "The server's client id at the provider."),
+    Setting("oidc.client_secret", "config", value_types.KEY, None,
+            "The server's client secret at the provider.", secret=True),
+    Setting("oidc.rules", "config", value_types.ACCESS_RULES, (),
+            "Who may sign in, with which scope and projects. A person who matches no rule is refused."),
+    Setting("oidc.groups_claim", "config", value_types.MODEL, "groups", "The claim that lists a person's groups."),
+    Setting("oidc.scopes", "config", value_types.MODEL, None,
+            "The scopes to request from the provider, separated by spaces.",
+            fallback="`openid email profile`, and `offline_access` and `groups` if the provider lists them"),
     Setting("mcp.port", "config", value_types.PORT, 9999,
             "The port that `cortex mcp start` uses for network transports."),
     Setting("mcp.listen", "config", value_types.SWITCH, "off", "Make `cortex serve` also serve MCP on `mcp.port`."),

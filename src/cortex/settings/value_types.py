@@ -32,6 +32,8 @@ WORKERS_MAX = 64
 DEADLINE_MS_MIN = 100
 DEADLINE_MS_MAX = 3_600_000
 MEMORY_MB_MAX = 1 << 20
+TOKEN_SECONDS_MAX = 86_400
+ACCESS_RULES_MAX = 200
 
 Value: TypeAlias = str | int | Path | tuple[str, ...] | None
 
@@ -41,6 +43,7 @@ EMBEDDERS = ("local", "http", "none")
 FUSIONS = ("scores", "rrf")
 LOG_FORMATS = ("text", "json")
 PERSONAL_DATA = ("flag", "refuse")
+LOOPBACK_HOSTS = ("localhost", "127.0.0.1", "::1")
 LOG_LEVELS = ("debug", "info", "warning", "error")
 
 # The pattern for agent names.
@@ -190,6 +193,36 @@ def _read_endpoint(raw: RawSetting) -> Value:
         # URLs are not hidden in output, so they must not contain secrets.
         raise Invalid("the URL contains a user name or password", "remove it; API keys have their own setting")
     return value if usable else None
+
+
+def is_secure_url(url: str) -> bool:
+    """Check that a URL may carry OAuth's codes and tokens: it uses HTTPS, or HTTP on loopback."""
+    parts = urlsplit(url)
+    return parts.scheme == "https" or (parts.scheme == "http" and parts.hostname in LOOPBACK_HOSTS)
+
+
+def _read_issuer(raw: RawSetting) -> str | None:
+    url = _read_endpoint(raw)
+    return url if isinstance(url, str) and is_secure_url(url) and not {"?", "#"} & set(url) else None
+
+
+def _read_public_url(raw: RawSetting) -> Value:
+    """Read an origin in the form that browsers and clients send, because OAuth compares it as a string."""
+    url = (_read_issuer(raw) or "").lower().removesuffix("/")
+    if not re.fullmatch(r"https?://[a-z0-9.:\[\]-]+", url):
+        return None
+    return url.removesuffix(":443" if url.startswith("https:") else ":80")
+
+
+def _read_access_rules(raw: RawSetting) -> Value:
+    from cortex.settings.access_rules import parse_rule  # only a server has rules
+
+    value = raw.value
+    # A comma elsewhere may be part of a group's name.
+    rules = re.split(r"\s*[,;\n]\s*(?=(?:group|domain|email):)", value.strip()) if isinstance(value, str) else value
+    if not isinstance(rules, list | tuple) or len(rules) > ACCESS_RULES_MAX:
+        return None
+    return tuple(rules) if all(isinstance(rule, str) and parse_rule(rule) for rule in rules) else None
 
 
 def _read_webhook(raw: RawSetting) -> Value:
@@ -344,6 +377,12 @@ NETWORKS = _make_list_type(_is_network, "addresses and networks such as 10.0.0.0
 CONNECTIONS = _make_integer_type(1, CONNECTIONS_MAX)
 WORKERS = _make_integer_type(1, WORKERS_MAX)
 DEADLINE = _make_integer_type(DEADLINE_MS_MIN, DEADLINE_MS_MAX)
+PUBLIC_URL = SettingType("an https:// URL without a path, or http:// on loopback", _read_public_url)
+ISSUER = SettingType("an https:// URL, or http:// on loopback", _read_issuer)
+TOKEN_SECONDS = _make_integer_type(1, TOKEN_SECONDS_MAX)
+ACCESS_RULES = SettingType(
+    f"a comma-separated list of up to {ACCESS_RULES_MAX} rules such as 'group:dev write acme/*'", _read_access_rules
+)
 SWITCH = _make_pattern_type("on|off", "on or off")
 AUTO_SWITCH = _make_pattern_type("auto|on|off", "auto, on or off")
 PERSONAL = _make_pattern_type("|".join(PERSONAL_DATA), f"one of {', '.join(PERSONAL_DATA)}")

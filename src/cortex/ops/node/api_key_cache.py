@@ -3,8 +3,9 @@
 import asyncio
 import time
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
+from typing import Any
 
 from cortex.base import limits, times
 from cortex.base.system import server_state
@@ -16,7 +17,7 @@ from cortex.ops.node import api_keys
 from cortex.ops.node_state.api_key_expiry import has_expired
 from cortex.ops.node_state.api_key_records import list_key_agents
 from cortex.ops.node_state.removed_member import MemberRemoved, is_removed
-from cortex.ops.permissions import Permissions
+from cortex.ops.permissions import SCOPES, Permissions, SignIn
 
 CACHED_KEYS_MAX = 10_000
 
@@ -39,10 +40,12 @@ class ApiKeyCache:
     """A cache of API keys. A commit by any process invalidates it. Use it on a single event loop.
 
     A revoked key is therefore refused at once. Expiry needs no commit, because every lookup reads the clock.
+    It also accepts the OAuth access tokens that were issued for `audience`.
     """
 
-    def __init__(self, database: Database, clock: Callable[[], str] = times.now) -> None:
+    def __init__(self, database: Database, clock: Callable[[], str] = times.now, audience: str | None = None) -> None:
         self._clock = clock
+        self._audience = audience
         self._database = database
         # Each key's access, and the database version at which it was last read.
         self._known: dict[bytes, tuple[int | None, ApiKeyAccess | None]] = {}
@@ -54,7 +57,12 @@ class ApiKeyCache:
 
     def readmit(self, hashed: bytes, *, allow_stale: bool = False) -> ApiKeyAccess:
         """Admit a request by the key's digest, for example for a user who signed in earlier."""
-        return self._admission.admit(self._look_up(hashed), allow_stale=allow_stale)
+        access = self._look_up(hashed)
+        if access is None and self._audience is not None:
+            raise Unauthenticated(
+                "the API key or access token is not valid", "it may have been revoked; sign in again, or ask for a key"
+            )
+        return self._admission.admit(access, allow_stale=allow_stale)
 
     def find_access(self, secret: str) -> ApiKeyAccess | None:
         """Look up a key without counting a request. Return None if it is not valid. Raises Unavailable."""
@@ -79,7 +87,9 @@ class ApiKeyCache:
         if version is not None and version == read_at:
             return cached
         # The result is a list, because None means that the database could not be read.
-        matches = self._database.try_read_now(lambda tx: _read_access(tx, hashed))
+        matches = self._database.try_read_now(
+            lambda tx: _read_access(tx, hashed) or _read_token_access(tx, hashed, self._audience)
+        )
         if matches is None:
             raise Unavailable("API keys cannot be looked up now", "try again", retry_after_ms=100)
         if not matches:
@@ -111,14 +121,18 @@ class KeyAdmission:
             )
         if access.is_stale and not allow_stale:
             raise MemberRemoved
+        sign_in = access.grant.sign_in
         if has_expired(access.grant.expires_at, self._clock()):
+            if sign_in is not None:
+                raise Unauthenticated("the access token has expired", "refresh it, or sign in again")
             raise Unauthenticated(
                 f"the API key expired at {str(access.grant.expires_at)[:19]}Z",
                 "ask for a new one; an admin creates it with `cortex key create --name N`",
             )
         assert access.grant.key is not None
         if access.per_minute is not None:
-            self._take_token(access.grant.key, access.per_minute)
+            parent_key = None if sign_in is None else sign_in.parent_key
+            self._take_token(parent_key or access.grant.key, access.per_minute)
         if time.monotonic() - self._noted.get(access.grant.key, -limits.KEY_USED_SECONDS) >= limits.KEY_USED_SECONDS:
             self._record_use(access.grant.key)
         return access
@@ -177,6 +191,32 @@ def _read_access(tx: Tx, hashed: bytes) -> list[ApiKeyAccess]:
     key = api_keys.decode_key_row(row)
     taken = list_key_agents(tx) if key.agent is None else frozenset[str]()
     return [ApiKeyAccess(key.name, build_permissions(key, taken), key.per_minute, is_removed(tx))]
+
+
+def _read_token_access(tx: Tx, hashed: bytes, audience: str | None) -> list[ApiKeyAccess]:
+    """Read an access token's permissions. They are those of its grant, or of the API key that the grant came from."""
+    row: Any = tx.execute(
+        "SELECT g.id, ifnull(parent.hash, k.hash), t.scope, t.expires_at, g.person_id, g.parent_key, g.client_name,"
+        " g.project FROM access_token AS t JOIN oauth_grant AS g ON g.id = t.grant_id JOIN api_key AS k ON k.id = g.id"
+        " LEFT JOIN api_key AS parent ON parent.id = g.parent_key"
+        " WHERE t.hash = ? AND g.audience = ? AND k.revoked_at IS NULL AND g.parent_key IS parent.id",
+        (hashed, audience),
+    ).fetchone()
+    if row is None:
+        return []
+    grant_id, key_hash, scope, expires_at, *details = row
+    matches = _read_access(tx, key_hash)
+    if not matches:
+        return []
+    widest = matches[0].grant
+    permissions = replace(
+        widest,
+        key=grant_id,
+        scope=min(scope, widest.scope, key=SCOPES.index),
+        expires_at=min(expires_at, widest.expires_at or expires_at),
+        sign_in=SignIn(*details),
+    )
+    return [replace(matches[0], grant=permissions)]
 
 
 def build_permissions(key: api_keys.ApiKey, taken: frozenset[str]) -> Permissions:

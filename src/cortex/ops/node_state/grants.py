@@ -1,0 +1,171 @@
+"""The records of OAuth grants. A grant is an API key without a secret, which is used through its access tokens."""
+
+import hashlib
+import logging
+import secrets
+from collections.abc import Iterable
+from typing import Any, Literal, NamedTuple
+
+import msgspec
+from msgspec import Struct, structs
+
+from cortex.db.connect import Tx, query_value
+from cortex.errors import Forbidden
+from cortex.ops.node_state.api_key_records import ApiKeyRecord, KeysChanged
+from cortex.ops.permissions import Scope
+
+# Beyond these numbers, the least recently refreshed grant of a person or key, or a grant's oldest token, is ended.
+GRANTS_PER_HOLDER_MAX = 100
+TOKENS_PER_GRANT_MAX = 16
+
+# The log of sign-ins, refusals and revocations.
+logger = logging.getLogger("cortex.sign_in")
+
+
+class Grant(Struct, frozen=True, kw_only=True):
+    """A row of `oauth_grant`."""
+
+    id: str
+    person_id: str | None = None
+    parent_key: str | None = None
+    client: bytes
+    client_name: str
+    audience: str
+    scope_limit: Scope
+    project: str | None = None
+    ends_at: str
+    family_hash: bytes | None = None
+    refresh_hash: bytes | None = None
+    previous_hash: bytes | None = None
+    checked_at: str
+    leased_until: str | None = None
+    provider_state: bytes | None = None
+
+
+class GrantAccess(NamedTuple):
+    """The name of a grant's person or parent key, and its permissions. `projects` is None for all."""
+
+    name: str
+    scope: Scope
+    projects: list[str] | None
+
+    def encode_projects(self) -> str | None:
+        return None if self.projects is None else msgspec.json.encode(self.projects).decode()
+
+
+class EndedGrant(NamedTuple):
+    """A grant that has just ended, for the log."""
+
+    id: str
+    name: str
+    client_name: str
+    reason: str
+
+
+_FIELDS = Grant.__struct_fields__
+_OPEN_GRANTS = "oauth_grant AS g JOIN api_key AS k USING (id) WHERE k.revoked_at IS NULL"
+
+
+def derive_person_id(issuer: str, subject: str) -> str:
+    return hashlib.sha256(msgspec.json.encode((issuer, subject))).hexdigest()[:32]
+
+
+def save_person(tx: Tx, issuer: str, subject: str, name: str, now: str) -> str:
+    """Add or rename a person, and return the stored name. Raises Forbidden for a removed person."""
+    person_id = derive_person_id(issuer, subject)
+    if query_value(tx, "SELECT removed_at FROM person WHERE id = ?", (person_id,)):
+        raise Forbidden(f"{name} was removed from this server", "ask its admin")
+    # A name may be self-chosen or reassigned, and must not pass for that of another person.
+    if query_value(tx, "SELECT 1 FROM person WHERE lower(name) = lower(?) AND id != ?", (name, person_id)):
+        name = f"{name}-{person_id[:8]}"
+    tx.execute(
+        "INSERT INTO person (id, issuer, subject, name, created_at) VALUES (?, ?, ?, ?, ?)"
+        " ON CONFLICT DO UPDATE SET name = excluded.name",
+        (person_id, issuer, subject, name, now),
+    )
+    return name
+
+
+def insert_grant(tx: Tx, grant: Grant, access: GrantAccess) -> None:
+    key = ApiKeyRecord(
+        id=grant.id,
+        name=access.name,
+        hash=secrets.token_bytes(32),
+        scope=access.scope,
+        projects=access.encode_projects(),
+        agent=None,
+        per_minute=None,
+        created_at=grant.checked_at,
+        created_by="sign-in",
+        revoked_at=None,
+    )
+    KeysChanged((key,)).apply(tx)
+    placeholders = ", ".join("?" * len(_FIELDS))
+    tx.execute(f"INSERT INTO oauth_grant ({', '.join(_FIELDS)}) VALUES ({placeholders})", structs.astuple(grant))
+
+
+def update_grant(tx: Tx, grant: Grant, **changes: str | bytes | None) -> Grant:
+    changed = structs.replace(grant, **changes)
+    assignments = ", ".join(f"{name} = ?" for name in changes)
+    tx.execute(f"UPDATE oauth_grant SET {assignments} WHERE id = ?", (*changes.values(), grant.id))
+    return changed
+
+
+def update_access(tx: Tx, grant: Grant, access: GrantAccess) -> None:
+    tx.execute(
+        "UPDATE api_key SET name = ?, scope = ?, projects = ? WHERE id = ?",
+        (access.name, access.scope, access.encode_projects(), grant.id),
+    )
+
+
+def find_grant(tx: Tx, by: Literal["id", "family", "token"], value: str | bytes, now: str) -> Grant | None:
+    """Find a grant that has not ended: by its id, its family's hash, or the hash of an access token, even if expired."""
+    condition = {
+        "id": "g.id = ?",
+        "family": "g.family_hash = ?",
+        "token": "g.id = (SELECT grant_id FROM access_token WHERE hash = ?)",
+    }[by]
+    query = f"SELECT {', '.join(_FIELDS)} FROM {_OPEN_GRANTS} AND {condition} AND g.ends_at > ?"
+    row: Any = tx.execute(query, (value, now)).fetchone()
+    return None if row is None else Grant(**dict(zip(_FIELDS, row, strict=True)))
+
+
+def save_token(tx: Tx, grant_id: str, hashed: bytes, scope: Scope, expires_at: str) -> None:
+    """Add or extend an access token. Earlier ones last until they expire, since other processes may still use them."""
+    tx.execute(
+        "DELETE FROM access_token WHERE hash IN"
+        " (SELECT hash FROM access_token WHERE grant_id = ? ORDER BY expires_at DESC LIMIT -1 OFFSET ?)",
+        (grant_id, TOKENS_PER_GRANT_MAX - 1),
+    )
+    tx.execute("INSERT OR REPLACE INTO access_token VALUES (?, ?, ?, ?)", (hashed, grant_id, scope, expires_at))
+
+
+def end_grants(tx: Tx, condition: str, values: tuple[str | None, ...], reason: str, now: str) -> list[EndedGrant]:
+    """End the open grants `g` that meet an SQL condition, and delete their tokens. Log the result after the commit."""
+    query = f"SELECT g.id, k.name, g.client_name, ? FROM {_OPEN_GRANTS} AND ({condition})"
+    rows: Any = tx.execute(query, (reason, *values)).fetchall()
+    ended = [EndedGrant(*row) for row in rows]
+    for grant in ended:
+        tx.execute("UPDATE api_key SET revoked_at = ? WHERE id = ?", (now, grant.id))
+        tx.execute("UPDATE oauth_grant SET end_reason = ?, provider_state = NULL WHERE id = ?", (reason, grant.id))
+        tx.execute("DELETE FROM access_token WHERE grant_id = ?", (grant.id,))
+    return ended
+
+
+def prune_grants(tx: Tx, newest: Grant) -> list[EndedGrant]:
+    """End all lapsed grants, and those that the holder of `newest` has beyond the limit."""
+    now = newest.checked_at
+    surplus = (
+        f"g.id IN (SELECT id FROM {_OPEN_GRANTS} AND g.person_id IS ? AND g.parent_key IS ?"
+        f" ORDER BY g.checked_at DESC LIMIT -1 OFFSET {GRANTS_PER_HOLDER_MAX})"
+    )
+    return [
+        *end_grants(tx, "g.ends_at <= ?", (now,), "it expired", now),
+        *end_grants(tx, surplus, (newest.person_id, newest.parent_key), "its holder has too many grants", now),
+    ]
+
+
+def log_ended(ended: Iterable[EndedGrant]) -> None:
+    for grant in ended:
+        fields = {"key": grant.id, "person": grant.name, "client": grant.client_name, "reason": grant.reason}
+        logger.info("grant ended", extra=fields)

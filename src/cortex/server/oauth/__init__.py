@@ -1,0 +1,1 @@
+"""OAuth for MCP clients, and sign-in through an OpenID Connect provider."""
