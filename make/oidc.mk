@@ -1,0 +1,16 @@
+# The sign-in tests start a real OpenID Connect provider themselves, and are skipped if it is unavailable.
+.PHONY: oidc-provider
+
+# Version 9 does not support Node.js 20.
+OIDC_PROVIDER := oidc-provider@8.8.1
+
+programs: oidc-provider
+
+oidc-provider: environment
+	@$(MAKE) --silent .venv/oidc/ready || \
+		echo "warning: oidc-provider is missing: install Node.js 20 and npm to test sign-in" >&2
+
+.venv/oidc/ready: make/oidc.mk
+	echo "Installing $(OIDC_PROVIDER) into $(@D) with npm"
+	npm install --prefix $(@D) --no-audit --no-fund --ignore-scripts --loglevel=error --before $(CLIENTS_DATE) $(OIDC_PROVIDER)
+	touch $@
