@@ -26,6 +26,7 @@ from cortex.server.authentication import Authenticator
 from cortex.server.dashboard.app import Dashboard
 from cortex.server.host_check import HostCheck
 from cortex.server.node_file import NodeAddress
+from cortex.server.oauth.requirements import check_sign_in_settings
 from cortex.server.observe import node_log, traces
 from cortex.server.observe.access_log import AccessLog
 from cortex.server.observe.middleware import RequestObserver
@@ -61,6 +62,9 @@ def run(
     serve only MCP, on the MCP port.
     """
     tls.load_ssl_context(settings)  # report TLS errors before opening the port
+    check_sign_in_settings(settings)
+    if mcp_alone and settings.serve_public_url and settings.log_format == "text":
+        note("Clients cannot sign in on this port. `cortex serve` offers OAuth.")
     if http2 and settings.mcp_listen == "on" and not mcp_alone:
         raise Invalid(
             "HTTP/2 cannot be served with a second port for MCP",
@@ -76,6 +80,7 @@ def run(
             runner.run(become_member(settings, listening))
         reused_socket = runner.run(_serve_database(settings, ready, note, listening, mcp_alone=mcp_alone, http2=http2))
         while reused_socket is not None:
+            check_sign_in_settings(settings)
             gc.unfreeze()
             gc.collect()
             with reused_socket:
@@ -238,17 +243,26 @@ class _MembershipWatch:
 def build_site(
     app: App, authenticator: Authenticator, access: AccessLog, traced: traces.Wrap, mcp: ASGIApp, *, alone: bool = False
 ) -> ASGIApp:
-    """Mount all parts of the server at their paths. With `alone`, omit REST and the dashboard."""
+    """Mount all parts of the server at their paths. With `alone`, omit REST, OAuth and the dashboard."""
     guarded = ToolCallGuard(mcp, authenticator.overload)
     parts: dict[str, ASGIApp] = {"mcp": guarded, "sse": mcp, "messages": mcp}
-    parts |= {"": guarded} if alone else {"": Dashboard(app, authenticator), "v1": Rest(app, authenticator)}
-    if not alone:
+    oauth = None
+    if app.context.settings.serve_public_url and not alone:
+        from cortex.server.oauth.routes import OAuthSite  # slow to import, and most servers do not need it
+
+        oauth = OAuthSite(app, authenticator)
+        parts |= dict.fromkeys(("oauth", ".well-known"), oauth.router)
+    if alone:
+        parts[""] = guarded
+    else:
+        parts |= {"": Dashboard(app, authenticator, oauth.login if oauth else None), "v1": Rest(app, authenticator)}
         parts |= dict.fromkeys(("openapi.json", "docs"), DocsApp())
     parts |= {"health": HealthPart(app), "metrics": MetricsPart(app, authenticator)}
-    return add_middleware(PathRouter(parts, talking=guarded), app.context.settings, access, traced)
+    router = PathRouter(parts, talking=guarded)
+    return add_middleware(oauth.add_challenge(router) if oauth else router, app.context.settings, access, traced)
 
 
-def add_middleware(router: PathRouter, settings: Settings, access: AccessLog, traced: traces.Wrap) -> ASGIApp:
+def add_middleware(router: ASGIApp, settings: Settings, access: AccessLog, traced: traces.Wrap) -> ASGIApp:
     site: Any = RequestObserver(traced(HostCheck(router, settings)), access)
     if settings.serve_proxies:
         # Use the last forwarded address that is not a trusted proxy. The client may have forged earlier ones.

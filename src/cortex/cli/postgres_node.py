@@ -61,6 +61,8 @@ def _refuse_unsupported(settings: Settings) -> None:
         "mcp.listen (--mcp-port)": settings.mcp_listen == "on",
         "edge.mode (--edge-mode)": settings.edge_mode == "on",
         "cluster.peers": settings.cluster_peers,
+        "serve.public_url (OAuth)": settings.serve_public_url,
+        "oidc.issuer": settings.oidc_issuer,
         "hub.url": settings.hub_url,
         "backup.every_seconds": settings.backup_every_seconds,
         "surreal.url": settings.surreal_url,

@@ -20,6 +20,7 @@ from cortex.ops.sync.hub import apply_hub_settings
 from cortex.server import node_file, server, tls
 from cortex.server.authentication import Authenticator, create_owner_secret
 from cortex.server.node_file import NodeAddress
+from cortex.server.oauth.requirements import check_sign_in_settings
 from cortex.server.observe import node_log
 from cortex.server.workers.accepting import BalancedServer
 from cortex.server.workers.caches import CacheWatch
@@ -38,6 +39,7 @@ _ONE_WORKER = "omit --workers, or set serve.workers to 1"
 def run(settings: Settings, ready: Callable[[str], None], *, note: Callable[[str], None], http2: bool) -> None:
     """Like `node.run`, but serve from `serve.workers` processes. This one only supervises them."""
     _refuse_unsupported(settings, http2=http2)
+    check_sign_in_settings(settings)
     tls.load_ssl_context(settings)
     with ExitStack() as stack:
         sockets = [stack.enter_context(server.listen(settings.serve_host, settings.serve_port))]

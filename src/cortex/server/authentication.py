@@ -11,6 +11,7 @@ from cortex.app import App, sanitize_actor_name
 from cortex.dispatch.confinement import confine
 from cortex.errors import Invalid, Unauthenticated
 from cortex.memory.activity.client_names import is_client_agent
+from cortex.ops.agent_names import qualify_agent
 from cortex.ops.context import Caller, Context
 from cortex.ops.node.api_key_cache import ApiKeyAccess, ApiKeyCache
 from cortex.ops.node.api_keys import hash_secret
@@ -59,6 +60,9 @@ class Authenticator:
         """
         secret = read_bearer_token(headers)
         return _OWNER if self._is_owner_secret(secret) else self._keys.find_access(secret)
+
+    def has_open_grant(self, headers: Headers) -> bool:
+        return self._keys.is_open_grant(read_bearer_token(headers))
 
     def make_unchanged_check(self, admitted: ApiKeyAccess, headers: Headers) -> Callable[[], bool]:
         """Return a function that checks whether the request's API key still has exactly the `admitted` access."""
@@ -110,11 +114,14 @@ def create_caller(own: Caller, admitted: ApiKeyAccess, agent: str, project: str,
     if agent and sanitize_actor_name(agent) != agent:
         raise Invalid(f"invalid agent name {agent[:60]!r}", "use only letters, digits, dots, dashes, '_' and '@'")
     default_actor = own.actor if admitted is _OWNER else sanitize_actor_name(admitted.name)
+    if grant.sign_in is not None:
+        default_actor = sanitize_actor_name(grant.sign_in.client_name.replace("@", "."))
     if grant.agent is not None and is_client_agent(agent):
         agent = grant.agent  # `install` chose the AI tool's name, so it is only a default
-    grant.check_agent(agent or grant.agent or default_actor)
+    actor = qualify_agent(grant, agent or grant.agent or default_actor)
+    grant.check_agent(actor)
     return Caller(
-        actor=grant.agent or agent or default_actor,
+        actor=actor,
         face=face,
         project=_choose_project(admitted, project, own.project),
         claimed=grant.agent is None and admitted is not _OWNER,

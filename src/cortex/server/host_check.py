@@ -4,6 +4,7 @@ import re
 from collections.abc import Awaitable
 from functools import lru_cache
 from ipaddress import ip_address
+from urllib.parse import urlsplit
 
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
@@ -27,6 +28,8 @@ class HostCheck:
     def __init__(self, site: ASGIApp, settings: Settings) -> None:
         self._site = site
         self._names = {"localhost", settings.serve_host.lower(), *(name.lower() for name in settings.serve_names)}
+        if settings.serve_public_url:
+            self._names.add(str(urlsplit(settings.serve_public_url).hostname))
         self._origins = {origin.lower() for origin in settings.serve_origins}
         # Cached, because the same few host names recur.
         self._known = lru_cache(limits.HOSTS_MAX)(self._is_known)

@@ -18,8 +18,8 @@ CREATE TABLE oauth_grant (
     -- Who consented: a person or, on a server without a provider, the holder of an API key.
     person_id      TEXT,
     parent_key     TEXT,
-    -- The SHA-256 of the client's id, and the name that the client chose for itself.
-    client         BLOB NOT NULL,
+    -- The client's id, which is empty for the dashboard, and the name that the client chose for itself.
+    client         TEXT NOT NULL,
     client_name    TEXT NOT NULL,
     -- The server's public URL. Tokens are refused under any other.
     audience       TEXT NOT NULL,

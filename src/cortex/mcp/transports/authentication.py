@@ -56,6 +56,10 @@ class IncomingMessage:
         self.key = key
         # The client's connection id, if it has made a handshake but its session lasts only for this request.
         self.stateless_connection: str | None = None
+        # True if the connection stays open after its access token expires. Each call on it needs a valid one.
+        self.outlives_token = False
+        # The first message of the session that this one has joined.
+        self.conversation: IncomingMessage | None = None
         self._open_session = open_session
 
     @cached_property
@@ -69,7 +73,12 @@ class IncomingMessage:
             self.session.close()
 
     def join_session(self, conversation: "IncomingMessage") -> "IncomingMessage":
-        return IncomingMessage(self.headers, self.key, lambda _: conversation.session)
+        """Return this message as part of a session, which from now on uses this message's access token."""
+        if self.outlives_token:
+            conversation.headers = {**conversation.headers, "authorization": self.headers["authorization"]}
+        joined = IncomingMessage(self.headers, self.key, lambda _: conversation.session)
+        joined.conversation = conversation
+        return joined
 
 
 def get_incoming(calling: Calling) -> IncomingMessage:
@@ -104,7 +113,8 @@ class ApiKeyAuthenticator:
         headers = decode_headers(scope["headers"])
         admitted = self._authenticator.admit(headers)
         settings = _apply_url_settings(self._app.context.settings, scope["query_string"])
-        url_project = _read_url_project(scope["query_string"])
+        sign_in = admitted.grant.sign_in
+        url_project = _read_url_project(scope["query_string"]) or (sign_in.project if sign_in else None)
 
         def open_session(incoming: IncomingMessage) -> ClientSession:
             resolver = self._make_resolver(admitted, headers, scope)
@@ -121,13 +131,19 @@ class ApiKeyAuthenticator:
             overload = self._authenticator.overload if admitted.grant.key else None
             return ClientSession(settings, self._get_app, identify, resolver, admitted.grant, connection, overload)
 
-        return IncomingMessage(headers, admitted.grant.key, open_session)
+        incoming = IncomingMessage(headers, admitted.grant.key, open_session)
+        if sign_in is not None:
+            # A WebSocket or a subscription of the stateless protocol can get a new token only by reconnecting.
+            incoming.outlives_token = scope["type"] == "http" and headers.get("mcp-method") != "subscriptions/listen"
+        return incoming
 
     def reauthenticate(self, incoming: IncomingMessage) -> None:
         self._authenticator.admit(incoming.headers)
 
     def still_valid(self, incoming: IncomingMessage) -> bool:
         """Check that a connection's API key is still valid, without counting against its rate limit."""
+        if incoming.outlives_token:
+            return self._authenticator.has_open_grant(incoming.headers)
         return self._authenticator.recheck(incoming.headers) is not None
 
     async def _get_app(self) -> App:
@@ -140,14 +156,17 @@ class ApiKeyAuthenticator:
 
         async def identify(calling: Calling) -> Caller:
             nonlocal last
-            headers = get_incoming(calling).headers
+            incoming = get_incoming(calling)
+            headers = incoming.headers
             if url_project is not None and not headers.get(PROJECT):
                 headers = {**headers, PROJECT: quote(url_project)}
             resolver.is_project_named = bool(headers.get(PROJECT))
             # Check on every call: an agent name that was free when the session began may now belong to an API key.
             admitted = self._authenticator.recheck(headers)
+            if admitted is None and incoming.conversation is not None:  # a subscription outlasts its first token
+                admitted = self._authenticator.recheck(incoming.conversation.headers)
             if admitted is None:
-                raise Unauthenticated("the API key was revoked or has expired", "ask for a new key")
+                raise Unauthenticated("the API key was revoked or has expired", "ask for a new key, or sign in again")
             caller = self._authenticator.build_caller(admitted, headers, "mcp")
             project = None if PROJECT in headers else await resolver.project(calling)
             if last is None or last[0] is not caller or last[1] != project:

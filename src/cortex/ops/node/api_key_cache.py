@@ -71,6 +71,11 @@ class ApiKeyCache:
             None if access is None or access.is_stale or has_expired(access.grant.expires_at, self._clock()) else access
         )
 
+    def is_open_grant(self, secret: str) -> bool:
+        """Check for an access token whose grant has not ended. The token itself may have expired."""
+        access = self._look_up(api_keys.hash_secret(secret))
+        return access is not None and access.grant.sign_in is not None
+
     def is_unchanged(self, hashed: bytes, access: ApiKeyAccess) -> bool:
         """Check whether a key is known to still have this access. Its expiry is not checked."""
         try:

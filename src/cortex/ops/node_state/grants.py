@@ -28,7 +28,7 @@ class Grant(Struct, frozen=True, kw_only=True):
     id: str
     person_id: str | None = None
     parent_key: str | None = None
-    client: bytes
+    client: str
     client_name: str
     audience: str
     scope_limit: Scope
@@ -119,7 +119,7 @@ def update_access(tx: Tx, grant: Grant, access: GrantAccess) -> None:
 
 
 def find_grant(tx: Tx, by: Literal["id", "family", "token"], value: str | bytes, now: str) -> Grant | None:
-    """Find a grant that has not ended: by its id, its family's hash, or the hash of an access token, even if expired."""
+    """Find an open grant by its id, its family's hash, or the hash of an access token, even if expired."""
     condition = {
         "id": "g.id = ?",
         "family": "g.family_hash = ?",

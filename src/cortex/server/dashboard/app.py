@@ -11,13 +11,15 @@ from cortex.server.dashboard.load_samples import LoadSampler
 from cortex.server.dashboard.sessions import Sessions
 
 if TYPE_CHECKING:
+    from cortex.server.dashboard.login import Login
     from cortex.server.dashboard.routes import DashboardRoutes
 
 
 class Dashboard:
     """The handler for all paths that no other component serves. Create it on the event loop that runs it."""
 
-    def __init__(self, app: App, authenticator: Authenticator) -> None:
+    def __init__(self, app: App, authenticator: Authenticator, login: "Login | None" = None) -> None:
+        self._login = login
         self._app = app
         self._authenticator = authenticator
         self._sessions = Sessions()
@@ -36,4 +38,5 @@ class Dashboard:
         from cortex.server.dashboard.login import KeyLogin
         from cortex.server.dashboard.routes import DashboardRoutes
 
-        return DashboardRoutes(self._app, KeyLogin(self._authenticator, self._sessions), self._load_samples)
+        login = self._login or KeyLogin(self._authenticator, self._sessions)
+        return DashboardRoutes(self._app, login, self._load_samples)

@@ -9,6 +9,7 @@ from cortex.base import limits
 from cortex.errors import RateLimited, Unauthenticated
 from cortex.ops.context import Context
 from cortex.ops.node import api_keys
+from cortex.ops.node.api_key_cache import ApiKeyAccess
 from cortex.server.authentication import Authenticator
 from cortex.server.dashboard import rendering
 from cortex.server.dashboard.request import read_form, read_theme
@@ -49,7 +50,8 @@ def is_user_initiated(request: HttpRequest) -> bool:
 class KeyLogin:
     """Sign-in with an API key. The key is checked on every request, so revoking it ends the session."""
 
-    def __init__(self, authenticator: Authenticator, sessions: Sessions) -> None:
+    def __init__(self, authenticator: Authenticator, sessions: Sessions, provider_url: str | None = None) -> None:
+        self._provider_url = provider_url
         self._authenticator = authenticator
         self._sessions = sessions
         self._attempts = LoginAttempts()
@@ -78,9 +80,8 @@ class KeyLogin:
         form = await read_form(request)
         secret = form.get("key", "").strip()
         wanted = form.get("next", "")
-        address = request.client.host if request.client else ""
         try:
-            self._check_key(secret, address)
+            self.check_key(request, secret)
         except Unauthenticated:
             return self._render_login(
                 request, wanted, "This key is not valid. It may have been revoked or have expired.", 401
@@ -88,7 +89,7 @@ class KeyLogin:
         except RateLimited as error:
             return self._render_login(request, wanted, str(error), 429)
         self._sessions.end(request.cookies.get(_get_cookie_name(request), ""))
-        answer = RedirectResponse(_sanitize_redirect(wanted), 303)
+        answer = RedirectResponse(sanitize_redirect(wanted), 303)
         answer.set_cookie(
             _get_cookie_name(request),
             self._sessions.begin(api_keys.hash_secret(secret)),
@@ -106,17 +107,24 @@ class KeyLogin:
         answer.delete_cookie(_get_cookie_name(request), secure=_is_https(request), httponly=True, samesite="strict")
         return answer
 
-    def _check_key(self, secret: str, address: str) -> None:
+    def check_key(self, request: HttpRequest, secret: str) -> ApiKeyAccess:
+        """Check an API key that was typed into a form. Raises Unauthenticated or RateLimited."""
+        address = request.client.host if request.client else ""
         self._attempts.check(address)
         try:
-            self._authenticator.admit({"authorization": f"Bearer {secret}"})
+            return self._authenticator.admit({"authorization": f"Bearer {secret}"})
         except Unauthenticated:
             self._attempts.record_failure(address)
             raise
 
     def _render_login(self, request: HttpRequest, wanted: str, fault: str = "", status: int = 200) -> Response:
         return rendering.render_page(
-            "login.html", status, fault=fault, next=_sanitize_redirect(wanted), theme=read_theme(request)
+            "login.html",
+            status,
+            fault=fault,
+            provider_url=self._provider_url,
+            next=sanitize_redirect(wanted),
+            theme=read_theme(request),
         )
 
 
@@ -129,7 +137,7 @@ def _get_cookie_name(request: HttpRequest) -> str:
     return "__Host-cortex" if _is_https(request) else "cortex"
 
 
-def _sanitize_redirect(wanted: str) -> str:
+def sanitize_redirect(wanted: str) -> str:
     if not wanted.startswith("/") or wanted[1:2] in {"/", "\\"} or not wanted.isprintable() or not wanted.isascii():
         return "/"
     return wanted

@@ -1,0 +1,65 @@
+"""The scope and projects that `oidc.rules` give to a person."""
+
+from collections.abc import Iterable
+
+from cortex.errors import Forbidden
+from cortex.memory.project_access import ProjectAccess
+from cortex.ops.node_state.grants import GrantAccess
+from cortex.ops.permissions import SCOPES, Scope
+from cortex.server.oauth.provider import Identity
+from cortex.settings.access_rules import AccessRule
+
+
+def choose_scope(requested: Iterable[str]) -> Scope:
+    """Return the highest of Cortex's scopes in an OAuth request, or the default."""
+    names = set(requested)
+    return next((scope for scope in reversed(SCOPES) if scope in names), "write")
+
+
+def limit_scope(*scopes: Scope) -> Scope:
+    return min(scopes, key=SCOPES.index)
+
+
+def list_included_scopes(scope: Scope) -> list[str]:
+    return list(SCOPES[: SCOPES.index(scope) + 1])
+
+
+def decide_access(rules: list[AccessRule], person: Identity, scope_limit: Scope, project: str | None) -> GrantAccess:
+    """Return the person's highest scope in `project`, or in any, with all projects in which they have that scope.
+
+    A grant has a single scope, so adding the projects of weaker rules would widen those rules. Raises Forbidden.
+    """
+    matching = [rule for rule in rules if _matches(rule, person)]
+    if not matching:
+        raise _make_no_rule_error(rules, person)
+    covering = [rule for rule in matching if project is None or ProjectAccess(tuple(rule.projects)).includes(project)]
+    if not covering:
+        allowed = ", ".join(_list_projects(matching))
+        raise Forbidden(f"{person.name} has no access to the project {project!r}", f"choose from {allowed}")
+    scope = limit_scope(scope_limit, choose_scope(rule.scope for rule in covering))
+    projects = _list_projects(rule for rule in matching if scope in list_included_scopes(rule.scope))
+    return GrantAccess(person.name, scope, None if "*" in projects else projects)
+
+
+def _matches(rule: AccessRule, person: Identity) -> bool:
+    if rule.kind == "group":
+        return rule.name in person.groups
+    if person.email is None:
+        return False
+    if rule.kind == "email":
+        return rule.name.lower() == person.email
+    return person.email.endswith(f"@{rule.name.lower()}")
+
+
+def _list_projects(rules: Iterable[AccessRule]) -> list[str]:
+    return sorted({project for rule in rules for project in rule.projects})
+
+
+def _make_no_rule_error(rules: list[AccessRule], person: Identity) -> Forbidden:
+    missing = []
+    if not person.groups and any(rule.kind == "group" for rule in rules):
+        missing.append("no groups")
+    if person.email is None and any(rule.kind != "group" for rule in rules):
+        missing.append("no verified email address")
+    cause = f" (the provider sent {' and '.join(missing)})" if missing else ""
+    return Forbidden(f"{person.name} matches no access rule{cause}", "ask the server's admin to check oidc.rules")

@@ -1,0 +1,277 @@
+"""The life of a grant: its creation, its tokens, and the repeated check of its person or API key."""
+
+import asyncio
+import secrets
+import time
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from typing import Literal, TypeVar, cast
+
+from mcp.shared.auth import OAuthToken
+from msgspec import Struct, structs
+
+from cortex.base import limits, times
+from cortex.db.connect import Tx, query_value
+from cortex.errors import Forbidden, Unavailable
+from cortex.ops.context import Context
+from cortex.ops.node.api_keys import VALID, hash_secret
+from cortex.ops.node_state import grants
+from cortex.ops.node_state.grants import EndedGrant, Grant, GrantAccess
+from cortex.ops.permissions import Permissions, Scope
+from cortex.server.oauth.access import decide_access, limit_scope, list_included_scopes
+from cortex.server.oauth.provider import PROVIDER_SECONDS, Identity, IdentityProvider
+from cortex.server.oauth.sealing import Sealer
+from cortex.settings.access_rules import parse_rule
+
+CODE_SECONDS = 300
+# A client that lost the response to a refresh, or sent it twice, may repeat it for this long.
+REUSE_GRACE_SECONDS = 30
+GRANT_IDLE_SECONDS = 30 * 86_400
+
+_LEASE_SECONDS = PROVIDER_SECONDS + 5
+_LEASE_POLL_SECONDS = 0.05
+
+# Tokens look like API keys, so secret detection finds them. A grant's refresh tokens share their first half, by which
+# the server recognizes a replaced one without storing it.
+_PREFIX = "ctx_"
+_FAMILY_CHARS = 24
+
+T = TypeVar("T")
+
+
+class Consent(Struct, frozen=True, array_like=True):
+    """The access that a client asks for. `client` is its id."""
+
+    client: str
+    client_name: str
+    scope: Scope
+    project: str | None = None
+
+
+DASHBOARD = Consent("", "dashboard", "admin")
+
+
+class ProviderState(Struct, frozen=True, array_like=True):
+    """The provider's refresh token, with the claims that a refresh must confirm."""
+
+    state: bytes
+
+
+class Grantor:
+    """Creates, refreshes and ends grants. Its methods raise Forbidden if the client must sign in again."""
+
+    def __init__(self, context: Context) -> None:
+        settings = context.settings
+        self.url = str(settings.serve_public_url)
+        self.sealer = Sealer(settings)
+        self.provider = IdentityProvider(settings, f"{self.url}/oauth/callback") if settings.oidc_issuer else None
+        self._context = context
+        self._issuer = settings.oidc_issuer or ""
+        self._rules = [parse_rule(rule) for rule in settings.oidc_rules]
+
+    async def grant_to_person(self, person: Identity, consent: Consent) -> Grant:
+        access = decide_access(self._rules, person, consent.scope, consent.project)
+        if person.state is None:
+            grants.logger.warning("the provider sent no refresh token, so this sign-in cannot be refreshed")
+        grant = structs.replace(
+            self._draft_grant(consent),
+            person_id=grants.derive_person_id(self._issuer, person.subject),
+            provider_state=self._seal_state(person.state),
+        )
+        return await self._insert(grant, lambda tx: self._save_person(tx, person, access))
+
+    async def grant_to_key(self, key: Permissions, consent: Consent) -> Grant:
+        if consent.project is not None:
+            key.check_project(consent.project)
+        projects = None if key.reach.patterns is None else list(key.reach.patterns)
+        access = GrantAccess(str(key.key_name), limit_scope(key.scope, consent.scope), projects)
+        return await self._insert(structs.replace(self._draft_grant(consent), parent_key=key.key), lambda tx: access)
+
+    async def find(self, by: Literal["family", "token"], token: str) -> Grant | None:
+        """Find the grant of a refresh token's family or of an access token. The token itself may be outdated."""
+        hashed = hash_secret(token[:_FAMILY_CHARS] if by == "family" else token)
+        grant = await self._context.database.read(lambda tx: grants.find_grant(tx, by, hashed, self._context.now()))
+        return grant if grant is not None and grant.audience == self.url else None
+
+    async def redeem(self, grant_id: str) -> OAuthToken:
+        """Issue a grant's first tokens."""
+
+        def issue_once(tx: Tx, grant: Grant) -> OAuthToken:
+            if grant.refresh_hash is not None:
+                raise Forbidden("the authorization code was used twice")
+            return self._issue(tx, grant, _PREFIX + secrets.token_urlsafe(32), grant.scope_limit)
+
+        async with self._end_if_refused(grant_id):
+            return await self._change(grant_id, issue_once)
+
+    async def refresh(self, grant_id: str, token: str, scope: Scope) -> OAuthToken:
+        """Replace a refresh token. Raises Unavailable, and keeps the token valid, if the provider is down."""
+        hashed = hash_secret(token)
+        # The successor is derived, so that a repeated request gets the same tokens although only hashes are stored.
+        successor = token[:_FAMILY_CHARS] + (_PREFIX + self.sealer.derive_secret("refresh", token))[_FAMILY_CHARS:]
+
+        def issue(tx: Tx, grant: Grant) -> OAuthToken:
+            return self._issue(tx, grants.update_grant(tx, grant, previous_hash=hashed), successor, scope)
+
+        async with self._lease(grant_id) as grant, self._end_if_refused(grant_id):
+            if hashed == grant.refresh_hash:
+                return await self._recheck(grant, issue)
+            grace_ends_at = times.add_seconds(grant.checked_at, seconds=REUSE_GRACE_SECONDS)
+            if hashed != grant.previous_hash or grace_ends_at <= self._context.now():
+                raise Forbidden("a refresh token was reused")
+            return await self._change(grant_id, issue)
+
+    async def start_session(self, person: Identity) -> str:
+        """Sign a person in to the dashboard, and return the access token for the cookie."""
+        token = _PREFIX + secrets.token_urlsafe(32)
+
+        def issue(tx: Tx, grant: Grant) -> None:
+            ends_at = times.add_seconds(grant.checked_at, seconds=limits.SESSION_SECONDS)
+            self._save_token(tx, grants.update_grant(tx, grant, ends_at=ends_at), token, grant.scope_limit)
+
+        await self._change((await self.grant_to_person(person, DASHBOARD)).id, issue)
+        return token
+
+    async def extend_session(self, token: str) -> None:
+        """Check the person behind a dashboard's expired token again, and extend that token."""
+        expired = await self.find("token", token)
+        if expired is None or expired.client != DASHBOARD.client:
+            return
+        async with self._lease(expired.id) as grant, self._end_if_refused(grant.id):
+            if grant.checked_at == expired.checked_at:
+                await self._recheck(grant, lambda tx, checked: self._save_token(tx, checked, token, grant.scope_limit))
+
+    async def end(self, grant_id: str, reason: str) -> None:
+        now = self._context.now()
+        ended = await self._context.database.write(lambda tx: grants.end_grants(tx, "id = ?", (grant_id,), reason, now))
+        grants.log_ended(ended)
+
+    def _draft_grant(self, consent: Consent) -> Grant:
+        now = self._context.now()
+        return Grant(
+            id=self._context.new_id(),
+            client=consent.client,
+            client_name=consent.client_name,
+            audience=self.url,
+            scope_limit=consent.scope,
+            project=consent.project,
+            ends_at=times.add_seconds(now, seconds=CODE_SECONDS),
+            checked_at=now,
+        )
+
+    async def _insert(self, grant: Grant, admit: Callable[[Tx], GrantAccess]) -> Grant:
+        def insert(tx: Tx) -> tuple[GrantAccess, list[EndedGrant]]:
+            access = admit(tx)
+            grants.insert_grant(tx, grant, access)
+            return access, grants.prune_grants(tx, grant)
+
+        access, ended = await self._context.database.write(insert)
+        grants.log_ended(ended)
+        fields = {"key": grant.id, "person": access.name, "client": grant.client_name, "scope": access.scope}
+        grants.logger.info("signed in", extra=fields)
+        return grant
+
+    def _save_person(self, tx: Tx, person: Identity, access: GrantAccess) -> GrantAccess:
+        name = grants.save_person(tx, self._issuer, person.subject, person.name, self._context.now())
+        return access._replace(name=name)
+
+    def _issue(self, tx: Tx, grant: Grant, refresh_token: str, scope: Scope) -> OAuthToken:
+        can_refresh = grant.parent_key is not None or grant.provider_state is not None
+        lifetime = GRANT_IDLE_SECONDS if can_refresh else self._context.settings.serve_token_seconds
+        grant = grants.update_grant(
+            tx,
+            grant,
+            family_hash=hash_secret(refresh_token[:_FAMILY_CHARS]),
+            refresh_hash=hash_secret(refresh_token),
+            ends_at=times.add_seconds(grant.checked_at, seconds=lifetime),
+        )
+        allowed = cast("Scope", query_value(tx, "SELECT scope FROM api_key WHERE id = ?", (grant.id,)))
+        scope = limit_scope(scope, allowed)
+        access_token = _PREFIX + self.sealer.derive_secret("access", refresh_token)
+        remaining = times.parse(self._save_token(tx, grant, access_token, scope)) - times.parse(self._context.now())
+        return OAuthToken(
+            access_token=access_token,
+            expires_in=max(1, int(remaining.total_seconds())),  # some clients read 0 as "never"
+            scope=" ".join(list_included_scopes(scope)),
+            refresh_token=refresh_token if can_refresh else None,
+        )
+
+    def _save_token(self, tx: Tx, grant: Grant, token: str, scope: Scope) -> str:
+        """Store an access token and return its expiry, which counts from the last check of the person."""
+        due_at = times.add_seconds(grant.checked_at, seconds=self._context.settings.serve_token_seconds)
+        expires_at = min(due_at, grant.ends_at)
+        grants.save_token(tx, grant.id, hash_secret(token), scope, expires_at)
+        return expires_at
+
+    async def _recheck(self, grant: Grant, issue: Callable[[Tx, Grant], T]) -> T:
+        """Check the grant's person or API key. Then apply today's rules and `issue` in one transaction."""
+        person = None if grant.person_id is None else await self._ask_provider(grant)
+
+        def apply(tx: Tx, grant: Grant) -> T:
+            now = self._context.now()
+            if person is not None:
+                access = decide_access(self._rules, person, grant.scope_limit, grant.project)
+                grants.update_access(tx, grant, self._save_person(tx, person, access))
+                grant = grants.update_grant(tx, grant, provider_state=self._seal_state(person.state))
+            elif not query_value(tx, f"SELECT 1 FROM api_key WHERE id = ? AND {VALID}", (grant.parent_key, now)):
+                raise Forbidden("the API key of this sign-in was revoked or has expired")
+            return issue(tx, grants.update_grant(tx, grant, checked_at=now))
+
+        return await self._change(grant.id, apply)
+
+    async def _ask_provider(self, grant: Grant) -> Identity:
+        if grant.provider_state is None:
+            raise Forbidden("the provider sent no refresh token")
+        saved = self.sealer.unseal(grant.provider_state.decode(), ProviderState)
+        if self.provider is None or saved is None:
+            raise Forbidden("the server's identity provider or sign-in key has changed")
+
+        async def save_state(state: bytes) -> None:
+            sealed = self._seal_state(state)
+            await self._change(grant.id, lambda tx, current: grants.update_grant(tx, current, provider_state=sealed))
+
+        return await self.provider.recheck(saved.state, save_state)
+
+    def _seal_state(self, state: bytes | None) -> bytes | None:
+        return None if state is None else self.sealer.seal(ProviderState(state)).encode()
+
+    async def _change(self, grant_id: str, change: Callable[[Tx, Grant], T]) -> T:
+        """Run a write on a grant, unless it has ended in the meantime."""
+
+        def run(tx: Tx) -> T:
+            grant = grants.find_grant(tx, "id", grant_id, self._context.now())
+            if grant is None:
+                raise Forbidden("the sign-in has ended")
+            return change(tx, grant)
+
+        return await self._context.database.write(run)
+
+    @asynccontextmanager
+    async def _end_if_refused(self, grant_id: str) -> AsyncIterator[None]:
+        try:
+            yield
+        except Forbidden as error:
+            await self.end(grant_id, error.message)
+            raise
+
+    @asynccontextmanager
+    async def _lease(self, grant_id: str) -> AsyncIterator[Grant]:
+        """Exclude other refreshes of a grant, in all processes. A provider may revoke a token that it gets twice."""
+
+        def try_lease(tx: Tx, grant: Grant) -> Grant | None:
+            now = self._context.now()
+            if (grant.leased_until or "") > now:
+                return None
+            return grants.update_grant(tx, grant, leased_until=times.add_seconds(now, seconds=_LEASE_SECONDS))
+
+        deadline = time.monotonic() + _LEASE_SECONDS
+        while (leased := await self._change(grant_id, try_lease)) is None:
+            if time.monotonic() > deadline:
+                raise Unavailable("another refresh of this sign-in is still running", "try again")
+            await asyncio.sleep(_LEASE_POLL_SECONDS)
+        release = "UPDATE oauth_grant SET leased_until = NULL WHERE id = ? AND leased_until = ?"
+        lease = (grant_id, leased.leased_until)
+        try:
+            yield leased
+        finally:
+            await self._context.database.write(lambda tx: tx.execute(release, lease).fetchall())

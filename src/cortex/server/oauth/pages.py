@@ -1,0 +1,146 @@
+"""The steps of a sign-in that happen in the browser: consent, and the trip to the identity provider and back."""
+
+import secrets
+import time
+from urllib.parse import urlsplit
+
+from mcp.server.auth.provider import construct_redirect_uri
+from msgspec import Struct, structs
+from starlette.requests import Request
+from starlette.responses import RedirectResponse, Response
+
+from cortex.errors import CortexError, Forbidden, Invalid, NotFound, Unavailable
+from cortex.ops.node_state.grants import Grant, logger
+from cortex.server.dashboard import rendering
+from cortex.server.dashboard.login import sanitize_redirect
+from cortex.server.dashboard.request import read_form, read_theme
+from cortex.server.oauth.authorization import SIGN_IN_SECONDS, ClientRequest, IssuedCode, to_description
+from cortex.server.oauth.clients import COMMAND_LINE_ID
+from cortex.server.oauth.dashboard_login import HostCookie, PersonLogin
+from cortex.server.oauth.granting import CODE_SECONDS, Grantor
+from cortex.server.oauth.provider import IdentityProvider
+from cortex.server.problems import get_http_status
+from cortex.settings.project_detection import check_name
+from cortex.settings.value_types import LOOPBACK_HOSTS
+
+NEXT_PATH_CHARS_MAX = 2_000
+
+_START_AGAIN = "start the sign-in again from your application"
+
+
+class PendingSignIn(Struct, frozen=True, array_like=True):
+    """A sign-in at the provider, sealed in a cookie. `target` is a consented request, or a path of the dashboard."""
+
+    target: ClientRequest | str
+    state: str
+    nonce: str
+    verifier: str
+    expires_at: float
+
+
+def log_refusal(request: Request, reason: str, client_name: str | None = None) -> None:
+    address = request.client.host if request.client else None
+    logger.warning("sign-in refused", extra={"reason": reason[:500], "client": client_name, "address": address})
+
+
+class SignInPages:
+    """The handlers of `/oauth/consent`, `/oauth/login` and `/oauth/callback`."""
+
+    def __init__(self, grantor: Grantor, login: PersonLogin) -> None:
+        self._grantor = grantor
+        self._login = login
+        # The provider is another site, so a strict cookie would not come back.
+        self._pending = HostCookie(grantor.url, "cortex-sign-in", SIGN_IN_SECONDS, "lax")
+
+    async def show_consent(self, request: Request) -> Response:
+        return self._render_consent(request, self._unseal_request(request.query_params.get("request", "")))
+
+    async def decide_consent(self, request: Request) -> Response:
+        """Handle the consent form. It precedes the provider, which would sign a person in to any client unasked."""
+        form = await read_form(request)
+        asked = self._unseal_request(form.get("request", ""))
+        if form.get("decision") != "allow":
+            return self._refuse_client(request, asked, Forbidden("the person denied access"))
+        try:
+            project = form.get("project", asked.consent.project or "").strip()
+            consent = structs.replace(asked.consent, project=check_name(project) if project else None)
+            asked = structs.replace(asked, consent=consent)
+            if self._grantor.provider is not None:
+                return await self._send_to_provider(asked)
+            key = self._login.check_key(request, form.get("key", "").strip()).grant
+            if key.key is None or key.sign_in is not None:
+                raise Forbidden("this is not an API key", "enter a key from `cortex key create`")
+            return self._send_code(asked, await self._grantor.grant_to_key(key, consent))
+        except CortexError as error:
+            log_refusal(request, error.message, asked.consent.client_name)
+            return self._render_consent(request, asked, error)
+
+    async def start_dashboard_sign_in(self, request: Request) -> Response:
+        path = sanitize_redirect(request.query_params.get("next", ""))
+        return await self._send_to_provider(path if len(path) <= NEXT_PATH_CHARS_MAX else "/")
+
+    async def finish_sign_in(self, request: Request) -> Response:
+        pending = self._grantor.sealer.unseal(self._pending.read(request), PendingSignIn)
+        if pending is None or pending.expires_at < time.time():
+            raise Invalid("the sign-in has expired, or began in another browser", _START_AGAIN)
+        if not secrets.compare_digest(pending.state.encode(), request.query_params.get("state", "").encode()):
+            raise Invalid("the state does not match this browser's latest sign-in", _START_AGAIN)
+        target = pending.target
+        try:
+            person = await self._get_provider().complete_sign_in(request.query_params, pending.nonce, pending.verifier)
+            if isinstance(target, str):
+                response = await self._login.enter_as_person(person, target)
+            else:
+                response = self._send_code(target, await self._grantor.grant_to_person(person, target.consent))
+        except CortexError as error:
+            if isinstance(target, str):
+                raise
+            response = self._refuse_client(request, target, error)
+        self._pending.delete(response)
+        return response
+
+    def _get_provider(self) -> IdentityProvider:
+        if self._grantor.provider is None:
+            raise NotFound("this server has no identity provider", "sign in with an API key")
+        return self._grantor.provider
+
+    def _unseal_request(self, sealed: str) -> ClientRequest:
+        asked = self._grantor.sealer.unseal(sealed, ClientRequest)
+        if asked is None or asked.expires_at < time.time():
+            raise Invalid("the sign-in has expired", _START_AGAIN)
+        return asked
+
+    async def _send_to_provider(self, target: ClientRequest | str) -> Response:
+        state, nonce, verifier = (secrets.token_urlsafe(32) for _ in range(3))
+        response = RedirectResponse(await self._get_provider().build_sign_in_url(state, nonce, verifier), 303)
+        pending = PendingSignIn(target, state, nonce, verifier, time.time() + SIGN_IN_SECONDS)
+        self._pending.write(response, self._grantor.sealer.seal(pending))
+        return response
+
+    def _send_code(self, asked: ClientRequest, grant: Grant) -> Response:
+        code = IssuedCode(grant.id, structs.replace(asked, state=None, expires_at=time.time() + CODE_SECONDS))
+        return self._return_to_client(asked, code=self._grantor.sealer.seal(code))
+
+    def _refuse_client(self, request: Request, asked: ClientRequest, error: CortexError) -> Response:
+        log_refusal(request, error.message, asked.consent.client_name)
+        kind = "temporarily_unavailable" if isinstance(error, Unavailable) else "access_denied"
+        return self._return_to_client(asked, error=kind, error_description=to_description(str(error)))
+
+    def _return_to_client(self, asked: ClientRequest, **result: str) -> Response:
+        url = construct_redirect_uri(asked.redirect_uri, **result, state=asked.state, iss=self._grantor.url)
+        return RedirectResponse(url, 303)
+
+    def _render_consent(self, request: Request, asked: ClientRequest, fault: CortexError | None = None) -> Response:
+        host = urlsplit(asked.redirect_uri).hostname
+        return rendering.render_page(
+            "consent.html",
+            200 if fault is None else get_http_status(fault),
+            consent=asked.consent,
+            sealed=self._grantor.sealer.seal(asked),
+            host=host,
+            is_loopback=host in LOOPBACK_HOSTS,
+            asks_for_project=asked.consent.client != COMMAND_LINE_ID,
+            asks_for_key=self._grantor.provider is None,
+            fault=fault,
+            theme=read_theme(request),
+        )
