@@ -39,7 +39,16 @@ def test_public_url_is_normalized(flow_factory):
 
 
 @pytest.mark.parametrize(
-    "rule", ["dev write *", "group:dev write", "group:dev owner *", "domain:*.example read *", "group:dev read a,b"]
+    "rule",
+    [
+        "dev write *",
+        "group:dev write",
+        "group:dev owner *",
+        "domain:*.example read *",
+        "group:dev read a,b",
+        "group:dev write acme/* group:admins admin hr",
+        "group:dev write acme/* read *",
+    ],
 )
 def test_a_malformed_rule_is_refused(memory_factory, rule):
     with pytest.raises(Invalid, match="the rule"):
@@ -79,6 +88,8 @@ def test_registrations_are_limited_in_size_and_store_nothing(flow):
     [
         ({"redirect_uri": f"{REDIRECT_URI}/more"}, "not registered for client"),
         ({"redirect_uri": "https://client.example:8443/callback"}, "not registered for client"),
+        ({"redirect_uri": "https://client.example/x/../callback"}, "not spelled"),
+        ({"code_challenge_method": ""}, "code_challenge_method"),
         ({"client_id": "unknown"}, "the client is not registered"),
         ({"resource": "https://other.example/mcp"}, "invalid_target"),
         ({"resource": f"{PUBLIC_URL}.other.example/mcp"}, "invalid_target"),
@@ -188,3 +199,29 @@ def test_the_project_chosen_at_consent_is_the_default(flow):
     flow.http.post("/v1/facts", json={"content": "Clay arrives on Tuesday"}, headers=bearer(tokens)).raise_for_status()
     assert "Clay" in flow.http.get("/v1/facts?project=acme/shop", headers=bearer(tokens)).text
     assert "no access to the project 'hr'" in flow.approve(project="hr")["error_description"]
+
+
+def test_user_cannot_be_the_default_project(flow):
+    assert "enter a shared project" in flow.consent(flow.authorize(), project="User").text
+
+
+def test_a_redirects_own_query_is_kept(flow):
+    uri = f"{REDIRECT_URI}?a=&b=1"
+    flow.client_id = flow.register(redirect_uris=[uri]).json()["client_id"]
+    assert flow.consent(flow.authorize(redirect_uri=uri), decision="deny").headers["location"].startswith(f"{uri}&")
+
+
+def test_a_user_name_cannot_pass_for_a_colleagues_address(flow, provider):
+    provider.accounts["ana"] = {"preferred_username": "bo@acme.example", "groups": ["dev"]}
+    assert flow.read_access(flow.sign_in()).json()["person"].startswith("bo@acme.example-")
+    provider.account = "bo"
+    assert flow.read_access(flow.sign_in()).json()["person"] == "bo@acme.example"
+
+
+def test_the_dashboard_offers_a_lower_scope_for_more_projects(flow_factory):
+    flow = flow_factory(oidc_rules="group:dev write *, group:dev admin sandbox")
+    flow.memory.store("Clay arrives on Tuesday")
+    flow.sign_in_to_dashboard()
+    assert "Clay" not in flow.http.get("/facts").text
+    flow.http.get(flow.visit_provider(flow.http.get("/oauth/login?scope=write")))
+    assert "Clay" in flow.http.get("/facts").text

@@ -39,6 +39,21 @@ def test_a_reused_code_ends_its_grant(flow):
     assert flow.read_access(tokens).status_code == 401
 
 
+def test_a_code_needs_no_redirect_uri(flow):
+    assert flow.redeem(flow.approve()["code"], redirect_uri="").status_code == 200
+
+
+@pytest.mark.parametrize(
+    "body", [b"a=&" * 1_100, b"\xff", b"client_id=cortex-cli&grant_type=authorization_code"], ids=len
+)
+def test_a_malformed_token_request_gets_an_oauth_error(flow, body):
+    response = flow.http.post(
+        "/oauth/token", content=body, headers={"content-type": "application/x-www-form-urlencoded"}
+    )
+    assert response.json()["error"] == "invalid_request"
+    assert response.json()["error_description"].isprintable()
+
+
 def test_a_code_expires(flow, clock):
     code = flow.approve()["code"]
     clock.advance(minutes=5)
@@ -94,6 +109,7 @@ def test_a_refresh_keeps_its_client_resource_and_scope(flow):
     assert flow.refresh(tokens, resource="https://other.example").json()["error"] == "invalid_target"
     assert flow.refresh(tokens, scope="admin").json()["error"] == "invalid_scope"
     narrowed = flow.refresh(tokens, scope="read").json()
+    assert flow.refresh(tokens, scope="openid write").json()["scope"] == "read write"
     assert flow.read_access(narrowed).json()["scope"] == "read"
     assert flow.refresh(narrowed).json()["scope"] == "read write"
 
@@ -177,7 +193,7 @@ def test_clients_register_again_if_the_sign_in_key_is_lost(flow, flow_factory):
 
 def test_an_mcp_session_outlasts_its_first_token(flow, clock, monkeypatch):
     monkeypatch.setattr(authentication, "MCP_KEY_CHECK_SECONDS", 0)
-    tokens = flow.sign_in(project="acme/shop")
+    tokens = flow.refresh(flow.sign_in(project="acme/shop"), scope="read").json()
     hello = {"protocolVersion": "2025-11-25", "capabilities": {}, "clientInfo": {"name": "test", "version": "1"}}
     headers = {}
 

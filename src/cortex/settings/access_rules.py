@@ -19,9 +19,10 @@ class AccessRule(NamedTuple):
 
 
 def parse_rule(text: str) -> AccessRule:
-    """Parse a rule. Quotes keep a name with spaces together."""
+    """Parse a rule. Double quotes keep a name with spaces together."""
     words = shlex.shlex(text, posix=True)
     words.whitespace_split = True
+    words.quotes = '"'
     words.commenters = ""
     words.escape = ""  # Active Directory's group names contain a backslash
     try:
@@ -43,6 +44,8 @@ def _find_fault(kind: str, name: str, scope: str, projects: list[str]) -> str | 
         return f"has the scope {scope[:40]!r} instead of read, write or admin"
     if not projects:
         return "names no project (* allows all)"
+    if {"read", "write", "admin"} & set(projects[:-1]) or ("*" in projects and len(projects) > 1):
+        return "looks like several rules (separate rules with commas, and put a project named like a scope last)"
     if any("," in project or not 0 < len(project) <= limits.NAME_CHARS_MAX for project in projects):
         return "has an invalid project (separate projects with spaces)"
     return None

@@ -22,6 +22,7 @@ from cortex.mcp.project import Calling, ProjectResolver
 from cortex.mcp.session import ClientSession, Identify, get_client_name
 from cortex.ops.context import Caller
 from cortex.ops.node.api_key_cache import ApiKeyAccess
+from cortex.ops.permissions import Permissions
 from cortex.server.authentication import Authenticator
 from cortex.server.headers import AGENT, FOLDER, FORMER_PROJECTS, PROJECT, decode_headers, is_local
 from cortex.settings import SETTINGS, Settings
@@ -56,8 +57,8 @@ class IncomingMessage:
         self.key = key
         # The client's connection id, if it has made a handshake but its session lasts only for this request.
         self.stateless_connection: str | None = None
-        # True if the connection stays open after its access token expires. Each call on it needs a valid one.
-        self.outlives_token = False
+        # Set for an access token that later messages can replace. The connection stays open when it expires.
+        self.renewable: Permissions | None = None
         # The first message of the session that this one has joined.
         self.conversation: IncomingMessage | None = None
         self._open_session = open_session
@@ -74,7 +75,8 @@ class IncomingMessage:
 
     def join_session(self, conversation: "IncomingMessage") -> "IncomingMessage":
         """Return this message as part of a session, which from now on uses this message's access token."""
-        if self.outlives_token:
+        if self.renewable is not None:
+            conversation.session.grant = self.renewable
             conversation.headers = {**conversation.headers, "authorization": self.headers["authorization"]}
         joined = IncomingMessage(self.headers, self.key, lambda _: conversation.session)
         joined.conversation = conversation
@@ -132,9 +134,9 @@ class ApiKeyAuthenticator:
             return ClientSession(settings, self._get_app, identify, resolver, admitted.grant, connection, overload)
 
         incoming = IncomingMessage(headers, admitted.grant.key, open_session)
-        if sign_in is not None:
-            # A WebSocket or a subscription of the stateless protocol can get a new token only by reconnecting.
-            incoming.outlives_token = scope["type"] == "http" and headers.get("mcp-method") != "subscriptions/listen"
+        # A WebSocket or a subscription of the stateless protocol can get a new token only by reconnecting.
+        if sign_in is not None and scope["type"] == "http" and headers.get("mcp-method") != "subscriptions/listen":
+            incoming.renewable = admitted.grant
         return incoming
 
     def reauthenticate(self, incoming: IncomingMessage) -> None:
@@ -142,7 +144,7 @@ class ApiKeyAuthenticator:
 
     def still_valid(self, incoming: IncomingMessage) -> bool:
         """Check that a connection's API key is still valid, without counting against its rate limit."""
-        if incoming.outlives_token:
+        if incoming.renewable is not None:
             return self._authenticator.has_open_grant(incoming.headers)
         return self._authenticator.recheck(incoming.headers) is not None
 

@@ -70,13 +70,14 @@ def derive_person_id(issuer: str, subject: str) -> str:
     return hashlib.sha256(msgspec.json.encode((issuer, subject))).hexdigest()[:32]
 
 
-def save_person(tx: Tx, issuer: str, subject: str, name: str, now: str) -> str:
+def save_person(tx: Tx, issuer: str, subject: str, name: str, now: str, *, is_verified: bool = True) -> str:
     """Add or rename a person, and return the stored name. Raises Forbidden for a removed person."""
     person_id = derive_person_id(issuer, subject)
     if query_value(tx, "SELECT removed_at FROM person WHERE id = ?", (person_id,)):
         raise Forbidden(f"{name} was removed from this server", "ask its admin")
     # A name may be self-chosen or reassigned, and must not pass for that of another person.
-    if query_value(tx, "SELECT 1 FROM person WHERE lower(name) = lower(?) AND id != ?", (name, person_id)):
+    is_taken = query_value(tx, "SELECT 1 FROM person WHERE lower(name) = lower(?) AND id != ?", (name, person_id))
+    if is_taken or ("@" in name and not is_verified):
         name = f"{name}-{person_id[:8]}"
     tx.execute(
         "INSERT INTO person (id, issuer, subject, name, created_at) VALUES (?, ?, ?, ?, ?)"
@@ -137,7 +138,10 @@ def save_token(tx: Tx, grant_id: str, hashed: bytes, scope: Scope, expires_at: s
         " (SELECT hash FROM access_token WHERE grant_id = ? ORDER BY expires_at DESC LIMIT -1 OFFSET ?)",
         (grant_id, TOKENS_PER_GRANT_MAX - 1),
     )
-    tx.execute("INSERT OR REPLACE INTO access_token VALUES (?, ?, ?, ?)", (hashed, grant_id, scope, expires_at))
+    tx.execute(
+        "INSERT INTO access_token VALUES (?, ?, ?, ?) ON CONFLICT DO UPDATE SET expires_at = excluded.expires_at",
+        (hashed, grant_id, scope, expires_at),
+    )
 
 
 def end_grants(tx: Tx, condition: str, values: tuple[str | None, ...], reason: str, now: str) -> list[EndedGrant]:

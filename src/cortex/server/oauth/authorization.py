@@ -31,12 +31,11 @@ SEALED_REQUEST_CHARS_MAX = 3_000
 RESOURCE_PATHS = ("", "/mcp", "/sse")
 
 
-class ClientRequest(Struct, frozen=True, array_like=True):
+class ClientRequest(Struct, frozen=True, array_like=True, tag=1):
     """A valid authorization request. The browser carries it, sealed, so any worker can continue it."""
 
     consent: Consent
     redirect_uri: str
-    has_explicit_redirect: bool
     code_challenge: str
     state: str | None
     expires_at: float
@@ -92,7 +91,6 @@ class AuthorizationServer(OAuthAuthorizationServerProvider[GrantCode, GrantRefre
         request = ClientRequest(
             Consent(client.client_id, str(client.client_name), choose_scope(params.scopes or ()), project),
             str(params.redirect_uri),
-            params.redirect_uri_provided_explicitly,
             params.code_challenge,
             params.state,
             time.time() + SIGN_IN_SECONDS,
@@ -116,7 +114,7 @@ class AuthorizationServer(OAuthAuthorizationServerProvider[GrantCode, GrantRefre
             client_id=client.client_id,
             code_challenge=code.request.code_challenge,
             redirect_uri=AnyUrl(code.request.redirect_uri),
-            redirect_uri_provided_explicitly=code.request.has_explicit_redirect,
+            redirect_uri_provided_explicitly=True,
         )
 
     async def exchange_authorization_code(
@@ -133,8 +131,7 @@ class AuthorizationServer(OAuthAuthorizationServerProvider[GrantCode, GrantRefre
         grant = await self._grantor.find("family", refresh_token)
         if grant is None or grant.client != client.client_id:
             return None
-        # Some clients repeat offline_access when they refresh.
-        scopes = [*list_included_scopes(grant.scope_limit), "offline_access"]
+        scopes = list_included_scopes(grant.scope_limit)
         return GrantRefreshToken(grant_id=grant.id, token=refresh_token, client_id=client.client_id, scopes=scopes)
 
     async def exchange_refresh_token(

@@ -51,7 +51,7 @@ class OAuthClient(OAuthClientInformationFull):
     """A client as the SDK's handlers need it."""
 
     def validate_scope(self, requested_scope: str | None) -> list[str] | None:
-        """Accept any scopes. Unknown ones grant nothing, and the token response lists those that were granted."""
+        """Accept any scopes. Unknown ones are ignored, and the token response lists those that were granted."""
         return (requested_scope or "").split()
 
     def validate_redirect_uri(self, redirect_uri: AnyUrl | None) -> AnyUrl:
@@ -94,7 +94,7 @@ class ClientDirectory:
         )
 
     def register(self, client: OAuthClientInformationFull) -> None:
-        """Replace the id, secret and redirect URIs in `client`, which the SDK then sends as its response."""
+        """Replace the id, the secret and unacceptable values in `client`, which the SDK then sends as its response."""
         client.redirect_uris = [uri for uri in client.redirect_uris or () if _is_safe_redirect(str(uri))]
         if not client.redirect_uris:
             raise RegistrationError(
@@ -105,6 +105,7 @@ class ClientDirectory:
             [str(uri) for uri in client.redirect_uris],
             client.token_endpoint_auth_method or "none",
         )
+        client.grant_types = ["authorization_code", "refresh_token"]
         client.client_id = self._sealer.seal(registration)
         if len(client.client_id) > CLIENT_ID_CHARS_MAX:
             raise RegistrationError("invalid_redirect_uri", "the redirect URIs are too many or too long")
@@ -124,7 +125,7 @@ class ClientDirectory:
 
     def _check_document_url(self, url: str) -> None:
         # A normalized URL has no dot segments, and every parser finds the same host in it.
-        if not _is_safe_redirect(url) or str(AnyUrl(url)) != url or urlsplit(url).path == "/":
+        if not _is_safe_redirect(url) or not is_normalized(url) or urlsplit(url).path in {"", "/"}:
             raise Invalid("the client's id is not a valid metadata URL")
         if (host := urlsplit(url).hostname) not in self._hosts:
             raise Forbidden(f"clients from {host} are not allowed", "an admin can add it to serve.client_hosts")
@@ -154,6 +155,14 @@ def _parse_document(url: str, body: bytes) -> Registration:
     if document.token_endpoint_auth_method != "none":  # noqa: S105 (not a password)
         raise Invalid("the client's metadata document asks for an unsupported token_endpoint_auth_method")
     return Registration(_clean_name(document.client_name), list(filter(_is_safe_redirect, document.redirect_uris)))
+
+
+def is_normalized(url: str) -> bool:
+    """Check that parsing does not change a URL, so that comparing it parsed is the same as comparing it as text."""
+    try:
+        return str(AnyUrl(url)) in {url, f"{url}/"}
+    except ValueError:
+        return False
 
 
 def _is_safe_redirect(text: str) -> bool:

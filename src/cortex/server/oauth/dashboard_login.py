@@ -9,6 +9,7 @@ from starlette.responses import Response
 from cortex.base import limits
 from cortex.errors import Forbidden, Unauthenticated
 from cortex.ops.node.api_keys import hash_secret
+from cortex.ops.permissions import Scope
 from cortex.server.authentication import Authenticator
 from cortex.server.dashboard import rendering
 from cortex.server.dashboard.login import KeyLogin, SignedIn
@@ -67,10 +68,10 @@ class PersonLogin(KeyLogin):
             return None
         return SignedIn(admitted.name, self._authenticator.build_context(admitted, {}, "dashboard"))
 
-    async def enter_as_person(self, person: Identity, path: str) -> Response:
+    async def enter_as_person(self, person: Identity, path: str, scope: Scope) -> Response:
         # A redirect would continue the provider's navigation, for which the browser withholds a strict cookie.
         response = rendering.render_page("signed_in.html", next=path, theme="")
-        self._cookie.write(response, await self._grantor.start_session(person))
+        self._cookie.write(response, await self._grantor.start_session(person, scope))
         return response
 
     async def enter(self, request: Request) -> Response:

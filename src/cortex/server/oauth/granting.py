@@ -36,6 +36,8 @@ _LEASE_POLL_SECONDS = 0.05
 _PREFIX = "ctx_"
 _FAMILY_CHARS = 24
 
+_DASHBOARD_ID = ""
+
 T = TypeVar("T")
 
 
@@ -46,9 +48,6 @@ class Consent(Struct, frozen=True, array_like=True):
     client_name: str
     scope: Scope
     project: str | None = None
-
-
-DASHBOARD = Consent("", "dashboard", "admin")
 
 
 class ProviderState(Struct, frozen=True, array_like=True):
@@ -121,7 +120,7 @@ class Grantor:
                 raise Forbidden("a refresh token was reused")
             return await self._change(grant_id, issue)
 
-    async def start_session(self, person: Identity) -> str:
+    async def start_session(self, person: Identity, scope: Scope) -> str:
         """Sign a person in to the dashboard, and return the access token for the cookie."""
         token = _PREFIX + secrets.token_urlsafe(32)
 
@@ -129,13 +128,14 @@ class Grantor:
             ends_at = times.add_seconds(grant.checked_at, seconds=limits.SESSION_SECONDS)
             self._save_token(tx, grants.update_grant(tx, grant, ends_at=ends_at), token, grant.scope_limit)
 
-        await self._change((await self.grant_to_person(person, DASHBOARD)).id, issue)
+        grant = await self.grant_to_person(person, Consent(_DASHBOARD_ID, "dashboard", scope))
+        await self._change(grant.id, issue)
         return token
 
     async def extend_session(self, token: str) -> None:
         """Check the person behind a dashboard's expired token again, and extend that token."""
         expired = await self.find("token", token)
-        if expired is None or expired.client != DASHBOARD.client:
+        if expired is None or expired.client != _DASHBOARD_ID:
             return
         async with self._lease(expired.id) as grant, self._end_if_refused(grant.id):
             if grant.checked_at == expired.checked_at:
@@ -172,7 +172,9 @@ class Grantor:
         return grant
 
     def _save_person(self, tx: Tx, person: Identity, access: GrantAccess) -> GrantAccess:
-        name = grants.save_person(tx, self._issuer, person.subject, person.name, self._context.now())
+        name = grants.save_person(
+            tx, self._issuer, person.subject, person.name, self._context.now(), is_verified=person.email is not None
+        )
         return access._replace(name=name)
 
     def _issue(self, tx: Tx, grant: Grant, refresh_token: str, scope: Scope) -> OAuthToken:
@@ -187,7 +189,7 @@ class Grantor:
         )
         allowed = cast("Scope", query_value(tx, "SELECT scope FROM api_key WHERE id = ?", (grant.id,)))
         scope = limit_scope(scope, allowed)
-        access_token = _PREFIX + self.sealer.derive_secret("access", refresh_token)
+        access_token = _PREFIX + self.sealer.derive_secret(f"{scope} access", refresh_token)
         remaining = times.parse(self._save_token(tx, grant, access_token, scope)) - times.parse(self._context.now())
         return OAuthToken(
             access_token=access_token,

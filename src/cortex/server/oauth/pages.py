@@ -2,25 +2,26 @@
 
 import secrets
 import time
-from urllib.parse import urlsplit
+from urllib.parse import urlencode, urlsplit
 
-from mcp.server.auth.provider import construct_redirect_uri
 from msgspec import Struct, structs
 from starlette.requests import Request
 from starlette.responses import RedirectResponse, Response
 
 from cortex.errors import CortexError, Forbidden, Invalid, NotFound, Unavailable
 from cortex.ops.node_state.grants import Grant, logger
+from cortex.ops.permissions import Scope
 from cortex.server.dashboard import rendering
 from cortex.server.dashboard.login import sanitize_redirect
 from cortex.server.dashboard.request import read_form, read_theme
+from cortex.server.oauth.access import choose_scope
 from cortex.server.oauth.authorization import SIGN_IN_SECONDS, ClientRequest, IssuedCode, to_description
 from cortex.server.oauth.clients import COMMAND_LINE_ID
 from cortex.server.oauth.dashboard_login import HostCookie, PersonLogin
 from cortex.server.oauth.granting import CODE_SECONDS, Grantor
 from cortex.server.oauth.provider import IdentityProvider
 from cortex.server.problems import get_http_status
-from cortex.settings.project_detection import check_name
+from cortex.settings.project_detection import USER, check_name
 from cortex.settings.value_types import LOOPBACK_HOSTS
 
 NEXT_PATH_CHARS_MAX = 2_000
@@ -28,10 +29,17 @@ NEXT_PATH_CHARS_MAX = 2_000
 _START_AGAIN = "start the sign-in again from your application"
 
 
-class PendingSignIn(Struct, frozen=True, array_like=True):
-    """A sign-in at the provider, sealed in a cookie. `target` is a consented request, or a path of the dashboard."""
+class DashboardRequest(Struct, frozen=True, array_like=True, tag=2):
+    """A sign-in to the dashboard, and the page to show afterwards."""
 
-    target: ClientRequest | str
+    path: str
+    scope: Scope
+
+
+class PendingSignIn(Struct, frozen=True, array_like=True):
+    """A sign-in at the provider, sealed in a cookie. A client's request has had consent."""
+
+    target: ClientRequest | DashboardRequest
     state: str
     nonce: str
     verifier: str
@@ -43,10 +51,28 @@ def log_refusal(request: Request, reason: str, client_name: str | None = None) -
     logger.warning("sign-in refused", extra={"reason": reason[:500], "client": client_name, "address": address})
 
 
+def render_refusal(request: Request, error: CortexError, client_url: str | None = None) -> Response:
+    log_refusal(request, error.message)
+    return rendering.render_page(
+        "sign_in_refused.html",
+        get_http_status(error),
+        error=error,
+        client_url=client_url,
+        host=urlsplit(client_url or "").hostname,
+        theme=read_theme(request),
+    )
+
+
+def append_query(url: str, **parameters: str) -> str:
+    """Add parameters to a URL. The SDK's function would drop the empty ones that it already has."""
+    return f"{url}{'&' if '?' in url else '?'}{urlencode(parameters)}"
+
+
 class SignInPages:
     """The handlers of `/oauth/consent`, `/oauth/login` and `/oauth/callback`."""
 
-    def __init__(self, grantor: Grantor, login: PersonLogin) -> None:
+    def __init__(self, grantor: Grantor, login: PersonLogin, provider_scopes: str | None) -> None:
+        self._provider_scopes = provider_scopes
         self._grantor = grantor
         self._login = login
         # The provider is another site, so a strict cookie would not come back.
@@ -63,6 +89,8 @@ class SignInPages:
             return self._refuse_client(request, asked, Forbidden("the person denied access"))
         try:
             project = form.get("project", asked.consent.project or "").strip()
+            if project.lower() == USER:
+                raise Invalid("this server does not hold your personal `user` memory", "enter a shared project")
             consent = structs.replace(asked.consent, project=check_name(project) if project else None)
             asked = structs.replace(asked, consent=consent)
             if self._grantor.provider is not None:
@@ -77,7 +105,8 @@ class SignInPages:
 
     async def start_dashboard_sign_in(self, request: Request) -> Response:
         path = sanitize_redirect(request.query_params.get("next", ""))
-        return await self._send_to_provider(path if len(path) <= NEXT_PATH_CHARS_MAX else "/")
+        scope = choose_scope([request.query_params.get("scope", "admin")])
+        return await self._send_to_provider(DashboardRequest(path if len(path) <= NEXT_PATH_CHARS_MAX else "/", scope))
 
     async def finish_sign_in(self, request: Request) -> Response:
         pending = self._grantor.sealer.unseal(self._pending.read(request), PendingSignIn)
@@ -88,14 +117,15 @@ class SignInPages:
         target = pending.target
         try:
             person = await self._get_provider().complete_sign_in(request.query_params, pending.nonce, pending.verifier)
-            if isinstance(target, str):
-                response = await self._login.enter_as_person(person, target)
+            if isinstance(target, DashboardRequest):
+                response = await self._login.enter_as_person(person, target.path, target.scope)
             else:
                 response = self._send_code(target, await self._grantor.grant_to_person(person, target.consent))
         except CortexError as error:
-            if isinstance(target, str):
-                raise
-            response = self._refuse_client(request, target, error)
+            if isinstance(target, DashboardRequest):
+                response = render_refusal(request, error)
+            else:
+                response = self._refuse_client(request, target, error)
         self._pending.delete(response)
         return response
 
@@ -110,7 +140,7 @@ class SignInPages:
             raise Invalid("the sign-in has expired", _START_AGAIN)
         return asked
 
-    async def _send_to_provider(self, target: ClientRequest | str) -> Response:
+    async def _send_to_provider(self, target: ClientRequest | DashboardRequest) -> Response:
         state, nonce, verifier = (secrets.token_urlsafe(32) for _ in range(3))
         response = RedirectResponse(await self._get_provider().build_sign_in_url(state, nonce, verifier), 303)
         pending = PendingSignIn(target, state, nonce, verifier, time.time() + SIGN_IN_SECONDS)
@@ -127,8 +157,9 @@ class SignInPages:
         return self._return_to_client(asked, error=kind, error_description=to_description(str(error)))
 
     def _return_to_client(self, asked: ClientRequest, **result: str) -> Response:
-        url = construct_redirect_uri(asked.redirect_uri, **result, state=asked.state, iss=self._grantor.url)
-        return RedirectResponse(url, 303)
+        if asked.state is not None:
+            result["state"] = asked.state
+        return RedirectResponse(append_query(asked.redirect_uri, **result, iss=self._grantor.url), 303)
 
     def _render_consent(self, request: Request, asked: ClientRequest, fault: CortexError | None = None) -> Response:
         host = urlsplit(asked.redirect_uri).hostname
@@ -138,6 +169,8 @@ class SignInPages:
             consent=asked.consent,
             sealed=self._grantor.sealer.seal(asked),
             host=host,
+            redirect_uri=asked.redirect_uri,
+            provider_scopes=self._provider_scopes,
             is_loopback=host in LOOPBACK_HOSTS,
             asks_for_project=asked.consent.client != COMMAND_LINE_ID,
             asks_for_key=self._grantor.provider is None,

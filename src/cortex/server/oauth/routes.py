@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable
 from functools import partial
-from urllib.parse import parse_qsl, urlsplit
+from urllib.parse import parse_qsl, urlencode, urlsplit
 
 import msgspec
 from mcp.server.auth.handlers.authorize import AuthorizationHandler
@@ -10,9 +10,8 @@ from mcp.server.auth.handlers.register import RegistrationHandler
 from mcp.server.auth.handlers.revoke import RevocationHandler
 from mcp.server.auth.handlers.token import TokenHandler
 from mcp.server.auth.middleware.client_auth import ClientAuthenticator
-from mcp.server.auth.provider import construct_redirect_uri
 from mcp.server.auth.settings import ClientRegistrationOptions
-from starlette.datastructures import MutableHeaders, QueryParams
+from starlette.datastructures import MutableHeaders
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import JSONResponse, RedirectResponse, Response
 from starlette.routing import Route, Router
@@ -24,17 +23,24 @@ from cortex.errors import CortexError, Invalid
 from cortex.ops.permissions import SCOPES
 from cortex.server.authentication import Authenticator
 from cortex.server.body_budget import replay_first
-from cortex.server.dashboard import rendering
-from cortex.server.dashboard.request import FORM_BYTES_MAX, read_theme
-from cortex.server.oauth.authorization import RESOURCE_PATHS, AuthorizationServer, is_own_resource, to_description
-from cortex.server.oauth.clients import ClientDirectory
+from cortex.server.dashboard.request import FORM_BYTES_MAX
+from cortex.server.oauth.authorization import (
+    RESOURCE_PATHS,
+    AuthorizationServer,
+    IssuedCode,
+    is_own_resource,
+    to_description,
+)
+from cortex.server.oauth.clients import ClientDirectory, is_normalized
 from cortex.server.oauth.dashboard_login import PersonLogin
 from cortex.server.oauth.granting import Grantor
-from cortex.server.oauth.pages import SignInPages, log_refusal
+from cortex.server.oauth.pages import SignInPages, append_query, log_refusal, render_refusal
 from cortex.server.problems import get_http_status
 from cortex.server.request_info import CLIENT_LEFT
 
 Handler = Callable[[Request], Awaitable[Response]]
+
+PARAMETERS_MAX = 100
 
 _RESOURCE_METADATA = "/.well-known/oauth-protected-resource"
 _FORM = "application/x-www-form-urlencoded"
@@ -58,10 +64,11 @@ class OAuthSite:
     def __init__(self, app: App, authenticator: Authenticator) -> None:
         grantor = Grantor(app.context)
         self._url = grantor.url
+        self._sealer = grantor.sealer
         self._client_hosts = app.context.settings.serve_client_hosts
         self._server = AuthorizationServer(grantor, ClientDirectory(grantor.sealer, self._client_hosts))
         self.login = PersonLogin(authenticator, grantor)
-        pages = SignInPages(grantor, self.login)
+        pages = SignInPages(grantor, self.login, app.context.settings.oidc_scopes)
         clients = ClientAuthenticator(self._server)
         registration = RegistrationHandler(self._server, ClientRegistrationOptions(enabled=True))
         self.router = Router(
@@ -133,10 +140,14 @@ class OAuthSite:
         return JSONResponse(metadata)
 
     async def _authorize(self, request: Request) -> Response:
-        _refuse_repeats(request.query_params)
-        if await self._server.get_client(request.query_params.get("client_id", "")) is None:
+        # RFC 7636 makes `plain` the default method, which is refused. The SDK would assume S256.
+        query = {"code_challenge_method": "plain"} | _read_parameters(request.scope["query_string"])
+        if await self._server.get_client(query.get("client_id", "")) is None:
             raise Invalid("the client is not registered", "remove this server from your application, and add it again")
-        response = await AuthorizationHandler(self._server).handle(request)
+        if "redirect_uri" in query and not is_normalized(query["redirect_uri"]):
+            raise Invalid("redirect_uri is not spelled as in the client's registration")
+        cleaned = Request({**request.scope, "method": "GET", "query_string": urlencode(query).encode()})
+        response = await AuthorizationHandler(self._server).handle(cleaned)
         location = response.headers.get("location")
         if location is None:
             raise Invalid(_read_fault(response), "the application sent an invalid request")
@@ -145,22 +156,37 @@ class OAuthSite:
         # Anyone can register a redirect URI, so following it unasked would make this server an open redirector.
         result = dict(parse_qsl(urlsplit(location).query))
         fault = Invalid(f"{result['error']}: {result['error_description']}", "the application sent an invalid request")
-        return _render_refusal(request, fault, construct_redirect_uri(location, iss=self._url))
+        return render_refusal(request, fault, append_query(location, iss=self._url))
 
     async def _check_form(self, handle: Handler, request: Request) -> Response:
-        """Make the checks that the SDK's handlers leave out."""
+        """Make the checks that the SDK's handlers leave out, and drop the harmless values that they would refuse."""
         if request.headers.get("content-type", "").partition(";")[0].strip().lower() != _FORM:
             raise Invalid(f"the request's Content-Type is not {_FORM}")
-        form = QueryParams(await request.body())
-        _refuse_repeats(form)
-        if form.get("resource") and not is_own_resource(self._url, form["resource"]):
+        form = _read_parameters(await request.body())
+        if not is_own_resource(self._url, form.get("resource", self._url)):
             return _build_error("invalid_target", f"the resource is not {self._url}/mcp", 400)
-        return await handle(request)
+        form.pop("token_type_hint", None)
+        form["scope"] = " ".join(scope for scope in form.get("scope", "").split() if scope in SCOPES)
+        if code := self._sealer.unseal(form.get("code", ""), IssuedCode):
+            form.setdefault("redirect_uri", code.request.redirect_uri)  # optional since OAuth 2.1
+        return await handle(_replace_body(request, urlencode(form).encode()))
 
 
-def _refuse_repeats(parameters: QueryParams) -> None:
-    if len(set(parameters.multi_items())) != len(parameters):
-        raise Invalid("a parameter has two values")
+def _read_parameters(encoded: bytes) -> dict[str, str]:
+    """Decode a query or form. As RFC 6749 requires, an empty parameter counts as omitted and none has two values."""
+    try:
+        pairs = parse_qsl(encoded.decode(), max_num_fields=PARAMETERS_MAX)
+    except ValueError:
+        raise Invalid(f"the request is not UTF-8, or has more than {PARAMETERS_MAX} parameters") from None
+    parameters: dict[str, str] = {}
+    for name, value in pairs:
+        if parameters.setdefault(name, value) != value:
+            raise Invalid(f"the parameter {name[:30]!r} has two values")
+    return parameters
+
+
+def _replace_body(request: Request, body: bytes) -> Request:
+    return Request(request.scope, replay_first({"type": "http.request", "body": body}, request.receive))
 
 
 def _route_endpoint(path: str, handle: Handler) -> Route:
@@ -169,8 +195,7 @@ def _route_endpoint(path: str, handle: Handler) -> Route:
     async def serve(request: Request) -> Response:
         try:
             body = await read_body(request.stream(), FORM_BYTES_MAX, "the request")
-            receive = replay_first({"type": "http.request", "body": body}, request.receive)
-            response = await handle(Request(request.scope, receive))
+            response = await handle(_replace_body(request, body))
         except ClientDisconnect:
             return Response(status_code=CLIENT_LEFT)
         except CortexError as error:
@@ -179,6 +204,7 @@ def _route_endpoint(path: str, handle: Handler) -> Route:
             response = _build_error(kind, error.message, status)
         if response.status_code >= 400:
             log_refusal(request, _read_fault(response))
+            response = _standardize_error(response)
         response.headers.update(_HEADERS)
         return response
 
@@ -187,6 +213,15 @@ def _route_endpoint(path: str, handle: Handler) -> Route:
 
 def _build_error(kind: str, description: str, status: int) -> Response:
     return JSONResponse({"error": kind, "error_description": to_description(description)}, status)
+
+
+def _standardize_error(response: Response) -> Response:
+    """Correct the SDK's errors, which may have forbidden characters, or the wrong code for an unknown client."""
+    kind = "invalid_client" if response.status_code == 401 else msgspec.json.decode(response.body)["error"]
+    corrected = _build_error(kind, _read_fault(response), response.status_code)
+    if challenge := response.headers.get("www-authenticate"):
+        corrected.headers["www-authenticate"] = challenge
+    return corrected
 
 
 def _read_fault(response: Response) -> str:
@@ -198,20 +233,8 @@ def _route_page(method: str, path: str, handle: Handler) -> Route:
         try:
             response = await handle(request)
         except CortexError as error:
-            response = _render_refusal(request, error)
+            response = render_refusal(request, error)
         response.headers.update(_HEADERS)
         return response
 
     return Route(path, serve, methods=[method])
-
-
-def _render_refusal(request: Request, error: CortexError, client_url: str | None = None) -> Response:
-    log_refusal(request, error.message)
-    return rendering.render_page(
-        "sign_in_refused.html",
-        get_http_status(error),
-        error=error,
-        client_url=client_url,
-        host=urlsplit(client_url or "").hostname,
-        theme=read_theme(request),
-    )

@@ -35,10 +35,11 @@ class Sealer:
     def unseal(self, sealed: str, kind: type[S]) -> S | None:
         """Return the value, or None if this server did not seal it as a `kind`."""
         try:
-            encoded = self._cipher.decrypt(base64.urlsafe_b64decode(f"{sealed}=="), kind.__name__.encode())
+            encrypted = base64.urlsafe_b64decode(f"{sealed}==")
+            encoded = self._cipher.decrypt(encrypted, kind.__name__.encode())
         except (ValueError, CryptoError):
             return None
-        return msgspec.msgpack.decode(encoded, type=kind)
+        return msgspec.msgpack.decode(encoded, type=kind) if _encode(encrypted) == sealed else None
 
     def derive_secret(self, purpose: str, source: str) -> str:
         """Return 43 characters that only this server can compute from `source`."""
