@@ -44,10 +44,12 @@ GOOGLE_ISSUER = "https://accounts.google.com"
 
 # Only public-key signatures, whatever the provider advertises.
 _ALGORITHMS = ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA", "Ed25519")
+_INVALID_JWT = "the identity provider's ID token is invalid"
 _CLIENT_HINT = "check oidc.client_id, oidc.client_secret and the client's settings at the provider"
 # The errors that are not about the person, with their hints. Providers use many different codes for a refusal.
 _FAULT_HINTS = {
     "invalid_client": _CLIENT_HINT,
+    "invalid_request": _CLIENT_HINT,
     "unauthorized_client": _CLIENT_HINT,
     "unsupported_grant_type": _CLIENT_HINT,
     "unsupported_response_type": _CLIENT_HINT,
@@ -84,6 +86,7 @@ class _Metadata(Struct, frozen=True):
 
 class _Tokens(Struct, frozen=True):
     access_token: str = ""
+    token_type: str = ""
     id_token: str | None = None
     refresh_token: str | None = None
     error: str | None = None
@@ -209,8 +212,8 @@ class IdentityProvider:
         tokens = _decode(response, _Tokens, "token", HTTPStatus.BAD_REQUEST, HTTPStatus.FORBIDDEN)
         if tokens.error:
             raise _translate_error(tokens.error)
-        if not tokens.access_token:
-            raise Unavailable(f"the identity provider sent no access token (HTTP {response.status_code})")
+        if not tokens.access_token or tokens.token_type.lower() != "bearer":
+            raise Unavailable(f"the identity provider sent no bearer token (HTTP {response.status_code})")
         return tokens
 
     async def _verify_id_token(
@@ -224,20 +227,26 @@ class IdentityProvider:
             raise Unavailable("the identity provider publishes no usable signing keys") from None
         registry = JWSRegistry(algorithms=_ALGORITHMS, strict_check_header=False)
         expected.update(client_id=self._client_id, access_token=tokens.access_token)
+        # A wrong clock or signing key affects everyone, so it must not end the grants that refresh meanwhile.
+        outage = Unavailable if kind is RefreshIDToken else Forbidden
         try:
             token = jwt.decode(tokens.id_token or "", keys, registry=registry)
+            # Zitadel always lists further audiences. They are trusted only if `azp` names this client.
             kind(token.claims, token.header, params=expected).validate(leeway=CLOCK_SKEW_SECONDS)
         except ClaimError as error:
-            raise _refuse_id_token(f"{error.error} {error.claim}") from None
+            fault = f"{_INVALID_JWT}: {error.error} {error.claim}"
+            if error.claim in {"exp", "iat", "nbf"}:
+                raise outage(fault, "check the clocks of the server and the provider") from None
+            raise Forbidden(fault) from None
         except JoseError as error:
-            raise _refuse_id_token(error.error) from None
+            raise outage(f"{_INVALID_JWT}: {error.error}") from None
         except (TypeError, ValueError):
-            raise _refuse_id_token("decode_error") from None
+            raise outage(f"{_INVALID_JWT}: decode_error") from None
         if token.claims["iss"] != self._issuer:
-            raise _refuse_id_token("invalid_claim iss")
+            raise Forbidden(f"{_INVALID_JWT}: invalid_claim iss")
         subject = token.claims["sub"]
         if not (isinstance(subject, str) and subject.isprintable() and 0 < len(subject) <= SUBJECT_CHARS_MAX):
-            raise _refuse_id_token("invalid_claim sub")
+            raise Forbidden(f"{_INVALID_JWT}: invalid_claim sub")
         return token.claims
 
     async def _fetch_identity(
@@ -305,10 +314,6 @@ def _translate_error(code: str) -> CortexError:
     if code in _FAULT_HINTS:
         return Unavailable(f"the identity provider rejected the server's request: {code}", _FAULT_HINTS[code])
     return Forbidden(f"the identity provider refused the sign-in: {code}")
-
-
-def _refuse_id_token(fault: str) -> Forbidden:
-    return Forbidden(f"the identity provider's ID token is invalid: {fault}")
 
 
 def _read_verified_email(claims: Claims) -> str | None:

@@ -1,0 +1,1 @@
+echo "an-example-secret" >client-secret.txt
