@@ -203,7 +203,8 @@ async def start_mirror(app: App, stack: AsyncExitStack) -> None:
 async def prepare_api_keys(app: App, note: Callable[[str], None]) -> None:
     """Reserve disk space for revoking API keys, or explain how to create the first key."""
     settings = app.context.settings
-    if settings.oidc_issuer or await app.context.database.read(api_keys.has_valid_key):
+    has_key = await app.context.database.read(api_keys.has_valid_key)
+    if has_key or settings.oidc_issuer:
         disk_reserve.fill_reserve(settings.db)
     elif settings.log_format == "text":  # a JSON log is read by programs, so it gets no advice
         note(NO_KEY_NOTE)

@@ -22,7 +22,7 @@ TOKENS_PER_GRANT_MAX = 16
 logger = logging.getLogger("cortex.sign_in")
 
 
-class Grant(Struct, frozen=True, kw_only=True):
+class OAuthGrant(Struct, frozen=True, kw_only=True):
     """A row of `oauth_grant`."""
 
     id: str
@@ -62,7 +62,7 @@ class EndedGrant(NamedTuple):
     reason: str
 
 
-_FIELDS = Grant.__struct_fields__
+_FIELDS = OAuthGrant.__struct_fields__
 _OPEN_GRANTS = "oauth_grant AS g JOIN api_key AS k USING (id) WHERE k.revoked_at IS NULL"
 
 
@@ -87,7 +87,7 @@ def save_person(tx: Tx, issuer: str, subject: str, name: str, now: str, *, is_ve
     return name
 
 
-def insert_grant(tx: Tx, grant: Grant, access: GrantAccess) -> None:
+def insert_grant(tx: Tx, grant: OAuthGrant, access: GrantAccess) -> None:
     key = ApiKeyRecord(
         id=grant.id,
         name=access.name,
@@ -105,21 +105,21 @@ def insert_grant(tx: Tx, grant: Grant, access: GrantAccess) -> None:
     tx.execute(f"INSERT INTO oauth_grant ({', '.join(_FIELDS)}) VALUES ({placeholders})", structs.astuple(grant))
 
 
-def update_grant(tx: Tx, grant: Grant, **changes: str | bytes | None) -> Grant:
+def update_grant(tx: Tx, grant: OAuthGrant, **changes: str | bytes | None) -> OAuthGrant:
     changed = structs.replace(grant, **changes)
     assignments = ", ".join(f"{name} = ?" for name in changes)
     tx.execute(f"UPDATE oauth_grant SET {assignments} WHERE id = ?", (*changes.values(), grant.id))
     return changed
 
 
-def update_access(tx: Tx, grant: Grant, access: GrantAccess) -> None:
+def update_access(tx: Tx, grant: OAuthGrant, access: GrantAccess) -> None:
     tx.execute(
         "UPDATE api_key SET name = ?, scope = ?, projects = ? WHERE id = ?",
         (access.name, access.scope, access.encode_projects(), grant.id),
     )
 
 
-def find_grant(tx: Tx, by: Literal["id", "family", "token"], value: str | bytes, now: str) -> Grant | None:
+def find_grant(tx: Tx, by: Literal["id", "family", "token"], value: str | bytes, now: str) -> OAuthGrant | None:
     """Find an open grant by its id, its family's hash, or the hash of an access token, even if expired."""
     condition = {
         "id": "g.id = ?",
@@ -128,7 +128,7 @@ def find_grant(tx: Tx, by: Literal["id", "family", "token"], value: str | bytes,
     }[by]
     query = f"SELECT {', '.join(_FIELDS)} FROM {_OPEN_GRANTS} AND {condition} AND g.ends_at > ?"
     row: Any = tx.execute(query, (value, now)).fetchone()
-    return None if row is None else Grant(**dict(zip(_FIELDS, row, strict=True)))
+    return None if row is None else OAuthGrant(**dict(zip(_FIELDS, row, strict=True)))
 
 
 def save_token(tx: Tx, grant_id: str, hashed: bytes, scope: Scope, expires_at: str) -> None:
@@ -156,7 +156,7 @@ def end_grants(tx: Tx, condition: str, values: tuple[str | None, ...], reason: s
     return ended
 
 
-def prune_grants(tx: Tx, newest: Grant) -> list[EndedGrant]:
+def prune_grants(tx: Tx, newest: OAuthGrant) -> list[EndedGrant]:
     """End all lapsed grants, and those that the holder of `newest` has beyond the limit."""
     now = newest.checked_at
     surplus = (

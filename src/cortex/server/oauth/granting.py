@@ -16,7 +16,7 @@ from cortex.errors import Forbidden, Unavailable
 from cortex.ops.context import Context
 from cortex.ops.node.api_keys import VALID, hash_secret
 from cortex.ops.node_state import grants
-from cortex.ops.node_state.grants import EndedGrant, Grant, GrantAccess
+from cortex.ops.node_state.grants import EndedGrant, GrantAccess, OAuthGrant
 from cortex.ops.permissions import Permissions, Scope
 from cortex.server.oauth.access import decide_access, limit_scope, list_included_scopes
 from cortex.server.oauth.provider import PROVIDER_SECONDS, Identity, IdentityProvider
@@ -68,7 +68,7 @@ class Grantor:
         self._issuer = settings.oidc_issuer or ""
         self._rules = [parse_rule(rule) for rule in settings.oidc_rules]
 
-    async def grant_to_person(self, person: Identity, consent: Consent) -> Grant:
+    async def grant_to_person(self, person: Identity, consent: Consent) -> OAuthGrant:
         access = decide_access(self._rules, person, consent.scope, consent.project)
         if person.state is None:
             grants.logger.warning("the provider sent no refresh token, so this sign-in cannot be refreshed")
@@ -79,14 +79,14 @@ class Grantor:
         )
         return await self._insert(grant, lambda tx: self._save_person(tx, person, access))
 
-    async def grant_to_key(self, key: Permissions, consent: Consent) -> Grant:
+    async def grant_to_key(self, key: Permissions, consent: Consent) -> OAuthGrant:
         if consent.project is not None:
             key.check_project(consent.project)
         projects = None if key.reach.patterns is None else list(key.reach.patterns)
         access = GrantAccess(str(key.key_name), limit_scope(key.scope, consent.scope), projects)
         return await self._insert(structs.replace(self._draft_grant(consent), parent_key=key.key), lambda tx: access)
 
-    async def find(self, by: Literal["family", "token"], token: str) -> Grant | None:
+    async def find(self, by: Literal["family", "token"], token: str) -> OAuthGrant | None:
         """Find the grant of a refresh token's family or of an access token. The token itself may be outdated."""
         hashed = hash_secret(token[:_FAMILY_CHARS] if by == "family" else token)
         grant = await self._context.database.read(lambda tx: grants.find_grant(tx, by, hashed, self._context.now()))
@@ -95,7 +95,7 @@ class Grantor:
     async def redeem(self, grant_id: str) -> OAuthToken:
         """Issue a grant's first tokens."""
 
-        def issue_once(tx: Tx, grant: Grant) -> OAuthToken:
+        def issue_once(tx: Tx, grant: OAuthGrant) -> OAuthToken:
             if grant.refresh_hash is not None:
                 raise Forbidden("the authorization code was used twice")
             return self._issue(tx, grant, _PREFIX + secrets.token_urlsafe(32), grant.scope_limit)
@@ -109,7 +109,7 @@ class Grantor:
         # The successor is derived, so that a repeated request gets the same tokens although only hashes are stored.
         successor = token[:_FAMILY_CHARS] + (_PREFIX + self.sealer.derive_secret("refresh", token))[_FAMILY_CHARS:]
 
-        def issue(tx: Tx, grant: Grant) -> OAuthToken:
+        def issue(tx: Tx, grant: OAuthGrant) -> OAuthToken:
             return self._issue(tx, grants.update_grant(tx, grant, previous_hash=hashed), successor, scope)
 
         async with self._lease(grant_id) as grant, self._end_if_refused(grant_id):
@@ -124,7 +124,7 @@ class Grantor:
         """Sign a person in to the dashboard, and return the access token for the cookie."""
         token = _PREFIX + secrets.token_urlsafe(32)
 
-        def issue(tx: Tx, grant: Grant) -> None:
+        def issue(tx: Tx, grant: OAuthGrant) -> None:
             ends_at = times.add_seconds(grant.checked_at, seconds=limits.SESSION_SECONDS)
             self._save_token(tx, grants.update_grant(tx, grant, ends_at=ends_at), token, grant.scope_limit)
 
@@ -146,9 +146,9 @@ class Grantor:
         ended = await self._context.database.write(lambda tx: grants.end_grants(tx, "id = ?", (grant_id,), reason, now))
         grants.log_ended(ended)
 
-    def _draft_grant(self, consent: Consent) -> Grant:
+    def _draft_grant(self, consent: Consent) -> OAuthGrant:
         now = self._context.now()
-        return Grant(
+        return OAuthGrant(
             id=self._context.new_id(),
             client=consent.client,
             client_name=consent.client_name,
@@ -159,7 +159,7 @@ class Grantor:
             checked_at=now,
         )
 
-    async def _insert(self, grant: Grant, admit: Callable[[Tx], GrantAccess]) -> Grant:
+    async def _insert(self, grant: OAuthGrant, admit: Callable[[Tx], GrantAccess]) -> OAuthGrant:
         def insert(tx: Tx) -> tuple[GrantAccess, list[EndedGrant]]:
             access = admit(tx)
             grants.insert_grant(tx, grant, access)
@@ -177,7 +177,7 @@ class Grantor:
         )
         return access._replace(name=name)
 
-    def _issue(self, tx: Tx, grant: Grant, refresh_token: str, scope: Scope) -> OAuthToken:
+    def _issue(self, tx: Tx, grant: OAuthGrant, refresh_token: str, scope: Scope) -> OAuthToken:
         can_refresh = grant.parent_key is not None or grant.provider_state is not None
         lifetime = GRANT_IDLE_SECONDS if can_refresh else self._context.settings.serve_token_seconds
         grant = grants.update_grant(
@@ -198,18 +198,18 @@ class Grantor:
             refresh_token=refresh_token if can_refresh else None,
         )
 
-    def _save_token(self, tx: Tx, grant: Grant, token: str, scope: Scope) -> str:
+    def _save_token(self, tx: Tx, grant: OAuthGrant, token: str, scope: Scope) -> str:
         """Store an access token and return its expiry, which counts from the last check of the person."""
         due_at = times.add_seconds(grant.checked_at, seconds=self._context.settings.serve_token_seconds)
         expires_at = min(due_at, grant.ends_at)
         grants.save_token(tx, grant.id, hash_secret(token), scope, expires_at)
         return expires_at
 
-    async def _recheck(self, grant: Grant, issue: Callable[[Tx, Grant], T]) -> T:
+    async def _recheck(self, grant: OAuthGrant, issue: Callable[[Tx, OAuthGrant], T]) -> T:
         """Check the grant's person or API key. Then apply today's rules and `issue` in one transaction."""
         person = None if grant.person_id is None else await self._ask_provider(grant)
 
-        def apply(tx: Tx, grant: Grant) -> T:
+        def apply(tx: Tx, grant: OAuthGrant) -> T:
             now = self._context.now()
             if person is not None:
                 access = decide_access(self._rules, person, grant.scope_limit, grant.project)
@@ -221,7 +221,7 @@ class Grantor:
 
         return await self._change(grant.id, apply)
 
-    async def _ask_provider(self, grant: Grant) -> Identity:
+    async def _ask_provider(self, grant: OAuthGrant) -> Identity:
         if grant.provider_state is None:
             raise Forbidden("the provider sent no refresh token")
         saved = self.sealer.unseal(grant.provider_state.decode(), ProviderState)
@@ -237,7 +237,7 @@ class Grantor:
     def _seal_state(self, state: bytes | None) -> bytes | None:
         return None if state is None else self.sealer.seal(ProviderState(state)).encode()
 
-    async def _change(self, grant_id: str, change: Callable[[Tx, Grant], T]) -> T:
+    async def _change(self, grant_id: str, change: Callable[[Tx, OAuthGrant], T]) -> T:
         """Run a write on a grant, unless it has ended in the meantime."""
 
         def run(tx: Tx) -> T:
@@ -257,10 +257,10 @@ class Grantor:
             raise
 
     @asynccontextmanager
-    async def _lease(self, grant_id: str) -> AsyncIterator[Grant]:
+    async def _lease(self, grant_id: str) -> AsyncIterator[OAuthGrant]:
         """Exclude other refreshes of a grant, in all processes. A provider may revoke a token that it gets twice."""
 
-        def try_lease(tx: Tx, grant: Grant) -> Grant | None:
+        def try_lease(tx: Tx, grant: OAuthGrant) -> OAuthGrant | None:
             now = self._context.now()
             if (grant.leased_until or "") > now:
                 return None

@@ -9,7 +9,7 @@ from starlette.requests import Request
 from starlette.responses import RedirectResponse, Response
 
 from cortex.errors import CortexError, Forbidden, Invalid, NotFound, Unavailable
-from cortex.ops.node_state.grants import Grant, logger
+from cortex.ops.node_state.grants import OAuthGrant, logger
 from cortex.ops.permissions import Scope
 from cortex.server.dashboard import rendering
 from cortex.server.dashboard.login import sanitize_redirect
@@ -147,7 +147,7 @@ class SignInPages:
         self._pending.write(response, self._grantor.sealer.seal(pending))
         return response
 
-    def _send_code(self, asked: ClientRequest, grant: Grant) -> Response:
+    def _send_code(self, asked: ClientRequest, grant: OAuthGrant) -> Response:
         code = IssuedCode(grant.id, structs.replace(asked, state=None, expires_at=time.time() + CODE_SECONDS))
         return self._return_to_client(asked, code=self._grantor.sealer.seal(code))
 
