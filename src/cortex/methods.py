@@ -89,6 +89,7 @@ from cortex.ops.node.database_file import (
 from cortex.ops.node.doctor import Diagnose, Diagnosis
 from cortex.ops.node.edge import EdgeHealth, EdgeMetrics, InvalidateCache, Invalidated, ReadEdgeHealth, ReadEdgeMetrics
 from cortex.ops.node.health import Health, ReadHealth
+from cortex.ops.node.people import AllowPerson, ListPeople, People, Person, RemovedPerson, RemovePerson
 from cortex.ops.node_state.cluster import ClusterNodes, ClusterStatus, JoinToken, MembershipChange
 from cortex.ops.operation import Request
 from cortex.ops.private.enable import EnablePrivate, PrivateFile
@@ -1386,9 +1387,30 @@ class Methods:
     async def revoke_key(self, *, id: str) -> ApiKey:
         """Revoke an API key.
 
-        Every server that uses this database refuses the key from then on.
+        Every server that uses this database refuses the key from then on. The OAuth grants that came from it end too.
         """
         return await self.call(RevokeKey(**_drop_unset(locals())))
+
+    async def people(self, person: str | None = None) -> People:
+        """List the people who signed in, and their grants.
+
+        A grant is the access of one client. To end only one, pass its id to `cortex key revoke`.
+        """
+        return await self.call(ListPeople(**_drop_unset(locals())))
+
+    async def remove_person(self, person: str) -> RemovedPerson:
+        """End all of a person's grants, and refuse their sign-ins.
+
+        Their next request is refused. Their facts and votes stay, and so do any API keys that they were given.
+        """
+        return await self.call(RemovePerson(**_drop_unset(locals())))
+
+    async def allow_person(self, person: str) -> Person:
+        """Let a removed person sign in again.
+
+        Their earlier grants stay ended, and they must still match one of the server's rules.
+        """
+        return await self.call(AllowPerson(**_drop_unset(locals())))
 
     async def embed(self, *, anew: bool | None = None) -> Embedded:
         """Embed pending facts so that semantic search finds them.
@@ -2620,6 +2642,9 @@ class SyncMethods:
     keys = make_blocking(Methods.keys)
     key_info = make_blocking(Methods.key_info)
     revoke_key = make_blocking(Methods.revoke_key)
+    people = make_blocking(Methods.people)
+    remove_person = make_blocking(Methods.remove_person)
+    allow_person = make_blocking(Methods.allow_person)
     embed = make_blocking(Methods.embed)
     pull_model = make_blocking(Methods.pull_model)
     model_status = make_blocking(Methods.model_status)

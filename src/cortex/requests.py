@@ -55,6 +55,7 @@ from cortex.ops.node.database_file import Backup, InitNode, ReadStatus, Reindex
 from cortex.ops.node.doctor import Diagnose
 from cortex.ops.node.edge import InvalidateCache, ReadEdgeHealth, ReadEdgeMetrics
 from cortex.ops.node.health import ReadHealth
+from cortex.ops.node.people import AllowPerson, ListPeople, RemovePerson
 from cortex.ops.private.enable import EnablePrivate
 from cortex.ops.review.model import DecideReview, ListReview, ProposeReview, UndoReview
 from cortex.ops.search.candidates import ReadCandidates
@@ -207,6 +208,7 @@ __all__ = [
     "AddAgentKey",
     "AddUserMessages",
     "AdmitEntries",
+    "AllowPerson",
     "AnchorRecord",
     "ApplyLearningReply",
     "AssessImpact",
@@ -299,6 +301,7 @@ __all__ = [
     "ListLocks",
     "ListMessages",
     "ListPatterns",
+    "ListPeople",
     "ListProjects",
     "ListReview",
     "ListSessions",
@@ -352,6 +355,7 @@ __all__ = [
     "RejoinCluster",
     "RelateEntities",
     "ReleaseLock",
+    "RemovePerson",
     "RenameProject",
     "RepairClock",
     "ResolveConflict",

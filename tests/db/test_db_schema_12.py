@@ -43,7 +43,7 @@ def downgrade(path: Path, schema: int) -> dict[str, str]:
     return columns
 
 
-@pytest.mark.parametrize("schema", [12, 13, 14, 15, 16])
+@pytest.mark.parametrize("schema", [12, 13, 14, 15, 16, 17])
 def test_facts_dialogues_vectors_and_votes_survive_migration(memory_factory: MemoryFactory, schema: int) -> None:
     older = memory_factory(embedder=WordEmbedder(64))
     older.store("Ann: I bought a kayak", thread="talk", seq=1)

@@ -4,7 +4,7 @@ import asyncio
 import json
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
 from functools import partial
 from types import SimpleNamespace
 from typing import Any
@@ -13,8 +13,10 @@ import httpx2
 import pytest
 from in_process_node import InProcessNode, Log
 
-from cortex.base import limits, queue_pace
+from cortex.base import limits, queue_pace, times
+from cortex.db.connect import connect
 from cortex.memory.background import bounded_call
+from cortex.ops.node_state import grants
 from cortex.ops.search import search
 from cortex.server import overload
 from memory_harness import Memory
@@ -199,6 +201,15 @@ def test_key_can_be_revoked_in_overload(busy: BusyNode, queue: str) -> None:
 
     assert response.status_code == 200
     assert busy.node.get("/v1/facts", headers=flooding).status_code == 401
+
+
+def test_person_can_be_removed_in_overload(busy: BusyNode) -> None:
+    with closing(connect(busy.database.path, busy_timeout_ms=30_000)) as tx:
+        grants.save_person(tx, "https://id.example", "1", "ana", times.now())
+
+    response = busy.send(("POST", "/v1/people/remove", {"person": "ana"}), busy.database.write, SLOW_JOBS)
+
+    assert response.status_code == 200
 
 
 def test_owner_is_not_refused(busy: BusyNode) -> None:

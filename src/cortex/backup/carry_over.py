@@ -77,6 +77,7 @@ from cortex.votes import log as logs
 from cortex.votes.events import Event, KeyChanged, TrustSet
 from cortex.votes.keys.keyring import sign
 
+_REPLACED_KEYS = "replaced.api_key WHERE id NOT IN (SELECT id FROM replaced.oauth_grant)"
 _LATER_REVISION = (
     "SELECT 1 FROM replaced.transactions AS o WHERE o.kind = 'revise' AND o.subject IN (SELECT id FROM main.fact)"
     " AND o.rev NOT IN (SELECT rev FROM main.transactions WHERE subject = o.subject AND rev IS NOT NULL)"
@@ -370,7 +371,7 @@ class CarryOver:
         ).fetchall()
         unsynced = {fact for fact, origin, idx, *_ in rows + retractions if idx >= sent.get(origin, 0)}
         keys = (
-            "SELECT count(*) FROM replaced.api_key WHERE revoked_at IS NULL AND id NOT IN (SELECT id FROM main.api_key)"
+            f"SELECT count(*) FROM {_REPLACED_KEYS} AND revoked_at IS NULL AND id NOT IN (SELECT id FROM main.api_key)"
         )
         self.dropped = Dropped(
             facts=len({fact for fact, _, _, known in rows if not known}),
@@ -609,8 +610,7 @@ def _revoke_api_keys(tx: Tx) -> Iterator[CarriedChange]:
         " WHERE o.hash = n.hash AND o.revoked_at IS NOT NULL AND n.revoked_at IS NULL RETURNING name"
     ).fetchall()
     tx.execute(
-        f"INSERT OR IGNORE INTO main.api_key ({columns})"
-        f" SELECT {columns} FROM replaced.api_key WHERE revoked_at NOT NULL"
+        f"INSERT OR IGNORE INTO main.api_key ({columns}) SELECT {columns} FROM {_REPLACED_KEYS} AND revoked_at NOT NULL"
     )
     tx.execute(
         "UPDATE main.api_key AS n SET expires_at = o.expires_at FROM replaced.api_key AS o"

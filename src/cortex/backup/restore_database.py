@@ -16,6 +16,7 @@ from cortex.backup.carry_over import CarriedChange, CarryOver, Dropped
 from cortex.backup.later_changes import LaterChanges
 from cortex.backup.salvage import Salvaged, salvage_database
 from cortex.backup.sides import Side
+from cortex.backup.sign_ins import end_sign_ins
 from cortex.backup.staged_workspaces import stage_workspaces, unpack_workspaces
 from cortex.backup.staging import LockedDatabase, Staging, open_staging
 from cortex.base import times
@@ -195,6 +196,9 @@ def stage_restore(
             )
             notes += _describe_unknown_changes(later)
             warnings = [] if options.restore_forgotten else _warn_of_doubtful_shares(settings, later)
+            sign_in_notes, sign_in_warnings = end_sign_ins(settings, later.shared)
+            notes += sign_in_notes
+            warnings += sign_in_warnings
             notes += staged_following.stage_following(staging, settings, state_files, later)
             reports, erased = _carry_over(staging, later, shared, private, options, progress)
     staged, errors = stage_workspaces(staging, settings, workspaces, restore_forgotten=options.restore_forgotten)

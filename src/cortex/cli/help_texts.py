@@ -54,8 +54,8 @@ AREAS = {
         "ledger vote vote-batch votes resolve agent admin vote-ledger witness",
     ),
     "server": Area(
-        "Connect to a team server, or run one and manage its API keys",
-        "connect disconnect serve key mcp health edge mirror",
+        "Connect to a team server, or run one and manage its access",
+        "connect disconnect serve key people mcp health edge mirror",
     ),
     "sync": Area("Sync devices, keep facts private, or run a cluster", "hub private cluster"),
     "setup": Area(
@@ -84,6 +84,7 @@ GROUPS = {
     "vote-ledger": "Verify and export the vote ledger, a tamper-evident log of all votes, and set the voting rules.",
     "witness": "Run a witness. A witness cosigns ledger checkpoints, so that a rewritten history can be detected.",
     "key": "Manage the API keys that clients use to access a Cortex server.",
+    "people": "Manage the people who sign in to a Cortex server with their company account.",
     "mcp": "Run the MCP server, through which AI tools use Cortex. `cortex install` sets this up for you.",
     "edge": "Inspect resource usage and the query cache, for example on a small device.",
     "mirror": "Copy facts and code to SurrealDB, and query that copy with SurrealQL.",

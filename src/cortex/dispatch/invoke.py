@@ -113,6 +113,8 @@ def require_operation(request: Request[Struct]) -> Operation:
 
 
 def permit(grant: Permissions, operation: Operation) -> None:
+    if not operation.allows_tokens:
+        grant.refuse_token(operation.name)
     scope = operation.scope
     if grant.is_user_view:
         if not operation.confined:
@@ -120,13 +122,13 @@ def permit(grant: Permissions, operation: Operation) -> None:
         scope = operation.user_scope or scope
     if not grant.allows(scope):
         raise Forbidden(
-            f"{operation.name} needs the scope {scope!r}, but this API key has {grant.scope!r}",
-            "ask for an API key with that scope",
+            f"{operation.name} needs the scope {scope!r}, but {grant.credential} has {grant.scope!r}",
+            grant.advise_asking("with that scope"),
         )
-    if grant.reach.limited and not operation.confined:
+    if not (operation.confined or grant.has_all_projects):
         raise Forbidden(
-            f"{operation.name} needs access to all projects, but this API key is limited to some",
-            "ask for an API key for all projects",
+            f"{operation.name} needs access to all projects, but {grant.credential} is limited to some",
+            grant.advise_asking("for all projects"),
         )
 
 

@@ -25,7 +25,7 @@ from cortex.ops.facts import (
     write,
 )
 from cortex.ops.ledger import operations as ledger
-from cortex.ops.node import api_keys, database_file, doctor, edge, health
+from cortex.ops.node import api_keys, database_file, doctor, edge, health, people
 from cortex.ops.operation import Operation
 from cortex.ops.review import deciding, listing, undoing
 from cortex.ops.search import candidates, embed, hook_facts, model, recall, search
@@ -106,6 +106,9 @@ OPERATIONS: tuple[Operation, ...] = (
     api_keys.list_keys,
     api_keys.read_key_info,
     api_keys.revoke,
+    people.list_people,
+    people.remove_person,
+    people.allow_person,
     embed.embed,
     model.pull,
     model.status,

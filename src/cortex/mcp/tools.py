@@ -13,7 +13,6 @@ from cortex.mcp.lists import ALWAYS_LOAD, format_tool_name, list_offered_presets
 from cortex.mcp.output import json_schema
 from cortex.mcp.tool_table import TOOL_MODULES
 from cortex.mcp.tool_texts import META_FILTER, TOOL_TEXTS, ToolText
-from cortex.memory.project_access import EVERYWHERE
 from cortex.ops.operation import Operation
 from cortex.ops.permissions import Permissions
 from cortex.settings import Settings
@@ -65,7 +64,7 @@ class ToolCatalog:
         self._lists: dict[object, ToolList] = {}
 
     def offer(self, settings: Settings, grant: Permissions) -> ToolList:
-        kind = (settings.mcp_tools, settings.mcp_tool_names, grant.scope, grant.reach == EVERYWHERE)
+        kind = (settings.mcp_tools, settings.mcp_tool_names, grant.scope, grant.has_all_projects, not grant.sign_in)
         if (tool_list := self._lists.get(kind)) is None:
             tool_list = self._lists[kind] = ToolList(settings, grant)
         return tool_list

@@ -64,7 +64,7 @@ def list_copies(tx: Tx, fact_ids: Iterable[str], reach: ProjectAccess, *, onward
     copies = [one for one, project in projects.items() if project is not None]
     if not all(reach.includes(str(projects[one])) for one in copies):
         raise Forbidden(
-            "cannot erase a fact that was moved from or to a project that this API key cannot access",
+            "cannot erase a fact that was moved from or to a project that you cannot access",
             "use an API key for all projects",
         )
     return copies

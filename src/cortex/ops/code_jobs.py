@@ -105,7 +105,7 @@ def describe_caller(caller: Caller) -> JobCaller:
         folder=folder,
         may_register=caller.grant.reaches_machine,
         projects=caller.grant.reach.patterns,
-        api_key=caller.grant.key,
+        api_key=caller.grant.person_id or caller.grant.key,  # a person keeps their work when they sign in again
         key_agent=caller.grant.agent,
         is_admin=caller.grant.allows("admin"),
     )

@@ -64,6 +64,12 @@ class Caller:
     # The former name of `project`, if the caller asked for it by that name.
     alias: str | None = None
 
+    def describe(self) -> str:
+        """Name the caller for the log, by the credential instead of the name that the caller chose."""
+        if self.grant.key is None:
+            return f"the database's owner ({self.actor})"
+        return str(self.grant.key_name) if self.grant.person_id else f"the API key {self.grant.key_name}"
+
     def check_id(self, name: str) -> None:
         if self.full_ids and len(ids.to_hex(name)) < 32:
             raise Invalid(f"{name!r} is a shortened id", "pass the full id, which `cortex_show` returns")
@@ -228,7 +234,8 @@ class Context:
     @property
     def reach(self) -> ProjectAccess:
         """The projects that the caller may access."""
-        return self.caller.grant.reach.hide(self.hidden_projects)
+        reach = self.caller.grant.reach
+        return reach.hide(reach.hidden + self.hidden_projects)
 
     async def call(self, request: Request[R], *, decoded: bool = False) -> R:
         """Run another operation as the same caller, with the usual permission check and private routing."""

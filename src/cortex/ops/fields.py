@@ -145,7 +145,7 @@ def project_name(ctx: Context, project: str | None) -> str:
     if not ctx.reach.includes(ctx.caller.project):
         # Do not name the project, because the name may come from a folder on the server.
         raise Forbidden(
-            "this API key has no access to the default project",
+            f"{ctx.caller.grant.credential} has no access to the default project",
             f"specify a project; {ctx.caller.grant.reached}",
         )
     return ctx.caller.project

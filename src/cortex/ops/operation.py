@@ -175,6 +175,10 @@ class Operation:
     for_user: bool = False
     # How it removes facts, if it does.
     removes: Removal | None = None
+    # False if an OAuth access token may not run it, because it yields a credential, a channel or the whole database.
+    allows_tokens: bool = True
+    # True if it revokes or restores access. It then runs despite overload or a full disk, and a local server logs it.
+    changes_access: bool = False
 
     # The remaining fields drive the request pipeline (dispatch/DESIGN.md), in the order of its steps.
     # The changes that must have arrived first: the other cluster members', or the hub's after a restore.
@@ -239,6 +243,8 @@ def operation(
     output: Output | None = None,
     user_scope: Scope | None = None,
     removes: Removal | None = None,
+    allows_tokens: bool = True,
+    changes_access: bool = False,
     waits_for: WaitsFor | None = None,
     follows_connections: bool | None = None,
     follows_renames: bool = False,
@@ -253,46 +259,19 @@ def operation(
     on_device: DeviceStep = "run",
 ) -> Callable[[Callable[[Context, Q], Awaitable[R]]], Operation]:
     """Declare an operation, whose types are the function's annotations. `Operation` documents the options."""
+    file = file or ("made" if effect == "write" else "needed")
+    scope = scope or effect
+    waits_for = waits_for or ("cluster" if order == "consensus" else "nothing")
+    following = following or ("facts" if effect == "read" and file == "needed" else "none")
+    if follows_connections is None:
+        follows_connections = confined and order != "home"
+    options = dict(locals())  # each parameter is a field of `Operation`
 
     def declare(run: Callable[[Context, Q], Awaitable[R]]) -> Operation:
         hints = typing.get_type_hints(run)
+        destructive = mcp is not None and mcp.destructive
         return Operation(
-            name=name,
-            request=hints["request"],
-            response=hints["return"],
-            run=run,
-            effect=effect,
-            order=order,
-            method=method,
-            positional=positional,
-            returns=returns,
-            cli=cli,
-            mcp=mcp,
-            destructive=mcp is not None and mcp.destructive,
-            file=file or ("made" if effect == "write" else "needed"),
-            http=http,
-            scope=scope or effect,
-            confined=confined,
-            heavy=heavy,
-            growing=growing,
-            slow=slow,
-            secret=secret,
-            example=example,
-            output=output,
-            user_scope=user_scope,
-            removes=removes,
-            waits_for=waits_for or ("cluster" if order == "consensus" else "nothing"),
-            follows_connections=confined and order != "home" if follows_connections is None else follows_connections,
-            follows_renames=follows_renames,
-            repository=repository,
-            following=following or ("facts" if effect == "read" and file in (None, "needed") else "none"),
-            route=route,
-            reads_sources=reads_sources,
-            shared_ids=shared_ids,
-            on_client=on_client,
-            outage_flag=outage_flag,
-            labels=labels,
-            on_device=on_device,
+            request=hints["request"], response=hints["return"], run=run, destructive=destructive, **options
         )
 
     return declare

@@ -1,21 +1,28 @@
 """The permissions of a caller: its scope, its project access and the agent that it may act as."""
 
+import itertools
 from contextvars import ContextVar
 from dataclasses import dataclass, replace
 from typing import Literal
 
 from cortex.errors import Forbidden
 from cortex.memory.project_access import EVERYWHERE, ProjectAccess
+from cortex.settings.project_detection import USER
 
 Scope = Literal["read", "write", "admin"]
 
 # Each scope includes those before it.
 SCOPES: tuple[Scope, ...] = ("read", "write", "admin")
 
+# A server has one project `user` for everyone, so an access token may neither read nor write it, however it is spelled.
+USER_SPELLINGS = tuple(map("".join, itertools.product(*zip(USER, USER.upper(), strict=True))))
+# The number of digits of a person's or API key's id that end the names of their agents.
+HOLDER_ID_CHARS = 8
+
 
 @dataclass(frozen=True)
 class SignIn:
-    """The OAuth grant behind an access token. A person consented to it, or else the holder of the API key `parent_key`."""
+    """The OAuth grant behind an access token. A person consented, or the holder of the API key `parent_key`."""
 
     person_id: str | None
     parent_key: str | None
@@ -45,6 +52,10 @@ class Permissions:
     # Set for an access token. `key` is then the id of its grant, and `key_name` the name of the person or parent key.
     sign_in: SignIn | None = None
 
+    def __post_init__(self) -> None:
+        if self.sign_in is not None:
+            object.__setattr__(self, "reach", self.reach.hide(USER_SPELLINGS))
+
     def confine_to(self, project: str) -> "Permissions":
         """Narrow the access to a user's project. Raises Forbidden if the caller may not access it."""
         self.check_project(project)
@@ -54,6 +65,39 @@ class Permissions:
     def is_owner(self) -> bool:
         """Whether the caller acts for the database's owner, who also has private facts and local files."""
         return self.key is None and not self.is_user_view
+
+    @property
+    def person_id(self) -> str | None:
+        """The id of the person who signed in. It is None for an API key, and for a token that came from one."""
+        return None if self.sign_in is None else self.sign_in.person_id
+
+    @property
+    def erases_only_for(self) -> str | None:
+        """The id of the person whose text is the only text that the caller may erase, or None if there is no limit."""
+        return None if self.allows("admin") else self.person_id
+
+    @property
+    def has_all_projects(self) -> bool:
+        """Whether the caller may access all shared projects. Unlike `reach.limited`, this ignores a hidden `user`."""
+        return self.reach.patterns is None
+
+    @property
+    def credential(self) -> str:
+        """The caller's credential, as error messages name it."""
+        return "this API key" if self.sign_in is None else "this sign-in"
+
+    def advise_asking(self, access: str) -> str:
+        """Return a hint on how to get more access, such as "for all projects"."""
+        if self.sign_in is None:
+            return f"ask for an API key {access}"
+        return f"sign in again {access}, if the server's admin allows you that"
+
+    def refuse_token(self, action: str) -> None:
+        if self.sign_in is not None:
+            raise Forbidden(
+                f"{action} is not available with a sign-in: it could expose personal facts, or outlast the sign-in",
+                "use an API key, or run it on the server's machine",
+            )
 
     def allows(self, scope: Scope) -> bool:
         """Check whether the caller has `scope` or a higher one."""
@@ -65,7 +109,13 @@ class Permissions:
             return
         if self.is_user_view:
             raise Forbidden(f"a user's view has no access to the project {name!r}", "leave the project out")
-        raise Forbidden(f"this API key has no access to the project {name!r}", self.reached)
+        if self.sign_in is not None and name in USER_SPELLINGS:
+            raise Forbidden(
+                "this team server has no personal memory: the project `user` is not available with a sign-in",
+                "do not store personal facts in another project, where colleagues would read them; tell the user that"
+                " `cortex connect` keeps them on their own machine; for a rule of the whole team, name its project",
+            )
+        raise Forbidden(f"{self.credential} has no access to the project {name!r}", self.reached)
 
     def check_agent(self, name: str, *, signed: bool = False) -> None:
         """Raise Forbidden if the caller may not act as this agent.
@@ -76,17 +126,23 @@ class Permissions:
             raise Forbidden(f"cannot act as agent {name}: that name is bound to another API key", "use another name")
         if self.agent is not None and name != self.agent:
             raise Forbidden(
-                f"cannot act as {name[:60]!r}: this API key is bound to the agent {self.agent!r}", "leave the agent out"
+                f"cannot act as {name[:60]!r}: {self.credential} is bound to the agent {self.agent!r}",
+                "leave the agent out",
             )
 
     @property
     def reaches_machine(self) -> bool:
-        """Whether the caller may refer to folders on this machine. Such a folder can hold any project's code."""
-        return self.allows("admin") and not self.reach.limited
+        """Whether the caller may refer to folders on this machine. Such a folder can hold any project's code.
+
+        It can also hold the server's secrets, which would outlast a sign-in.
+        """
+        return self.allows("admin") and self.has_all_projects and self.sign_in is None
 
     @property
     def reached(self) -> str:
         """A hint that lists the projects that the caller may access."""
+        if self.sign_in is not None:
+            return f"you have access to {', '.join(self.reach.patterns or ('all shared projects',))}"
         return f"the key has access to {', '.join(self.reach.patterns or ('all',))}"
 
 

@@ -38,8 +38,8 @@ def refuse_recreating(caller: Caller, alias: str, present: str) -> None:
     reach = caller.grant.reach
     if reach.includes(alias) and not reach.includes(present):
         raise Forbidden(
-            f"the project {alias!r} was renamed, and this API key has no access to its new name",
-            "ask for a new API key",
+            f"the project {alias!r} was renamed, and {caller.grant.credential} has no access to its new name",
+            caller.grant.advise_asking("for the new name"),
         )
 
 

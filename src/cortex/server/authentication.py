@@ -10,7 +10,7 @@ from urllib.parse import unquote
 from cortex.app import App, sanitize_actor_name
 from cortex.dispatch.confinement import confine
 from cortex.errors import Invalid, Unauthenticated
-from cortex.memory.activity.client_names import is_client_agent
+from cortex.memory.activity.client_names import KNOWN_CLIENTS, is_client_agent
 from cortex.ops.agent_names import qualify_agent
 from cortex.ops.context import Caller, Context
 from cortex.ops.node.api_key_cache import ApiKeyAccess, ApiKeyCache
@@ -115,7 +115,7 @@ def create_caller(own: Caller, admitted: ApiKeyAccess, agent: str, project: str,
         raise Invalid(f"invalid agent name {agent[:60]!r}", "use only letters, digits, dots, dashes, '_' and '@'")
     default_actor = own.actor if admitted is _OWNER else sanitize_actor_name(admitted.name)
     if grant.sign_in is not None:
-        default_actor = sanitize_actor_name(grant.sign_in.client_name.replace("@", "."))
+        default_actor = _name_client(grant.sign_in.client_name)
     if grant.agent is not None and is_client_agent(agent):
         agent = grant.agent  # `install` chose the AI tool's name, so it is only a default
     actor = qualify_agent(grant, agent or grant.agent or default_actor)
@@ -130,6 +130,12 @@ def create_caller(own: Caller, admitted: ApiKeyAccess, agent: str, project: str,
         alone=admitted is _OWNER and face == "rest" and bool(agent),
         grant=grant,
     )
+
+
+def _name_client(registered: str) -> str:
+    """Derive an agent's name from an OAuth client's, such as "Claude Code (cortex)". AI tools get their usual names."""
+    name = sanitize_actor_name(registered.replace("@", "."))
+    return next((client for client in KNOWN_CLIENTS if f"{name.lower()}-".startswith(f"{client}-")), name)
 
 
 def _choose_project(admitted: ApiKeyAccess, requested: str, default: str) -> str:

@@ -44,7 +44,7 @@ ADMIN = """
     node.init node.reindex memory.embed edge.invalidate key.create key.revoke vote.resolve agent.add agent.trust
     agent.revoke agent.key agent.rotate admin.lock admin.unlock admin.rotate policy.set policy.confirm_clock
     vote_ledger.init vote_ledger.resubmit vote_ledger.export ledger.export cluster.init cluster.token cluster.join
-    hub.admit node.repair_clock
+    hub.admit node.repair_clock people.remove people.allow
     cluster.leave cluster.rejoin hub.set hub.unset workspace.create workspace.delete workspace.import vfs.forget
     vfs.watch command.set command.unset code.stop private.enable private.share review.undo
     message.forget message.expire

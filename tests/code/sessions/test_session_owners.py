@@ -40,7 +40,7 @@ def owned_workspace(shop: Repository) -> Repository:
 def test_only_the_owner_or_an_admin_ends_unmerged_work(owned_workspace: Repository, allowed: dict[str, Any]) -> None:
     drops = [requests.DropTree(name=name, force=True) for name in ("task", "kept", "fork")]
     for job in (requests.AbandonSession(session="task"), *drops):
-        with pytest.raises(errors.Forbidden, match="does not belong to this API key"):
+        with pytest.raises(errors.Forbidden, match="does not belong to you"):
             owned_workspace.ask(job, **OTHER)
         owned_workspace.ask(job, **allowed)
 

@@ -452,6 +452,7 @@ def _list_details(fact: "FactView", screen: Screen) -> list[tuple[str, str]]:
         *((("meta", json.dumps(meta, ensure_ascii=False)),) if meta is not None else ()),
         ("valid from", validity),
         ("recorded", f"{_format_time(fact.recorded_at, screen)} by {fact.actor}"),
+        *((("person", fact.person),) if fact.person is not None else ()),
         *((("retracted", _format_time(fact.retired_at, screen)),) if fact.retired_at is not None else ()),
         *(
             (("current value", f"{shorten_id(fact.slot_now)} (not this fact)"),)

@@ -19,6 +19,7 @@ from cortex.cli.output import (
     hub,
     imports,
     ledger,
+    people,
     reports,
     review,
     votes,
@@ -46,6 +47,7 @@ from cortex.ops.node.api_keys import ApiKey, ApiKeys, NewApiKey
 from cortex.ops.node.database_file import Initialized
 from cortex.ops.node.doctor import Diagnosis
 from cortex.ops.node.health import Health
+from cortex.ops.node.people import People, Person, RemovedPerson
 from cortex.ops.node_state.cluster import ClusterNodes, ClusterStatus, JoinToken, MembershipChange
 from cortex.ops.review.model import ReviewOutcome, ReviewQueue
 from cortex.ops.sync.hub import HubSynced
@@ -153,4 +155,7 @@ RENDERERS: dict[type[Struct], Callable[[Any, Screen], Iterable[str]]] = {
     NewApiKey: api_keys.render_new_key,
     ApiKeys: api_keys.render_keys,
     ApiKey: api_keys.render_revoked_key,
+    People: people.render_people,
+    Person: people.render_person,
+    RemovedPerson: people.render_removed_person,
 }

@@ -7,7 +7,7 @@ from cortex.code.workspaces import session_rows
 from cortex.db.connect import Tx
 from cortex.errors import Forbidden
 
-_HINT = "use the API key that created it, or one with the admin scope"
+_HINT = "use the API key or account that created it, or one with the admin scope"
 
 
 def save_session_owner(tx: Tx, caller: JobCaller, session: CodeSession) -> None:
@@ -28,13 +28,13 @@ def may_end(db: Tx, caller: JobCaller, session: CodeSession) -> bool:
 def require_session_owner(db: Tx, caller: JobCaller, session: CodeSession, action: str) -> None:
     """Raise Forbidden unless the caller may end a session. `action` completes "cannot ..."."""
     if not may_end(db, caller, session):
-        raise Forbidden(f"cannot {action}: the session {session.name} does not belong to this API key", _HINT)
+        raise Forbidden(f"cannot {action}: the session {session.name} does not belong to you", _HINT)
 
 
 def require_tree_owner(db: Tx, caller: JobCaller, tree: StoredTree) -> None:
     api_key = db.execute("SELECT api_key FROM tree_owner WHERE tree = ?", (tree.id,)).get
     if not _is_owner_or_admin(caller, api_key, tree.author):
-        raise Forbidden(f"cannot drop {tree.name}: it does not belong to this API key", _HINT)
+        raise Forbidden(f"cannot drop {tree.name}: it does not belong to you", _HINT)
 
 
 def was_merged_completely(db: Tx, session: CodeSession) -> bool:

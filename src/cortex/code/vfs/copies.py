@@ -91,7 +91,7 @@ def _list_names(job: jobs.ImportSource, folder: Path) -> list[str]:
 
 def _find_source_folder(ctx: JobContext, name: str) -> Path:
     if not ctx.caller.may_register:
-        raise Forbidden("only an admin of all projects may import a folder of this machine")
+        raise Forbidden("only an admin of all projects may import a folder of this machine", "use such an API key")
     if ctx.caller.folder is None and not Path(name).is_absolute():
         raise Invalid("folder must be an absolute path on the server's machine")
     folder = access.expand_folder(name, Path(ctx.caller.folder or "/"))

@@ -55,7 +55,7 @@ def show_index_status(ctx: JobContext, job: jobs.ShowIndexStatus) -> IndexStatus
 def create_workspace(ctx: JobContext, job: jobs.CreateWorkspace) -> WorkspaceDetails:
     """Register a folder. Nothing is written to it, and it is not created."""
     if not ctx.caller.may_register:
-        raise Forbidden("only an admin of all projects may register a folder of this machine")
+        raise Forbidden("only an admin of all projects may register a folder of this machine", "use such an API key")
     if ctx.caller.folder is None and not Path(job.root_path or "").is_absolute():
         raise Invalid("root_path must be an absolute path on the server's machine")
     root = access.expand_folder(job.root_path or ".", Path(ctx.caller.folder or "/"))

@@ -78,7 +78,7 @@ def share_facts(call: Call, settings: Settings, git: Git, project: str, names: I
         if new_links:
             call(LinkTeamFiles(links=new_links, project=project))
     except Forbidden:
-        notes.append("this API key cannot write, so your copies will not follow later edits of the files")
+        notes.append("you cannot write to the server, so your copies will not follow later edits of the files")
     for one in changed:
         _write(git.root / one.file.path, files.format_file(one.file))
     if changed:

@@ -50,8 +50,8 @@ def render(response: Struct, now: datetime) -> str:
             lines = [INTRODUCTION, *_format_history(response.revisions, response.slot, now)]
             lines += _format_chain(response, response.revisions[-1])
             lines += [
-                f"{change.kind} at {change.at[:19]}Z by {format_label(change.actor)}, API key "
-                f"{format_label(change.api_key.name)}"
+                f"{change.kind} at {change.at[:19]}Z by {format_label(change.actor)}, "
+                f"{'signed in as' if change.api_key.person else 'API key'} {format_label(change.api_key.name)}"
                 for change in response.changes
                 if change.api_key is not None
             ]
@@ -174,6 +174,7 @@ def _format_fact(fact: Fact, now: datetime) -> list[str]:
     if (meta := strip_links(strip_records(fact.meta))) is not None:
         lines.append(f"  meta: {_format_scalar(meta)}")
     if isinstance(fact, FactView):
+        lines += [f"  person: {format_label(fact.person)}"] if fact.person else []
         lines += hits.format_later(fact.later, now, NO_DEFAULTS, set())
         lines += format_similar(fact.similar_to, fact.contradicts)
     lines += [*_format_key_notes(fact), *_format_personal_data(fact)]

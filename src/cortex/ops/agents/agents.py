@@ -189,14 +189,14 @@ async def list_agents(ctx: Context, request: ListAgents) -> AgentList:
         "AND EXISTS (SELECT 1 FROM vote_current AS c JOIN fact AS f ON f.id = c.fact"
         f" JOIN project AS p ON p.id = f.project_id WHERE c.agent = name AND {within})"
     )
+    visible = "" if ctx.caller.grant.has_all_projects else voted_in_projects
 
     def run(tx: Tx) -> AgentList:
         log = logs.get_log(tx)
         if log is None:
             return AgentList(origin=None, agents=[], next=None)
         rows: list[Any] = tx.execute(
-            f"SELECT name FROM vote_agent WHERE name > :after {voted_in_projects if ctx.reach.limited else ''}"
-            " ORDER BY name LIMIT :most",
+            f"SELECT name FROM vote_agent WHERE name > :after {visible} ORDER BY name LIMIT :most",
             {**patterns, "after": request.cursor or "", "most": request.limit + 1},
         ).fetchall()
         names = [name for (name,) in rows[: request.limit]]

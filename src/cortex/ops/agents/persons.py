@@ -127,6 +127,8 @@ async def plan_promotion(ctx: Context, *, required: bool) -> Promotion | None:
 
     With `required`, raise Locked or Forbidden if the person should become trusted but the admin key is unusable.
     """
+    if ctx.caller.grant.sign_in is not None:
+        return None  # Signing in gives no voting weight, not even to an admin.
     name = ctx.caller.actor
 
     def read(tx: Tx) -> tuple[bool, bool]:

@@ -105,6 +105,15 @@ class MembershipCommands(Protocol):
     async def fetch_status(self, ctx: Context, stored: ClusterStatus) -> ClusterStatus: ...
 
 
+def _check_settings(ctx: Context, action: str) -> None:
+    refuse_replication(ctx.settings, action)
+    if ctx.settings.serve_public_url is not None:
+        raise Conflict(
+            f"cannot {action} while serve.public_url is set: members do not share sign-ins or the removal of a person",
+            "unset serve.public_url and use API keys, or keep a single server",
+        )
+
+
 def load_commands(ctx: Context) -> MembershipCommands:
     commands: MembershipCommands = ctx.load_membership()
     return commands
@@ -118,13 +127,14 @@ def load_commands(ctx: Context) -> MembershipCommands:
     cli=(Cli("cluster init"),),
     scope="admin",
     secret=True,
+    allows_tokens=False,
 )
 async def init_cluster(ctx: Context, request: InitCluster) -> JoinToken:
     """Create a cluster and print the token for its first members.
 
     The facts, votes, agents and API keys in this database become the cluster's.
     """
-    refuse_replication(ctx.settings, "create a cluster")
+    _check_settings(ctx, "create a cluster")
     return await load_commands(ctx).init_cluster(ctx, request)
 
 
@@ -138,6 +148,7 @@ async def init_cluster(ctx: Context, request: InitCluster) -> JoinToken:
     http=("POST /v1/cluster/token",),
     scope="admin",
     secret=True,
+    allows_tokens=False,
 )
 async def create_token(ctx: Context, request: CreateJoinToken) -> JoinToken:
     """Create a token that lets one node join the cluster."""
@@ -154,13 +165,14 @@ async def create_token(ctx: Context, request: CreateJoinToken) -> JoinToken:
     http=("POST /v1/cluster/join",),
     scope="admin",
     slow=True,
+    allows_tokens=False,
 )
 async def join_cluster(ctx: Context, request: JoinCluster) -> MembershipChange:
     """Make this node a member of a cluster.
 
     Its facts and API keys are merged with the cluster's.
     """
-    refuse_replication(ctx.settings, "join a cluster")
+    _check_settings(ctx, "join a cluster")
     token = request.token or ctx.settings.cluster_token
     if not token:
         member = request.peers[0][:80] if request.peers else "a member"
@@ -182,6 +194,7 @@ async def join_cluster(ctx: Context, request: JoinCluster) -> MembershipChange:
     file="needed",
     scope="admin",
     slow=True,
+    allows_tokens=False,
 )
 async def leave_cluster(ctx: Context, request: LeaveCluster) -> MembershipChange:
     """Remove this node, or another member, from the cluster.

@@ -41,6 +41,7 @@ class RejoinCluster(Request[Rejoined], frozen=True, kw_only=True):
     http=("POST /v1/cluster/rejoin",),
     scope="admin",
     slow=True,
+    allows_tokens=False,
 )
 async def rejoin_cluster(ctx: Context, request: RejoinCluster) -> Rejoined:
     """Repair a forked ledger (SPLIT_VIEW).

@@ -58,6 +58,7 @@ OPERATIONS = (
             output=Output(output.format_commands),
             example={"name": "test", "command": "pytest -q"},
             scope="admin",
+            allows_tokens=False,
         ),
         run=_set_command,
     ),

@@ -17,6 +17,7 @@ from cortex.memory.learned.messages import list_learned_ids
 from cortex.memory.lookup import PROJECT_OF_FACT
 from cortex.memory.state_records import HUB_INFO
 from cortex.ops.context import Context
+from cortex.ops.facts.authors import require_own_text
 from cortex.ops.facts.commands import Erased, FactErased, withdraw_facts
 from cortex.ops.journal import Command, read_ordering
 from cortex.ops.node_state import hub_state
@@ -40,8 +41,11 @@ class FactsErased(Command[None], frozen=True, kw_only=True, tag="facts_erased"):
     order: ClassVar[Order] = "gossip"
 
     fact_ids: tuple[str, ...]
+    # If set, all the text must be this person's.
+    person_id: str | None = None
 
     def apply(self, tx: Tx, log: LogAppender) -> None:
+        require_own_text(tx, self.person_id, self.fact_ids)
         bulk_erase.erase_facts(tx, log, self.fact_ids)
 
 
@@ -164,7 +168,11 @@ async def erase_batches(ctx: Context, fact_ids: Sequence[str]) -> None:
         if start and time.monotonic() >= pause_at and not ctx.caller.alone:  # a command does not pause
             await asyncio.sleep(ERASE_PAUSE_SECONDS)
             pause_at = time.monotonic() + ERASE_WORK_SECONDS
-        await ctx.journal.commit(FactsErased(actor=ctx.caller.actor, at=ctx.now(), fact_ids=batch))
+        await ctx.journal.commit(
+            FactsErased(
+                actor=ctx.caller.actor, at=ctx.now(), fact_ids=batch, person_id=ctx.caller.grant.erases_only_for
+            )
+        )
         ctx.progress(start + len(batch), len(fact_ids), "erasing")
 
 
@@ -174,7 +182,9 @@ async def erase_singly(ctx: Context, fact_ids: Sequence[str]) -> dict[str, Erase
     for fact_id in fact_ids:
         with suppress(NotFound):  # another process erased it first
             results[fact_id] = await ctx.journal.commit(
-                FactErased(actor=ctx.caller.actor, at=ctx.now(), fact_id=fact_id)
+                FactErased(
+                    actor=ctx.caller.actor, at=ctx.now(), fact_id=fact_id, person_id=ctx.caller.grant.erases_only_for
+                )
             )
     return results
 

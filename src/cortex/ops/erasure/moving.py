@@ -9,6 +9,7 @@ from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx, query_value
 from cortex.errors import CortexError
 from cortex.memory import (
+    histories,
     lookup,
     moves,
 )
@@ -16,6 +17,7 @@ from cortex.memory.model import StoredFact
 from cortex.memory.project_aliases import is_replicated
 from cortex.ops import fields
 from cortex.ops.context import Context
+from cortex.ops.facts.authors import require_own_text
 from cortex.ops.facts.copying import MoveFact, continue_fact
 from cortex.ops.facts.write import choose_version, resolve_id
 from cortex.ops.operation import operation
@@ -64,7 +66,14 @@ async def _move_and_erase(ctx: Context, request: MoveFact, project: str) -> Stor
     # This raises Forbidden, before anything has changed, if an earlier project is not accessible.
     sources = await ctx.database.read(partial(list_sources, fact_id=fact_id))
     fact = await ctx.database.read(partial(lookup.get_current, fact_id=fact_id))
-    if sources and fact.project == project and request.if_revision in (None, fact.revision):
+    is_moved = bool(sources) and fact.project == project and request.if_revision in (None, fact.revision)
+
+    def check_authors(tx: Tx) -> None:
+        leaving = [] if is_moved else histories.collect_ids(tx, [fact_id])
+        require_own_text(tx, ctx.caller.grant.erases_only_for, [*sources, *leaving])
+
+    await ctx.database.read(check_authors)
+    if is_moved:
         moved = StoredFact(**structs.asdict(fact), duplicate=False)
     else:
         moved = await continue_fact(ctx, request, project, erases_source=True)

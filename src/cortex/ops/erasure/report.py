@@ -229,7 +229,7 @@ def _describe_plans(outcome: ErasureOutcome, verb: str) -> Iterator[str]:
             f"to erase them too, run `{command}`."
         )
     if any(plan.has_hidden_spared for plan in plans):
-        yield "A fact was moved to a project that this API key cannot access, and is kept there."
+        yield "A fact was moved to a project that you cannot access, and is kept there."
     if copies := _drop_erased(outcome, outcome.copies):
         yield f"Other facts still contain some of the text, and are not erased: {_format_ids(copies)}."
 

@@ -34,6 +34,7 @@ from cortex.ops.erasure import commands, scrub
 from cortex.ops.erasure.operations import erase_for_user
 from cortex.ops.erasure.requests import ForgetFacts, ForgottenFacts
 from cortex.ops.facts import replacing, selection, write
+from cortex.ops.facts.authors import require_own_text
 from cortex.ops.facts.learned_messages import build_record
 from cortex.ops.facts.threads import require_user
 from cortex.ops.journal import Command
@@ -192,6 +193,7 @@ async def _erase_messages(ctx: Context, request: ForgetMessages) -> ForgottenFac
         return await _erase_with_learned(ctx, erasure, request.before or None)
     if ids := await selection.select_ids(ctx, erasure):
         await selection.check_bulk_removal(ctx, confirmed=True)
+        await ctx.database.read(lambda tx: require_own_text(tx, ctx.caller.grant.erases_only_for, ids))
         hub = await ctx.database.read(HUB_INFO.read)
         if ctx.settings.has_hub_file and not (hub and hub.keeps_learned):
             raise Unavailable(

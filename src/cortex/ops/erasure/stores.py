@@ -23,6 +23,7 @@ from cortex.ops.erasure import commands, save_queue, scrub
 from cortex.ops.erasure.report import ErasureOutcome
 from cortex.ops.erasure.requests import BulkErasure, ErasureRequest, ForgottenFacts
 from cortex.ops.facts import read, selection, write
+from cortex.ops.facts.authors import require_own_text
 from cortex.ops.facts.commands import Erased
 from cortex.ops.facts.read import FactHistory, ReadHistory
 from cortex.ops.facts.write import ForgetFact
@@ -104,6 +105,8 @@ class LocalStore(Struct, eq=False):
         visible = [fact_id for fact_id, project in spared.items() if reach.includes(project)]
         plan = plan._replace(follows_moves=follows_moves, spared=visible, has_hidden_spared=len(visible) < len(spared))
         patterns = find_citing_patterns(tx, plan.erased, reach)
+        # Refuse before anything changes. Each transaction checks again, since a colleague may write meanwhile.
+        require_own_text(tx, self.ctx.caller.grant.erases_only_for, [*plan.erased, *patterns])
         return LocalPart(
             self, role, plan.erased, plan.text, plan.projects, plan.first_recorded_at, selected, plan, patterns
         )

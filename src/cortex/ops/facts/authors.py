@@ -1,24 +1,33 @@
-"""The authorship of changes to a fact: the caller's name and the API key that it used."""
+"""The authorship of changes to a fact: the caller's name and the API key or sign-in that it used."""
 
+from collections.abc import Iterable
 from typing import Annotated, Any
 
 from msgspec import Meta
 
 from cortex.base import limits
+from cortex.base.ids import shorten_id
 from cortex.base.result import Result
-from cortex.db.connect import Tx
+from cortex.db.connect import Tx, query_value
+from cortex.errors import Forbidden
 from cortex.ledger import attribution, chain
+from cortex.memory.model import Fact
+from cortex.memory.tally_sql import SAME_STATEMENT
+from cortex.ops.agent_names import is_agent_of
 from cortex.ops.context import Context
 
 
 class AuthorKey(Result, frozen=True, kw_only=True):
-    """The API key that was used for a change."""
+    """The API key or grant that was used for a change."""
 
     id: str
     name: str
     synced: Annotated[bool, Meta(description="True if the change came from a device through sync.")]
+    person: Annotated[str | None, Meta(description="The id of the person `name`, if they had signed in.")] = None
 
     def describe(self) -> str:
+        if self.person is not None:
+            return f"signed in as {self.name}"
         return f"{'synced with' if self.synced else 'with'} API key {self.name}"
 
 
@@ -34,7 +43,49 @@ class FactChange(Result, frozen=True, kw_only=True):
 
 def find_author_key(tx: Tx, origin: str, idx: int) -> AuthorKey | None:
     key = attribution.find_key(tx, origin, idx)
-    return None if key is None else AuthorKey(id=key.id, name=key.name, synced=key.synced)
+    if key is None:
+        return None
+    person_id: Any = query_value(tx, "SELECT person_id FROM oauth_grant WHERE id = ?", (key.id,))
+    return AuthorKey(id=key.id, name=key.name, synced=key.synced, person=person_id)
+
+
+def find_person(tx: Tx, fact: Fact) -> str | None:
+    """Return the name of the signed-in person who is the fact's author, as `lookup.AUTHOR` defines it."""
+    entry: Any = tx.execute(
+        "SELECT l.origin, same.idx FROM revision AS r, revision AS same JOIN ledger_log AS l ON l.id = same.log"
+        f" WHERE r.fact_id = ? AND r.number = ? AND {SAME_STATEMENT} ORDER BY same.number LIMIT 1",
+        (fact.id, fact.revision),
+    ).fetchone()
+    key = None if entry is None else find_author_key(tx, *entry)
+    return key.name if key is not None and key.person is not None else None
+
+
+def require_own_text(tx: Tx, person_id: str | None, fact_ids: Iterable[str]) -> None:
+    """Raise Forbidden if erasing these facts would erase text that the person did not write. None may erase any."""
+    if person_id is None:
+        return
+    for fact_id in fact_ids:
+        if _has_others_text(tx, person_id, fact_id):
+            raise Forbidden(
+                f"cannot erase fact {shorten_id(fact_id)}: its history or its votes have someone else's text",
+                "revise or retract it instead, or ask an admin to erase it",
+            )
+
+
+def _has_others_text(tx: Tx, person_id: str, fact_id: str) -> bool:
+    # A revision that only ends a replaced fact adds no text.
+    entries: Any = tx.execute(
+        "SELECT l.origin, r.idx FROM revision AS r JOIN ledger_log AS l ON l.id = r.log WHERE r.fact_id = ?"
+        f" AND NOT EXISTS (SELECT 1 FROM revision AS same WHERE {SAME_STATEMENT} AND same.number < r.number)",
+        (fact_id,),
+    ).fetchall()
+    keys = (find_author_key(tx, origin, idx) for origin, idx in entries)
+    if any(key is None or key.person != person_id for key in keys):
+        return True
+    voters = tx.execute(
+        "SELECT agent_id FROM vote_reason LEFT JOIN vote_ledger USING (event_id) WHERE fact = ?", (fact_id,)
+    )
+    return not all(is_agent_of(person_id, str(agent)) for (agent,) in voters.fetchall())
 
 
 def list_changes(tx: Tx, fact_id: str) -> list[FactChange]:

@@ -55,7 +55,7 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
 
     `compared_by` and `notes` go into the response when a single fact is stored. They are here because an idempotent
     request saves its response in the same transaction. `reach` holds the caller's project patterns. An error names
-    other facts only if they are in those projects.
+    other facts only if they are in those projects, and not in a `hidden` one.
     """
 
     order: ClassVar[Order] = "gossip"
@@ -64,6 +64,7 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
     compared_by: ComparedBy | None = None
     notes: tuple[str, ...] = ()
     reach: tuple[str, ...] | None = None
+    hidden: tuple[str, ...] = ()
 
     def apply(self, tx: Tx, log: LogAppender) -> list[StoredFact]:
         if any(map(thread_numbers.lacks_number, self.facts)):
@@ -141,7 +142,7 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
         now = clamp_clock_step(self.at, log.ts)
         fact = lookup.get_current(tx, fact_id)
         return replacing.end_replaced(
-            tx, log, fact, new.replaces, since=since, now=now, reach=ProjectAccess(self.reach)
+            tx, log, fact, new.replaces, since=since, now=now, reach=ProjectAccess(self.reach, hidden=self.hidden)
         )
 
 
@@ -214,6 +215,7 @@ class FactRevised(Command[WrittenFact], frozen=True, kw_only=True, tag="fact_rev
     if_revision: int | None
     is_unchanged: bool = False
     reach: tuple[str, ...] | None = None
+    hidden: tuple[str, ...] = ()
 
     def apply(self, tx: Tx, log: LogAppender) -> WrittenFact:
         slot = self.new.project, self.new.key, log.ts
@@ -231,7 +233,13 @@ class FactRevised(Command[WrittenFact], frozen=True, kw_only=True, tag="fact_rev
         if self.new.replaces:
             now = clamp_clock_step(self.at, log.ts)
             ended = replacing.end_replaced(
-                tx, log, fact, self.new.replaces, since=fact.valid_from, now=now, reach=ProjectAccess(self.reach)
+                tx,
+                log,
+                fact,
+                self.new.replaces,
+                since=fact.valid_from,
+                now=now,
+                reach=ProjectAccess(self.reach, hidden=self.hidden),
             )
         answer = make_written_fact(
             fact, self.new.personal, slot_before=before, slot_now=slots.find_current_id(tx, *slot)
@@ -249,6 +257,7 @@ class FactRetracted(Command[ChangedFact], frozen=True, kw_only=True, tag="fact_r
     fact_id: str
     if_revision: int | None
     reach: tuple[str, ...] | None = None
+    hidden: tuple[str, ...] = ()
 
     def apply(self, tx: Tx, log: LogAppender) -> ChangedFact:
         from cortex.memory import versions  # imported late: a store does not need it
@@ -259,7 +268,7 @@ class FactRetracted(Command[ChangedFact], frozen=True, kw_only=True, tag="fact_r
         fact = facts.retract(tx, log, self.fact_id, self.if_revision)
         withdraw_learned(tx, log, [fact])
         now = slots.find_current_id(tx, fact.project, fact.key, log.ts)
-        notes = replacing.describe_retraction(tx, fact, ProjectAccess(self.reach))
+        notes = replacing.describe_retraction(tx, fact, ProjectAccess(self.reach, hidden=self.hidden))
         notes += team.describe_endings(tx, [fact.id])
         return ChangedFact(**structs.asdict(fact), slot_before=before, slot_now=now, notes=notes)
 
@@ -278,8 +287,13 @@ class FactErased(Command[Erased], frozen=True, kw_only=True, tag="fact_erased"):
     order: ClassVar[Order] = "gossip"
 
     fact_id: str
+    # If set, all the text must be this person's.
+    person_id: str | None = None
 
     def apply(self, tx: Tx, log: LogAppender) -> Erased:
+        from cortex.ops.facts.authors import require_own_text  # imported late: a store does not need it
+
+        require_own_text(tx, self.person_id, [self.fact_id])
         revisions, placed = facts.erase(tx, log, self.fact_id)
         return Erased(revisions=revisions, entry=placed.idx, at=placed.ts)
 

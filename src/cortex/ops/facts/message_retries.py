@@ -37,7 +37,9 @@ class MessagesStored(FactsStored, frozen=True, kw_only=True, tag="messages_store
             else:
                 first_positions[identity] = number
                 fresh[number] = new
-        store = FactsStored(actor=self.actor, at=self.at, facts=tuple(fresh.values()), reach=self.reach)
+        store = FactsStored(
+            actor=self.actor, at=self.at, facts=tuple(fresh.values()), reach=self.reach, hidden=self.hidden
+        )
         results.update(zip(fresh, store.apply(tx, log), strict=True))
         results |= {number: structs.replace(results[first], duplicate=True) for number, first in repeats.items()}
         return [results[number] for number in range(len(self.facts))]

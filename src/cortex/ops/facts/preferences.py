@@ -28,8 +28,13 @@ def detects_by_default(face: str, settings: Settings) -> bool:
 
 
 async def place_preference(ctx: Context, project: str | None, kind: str | None, key: str | None) -> PreferencePlace:
-    """Fill in missing values: the type `preference`, and the project `user` if the caller may access it."""
-    if project is None and ctx.reach.includes(USER) and not await _has_key_value(ctx, key):
+    """Fill in missing values: the type `preference`, and the project `user` if the caller may access it.
+
+    A signed-in caller also gets `user`, and is then refused. Colleagues would otherwise read the preference.
+    """
+    grant = ctx.caller.grant
+    is_personal = ctx.reach.includes(USER) or (grant.sign_in is not None and not grant.is_user_view)
+    if project is None and is_personal and not await _has_key_value(ctx, key):
         note = "Recognised as a personal preference, so it is recalled in every repository. Name a project to limit it."
         return PreferencePlace(USER, kind or "preference", note)
     return PreferencePlace(project, kind or "preference", None if kind else "Recognised as a preference.")

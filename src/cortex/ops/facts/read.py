@@ -39,7 +39,7 @@ from cortex.ops import fields
 from cortex.ops.anchors.reading import attach_anchors, attach_to_all
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
-from cortex.ops.facts.authors import FactChange, list_changes
+from cortex.ops.facts.authors import FactChange, find_person, list_changes
 from cortex.ops.operation import Cli, Request, Tool, operation
 from cortex.ops.search import later_facts
 from cortex.ops.votes.fact_votes import ShownVote, to_shown_vote
@@ -90,6 +90,7 @@ class FactView(Fact, frozen=True, kw_only=True):
     later: Later = []
     quote: Quote | None = None
     user_repeats: UserRepeats = 0
+    person: Annotated[str | None, Meta(description="The author, if they had signed in.")] = None
 
 
 class ShowFact(Request[FactView], frozen=True, kw_only=True):
@@ -133,6 +134,7 @@ async def show(ctx: Context, request: ShowFact) -> FactView:
         return FactView(
             **structs.asdict(validity.add_caveat(tx, fact, view, ctx.reach)),
             entry=_read_entry(tx, fact),
+            person=find_person(tx, fact),
             unchanged=fact_texts.is_recorded(tx, fact.id),
             slot_now=slots.find_current_id(tx, fact.project, fact.key, now, request.known_at),
             similar_to=near_duplicates.find_similar(tx, [fact], view)[0],

@@ -134,6 +134,8 @@ async def store(ctx: Context, request: StoreFact) -> StoredFact:
     `replaces` for facts that it supersedes, or `key` for a value that changes. Duplicates are stored once.
     """
     if request.private:  # The owner's private stores were already routed elsewhere.
+        if ctx.caller.grant.sign_in is not None:
+            ctx.caller.grant.check_project(USER)
         raise Invalid("an API key cannot store a private fact", "store it with Cortex on your own machine")
     note = None
     if _is_personal_preference(ctx, request):
@@ -378,6 +380,7 @@ async def _revise_version(ctx: Context, request: ReviseFact) -> WrittenFact:
             if_revision=request.if_revision or before.revision,
             is_unchanged=is_same,
             reach=ctx.reach.patterns,
+            hidden=ctx.reach.hidden,
         )
         try:
             return await attach_anchors(ctx, await write_guard.commit_with_warnings(ctx, command))
@@ -419,7 +422,12 @@ async def retract(ctx: Context, request: RetractFact) -> ChangedFact:
     """
     fact_id, notes = await choose_version(ctx, await resolve_id(ctx, request.id), request.if_revision)
     command = FactRetracted(
-        actor=ctx.caller.actor, at=ctx.now(), fact_id=fact_id, if_revision=request.if_revision, reach=ctx.reach.patterns
+        actor=ctx.caller.actor,
+        at=ctx.now(),
+        fact_id=fact_id,
+        if_revision=request.if_revision,
+        reach=ctx.reach.patterns,
+        hidden=ctx.reach.hidden,
     )
     retracted = await write_guard.commit_with_warnings(ctx, command)
     return await attach_anchors(ctx, write_guard.add_notes(retracted, notes))
@@ -492,7 +500,7 @@ async def resolve_replaced(ctx: Context, command: FactsStored, names: list[list[
             with name_position(number, is_batch=len(names) > 1):
                 facts.append(structs.replace(new, replaces=replacing.resolve_all(tx, named, ctx.reach, ctx.now())))
         at = replacing.choose_time(tx, command.at)
-        return structs.replace(command, facts=tuple(facts), at=at, reach=ctx.reach.patterns)
+        return structs.replace(command, facts=tuple(facts), at=at, reach=ctx.reach.patterns, hidden=ctx.reach.hidden)
 
     return await ctx.database.read(read)
 

@@ -17,8 +17,9 @@ from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
 from cortex.ops.journal import Proposal
 from cortex.ops.node import disk_reserve
+from cortex.ops.node_state import grants
 from cortex.ops.node_state.api_key_expiry import has_expired, parse_expiry
-from cortex.ops.node_state.api_key_records import ApiKeyRecord, KeysChanged, read_records
+from cortex.ops.node_state.api_key_records import IS_API_KEY, ApiKeyRecord, KeysChanged, read_records
 from cortex.ops.operation import Cli, Request, operation
 from cortex.ops.permissions import SCOPES, Permissions, Scope
 
@@ -122,6 +123,7 @@ class CreateKey(Request[NewApiKey], frozen=True, kw_only=True):
     scope="admin",
     secret=True,
     example={"name": "ci", "scopes": ["read"], "projects": ["billing*"]},
+    allows_tokens=False,
 )
 async def create(ctx: Context, request: CreateKey) -> NewApiKey:
     """Create an API key and show it once.
@@ -147,7 +149,7 @@ async def create_first_key(ctx: Context) -> str | None:
 
 
 def _count_keys(tx: Tx) -> int:
-    return query_integer(tx, "SELECT count(*) FROM api_key")
+    return query_integer(tx, f"SELECT count(*) FROM api_key WHERE {IS_API_KEY}")
 
 
 async def _add_confirmations(ctx: Context, key: K) -> K:
@@ -181,7 +183,9 @@ def hash_secret(secret: str) -> bytes:
 
 
 def has_valid_key(tx: Tx) -> bool:
-    return bool(query_integer(tx, f"SELECT EXISTS (SELECT 1 FROM api_key WHERE {VALID})", (times.now(),)))
+    return bool(
+        query_integer(tx, f"SELECT EXISTS (SELECT 1 FROM api_key WHERE {VALID} AND {IS_API_KEY})", (times.now(),))
+    )
 
 
 def decide_creation(tx: Tx, key: ApiKey, hashed: bytes) -> KeysChanged:
@@ -189,7 +193,7 @@ def decide_creation(tx: Tx, key: ApiKey, hashed: bytes) -> KeysChanged:
 
     Raises Conflict if a valid key has that name.
     """
-    if query_integer(tx, "SELECT count(*) FROM api_key WHERE revoked_at IS NULL") >= KEYS_MAX:
+    if query_integer(tx, f"SELECT count(*) FROM api_key WHERE revoked_at IS NULL AND {IS_API_KEY}") >= KEYS_MAX:
         raise Conflict(f"the limit of {KEYS_MAX} API keys is reached", "revoke some that are not needed")
     same_name = [old for old in read_records(tx, key.name) if old.name == key.name and old.revoked_at is None]
     if not all(has_expired(old.expires_at, key.created_at) for old in same_name):
@@ -227,7 +231,7 @@ async def list_keys(ctx: Context, request: ListKeys) -> ApiKeys:
     """List API keys with their permissions, expiry and last use."""
 
     def read(tx: Tx) -> ApiKeys:
-        condition = "1" if request.revoked else "revoked_at IS NULL"
+        condition = IS_API_KEY if request.revoked else f"revoked_at IS NULL AND {IS_API_KEY}"
         rows = tx.execute(f"SELECT {COLUMNS} FROM api_key WHERE {condition} ORDER BY id DESC LIMIT {KEYS_MAX}")
         return ApiKeys(keys=[decode_key_row(row, ctx.now()) for row in rows])
 
@@ -241,6 +245,7 @@ class KeyInfo(Result, frozen=True, kw_only=True):
     projects: Annotated[list[str] | None, Meta(description="Patterns of the projects it may access; null for all.")]
     agent: str | None
     expires_at: str | None
+    person: Annotated[str | None, Meta(description="The person who signed in; null for an API key.")] = None
 
 
 class ReadKeyInfo(Request[KeyInfo], frozen=True, kw_only=True):
@@ -264,13 +269,16 @@ async def read_key_info(ctx: Context, request: ReadKeyInfo) -> KeyInfo:
 
 def describe_permissions(grant: Permissions) -> KeyInfo:
     projects = None if grant.reach.patterns is None else list(grant.reach.patterns)
-    return KeyInfo(scope=grant.scope, projects=projects, agent=grant.agent, expires_at=grant.expires_at)
+    person = None if grant.person_id is None else grant.key_name
+    return KeyInfo(scope=grant.scope, projects=projects, agent=grant.agent, expires_at=grant.expires_at, person=person)
 
 
 class RevokeKey(Request[ApiKey], frozen=True, kw_only=True):
     """Revoke an API key."""
 
-    id: Annotated[str, Meta(description="The key's id or name.", min_length=1, max_length=limits.NAME_CHARS_MAX)]
+    id: Annotated[
+        str, Meta(description="The key's id or name, or a grant's id.", min_length=1, max_length=limits.NAME_CHARS_MAX)
+    ]
 
 
 @operation(
@@ -283,13 +291,22 @@ class RevokeKey(Request[ApiKey], frozen=True, kw_only=True):
     cli=(Cli("key revoke ID"),),
     http=("DELETE /v1/keys/{id}",),
     scope="admin",
+    changes_access=True,
 )
 async def revoke(ctx: Context, request: RevokeKey) -> ApiKey:
     """Revoke an API key.
 
-    Every server that uses this database refuses the key from then on.
+    Every server that uses this database refuses the key from then on. The OAuth grants that came from it end too.
     """
     at = ctx.now()
+
+    def end_grants(tx: Tx) -> list[grants.EndedGrant]:
+        reason = f"it was revoked by {ctx.caller.describe()}"
+        return [
+            grant
+            for key in read_records(tx, request.id)
+            for grant in grants.end_grants(tx, "? IN (g.id, g.parent_key)", (key.id,), reason, at)
+        ]
 
     def decide(tx: Tx) -> Proposal[ApiKey]:
         named = read_records(tx, request.id)
@@ -303,11 +320,11 @@ async def revoke(ctx: Context, request: RevokeKey) -> ApiKey:
             KeysChanged(revoked), lambda tx, applied: decode_key_row(tx.execute(query, (shown,)).fetchone(), at)
         )
 
-    await asyncio.to_thread(disk_reserve.release_reserve, ctx.database.path)
-    try:
+    async with disk_reserve.use_reserve(ctx.database.path):
+        # Grants are local, while keys may go through a cluster. A grant that begins in between is refused with its key.
+        if await ctx.database.read(lambda tx: query_integer(tx, "SELECT EXISTS (SELECT 1 FROM oauth_grant)")):
+            grants.log_ended(await ctx.database.write(end_grants))
         key = await ctx.journal.commit_events(decide)
-    finally:
-        await asyncio.to_thread(disk_reserve.fill_reserve, ctx.database.path)
     return await _add_confirmations(ctx, key)
 
 

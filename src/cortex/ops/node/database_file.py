@@ -77,6 +77,7 @@ class InitNode(Request[Initialized], frozen=True, kw_only=True):
     http=("POST /v1/init",),
     scope="admin",
     secret=True,
+    allows_tokens=False,
 )
 async def init(ctx: Context, request: InitNode) -> Initialized:
     """Create the database and its keys (safe to run again).
@@ -315,6 +316,7 @@ class Backup(Request[BackedUp], frozen=True, kw_only=True):
     heavy=True,
     following="none",
     on_client="backup",
+    allows_tokens=False,
 )
 async def make_backup(ctx: Context, request: Backup) -> BackedUp:
     """Back up the database and verify the copy.

@@ -1,7 +1,9 @@
-"""Disk space set aside next to the database, so that an API key can be revoked when the disk is full."""
+"""Disk space set aside next to the database, so that access can be revoked when the disk is full."""
 
+import asyncio
 import os
-from contextlib import suppress
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
 from cortex.memory.runtime.resource_guard import is_disk_full
@@ -27,3 +29,12 @@ def release_reserve(database: Path) -> None:
     if is_disk_full(database.parent):
         with suppress(OSError):  # If the disk is still full, the next write reports it.
             _locate_reserve(database).unlink()
+
+
+@asynccontextmanager
+async def use_reserve(database: Path) -> AsyncIterator[None]:
+    await asyncio.to_thread(release_reserve, database)
+    try:
+        yield
+    finally:
+        await asyncio.to_thread(fill_reserve, database)

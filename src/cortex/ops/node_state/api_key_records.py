@@ -7,6 +7,9 @@ from msgspec import Struct, structs
 from cortex.db.connect import Tx
 from cortex.ops.permissions import Scope
 
+# The SQL condition for a row of `api_key` that is not an OAuth grant.
+IS_API_KEY = "id NOT IN (SELECT id FROM oauth_grant)"
+
 
 class ApiKeyRecord(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
     """A row of `api_key`. It omits the time of last use, which each node tracks separately.
@@ -46,10 +49,9 @@ class KeysChanged(Struct, frozen=True):
 
 
 def read_records(tx: Tx, id_or_name: str | None = None) -> tuple[ApiKeyRecord, ...]:
-    """Read all keys, or those with this id or name, oldest first."""
-    rows: Any = tx.execute(
-        f"SELECT {_COLUMNS} FROM api_key WHERE ?1 IS NULL OR ?1 IN (id, name) ORDER BY id", (id_or_name,)
-    )
+    """Read all keys, or those with this id or name, oldest first. A grant is not found by its holder's name."""
+    condition = "?1 IS NULL" if id_or_name is None else f"id = ?1 OR name = ?1 AND {IS_API_KEY}"
+    rows: Any = tx.execute(f"SELECT {_COLUMNS} FROM api_key WHERE {condition} ORDER BY id", (id_or_name,))
     return tuple(ApiKeyRecord(*row) for row in rows)
 
 

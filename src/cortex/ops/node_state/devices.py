@@ -13,6 +13,7 @@ from cortex.ledger.exchange import heads
 from cortex.ledger.exchange.messages import LogRange
 from cortex.memory.state_records import DEVICES, DeviceRecord
 from cortex.ops.node_state import hub_state
+from cortex.ops.node_state.api_key_records import IS_API_KEY
 
 UNSEEN_ERASURE_DAYS = 30
 
@@ -42,7 +43,10 @@ def read_record(tx: Tx, name: str) -> DeviceRecord:
 def list_states(tx: Tx, now: str) -> list[DeviceState]:
     hub_sizes = {origin: heads.parse_size(head) for origin, head in heads.read_heads(tx).items()}
     recorded = DEVICES.read_all(tx)
-    valid = "SELECT 1 FROM api_key WHERE name = ? AND revoked_at IS NULL AND (expires_at IS NULL OR expires_at > ?)"
+    valid = (
+        f"SELECT 1 FROM api_key WHERE name = ? AND {IS_API_KEY}"
+        " AND revoked_at IS NULL AND (expires_at IS NULL OR expires_at > ?)"
+    )
     states = []
     for name in sorted({*recorded, *hub_state.list_devices(tx)}):
         record = recorded.get(name, DeviceRecord())

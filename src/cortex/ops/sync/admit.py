@@ -39,6 +39,7 @@ class AdmitEntries(Request[AdmittedEntries], frozen=True, kw_only=True):
     cli=(Cli("hub admit DEVICE"),),
     http=("POST /v1/hub/admit",),
     scope="admin",
+    allows_tokens=False,
 )
 async def admit_entries(ctx: Context, request: AdmitEntries) -> AdmittedEntries:
     """Accept a device's refused entries at its next sync.

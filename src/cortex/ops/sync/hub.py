@@ -71,6 +71,7 @@ class SetHub(Request[HubStatus], frozen=True, kw_only=True):
     cli=(Cli("hub set URL", stdin="key"),),
     http=("POST /v1/hub/set",),
     scope="admin",
+    allows_tokens=False,
 )
 async def set_hub(ctx: Context, request: SetHub) -> HubStatus:
     """Sync this machine with a server, called the hub.
@@ -338,6 +339,7 @@ class SyncHub(Request[HubSynced], frozen=True, kw_only=True):
     http=("POST /v1/hub/sync",),
     following="sync",
     slow=True,
+    allows_tokens=False,
 )
 async def sync_hub(ctx: Context, request: SyncHub) -> HubSynced:
     """Sync with the hub now.
@@ -465,6 +467,7 @@ class ReadHubInfo(Request[HubInfo], frozen=True, kw_only=True):
     http=("POST /v1/hub/info",),
     scope="write",
     following="none",
+    allows_tokens=False,
 )
 async def read_hub_info(ctx: Context, request: ReadHubInfo) -> HubInfo:
     """Show this hub's state and the limits of your API key.

@@ -19,6 +19,7 @@ from cortex.ops.sync import bulk_rules
 
 
 def check_key(grant: Permissions) -> None:
+    grant.refuse_token("sync")
     if not grant.allows("write"):
         raise Forbidden(
             f"sync needs the scope 'write', but this API key has {grant.scope!r}", "ask for an API key with that scope"

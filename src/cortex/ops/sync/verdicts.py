@@ -85,6 +85,7 @@ class ListHubVerdicts(Request[HubVerdicts], frozen=True, kw_only=True):
     http=("GET /v1/hub/verdicts",),
     following="none",
     on_device="ask_hub",
+    allows_tokens=False,
 )
 async def list_verdicts(ctx: Context, request: ListHubVerdicts) -> HubVerdicts:
     """List the verdicts that changed since a cursor.

@@ -13,6 +13,7 @@ from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.errors import Corrupt, CortexError, Invalid, KeyNotValid, NotFound
 from cortex.ops import fields, refuse_secrets
+from cortex.ops.agent_names import qualify_agent
 from cortex.ops.agents import key_rotation, persons, registration_notes
 from cortex.ops.context import Context
 from cortex.ops.journal import EventsOrdered, OutcomeUnknown, Proposal
@@ -283,8 +284,9 @@ def name_voters(
     names = []
     for number, (vote, ballot) in enumerate(zip(votes, ballots, strict=True)):
         signed = ballot.event.agent if ballot is not None and isinstance(ballot.event, Ballot) else None
-        names.append(signed or vote.agent or (key.name if key is not None else ctx.caller.actor))
         with name_item_in_errors(number, len(votes)):
+            named = signed or (vote.agent and qualify_agent(ctx.caller.grant, vote.agent))
+            names.append(named or (key.name if key is not None else ctx.caller.actor))
             ctx.caller.grant.check_agent(names[-1], signed=signed is not None)
     return names
 

@@ -21,7 +21,7 @@ _DAYS = "SELECT DISTINCT substr(ts, 1, 10) AS day FROM transactions WHERE ts > ?
 
 async def confirm_evident_time(ctx: Context) -> None:
     """Confirm the clock with the admin key if the votes log has a long gap but the facts ledger has none."""
-    if not ctx.reach.limited and await ctx.database.read(partial(_has_evidently_passed, now=ctx.now())):
+    if ctx.caller.grant.has_all_projects and await ctx.database.read(partial(_has_evidently_passed, now=ctx.now())):
         with suppress(Conflict):  # another process has just confirmed it
             await policies.confirm_clock.run(ctx, policies.ConfirmClock())
 

@@ -7,10 +7,11 @@ from msgspec import Meta
 
 from cortex.base.result import Result
 from cortex.db.connect import Tx
-from cortex.errors import Invalid
+from cortex.errors import Forbidden, Invalid
 from cortex.memory import vote_target
 from cortex.memory.project_access import EVERYWHERE
 from cortex.ops import clock_check, fields, refuse_secrets
+from cortex.ops.agent_names import qualify_agent
 from cortex.ops.agents import trust_level
 from cortex.ops.context import Context
 from cortex.ops.journal import EventsOrdered, Proposal
@@ -85,6 +86,8 @@ async def submit(ctx: Context, request: SubmitEvent) -> SubmittedEvent:
     # An agent that registers itself signs with a new key. That does not prove that it may use the name.
     proven = not isinstance(event, AgentRegistered) or event.admin is not None or ctx.caller.grant.allows("admin")
     ctx.caller.grant.check_agent(by, signed=proven)
+    if not proven and (own_name := qualify_agent(ctx.caller.grant, by)) != by:
+        raise Forbidden(f"cannot register the agent {by} with a sign-in", f"name it {own_name}")
     at = ctx.now()
     if isinstance(signed.event, FactResolved):
         _check_reason(request, signed.event)

@@ -7,7 +7,7 @@ from cortex.ops.agents import agents
 from cortex.ops.cluster import conflicts, status
 from cortex.ops.facts import browse, graph, read
 from cortex.ops.ledger import ledger
-from cortex.ops.node import api_keys, health
+from cortex.ops.node import api_keys, health, people
 from cortex.ops.node_state import hub_state
 from cortex.ops.operation import Operation
 from cortex.ops.search import search
@@ -18,7 +18,7 @@ from cortex.server.dashboard.request import Menu, PageRequest
 # The dashboard's project switcher lists this many projects, and has a text field for the others.
 SWITCHER_PROJECTS_MAX = 100
 
-_UNDER_MORE = frozenset({"Graph", "Agents", "Ledger", "Server", "Cluster", "Keys"})
+_UNDER_MORE = frozenset({"Graph", "Agents", "Ledger", "Server", "Cluster", "Keys", "People"})
 _PROJECT_SECTIONS = frozenset({"", "facts", "search", "review", "activity", "graph"})
 # These parameters are not valid in another project.
 _RESET_BY_SWITCH = frozenset({"project", "project_prefix", "cursor", "after", "before", "offset", "entity", "done"})
@@ -45,6 +45,10 @@ async def _has_other_keys(request: PageRequest) -> bool:
     return any(key.id != request.context.caller.grant.key for key in keys)
 
 
+async def _has_sign_in(request: PageRequest) -> bool:
+    return request.context.settings.serve_public_url is not None
+
+
 # The path, the name, an operation that the page needs, and the condition for showing it.
 _PAGES: tuple[tuple[str, str, Operation, Callable[[PageRequest], Awaitable[bool]] | None], ...] = (
     ("/", "Overview", read.list_facts, None),
@@ -61,6 +65,7 @@ _PAGES: tuple[tuple[str, str, Operation, Callable[[PageRequest], Awaitable[bool]
     ("/cluster", "Cluster", status.show_status, _has_other_nodes),
     ("/conflicts", "Conflicts", conflicts.list_conflicts, _has_conflicts),
     ("/keys", "Keys", api_keys.list_keys, _has_other_keys),
+    ("/people", "People", people.list_people, _has_sign_in),
 )
 
 

@@ -31,6 +31,7 @@ from cortex.server.dashboard import (
     ledger_page,
     menu,
     overview_page,
+    people_page,
     rendering,
     review_page,
     search_page,
@@ -117,6 +118,10 @@ class DashboardRoutes:
             ("GET", "/keys", key_page.show),
             ("POST", "/keys", key_page.create),
             ("POST", "/keys/revoke", key_page.revoke),
+            ("GET", "/people", people_page.show),
+            ("POST", "/people/remove", people_page.remove),
+            ("POST", "/people/allow", people_page.allow),
+            ("POST", "/people/end-grant", people_page.end_grant),
         )
         self._router = Router(
             [

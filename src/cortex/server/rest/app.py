@@ -19,8 +19,9 @@ from cortex.errors import CortexError, Internal, NotFound, RevisionConflict, Una
 from cortex.ops.consistency import is_linearizable
 from cortex.ops.context import Context
 from cortex.ops.facts.write import StoreFact
-from cortex.ops.node.api_keys import ListKeys, RevokeKey
+from cortex.ops.node.api_keys import ListKeys
 from cortex.ops.node.edge import ReadEdgeHealth, ReadEdgeMetrics
+from cortex.ops.node.people import ListPeople
 from cortex.ops.operation import Request
 from cortex.ops.search.search import depends_only_on_cached_result
 from cortex.ops.users.requests import SearchUser
@@ -44,8 +45,8 @@ if TYPE_CHECKING:
 SYNC_PATH = "/v1/sync"
 # The only route that a removed member still serves, so that monitoring can detect the removal.
 _CLUSTER_STATUS_PATH = "/v1/cluster/status"
-# An overloaded server still runs these, so that an admin can inspect it and revoke the API key that causes the load.
-_NEVER_REFUSED = frozenset({ListKeys, RevokeKey, ReadEdgeHealth, ReadEdgeMetrics})
+# An overloaded server still runs these, so that an admin can find the API key or person that causes the load.
+_NEVER_REFUSED = frozenset({ListKeys, ListPeople, ReadEdgeHealth, ReadEdgeMetrics})
 # The frequent requests that wait for the embedder.
 _EMBEDDING = frozenset({*SEARCHES, StoreFact})
 
@@ -158,7 +159,9 @@ class Rest(RestBase):
             return False  # its own error needs no database
         request_info(scope).route = route.path
         operation = route.operation
-        return operation.request not in _NEVER_REFUSED and self._overload.should_refuse(
+        if operation.changes_access or operation.request in _NEVER_REFUSED:
+            return False
+        return self._overload.should_refuse(
             scope, may_write=operation.effect == "write", may_embed=operation.request in _EMBEDDING
         )
 

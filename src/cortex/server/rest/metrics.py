@@ -96,9 +96,9 @@ def needs_key(scope: Scope, headers: Headers) -> bool:
 def check_request(scope: Scope, admitted: ApiKeyAccess | None) -> None:
     if admitted is not None:
         request_info(scope).key = admitted.grant.key
-        if admitted.grant.reach.limited:
+        if not admitted.grant.has_all_projects:
             raise Forbidden(
-                "the metrics cover all projects, but this API key is limited to some",
+                f"the metrics cover all projects, but {admitted.grant.credential} is limited to some",
                 "use a key with access to all projects",
             )
     if scope["method"] not in {"GET", "HEAD"} or scope["path"] != "/metrics":

@@ -1,0 +1,219 @@
+"""Operations on the people who sign in to a server through an identity provider."""
+
+from typing import Annotated, Any
+
+import msgspec
+from msgspec import Meta, structs
+
+from cortex.base.result import Result
+from cortex.db.connect import Tx
+from cortex.errors import Conflict, NotFound, Unauthenticated
+from cortex.ops.context import Context
+from cortex.ops.node import disk_reserve
+from cortex.ops.node.api_keys import VALID
+from cortex.ops.node_state import grants
+from cortex.ops.operation import Cli, Request, operation
+from cortex.ops.permissions import HOLDER_ID_CHARS, Scope
+
+PEOPLE_LISTED_MAX = 10_000
+_NAME_CHARS_MAX = 512
+
+PersonName = Annotated[str, Meta(description="The person's name or id.", min_length=1, max_length=_NAME_CHARS_MAX)]
+
+
+class ClientGrant(Result, frozen=True, kw_only=True):
+    """The access that one client got when someone signed in. `cortex key revoke ID` ends it."""
+
+    id: str
+    holder: Annotated[str, Meta(description="The name of the person or API key that consented.")]
+    client: Annotated[str, Meta(description="The name that the client chose for itself.")]
+    scope: Scope
+    projects: Annotated[list[str] | None, Meta(description="Patterns of the projects it may access; null for all.")]
+    created_at: str
+    last_used_at: Annotated[str | None, Meta(description="The time of last use, accurate to a minute.")]
+
+
+class Person(Result, frozen=True, kw_only=True):
+    """A person who has signed in, with their open grants. The provider's `issuer` and `subject` identify them."""
+
+    id: str
+    name: str
+    issuer: str
+    subject: str
+    removed_at: Annotated[str | None, Meta(description="If set, the person cannot sign in.")]
+    grants: list[ClientGrant]
+
+
+class People(Result, frozen=True, kw_only=True):
+    """People, by name."""
+
+    people: list[Person]
+    more: Annotated[bool, Meta(description="True if the list is incomplete. Name a person to see them.")] = False
+    key_grants: Annotated[list[ClientGrant], Meta(description="Open grants that came from API keys.")] = []
+
+
+class ListPeople(Request[People], frozen=True, kw_only=True):
+    """List people and their grants."""
+
+    person: PersonName | None = None
+
+
+@operation(
+    "people.list",
+    effect="read",
+    order="local",
+    method="people",
+    cli=(Cli("people list [PERSON]"),),
+    http=("GET /v1/people",),
+    scope="admin",
+    following="none",
+)
+async def list_people(ctx: Context, request: ListPeople) -> People:
+    """List the people who signed in, and their grants.
+
+    A grant is the access of one client. To end only one, pass its id to `cortex key revoke`.
+    """
+    now = ctx.now()
+
+    def read(tx: Tx) -> People:
+        if request.person is not None:
+            return People(people=[_find_person(tx, request.person, now)])
+        people = _read_people(tx, "1", (), now)
+        key_grants = _read_grants(tx, None, now)
+        return People(
+            people=people[:PEOPLE_LISTED_MAX],
+            more=max(len(people), len(key_grants)) > PEOPLE_LISTED_MAX,
+            key_grants=key_grants[:PEOPLE_LISTED_MAX],
+        )
+
+    return await ctx.database.read(read)
+
+
+class RemovedPerson(Person, frozen=True, kw_only=True):
+    """A removed person, and the grants that the removal `ended`."""
+
+    ended: list[ClientGrant]
+
+
+class RemovePerson(Request[RemovedPerson], frozen=True, kw_only=True):
+    """Remove a person."""
+
+    person: PersonName
+
+
+@operation(
+    "people.remove",
+    effect="write",
+    order="local",
+    file="needed",
+    method="remove_person",
+    cli=(Cli("people remove PERSON"),),
+    http=("POST /v1/people/remove",),
+    scope="admin",
+    changes_access=True,
+    example={"person": "ana@example.com"},
+)
+async def remove_person(ctx: Context, request: RemovePerson) -> RemovedPerson:
+    """End all of a person's grants, and refuse their sign-ins.
+
+    Their next request is refused. Their facts and votes stay, and so do any API keys that they were given.
+    """
+    now = ctx.now()
+    admin = ctx.caller.describe()
+
+    def write(tx: Tx) -> tuple[RemovedPerson, list[grants.EndedGrant]]:
+        person = _find_person(tx, request.person, now)
+        removed = structs.replace(person, removed_at=person.removed_at or now, grants=[])
+        tx.execute("UPDATE person SET removed_at = ? WHERE id = ?", (removed.removed_at, person.id))
+        ended = grants.end_grants(tx, "g.person_id = ?", (person.id,), f"the person was removed by {admin}", now)
+        return RemovedPerson(**structs.asdict(removed), ended=person.grants), ended
+
+    async with disk_reserve.use_reserve(ctx.database.path):
+        person, ended = await ctx.database.write(write)
+    grants.logger.info("person removed", extra={"person": person.name, "by": admin})
+    grants.log_ended(ended)
+    return person
+
+
+class AllowPerson(Request[Person], frozen=True, kw_only=True):
+    """Let a removed person sign in again."""
+
+    person: PersonName
+
+
+@operation(
+    "people.allow",
+    effect="write",
+    order="local",
+    file="needed",
+    method="allow_person",
+    cli=(Cli("people allow PERSON"),),
+    http=("POST /v1/people/allow",),
+    scope="admin",
+    changes_access=True,
+    example={"person": "ana@example.com"},
+)
+async def allow_person(ctx: Context, request: AllowPerson) -> Person:
+    """Let a removed person sign in again.
+
+    Their earlier grants stay ended, and they must still match one of the server's rules.
+    """
+    now = ctx.now()
+
+    def write(tx: Tx) -> Person:
+        # A request is authenticated before its body arrives, so its sender may have been removed since.
+        caller = ctx.caller.grant
+        if caller.sign_in is not None and grants.find_grant(tx, "id", str(caller.key), now) is None:
+            raise Unauthenticated("this sign-in has ended", "ask the server's admin")
+        person = _find_person(tx, request.person, now)
+        tx.execute("UPDATE person SET removed_at = NULL WHERE id = ?", (person.id,))
+        return structs.replace(person, removed_at=None)
+
+    async with disk_reserve.use_reserve(ctx.database.path):
+        person = await ctx.database.write(write)
+    grants.logger.info("person allowed", extra={"person": person.name, "by": ctx.caller.describe()})
+    return person
+
+
+def _find_person(tx: Tx, name: str, now: str) -> Person:
+    """Find a person. The full id wins, because a person may have chosen another's id as their name."""
+    by_name = f"lower(?) IN (lower(name), substr(id, 1, {HOLDER_ID_CHARS}))"
+    people = _read_people(tx, "id = ?", (name,), now) or _read_people(tx, by_name, (name,), now)
+    if not people:
+        raise NotFound(f"unknown person {name[:80]!r}", "`cortex people list` shows everyone who has signed in")
+    if len(people) > 1:
+        ids = ", ".join(person.id for person in people)
+        raise Conflict(f"several people match {name[:80]!r}", f"pass one of these ids: {ids}")
+    return people[0]
+
+
+def _read_people(tx: Tx, condition: str, values: tuple[str, ...], now: str) -> list[Person]:
+    rows: Any = tx.execute(
+        f"SELECT id, name, issuer, subject, removed_at FROM person WHERE {condition} ORDER BY lower(name), id LIMIT ?",
+        (*values, PEOPLE_LISTED_MAX + 1),
+    ).fetchall()
+    return [
+        Person(
+            id=person_id,
+            name=name,
+            issuer=issuer,
+            subject=subject,
+            removed_at=removed_at,
+            grants=_read_grants(tx, person_id, now),
+        )
+        for person_id, name, issuer, subject, removed_at in rows
+    ]
+
+
+def _read_grants(tx: Tx, person_id: str | None, now: str) -> list[ClientGrant]:
+    """Read the open grants of a person or, for None, of all valid API keys. The newest comes first."""
+    rows: Any = tx.execute(
+        "SELECT json_object('id', id, 'holder', k.name, 'client', g.client_name, 'scope', k.scope, 'projects',"
+        " json(k.projects), 'created_at', k.created_at, 'last_used_at', k.last_used_at)"
+        " FROM oauth_grant AS g JOIN api_key AS k USING (id)"
+        " WHERE g.person_id IS ? AND k.revoked_at IS NULL AND g.ends_at > ?"
+        f" AND (g.parent_key IS NULL OR EXISTS (SELECT 1 FROM api_key WHERE id = g.parent_key AND {VALID}))"
+        " ORDER BY k.created_at DESC LIMIT ?",
+        (person_id, now, now, PEOPLE_LISTED_MAX + 1),
+    )
+    return [msgspec.json.decode(grant, type=ClientGrant) for (grant,) in rows]
