@@ -14,14 +14,14 @@ from msgspec import Struct, structs
 from cortex.base.ids import shorten_id
 from cortex.base.plurals import format_count
 from cortex.base.system.invocation import get_current_folder
-from cortex.cli import exit_codes, terminal
+from cortex.cli import browser_sign_in, exit_codes, terminal
 from cortex.cli.click_classes import Globals
 from cortex.cli.load_settings import load
 from cortex.cli.progress import show_progress
 from cortex.cli.run import follow_project
-from cortex.client.connecting import binding, checks
+from cortex.client.connecting import authorization, binding, checks
 from cortex.client.connecting.upload import ConnectedFact, ProjectReport
-from cortex.errors import Conflict, Forbidden, Invalid, Unauthenticated
+from cortex.errors import Conflict, Forbidden, Invalid, Unauthenticated, Unavailable
 from cortex.settings import Loaded, Settings, get_default_project, resolve
 from cortex.settings.connections import (
     Connection,
@@ -46,6 +46,7 @@ class ConnectOptions(Struct, frozen=True):
     ca: str | None
     uploads: bool
     is_confirmed: bool
+    signs_in: bool
 
 
 def connect(options: Globals, request: ConnectOptions) -> int:
@@ -56,8 +57,32 @@ def connect(options: Globals, request: ConnectOptions) -> int:
     checks.check_machine(settings)
     checks.check_projects(settings, url, patterns)
     may_ask = terminal.is_interactive() and not options.json
-    connection = _sign_in(loaded, request, Connection(url=url, key="", projects=patterns), may_ask=may_ask)
-    checks.refuse_own_key(settings, connection.key)
+    earlier = read_connections(settings)
+    wanted = Connection(url=url, key="", projects=patterns)
+    connection = _choose_credentials(loaded, request, wanted, may_ask=may_ask)
+    try:
+        exit_code = _confirm_and_connect(options, loaded, request, connection, may_ask=may_ask)
+    finally:
+        # This includes a new sign-in if nothing was connected.
+        problems = binding.revoke_unused(settings, [*earlier, connection])
+        terminal.note(map(terminal.one_line, problems))
+    return exit_codes.REFUSED if problems else exit_code
+
+
+def _confirm_and_connect(
+    options: Globals, loaded: Loaded, request: ConnectOptions, connection: Connection, *, may_ask: bool
+) -> int:
+    settings = ignore_connections(loaded.settings)
+    try:
+        connection = asyncio.run(checks.check_key(loaded.settings, connection))
+    except Forbidden as error:
+        if connection.is_sign_in:
+            error.hint = "ask the server's admin; if your scope differs between projects, connect them one at a time"
+        raise
+    if connection.person is not None:
+        terminal.note([terminal.one_line(f"signed in as {connection.person}")])
+    checks.refuse_mixed_scopes(settings, connection)
+    checks.refuse_own_key(settings, connection)
     can_write = asyncio.run(_check_access(settings, connection))
     uploads = request.uploads and can_write
     if (request.is_confirmed or may_ask) and not request.projects:
@@ -80,19 +105,23 @@ def connect(options: Globals, request: ConnectOptions) -> int:
     return exit_codes.REFUSED if any(report.problems for report in reports) else exit_codes.DONE
 
 
-def disconnect(options: Globals, projects: tuple[str, ...]) -> None:
+def disconnect(options: Globals, projects: tuple[str, ...]) -> int:
     settings = ignore_connections(_load_local(options).settings)
     removed = asyncio.run(binding.disconnect_projects(settings, _parse_patterns(settings, projects)))
     notes = [note for each, aliases in removed.items() for note in _describe_renames(each, aliases)]
+    problems = binding.revoke_unused(settings, list(removed))
+    notes += problems
+    exit_code = exit_codes.REFUSED if problems else exit_codes.DONE
     if options.json:
         servers = [{"url": each.url, "projects": each.projects} for each in removed]
         result = {"disconnected": servers, "path": str(settings.db), "notes": notes}
         terminal.say_json(msgspec.json.encode(result).decode())
-        return
+        return exit_code
     lines = [f"disconnected {', '.join(each.projects)} from {each.url}" for each in removed]
     lines.append("nothing was deleted: the server keeps the team's facts, including those that you stored or uploaded")
     lines.append(f"you see your private facts and those from before you connected; new facts go to {settings.db}")
     terminal.say(map(terminal.one_line, [*lines, *notes]))
+    return exit_code
 
 
 def _describe_renames(removed: Connection, aliases: dict[str, str]) -> Iterator[str]:
@@ -121,7 +150,7 @@ def _suggest_command(settings: Settings) -> NoReturn:
     """Ask for the URL. A repository's suggestion is only shown, because its server would get the API key."""
     hint = "run `cortex connect URL`; to connect an AI tool, run `cortex install`"
     if connection := find_connection(settings, get_default_project(settings, get_current_folder())):
-        hint = f"this project is connected; to replace its key, run `cortex connect {shlex.quote(connection.url)}`"
+        hint = f"this project is connected; to renew its access, run `cortex connect {shlex.quote(connection.url)}`"
     elif settings.suggested_server is not None:
         command = shlex.join(["cortex", "connect", settings.suggested_server])
         hint = f"this repository suggests a server; if it is your team's, run `{command}`"
@@ -151,30 +180,67 @@ def _parse_patterns(settings: Settings, values: Sequence[str]) -> tuple[str, ...
     return (project,)
 
 
-def _sign_in(loaded: Loaded, request: ConnectOptions, wanted: Connection, *, may_ask: bool) -> Connection:
-    """Choose the API key and the CA, and check them with the server."""
+def _choose_credentials(loaded: Loaded, request: ConnectOptions, wanted: Connection, *, may_ask: bool) -> Connection:
+    """Choose the CA, and an API key or a sign-in."""
     settings = loaded.settings
     saved = [each for each in read_connections(settings) if each.url == wanted.url]
     earlier = max(saved, key=lambda each: each.binds(wanted.projects[0]), default=wanted)
     if request.ca is not None and not wanted.url.startswith("https:"):
         raise Invalid("a CA cannot be used with a URL without TLS", "use a URL that starts with https://")
     ca = earlier.ca if request.ca is None else _parse_value("url_ca", request.ca)
-
-    def check(key: str) -> Connection:
-        return asyncio.run(checks.check_key(settings, structs.replace(wanted, key=_parse_value("key", key), ca=ca)))
-
+    wanted = structs.replace(wanted, ca=ca)
+    if request.signs_in:
+        if request.key:
+            raise Invalid("--sign-in cannot be used with --key", "pass only one of them")
+        if not _offers_sign_in(settings, wanted):
+            raise Unauthenticated(f"{wanted.url} does not offer sign-in", "check the URL, or pass --key")
+        return browser_sign_in.sign_in(settings, wanted)
     if key := request.key or _read_environment_key(loaded, wanted.url):
-        return check(key)
-    problem = f"{wanted.url} needs an API key"
-    if earlier.key:
+        return structs.replace(wanted, key=_parse_value("key", key))
+    refusal = None
+    for candidate in (earlier, *(each for each in saved if each.is_sign_in and each != earlier)):
         try:
-            return check(earlier.key)
+            if candidate.key and (reused := asyncio.run(_reuse_credentials(settings, candidate, wanted))):
+                return reused
         except (Unauthenticated, Forbidden) as error:
-            problem = f"the saved API key was refused: {error.message}"
+            kind = "sign-in" if candidate.is_sign_in else "API key"
+            refusal = refusal or f"the saved {kind} was refused: {error.message}"
+    return _ask_for_credentials(settings, wanted, refusal, may_ask=may_ask)
+
+
+async def _reuse_credentials(settings: Settings, saved: Connection, wanted: Connection) -> Connection | None:
+    """Check saved credentials. Skip another project's read-only sign-in, because the person may write in this one."""
+    connection = await checks.check_key(settings, structs.replace(wanted, key=saved.key, is_sign_in=saved.is_sign_in))
+    if saved.is_sign_in and connection.scope == "read" and wanted.projects[0] not in saved.projects:
+        return None
+    return connection
+
+
+def _ask_for_credentials(settings: Settings, wanted: Connection, refusal: str | None, *, may_ask: bool) -> Connection:
+    try:
+        can_sign_in = _offers_sign_in(settings, wanted)
+    except Unavailable as error:
+        terminal.note([terminal.one_line(f"warning: cannot check whether the server offers sign-in: {error}")])
+        can_sign_in = False
+    problem = refusal or f"{wanted.url} needs {'a sign-in' if can_sign_in else 'an API key'}"
     if not may_ask:
+        if can_sign_in:
+            raise Unauthenticated(
+                problem, "pass --sign-in to open a browser; in a script, pass --key or set CORTEX_KEY"
+            )
         raise Unauthenticated(problem, "ask the server's admin for a key, then pass --key or set CORTEX_KEY")
     terminal.note([terminal.one_line(problem)])
-    return check(click.prompt("API key", hide_input=True, err=True))
+    if can_sign_in:
+        return browser_sign_in.sign_in(settings, wanted)
+    return structs.replace(wanted, key=_parse_value("key", click.prompt("API key", hide_input=True, err=True)))
+
+
+def _offers_sign_in(settings: Settings, wanted: Connection) -> bool:
+    public_url = asyncio.run(authorization.find_public_url(settings, wanted))
+    if public_url is not None and public_url != wanted.url:
+        command = shlex.join(["cortex", "connect", public_url])
+        terminal.note([terminal.one_line(f"this server offers sign-in only at its public URL: run `{command}`")])
+    return public_url == wanted.url
 
 
 def _read_environment_key(loaded: Loaded, url: str) -> str | None:
@@ -196,7 +262,10 @@ async def _check_access(settings: Settings, connection: Connection) -> bool:
     if client.warning is not None:
         terminal.note([f"warning: {client.warning}"])
     if not can_write:
-        terminal.note(["warning: this API key is read-only, so nothing is uploaded, and new facts need --private"])
+        kind = "sign-in" if connection.is_sign_in else "API key"
+        terminal.note([f"warning: this {kind} is read-only, so nothing is uploaded, and new facts need --private"])
+        if connection.is_sign_in:
+            terminal.note([f"if you should be able to write, run `cortex connect {connection.url} --sign-in`"])
     return can_write
 
 
@@ -219,6 +288,7 @@ def _print_reports(
             "url": connection.url,
             "projects": connection.projects,
             "agent": connection.agent,
+            "person": connection.person,
             "read_only": not can_write,
             "reports": reports,
         }

@@ -43,11 +43,12 @@ _DESTINATIONS = {
 }
 
 
-class ShownConnection(Struct, frozen=True):
+class ShownConnection(Struct, frozen=True, omit_defaults=True):
     """A connection without its API key."""
 
     url: str
     projects: tuple[str, ...]
+    person: str | None = None
 
 
 class ProjectSharing(Struct, kw_only=True):
@@ -161,7 +162,7 @@ def _add_connections(settings: Settings, status: Status, sharing: ProjectSharing
     from cortex.settings.connections import bind_settings, list_connections
 
     connections = list_connections(settings)
-    sharing.connections = [ShownConnection(each.url, each.projects) for each in connections]
+    sharing.connections = [ShownConnection(each.url, each.projects, each.person) for each in connections]
     sharing.hidden_facts = _count_hidden(settings, connections)
     status = structs.replace(status, current_facts=max(0, (status.current_facts or 0) - sharing.hidden_facts))
     bound = bind_settings(settings, sharing.project)
@@ -211,7 +212,8 @@ def _list_rows(sharing: ProjectSharing) -> Iterator[tuple[str, str]]:
     elif sharing.server_facts is not None:
         yield "server", f"{format_count(sharing.server_facts, 'fact')} in this project"
     for connection in sharing.connections:
-        yield "connection", f"{', '.join(connection.projects)} to {connection.url}"
+        person = f", signed in as {connection.person}" if connection.person else ""
+        yield "connection", terminal.one_line(f"{', '.join(connection.projects)} to {connection.url}{person}")
     if sharing.hidden_facts:
         yield "local copies", f"{format_count(sharing.hidden_facts, 'fact')} of connected projects, hidden"
     yield from (("warning", warning) for warning in sharing.warnings)

@@ -5,7 +5,7 @@ import contextlib
 import copy
 import secrets
 import time
-from collections.abc import Awaitable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -33,7 +33,7 @@ from cortex.client.server_backend import ServerBackend
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.dispatch.invoke import PARTIAL_READ, invoke, prepare_type, require_operation, validate
 from cortex.dispatch.pipeline import run_pipeline
-from cortex.errors import CortexError, TooLarge, Unauthenticated, Unavailable
+from cortex.errors import BadSignature, CortexError, TooLarge, Unauthenticated, Unavailable
 from cortex.importers.following import sources
 from cortex.importers.sources.collect import SourceFile
 from cortex.ingest import renames
@@ -44,6 +44,7 @@ from cortex.ops.client.http import HttpCall
 from cortex.ops.consistency import is_following_suspended
 from cortex.ops.context import Caller, Context
 from cortex.ops.facts.projects import ListProjects, RenameProject
+from cortex.ops.node.api_keys import ReadKeyInfo
 from cortex.ops.node.health import health
 from cortex.ops.operation import Operation, Request
 from cortex.ops.verification import offline_verifier
@@ -112,6 +113,7 @@ class Client:
         self._host = urlsplit(self._url).netloc
         # Headers that override those of the connection pool.
         self._headers: dict[str, str] = {}
+        self._sign_in = headers.find_sign_in(settings)
         is_local = is_loopback_url(self._url)
         secure = self._url.lower().startswith("https:")
         self.warning: str | None = None
@@ -280,9 +282,11 @@ class Client:
             raise Unavailable(f"{self._host} is not responding", _CHECK_SERVER, reason="outage")
         http_call = http.to_http(operation, request)
         if any(field.use != "private" for field in file_fields.file_fields(operation.request)):
-            status, body = await self._wait_for_response(
-                operation, self._send_with_files(operation, http_call, progress, emit, uploads), progress
-            )
+            if self._sign_in is not None:
+                # Refresh first. A server that rejects an upload may close the connection before we read the reason.
+                await self.send_request(ReadKeyInfo())
+            send = partial(self._send_with_files, operation, http_call, progress, emit, uploads)
+            status, body = await self._wait_for_response(operation, self._send_authorized(send, {}), progress)
         else:
             status, body = await self._wait_for_response(
                 operation, self._send_with_retries(operation, http_call), progress
@@ -358,7 +362,7 @@ class Client:
         headers = {}
         if operation.effect == "write" and http_call.method == "POST":
             headers["idempotency-key"] = secrets.token_hex(16)
-        send: retries.Sender = partial(self._send_once, http_call, headers)
+        send: retries.Sender = partial(self._send_authorized, partial(self._send_once, http_call), headers)
         # A health check must report the first failure. So must a local server, as the database itself would.
         is_final = operation is health or self._same_machine
         if not is_final:
@@ -375,6 +379,19 @@ class Client:
         except httpx2.HTTPError as error:
             raise self._make_connection_error(operation, error) from None
 
+    async def _send_authorized(
+        self, send: Callable[[dict[str, str]], Awaitable[StatusAndBody]], extra: dict[str, str]
+    ) -> StatusAndBody:
+        """Add a sign-in's access token to the `extra` headers. If it is rejected, refresh it and send once more."""
+        if self._sign_in is None:
+            return await send(extra)
+        tokens = self._sign_in.prepare_tokens()
+        status, body = await send(extra | headers.build_bearer_header(tokens.access_token))
+        if status != httpx2.codes.UNAUTHORIZED or isinstance(http.decode_error(body, self._host), BadSignature):
+            return status, body
+        tokens = await asyncio.to_thread(self._sign_in.replace_tokens, tokens)
+        return await send(extra | headers.build_bearer_header(tokens.access_token))
+
     async def _send_once(self, http_call: HttpCall, headers: dict[str, str]) -> StatusAndBody:
         address = self._url + http_call.path
         async with self._http.stream(
@@ -389,12 +406,13 @@ class Client:
         progress: Progress,
         emit: Emit | None,
         uploads: Sequence[SourceFile],
+        extra: dict[str, str],
     ) -> StatusAndBody:
         sent = RequestFiles(operation, http_call.fields, self._project, uploads)
         with ResponseFiles(operation, http_call.fields, emit) as received:
             http_call.fields.update({name: str(target.absolute()) for name, target in received.targets.items()})
             options = _build_request_options(http_call)
-            headers = {"accept": received.accept}
+            headers = extra | {"accept": received.accept}
             if sent.files:
                 multipart = MultipartWriter("form-data")
                 options = {"content": sent.stream_body(multipart, progress)}

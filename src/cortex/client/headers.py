@@ -1,6 +1,7 @@
 """The headers that identify a client in each request."""
 
 from pathlib import Path
+from typing import TYPE_CHECKING
 from urllib.parse import quote
 
 from cortex.base.user_projects import is_user_project
@@ -9,17 +10,41 @@ from cortex.errors import Unauthenticated
 from cortex.server.headers import AGENT, FOLDER, FOR_MODEL, FORMER_PROJECTS, PROJECT, SUBFOLDER, USER_VIEW_PREFIX
 from cortex.settings import Settings, known_folders
 
+if TYPE_CHECKING:
+    from cortex.client.sign_in import SavedSignIn
+
 
 def build_headers(settings: Settings, project: str, *, for_model: bool = False) -> dict[str, str]:
     """Return headers with the client's version and project, plus its agent name and API key if they are set."""
     values = {"user-agent": f"cortex/{__version__}"} | build_project_header(project)
     if settings.agent is not None:
         values[AGENT] = quote(settings.agent, safe="")
-    if settings.key is not None:
-        values["authorization"] = f"Bearer {settings.key!s}"
+    if settings.key is not None and not _is_signed_in(settings):
+        values |= build_bearer_header(settings.key)
     if for_model:
         values[FOR_MODEL] = "1"
     return values
+
+
+def build_bearer_header(secret: str) -> dict[str, str]:
+    return {"authorization": f"Bearer {secret!s}"}
+
+
+def find_sign_in(settings: Settings) -> "SavedSignIn | None":
+    """Return the sign-in whose access token must be added to each request, or None for an API key."""
+    if settings.url is None or not _is_signed_in(settings):
+        return None
+    from cortex.client.sign_in import SavedSignIn  # a hook with an API key does not need it
+
+    return SavedSignIn(Path(f"{settings.db}.sign-ins/{settings.key!s}"), settings.url, settings.url_ca)
+
+
+def _is_signed_in(settings: Settings) -> bool:
+    if not (settings.is_connection or settings.is_connecting):
+        return False
+    from cortex.settings.connections import SignInId  # only a connected project needs it
+
+    return isinstance(settings.key, SignInId)
 
 
 def build_project_header(project: str) -> dict[str, str]:
@@ -50,6 +75,9 @@ def make_missing_key_error(node: str) -> Unauthenticated:
 
 
 def make_rejection_error(settings: Settings, host: str, cause: str) -> Unauthenticated:
+    if _is_signed_in(settings):
+        hint = f"run `cortex connect {settings.url}` to sign in again"
+        return Unauthenticated(f"{host} denied access: {cause}", hint, reason="outage")
     step = (
         f"run `cortex connect {settings.url}`" if settings.is_connection else "set it as CORTEX_KEY (the setting `key`)"
     )

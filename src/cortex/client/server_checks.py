@@ -6,6 +6,7 @@ from contextlib import asynccontextmanager
 
 from cortex.base import times
 from cortex.client.client import Client
+from cortex.client.headers import find_sign_in
 from cortex.errors import CortexError, Unavailable
 from cortex.memory.project_access import ProjectAccess
 from cortex.ops.facts.projects import ListProjects
@@ -73,8 +74,17 @@ async def _check_key(client: Client) -> Check:
             raise
         await client.send_request(ListProjects())
         return Check(name=name, ok=True, found="accepted; this older server does not report its expiry", hint="")
+    access = f"scope {key.scope} in {', '.join(key.projects or ['all projects'])}"
+    if sign_in := find_sign_in(settings):
+        finding = f"signed in as {key.person or 'the holder of an API key'}; {access}"
+        hint = ""
+        if sign_in.read_tokens().refresh_token is None:
+            hint = f"it cannot be refreshed, so run `cortex connect {settings.url}` when it ends"
+        if key.projects and not ProjectAccess(tuple(key.projects)).includes(client.project):
+            hint = f"it has no access to {client.project!r}: run `cortex connect {settings.url}` there"
+        return Check(name=f"sign-in to {settings.url}", ok=True, found=finding, hint=hint, warning=bool(hint))
     expiry = "never expires" if key.expires_at is None else f"expires at {key.expires_at[:19]}Z"
-    finding = f"scope {key.scope} in {', '.join(key.projects or ['all projects'])}; {expiry}"
+    finding = f"{access}; {expiry}"
     hint = ""
     if expires_soon(key.expires_at, times.now()):
         command = f"connect {settings.url} --key KEY" if settings.is_connection else "config set key KEY"

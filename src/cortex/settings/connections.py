@@ -7,6 +7,7 @@ import os
 import unicodedata
 from collections.abc import Callable, Iterable
 from pathlib import Path
+from typing import Literal
 
 import msgspec
 from msgspec import Struct, structs
@@ -23,8 +24,14 @@ CONNECTIONS_BYTES_MAX = 1 << 20
 CONNECTIONS_LOCK_SECONDS = 10.0
 
 
+class SignInId(Secret):
+    """The `key` in the settings of a connection that was made by signing in. It names the tokens, and is never sent."""
+
+    __slots__ = ()
+
+
 class Connection(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A server, an API key that it issued, and the names or `*` patterns of the projects that are bound to it."""
+    """A server, an API key or a sign-in, and the names or `*` patterns of the projects that are bound to it."""
 
     url: str
     key: str
@@ -33,6 +40,11 @@ class Connection(Struct, frozen=True, kw_only=True, omit_defaults=True):
     agent: str | None = None
     # The path of the certificate authority's PEM file, if the server has a private one.
     ca: str | None = None
+    # True if `key` is the id of a sign-in. Its tokens are stored apart, so a refresh does not change the connection.
+    is_sign_in: bool = False
+    person: str | None = None
+    # The scope at the time of connecting, if the server reported it.
+    scope: Literal["read", "write", "admin"] = "write"
 
     def __repr__(self) -> str:
         return f"Connection({self.url!r}, {self.projects!r})"
@@ -107,7 +119,7 @@ def apply_connection(settings: Settings, connection: Connection) -> Settings:
     return structs.replace(
         settings,
         url=connection.url,
-        key=Secret(connection.key),
+        key=SignInId(connection.key) if connection.is_sign_in else Secret(connection.key),
         url_ca=Path(connection.ca) if connection.ca else settings.url_ca,
         agent=connection.agent or settings.agent,
         follows_connections=True,

@@ -143,6 +143,12 @@ STATE_FILES: tuple[StateFile, ...] = (
         "The projects are local until you run `cortex connect` again.",
     ),
     StateFile(
+        "sign-ins",
+        ("<db>.sign-ins",),
+        "The tokens with which `cortex connect` signed in. A restore never changes them.",
+        "The servers refuse you until you run `cortex connect` again.",
+    ),
+    StateFile(
         "upload record",
         ("<db>.uploads",),
         "The servers' ids for the facts that `cortex connect` uploaded. A restore only replaces a missing record.",

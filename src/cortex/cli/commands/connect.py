@@ -9,7 +9,8 @@ _PROJECTS_HELP = "Names or patterns such as 'acme/*', separated by commas. Defau
 
 @click.command(cls=CommandLine)
 @click.argument("address", metavar="[URL]", required=False)
-@click.option("--key", metavar="KEY", help="The API key. Default: CORTEX_KEY, this server's saved key, or a prompt.")
+@click.option("--key", metavar="KEY", help="The API key. Default: CORTEX_KEY, the saved key, a sign-in or a prompt.")
+@click.option("--sign-in", is_flag=True, help="Sign in with a browser, even with saved credentials or no terminal.")
 @click.option("--projects", metavar="PATTERNS", multiple=True, help=_PROJECTS_HELP)
 @click.option("--ca", metavar="FILE", help="PEM file of the CA that signed the server's certificate.")
 @click.option("--no-upload", is_flag=True, help="Upload none of your existing facts, and keep them private.")
@@ -22,30 +23,35 @@ def connect(
     projects: tuple[str, ...],
     ca: str | None,
     *,
+    sign_in: bool,
     no_upload: bool,
     yes: bool,
 ) -> int:
     """Share this project's memory through a team's server.
 
     Shows which of your facts it would upload, and asks. Other projects, personal facts and episodes stay on this
-    machine. Run it again to finish an interrupted upload, or to replace an expired API key.
+    machine. If the server offers sign-in, you need no API key: a browser opens. Run the command again to finish an
+    interrupted upload, or to replace an expired API key or sign-in.
 
     To connect an AI tool, use `cortex install`.
     """
     from cortex.cli import connecting  # imported here, so that the help starts fast
 
-    request = connecting.ConnectOptions(address, key, projects, ca, uploads=not no_upload, is_confirmed=yes)
+    request = connecting.ConnectOptions(
+        address, key, projects, ca, uploads=not no_upload, is_confirmed=yes, signs_in=sign_in
+    )
     return connecting.connect(read_globals(ctx), request)
 
 
 @click.command(cls=CommandLine)
 @click.option("--projects", metavar="PATTERNS", multiple=True, help=_PROJECTS_HELP)
 @click.pass_context
-def disconnect(ctx: click.Context, projects: tuple[str, ...]) -> None:
+def disconnect(ctx: click.Context, projects: tuple[str, ...]) -> int:
     """Keep this project's memory on this machine again.
 
-    Deletes nothing. The server keeps the team's facts, and you see those that you had before you connected.
+    Deletes no fact. The server keeps the team's facts, and you see those that you had before you connected. A
+    sign-in is revoked with its last project.
     """
     from cortex.cli import connecting  # imported here, so that the help starts fast
 
-    connecting.disconnect(read_globals(ctx), projects)
+    return connecting.disconnect(read_globals(ctx), projects)

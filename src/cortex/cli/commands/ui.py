@@ -1,6 +1,5 @@
 """The `cortex ui` command, which opens the local dashboard in a browser."""
 
-import os
 import sys
 import threading
 
@@ -9,6 +8,7 @@ import msgspec
 
 from cortex.base.system import socket_owner
 from cortex.cli import terminal
+from cortex.cli.browser import open_browser
 from cortex.cli.click_classes import CommandLine, read_globals
 from cortex.cli.load_settings import load
 
@@ -39,7 +39,7 @@ def ui(ctx: click.Context, *, no_open: bool) -> int:
             settings.url, "This is the server's dashboard. Sign in with your API key. It does not show private facts."
         )
         if not no_open:
-            _open_browser(settings.url)
+            open_browser(settings.url)
         return 0
 
     # Imported here, so that the help starts fast.
@@ -74,17 +74,6 @@ def _open_secret_link(link: str, *, checks_user: bool) -> None:
     # connections. Windows hides arguments from other users, and a WSL system belongs to a single Windows user.
     if checks_user or sys.platform == "win32" or socket_owner.is_wsl():
         # In a thread, because some browsers return only when they are closed.
-        threading.Thread(target=_open_browser, args=(link,), name="cortex-browser", daemon=True).start()
+        threading.Thread(target=open_browser, args=(link,), name="cortex-browser", daemon=True).start()
     else:
         terminal.note(["Paste the link into your browser. Opening it from here would show it to other users."])
-
-
-def _open_browser(link: str) -> None:
-    import webbrowser
-
-    # Without a display, Python would start a text browser in this terminal.
-    has_display = sys.platform in {"darwin", "win32"} or any(
-        os.environ.get(name) for name in ("BROWSER", "DISPLAY", "WAYLAND_DISPLAY")
-    )
-    if not (has_display and webbrowser.open(link)):
-        terminal.note(["Could not open a browser. Open the link yourself."])

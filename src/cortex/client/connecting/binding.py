@@ -12,7 +12,7 @@ from cortex.base.progress import Progress
 from cortex.base.system import file_lock
 from cortex.client.connecting import checks, handover
 from cortex.client.connecting.upload import ProjectReport, ProjectUpload
-from cortex.errors import Conflict, Forbidden, Invalid, NotFound
+from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound
 from cortex.importers.following import sources
 from cortex.ingest import renames
 from cortex.memory import hidden_facts, project_aliases, projects
@@ -81,7 +81,8 @@ async def _include_renewed(settings: Settings, connection: Connection) -> Connec
     listed = [each for each in read_connections(settings) if each.url == connection.url]
     keys = {connection.key, *(each.key for each in listed if any(map(each.binds, connection.projects)))}
     patterns = list(connection.projects)
-    for pattern in (pattern for each in listed if each.key in keys for pattern in each.projects):
+    renewable = [each for each in listed if each.key in keys and not checks.lowers_scope(connection, each)]
+    for pattern in (pattern for each in renewable for pattern in each.projects):
         if not connection.binds(pattern):
             with suppress(Forbidden):
                 await checks.check_key(settings, structs.replace(connection, projects=(pattern,)))
@@ -112,6 +113,22 @@ async def disconnect_projects(settings: Settings, patterns: Sequence[str]) -> di
         if not _record_connected(settings, record) and not removed:
             raise NotFound(f"{patterns[0]!r} is not connected", "`cortex status` says where a project's facts go")
         return aliases
+
+
+def revoke_unused(settings: Settings, connections: Sequence[Connection]) -> list[str]:
+    """Revoke the sign-ins of these connections that no project uses. Return a message for each failure."""
+    used = {each.key for each in read_connections(settings)}
+    unused = {each.key: each for each in connections if each.is_sign_in and each.key not in used}
+    problems = []
+    for connection in unused.values():
+        try:
+            checks.open_sign_in(settings, connection).revoke()
+        except CortexError as error:
+            problems.append(
+                f"could not revoke the unused sign-in to {connection.url}: {error.message}; "
+                "the server's admin can end it, and otherwise it expires"
+            )
+    return problems
 
 
 async def _restore_former_names(settings: Settings, remote: Settings, connection: Connection) -> dict[str, str]:

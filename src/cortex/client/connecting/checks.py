@@ -9,6 +9,8 @@ from msgspec import structs
 
 from cortex.base.user_projects import is_user_project
 from cortex.client.client import Client
+from cortex.client.headers import find_sign_in
+from cortex.client.sign_in import SavedSignIn
 from cortex.db.connect import connect_reader, query_value
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound, Unavailable
 from cortex.memory import private_record
@@ -18,6 +20,7 @@ from cortex.ops.facts.pin import UnpinFact
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.node.api_keys import ReadKeyInfo, hash_secret
 from cortex.ops.node_state import hub_state
+from cortex.ops.permissions import SCOPES
 from cortex.settings import Settings
 from cortex.settings.connections import Connection, apply_connection, read_connections
 from cortex.settings.project_detection import USER
@@ -40,12 +43,20 @@ def check_machine(settings: Settings) -> None:
             raise Conflict("cannot connect a project on a hub that has devices", "connect with another CORTEX_HOME")
 
 
-def refuse_own_key(settings: Settings, key: str) -> None:
+def refuse_own_key(settings: Settings, connection: Connection) -> None:
     """Raise Conflict if the server may be this database. Facts that became private would be erased for the team."""
     if not settings.db.exists():
         return
     with closing(connect_reader(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
-        if has_record_table(tx) and query_value(tx, "SELECT 1 FROM api_key WHERE hash = ?", (hash_secret(key),)):
+        if connection.is_sign_in and tx.table_exists("main", "access_token"):
+            hashed = hash_secret(open_sign_in(settings, connection).read_tokens().access_token)
+            if query_value(tx, "SELECT 1 FROM access_token WHERE hash = ?", (hashed,)):
+                raise Conflict(
+                    f"cannot connect a database to its own server: {connection.url} serves {settings.db}",
+                    "that database needs no connection",
+                )
+        hashed = hash_secret(connection.key)
+        if has_record_table(tx) and query_value(tx, "SELECT 1 FROM api_key WHERE hash = ?", (hashed,)):
             raise Conflict(
                 f"cannot connect a database to its own server: this API key was created in {settings.db}",
                 "that database needs no connection; if the server only has a copy of it, create a new key there",
@@ -65,6 +76,25 @@ def check_projects(settings: Settings, url: str, patterns: Sequence[str]) -> Non
                 raise Conflict(
                     f"cannot connect {pattern!r} to a second server: {taken!r} is connected to {other.url}",
                     f"run `cortex disconnect --projects '{taken}'` first, or name other projects",
+                )
+
+
+def lowers_scope(new: Connection, old: Connection) -> bool:
+    return new.is_sign_in and new.key != old.key and SCOPES.index(new.scope) < SCOPES.index(old.scope)
+
+
+def refuse_mixed_scopes(settings: Settings, connection: Connection) -> None:
+    """Raise Conflict if a sign-in, which has the scope of its first project, would restrict another project."""
+    first, *others = connection.projects
+    hint = "connect the projects one at a time"
+    if connection.is_sign_in and connection.scope == "read" and others:
+        raise Conflict(f"you may only read {first!r}, so {others[0]!r} would be read-only too", hint)
+    for old in read_connections(settings):
+        for name in old.projects:
+            if name != first and connection.binds(name) and lowers_scope(connection, old):
+                raise Conflict(
+                    f"this sign-in would lower your scope in {name!r} from {old.scope} to {connection.scope}",
+                    f"{hint}, or run `cortex disconnect --projects '{name}'` first",
                 )
 
 
@@ -90,20 +120,27 @@ def open_client(settings: Settings, connection: Connection, project: str) -> Cli
     return Client(uploading, settings.home, face="cli")
 
 
+def open_sign_in(settings: Settings, connection: Connection) -> SavedSignIn:
+    sign_in = find_sign_in(apply_connection(settings, connection))
+    assert sign_in is not None, "the connection was made by signing in"
+    return sign_in
+
+
 async def check_key(settings: Settings, connection: Connection) -> Connection:
-    """Raise an error unless the API key reaches all the projects. Return the connection with the key's agent."""
-    connection = structs.replace(connection, agent=await _find_agent(settings, connection))
+    """Raise an error unless the API key reaches all the projects. Return the connection with its holder and scope."""
+    connection = await _identify_holder(settings, connection)
     async with open_client(settings, connection, connection.projects[0]) as client:
         for pattern in connection.projects:
             await client.send_request(ListFacts(project=pattern, limit=1))
     return connection
 
 
-async def _find_agent(settings: Settings, connection: Connection) -> str | None:
+async def _identify_holder(settings: Settings, connection: Connection) -> Connection:
     project = connection.projects[0]
     try:
         async with open_client(structs.replace(settings, agent=None), connection, project) as client:
-            return (await client.send_request(ReadKeyInfo())).agent
+            key = await client.send_request(ReadKeyInfo())
+            return structs.replace(connection, agent=key.agent, person=key.person, scope=key.scope)
     except Unavailable as error:
         if connection.url.startswith("https:") and connection.ca is None:
             error.hint = f"{error.hint}; if it has a private CA, pass --ca FILE"
@@ -115,8 +152,8 @@ async def _find_agent(settings: Settings, connection: Connection) -> str | None:
         async with open_client(settings, stranger, project) as client:
             await client.send_request(ListFacts(project=project, limit=1))
     except Forbidden as error:
-        return older_errors.find_bound_agent(error)
-    return None
+        return structs.replace(connection, agent=older_errors.find_bound_agent(error))
+    return connection
 
 
 async def can_write(client: Client) -> bool:

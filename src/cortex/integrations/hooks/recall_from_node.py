@@ -11,8 +11,8 @@ from msgspec import structs
 from cortex.base import limits
 from cortex.base.rule_scopes import Viewpoint, extract_words, is_label
 from cortex.base.system import http_post
+from cortex.client import headers
 from cortex.client.certificates import load_ssl_context
-from cortex.client.headers import build_headers, build_subfolder_header, make_missing_key_error, make_rejection_error
 from cortex.errors import CortexError, Invalid, NotFound, Unavailable
 from cortex.integrations.hooks import error_log, events, hanging_servers
 from cortex.memory import scopes
@@ -130,7 +130,7 @@ def _post(settings: Settings, local: NodeAddress | None, project: str, route: st
     seconds = ANCHORED_SECONDS
     if not is_optional:
         seconds = max(seconds, run.started + _WAITING_SHARE * limits.HOOK_SECONDS - sent_at)
-    response = _send(settings, None, project, route, body, seconds)
+    response = _send_authorized(settings, project, route, body, seconds)
     has_failed = isinstance(response, http_post.HttpFailure) or response.status >= 500
     # A quick failure delays nobody, so the next hook asks again.
     if not has_failed or time.monotonic() - sent_at < ANCHORED_SECONDS:
@@ -140,14 +140,39 @@ def _post(settings: Settings, local: NodeAddress | None, project: str, route: st
     return _read_response(settings, settings.url, route, response)
 
 
-def _send(
-    settings: Settings, local: NodeAddress | None, project: str, route: str, body: object, seconds: float
+def _send_authorized(
+    settings: Settings, project: str, route: str, body: object, seconds: float
 ) -> http_post.HttpReply | http_post.HttpFailure:
-    url = str(settings.url) if local is None else local.url
+    """Send a request to the configured server. If it rejects a sign-in's token, refresh that and send once more."""
+    sign_in = headers.find_sign_in(settings)
+    if sign_in is None:
+        return _send(settings, None, project, route, body, seconds)
+    url = str(settings.url)
+    deadline = time.monotonic() + seconds
+    tokens = sign_in.prepare_tokens()
+    response = _send(settings, NodeAddress(url, tokens.access_token), project, route, body, seconds)
+    if isinstance(response, http_post.HttpFailure) or response.status != 401:
+        return response
+    hanging_servers.clear_hang(settings)
+    try:
+        tokens = sign_in.replace_tokens(tokens, deadline - time.monotonic())
+    except Unavailable:
+        # A slow refresh usually finishes before the next hook, so hooks pause only if the previous one failed too.
+        if tokens.failure is not None and time.monotonic() >= deadline:
+            hanging_servers.record_hang(settings)
+        raise
+    seconds = max(ANCHORED_SECONDS, deadline - time.monotonic())
+    return _send(settings, NodeAddress(url, tokens.access_token), project, route, body, seconds)
+
+
+def _send(
+    settings: Settings, server: NodeAddress | None, project: str, route: str, body: object, seconds: float
+) -> http_post.HttpReply | http_post.HttpFailure:
+    url = str(settings.url) if server is None else server.url
     # Send no agent name. The response is the same for all agents, and the API key may belong to another agent.
-    request_headers = build_headers(structs.replace(settings, agent=None), project)
+    request_headers = headers.build_headers(structs.replace(settings, agent=None), project)
     if isinstance(body, HookQuery):
-        request_headers |= build_subfolder_header(body.folder)
+        request_headers |= headers.build_subfolder_header(body.folder)
         body = structs.replace(body, folder="")
     return http_post.post(
         f"{url.rstrip('/')}/v1/{route}",
@@ -155,7 +180,7 @@ def _send(
         kind=http_post.JSON,
         max_bytes=limits.CLIENT_ANSWER_BYTES_MAX,
         seconds=seconds,
-        headers=request_headers if local is None else request_headers | {"authorization": f"Bearer {local.secret}"},
+        headers=request_headers if server is None else request_headers | headers.build_bearer_header(server.secret),
         trust=None if settings.url_ca is None else load_ssl_context(settings.url_ca),
     )
 
@@ -169,12 +194,13 @@ def _read_response(
         if response.kind == "slow":
             raise Unavailable(f"{host} did not respond in time", hint)
         raise Unavailable(f"the request to {host} failed ({response.kind}) {response.why}".rstrip(), hint)
+    credential = "the API key" if headers.find_sign_in(settings) is None else "your sign-in"
     if response.status == 401:
         if settings.key is None:
-            raise make_missing_key_error(host)
-        raise make_rejection_error(settings, host, "the API key has expired or is not valid")
+            raise headers.make_missing_key_error(host)
+        raise headers.make_rejection_error(settings, host, f"{credential} has expired or is not valid")
     if response.status == 403:
-        raise make_rejection_error(settings, host, "the API key may not read this project")
+        raise headers.make_rejection_error(settings, host, f"{credential} may not read this project")
     if response.status == 404:
         raise NotFound(f"{host} has no /v1/{route}: it may run an earlier version", "upgrade and restart the server")
     if response.status in {400, 422}:
