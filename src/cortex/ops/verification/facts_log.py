@@ -67,11 +67,11 @@ def _pick_longer(
 
 def examine(
     tx: Tx, key: NodeKey, verified: verified_state.VerifiedState, *, text: bool, incremental: bool, progress: Progress,
-    notes: Iterable[WitnessNote] = (),
+    notes: Iterable[WitnessNote] = (), schema: int | None = None,
 ) -> tuple[Verification, list[verified_state.VerifiedLog]]:  # fmt: skip
     """Run every pass, comparing with the verified state and the witnesses' notes.
 
-    Return the report, and the state to save if the report is valid.
+    Return the report, and the state to save if the report is valid. The expected `schema` defaults to the newest.
     """
     findings = Findings()
     passes = ["schema"]
@@ -79,7 +79,7 @@ def examine(
     checked: list[LogChecked] = []
     to_save: list[verified_state.VerifiedLog] = []
     revisions = erased = 0
-    readable = runner.check_schema(tx, findings)
+    readable = runner.check_schema(tx, findings, schema)
     if readable:
         if not incremental:
             runner.check_structure(tx, _TABLES, findings)

@@ -58,11 +58,12 @@ def update_remembered(task: LedgerTask, change: Callable[[VerifiedState], Verifi
     return verified_state.update(Path(task.home), Path(task.database), change, replace_damaged=task.accept)
 
 
-def check_schema(tx: Tx, findings: Findings) -> bool:
-    """Compare the schema with the migrations. Return False if the tables cannot be trusted for other passes."""
+def check_schema(tx: Tx, findings: Findings, schema: int | None = None) -> bool:
+    """Compare the schema with the migrations up to `schema`. Return False if other passes cannot trust the tables."""
+    migrations = migrate.load_migrations()[:schema]
     with report_unexpected_errors(findings, "the schema", "SCHEMA"):
-        differences = schema_check.find_differences(tx, migrate.load_migrations())
-        if migrate.read_version(tx) != len(migrate.load_migrations()):
+        differences = schema_check.find_differences(tx, migrations)
+        if migrate.read_version(tx) != len(migrations):
             differences.append(f"the database reports the unexpected schema version {migrate.read_version(tx)}")
         for difference in differences:
             findings.add("SCHEMA", difference)

@@ -120,7 +120,9 @@ def open_source(settings: Settings, progress: Progress) -> Iterator[SourceUsers]
         with closing(connect_reader(path, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
             tx.execute("PRAGMA temp_store = FILE; BEGIN")  # the temporary tables are large, and have no text
             _check_schema(tx, path)
-            report, _ = facts_log.examine(tx, key, verified, text=True, incremental=False, progress=progress)
+            report, _ = facts_log.examine(
+                tx, key, verified, text=True, incremental=False, progress=progress, schema=migrate.read_version(tx)
+            )
             if not report.ok:
                 raise Corrupt(
                     f"the source fails verification, so nothing was copied: {report.findings[0].what}",
@@ -132,7 +134,9 @@ def open_source(settings: Settings, progress: Progress) -> Iterator[SourceUsers]
 
 
 def _check_schema(tx: Tx, path: Path) -> None:
-    if migrate.list_pending_migrations(tx, str(path), migrate.load_migrations()):
+    pending = migrate.list_pending_migrations(tx, str(path), migrate.load_migrations())
+    # The tables for signing in hold no users' data. A migration would lock out an application that still runs 0.2.0.
+    if any(migration.name != "0018_people.sql" for migration in pending):
         raise Invalid(f"{path} has an older schema", f"upgrade it with `cortex --db {path} migrate`")
 
 
