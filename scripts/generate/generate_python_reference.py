@@ -37,7 +37,7 @@ SECTIONS = {
     "Import and export": "transfer team",
     "Votes and agents": "vote agent event admin policy",
     "Ledgers": "ledger vote_ledger",
-    "Maintenance and API keys": "node edge key model",
+    "Maintenance and API keys": "node edge key people model",
     "Devices and clusters": "hub cluster",
     "Code memory": "code search episode pattern",
     "Workspaces and work sessions": "workspace vfs session flush command lock",

@@ -53,7 +53,7 @@ SETTING_SECTIONS = {
     "Ledgers and verification": "checkpoint_leaves checkpoint_seconds admin witnesses timestamp verify alert",
     "Backups": "backup s3",
     "Using a server": "url key url_ca suggested_server",
-    "Running a server": "serve log",
+    "Running a server": "serve oidc log",
     "Caches and memory": "edge query_cache_size cache_ttl redis max_memory_mb",
     "Devices and clusters": "hub sync cluster etcd",
     "SurrealDB mirror": "surreal",
@@ -61,7 +61,7 @@ SETTING_SECTIONS = {
 ROUTE_SECTIONS = {
     "memory": "Search, projects and review",
     "trust": "Votes and agents",
-    "keys": "API keys",
+    "keys": "API keys and people",
     "node": "Other",
 }
 

@@ -62,6 +62,7 @@ from cortex.ops.node.database_file import Backup, InitNode, ReadStatus, Reindex
 from cortex.ops.node.doctor import Diagnose
 from cortex.ops.node.edge import InvalidateCache, ReadEdgeHealth, ReadEdgeMetrics
 from cortex.ops.node.health import ReadHealth
+from cortex.ops.node.people import AllowPerson, ListPeople, RemovePerson
 from cortex.ops.operation import Request, encode_custom
 from cortex.ops.private.enable import EnablePrivate
 from cortex.ops.review.model import DecideReview, ListReview, ProposeReview, UndoReview
@@ -251,6 +252,9 @@ STEPS: list[Step] = [
     lambda s: RevokeKey(id="phone"),
     lambda s: RevokeKey(id="none"),
     lambda s: ListKeys(revoked=True),
+    lambda s: ListPeople(),
+    lambda s: RemovePerson(person="ana@acme.example"),
+    lambda s: AllowPerson(person="ana@acme.example"),
     lambda s: CountDays(all_projects=True),
     lambda s: AuditFacts(all_projects=True, kinds=["junk", "duplicate"], limit=2),
     lambda s: ListCheckpoints(log="votes", limit=1),

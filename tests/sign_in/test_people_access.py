@@ -6,7 +6,8 @@ from contextlib import ExitStack
 
 import httpx2
 import pytest
-from people_tokens import PUBLIC_URL, issue_token, name_agent
+from connecting_people import Workstation
+from tests.sign_in.people_tokens import PUBLIC_URL, issue_token, name_agent
 
 import cortex
 from cortex.errors import CortexError, Forbidden, NotFound
@@ -43,7 +44,7 @@ def bo(node, open_client):
 
 @pytest.fixture
 def root(node, open_client):
-    return open_client(issue_token(node.db, "root", "admin").secret, "root")
+    return open_client(issue_token(node.db, "root", "admin").secret, "vscode")  # the user in a dev container
 
 
 @pytest.fixture
@@ -149,7 +150,7 @@ def test_admin_reviews_without_becoming_trusted(ana, bo, root):
     root.review_decide([item.id], "keep")
 
     assert root.review().items == []
-    assert root.show_agent(name_agent("root", "root")).level == "untrusted"
+    assert root.show_agent(name_agent("vscode", "root")).level == "untrusted"
 
 
 @pytest.mark.parametrize("project", ["user", "uSeR"])
@@ -220,6 +221,26 @@ def test_token_cannot_read_user(node, http, key_holder, path, body):
     assert "Walnuts" not in by_token.text
 
 
+def test_dashboard_hides_user_from_a_signed_in_admin(flow, provider):
+    flow.memory.store(PERSONAL, project="user")
+    fact = flow.memory.store("The owner is allergic to cats")
+    provider.account = "root"
+    flow.sign_in_to_dashboard()
+    pages = "facts facts.csv search?q=allergic review graph activity agents ledger server cluster keys people"
+
+    for path in ("", f"facts/{fact.id}", *pages.split()):
+        page = flow.http.get(f"/{path}")
+        assert page.status_code == 200, path
+        assert "Walnuts" not in page.text, path
+
+
+def test_removal_closes_an_open_stream(node, http, key_holder):
+    with http.stream("GET", "/sse", headers=bearer(issue_token(node.db, "cy").secret)) as stream:
+        key_holder.remove_person("cy@acme.example")
+
+        assert b"event: endpoint" in stream.read()  # this returns only when the server closes the stream
+
+
 def test_user_fact_does_not_exist_for_a_token(root, key_holder):
     fact = key_holder.store(PERSONAL, project="user")
 
@@ -245,7 +266,20 @@ def test_token_keeps_operations_on_all_projects(node, http, path):
 
 
 @pytest.mark.parametrize(
-    "path", ["keys", "init", "backup", "sync", "hub/set", "hub/info", "cluster/token", "cluster/join", "commands"]
+    "path",
+    [
+        "keys",
+        "init",
+        "backup",
+        "sync",
+        "hub/set",
+        "hub/info",
+        "cluster/token",
+        "cluster/join",
+        "commands",
+        "agents",
+        "hub/unset",
+    ],
 )
 def test_admin_token_gets_no_lasting_access(node, http, path):
     response = http.post(f"/v1/{path}", json={}, headers=bearer(issue_token(node.db, "root", "admin").secret))
@@ -266,7 +300,7 @@ def test_colleagues_fact_can_be_corrected_but_not_erased(ana, bo, root):
     bo.retract(fact.id)
 
     for person in (ana, bo):
-        with pytest.raises(Forbidden, match="someone else's text"):
+        with pytest.raises(Forbidden, match="someone else wrote or changed"):
             person.forget(fact.id)
 
     assert root.forget(fact.id).revisions == 2
@@ -294,7 +328,7 @@ def test_colleagues_vote_reason_cannot_be_erased(ana, bo):
     fact = ana.store("The port is 80")
     bo.vote(fact.id, -1, reason="It is 443")
 
-    with pytest.raises(Forbidden, match="someone else's text"):
+    with pytest.raises(Forbidden, match="someone else wrote or changed"):
         ana.forget(fact.id)
 
 
@@ -304,7 +338,7 @@ def test_users_view_erases_nothing_if_a_colleague_wrote_in_it(ana, bo):
     view.add("I like cake", thread="chat")
 
     for options in ({}, {"thread": "chat"}, {"before": "now", "keep_learned": True}):
-        with pytest.raises(Forbidden, match="someone else's text"):
+        with pytest.raises(Forbidden, match="someone else wrote or changed"):
             view.erase(**options)
 
     assert len(view.list_messages(thread="chat").messages) == 2
@@ -328,3 +362,29 @@ def test_write_key_still_erases_any_fact(open_client, ana, key_holder):
     receipt = open_client(key_holder.create_key(name="eraser", scopes=["write"]).secret).forget(fact.id)
 
     assert receipt.erased == [fact.id]
+
+
+def test_erasing_a_shared_document_spares_a_colleagues_revision(node, http, ana, bo, tmp_path):
+    notes = tmp_path / "notes.md"
+    notes.write_text("Refunds take a week")
+    ana.import_files([str(notes)])
+    (fact,) = ana.list_facts()
+    bo.revise(fact.id, content="Refunds take a day")
+    request = {"project": fact.project, "names": [ana.documents().documents[0].name], "forget_shared": True}
+
+    response = http.post("/v1/documents/end", json=request, headers=bearer(issue_token(node.db, "ana").secret))
+
+    assert response.status_code == 403
+    assert bo.show(fact.id).content == "Refunds take a day"
+
+
+def test_people_commands_follow_a_connection(node, ana, tmp_path, monkeypatch):
+    laptop = Workstation(tmp_path, node, monkeypatch)
+    laptop.run("connect", node.url, "--yes", "--key", node.key)
+
+    assert "ana@acme.example" in laptop.run("people", "list")
+
+
+def test_revoking_a_persons_name_suggests_removal(bo, key_holder):
+    with pytest.raises(NotFound, match="cortex people remove"):
+        key_holder.revoke_key(id="bo@acme.example")

@@ -10,7 +10,7 @@ from pathlib import Path
 import apsw
 import httpx2
 import pytest
-from people_tokens import PUBLIC_URL, issue_token
+from tests.sign_in.people_tokens import PUBLIC_URL, issue_token
 
 import cortex
 from cortex.app import open_app
@@ -93,6 +93,15 @@ def test_dashboard_lists_ends_removes_and_allows(tmp_path):
         assert "Allow ana@" in browser.post("/people/remove", data={"id": "ana@acme.example"}).text
         assert "Remove ana@" in browser.post("/people/allow", data={"id": "ana@acme.example"}).text
         assert search(node, second) == {401}
+
+
+def test_removal_ends_a_dashboard_session(flow):
+    flow.sign_in_to_dashboard()
+    assert flow.http.get("/people").status_code == 403
+
+    flow.memory.call(RemovePerson(person="ana@acme.example"))
+
+    assert flow.http.get("/facts").status_code == 303
 
 
 def test_removed_person_signs_in_only_after_allow(db, owner):
@@ -178,7 +187,7 @@ def test_revision_during_an_erasure_survives(db, app, monkeypatch):
 
     monkeypatch.setattr(scrub, "take_samples", revise_after_the_plan)
 
-    with pytest.raises(Forbidden, match="someone else's text"):
+    with pytest.raises(Forbidden, match="someone else wrote or changed"):
         asyncio.run(ana.call(ForgetFact(id=fact.id)))
     assert asyncio.run(bo.call(ShowFact(id=fact.id))).content == "The port is 443"
 
@@ -240,3 +249,12 @@ def test_restore_over_a_damaged_database(db, backup, table, code, removed):
     assert restored.returncode == code
     assert ("cannot tell which people were removed" in restored.stdout + restored.stderr) == bool(code)
     assert read_access(db) == (removed, [])
+
+
+def test_server_without_open_grants_is_still_shared(db, owner):
+    issue_token(db, "ana")
+    owner.remove_person("ana@acme.example")
+
+    owner.rename_project("here", "renamed")
+
+    assert owner.store("The old name is an alias", project="here").project == "renamed"

@@ -32,7 +32,15 @@ def is_replicated(tx: Tx, settings: Settings) -> bool:
 
 
 def has_clients(tx: Tx) -> bool:
-    return query_value(tx, "SELECT 1 FROM api_key WHERE revoked_at IS NULL AND last_used_at IS NOT NULL") is not None
+    has_key_users = query_value(tx, "SELECT 1 FROM api_key WHERE revoked_at IS NULL AND last_used_at IS NOT NULL")
+    return bool(has_key_users) or has_sign_ins(tx)
+
+
+def has_sign_ins(tx: Tx) -> bool:
+    """Check whether anyone ever signed in. An ended grant counts, since everyone signs in again after a restore."""
+    if not tx.table_exists("main", "person"):  # hooks read an older database without migrating it
+        return False
+    return query_value(tx, "SELECT 1 FROM oauth_grant UNION ALL SELECT 1 FROM person") is not None
 
 
 def read_renames(tx: Tx, settings: Settings, *, has_key: bool = False) -> list[ProjectRename]:

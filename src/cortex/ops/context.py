@@ -63,6 +63,8 @@ class Caller:
     subfolder: str | None = None
     # The former name of `project`, if the caller asked for it by that name.
     alias: str | None = None
+    # The name that a signed-in caller sent, before the server added the person to make `actor`.
+    declared_agent: str = ""
 
     def describe(self) -> str:
         """Name the caller for the log, by the credential instead of the name that the caller chose."""

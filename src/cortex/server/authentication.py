@@ -122,6 +122,7 @@ def create_caller(own: Caller, admitted: ApiKeyAccess, agent: str, project: str,
     grant.check_agent(actor)
     return Caller(
         actor=actor,
+        declared_agent="" if grant.sign_in is None else agent,
         face=face,
         project=_choose_project(admitted, project, own.project),
         claimed=grant.agent is None and admitted is not _OWNER,

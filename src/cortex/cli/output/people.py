@@ -14,7 +14,7 @@ def render_people(result: People, screen: Screen) -> Iterator[str]:
         yield "Grants from API keys:"
         yield from (f"  {one_line(grant.holder)}{_format_grant(grant)}" for grant in result.key_grants)
     elif not result.people:
-        yield "No one has signed in."
+        yield "No one has signed in to this memory. To ask another server, run this in a project connected to it."
     if result.more:
         yield "The list is incomplete. To see one person, run `cortex people list PERSON`."
 

@@ -203,7 +203,7 @@ def _report_erased(request: EndDocuments, project: str, copies: Mapping[str, lis
 
 
 async def forget_uploaded(access: MemoryAccess, request: EndDocuments, project: str) -> ImportedDocuments:
-    """On a server, erase the facts of documents that were sent with an API key of the caller's name."""
+    """On a server, erase the facts of documents that the same person sent, or an API key of the caller's name."""
     ctx = access.local
     assert ctx is not None, "only a server has callers with an API key"
     ctx.caller.grant.check_project(project)
@@ -214,9 +214,14 @@ async def forget_uploaded(access: MemoryAccess, request: EndDocuments, project: 
 
         def is_own(history: History) -> bool:
             key = authors.list_changes(tx, history[0].id)[0].api_key
-            return key is not None and key.name == sender
+            if key is None or key.person != ctx.caller.grant.person_id:
+                return False
+            return key.person is not None or key.name == sender
 
-        return {name: list(filter(is_own, facts)) for name, facts in copies.items()}
+        own = {name: list(filter(is_own, facts)) for name, facts in copies.items()}
+        fact_ids = (history[0].id for facts in own.values() for history in facts)
+        authors.require_own_text(tx, ctx.caller.grant.erases_only_for, fact_ids)
+        return own
 
     own = await ctx.database.read(select_own)
     if not request.dry_run:
@@ -263,7 +268,7 @@ async def _erase_on_older_server(on_server: Run, request: EndDocuments, copies: 
 
 def _advise_forgetting(facts: list[History]) -> str:
     listed = ", ".join(f"{history[0].id} by {history[0].actor}" for history in facts)
-    return f"run `cortex forget` on those that are yours: {listed}"
+    return f"run `cortex forget` on those that are yours: {listed}; if you sent them before you signed in, ask an admin"
 
 
 async def _send_erasures(ctx: Context) -> None:

@@ -59,6 +59,7 @@ class AddAgent(Request[AgentChange], frozen=True, kw_only=True):
     scope="admin",
     on_client="signing",
     on_device="refuse",
+    allows_tokens=False,
 )
 async def add(ctx: Context, request: AddAgent) -> AgentChange:
     """Register an agent with its own signing key.

@@ -57,6 +57,7 @@ class AddAgentKey(Request[AgentChange], frozen=True, kw_only=True):
     scope="admin",
     on_client="signing",
     on_device="refuse",
+    allows_tokens=False,
 )
 async def add_key(ctx: Context, request: AddAgentKey) -> AgentChange:
     """Add another signing key to an agent.
@@ -146,6 +147,7 @@ class RotateAgentKey(Request[AgentChange], frozen=True, kw_only=True):
     scope="admin",
     on_client="signing",
     on_device="refuse",
+    allows_tokens=False,
 )
 async def rotate(ctx: Context, request: RotateAgentKey) -> AgentChange:
     """Replace an agent's signing key with a new one.

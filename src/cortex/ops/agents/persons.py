@@ -34,7 +34,7 @@ def is_person(ctx: Context) -> bool:
     """Check whether the caller is the database's owner or has an admin API key, and is not a model or a hook."""
     caller = ctx.caller
     grant = ctx.caller.grant
-    if caller.face == "mcp" or caller.for_model or is_client_agent(caller.actor):
+    if caller.face == "mcp" or caller.for_model or is_client_agent(caller.declared_agent or caller.actor):
         return False
     if grant.key is not None:
         return grant.allows("admin") and grant.agent is None

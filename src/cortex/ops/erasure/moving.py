@@ -14,7 +14,7 @@ from cortex.memory import (
     moves,
 )
 from cortex.memory.model import StoredFact
-from cortex.memory.project_aliases import is_replicated
+from cortex.memory.project_aliases import has_sign_ins, is_replicated
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.facts.authors import require_own_text
@@ -48,7 +48,9 @@ async def move(ctx: Context, request: MoveFact) -> StoredFact:
         return await _move_and_erase(ctx, request, project)
     moved = await continue_fact(ctx, request, project)
     has_keys = "SELECT 1 FROM api_key WHERE revoked_at IS NULL"
-    if not await ctx.database.read(lambda tx: is_replicated(tx, ctx.settings) or query_value(tx, has_keys)):
+    if not await ctx.database.read(
+        lambda tx: is_replicated(tx, ctx.settings) or query_value(tx, has_keys) or has_sign_ins(tx)
+    ):
         return moved
     command = f"cortex revise {shorten_id(moved.id)} --project {shlex.quote(project)} --erase-source"
     note = f"Everyone who can read the old project can still read its text there. To erase that, run `{command}`."

@@ -311,6 +311,8 @@ async def revoke(ctx: Context, request: RevokeKey) -> ApiKey:
     def decide(tx: Tx) -> Proposal[ApiKey]:
         named = read_records(tx, request.id)
         if not named:
+            if query_integer(tx, "SELECT count(*) FROM person WHERE lower(?) IN (id, lower(name))", (request.id,)):
+                raise NotFound(f"{request.id!r} is a person, not an API key", "run `cortex people remove PERSON`")
             raise NotFound(f"unknown API key {request.id[:60]!r}", "`cortex key list` shows them")
         # Each database that joined a cluster may have brought a key of this name. Revoke them all.
         revoked = tuple(structs.replace(key, revoked_at=at) for key in named if key.revoked_at is None)

@@ -66,6 +66,7 @@ class ListPeople(Request[People], frozen=True, kw_only=True):
     cli=(Cli("people list [PERSON]"),),
     http=("GET /v1/people",),
     scope="admin",
+    follows_connections=True,
     following="none",
 )
 async def list_people(ctx: Context, request: ListPeople) -> People:
@@ -110,6 +111,7 @@ class RemovePerson(Request[RemovedPerson], frozen=True, kw_only=True):
     cli=(Cli("people remove PERSON"),),
     http=("POST /v1/people/remove",),
     scope="admin",
+    follows_connections=True,
     changes_access=True,
     example={"person": "ana@example.com"},
 )
@@ -150,6 +152,7 @@ class AllowPerson(Request[Person], frozen=True, kw_only=True):
     cli=(Cli("people allow PERSON"),),
     http=("POST /v1/people/allow",),
     scope="admin",
+    follows_connections=True,
     changes_access=True,
     example={"person": "ana@example.com"},
 )

@@ -20,7 +20,7 @@ from cortex.memory.review import exporting
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.erasure.commands import ERASE_BATCH_FACTS
-from cortex.ops.facts.authors import list_own_logs
+from cortex.ops.facts.authors import list_own_logs, require_own_text
 from cortex.ops.journal import Command
 from cortex.ops.operation import Order
 from cortex.ops.review.carrying import DecidedFact, PlacedFact, carry_decisions
@@ -85,8 +85,11 @@ class CopiedFactsErased(Command[list[str]], frozen=True, kw_only=True, tag="copi
     order: ClassVar[Order] = "gossip"
 
     histories: dict[str, list[Fact]]
+    # If set, all the text must be this person's.
+    person_id: str | None = None
 
     def apply(self, tx: Tx, log: LogAppender) -> list[str]:
+        require_own_text(tx, self.person_id, self.histories)
         changed = [one for one, copied in self.histories.items() if lookup.read_history(tx, one) != copied]
         bulk_erase.erase_facts(tx, log, [one for one in self.histories if one not in changed])
         return changed
@@ -134,11 +137,12 @@ async def erase_copies(ctx: Context, fact_ids: list[str]) -> None:
     """Erase shared facts whose text lives on in the private database, so it does not count as forgotten."""
     from cortex.ops.erasure.received import scrub_erased  # imported late for fast start-up
 
+    person_id = ctx.caller.grant.erases_only_for
     for fact_id in fact_ids:  # one by one, as `forget` does: a bulk erasure needs an admin key on the hub
         left = [fact_id]
         while histories := await ctx.database.read(partial(_read_histories, fact_ids=left)):
             left = await ctx.journal.commit(
-                CopiedFactsErased(actor=ctx.caller.actor, at=ctx.now(), histories=histories)
+                CopiedFactsErased(actor=ctx.caller.actor, at=ctx.now(), histories=histories, person_id=person_id)
             )
     await scrub_erased(ctx)
 

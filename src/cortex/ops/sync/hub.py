@@ -283,6 +283,7 @@ class UnsetHub(Request[HubStatus], frozen=True, kw_only=True):
     cli=(Cli("hub unset"),),
     http=("POST /v1/hub/unset",),
     scope="admin",
+    allows_tokens=False,
 )
 async def unset_hub(ctx: Context, request: UnsetHub) -> HubStatus:
     """Stop syncing with the hub.

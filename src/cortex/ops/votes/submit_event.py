@@ -7,7 +7,7 @@ from msgspec import Meta
 
 from cortex.base.result import Result
 from cortex.db.connect import Tx
-from cortex.errors import Forbidden, Invalid
+from cortex.errors import Invalid
 from cortex.memory import vote_target
 from cortex.memory.project_access import EVERYWHERE
 from cortex.ops import clock_check, fields, refuse_secrets
@@ -73,6 +73,7 @@ class SubmitEvent(Request[SubmittedEvent], frozen=True, kw_only=True):
     cli=(Cli("agent submit KIND EVENT", rename={"sigs": "sig"}, stdin="event"),),
     http=("POST /v1/vote-ledger/events",),
     on_device="refuse",
+    allows_tokens=False,
 )
 async def submit(ctx: Context, request: SubmitEvent) -> SubmittedEvent:
     """Add an externally signed event to the votes log.
@@ -86,8 +87,8 @@ async def submit(ctx: Context, request: SubmitEvent) -> SubmittedEvent:
     # An agent that registers itself signs with a new key. That does not prove that it may use the name.
     proven = not isinstance(event, AgentRegistered) or event.admin is not None or ctx.caller.grant.allows("admin")
     ctx.caller.grant.check_agent(by, signed=proven)
-    if not proven and (own_name := qualify_agent(ctx.caller.grant, by)) != by:
-        raise Forbidden(f"cannot register the agent {by} with a sign-in", f"name it {own_name}")
+    if not proven:
+        qualify_agent(ctx.caller.grant, by)  # refuses the name of a signed-in person's agent
     at = ctx.now()
     if isinstance(signed.event, FactResolved):
         _check_reason(request, signed.event)

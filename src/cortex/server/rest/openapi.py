@@ -28,7 +28,7 @@ SUBJECTS = {
     "users": {"users", "messages"},
     "trust": {"votes", "agents"},
     "ledgers": {"ledger", "vote-ledger"},
-    "keys": {"keys"},
+    "keys": {"keys", "people"},
     "code": {"code", "workspaces", "flush", "commands", "command-runs", "locks", "vfs"},
     "node": set[str](),
 }
