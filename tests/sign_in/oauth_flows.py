@@ -73,7 +73,9 @@ class OAuthFlow:
         response = self.consent(self.authorize(scope=scope), **fields)
         if not response.headers["location"].startswith(REDIRECT_URI):
             response = self.http.get(self.visit_provider(response))
-        return dict(httpx2.URL(response.headers["location"]).params)
+        # A refusal is a page with a link to the client.
+        url = response.headers.get("location") or html.unescape(re.findall(r'<a href="([^"]+)"', response.text)[0])
+        return dict(httpx2.URL(url).params)
 
     def redeem(self, code: str, **fields: str) -> httpx2.Response:
         usual = {"code": code, "code_verifier": self.verifier, "redirect_uri": REDIRECT_URI}

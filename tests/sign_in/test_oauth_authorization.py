@@ -198,7 +198,12 @@ def test_the_project_chosen_at_consent_is_the_default(flow):
     tokens = flow.sign_in(project="acme/shop")
     flow.http.post("/v1/facts", json={"content": "Clay arrives on Tuesday"}, headers=bearer(tokens)).raise_for_status()
     assert "Clay" in flow.http.get("/v1/facts?project=acme/shop", headers=bearer(tokens)).text
-    assert "no access to the project 'hr'" in flow.approve(project="hr")["error_description"]
+
+
+def test_a_mistyped_project_can_be_corrected(flow):
+    page = flow.http.get(flow.visit_provider(flow.consent(flow.authorize(), project="shop")))
+    assert "choose from acme/*" in page.text
+    assert "code=" in flow.http.get(flow.visit_provider(flow.consent(page, project="acme/shop"))).headers["location"]
 
 
 def test_user_cannot_be_the_default_project(flow):

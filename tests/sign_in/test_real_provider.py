@@ -39,7 +39,9 @@ class Company:
             [sealed] = re.findall(r'name="request" value="([^"]+)"', browser.get(url).raise_for_status().text)
             form = {"request": html.unescape(sealed), "decision": "allow", "project": "acme/shop"}
             page = browser.post(f"{self.node.url}/oauth/consent", data=form, headers={"origin": self.node.url})
-            browser.post(page.raise_for_status().url, data={"login": account})
+            page = browser.post(page.raise_for_status().url, data={"login": account})
+            if link := re.search(r'href="([^"]+)">return to', page.text):
+                browser.get(html.unescape(link[1]))
 
     def expire_tokens(self) -> None:
         """Expire all access tokens now. With a short lifetime instead, they could expire before their first use."""
@@ -65,8 +67,8 @@ def company(tmp_path_factory):
             yield Company(node, provider)
 
 
-@pytest.mark.parametrize("mode", ["auto", "legacy"])
-def test_official_client_works_until_account_is_disabled(company, mode):
+@pytest.mark.parametrize(("mode", "path"), [("auto", "/mcp"), ("legacy", "")])
+def test_official_client_works_until_account_is_disabled(company, mode, path):
     account = f"user-{mode}"
     company.provider.set_account(account, {"groups": ["dev"]})
     content = f"The {mode} kiln is fired on Monday"
@@ -79,7 +81,7 @@ def test_official_client_works_until_account_is_disabled(company, mode):
     async def use_server():
         async with (
             httpx2.AsyncClient(auth=BrowserAuth("Official", open_url=open_url), timeout=60) as http,
-            Client(streamable_http_client(f"{company.node.url}/mcp", http_client=http), mode=mode) as client,
+            Client(streamable_http_client(company.node.url + path, http_client=http), mode=mode) as client,
         ):
             await client.call_tool("cortex_store", {"content": content})
             # The second refresh needs the rotated tokens of both the server and the provider.
@@ -125,7 +127,7 @@ def test_claude_code_signs_in_stores_refreshes_and_searches(company, home):
     refreshes = company.provider.refreshes
     with serve_model([("cortex_store", {"content": content})]) as model:
         proxy = {"HTTPS_PROXY": model.url, "NO_PROXY": "127.0.0.1,localhost"}
-        ask(home, "claude", "mcp", "add", "--transport", "http", "cortex", f"{company.node.url}/mcp", **proxy)
+        ask(home, "claude", "mcp", "add", "--transport", "http", "cortex", company.node.url, **proxy)
         sign_in_claude(company, home, proxy)
         start_claude(home, model.url, "--allowedTools", "mcp__cortex", **proxy)
         assert re.match(r"(?i)claude-code.*@ana@", company.find_fact(content)["actor"])

@@ -32,7 +32,7 @@ def sign_in(settings: Settings, wanted: Connection) -> Connection:
 def _wait_for_response(authorization: Authorization) -> dict[str, str]:
     may_paste = terminal.is_interactive()
     if may_paste:
-        terminal.note(["A browser on another machine ends at a page that does not load. Paste its address here."])
+        terminal.note(["If the browser is on another machine, its last page will not load. Paste that address here."])
     deadline = time.monotonic() + BROWSER_WAIT_SECONDS
     while authorization.response is None:
         if time.monotonic() > deadline:

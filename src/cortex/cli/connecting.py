@@ -21,7 +21,7 @@ from cortex.cli.progress import show_progress
 from cortex.cli.run import follow_project
 from cortex.client.connecting import authorization, binding, checks
 from cortex.client.connecting.upload import ConnectedFact, ProjectReport
-from cortex.errors import Conflict, Forbidden, Invalid, Unauthenticated, Unavailable
+from cortex.errors import Conflict, Forbidden, Invalid, Unauthenticated
 from cortex.settings import Loaded, Settings, get_default_project, resolve
 from cortex.settings.connections import (
     Connection,
@@ -164,7 +164,8 @@ def _parse_url(text: str) -> str:
             "use a URL such as https://cortex.example.org; to connect an AI tool, run `cortex install`",
         )
     parts = urlsplit(_parse_value("url", text))
-    return parts._replace(netloc=parts.netloc.lower()).geturl().rstrip("/")
+    path = parts.path.rstrip("/").removesuffix("/mcp")  # people also paste the URL for MCP clients
+    return parts._replace(netloc=parts.netloc.lower(), path=path).geturl()
 
 
 def _parse_value(setting: str, text: str) -> str:
@@ -217,11 +218,7 @@ async def _reuse_credentials(settings: Settings, saved: Connection, wanted: Conn
 
 
 def _ask_for_credentials(settings: Settings, wanted: Connection, refusal: str | None, *, may_ask: bool) -> Connection:
-    try:
-        can_sign_in = _offers_sign_in(settings, wanted)
-    except Unavailable as error:
-        terminal.note([terminal.one_line(f"warning: cannot check whether the server offers sign-in: {error}")])
-        can_sign_in = False
+    can_sign_in = _offers_sign_in(settings, wanted)
     problem = refusal or f"{wanted.url} needs {'a sign-in' if can_sign_in else 'an API key'}"
     if not may_ask:
         if can_sign_in:

@@ -35,7 +35,7 @@ from cortex.server.rest.app import Rest
 from cortex.server.rest.docs_pages import DocsApp
 from cortex.server.rest.health import HealthPart
 from cortex.server.rest.metrics import MetricsPart
-from cortex.server.router import PathRouter, PortRouter
+from cortex.server.router import PathRouter, PortRouter, RootRouter
 from cortex.settings import Settings
 
 # The net number of allocations between two garbage collections.
@@ -203,6 +203,8 @@ async def start_mirror(app: App, stack: AsyncExitStack) -> None:
 async def prepare_api_keys(app: App, note: Callable[[str], None]) -> None:
     """Reserve disk space for revoking API keys, or explain how to create the first key."""
     settings = app.context.settings
+    if settings.serve_public_url and settings.log_format == "text":
+        note(f"People sign in at {settings.serve_public_url}")
     has_key = await app.context.database.read(api_keys.has_valid_key)
     if has_key or settings.oidc_issuer:
         disk_reserve.fill_reserve(settings.db)
@@ -256,7 +258,8 @@ def build_site(
     if alone:
         parts[""] = guarded
     else:
-        parts |= {"": Dashboard(app, authenticator, oauth.login if oauth else None), "v1": Rest(app, authenticator)}
+        dashboard = Dashboard(app, authenticator, oauth.login if oauth else None)
+        parts |= {"": RootRouter(dashboard, guarded) if oauth else dashboard, "v1": Rest(app, authenticator)}
         parts |= dict.fromkeys(("openapi.json", "docs"), DocsApp())
     parts |= {"health": HealthPart(app), "metrics": MetricsPart(app, authenticator)}
     router = PathRouter(parts, talking=guarded)

@@ -123,7 +123,7 @@ class SavedSignIn:
         if tokens.access_token != rejected.access_token:
             return tokens
         if tokens.refresh_token is None:
-            raise self._make_ended_error(tokens.failure or "it has expired or was revoked")
+            raise self._make_ended_error("it has expired, or the server or its provider revoked it")
         if tokens != rejected:
             cause = tokens.failure or cause
         message = f"cannot refresh your sign-in to {self._url}: {cause}"

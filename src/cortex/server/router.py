@@ -39,6 +39,21 @@ class PathRouter:
         return part(scope, receive, send)
 
 
+class RootRouter:
+    """A router that lets an MCP client use the server's bare URL, at which a browser gets the dashboard."""
+
+    def __init__(self, dashboard: ASGIApp, mcp: ASGIApp) -> None:
+        self._dashboard = dashboard
+        self._mcp = mcp
+
+    def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
+        wants_events = b"text/event-stream" in dict(scope["headers"]).get(b"accept", b"")
+        if scope["path"] == "/" and (wants_events or scope["method"] in {"POST", "DELETE"}):
+            request_info(scope).route = "/mcp"
+            return self._mcp(scope, receive, send)
+        return self._dashboard(scope, receive, send)
+
+
 class PortRouter:
     """A router that sends requests on `port` to `site`, and all others to `default`."""
 

@@ -124,7 +124,7 @@ class _CallbackHandler(BaseHTTPRequestHandler):
         if response is None:
             self.send_error(400, "This address does not belong to the current sign-in")
             return
-        page = b"You can close this page. `cortex connect` shows the result in your terminal."
+        page = b"You can close this page. Your terminal shows the result of the sign-in."
         try:
             self.send_response(200)
             self.send_header("Content-Type", TEXT)

@@ -4,10 +4,16 @@ from collections.abc import Iterable
 
 from cortex.errors import Forbidden
 from cortex.memory.project_access import ProjectAccess
-from cortex.ops.node_state.grants import GrantAccess
+from cortex.ops.node_state.grants import GrantAccess, logger
 from cortex.ops.permissions import SCOPES, Scope
 from cortex.server.oauth.provider import Identity
 from cortex.settings.access_rules import AccessRule
+
+LOGGED_GROUPS_MAX = 20
+
+
+class ProjectRefused(Forbidden):
+    """The person may sign in, but not with the default project that they chose."""
 
 
 def choose_scope(requested: Iterable[str]) -> Scope:
@@ -31,11 +37,12 @@ def decide_access(rules: list[AccessRule], person: Identity, scope_limit: Scope,
     """
     matching = [rule for rule in rules if _matches(rule, person)]
     if not matching:
+        logger.warning("no rule matches", extra={"person": person.name, "groups": person.groups[:LOGGED_GROUPS_MAX]})
         raise _make_no_rule_error(rules, person)
     covering = [rule for rule in matching if project is None or ProjectAccess(tuple(rule.projects)).includes(project)]
     if not covering:
         allowed = ", ".join(_list_projects(matching))
-        raise Forbidden(f"{person.name} has no access to the project {project!r}", f"choose from {allowed}")
+        raise ProjectRefused(f"{person.name} has no access to the project {project!r}", f"choose from {allowed}")
     scope = limit_scope(scope_limit, choose_scope(rule.scope for rule in covering))
     projects = _list_projects(rule for rule in matching if scope in list_included_scopes(rule.scope))
     return GrantAccess(person.name, scope, None if "*" in projects else projects)

@@ -44,7 +44,7 @@ class _MetadataDocument(Struct):
     token_endpoint_auth_method: str = "none"  # noqa: S105 (not a password)
 
 
-_COMMAND_LINE = Registration("Cortex command line", ["http://127.0.0.1/callback"])
+_COMMAND_LINE = Registration("Cortex CLI", ["http://127.0.0.1/callback"])
 
 
 class OAuthClient(OAuthClientInformationFull):

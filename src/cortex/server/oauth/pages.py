@@ -14,7 +14,7 @@ from cortex.ops.permissions import Scope
 from cortex.server.dashboard import rendering
 from cortex.server.dashboard.login import sanitize_redirect
 from cortex.server.dashboard.request import read_form, read_theme
-from cortex.server.oauth.access import choose_scope
+from cortex.server.oauth.access import ProjectRefused, choose_scope
 from cortex.server.oauth.authorization import SIGN_IN_SECONDS, ClientRequest, IssuedCode, to_description
 from cortex.server.oauth.clients import COMMAND_LINE_ID
 from cortex.server.oauth.dashboard_login import HostCookie, PersonLogin
@@ -100,7 +100,6 @@ class SignInPages:
                 raise Forbidden("this is not an API key", "enter a key from `cortex key create`")
             return self._send_code(asked, await self._grantor.grant_to_key(key, consent))
         except CortexError as error:
-            log_refusal(request, error.message, asked.consent.client_name)
             return self._render_consent(request, asked, error)
 
     async def start_dashboard_sign_in(self, request: Request) -> Response:
@@ -122,10 +121,7 @@ class SignInPages:
             else:
                 response = self._send_code(target, await self._grantor.grant_to_person(person, target.consent))
         except CortexError as error:
-            if isinstance(target, DashboardRequest):
-                response = render_refusal(request, error)
-            else:
-                response = self._refuse_client(request, target, error)
+            response = self._explain_refusal(request, target, error)
         self._pending.delete(response)
         return response
 
@@ -149,19 +145,36 @@ class SignInPages:
 
     def _send_code(self, asked: ClientRequest, grant: OAuthGrant) -> Response:
         code = IssuedCode(grant.id, structs.replace(asked, state=None, expires_at=time.time() + CODE_SECONDS))
-        return self._return_to_client(asked, code=self._grantor.sealer.seal(code))
+        return RedirectResponse(self._build_return_url(asked, code=self._grantor.sealer.seal(code)), 303)
+
+    def _explain_refusal(
+        self, request: Request, target: ClientRequest | DashboardRequest, error: CortexError
+    ) -> Response:
+        """Show the reason on a page, because most clients hide it. Cortex's own command prints it."""
+        if isinstance(target, DashboardRequest):
+            return render_refusal(request, error)
+        if target.consent.client == COMMAND_LINE_ID:
+            return self._refuse_client(request, target, error)
+        if isinstance(error, ProjectRefused):
+            return self._render_consent(request, target, error)
+        return render_refusal(request, error, self._build_error_url(target, error))
 
     def _refuse_client(self, request: Request, asked: ClientRequest, error: CortexError) -> Response:
         log_refusal(request, error.message, asked.consent.client_name)
-        kind = "temporarily_unavailable" if isinstance(error, Unavailable) else "access_denied"
-        return self._return_to_client(asked, error=kind, error_description=to_description(str(error)))
+        return RedirectResponse(self._build_error_url(asked, error), 303)
 
-    def _return_to_client(self, asked: ClientRequest, **result: str) -> Response:
+    def _build_error_url(self, asked: ClientRequest, error: CortexError) -> str:
+        kind = "temporarily_unavailable" if isinstance(error, Unavailable) else "access_denied"
+        return self._build_return_url(asked, error=kind, error_description=to_description(str(error)))
+
+    def _build_return_url(self, asked: ClientRequest, **result: str) -> str:
         if asked.state is not None:
             result["state"] = asked.state
-        return RedirectResponse(append_query(asked.redirect_uri, **result, iss=self._grantor.url), 303)
+        return append_query(asked.redirect_uri, **result, iss=self._grantor.url)
 
     def _render_consent(self, request: Request, asked: ClientRequest, fault: CortexError | None = None) -> Response:
+        if fault is not None:
+            log_refusal(request, fault.message, asked.consent.client_name)
         host = urlsplit(asked.redirect_uri).hostname
         return rendering.render_page(
             "consent.html",
