@@ -102,7 +102,10 @@ def test_admin_gets_the_admin_scope(ana, identity):
 
 def test_address_can_be_pasted_into_a_terminal(ana, node):
     controller, device = os.openpty()
-    with ana.start("connect", f"{node.url}/mcp", stdin=device, stderr=device) as command, os.fdopen(controller) as screen:
+    with (
+        ana.start("connect", f"{node.url}/mcp", stdin=device, stderr=device) as command,
+        os.fdopen(controller) as screen,
+    ):
         os.close(device)
         link = next(line.strip() for line in screen if "/oauth/authorize" in line)
         os.write(controller, f"{link}\n".encode())

@@ -86,14 +86,14 @@ def test_workers_restart_removal_and_restore(operator, provider):
         assert set(repeat_at_once(lambda: flow.read_access(second).status_code)) == {401}
         assert set(repeat_at_once(lambda: flow.http.get("/facts").status_code)) == {303}
 
-    operator.run("restore", "copy.db", "--yes")
+    operator.run("restore", "copy.db")
     with operator.serve():
         assert flow.read_access(second).status_code == 401
         assert flow.refresh(second).status_code == 400
         assert "was removed" in flow.approve()["error_description"]
 
     log = operator.log.read_text()
-    for event in ("signed in", "sign-in refused", "grant ended"):
+    for event in ("signed in", "sign-in refused", "person removed", "grant ended", "the database was restored"):
         assert event in log
     issued = [tokens[kind] for tokens in (first, second) for kind in ("access_token", "refresh_token")]
     secrets = [*provider.secrets, *issued, code, flow.verifier, flow.http.cookies["cortex-person"]]

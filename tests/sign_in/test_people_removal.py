@@ -19,6 +19,7 @@ from cortex.ops.erasure import scrub
 from cortex.ops.node import api_keys, disk_reserve
 from cortex.requests import AllowPerson, ForgetFact, RemovePerson, ReviseFact, ShowFact, StoreFact
 from cortex.server.authentication import Authenticator
+from cortex.server.oauth.change_log import log_access_changes
 from cortex.settings import load
 from nodes import run_server
 
@@ -146,12 +147,16 @@ def test_grants_are_not_api_keys(db, owner, monkeypatch):
     assert len(owner.people().people[0].grants) == 1
 
 
-def test_revoking_a_key_ends_and_logs_its_grants(db, owner, caplog):
+def test_revoking_a_key_ends_and_logs_its_grants(db, owner, app, caplog):
     token = issue_token(db, "ci", parent_key=owner.create_key(name="ci").id)
     assert [grant.holder for grant in owner.people().key_grants] == ["ci"]
 
+    async def revoke_while_serving():
+        async with log_access_changes(app.context.database):
+            await asyncio.to_thread(owner.revoke_key, id="ci")
+
     with caplog.at_level("INFO", "cortex.sign_in"):
-        owner.revoke_key(id="ci")
+        asyncio.run(revoke_while_serving())
 
     assert owner.people().key_grants == []
     assert [record.key for record in caplog.records if record.name == "cortex.sign_in"] == [token.grant_id]

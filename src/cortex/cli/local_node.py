@@ -35,17 +35,6 @@ def find_node_settings(settings: Settings) -> Settings | None:
     return structs.replace(settings, url=node.url, key=Secret(node.secret), agent=get_default_actor(settings))
 
 
-def find_sign_in_server(settings: Settings) -> Settings | None:
-    """Return settings to call this database's local server, if it has a REST API and has ever offered sign-in.
-
-    The settings cannot tell, because the server may have its own in its environment.
-    """
-    node = node_file.find_node(settings.db)
-    if node is None or not node.behaviour or not settings.db.with_name(f"{settings.db.name}.sign-in-key").exists():
-        return None
-    return structs.replace(settings, url=node.url, key=Secret(node.secret), agent=get_default_actor(settings))
-
-
 def add_member_secret(settings: Settings, request: Request[Any]) -> Settings:
     """Add the local secret, so that a user can query the status of their own cluster member without an API key."""
     if (

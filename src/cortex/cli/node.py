@@ -26,6 +26,7 @@ from cortex.server.authentication import Authenticator
 from cortex.server.dashboard.app import Dashboard
 from cortex.server.host_check import HostCheck
 from cortex.server.node_file import NodeAddress
+from cortex.server.oauth.change_log import log_access_changes
 from cortex.server.oauth.requirements import check_sign_in_settings
 from cortex.server.observe import node_log, traces
 from cortex.server.observe.access_log import AccessLog
@@ -155,7 +156,9 @@ async def open_site(
             site = PortRouter(listening.getsockname()[1], build(alone=True), site)
         warmup = asyncio.create_task(cache_warmup.warm_cache(app))
         hub_watch = asyncio.create_task(app.context.sync.watch_hub_file())
-        yield site, mcp.close
+        offers_oauth = app.context.settings.serve_public_url and not mcp_alone
+        async with log_access_changes(app.context.database) if offers_oauth else nullcontext():
+            yield site, mcp.close
         warmup.cancel()
         hub_watch.cancel()
     await cache_warmup.save_top_questions(app)

@@ -39,8 +39,6 @@ if TYPE_CHECKING:
 
 R = TypeVar("R", bound=Struct)
 
-# A server that hangs must not hold up a revocation for longer.
-_ACCESS_CHANGE_SECONDS = 5
 _POSTGRES_COMMANDS = frozenset({"key.create", "key.list", "key.revoke"})
 _EMPTY_RESULTS: dict[str, dict[str, object]] = {
     "project.list": {"projects": []},
@@ -220,7 +218,9 @@ def _dispatch(
     if settings.postgres_url is not None:
         return _run_on_postgres(settings, request)
     if operation.changes_access and settings.url is None:
-        return _change_access(settings, operation, request, stream)
+        from cortex.ops.node import disk_reserve  # no other command needs it
+
+        disk_reserve.release_reserve(settings.db)  # on a full disk, even opening the database needs space
     if settings.url is not None:
         return _run_on_server(local_node.add_member_secret(settings, request), operation, request, stream)
     node = local_node.find_node_settings(settings)
@@ -236,19 +236,6 @@ def _dispatch(
         result = _run_on_database(settings, operation, request, stream)
         terminal.note([f"ran without the local server: {terminal.one_line(error.message)}"])
         return result
-
-
-def _change_access(settings: Settings, operation: Operation, request: Request[Any], stream: _Stream) -> Struct:
-    """Prefer a local server that signs people in, so that its log has the change. Repeating a change is safe."""
-    from cortex.ops.node import disk_reserve  # no other command needs it
-
-    if node := local_node.find_sign_in_server(settings):
-        try:
-            return _run_on_server(node, operation, request, stream, same_machine=True, seconds=_ACCESS_CHANGE_SECONDS)
-        except (Unavailable, Unauthenticated, TimeoutError):
-            terminal.note(["the local server did not make this change, so its log may not show it"])
-    disk_reserve.release_reserve(settings.db)  # on a full disk, even opening the database needs space
-    return _run_on_database(settings, operation, request, stream)
 
 
 def _import_with_local_server(
@@ -330,19 +317,13 @@ def _run_on_postgres(settings: Settings, request: Request[Any]) -> Struct:
 
 
 def _run_on_server(
-    settings: Settings,
-    operation: Operation,
-    request: Request[Any],
-    stream: _Stream,
-    *,
-    same_machine: bool = False,
-    seconds: float | None = None,
+    settings: Settings, operation: Operation, request: Request[Any], stream: _Stream, *, same_machine: bool = False
 ) -> Struct:
     require_own_process()
     from cortex.client.client import Client
 
     async def call() -> Struct:
-        async with asyncio.timeout(seconds), Client(settings, same_machine=same_machine, face="cli") as node:
+        async with Client(settings, same_machine=same_machine, face="cli") as node:
             if node.warning is not None and not same_machine:
                 terminal.note([f"warning: {node.warning}"])
             return cast("Struct", await node.call(request, progress=progress, emit=stream.emit))

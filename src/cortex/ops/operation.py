@@ -177,7 +177,7 @@ class Operation:
     removes: Removal | None = None
     # False if an OAuth access token may not run it, because it yields a credential, a channel or the whole database.
     allows_tokens: bool = True
-    # True if it revokes or restores access. It then runs despite overload or a full disk, and a local server logs it.
+    # True if it revokes or restores access. It then runs despite overload or a full disk.
     changes_access: bool = False
 
     # The remaining fields drive the request pipeline (dispatch/DESIGN.md), in the order of its steps.

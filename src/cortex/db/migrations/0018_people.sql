@@ -28,7 +28,6 @@ CREATE TABLE oauth_grant (
     project        TEXT,
     -- The grant lapses at this time, unless a refresh extends it.
     ends_at        TEXT NOT NULL,
-    end_reason     TEXT,
     -- SHA-256 hashes: of the prefix that the grant's refresh tokens share, of the current one and of its predecessor.
     family_hash    BLOB UNIQUE,
     refresh_hash   BLOB,
@@ -51,3 +50,10 @@ CREATE TABLE access_token (
     expires_at TEXT NOT NULL
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX access_token_grant ON access_token (grant_id);
+
+-- Removals and revocations that the server has not logged yet. Another process may have made them. `fields` is JSON.
+CREATE TABLE access_change (
+    seq    INTEGER PRIMARY KEY,
+    event  TEXT NOT NULL,
+    fields TEXT NOT NULL
+) STRICT;

@@ -300,13 +300,10 @@ async def revoke(ctx: Context, request: RevokeKey) -> ApiKey:
     """
     at = ctx.now()
 
-    def end_grants(tx: Tx) -> list[grants.EndedGrant]:
+    def end_grants(tx: Tx) -> None:
         reason = f"it was revoked by {ctx.caller.describe()}"
-        return [
-            grant
-            for key in read_records(tx, request.id)
-            for grant in grants.end_grants(tx, "? IN (g.id, g.parent_key)", (key.id,), reason, at)
-        ]
+        for key in read_records(tx, request.id):
+            grants.end_grants(tx, "? IN (g.id, g.parent_key)", (key.id,), reason, at)
 
     def decide(tx: Tx) -> Proposal[ApiKey]:
         named = read_records(tx, request.id)
@@ -325,7 +322,7 @@ async def revoke(ctx: Context, request: RevokeKey) -> ApiKey:
     async with disk_reserve.use_reserve(ctx.database.path):
         # Grants are local, while keys may go through a cluster. A grant that begins in between is refused with its key.
         if await ctx.database.read(lambda tx: query_integer(tx, "SELECT EXISTS (SELECT 1 FROM oauth_grant)")):
-            grants.log_ended(await ctx.database.write(end_grants))
+            await ctx.database.write(end_grants)
         key = await ctx.journal.commit_events(decide)
     return await _add_confirmations(ctx, key)
 

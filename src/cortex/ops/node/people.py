@@ -123,18 +123,16 @@ async def remove_person(ctx: Context, request: RemovePerson) -> RemovedPerson:
     now = ctx.now()
     admin = ctx.caller.describe()
 
-    def write(tx: Tx) -> tuple[RemovedPerson, list[grants.EndedGrant]]:
+    def write(tx: Tx) -> RemovedPerson:
         person = _find_person(tx, request.person, now)
         removed = structs.replace(person, removed_at=person.removed_at or now, grants=[])
         tx.execute("UPDATE person SET removed_at = ? WHERE id = ?", (removed.removed_at, person.id))
-        ended = grants.end_grants(tx, "g.person_id = ?", (person.id,), f"the person was removed by {admin}", now)
-        return RemovedPerson(**structs.asdict(removed), ended=person.grants), ended
+        grants.record_change(tx, "person removed", person=person.name, by=admin, at=now)
+        grants.end_grants(tx, "g.person_id = ?", (person.id,), f"the person was removed by {admin}", now)
+        return RemovedPerson(**structs.asdict(removed), ended=person.grants)
 
     async with disk_reserve.use_reserve(ctx.database.path):
-        person, ended = await ctx.database.write(write)
-    grants.logger.info("person removed", extra={"person": person.name, "by": admin})
-    grants.log_ended(ended)
-    return person
+        return await ctx.database.write(write)
 
 
 class AllowPerson(Request[Person], frozen=True, kw_only=True):
@@ -170,12 +168,11 @@ async def allow_person(ctx: Context, request: AllowPerson) -> Person:
             raise Unauthenticated("this sign-in has ended", "ask the server's admin")
         person = _find_person(tx, request.person, now)
         tx.execute("UPDATE person SET removed_at = NULL WHERE id = ?", (person.id,))
+        grants.record_change(tx, "person allowed", person=person.name, by=ctx.caller.describe(), at=now)
         return structs.replace(person, removed_at=None)
 
     async with disk_reserve.use_reserve(ctx.database.path):
-        person = await ctx.database.write(write)
-    grants.logger.info("person allowed", extra={"person": person.name, "by": ctx.caller.describe()})
-    return person
+        return await ctx.database.write(write)
 
 
 def _find_person(tx: Tx, name: str, now: str) -> Person:

@@ -3,7 +3,6 @@
 import hashlib
 import logging
 import secrets
-from collections.abc import Iterable
 from typing import Any, Literal, NamedTuple
 
 import msgspec
@@ -53,15 +52,7 @@ class GrantAccess(NamedTuple):
         return None if self.projects is None else msgspec.json.encode(self.projects).decode()
 
 
-class EndedGrant(NamedTuple):
-    """A grant that has just ended, for the log."""
-
-    id: str
-    name: str
-    client_name: str
-    reason: str
-
-
+_CHANGES_PER_BATCH = 1_000
 _FIELDS = OAuthGrant.__struct_fields__
 _OPEN_GRANTS = "oauth_grant AS g JOIN api_key AS k USING (id) WHERE k.revoked_at IS NULL"
 
@@ -144,32 +135,34 @@ def save_token(tx: Tx, grant_id: str, hashed: bytes, scope: Scope, expires_at: s
     )
 
 
-def end_grants(tx: Tx, condition: str, values: tuple[str | None, ...], reason: str, now: str) -> list[EndedGrant]:
-    """End the open grants `g` that meet an SQL condition, and delete their tokens. Log the result after the commit."""
-    query = f"SELECT g.id, k.name, g.client_name, ? FROM {_OPEN_GRANTS} AND ({condition})"
-    rows: Any = tx.execute(query, (reason, *values)).fetchall()
-    ended = [EndedGrant(*row) for row in rows]
-    for grant in ended:
-        tx.execute("UPDATE api_key SET revoked_at = ? WHERE id = ?", (now, grant.id))
-        tx.execute("UPDATE oauth_grant SET end_reason = ?, provider_state = NULL WHERE id = ?", (reason, grant.id))
-        tx.execute("DELETE FROM access_token WHERE grant_id = ?", (grant.id,))
-    return ended
+def end_grants(tx: Tx, condition: str, values: tuple[str | None, ...], reason: str, now: str) -> None:
+    """End the open grants `g` that meet an SQL condition, and delete their tokens."""
+    rows: Any = tx.execute(f"SELECT g.id, k.name, g.client_name FROM {_OPEN_GRANTS} AND ({condition})", values)
+    for grant_id, name, client_name in rows.fetchall():
+        tx.execute("UPDATE api_key SET revoked_at = ? WHERE id = ?", (now, grant_id))
+        tx.execute("UPDATE oauth_grant SET provider_state = NULL WHERE id = ?", (grant_id,))
+        tx.execute("DELETE FROM access_token WHERE grant_id = ?", (grant_id,))
+        record_change(tx, "grant ended", key=grant_id, person=name, client=client_name, reason=reason, at=now)
 
 
-def prune_grants(tx: Tx, newest: OAuthGrant) -> list[EndedGrant]:
+def prune_grants(tx: Tx, newest: OAuthGrant) -> None:
     """End all lapsed grants, and those that the holder of `newest` has beyond the limit."""
     now = newest.checked_at
     surplus = (
         f"g.id IN (SELECT id FROM {_OPEN_GRANTS} AND g.person_id IS ? AND g.parent_key IS ?"
         f" ORDER BY g.checked_at DESC LIMIT -1 OFFSET {GRANTS_PER_HOLDER_MAX})"
     )
-    return [
-        *end_grants(tx, "g.ends_at <= ?", (now,), "it expired", now),
-        *end_grants(tx, surplus, (newest.person_id, newest.parent_key), "its holder has too many grants", now),
-    ]
+    end_grants(tx, "g.ends_at <= ?", (now,), "it expired", now)
+    end_grants(tx, surplus, (newest.person_id, newest.parent_key), "its holder has too many grants", now)
 
 
-def log_ended(ended: Iterable[EndedGrant]) -> None:
-    for grant in ended:
-        fields = {"key": grant.id, "person": grant.name, "client": grant.client_name, "reason": grant.reason}
-        logger.info("grant ended", extra=fields)
+def record_change(tx: Tx, event: str, **fields: str) -> None:
+    """Queue a line for the server's log."""
+    tx.execute("INSERT INTO access_change (event, fields) VALUES (?, ?)", (event, msgspec.json.encode(fields).decode()))
+
+
+def take_changes(tx: Tx) -> list[tuple[str, dict[str, str]]]:
+    """Remove and return the oldest queued lines."""
+    oldest = f"SELECT seq FROM access_change ORDER BY seq LIMIT {_CHANGES_PER_BATCH}"
+    rows: Any = tx.execute(f"DELETE FROM access_change WHERE seq IN ({oldest}) RETURNING seq, event, fields")
+    return [(event, msgspec.json.decode(fields)) for _, event, fields in sorted(rows)]

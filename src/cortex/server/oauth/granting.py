@@ -16,7 +16,7 @@ from cortex.errors import Forbidden, Unavailable
 from cortex.ops.context import Context
 from cortex.ops.node.api_keys import VALID, hash_secret
 from cortex.ops.node_state import grants
-from cortex.ops.node_state.grants import EndedGrant, GrantAccess, OAuthGrant
+from cortex.ops.node_state.grants import GrantAccess, OAuthGrant
 from cortex.ops.permissions import Permissions, Scope
 from cortex.server.oauth.access import decide_access, limit_scope, list_included_scopes
 from cortex.server.oauth.provider import PROVIDER_SECONDS, Identity, IdentityProvider
@@ -143,8 +143,7 @@ class Grantor:
 
     async def end(self, grant_id: str, reason: str) -> None:
         now = self._context.now()
-        ended = await self._context.database.write(lambda tx: grants.end_grants(tx, "id = ?", (grant_id,), reason, now))
-        grants.log_ended(ended)
+        await self._context.database.write(lambda tx: grants.end_grants(tx, "id = ?", (grant_id,), reason, now))
 
     def _draft_grant(self, consent: Consent) -> OAuthGrant:
         now = self._context.now()
@@ -160,13 +159,13 @@ class Grantor:
         )
 
     async def _insert(self, grant: OAuthGrant, admit: Callable[[Tx], GrantAccess]) -> OAuthGrant:
-        def insert(tx: Tx) -> tuple[GrantAccess, list[EndedGrant]]:
+        def insert(tx: Tx) -> GrantAccess:
             access = admit(tx)
             grants.insert_grant(tx, grant, access)
-            return access, grants.prune_grants(tx, grant)
+            grants.prune_grants(tx, grant)
+            return access
 
-        access, ended = await self._context.database.write(insert)
-        grants.log_ended(ended)
+        access = await self._context.database.write(insert)
         fields = {"key": grant.id, "person": access.name, "client": grant.client_name, "scope": access.scope}
         grants.logger.info("signed in", extra=fields)
         return grant
