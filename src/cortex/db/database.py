@@ -193,6 +193,11 @@ class Database:
             self._round = loop, call, version
         return version
 
+    def get_iteration(self) -> object:
+        """Return an object that stays the same while the result of `version` is cached, and otherwise a new one."""
+        current = self._round
+        return object() if current[0] is None else current
+
     @classmethod
     def expire_versions(cls) -> None:
         """Make every database read its version again. Unlike a request, a program's call can begin in mid-iteration."""

@@ -38,8 +38,7 @@ class RequestObserver:
                 # Copy the message, because a cached response may reuse it.
                 headers = [*message.get("headers", ()), (b"x-request-id", info.id.encode())]
                 message = {**message, "headers": headers}
-            else:
-                info.bytes += len(message.get("body", b""))
+            info.bytes += len(message.get("body", b""))
             return send(message)
 
         started = perf_counter()

@@ -5,7 +5,6 @@ the API key nor the result can have changed, so comparing the request's bytes is
 response is reused only if the key and the query cache's result are confirmed. Other responses are dropped.
 """
 
-import asyncio
 import os
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -64,10 +63,10 @@ class ResponseCache:
         # The paths that have a cached POST response. For other paths, a lookup need not wait for the body.
         self._posted: set[bytes] = set()
         self._bytes = 0
-        self._restore_plan = locate_restore_plan(context.settings.db)
+        self._restore_plan = os.fsencode(locate_restore_plan(context.settings.db))
         self._following = IdleCheck(context.settings)
-        # True if the files were checked in this iteration of the event loop.
-        self._has_checked_files = False
+        # The iteration of the event loop in which the files were last checked.
+        self._checked_in: object = None
         context.answers.followers.append(self._clear)
 
     def __len__(self) -> int:
@@ -80,11 +79,13 @@ class ResponseCache:
         if not self._entries:
             return None
         entry = self._entries.get(_build_cache_key(scope, body))
+        database = self._context.database
         # Check the files first, because the import of a followed file would be a commit.
-        if entry is None or not (self._has_checked_files or self._check_files()):
+        if entry is None or not (database.get_iteration() is self._checked_in or self._check_files()):
             return None
-        version = self._context.database.version()
-        now = self._context.now()
+        version = database.version()
+        self._checked_in = database.get_iteration()
+        now = self._context.clock()
         if version is None or (version != entry.version and not self._confirm(entry, now)):
             return None
         entry.version = version
@@ -100,21 +101,12 @@ class ResponseCache:
 
         Like `Database.version`, this holds for one loop iteration, whose requests all arrived before it began.
         """
-        is_on_loop = True
-        try:
-            asyncio.get_running_loop().call_soon(self._end_iteration)
-        except RuntimeError:
-            is_on_loop = False
         if may_follow_files(self._context.settings) and not self._following.is_idle():
             return False
         if self._context.database.is_replaced() or os.access(self._restore_plan, os.F_OK):
             self._clear()
             return False
-        self._has_checked_files = is_on_loop
         return True
-
-    def _end_iteration(self) -> None:
-        self._has_checked_files = False
 
     def _confirm(self, entry: _CacheEntry, now: str) -> bool:
         """Check whether a response is still current after a commit."""
