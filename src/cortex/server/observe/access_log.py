@@ -53,7 +53,8 @@ class AccessLog:
             "error": info.error,
             "trace": info.trace,
         }
-        logger.log(level, "request", extra=fields)
+        # Unlike `logger.log`, this does not search the stack for the caller.
+        logger.handle(logger.makeRecord(logger.name, level, "", 0, "request", (), None, extra=fields))
 
     def finish(self) -> None:
         """Log how many requests of the last second were omitted."""

@@ -6,30 +6,33 @@ Untrusted values are escaped, so they cannot forge a line or control a terminal.
 import json
 import logging
 import time
-from typing import Any
 
-import structlog
+from structlog.processors import JSONRenderer, format_exc_info
 from structlog.typing import EventDict, WrappedLogger
 
-
-def make_formatter(form: str) -> logging.Formatter:
-    finishing: list[Any] = [
-        structlog.stdlib.ProcessorFormatter.remove_processors_meta,
-        structlog.processors.format_exc_info,
-        structlog.processors.JSONRenderer() if form == "json" else _render_text,
-    ]
-    return structlog.stdlib.ProcessorFormatter(
-        foreign_pre_chain=[structlog.stdlib.ExtraAdder(), _add_record_fields], processors=finishing
-    )
+# The attributes of every record, and those that other formatters leave on it. The others came from `extra`.
+_STANDARD = frozenset({*vars(logging.makeLogRecord({})), "message", "asctime"})
+_QUOTED = frozenset(" \"'=\\")
 
 
-def _add_record_fields(_logger: WrappedLogger, _name: str, event: EventDict) -> EventDict:
-    record: logging.LogRecord = event["_record"]
-    at = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(record.created))
-    described = {"time": f"{at}.{int(record.msecs):03}Z", "level": record.levelname.lower(), "logger": record.name}
-    # Drop None values and the attributes that other formatters left on the record.
-    fields = {name: value for name, value in event.items() if name not in {"message", "asctime"}}
-    return described | {name: value for name, value in fields.items() if value is not None}
+class LineFormatter(logging.Formatter):
+    """A formatter for "text" or "json". structlog's own copies each record, which doubles the cost of a line."""
+
+    def __init__(self, form: str) -> None:
+        super().__init__()
+        self._render = JSONRenderer() if form == "json" else _render_text
+
+    def format(self, record: logging.LogRecord) -> str:
+        at = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(record.created))
+        event: EventDict = {
+            "time": f"{at}.{int(record.msecs):03}Z",
+            "level": record.levelname.lower(),
+            "logger": record.name,
+            "event": record.getMessage(),
+            **{name: value for name, value in vars(record).items() if name not in _STANDARD and value is not None},
+            "exc_info": record.exc_info,
+        }
+        return str(self._render(None, "", format_exc_info(None, "", event)))
 
 
 def _render_text(_logger: WrappedLogger, _name: str, event: EventDict) -> str:
@@ -50,7 +53,7 @@ def _make_printable(value: object) -> str:
 
 def _quote_value(value: object) -> str:
     text = str(value)
-    plain = text.isprintable() and text and not set(text) & set(" \"'=\\")
+    plain = text.isprintable() and text and _QUOTED.isdisjoint(text)
     return text if plain else _escape(text)
 
 

@@ -88,5 +88,5 @@ class _LazyFormatter(logging.Formatter):
 
     def format(self, record: logging.LogRecord) -> str:
         if self._formatter is None:
-            self._formatter = importlib.import_module("cortex.server.observe.log_format").make_formatter(self._form)
+            self._formatter = importlib.import_module("cortex.server.observe.log_format").LineFormatter(self._form)
         return self._formatter.format(record)
