@@ -17,6 +17,7 @@ from uvicorn.middleware.proxy_headers import ProxyHeadersMiddleware
 from cortex.app import App, open_app
 from cortex.base.system import machine
 from cortex.db.connect import query_value
+from cortex.db.connect import stop_memory_statistics
 from cortex.errors import Invalid
 from cortex.mcp.transports.lazy_asgi import Mcp
 from cortex.ops.node import api_keys, disk_reserve
@@ -67,6 +68,7 @@ def run(
             "omit --http2, or omit --mcp-port and turn off mcp.listen",
         )
     machine.save_memory(small=settings.edge_mode == "on")
+    stop_memory_statistics()
     port = settings.mcp_port if mcp_alone else settings.serve_port
     listening = server.listen(settings.serve_host, port)
     with listening, node_log.log_to(settings), asyncio.Runner(loop_factory=choose_loop_factory()) as runner:
