@@ -1,6 +1,6 @@
 """Version stamps for the query cache. Two results with equal versions were read from the same content."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Any, TypeAlias
 
 import msgspec
@@ -9,13 +9,24 @@ from cortex.db.connect import Tx
 
 # A result is computed again instead of being compared with more votes than this.
 VOTES_CHECKED_MAX = 200
+# Up to this many projects, reading the versions of all costs less than two separate reads.
+FEW_PROJECTS_MAX = 32
 
 # Holds the cache secret, the epoch, the size and head of the votes log, and one version per project. Forgetting
 # replaces the secret.
 Versions: TypeAlias = tuple[Any, ...]
 _VOTES = slice(2, 4)
 
-_PROJECT = "(SELECT id || ' ' || altered || ' ' || version FROM project WHERE name = ?)"
+_READ = (
+    "SELECT l.secret, e.epoch, ifnull(v.size, 0), v.head, {}"
+    " FROM answer_lock AS l, vector_epoch AS e LEFT JOIN vote_log AS v"
+)
+_VERSION = "id || ' ' || altered || ' ' || version"
+_PROJECT = f"(SELECT {_VERSION} FROM project WHERE name = ?)"
+_READ_FEW = _READ.format(
+    f"iif((SELECT max(id) FROM project) <= {FEW_PROJECTS_MAX},"
+    f" (SELECT json_group_object(name, {_VERSION}) FROM project), 'null')"
+)
 # A search of all projects depends on the entire database, so it uses the token that every commit changes.
 _FILE = "(SELECT commit_token FROM file_state)"
 # True if the votes log continues from a size and head with only ballots on the facts of other projects.
@@ -33,13 +44,15 @@ def read_versions(tx: Tx, names: tuple[str, ...] | None) -> Versions:
     The epoch changes when vectors or indexes are rebuilt. The head of the votes log changes with every event.
     """
     parts = _FILE if names is None else ", ".join([_PROJECT] * len(names)) or "0"
-    row = tx.execute(
-        f"SELECT l.secret, e.epoch, ifnull(v.size, 0), v.head, {parts}"
-        " FROM answer_lock AS l, vector_epoch AS e LEFT JOIN vote_log AS v",
-        names or (),
-    ).fetchone()
+    row = tx.execute(_READ.format(parts), names or ()).fetchone()
     assert row is not None, "answer_lock and vector_epoch have exactly one row each"
     return tuple(row)
+
+
+def read_all_versions(tx: Tx) -> tuple[Versions, Mapping[str, str] | None]:
+    """Return the versions that all projects share, and each project's own by name unless there are many projects."""
+    row = tx.execute(_READ_FEW).get
+    return row[:-1], msgspec.json.decode(row[-1])
 
 
 def has_new_votes(before: Versions, current: Versions) -> bool:

@@ -109,6 +109,7 @@ class AnswerCache:
         self._secret: bytes | None = None
         self._additions: dict[tuple[str, ...], RecentAdditions] = {}
         self._trigger_count = 0
+        self._has_few_projects = True
         # The callers that wait for each running query, by event loop, question and versions.
         self.running: dict[tuple[object, bytes, Versions], list[asyncio.Future[CachedResult[Any] | None]]] = {}
 
@@ -295,7 +296,18 @@ class AnswerCache:
             return self._serve_hit(question, result.answer)
 
     def read_versions(self, projects: tuple[str, ...] | None) -> Versions | None:
-        return self._database.try_read_cached(change_versions.read_versions, projects)
+        """Return the current versions. After a commit, one read serves all projects if there are few."""
+        database = self._database
+        if (
+            projects
+            and self._has_few_projects
+            and (read := database.try_read_cached(change_versions.read_all_versions))
+        ):
+            common, by_project = read
+            if by_project is not None:
+                return (*common, *map(by_project.get, projects))
+            self._has_few_projects = False
+        return database.try_read_cached(change_versions.read_versions, projects)
 
     async def get_shared(self, question: bytes, projects: tuple[str, ...] | None, now: str, kind: type[R]) -> R | None:
         """Look a result up in the shared cache. Return None on a miss, or if there is no shared cache."""

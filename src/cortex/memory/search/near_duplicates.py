@@ -178,11 +178,16 @@ def find_similar(tx: Tx, facts: Sequence[Fact], view: TimeView) -> list[list[str
     revisions share a minhash, only the latest of them are compared.
     """
     # Most facts share no minhash with another fact, and need only this query.
-    named = msgspec.json.encode([(fact.id, fact.revision) for fact in facts]).decode()
+    named = msgspec.json.encode({fact.id: fact.revision for fact in facts}).decode()
     buckets: dict[str, list[int]] = {}
+    alone: dict[str, list[int]] = {}
     rows: Any = tx.execute(_BUCKETS, (named,))
-    for fact_id, bucket in rows:
+    for fact_id, row, minhash_count, bucket in rows:
         buckets.setdefault(fact_id, []).extend(msgspec.json.decode(bucket))
+        # The fact's own row is alone in each bucket that the query does not return.
+        alone[fact_id] = alone.get(fact_id, [row] * minhash_count)[1:]
+    for fact_id, own_rows in alone.items():
+        buckets[fact_id] += own_rows
     return [
         _rank_similar(tx, fact, extract_words(fact.content), buckets[fact.id], view) if fact.id in buckets else []
         for fact in facts
@@ -216,14 +221,16 @@ _SHARED = tuple(
 
 # Only the latest rows of each minhash are read, so very common minhashes cost no extra time.
 _LATEST = f"SELECT revision_id FROM marked WHERE mark = ? ORDER BY revision_id DESC LIMIT {limits.LIKENESS_BUCKET}"
-# Those rows for each minhash of the facts that share any minhash.
+# A revision's minhashes are all in one of the two tables. A join with the view `marked` would look up each fact twice.
+_OWN = "ifnull(old.mark, new.mark)"
+# Those rows for each minhash that a fact shares, with the fact's own row and its number of minhashes.
 _BUCKETS = (
-    f"SELECT r.fact_id, (SELECT json_group_array(revision_id) FROM ({_LATEST.replace('?', 'each.value')}))"
-    " FROM json_each(?) AS j CROSS JOIN revision AS r ON r.fact_id = j.value ->> 0 AND r.number = j.value ->> 1"
-    " CROSS JOIN json_each((SELECT json_group_array(mark) FROM (SELECT mark FROM likeness WHERE revision_id = r.id"
-    " UNION ALL SELECT mark FROM likeness_recent WHERE revision_id = r.id))) AS each"
-    " WHERE EXISTS (SELECT 1 FROM marked AS own CROSS JOIN marked AS other"
-    " ON other.mark = own.mark AND other.revision_id <> own.revision_id WHERE own.revision_id = r.id)"
+    "SELECT j.key, r.id, (SELECT count(*) FROM likeness WHERE revision_id = r.id)"
+    " + (SELECT count(*) FROM likeness_recent WHERE revision_id = r.id),"
+    f" (SELECT json_group_array(revision_id) FROM ({_LATEST.replace('?', _OWN)}))"
+    " FROM json_each(?) AS j CROSS JOIN revision AS r ON r.fact_id = j.key AND r.number = j.value"
+    " LEFT JOIN likeness AS old ON old.revision_id = r.id LEFT JOIN likeness_recent AS new ON new.revision_id = r.id"
+    f" WHERE EXISTS (SELECT 1 FROM marked WHERE mark = {_OWN} AND revision_id <> r.id)"
 )
 _OTHER_TEXTS = (
     "SELECT r.id, r.fact_id, r.content FROM json_each(?) AS j CROSS JOIN revision AS r ON r.id = j.value"

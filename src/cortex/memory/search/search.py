@@ -1,11 +1,10 @@
 """Search over the facts of all sources: collect each source's candidates, pool them, rank them and read the best."""
 
-import json
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from msgspec import structs
+from msgspec import json, structs
 
 from cortex.base import limits
 from cortex.base.excerpts import Focus
@@ -117,7 +116,7 @@ class _Pool:
         sql = f"SELECT r.id, {columns} {lookup.FROM} WHERE r.id IN (SELECT value FROM json_each(?))"
         for place, source in enumerate(self._sources):
             if own := list_own_rows(place, rows):
-                stored: Any = source.tx.execute(sql, (json.dumps(own),))
+                stored: Any = source.tx.execute(sql, (json.encode(own).decode(),))
                 facts |= {pool_row(place, row[0]): lookup.decode_fact(row[1:]) for row in stored}
         return facts
 
@@ -193,7 +192,7 @@ def _make_hit(result: Fused, fact: Fact, snippet: Snippet, positions: Sequence[L
         snippet=snippet[0],
         highlights=snippet[1],
         context=[],
-        explain=explain(positions),
+        explain=explain(positions) if positions else [],
     )
 
 

@@ -51,13 +51,13 @@ def search_with_sessions(
         facts = [hit for hit in wanted.server.hits if hit not in remote]
         wanted = replace(wanted, server=structs.replace(wanted.server, hits=facts))
     hits, parsed, ranking = search.search(sources, wanted, view, chars=chars)
-    local = _find_sessions(sources, replace(wanted, server=None), view, len(hits))
+    local = _find_sessions(sources, wanted, view, len(hits))
+    if not (local or remote):
+        return hits, parsed, ranking
     merged = heapq.merge(local, remote, key=lambda hit: hit.fact.valid_from, reverse=True)
     sessions = list({hit.fact.id: hit for hit in merged}.values())
     if (phrase := wanted.phrase) is not None:
         sessions.sort(key=lambda hit: not phrase.covers(hit.fact.valid_from))
-    if not sessions:
-        return hits, parsed, ranking
     first = _count_facts_before(wanted, len(hits), sessions[0].fact)
     score = hits[max(0, first - 1)].score if hits else sessions[0].score
     sessions = [structs.replace(hit, score=score) for hit in sessions[:SESSIONS_SHOWN]]
@@ -83,6 +83,7 @@ def _find_sessions(sources: Sequence[FactSource], wanted: SearchQuery, view: Tim
     if filters.sessions != "without" or filters.types or not any(starmap(_has_sessions, sources)):
         return []
     sources = narrow_sources(sources, sessions="only")
+    wanted = replace(wanted, server=None)
     phrase = wanted.phrase
     subject = period_ranking.find_subject(phrase) if phrase else session_languages.find_subject(wanted.query)
     if not asks_for_sessions(wanted.query):

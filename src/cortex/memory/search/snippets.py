@@ -68,7 +68,9 @@ class Matcher:
         return 2 * len(matched) >= len(unspaced.list_spaced_parts(self._query.terms)) + len(self._query.parts)
 
     def _find_words(self, content: str) -> list[tuple[int, int]]:
-        since = self._find_scan_start(content) if len(content) > limits.SNIPPET_TEXT_CHARS_MAX else 0
+        if len(content) <= limits.SNIPPET_TEXT_CHARS_MAX:
+            return self._find_spans(content)
+        since = self._find_scan_start(content)
         return [(since + a, since + b) for a, b in self._find_spans(content[since:][: limits.SNIPPET_TEXT_CHARS_MAX])]
 
     def _find_scan_start(self, content: str) -> int:
