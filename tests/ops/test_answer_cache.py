@@ -8,6 +8,7 @@ import pytest
 from cache_workload import PROJECTS, CacheWorkload, assert_equivalent
 
 from cortex.base import times
+from cortex.memory import change_versions
 from cortex.memory.runtime import answer_cache
 from cortex.ops.facts.write import NewFact, StoreFacts
 from cortex.ops.search.recall import Recall
@@ -154,3 +155,16 @@ def test_late_near_duplicates_appear_in_the_next_result(memory: Memory) -> None:
 
     assert before == []
     assert after == [stored.facts[1].id]
+
+
+@pytest.mark.parametrize("count", [0, 2, change_versions.FEW_PROJECTS_MAX + 1])
+def test_versions_are_the_same_with_few_and_many_projects(memory: Memory, count: int) -> None:
+    memory.hold_background()
+    for number in range(count):
+        memory.store("We deploy on Mondays", project=f"café-{number}")
+    names = ("café-1", "missing", "café-0")
+    context = memory.app.context
+
+    expected = context.database.try_read_now(lambda tx: change_versions.read_versions(tx, names))
+
+    assert context.answers.read_versions(names) == expected

@@ -331,3 +331,41 @@ def test_refusals_share_one_log_line(busy: BusyNode, capture_log: Callable[..., 
 
     assert [(line["event"], line["count"]) for line in log.records] == [("requests refused in overload", 3)]
     assert 'route="/v1/search",status="503"' in busy.node.get("/metrics").text
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_owner", [False, True])
+def test_sse_tool_call_is_refused_unless_it_is_the_owners(
+    busy: BusyNode, monkeypatch: pytest.MonkeyPatch, is_owner: bool
+) -> None:
+    monkeypatch.setattr(busy.database, "are_reads_overloaded", lambda: True)
+    secret = f"Bearer {busy.node.authenticator.own_secret}" if is_owner else busy.key["authorization"]
+    headers = [(b"host", b"localhost"), (b"authorization", secret.encode())]
+    scope = {"type": "http", "method": "GET", "path": "/sse", "raw_path": b"/sse", "query_string": b""}
+    call = {**TOOL_CALL, "params": {"name": "cortex_store", "arguments": STORE[2]}}
+    incoming: asyncio.Queue[Any] = asyncio.Queue()
+    outgoing: asyncio.Queue[Any] = asyncio.Queue()
+
+    async def read_event() -> str:
+        body = b""
+        while b"data: " not in body:
+            body = (await outgoing.get()).get("body", b"")
+        return body.partition(b"data: ")[2].decode().strip()
+
+    async def talk() -> Any:
+        serving = asyncio.create_task(busy.node.site({**scope, "headers": headers}, incoming.get, outgoing.put))
+        endpoint = await read_event()
+        transport = httpx2.ASGITransport(app=busy.node.site)
+        async with httpx2.AsyncClient(transport=transport, base_url="http://localhost", headers=headers) as http:
+            for message in (INITIALIZE, call):
+                assert (await http.post(endpoint, json=message)).status_code == 202
+                reply = await read_event()
+        incoming.put_nowait({"type": "http.disconnect"})
+        await serving
+        await busy.node.mcp.close()
+        return json.loads(reply)["result"]
+
+    result = busy.node.memory.run(talk())
+
+    assert result["isError"] != is_owner
+    assert ("the server is overloaded" in result["content"][0]["text"]) != is_owner

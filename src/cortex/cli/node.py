@@ -16,8 +16,7 @@ from uvicorn.middleware.proxy_headers import ProxyHeadersMiddleware
 
 from cortex.app import App, open_app
 from cortex.base.system import machine
-from cortex.db.connect import query_value
-from cortex.db.connect import stop_memory_statistics
+from cortex.db.connect import query_value, stop_memory_statistics
 from cortex.errors import Invalid
 from cortex.mcp.transports.lazy_asgi import Mcp
 from cortex.ops.node import api_keys, disk_reserve
