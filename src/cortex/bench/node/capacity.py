@@ -24,6 +24,8 @@ OVERLOAD_CONNECTIONS = 500
 CALM_SHARE = 0.5
 
 _ROUNDS = 5
+# The speed of a virtual machine's cores can halve between two turns, so the ratio of two servers needs more rounds.
+_PAIRED_ROUNDS = 11
 _ROUND_REQUESTS = 4_000
 _OVERLOAD_SECONDS = 15
 _CALM_SECONDS = 5
@@ -45,7 +47,7 @@ def measure_workers(task: Task) -> list[Figure]:
         steady.warm_up(two_workers, mix.take(count), steady.RATES[0])
         one_worker_rates: list[float] = []
         two_worker_rates: list[float] = []
-        for _ in range(1 if task.quick else _ROUNDS):
+        for _ in range(1 if task.quick else _PAIRED_ROUNDS):
             lead_in = mix.take(count // 4)
             requests = mix.take(count)
             for served, rates in ((one_worker, one_worker_rates), (two_workers, two_worker_rates)):
