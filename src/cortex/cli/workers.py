@@ -121,6 +121,7 @@ async def _serve(
         stack.callback(totals.publish)
         stack.push_async_callback(asyncio.to_thread, app.close)
         install_turns(app.context)
+        app.context.answers.exchange = memory.open_result_exchange()
         # The worker that this one replaces may have left facts to embed.
         app.context.semantic_index.on_pending_work()
         if number == 0:  # if it dies, its replacement gets the same number

@@ -28,6 +28,7 @@ from cortex.memory.time_view import compute_effective_now
 
 if TYPE_CHECKING:
     from cortex.memory.runtime.recent_additions import RecentAdditions
+    from cortex.memory.runtime.result_exchange import ResultExchange
 
 # The limit on the encoded size of all cached results. In memory they take two to four times as much.
 ANSWERS_BYTES_MAX = 64 << 20
@@ -49,7 +50,7 @@ class CachedResult(Struct, Generic[R], frozen=True):
     """A result, the versions that it was computed from, and the period in which it is valid.
 
     `last` is the highest revision row when the result was computed. It is None if the result cannot be revalidated.
-    `basis` and `triggers` hold more data for revalidation and are never shared with other processes. The rows after
+    `basis` and `triggers` hold more data for revalidation. `basis` is never shared with other processes. The rows after
     `last` and up to `unmatched_up_to` are known to have none of the triggers.
     """
 
@@ -92,6 +93,8 @@ class AnswerCache:
         self._database = database
         # The cache shared with other processes that use this database, if any.
         self.shared: RedisCache | None = None
+        # The latest results of this server's other workers, if it has any.
+        self.exchange: ResultExchange | None = None
         # The number of calls of `evict`. The other workers of a server clear their caches after each.
         self.evictions = 0
         self.most = size_max
@@ -137,6 +140,8 @@ class AnswerCache:
             return None
         with self._lock:
             result = self._look_up(question, projects, current, now)
+            if result is not None and self._replace_outdated(question, result, current, now):
+                result = self._look_up(question, projects, current, now)
             if result is None or not _is_valid(result, current, now):
                 if result is None or not _can_revalidate(result, current, now):
                     _MISSES.inc()
@@ -157,6 +162,24 @@ class AnswerCache:
             self._entries.move_to_end(hit.question)
             self._entries[hit.question].given += 1
         return result.until
+
+    def _replace_outdated(self, question: bytes, own: CachedResult[Any], current: Versions, now: str) -> bool:
+        """Take another worker's later result if ours needs a new search. It must then pass the same checks as ours."""
+        if self.exchange is None or _is_valid(own, current, now) or _can_revalidate(own, current, now):
+            return False
+        offered = self.exchange.get(question, current[0], own.since)
+        if offered is None:
+            return False
+        encoded, triggers = msgspec.msgpack.decode(offered)
+        result = _decode_result(encoded, type(own.answer))
+        if result is None:
+            return False
+        entry = self._entries[question]
+        self._bytes -= entry.size
+        entry.made = structs.replace(result, triggers=None if triggers is None else tuple(triggers))
+        entry.size = len(question) + len(encoded)
+        self._bytes += entry.size
+        return True
 
     def _read_current_versions(self, projects: tuple[str, ...] | None) -> Versions | None:
         """Return the versions for a lookup. Empty the cache first if any process has forgotten a fact."""
@@ -342,6 +365,10 @@ class AnswerCache:
         size = len(question) + len(encoded)
         if size > limits.ANSWER_BYTES_MAX:
             return
+        # Most new queries are never repeated, so only the replacement of a result is passed on.
+        if self.exchange is not None and question in self._entries and result.versions[0] == self._secret:
+            offered = msgspec.msgpack.encode((encoded, result.triggers))
+            self.exchange.put(question, result.versions[0], offered, result.since)
         cached = structs.replace(result, answer=copy_lists(result.answer), until=until)
         self._insert(question, cached, request, size + (BASIS_BYTES if result.basis else 0))
         with self._lock:
@@ -384,6 +411,8 @@ class AnswerCache:
             self._bytes = 0
             self._latest = None, None
             self._drop_additions()
+        if self.exchange is not None:
+            self.exchange.clear()
         for empty in self.followers:
             empty()
         return count

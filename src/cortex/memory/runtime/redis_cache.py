@@ -100,7 +100,7 @@ class RedisCache:
         bytes_max = limits.ANSWER_BYTES_MAX + SHARED_BYTES_MORE
         # Limit the read, because anyone with access to Redis may have written the value.
         encrypted = await asyncio.wrap_future(self._submit(lambda client: client.getrange(name, 0, bytes_max)))
-        decrypted = _decrypt(encrypted, name, secret) if encrypted else None
+        decrypted = decrypt(encrypted, name, secret) if encrypted else None
         (_MISSES if decrypted is None else _HITS).inc()
         return decrypted
 
@@ -109,7 +109,7 @@ class RedisCache:
         if self.breaker.state != "closed" or self._writing >= SHARED_WRITES_MAX:
             return
         name = self._make_key(question, secret)
-        encrypted = _encrypt(answer, name, secret)
+        encrypted = encrypt(answer, name, secret)
         self._writing += 1
         done = self._submit(lambda client: client.set(name, encrypted, px=max(1, int(1000 * seconds))))
         done.add_done_callback(lambda _: self._on_write_done())
@@ -190,12 +190,12 @@ class RedisCache:
                 await asyncio.sleep(limits.BREAKER_PAUSE_SECONDS)
 
 
-def _encrypt(answer: bytes, name: str, secret: bytes) -> bytes:
+def encrypt(answer: bytes, name: str, secret: bytes) -> bytes:
     nonce = os.urandom(_NONCE)
     return nonce + bindings.crypto_aead_xchacha20poly1305_ietf_encrypt(answer, name.encode(), nonce, secret)
 
 
-def _decrypt(encrypted: bytes, name: str, secret: bytes) -> bytes | None:
+def decrypt(encrypted: bytes, name: str, secret: bytes) -> bytes | None:
     try:
         return bindings.crypto_aead_xchacha20poly1305_ietf_decrypt(
             encrypted[_NONCE:], name.encode(), encrypted[:_NONCE], secret

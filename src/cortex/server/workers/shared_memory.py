@@ -19,6 +19,7 @@ import msgspec
 
 from cortex.base.system.server_state import ServerState, Table, TableName
 from cortex.errors import Unavailable
+from cortex.memory.runtime.result_exchange import ResultExchange
 
 if sys.platform != "win32":
     import fcntl
@@ -56,8 +57,12 @@ def create_memory(workers: int) -> int:
             handle = os.dup(file.fileno())
     except OSError as error:
         raise Unavailable(f"cannot create the workers' shared memory ({error.strerror})", "check TMPDIR") from None
-    os.ftruncate(handle, _REPORTS_BYTES + (len(_TABLES) + workers) * _REGION_BYTES)
+    os.ftruncate(handle, _locate_region(len(_TABLES) + workers))
     return handle
+
+
+def _locate_region(index: int) -> int:
+    return _REPORTS_BYTES + index * _REGION_BYTES
 
 
 class SharedMemory(ServerState):
@@ -77,6 +82,9 @@ class SharedMemory(ServerState):
     def open_worker_region(self, number: int) -> "Region":
         return self._open_region(len(_TABLES) + number)
 
+    def open_result_exchange(self) -> ResultExchange:
+        return ResultExchange(self._handle, _locate_region(len(_TABLES) + self.workers))
+
     def report(self, number: int, connections: int) -> None:
         """Report that a worker accepts connections. This takes no lock, since a torn report only misplaces one."""
         _REPORT.pack_into(self._bytes, number * _REPORT.size, connections, time.monotonic())
@@ -91,7 +99,7 @@ class SharedMemory(ServerState):
         return WorkerReport._make(_REPORT.unpack_from(self._bytes, number * _REPORT.size)).at
 
     def _open_region(self, index: int) -> "Region":
-        return Region(self._handle, self._bytes, _REPORTS_BYTES + index * _REGION_BYTES)
+        return Region(self._handle, self._bytes, _locate_region(index))
 
     @contextmanager
     def _exclude_others(self, task: str) -> Iterator[bool]:
