@@ -66,6 +66,7 @@ class Database:
         self._writer = writer
         self._readers = readers
         self._brief_reads = BriefReads(readers)
+        writer.are_reads_crowded = self._brief_reads.is_crowded
         # This connection never writes, so its `data_version` changes with every commit.
         self._watch: apsw.Connection | None = self._open_watch(watch)
         # Each new connection counts from the start, so this offset keeps a version from being repeated.
@@ -192,6 +193,11 @@ class Database:
             version = self.try_read_now(self._read_version)
             self._round = loop, call, version
         return version
+
+    def get_iteration(self) -> object:
+        """Return an object that stays the same while the result of `version` is cached, and otherwise a new one."""
+        current = self._round
+        return object() if current[0] is None else current
 
     @classmethod
     def expire_versions(cls) -> None:
