@@ -95,7 +95,7 @@ def test_write_waits_for_others_only_while_many_reads_wait(
     has_written = threading.Event()
 
     async def block_loop() -> None:
-        has_written.wait()
+        assert has_written.wait(60)
 
     async def run() -> None:
         # The first read does not wait.

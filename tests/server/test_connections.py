@@ -229,7 +229,7 @@ def test_connection_over_the_limit_is_refused_immediately() -> None:
     assert before + 1 == refused.value
 
 
-@pytest.mark.parametrize("line", [b"GET /health", b"DELETE /v1/keys/flooding"])
+@pytest.mark.parametrize("line", [b"GET /health", b"DELETE /v1/keys/flooding", b"POST /v1/people/remove"])
 def test_health_and_revocation_pass_the_connection_limit(line: bytes) -> None:
     async def run() -> bytes:
         async with serve_app(echo, serve_connections=1) as connect:

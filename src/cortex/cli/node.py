@@ -16,7 +16,7 @@ from uvicorn.middleware.proxy_headers import ProxyHeadersMiddleware
 
 from cortex.app import App, open_app
 from cortex.base.system import machine
-from cortex.db.connect import query_value, stop_memory_statistics
+from cortex.db.connect import query_value
 from cortex.errors import Invalid
 from cortex.mcp.transports.lazy_asgi import Mcp
 from cortex.ops.node import api_keys, disk_reserve
@@ -72,7 +72,6 @@ def run(
             "omit --http2, or omit --mcp-port and turn off mcp.listen",
         )
     machine.save_memory(small=settings.edge_mode == "on")
-    stop_memory_statistics()
     port = settings.mcp_port if mcp_alone else settings.serve_port
     listening = server.listen(settings.serve_host, port)
     with listening, node_log.log_to(settings), asyncio.Runner(loop_factory=choose_loop_factory()) as runner:

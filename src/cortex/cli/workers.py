@@ -15,7 +15,6 @@ from cortex.app import open_app
 from cortex.base import metrics
 from cortex.base.system import machine
 from cortex.cli import node
-from cortex.db.connect import stop_memory_statistics
 from cortex.errors import Invalid, Unavailable
 from cortex.ops.sync.hub import apply_hub_settings
 from cortex.server import node_file, server, tls
@@ -104,7 +103,6 @@ def _run_worker(
 ) -> None:
     gc.disable()
     machine.save_memory()
-    stop_memory_statistics()
     with node_log.log_to(settings), asyncio.Runner(loop_factory=node.choose_loop_factory()) as runner:
         runner.run(_serve(settings, secret, memory, number, sockets, ready))
 

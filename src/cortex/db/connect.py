@@ -3,7 +3,6 @@
 import os
 import stat
 import sys
-import threading
 import time
 import urllib.parse
 import weakref
@@ -58,17 +57,6 @@ class _TrackedConnection(apsw.Connection):
 _open_connections: dict[weakref.ref[apsw.Connection], Path] = {}
 # The connections that were open during a fork. Even closing one could damage its database, so they stay referenced.
 _inherited: dict[apsw.Connection | None, Path] = {}
-
-
-def stop_memory_statistics() -> None:
-    """Stop SQLite from counting its memory, for which each allocation takes a lock that all threads share.
-
-    This restarts SQLite, so call it when the process starts. It does nothing if a connection exists.
-    """
-    if threading.current_thread() is threading.main_thread() and not apsw.connections():
-        apsw.shutdown()
-        apsw.config(apsw.SQLITE_CONFIG_MEMSTATUS, 0)
-        apsw.initialize()
 
 
 def is_connected(path: Path) -> bool:

@@ -181,7 +181,7 @@ async def _send_message(cycle: RequestResponseCycle, message: Any) -> None:
 
 def _is_urgent(scope: Scope) -> bool:
     path: str = scope["path"]
-    return path.startswith("/health") or (scope["method"] == "DELETE" and path.startswith("/v1/keys/"))
+    return path.startswith(("/health", "/v1/people/remove")) or (scope["method"] == "DELETE" and path.startswith("/v1/keys/"))
 
 
 def _make_overloaded_app(site: Any) -> Any:
