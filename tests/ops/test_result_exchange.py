@@ -10,6 +10,7 @@ from cache_workload import CacheWorkload, assert_equivalent
 from cortex.memory.runtime.result_exchange import SLOT_BYTES, ResultExchange
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
+from cortex.requests import ForgetFact
 from embedders import MemoryFactory
 from memory_harness import START, Clock, Memory
 
@@ -52,6 +53,15 @@ def test_outdated_result_is_not_served(worker: Memory) -> None:
     worker.store("Never feed a wild quokka")
 
     assert len(worker.call(SEARCH).hits) == 3
+
+
+def test_fact_that_another_process_forgot_is_not_served(worker: Memory, memory_factory: MemoryFactory) -> None:
+    other = memory_factory(embedder_kind="none")
+    [hit] = other.call(SearchFacts(query="mascot", mode="text")).hits
+
+    other.call(ForgetFact(id=hit.fact.id))
+
+    assert [hit.fact.content for hit in worker.call(SEARCH).hits] == ["The vault opens with a quokka"]
 
 
 def test_clearing_the_cache_clears_the_exchange(worker: Memory, exchange: ResultExchange) -> None:
