@@ -236,6 +236,16 @@ def test_settings_can_be_set_in_the_config_file(person: Path, repo: Path) -> Non
         connections = 2
         workers = 3
         deadline_ms = 300
+        public_url = "https://node.example/"
+        token_seconds = 60
+        client_hosts = ["client.example"]
+        [oidc]
+        issuer = "https://id.example/"
+        client_id = "cortex"
+        client_secret = "word"
+        rules = ["group:Dev read *"]
+        groups_claim = "roles"
+        scopes = "openid email"
         [edge]
         mode = "on"
         [redis]
@@ -307,7 +317,9 @@ def test_settings_can_be_set_in_the_config_file(person: Path, repo: Path) -> Non
     origins = ("https://a.example", "http://b.example:8080")
     proxies = ("10.0.0.0/8", "::1")
     tls = (home / "cert.pem", Path("/key.pem"))
-    serve = ("0.0.0.0", 1, ("node.example", "node"), origins, proxies, *tls, 2, 3, 300, 10)
+    oauth = ("https://node.example", 60, ("client.example",))
+    oidc = ("https://id.example/", "cortex", "word", ("group:Dev read *",), "roles", "openid email")
+    serve = ("0.0.0.0", 1, ("node.example", "node"), origins, proxies, *tls, 2, 3, 300, *oauth, *oidc, 10)
     rest = ("on", "on", 0, 8, "redis://:word@127.0.0.1:6379/0", 9, "json", "error")
     node = ("https://node.example", "ctx_1", home / "ca.pem", "https://team.example", *serve, *rest)
     figures = (1, 2, 0, 4, 5, 66, 0, "refuse", ("trust", "memory"), "dotted", 777, "on")
@@ -353,6 +365,9 @@ def test_every_setting_has_an_environment_variable(person: Path, repo: Path) -> 
         "url": "https://host",
         "suggested_server": "https://host",
         "serve_origins": "https://host",
+        "serve_public_url": "https://host",
+        "oidc_issuer": "https://host",
+        "oidc_rules": "group:dev read *",
         "serve_proxies": "10.0.0.0/8, ::1",
         "edge_mode": "on",
         "mcp_listen": "on",
