@@ -181,7 +181,8 @@ async def _send_message(cycle: RequestResponseCycle, message: Any) -> None:
 
 def _is_urgent(scope: Scope) -> bool:
     path: str = scope["path"]
-    return path.startswith(("/health", "/v1/people/remove")) or (scope["method"] == "DELETE" and path.startswith("/v1/keys/"))
+    revokes_key = scope["method"] == "DELETE" and path.startswith("/v1/keys/")
+    return revokes_key or path.startswith(("/health", "/v1/people/remove"))
 
 
 def _make_overloaded_app(site: Any) -> Any:
