@@ -55,7 +55,7 @@ class OAuthClient(OAuthClientInformationFull):
         return (requested_scope or "").split()
 
     def validate_redirect_uri(self, redirect_uri: AnyUrl | None) -> AnyUrl:
-        """Require an exact match, except for a loopback port, which a native client picks anew (RFC 8252, 7.3)."""
+        """Require an exact match, except for a loopback port, which varies between sign-ins (RFC 8252, 7.3)."""
         is_loopback = redirect_uri is not None and urlsplit(str(redirect_uri)).hostname in LOOPBACK_HOSTS
         if redirect_uri and is_loopback and _strip_port(redirect_uri) in map(_strip_port, self.redirect_uris or ()):
             return redirect_uri
