@@ -74,6 +74,10 @@ def warn_of_unindexed_languages(view: IndexedTree) -> list[str]:
     return list(view.memo[_describe_share])
 
 
+def is_unindexed_code(path: str) -> bool:
+    return "." in path and path.rpartition(".")[2].lower() in _LANGUAGE_BY_EXTENSION
+
+
 def _describe_share(view: IndexedTree) -> list[str]:
     extensions = (path.rpartition(".")[2].lower() for path in view.select_unparsed() if "." in path)
     counts = Counter(filter(None, map(_LANGUAGE_BY_EXTENSION.get, extensions)))

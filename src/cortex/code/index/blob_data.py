@@ -7,6 +7,9 @@ from msgspec import Struct
 from cortex.code.index.documents import BlobDocuments
 from cortex.code.trees.model import SkipReason
 
+# The language of a file that has no parser. The index stores only its words.
+PLAIN_TEXT = "text"
+
 
 class BlobKey(NamedTuple):
     """A blob and the language that its path implies. The language is "" if it depends on a #! line.

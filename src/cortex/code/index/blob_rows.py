@@ -43,6 +43,7 @@ def insert_blob(tx: Tx, key: BlobKey, derived: DerivedBlob) -> None:
     if derived.units:
         tx.execute("INSERT INTO parsed VALUES (?, ?, ?)", (blob, derived.units, derived.form))
         tx.execute("INSERT INTO name (rowid, tokens) VALUES (?, ?)", (blob, derived.name_tokens))
+    if derived.documents.records:
         insert_documents(tx, blob, derived.documents)
 
 

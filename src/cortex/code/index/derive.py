@@ -5,11 +5,12 @@ import msgspec
 from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.code.compression import compress
 from cortex.code.index import names
-from cortex.code.index.blob_data import BlobSummary, DerivedBlob, skip_blob
+from cortex.code.index.blob_data import PLAIN_TEXT, BlobSummary, DerivedBlob, skip_blob
 from cortex.code.index.documents import make_documents
 from cortex.code.languages.registry import WITH_EDGES, lower_file
 from cortex.code.syntax.decoding import is_binary, normalize_source
 from cortex.code.trees.blobs import LFS_HEADER
+from cortex.code.units import Unit
 
 _MINIFIED_LANGUAGES = {"javascript", "css", "html", "json"}
 _MINIFIED_BYTES_MIN = 4_096
@@ -28,6 +29,9 @@ def derive_blob(content: bytes, language: str, component: str = "") -> DerivedBl
         return skip_blob(language, size, "binary")
     if language in _MINIFIED_LANGUAGES and size > max(_MINIFIED_BYTES_MIN, lines * _MINIFIED_LINE_BYTES):
         return skip_blob(language, size, "minified")
+    if language == PLAIN_TEXT:
+        documents = make_documents([Unit("module", "", "", 1, lines, 0, 0)], normalize_source(content))
+        return DerivedBlob(BlobSummary(language, size, lines), documents=documents)
     parsed = lower_file(content, language, component)
     named_units = parsed.units[1:]
     defined = names.encode_names(names.DEFINED, {unit.name for unit in named_units})

@@ -3,6 +3,7 @@
 from collections.abc import Container
 
 from cortex.code.index.blob_rows import delete_blobs
+from cortex.code.index.commit_rows import collect_commits
 from cortex.code.index.index_file import IndexFile
 from cortex.code.storage import transaction
 from cortex.db.connect import query_integer
@@ -33,6 +34,7 @@ def collect_blobs(index: IndexFile, used: Container[str], now: int) -> int:
             if position >= UNUSED_BLOBS_MAX or now - since > UNUSED_SECONDS_MAX
         ]
         delete_blobs(tx, expired)
+        collect_commits(tx)
         tx.execute("UPDATE state SET collected_at = ?", (now,))
     index.db.execute("PRAGMA incremental_vacuum").fetchall()
     index.shrink_log()

@@ -10,7 +10,7 @@ from typing import NamedTuple
 from cortex.base.progress import Progress
 from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.code.index import blob_rows, names
-from cortex.code.index.blob_data import BlobKey, BlobSummary, DerivedBlob, skip_blob
+from cortex.code.index.blob_data import PLAIN_TEXT, BlobKey, BlobSummary, DerivedBlob, skip_blob
 from cortex.code.index.blob_rows import BlobRow
 from cortex.code.index.index_file import IndexFile
 from cortex.code.index.parsers import LARGE_FILE_BYTES, MEDIUM_FILE_BYTES, PARSERS, PARSERS_MAX
@@ -114,7 +114,7 @@ class BlobIndexer:
         try:
             for key, path, content in _read_large_last(missing, read):
                 threads = larger_files if len(content or b"") > MEDIUM_FILE_BYTES else small_files
-                future = self._unfinished.pop(key, None) or threads.submit(self._derive, path, content)
+                future = self._unfinished.pop(key, None) or threads.submit(self._derive, key, path, content)
                 queue.append(_QueuedFile(key, len(content or b""), future))
                 while len(queue) > _QUEUED_FILES_MAX or sum(file.size for file in queue) > _QUEUED_BYTES_MAX:
                     yield _take_oldest(queue, deadline)
@@ -127,8 +127,8 @@ class BlobIndexer:
             for threads in (small_files, larger_files):
                 threads.shutdown(wait=False, cancel_futures=True)
 
-    def _derive(self, path: str, content: bytes | None) -> DerivedBlob:
-        language = detect_indexed_language(path, content or b"")
+    def _derive(self, key: BlobKey, path: str, content: bytes | None) -> DerivedBlob:
+        language = PLAIN_TEXT if key.path_language == PLAIN_TEXT else detect_indexed_language(path, content or b"")
         size = CONTENT_BYTES_MAX + 1 if content is None else len(content)
         if language is None:
             return DerivedBlob(BlobSummary(None, size))

@@ -88,3 +88,15 @@ CREATE TABLE text_vector (
     vector BLOB NOT NULL,
     UNIQUE (key, model)
 ) STRICT;
+
+-- The commits that a search has read. `paths` is a JSON list of the changed files. See search/history.py.
+CREATE TABLE git_commit (
+    id         INTEGER PRIMARY KEY,
+    oid        BLOB NOT NULL UNIQUE,
+    subject    TEXT NOT NULL,
+    paths      TEXT NOT NULL,
+    term_count INTEGER NOT NULL
+) STRICT;
+
+-- The terms of each subject. The rowid is the commit's id.
+CREATE VIRTUAL TABLE commit_word USING fts5(tokens, content='', columnsize=0, detail=none, tokenize='ascii');

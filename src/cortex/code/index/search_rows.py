@@ -47,8 +47,24 @@ def read_records(db: Tx, blobs: Sequence[int]) -> dict[int, bytes]:
     return dict(db.execute(sql, (json.dumps(blobs),)))
 
 
-def read_postings(db: Tx, term: str) -> Iterator[tuple[int, str]]:
-    """Yield the symbols that have a term, in batches: a frequency, and the comma-separated row ids that have it."""
+def read_postings(db: Tx, term: str) -> Iterator[tuple[str, str]]:
+    """Yield the symbols that have a term, in batches of comma-separated frequencies and row ids.
+
+    A single frequency applies to its whole batch.
+    """
+    sql = (
+        "SELECT count(*), group_concat(max(1, substr(term, length(:term) + 2) + 0)), group_concat(doc)"
+        f" FROM (SELECT term, doc FROM word_instance WHERE {_TOKENS_OF_TERM} LIMIT :limit)"
+    )
+    count, frequencies, row_ids = db.execute(sql, {"term": term, "limit": POSTINGS_AT_ONCE}).get
+    if count == POSTINGS_AT_ONCE:
+        yield from _read_many_postings(db, term)
+    elif count:
+        yield frequencies, row_ids
+
+
+def _read_many_postings(db: Tx, term: str) -> Iterator[tuple[str, str]]:
+    """Read one token at a time. This takes many more queries, but `word_instance` cannot resume within a token."""
     next_term = "SELECT term FROM word_instance WHERE term >= ? AND term < ? LIMIT 1"
     next_batch = (
         "SELECT count(*), max(id), group_concat(id)"
@@ -61,7 +77,7 @@ def read_postings(db: Tx, term: str) -> Iterator[tuple[int, str]]:
         while count == POSTINGS_AT_ONCE:
             count, last_id, row_ids = db.execute(next_batch, (f'"{token}"', last_id, POSTINGS_AT_ONCE)).get
             if count:
-                yield int(token.partition("!")[2] or 1), row_ids
+                yield token.partition("!")[2] or "1", row_ids
         start = f"{token} "
 
 

@@ -1,33 +1,38 @@
 """The searched files of a tree, as columns. An object for each file would take ten times the memory."""
 
-import re
 from array import array
+from bisect import bisect_left
+from collections import defaultdict
 from collections.abc import Callable
+from itertools import chain
 
 import numpy as np
 from numpy.typing import NDArray
 
-from cortex.code.answers.testing import is_test_code
+from cortex.code.answers.roles import classify_file
+from cortex.code.answers.text_search import is_document
 from cortex.code.index import terms as term_splitting
 from cortex.code.index.view import IndexedTree
 
 _FILES_PER_TERM_CACHE = 1_000
+_DATA_LANGUAGES = ("json", "yaml", "toml")
 
 
 class FileTable:
     """One row for each blob, in path order. Identical files share a row. Unchanged rows are copied from `previous`."""
 
-    def __init__(self, view: IndexedTree, previous: "FileTable | None") -> None:
-        groups = (sorted(view.paths_by_blob.list_paths([blob])) for blob in view.paths_by_blob.list_duplicated())
-        self._identical = {paths[0]: paths for paths in groups}
-        copies = {path for paths in self._identical.values() for path in paths[1:]}
-        self._paths = sorted(path for path in view.sources if path not in copies)
-        self.blobs = np.fromiter(map(view.sources.get, self._paths), np.int32)
+    def __init__(self, view: IndexedTree, texts: dict[str, int], previous: "FileTable | None") -> None:
+        self._identical = {paths[0]: paths for paths in _group_identical(view, texts)}
+        self._originals = {path: paths[0] for paths in self._identical.values() for path in paths[1:]}
+        self._paths = sorted(path for path in chain(view.sources, texts) if path not in self._originals)
+        self.blobs = np.fromiter((texts.get(path) or view.sources[path] for path in self._paths), np.int32)
         # Blobs of other trees map to -1. The last element covers all higher ids.
         self._row_by_blob = np.full(self.blobs.max(initial=0) + 2, -1, np.int32)
         self._row_by_blob[self.blobs] = np.arange(len(self.blobs))
         self.languages: list[str] = []
         self.is_test = np.zeros(len(self.blobs), np.bool_)
+        # Examples, documents and data.
+        self.is_side = np.zeros(len(self.blobs), np.bool_)
         # The terms of all paths, with a space around each term.
         self._terms = bytearray()
         self._term_starts = array("I", [0])
@@ -36,8 +41,10 @@ class FileTable:
             paths = self.list_paths(row)
             if previous and former >= 0 and previous.list_paths(former) == paths:
                 language, self.is_test[row], terms = previous.read_row(former)
+                self.is_side[row] = previous.is_side[former]
             else:
                 language, self.is_test[row], terms = _describe_file(view, paths)
+                self.is_side[row] = all(_is_side_file(path, language) for path in paths)
             if (row + 1) % _FILES_PER_TERM_CACHE == 0:
                 _clear_term_caches()
             self.languages.append(language)
@@ -47,6 +54,11 @@ class FileTable:
     def list_paths(self, row: int) -> list[str]:
         path = self._paths[row]
         return self._identical.get(path) or [path]
+
+    def find_row(self, path: str) -> int | None:
+        path = self._originals.get(path, path)
+        row = bisect_left(self._paths, path)
+        return row if path in self._paths[row : row + 1] else None
 
     def find_rows(self, blobs: NDArray[np.integer]) -> NDArray[np.int32]:
         """Return the row of each blob, or -1 if it is not in the tree."""
@@ -60,8 +72,11 @@ class FileTable:
 
     def mark_term(self, term: str) -> NDArray[np.bool_]:
         """Mark the rows that have a term in their paths."""
-        matches = re.finditer(re.escape(f" {term} ".encode()), self._terms)
-        offsets = np.fromiter((match.start() for match in matches), np.uint32)
+        spaced = f" {term} ".encode()
+        offsets = array("I")
+        offset = -1
+        while (offset := self._terms.find(spaced, offset + 1)) >= 0:  # compiling a pattern would take longer
+            offsets.append(offset)
         marks = np.zeros(len(self.blobs), np.bool_)
         marks[np.asarray(self._term_starts).searchsorted(offsets, "right") - 1] = True
         return marks
@@ -69,6 +84,14 @@ class FileTable:
     def read_row(self, row: int) -> tuple[str, bool, bytes]:
         terms = self._terms[self._term_starts[row] : self._term_starts[row + 1]]
         return self.languages[row], self.is_test[row], bytes(terms)
+
+
+def _group_identical(view: IndexedTree, texts: dict[str, int]) -> list[list[str]]:
+    paths_by_text = defaultdict(list)
+    for path, blob in texts.items():
+        paths_by_text[blob].append(path)
+    sources = (view.paths_by_blob.list_paths([blob]) for blob in view.paths_by_blob.list_duplicated())
+    return [sorted(paths) for paths in chain(sources, paths_by_text.values()) if len(paths) > 1]
 
 
 def _clear_term_caches() -> None:
@@ -80,6 +103,11 @@ def _clear_term_caches() -> None:
     term_splitting._stem_word.cache_clear()  # noqa: SLF001
 
 
+def _is_side_file(path: str, language: str) -> bool:
+    return language in _DATA_LANGUAGES or is_document(path) or classify_file(path) == "example"
+
+
 def _describe_file(view: IndexedTree, paths: list[str]) -> tuple[str, bool, bytes]:
     terms = set(term_splitting.list_terms(" ".join(path.rpartition(".")[0] or path for path in paths).encode()))
-    return view.language(paths[0]) or "", all(map(is_test_code, paths)), f" {' '.join(terms)} ".encode()
+    is_test = all(classify_file(path) == "test" for path in paths)
+    return view.language(paths[0]) or "", is_test, f" {' '.join(terms)} ".encode()

@@ -17,6 +17,7 @@ class SearchFilter:
     def __init__(self, inquiry: Inquiry, search: FilteredSearch) -> None:
         self.languages = find_languages(search.language) if search.language else set()
         self.kinds = set((search.kind or "").lower().replace(",", " ").split())
+        self.selects_files = bool(search.language or search.path)
         self._view = inquiry.view
         self._paths = PathFilter(inquiry, search.path)
 

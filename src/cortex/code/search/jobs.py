@@ -15,6 +15,7 @@ from cortex.errors import Invalid
 
 QUERY_CHARS_MAX = 4_096
 RESULTS_DEFAULT = 10
+FILES_DEFAULT = 5
 RESULTS_MAX = 10_000
 
 SearchMode: TypeAlias = Literal["auto", "fused", "words", "meaning", "pattern", "tree-sitter", "similar"]
@@ -30,7 +31,7 @@ _LOOKS_LIKE_TREE_QUERY = re.compile(r"\s*[(\[].*[\s)]@\w", re.DOTALL)
 
 
 class CodeHit(UnitLocation, frozen=True, kw_only=True):
-    """A symbol that a search found. For a pattern, the lines and `code` are those of the match inside the symbol."""
+    """A symbol that a search found. For a pattern or a whole file, the lines and `code` are those of the match."""
 
     language: str
     score: float
@@ -38,6 +39,25 @@ class CodeHit(UnitLocation, frozen=True, kw_only=True):
     summary: str = ""
     code: str | None = None
     captures: dict[str, str] = {}
+
+
+class SimilarCommit(Result, frozen=True):
+    """An earlier commit that changed a file, and whose subject resembles the query."""
+
+    id: str
+    subject: str
+
+
+class FileHit(Result, frozen=True, kw_only=True):
+    """A file that a search found, with its best line. `test` is a guess at the nearest test file."""
+
+    path: str
+    line: int
+    score: float
+    symbol: UnitLocation | None = None
+    code: str = ""
+    commit: SimilarCommit | None = None
+    test: str | None = None
 
 
 class VectorCoverage(Result, frozen=True):
@@ -57,6 +77,8 @@ class CodeHits(CodeAnswer, frozen=True, kw_only=True):
 
     mode: SearchMode
     results: list[CodeHit]
+    # The best files. Searches for a pattern or for similar code have none.
+    files: list[FileHit] = []
     vectors: VectorCoverage | None = None
     # Whether a pattern has matches beyond the limit.
     more: bool = False
@@ -75,8 +97,16 @@ class FilteredSearch(CodeQuestion[CodeHits], frozen=True, kw_only=True):
     language: Annotated[_Text, Meta(description="Only this language, such as python.")] | None = None
     kind: Annotated[_Text, Meta(description="Only these symbol kinds, such as function,method.")] | None = None
     path: Annotated[_Text, Meta(description="Only this file, folder or glob.")] | None = None
-    limit: Annotated[int, Meta(description="Maximum number of results.", ge=1, le=RESULTS_MAX)] = RESULTS_DEFAULT
+    limit: Annotated[int, Meta(description="Maximum number of results.", ge=1, le=RESULTS_MAX)] | None = None
     wait: Annotated[bool, Meta(description="Embed the whole tree first.")] = False
+
+    @property
+    def symbol_limit(self) -> int:
+        return self.limit or RESULTS_DEFAULT
+
+    @property
+    def file_limit(self) -> int:
+        return self.limit or FILES_DEFAULT
 
     def check(self) -> None:
         if self.language is not None and not find_languages(self.language):
@@ -86,7 +116,7 @@ class FilteredSearch(CodeQuestion[CodeHits], frozen=True, kw_only=True):
 class SearchCode(FilteredSearch, frozen=True, kw_only=True):
     """A search of any mode."""
 
-    query: Annotated[_Text, Meta(description="Words, a name, or a code pattern: $X matches one node, $$$ any number.")]
+    query: Annotated[_Text, Meta(description="A task, message, name or pattern: $X is one node, $$$ any number.")]
     mode: Annotated[SearchMode, Meta(description="Use 'similar' to find symbols like the one named.")] = "auto"
 
     def check(self) -> None:

@@ -1,4 +1,4 @@
-"""Ranking of symbols for a query: exact name matches first, then by full-text and semantic score."""
+"""The full-text and semantic scores of symbols, and the symbols that a query names."""
 
 import re
 
@@ -9,7 +9,7 @@ from cortex.code.languages.registry import WITH_EDGES
 from cortex.code.search.query import WordQuery
 from cortex.code.search.spooled_array import list_blocks
 from cortex.code.search.tree_vectors import TreeVectors
-from cortex.code.search.unit_table import Mask, Positions, Scores, UnitTable, pick_best, unite_positions
+from cortex.code.search.unit_table import Mask, Positions, Scores, UnitTable, WordScores, pick_best, unite_positions
 from cortex.code.units import VARIABLE_KINDS
 
 WORDS_SHARE = 0.4
@@ -49,11 +49,11 @@ def weigh_units(table: UnitTable, query: WordQuery, scores: Scores) -> Mask:
     return is_primary
 
 
-def score_words(table: UnitTable, query: WordQuery, allowed: Mask) -> Scores:
-    """Return each symbol's full-text score, from 0 to 1."""
+def score_words(table: UnitTable, query: WordQuery, allowed: Mask) -> WordScores:
+    """Return the full-text scores. Those of the symbols are from 0 to 1."""
     scores = table.score_words(query.weights, with_paths=True)
-    scores *= allowed
-    scores /= scores.max(initial=CLOSE_WORDS)
+    scores.units *= allowed
+    scores.units /= scores.units.max(initial=CLOSE_WORDS)
     return scores
 
 
@@ -69,17 +69,10 @@ def score_meaning(
     return candidates, np.where(np.isnan(cosines), ASSUMED_MEANING * words[candidates], measured)
 
 
-def promote_names(
-    inquiry: Inquiry, table: UnitTable, text: str, scores: Scores, allowed: Mask, is_primary: Mask
-) -> None:
-    """Raise the scores of the symbols that the query names, in place.
-
-    These score above 1, functions and types before tests and variables. Without this, a short field would
-    outrank a long function of the same name, because full-text scores favor short texts.
-    """
+def find_names(inquiry: Inquiry, table: UnitTable, text: str, is_primary: Mask) -> list[int]:
+    """Find the positions of the symbols that the query names."""
     spelled = [position for position in _find_spelled_names(inquiry, table, text) if is_primary[position]]
-    named = [position for position in {*spelled, *_find_exact_names(inquiry, table, text)} if allowed[position]]
-    scores[named] = 1 + (scores[named] + is_primary[named]) / 2
+    return sorted({*spelled, *_find_exact_names(inquiry, table, text)})
 
 
 def _find_spelled_names(inquiry: Inquiry, table: UnitTable, query: str) -> list[int]:
@@ -96,7 +89,7 @@ def _find_spelled_names(inquiry: Inquiry, table: UnitTable, query: str) -> list[
 
 def _find_exact_names(inquiry: Inquiry, table: UnitTable, query: str) -> list[int]:
     """Find the symbols that the query names exactly, as in `total`, `Cart.total` or `shop.cart.total`."""
-    *qualifiers, name = _NAME_SEPARATOR.split(query.strip().strip("`").removesuffix("()"))
+    *qualifiers, name = _NAME_SEPARATOR.split(query.strip().strip("`\"'").removesuffix("()"))
     named = []
     for unit in inquiry.find_named(name) if name else ():
         place = _NAME_SEPARATOR.split(f"{unit.path}/{inquiry.get_unit(unit).qualified_name}")

@@ -1,32 +1,50 @@
 """Ranked search in one workspace, with arrays that the worker caches between jobs."""
 
-from collections.abc import Iterator
+import time
+from collections.abc import Hashable, Iterator
 from functools import lru_cache
 from itertools import islice
 
 import numpy as np
+from msgspec.structs import replace
 
 from cortex.base.system import process_memory
 from cortex.code.answers.inquiry import Inquiry
+from cortex.code.answers.unindexed import warn_of_unindexed_languages
 from cortex.code.context import Resident
 from cortex.code.index import search_rows
 from cortex.code.index.documents import describe_unit
 from cortex.code.index.view import IndexedTree
 from cortex.code.resolve.cache import PROCESS_CACHE, RESERVED_ROOM_MB
 from cortex.code.search import ranking
+from cortex.code.search.file_hits import FileDescriber
+from cortex.code.search.file_ranking import FileRanking
+from cortex.code.search.history import CommitHistory, CommitMatch
 from cortex.code.search.hits import SearchFilter, make_hit
-from cortex.code.search.jobs import CodeHits, ExchangeVectors, RunCodeSearch, SearchCode, TextBatch, VectorSpace
-from cortex.code.search.query import parse_query
+from cortex.code.search.jobs import (
+    CodeHits,
+    ExchangeVectors,
+    FileHit,
+    RunCodeSearch,
+    SearchCode,
+    TextBatch,
+    VectorSpace,
+)
+from cortex.code.search.query import WordQuery, parse_query
 from cortex.code.search.similar import SimilarUnits
 from cortex.code.search.spooled_array import close_arrays
+from cortex.code.search.text_files import TextFiles
 from cortex.code.search.tree_vectors import TreeVectors
 from cortex.code.search.unit_table import Mask, Positions, Scores, UnitTable, pick_best
 from cortex.code.storage import transaction
 from cortex.code.syntax.decoding import normalize_source
+from cortex.code.trees.blobs import stamp_file
 from cortex.code.units import UnitId
 from cortex.db.connect import Tx
 
 NEWEST_FILES = 5
+
+_CACHED_HISTORIES_MAX = 8
 
 
 class UnitSearcher(Resident):
@@ -36,11 +54,14 @@ class UnitSearcher(Resident):
         self._connections: set[Tx] = set()
         self._table: UnitTable | None = None
         self._vectors: TreeVectors | None = None
+        self._texts: TextFiles | None = None
+        self._histories: dict[Hashable, CommitHistory] = {}
         self._generation: int | None = None
         self._tree_state: object = None
 
     def trim(self) -> None:
-        self._table = self._vectors = None
+        self._table = self._vectors = self._texts = None
+        self._histories.clear()
 
     def close(self) -> None:
         self.trim()
@@ -49,26 +70,36 @@ class UnitSearcher(Resident):
     def rank_units(self, inquiry: Inquiry, job: RunCodeSearch) -> CodeHits:
         search = job.search
         wanted = SearchFilter(inquiry, job.search)
-        table = self._load_table(inquiry.view)
-        vectors = self._load_vectors(inquiry.view, job.space) if job.space else None
+        table = self._load_table(inquiry)
+        vectors = self._load_vectors(inquiry.view, table, job.space) if job.space else None
         allowed = _mark_allowed(table, wanted)
         if table.size and not allowed.any():
             inquiry.notes.append("No symbol in this tree matches the language, kind and path filters.")
+        files: list[FileHit] = []
         if search.mode == "similar":
             similar = SimilarUnits(inquiry, table, search.query, allowed)
-            ranked = _list_ranked(table, similar.score_units(vectors, search.limit), table.size)
+            ranked = _list_ranked(table, similar.score_units(vectors, search.symbol_limit), table.size)
             ranked = ((unit, score) for unit, score in ranked if not similar.overlaps(unit))
         else:
-            ranked = _list_ranked(table, _score_query(inquiry, table, vectors, job, allowed), search.limit)
+            scores, describer = self._rank_files(inquiry, table, vectors, job, allowed)
+            ranked = _list_ranked(table, scores.units, search.symbol_limit)
+            files = describer.describe_best(wanted, search.file_limit)
         hits = (make_hit(inquiry, unit, score) for unit, score in ranked if wanted.allows_file(unit.path))
-        results = list(islice(hits, search.limit))
-        return inquiry.answer(CodeHits, mode=search.mode, results=results, vectors=vectors and vectors.coverage)
+        results = list(islice(hits, search.symbol_limit))
+        if files:
+            results = describer.add_lines(results)
+        coverage = vectors and vectors.coverage
+        answer = inquiry.answer(CodeHits, mode=search.mode, results=results, files=files, vectors=coverage)
+        if search.mode in ("fused", "words"):  # these modes search the text of every language
+            unneeded = warn_of_unindexed_languages(inquiry.view)
+            return replace(answer, notes=[note for note in answer.notes if note not in unneeded])
+        return answer
 
     def exchange_vectors(self, inquiry: Inquiry, job: ExchangeVectors) -> TextBatch:
         if job.vectors:
             with transaction(inquiry.view.db) as tx:
                 search_rows.insert_vectors(tx, job.space.id, job.vectors)
-        vectors = self._load_vectors(inquiry.view, job.space)
+        vectors = self._load_vectors(inquiry.view, self._load_table(inquiry), job.space)
         texts = {}
         query_text = None
         if job.search and job.search.mode != "similar":
@@ -83,53 +114,91 @@ class UnitSearcher(Resident):
                 inquiry.workspace.make_room_for_embedder()
         return inquiry.answer(TextBatch, vectors=vectors.coverage, texts=texts, query_text=query_text)
 
-    def _load_table(self, view: IndexedTree) -> UnitTable:
+    def _rank_files(
+        self, inquiry: Inquiry, table: UnitTable, vectors: TreeVectors | None, job: RunCodeSearch, allowed: Mask
+    ) -> tuple[FileRanking, FileDescriber]:
+        search = job.search
+        query = parse_query(search.query, table.languages)
+        words = ranking.score_words(table, query, allowed)
+        symbol_words = table.take_file_maxima(words.units)
+        # Every step changes this array in place, because a copy takes 4 MB for a million symbols.
+        units = words.units
+        if vectors:
+            _add_meaning(vectors, job, units, allowed)
+        is_primary = ranking.weigh_units(table, query, units)
+        scores = FileRanking(inquiry, table, query, units, allowed)
+        if search.mode != "meaning":
+            scores.add_evidence(words, self._find_commits(inquiry, query))
+        scores.promote_names(search.query, is_primary)
+        if search.mode != "meaning":
+            scores.promote_phrase(search.query, words, symbol_words, search.symbol_limit)
+        return scores, FileDescriber(inquiry, scores, search.query, words.values)
+
+    def _load_table(self, inquiry: Inquiry) -> UnitTable:
+        view = inquiry.view
         self._connections.add(view.db)
         if (generation := search_rows.read_generation(view.db)) != self._generation:
             self.trim()
         state = view.state
-        if self._table is None or state is not self._tree_state:
-            self._table = UnitTable(view, self._table)
+        if self._table is None or self._texts is None or self._texts.is_interrupted or state is not self._tree_state:
+            self._tree_state = None
+            self._texts = TextFiles(inquiry, self._texts, _halve_deadline(inquiry))
+            self._table = UnitTable(view, self._texts.row_by_path, self._table)
             if PROCESS_CACHE.lacks_room(RESERVED_ROOM_MB):
                 process_memory.trim()  # scoring cannot reuse the small blocks that loading has freed
         self._generation = generation
         self._tree_state = state
+        inquiry.notes += self._texts.notes
         return self._table
 
-    def _load_vectors(self, view: IndexedTree, space: VectorSpace) -> TreeVectors:
-        table = self._load_table(view)
+    def _find_commits(self, inquiry: Inquiry, query: WordQuery) -> list[CommitMatch]:
+        git = inquiry.workspace.trees.git
+        head = inquiry.view.tree.head.commit
+        if git is None or head is None:
+            return []
+        key = head, stamp_file(git.folders.common / "shallow")  # a deeper fetch adds ancestors to the same commit
+        history = self._histories.pop(key, None)
+        if history is None or time.monotonic() > history.retry_at:
+            history = CommitHistory(inquiry, git, head, _halve_deadline(inquiry))
+        self._histories[key] = history
+        if len(self._histories) > _CACHED_HISTORIES_MAX:
+            del self._histories[next(iter(self._histories))]
+        inquiry.notes += history.notes
+        return history.find_similar(query.weights)
+
+    def _load_vectors(self, view: IndexedTree, table: UnitTable, space: VectorSpace) -> TreeVectors:
         if self._vectors is None or self._vectors.table is not table or self._vectors.space != space:
             self._vectors = TreeVectors(view.db, table, space, self._vectors)
         self._vectors.catch_up()
         return self._vectors
 
 
+def _halve_deadline(inquiry: Inquiry) -> float:
+    """Return a deadline for indexing that leaves time for the search itself."""
+    return (time.monotonic() + inquiry.deadline) / 2
+
+
 def _mark_allowed(table: UnitTable, wanted: SearchFilter) -> Mask:
-    allowed = table.spread(table.files.mark_paths(wanted.allows_file))
+    allowed = np.ones(table.size, np.bool_)
+    if wanted.selects_files:
+        allowed = table.spread(table.files.mark_paths(wanted.allows_file))
     if wanted.kinds:
         allowed &= table.mark_kinds(wanted.kinds)
     return allowed
 
 
-def _score_query(
-    inquiry: Inquiry, table: UnitTable, vectors: TreeVectors | None, job: RunCodeSearch, allowed: Mask
-) -> Scores:
-    search = job.search
-    query = parse_query(search.query, table.languages)
-    # Every step changes this array in place, because a copy takes 4 MB for a million symbols.
-    scores = ranking.score_words(table, query, allowed)
-    if vectors and job.query_vector and search.mode == "meaning":
+def _add_meaning(vectors: TreeVectors, job: RunCodeSearch, scores: Scores, allowed: Mask) -> None:
+    """Combine full-text scores with semantic ones in place, or replace them in the mode `meaning`."""
+    limit = job.search.symbol_limit
+    if job.query_vector and job.search.mode == "meaning":
         scores.fill(0)
-        candidates, meaning = ranking.score_meaning(vectors, job.query_vector, scores, allowed, search.limit)
+        candidates, meaning = ranking.score_meaning(vectors, job.query_vector, scores, allowed, limit)
         scores[candidates] = meaning
-    elif vectors and job.query_vector:
+    elif job.query_vector:
         among = scores > 0 if job.needs_words else allowed
-        candidates, meaning = ranking.score_meaning(vectors, job.query_vector, scores, among, search.limit)
+        candidates, meaning = ranking.score_meaning(vectors, job.query_vector, scores, among, limit)
         scores *= ranking.WORDS_SHARE
         scores[candidates] += ranking.MEANING_SHARE * meaning
-    is_primary = ranking.weigh_units(table, query, scores)
-    ranking.promote_names(inquiry, table, search.query, scores, allowed, is_primary)
-    return scores
 
 
 def _list_ranked(table: UnitTable, scores: Scores, count: int) -> Iterator[tuple[UnitId, float]]:
@@ -145,10 +214,10 @@ def _pick_urgent(inquiry: Inquiry, vectors: TreeVectors, search: SearchCode, cou
     allowed = _mark_allowed(table, SearchFilter(inquiry, search))
     if search.mode == "similar":
         similar = SimilarUnits(inquiry, table, search.query, allowed)
-        best = np.append(similar.position, similar.list_candidates(search.limit))
+        best = np.append(similar.position, similar.list_candidates(search.symbol_limit))
     else:
         query = parse_query(search.query, table.languages)
-        scores = ranking.score_words(table, query, allowed)
+        scores = ranking.score_words(table, query, allowed).units
         ranking.weigh_units(table, query, scores)
         best = pick_best(scores, count // 2)
     urgent: Positions = np.concatenate([best, *table.list_newest(NEWEST_FILES)])

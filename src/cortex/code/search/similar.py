@@ -92,7 +92,7 @@ class SimilarUnits:
         return is_same_file and unit.start_byte < subject.end_byte and subject.start_byte < unit.end_byte
 
     def _pick_matches(self, terms: list[str], limit: int) -> Positions:
-        scores = self._table.score_words(dict.fromkeys(terms, 1.0), with_paths=False)
+        scores = self._table.score_words(dict.fromkeys(terms, 1.0), with_paths=False).units
         scores *= self._allowed
         return pick_best(scores, CANDIDATES + limit)
 

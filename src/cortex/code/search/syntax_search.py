@@ -84,11 +84,15 @@ def search_syntax(inquiry: Inquiry, search: SearchCode) -> CodeHits:
         hits = (
             hit for path in inquiry.iterate_until_deadline(paths) for hit in _search_file(inquiry, matcher, path, words)
         )
-        results = list(islice((hit for hit in hits if not wanted.kinds or hit.kind in wanted.kinds), search.limit + 1))
+        results = list(
+            islice((hit for hit in hits if not wanted.kinds or hit.kind in wanted.kinds), search.symbol_limit + 1)
+        )
     inquiry.check_files(paths)
-    if len(results) > search.limit:
+    if len(results) > search.symbol_limit:
         inquiry.notes.append("There are more matches: raise the limit or narrow the search.")
-    return inquiry.answer(CodeHits, mode=search.mode, results=results[: search.limit], more=len(results) > search.limit)
+    return inquiry.answer(
+        CodeHits, mode=search.mode, results=results[: search.symbol_limit], more=len(results) > search.symbol_limit
+    )
 
 
 def _list_required_words(query: str) -> list[bytes]:

@@ -3,6 +3,7 @@
 import math
 from collections import Counter
 from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
 from typing import Any, TypeAlias
 
 import numpy as np
@@ -29,18 +30,31 @@ _FILES_AT_ONCE = 500
 _TERM_COUNT_MAX = 65_534
 
 
+@dataclass
+class WordScores:
+    """The BM25 scores of a query. Those of symbols are fractions of the maximum that its terms allow."""
+
+    units: Scores
+    files: Scores
+    # The files that have every term of full weight.
+    has_all_terms: Mask
+    # The weight of each term, times its rarity.
+    values: dict[str, float] = field(default_factory=dict)
+
+
 class UnitTable:
     """Arrays with one position per symbol. Positions are in path order, which breaks ties between equal scores."""
 
-    def __init__(self, view: IndexedTree, previous: "UnitTable | None" = None) -> None:
-        self.files: FileTable = FileTable(view, previous.files if previous else None)
-        self.languages = Counter(self.files.languages)
+    def __init__(self, view: IndexedTree, texts: dict[str, int], previous: "UnitTable | None" = None) -> None:
+        self.files: FileTable = FileTable(view, texts, previous.files if previous else None)
+        self.languages = Counter(filter(None, self.files.languages))
         self.keys = SpooledArray(view.db, np.int64)
         self.is_local = SpooledArray(view.db, np.bool_)
         self._lengths = SpooledArray(view.db, np.uint32)
         self._kinds = SpooledArray(view.db, np.uint32)
         self._db = view.db
         self._counts = np.zeros(len(self.files.blobs), np.int32)
+        self._file_lengths = np.zeros(len(self.files.blobs), np.float32)
         for start in range(0, len(self._counts), _FILES_AT_ONCE):
             self._load_records(slice(start, start + _FILES_AT_ONCE))
         self.size = self.keys.size
@@ -48,6 +62,7 @@ class UnitTable:
         self._documents = sum(int(np.count_nonzero(lengths)) for _, lengths in self._lengths.read_blocks())
         total_length = sum(int(lengths.sum()) for _, lengths in self._lengths.read_blocks())
         self._mean_length = total_length / max(self._documents, 1)
+        self._file_lengths *= len(self._counts) / max(total_length, 1)
 
     def list_units(self, position: int) -> list[UnitId]:
         file = int(self._starts.searchsorted(np.int32(position), "right")) - 1
@@ -56,6 +71,18 @@ class UnitTable:
     def find_position(self, view: IndexedTree, unit: UnitId) -> int:
         (file,) = self.files.find_rows(np.array([view.sources[unit.path]]))
         return int(self._starts[file]) + unit.ordinal
+
+    def find_files(self, positions: Positions) -> Positions:
+        return self._starts.searchsorted(positions.astype(np.int32), "right") - 1
+
+    def get_span(self, file: int) -> slice:
+        """Return the positions of a file's symbols."""
+        start = int(self._starts[file])
+        return slice(start, start + int(self._counts[file]))
+
+    def take_file_maxima(self, scores: NDArray[Any]) -> NDArray[Any]:
+        """Return the score of each file's best symbol."""
+        return np.maximum.reduceat(scores, self._starts)
 
     def list_newest(self, count: int) -> list[Positions]:
         """List the symbol positions of the most recently indexed files, grouped by file, newest first."""
@@ -74,30 +101,36 @@ class UnitTable:
                 marks[part] |= stored == code
         return marks
 
-    def score_words(self, weights: Mapping[str, float], *, with_paths: bool) -> Scores:
-        """Return each symbol's BM25 score, as a fraction of the maximum possible for these terms.
-
-        If `with_paths` is set, each word in a file's path counts once in each of its symbols.
-        """
-        scores = np.zeros(self.size, np.float32)
-        score_max = 0.0
+    def score_words(self, weights: Mapping[str, float], *, with_paths: bool) -> WordScores:
+        """Score symbols and files by BM25. With `with_paths`, the words of a path count once in each symbol."""
+        file_count = len(self._counts)
+        scores = WordScores(
+            np.zeros(self.size, np.float32), np.zeros(file_count, np.float32), np.ones(file_count, np.bool_)
+        )
         for term, weight in weights.items():
-            matches, rarity = self._add_term(scores, weight, self._count_term(term, with_paths=with_paths))
-            if matches or weight >= 1:  # terms with a lower weight are guesses, such as two joined words
-                score_max += weight * rarity
-        scores /= score_max or 1
+            counts = self._count_term(term, with_paths=with_paths)
+            matches = int(np.count_nonzero(counts))
+            if not matches and weight < 1:  # terms with a lower weight are guesses, such as two joined words
+                continue
+            value = weight * measure_rarity(matches, self._documents)
+            scores.values[term] = value
+            file_counts = self._add_term(scores.units, value, counts)
+            file_value = weight * measure_rarity(int(np.count_nonzero(file_counts)), file_count)
+            scores.files += file_value * saturate_counts(file_counts, self._file_lengths)
+            if weight >= 1:
+                scores.has_all_terms &= file_counts > 0
+        scores.units /= sum(scores.values.values()) or 1
         return scores
 
-    def _add_term(self, scores: Scores, weight: float, counts: NDArray[np.uint16]) -> tuple[int, float]:
-        """Add one term's scores. Return the number of symbols that have it, and its rarity."""
-        matches = int(np.count_nonzero(counts))
-        rarity = math.log(1 + (self._documents - matches + 0.5) / (matches + 0.5))
+    def _add_term(self, scores: Scores, value: float, counts: NDArray[np.uint16]) -> Scores:
+        """Add one term to the symbols' scores. Return how often each file has it."""
+        file_counts = np.zeros(len(self._counts), np.float32)
         for part, lengths in self._lengths.read_blocks():
             matching = np.flatnonzero(counts[part] > 0)
             frequencies = counts[part][matching].astype(np.float32)
-            damping = BM25_K1 * (1 - BM25_B + BM25_B * lengths[matching] / self._mean_length)
-            scores[part][matching] += weight * rarity * frequencies / (frequencies + damping)
-        return matches, rarity
+            scores[part][matching] += value * saturate_counts(frequencies, lengths[matching] / self._mean_length)
+            np.add.at(file_counts, self.find_files(matching + part.start), frequencies)
+        return file_counts
 
     def _count_term(self, term: str, *, with_paths: bool) -> NDArray[np.uint16]:
         if with_paths:
@@ -106,11 +139,12 @@ class UnitTable:
                 counts[part] *= lengths > 0
         else:
             counts = np.zeros(self.size, np.uint16)
-        for count, listed in search_rows.read_postings(self._db, term):
+        for counted, listed in search_rows.read_postings(self._db, term):
             blobs, ordinals = np.divmod(np.fromstring(listed, np.int64, sep=","), 1 << ORDINAL_BITS)
+            frequencies = np.full(len(blobs), np.minimum(np.fromstring(counted, np.int64, sep=","), _TERM_COUNT_MAX))
             files = self.files.find_rows(blobs)
             is_ours = files >= 0
-            counts[self._starts[files[is_ours]] + ordinals[is_ours]] += min(count, _TERM_COUNT_MAX)
+            counts[self._starts[files[is_ours]] + ordinals[is_ours]] += frequencies[is_ours].astype(np.uint16)
         return counts
 
     def _load_records(self, files: slice) -> None:
@@ -126,6 +160,18 @@ class UnitTable:
         self.is_local.append(records["is_local"])
         self._lengths.append(records["length"])
         self._kinds.append(records["kind"])
+        counts = self._counts[files]
+        self._file_lengths[files] = np.add.reduceat(records["length"], counts.cumsum() - counts)
+
+
+def measure_rarity(matches: int, documents: int) -> float:
+    """Return BM25's inverse document frequency."""
+    return math.log(1 + (documents - matches + 0.5) / (matches + 0.5))
+
+
+def saturate_counts(counts: Scores | float, lengths: NDArray[Any] | float) -> Scores:
+    """Return BM25's term frequency, from 0 to 1. `lengths` are relative to the mean length."""
+    return np.asarray(counts / (counts + BM25_K1 * (1 - BM25_B + BM25_B * lengths)), np.float32)
 
 
 def pick_best(scores: NDArray[Any], count: int) -> Positions:

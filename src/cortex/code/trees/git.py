@@ -83,11 +83,11 @@ class Git:
         """
         return os.fsdecode(self._execute(arguments, stdin, writing, subprocess.PIPE))
 
-    def stream(self, *arguments: str, separator: bytes = b"\0") -> Iterator[str]:
+    def stream(self, *arguments: str, separator: bytes = b"\0", stdin: bytes = b"") -> Iterator[str]:
         """Run a query whose output grows with the repository. Yield it in parts that are cut before a separator."""
         read_end, write_end = os.pipe()
         with ThreadPoolExecutor(1, "cortex-git") as thread, os.fdopen(read_end, "rb") as output:
-            running = thread.submit(copy_context().run, self._execute, arguments, b"", None, write_end)
+            running = thread.submit(copy_context().run, self._execute, arguments, stdin, None, write_end)
             running.add_done_callback(lambda _: os.close(write_end))
             rest = b""
             while block := output.read(_STREAM_BYTES):

@@ -20,7 +20,7 @@ from cortex.code.search.text import format_embedded, format_hits
 from cortex.code.worker.embedding import quantize_vector
 from cortex.errors import CortexError, Unavailable
 from cortex.memory.background.embedder_handle import EmbedderHandle
-from cortex.ops.code.embedding import embed_later, embed_now, find_space, get_embedder
+from cortex.ops.code.embedding import EMBEDDING_PHRASES, embed_later, embed_now, find_space, get_embedder
 from cortex.ops.code_jobs import run_job
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Output, Tool, operation
@@ -41,9 +41,9 @@ _search_operation = partial(
     example={"query": "retry a failed payment"},
 )
 async def search_code(ctx: Context, request: SearchCode) -> CodeHits:
-    """Find code by what it does, by name or by syntax pattern.
+    """Find the files to change for a task, message, name or pattern.
 
-    Text matches identifier parts, docstrings and meaning. A pattern is code with wildcards: open($PATH, $$$).
+    Searches symbols, text and commit subjects. A pattern is code with wildcards: open($PATH, $$$).
     """
     return await _search(ctx, replace(request, mode=request.choose_mode()))
 
@@ -126,12 +126,7 @@ async def _search_with_vectors(ctx: Context, embedder: EmbedderHandle, job: RunC
     hits = await run_job(ctx, replace(job, space=space, query_vector=vector, needs_words=not is_readable))
     if hits.vectors is None or not hits.vectors.pending:
         return hits
-    is_running = embed_later(ctx, embedder, replace(exchange, workspace=hits.tree.workspace))
-    rest = (
-        "are being embedded in the background; `cortex code embed` waits for them"
-        if is_running
-        else "need `cortex code embed`"
-    )
+    rest = EMBEDDING_PHRASES[embed_later(ctx, embedder, replace(exchange, workspace=hits.tree.workspace))]
     return _add_note(
         hits, f"Semantic search covers {hits.vectors.embedded:,} of {hits.vectors.total:,} symbols. The rest {rest}."
     )

@@ -6,6 +6,7 @@ from starlette.responses import Response
 
 from cortex.code.answers.questions import ShowCode
 from cortex.code.search.jobs import SearchCode, SearchMode
+from cortex.code.search.text import list_other_symbols
 from cortex.code.vfs.jobs import ListFiles, ReadFile
 from cortex.errors import Invalid, NotFound
 from cortex.server.dashboard.code.colouring import colour_source
@@ -33,7 +34,7 @@ async def show_search(visit: WorkspaceVisit) -> Response:
             hits = await visit.run_job(search)
         except (Invalid, NotFound) as error:
             fault = error
-    return visit.render("search", hits=hits, fault=fault, modes=modes)
+    return visit.render("search", hits=hits, fault=fault, modes=modes, list_other_symbols=list_other_symbols)
 
 
 async def show_folder(visit: WorkspaceVisit) -> Response:
