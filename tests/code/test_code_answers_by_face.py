@@ -51,3 +51,14 @@ def test_python_rest_mcp_and_commands_agree(
             assert main(["code", command, *arguments.values(), "--json"]) == 0
             assert msgspec.to_builtins(answer) == by_rest == json.loads(capsys.readouterr().out)
             assert "\n".join(format_answer(answer)) in client.text(f"cortex_code_{command}", arguments)
+
+        repository.git("switch", "-qc", "feature")
+        repository.write({"billing.py": FILES["billing.py"].replace("print()", "pass")}).commit()
+        for arguments in ({}, {"since": "HEAD~1"}):
+            answer = memory.code_tests(since=arguments.get("since"), workspace="shop")
+            by_rest = http.get(f"{node.url}/v1/code/tests", params=arguments | {"workspace": "shop"}).json()
+
+            assert answer.commands == ["python -m pytest test_cart.py::test_checkout"]
+            assert main(["code", "tests", *(f"--since={since}" for since in arguments.values()), "--json"]) == 0
+            assert msgspec.to_builtins(answer) == by_rest == json.loads(capsys.readouterr().out)
+            assert "\n".join(format_answer(answer)) in client.text("cortex_code_callers", arguments | {"mode": "tests"})

@@ -262,8 +262,10 @@ def test_unfollowed_entry_point_runs_the_whole_suite(sites: Sites, site: str, na
     assert any("could not follow" in note and f"({kind})" in note for note in report.notes)
 
 
-def test_partly_followed_code_gets_both_commands(sites: Sites) -> None:
-    text = "\n".join(format_answer(sites["django"].ask(FindTests(name="count_visit"))))
+def test_partly_followed_code_gets_both_commands(repository: Repository) -> None:
+    tests = "class Links(TestCase):\n    def test_link(self): self.client.get(read_link(outbox[0]))\n"
+    repository.write(DJANGO | {"shop/test_links.py": tests})
+    text = "\n".join(format_answer(repository.ask(FindTests(name="count_visit"))))
 
     assert "shop.tests_pages.Pages.test_index\nTo be sure, run the whole suite: python manage.py test\n" in text
     assert "could not follow shop/views.py:confirm (route)" in text
@@ -386,16 +388,18 @@ def test_template_of_another_language_runs_the_suite(repository: Repository) -> 
         ("client.get(response.headers['Location'])", True),
         ("url = read_link(outbox[0]); client.get(url)", True),
         ("client.get(f'{response.location}?page=2')", True),
+        ("url = response.location; url += '?page=2'; client.get(url)", True),
+        ("url = '/notes'; url = url + '?page=2'; url += '&all=1'; client.get(url)", False),
         ("client.post(response.location)", False),
         ("client.get(client.get('/health').location)", False),
     ],
 )
-def test_computed_url_adds_the_wider_command(repository: Repository, code: str, *, is_named: bool) -> None:
+def test_computed_url_adds_a_warning(repository: Repository, code: str, *, is_named: bool) -> None:
     repository.write(FLASK | {"tests/test_links.py": f"def test_link(client): {code}"})
     report = repository.ask(FindTests(name="health"))
 
     assert "::test_health" in report.commands[0]
-    assert is_named == bool(report.wider_commands)
+    assert report.wider_commands == []
     assert is_named == any("test_link (computed URL)" in note for note in report.notes)
 
 

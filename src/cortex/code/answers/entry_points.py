@@ -10,7 +10,7 @@ from cortex.code.units import Unit
 UNCALLED = "no known caller"
 COMPUTED_URL = "computed URL"
 
-_NAMED_ENTRIES_MAX = 4
+_NAMED_ENTRIES_MAX = 2
 _DECORATOR_KINDS = {
     "signal handler": re.compile(r"receiver|connect(_via)?|listens_for|hookimpl"),
     "middleware": re.compile(r"middleware"),
@@ -35,6 +35,8 @@ class OpenEntry(NamedTuple):
     is_ambient: bool = False
     # The number of steps from the changed code.
     depth: int = 0
+    # True if only a match by name connects it to the changed code.
+    is_guess: bool = False
 
 
 def classify_entry(path: str, unit: Unit) -> str:
@@ -51,8 +53,7 @@ def classify_entry(path: str, unit: Unit) -> str:
     return "command" if unit.name == "Command" and "management/commands/" in path else ""
 
 
-def describe_entries(entries: Iterable[OpenEntry], *, is_widened: bool) -> str:
+def describe_entries(outcome: str, entries: Iterable[OpenEntry]) -> str:
     ordered = sorted(entries, key=lambda entry: (not entry.is_ambient, entry.kind == COMPUTED_URL, entry.depth))
     places = join_some(list(dict.fromkeys(f"{entry.address} ({entry.kind})" for entry in ordered)), _NAMED_ENTRIES_MAX)
-    outcome = "The command runs the whole suite" if is_widened else "Tests may be missing"
     return f"{outcome}, because the search could not follow {places}."

@@ -3,18 +3,28 @@
 import posixpath
 import sys
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from cortex.base.plurals import format_count
+from cortex.code.answers.branch_base import BranchBase, find_branch_base, resolve_base
 from cortex.code.answers.changes import UnitChange, find_dangling_uses, list_effective_changes, list_use_edges
-from cortex.code.answers.entry_points import COMPUTED_URL, UNCALLED, OpenEntry, classify_entry, describe_entries
+from cortex.code.answers.common_names import drop_other_receivers, drop_unrelated_tests
+from cortex.code.answers.entry_points import (
+    AMBIENT_KINDS,
+    COMPUTED_URL,
+    UNCALLED,
+    OpenEntry,
+    classify_entry,
+    describe_entries,
+)
 from cortex.code.answers.inquiry import Inquiry, make_file_unit_id
 from cortex.code.answers.lookup import find_code_units
 from cortex.code.answers.mentions import note_mentions
+from cortex.code.answers.nearness import GUESS_DISTANCE, measure_distances, order_tests
 from cortex.code.answers.page_builder import report_page
 from cortex.code.answers.path_filter import PathFilter
 from cortex.code.answers.questions import (
@@ -28,6 +38,7 @@ from cortex.code.answers.questions import (
 from cortex.code.answers.results import CallReport, ChangeKind, ChangeRisk, RiskLevel
 from cortex.code.answers.runners.commands import build_commands, build_shorter_commands, build_suite_commands
 from cortex.code.answers.steps import (
+    GUESSES_FOLLOWED_MAX,
     WALKED_UNITS_MAX,
     UnitStep,
     describe_step,
@@ -36,7 +47,7 @@ from cortex.code.answers.steps import (
     select_followed,
     walk_steps,
 )
-from cortex.code.answers.testing import is_fixture, is_test_case, is_test_code, is_test_file
+from cortex.code.answers.testing import is_fixture, is_script, is_test_case, is_test_code, is_test_file
 from cortex.code.answers.web.users import SymbolUsers, WebUsers
 from cortex.code.resolve.edges import CodeEdge
 from cortex.code.trees import paths
@@ -72,6 +83,8 @@ class _Impact(NamedTuple):
     computed_requests: Sequence[OpenEntry] = ()
     templates: Sequence[UnitId] = ()
     is_web: bool = False
+    since: str | None = None
+    distances: Mapping[UnitId, int] = {}
 
 
 class _Commands(NamedTuple):
@@ -103,7 +116,8 @@ class _UserCache:
             users = web.list_users(unit_id, [*calls, *inquiry.ask(inquiry.resolver.references, unit_id)])
             users.steps.extend(_list_fixture_users(inquiry, unit_id))
         else:
-            users = SymbolUsers(list_further_users(inquiry, unit_id), _list_declared_entries(inquiry, unit_id))
+            steps = drop_other_receivers(inquiry, unit_id, list_further_users(inquiry, unit_id))
+            users = SymbolUsers(steps, _list_declared_entries(inquiry, unit_id))
         if not inquiry.partial:
             self._users[unit_id] = users, inquiry.notes[start:]
             self.size += 1 + len(users.steps)
@@ -125,6 +139,8 @@ class _BoundedWalk:
         self._is_followed: dict[UnitId, bool] = {}
         self._entries: dict[UnitId, list[OpenEntry]] = {}
         self.web = WebUsers(inquiry)
+        # The steps that leave each symbol, before the walk lowers their certainty.
+        self.steps_from: dict[UnitId, list[UnitStep]] = {}
 
     def list_first_users(self, origin: UnitId) -> list[UnitStep]:
         inquiry = self._inquiry
@@ -135,7 +151,7 @@ class _BoundedWalk:
             return users.steps
         if not self.web.covers(origin):
             self._entries[origin] = _list_declared_entries(inquiry, origin)
-            return list_direct_users(inquiry, origin)
+            return drop_other_receivers(inquiry, origin, list_direct_users(inquiry, origin))
         users = self.web.list_users(origin, _list_direct_edges(inquiry, origin))
         self._entries[origin] = users.entries
         return users.steps + _list_fixture_users(inquiry, origin)
@@ -149,14 +165,21 @@ class _BoundedWalk:
             return []
         users = self._users.list_users(self._inquiry, self.web, unit_id)
         self._entries.setdefault(unit_id, users.entries)
+        self.steps_from.setdefault(unit_id, users.steps)
         return users.steps
 
-    def list_entries(self, origins: Iterable[UnitId], steps: Sequence[UnitStep]) -> list[OpenEntry]:
+    def list_entries(
+        self, origins: Iterable[UnitId], steps: Sequence[UnitStep], distances: Mapping[UnitId, int]
+    ) -> list[OpenEntry]:
         """List the entry points that the walk has met, and the symbols at which a limit stopped it."""
         inquiry = self._inquiry
         depths = {step.unit: step.depth for step in sorted(steps, key=lambda step: -step.depth)}
         depths |= dict.fromkeys(origins, 0)
-        entries = [entry._replace(depth=depths.get(unit, 0)) for unit, own in self._entries.items() for entry in own]
+        entries = [
+            entry._replace(depth=depths.get(unit, 0), is_guess=distances.get(unit, 0) >= GUESS_DISTANCE)
+            for unit, own in self._entries.items()
+            for entry in own
+        ]
         for step in steps:
             if step.unit in self._entries or step.is_guess or is_test_file(step.unit.path):
                 continue
@@ -207,7 +230,8 @@ def assess_impact(inquiry: Inquiry, question: AssessImpact) -> CallReport:
 
 def find_tests(inquiry: Inquiry, question: FindTests) -> CallReport:
     spread = _trace_impact(inquiry, question, question.depth)
-    return _report_tests(inquiry, question, spread, _select_tests(inquiry, spread))
+    report = _report_tests(inquiry, question, spread, _select_tests(inquiry, spread))
+    return replace(report, is_brief=question.limit == ITEMS_DEFAULT and not question.path)
 
 
 def list_direct_users(inquiry: Inquiry, unit: UnitId) -> list[UnitStep]:
@@ -230,6 +254,7 @@ def _list_declared_entries(inquiry: Inquiry, unit: UnitId) -> list[OpenEntry]:
 def _report_tests(
     inquiry: Inquiry, question: AssessImpact | FindTests, spread: _Impact, tests: list[UnitStep]
 ) -> CallReport:
+    tests = order_tests(inquiry, tests, spread.origins, spread.distances)
     if not tests and spread.changes != []:
         inquiry.notes.append(f"Found no test that reaches it within depth {spread.depth}.")
     inquiry.edges.update(test.certainty for test in tests if test.depth)
@@ -245,6 +270,7 @@ def _report_tests(
         mode="tests",
         units=[inquiry.locate(unit) for unit in spread.units],
         changes=None if spread.changes is None else changes,
+        since=spread.since,
         depth=question.depth,
         tests=[describe_step(inquiry, test) for test in _cut_tests(inquiry, listed, question.limit)],
         tests_total=len(listed),
@@ -257,16 +283,29 @@ def _report_tests(
 def _choose_commands(inquiry: Inquiry, spread: _Impact, tests: list[UnitStep]) -> _Commands:
     changed = {unit.path for unit in spread.origins} | {change.id.path for change in spread.changes or ()}
     entries = [*spread.entries, *spread.computed_requests]
-    suite = build_suite_commands(inquiry, changed) if entries else []
-    is_widened = bool(suite) and (not tests or (spread.is_web and _needs_suite(inquiry, spread, tests)))
-    if entries:
-        inquiry.notes.append(describe_entries(entries, is_widened=is_widened))
+    reasons = _list_suite_reasons(spread)
+    needs_suite = bool(entries) and (not tests or (spread.is_web and _needs_suite(inquiry, spread, tests)))
+    suite = build_suite_commands(inquiry, changed) if reasons or needs_suite else []
     units = [test.unit for test in tests]
-    if is_widened:
+    if suite and needs_suite:
+        inquiry.notes.append(describe_entries("The command runs the whole suite", entries))
         return _Commands(build_suite_commands(inquiry, changed, units), [], [])
+    if entries:
+        inquiry.notes.append(describe_entries("Tests may be missing", reasons or entries))
     commands = build_commands(inquiry, units)
     wider = [command for command in suite if command not in commands]
     return _Commands(commands, wider, build_shorter_commands(inquiry, units, commands))
+
+
+def _list_suite_reasons(spread: _Impact) -> list[OpenEntry]:
+    """List the entry points through which any test may reach the change. The others deserve only a warning."""
+    # If all requests and commands in tests were followed, a route or command without any is probably just untested.
+    hidden_kinds = ["route"] if spread.computed_requests else []
+    if not spread.is_web:
+        hidden_kinds = ["route", "command", *AMBIENT_KINDS]
+    return [
+        entry for entry in spread.entries if not entry.is_guess and (entry.is_ambient or entry.kind in hidden_kinds)
+    ]
 
 
 def _needs_suite(inquiry: Inquiry, spread: _Impact, tests: Sequence[UnitStep]) -> bool:
@@ -283,7 +322,7 @@ def _needs_suite(inquiry: Inquiry, spread: _Impact, tests: Sequence[UnitStep]) -
     open_routes = {entry.address for entry in spread.entries if entry.kind == "route"}
     origins = [unit for unit in spread.origins if unit.ordinal != MODULE_UNIT and not is_test_code(unit.path)]
     origins = [unit for unit in origins if inquiry.has_edges(unit.path)] + list(spread.templates)
-    distances = _measure_distances(inquiry, spread.steps, test_units, open_routes)
+    distances = _count_steps_to_tests(inquiry, spread.steps, test_units, open_routes)
     for address in (inquiry.locate(origin).address for origin in origins):
         is_direct = any(step.unit in test_units and step.certainty == "certain" for step in steps_from[address])
         if not is_direct and (address not in distances or ambient_depth < distances[address]):
@@ -291,7 +330,7 @@ def _needs_suite(inquiry: Inquiry, spread: _Impact, tests: Sequence[UnitStep]) -
     return False
 
 
-def _measure_distances(
+def _count_steps_to_tests(
     inquiry: Inquiry, steps: Iterable[UnitStep], tests: set[UnitId], open_routes: set[str]
 ) -> dict[str, int]:
     """Count the steps from each address to its nearest test. The doubtful URLs of an open route do not count."""
@@ -320,20 +359,15 @@ def _trace_impact(inquiry: Inquiry, question: AssessImpact | FindTests, depth: i
     name = question.name
     near_depth = question.depth
     if name is None:
-        changes, dangling = _list_uncommitted(inquiry)
-        # A change outside the members of a class or file, such as a changed import, may affect any member.
-        origins = expand_containers(inquiry, (change.id for change in changes if change.kind != "removed"))
-        inquiry.check_users(origins)
-        origins += [
-            change.id for change in changes if change.kind == "removed" and not inquiry.has_edges(change.id.path)
-        ]
-        spread = _Impact([], origins, changes, dangling, [], [])
+        spread = _choose_changes(inquiry, question.since)
     else:
         units = find_code_units(inquiry, name)
         spread = _Impact(units, expand_containers(inquiry, units), None, [], [], [])
     users: _UserCache = inquiry.view.memo.pop(_CACHE_KEY, None) or _UserCache()
     walk = _BoundedWalk(inquiry, users, max(question.limit, ITEMS_DEFAULT) * _SEARCHED_FILES_PER_ITEM)
-    first = [step for unit in inquiry.iterate_until_deadline(spread.origins) for step in walk.list_first_users(unit)]
+    for unit in inquiry.iterate_until_deadline(spread.origins):
+        walk.steps_from[unit] = drop_unrelated_tests(inquiry, unit, walk.list_first_users(unit))
+    first = [step for own in walk.steps_from.values() for step in own]
     seen = {step.site for step in first}
     for unit in spread.origins:
         if unit.ordinal == MODULE_UNIT:
@@ -353,7 +387,9 @@ def _trace_impact(inquiry: Inquiry, question: AssessImpact | FindTests, depth: i
         )
     is_cut = skipped > 0 or len({step.via for step in steps}) >= WALKED_UNITS_MAX
     mentioned = [] if steps else [unit for unit in spread.units or spread.origins if note_mentions(inquiry, unit)]
-    entries = walk.list_entries(spread.origins, steps)
+    broken = [step.unit for step in spread.dangling if not step.is_guess]
+    distances = measure_distances([*spread.origins, *broken], walk.steps_from)
+    entries = walk.list_entries(spread.origins, steps, distances)
     removed = [
         change for change in spread.changes or () if _was_run_by_framework(change) and walk.web.covers(change.id)
     ]
@@ -369,6 +405,7 @@ def _trace_impact(inquiry: Inquiry, question: AssessImpact | FindTests, depth: i
         entries=[entry for entry in entries if entry.kind != COMPUTED_URL],
         computed_requests=[entry for entry in computed if entry.address not in reached],
         templates=templates,
+        distances=distances,
         is_web=bool(removed or templates) or any(map(walk.web.covers, spread.origins)),
     )
 
@@ -379,11 +416,31 @@ def _was_run_by_framework(change: UnitChange) -> bool:
     return change.kind == "removed" and is_hook
 
 
-def _list_uncommitted(inquiry: Inquiry) -> tuple[list[UnitChange], list[UnitStep]]:
+def _choose_changes(inquiry: Inquiry, since: str | None) -> _Impact:
+    """List the changes since a revision. The default is the uncommitted changes, or else those of the whole branch."""
     tree = inquiry.view.tree
+    if since:
+        return _list_changes(inquiry, resolve_base(inquiry, since))
     if tree.kind == "folder":
         raise Invalid(f"{tree.root} is not in git, so it has no uncommitted changes", "name a symbol or a file")
-    old_blobs = {file.path: file.old.blob if file.old else None for file in inquiry.workspace.changes(tree)}
+    note_count = len(inquiry.notes)
+    uncommitted = _list_changes(inquiry, None)
+    base = find_branch_base(inquiry)
+    git = inquiry.workspace.trees.git
+    if base and not uncommitted.changes:
+        del inquiry.notes[note_count:]
+        return _list_changes(inquiry, base)
+    if base:
+        inquiry.notes.append(f"To include the branch's commits, set since to {base.revision}.")
+    elif not uncommitted.changes and git and tree.head.commit and git.find_commit(f"{tree.head.commit}~1"):
+        inquiry.notes.append("To include the last commit, set since to HEAD~1.")
+    return uncommitted
+
+
+def _list_changes(inquiry: Inquiry, base: BranchBase | None) -> _Impact:
+    tree = inquiry.view.tree
+    against = inquiry.workspace.trees.open_commit(base.commit) if base else None
+    old_blobs = {file.path: file.old.blob if file.old else None for file in inquiry.workspace.changes(tree, against)}
     web = WebUsers(inquiry)
     templates = [path for path in old_blobs if not inquiry.has_edges(path) and web.is_template(path)]
     if others := [path for path in old_blobs if not inquiry.has_edges(path) and path not in templates]:
@@ -399,7 +456,12 @@ def _list_uncommitted(inquiry: Inquiry) -> tuple[list[UnitChange], list[UnitStep
         for change in list_effective_changes(inquiry, path, old_blobs[path])
     ]
     dangling = find_dangling_uses(inquiry, changes, old_blobs)
-    return changes + [_make_file_change(inquiry, path, old_blobs[path]) for path in templates], dangling
+    changes += [_make_file_change(inquiry, path, old_blobs[path]) for path in templates]
+    # A change outside the members of a class or file, such as a changed import, may affect any member.
+    origins = expand_containers(inquiry, (change.id for change in changes if change.kind != "removed"))
+    inquiry.check_users(origins)
+    origins += [change.id for change in changes if change.kind == "removed" and not inquiry.has_edges(change.id.path)]
+    return _Impact([], origins, changes, dangling, [], [], since=base.revision if base else None)
 
 
 def _make_file_change(inquiry: Inquiry, path: str, old_blob: str | None) -> UnitChange:
@@ -509,12 +571,16 @@ def _guess_tests(inquiry: Inquiry, files: Iterable[str], *, importers: bool) -> 
     for path in inquiry.iterate_until_deadline(sorted(files)):
         stem, suffix = posixpath.splitext(posixpath.basename(path))
         names = (f"test_{stem}", *(stem + ending for ending in ("_test", ".test", ".spec", "_spec", "Test", "Tests")))
+        suffixes = [suffix.removesuffix("x"), suffix.removesuffix("x") + "x"] if is_script(path) else [suffix]
         shared = {
             test: len({*test.split("/")} & {*path.split("/")})
             for name in names
-            for test in inquiry.view.files_named(name + suffix)
+            for test_suffix in suffixes
+            for test in inquiry.view.files_named(name + test_suffix)
         }
         tests = [test for test, folders in shared.items() if folders == max(shared.values())]
+        if len(tests) > GUESSES_FOLLOWED_MAX:  # a name such as `index` says nothing
+            tests = []
         if importers:
             tests += [edge.source.path for edge in inquiry.ask(inquiry.resolver.importers, path)]
         guesses += [

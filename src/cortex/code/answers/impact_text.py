@@ -11,7 +11,7 @@ from cortex.base.plurals import format_count
 from cortex.code.answers.calls_text import format_remaining
 from cortex.code.answers.pages import cut_page, list_page_items
 from cortex.code.answers.phrases import format_addresses, format_empty_result, format_name, format_related, join_some
-from cortex.code.answers.questions import IMPACT_TOKENS, ITEMS_DEFAULT
+from cortex.code.answers.questions import IMPACT_TOKENS, ITEMS_DEFAULT, ITEMS_MAX
 from cortex.code.answers.results import CallReport, RelatedUnit
 
 # The number of tests that are named for each file. A smaller one is used if that lets more files fit.
@@ -26,14 +26,33 @@ _CUT_LINE_TOKENS_MIN = 12
 _COMMAND_SHARE = 0.6
 _FRAME_TOKENS_MIN = 130
 _NAMED_FILES_MAX = 5
+# A brief report names this many tests, and as many changed symbols.
+_BRIEF_ITEMS_MAX = 3
 _BARE_NOTE = "The notes did not fit. Tests may be missing."
 _SHORTER_NOTE = "Widened the command to shorten it."
+
+
+def keep_nearest_tests(report: CallReport) -> CallReport:
+    """Reduce a report to its nearest tests, from different files if possible, and without their class names."""
+    tests = report.tests or []
+    if len(tests) <= _BRIEF_ITEMS_MAX:
+        return report
+    files = _group_by_file(tests)
+    nearest = sorted(tests, key=lambda test: test is not files[test.path][0])[:_BRIEF_ITEMS_MAX]
+    total = report.tests_total or 0
+    limit = total + 1 if total == ITEMS_DEFAULT else total
+    return replace(
+        report,
+        tests=[replace(test, qualified_name=test.qualified_name and test.name) for test in nearest],
+        omitted=report.omitted - (total - len(tests)),
+        notes=[*report.notes, f"To list all tests, set the limit to {limit}."],
+    )
 
 
 def format_impact(report: CallReport) -> Iterator[str]:
     yield _format_title(report)
     if report.changes != []:
-        yield from _format_tests(report, _NAMES_PER_FILE[0])
+        yield from _format_tests(report, ITEMS_MAX if report.mode == "tests" else _NAMES_PER_FILE[0])
         yield from _format_commands(report)
         yield from _format_risk(report)
         yield from _format_affected(report.affected or ())
@@ -124,9 +143,12 @@ def _fit_affected(report: CallReport, max_tokens: int) -> list[str]:
 def _format_title(report: CallReport) -> str:
     if report.changes is None:
         return f"{report.mode.capitalize()} of {format_addresses(report.units)}, to depth {report.depth}"
-    if report.changes:
-        return f"Uncommitted changes: {join_some([f'{unit.address} ({unit.change})' for unit in report.changes])}"
-    return format_empty_result(report, "uncommitted changes to code")
+    if not report.changes:
+        subject = f"changes to code since {report.since}" if report.since else "uncommitted changes to code"
+        return format_empty_result(report, subject)
+    title = f"Changes since {report.since}" if report.since else "Uncommitted changes"
+    names = [f"{unit.address} ({unit.change})" for unit in report.changes]
+    return f"{title}: {join_some(names, _BRIEF_ITEMS_MAX) if report.is_brief else join_some(names)}"
 
 
 def _format_risk(report: CallReport) -> list[str]:
@@ -149,7 +171,7 @@ def _format_tests(report: CallReport, names_max: int) -> Iterator[str]:
     total = report.tests_total or 0
     if tests:
         share = f"{len(tests):,} of {total:,}, " * (len(tests) < total)
-        yield f"Tests to run ({share}found by following calls, so there may be others):"
+        yield f"Tests to run ({share}nearest first; there may be others):"
     for path, members in _group_by_file(tests).items():
         if names_max:
             yield f"  {path}: {join_some(list(map(_format_test, members)), names_max)}"

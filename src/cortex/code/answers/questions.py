@@ -31,6 +31,7 @@ Depth = Annotated[int, Meta(description="How many edges to follow.", ge=1, le=DE
 Limit = Annotated[int, Meta(description="Maximum items per list.", ge=1, le=ITEMS_MAX)]
 Offset = Annotated[int, Meta(description="Skip this many items, to get the next page.", ge=0, le=2**31)]
 ResultPath = Annotated[_Text, Meta(description="Only results in this file, folder or glob.")]
+BaseRevision = Annotated[_Text, Meta(description="Analyze all changes since this branch or commit.")]
 Deadline = Annotated[
     int, Meta(description="Return a partial result after this many milliseconds.", ge=0, le=DEADLINE_MS_MAX)
 ]
@@ -84,7 +85,7 @@ class FindCallers(CodeQuestion[results.CallReport], frozen=True, kw_only=True):
     """List the callers of a function, class or file, and its uses as a value.
 
     Other modes list its callees or references, or the impact of changing it, with the tests to run. Without a name, the
-    impact and tests modes analyze the uncommitted changes.
+    impact and tests modes analyze the uncommitted changes, or else the branch.
     """
 
     name: UnitName | None = None
@@ -93,15 +94,19 @@ class FindCallers(CodeQuestion[results.CallReport], frozen=True, kw_only=True):
     limit: Limit = ITEMS_DEFAULT
     path: ResultPath | None = None
     offset: Offset = 0
+    since: BaseRevision | None = None
 
     def get_deadline_factor(self) -> int:
         return FindTests.deadline_factor if self.mode in ("impact", "tests") else self.deadline_factor
 
     def check(self) -> None:
+        if self.since and self.mode not in ("impact", "tests"):
+            raise Invalid(f"the {self.mode} mode does not accept since", "use the mode tests or impact, without a name")
         if self.name is None and self.mode not in ("impact", "tests"):
             raise Invalid("name is missing", f"name the function, class or file whose {self.mode} you want")
         if self.mode == "tests" and self.offset:
             raise Invalid("the tests mode does not accept an offset", "filter by path, or raise the limit")
+        _check_since(self.name, self.since)
 
 
 class FindCallees(CodeQuestion[results.CallReport], frozen=True, kw_only=True):
@@ -129,8 +134,8 @@ class FindReferences(CodeQuestion[results.CallReport], frozen=True, kw_only=True
 class AssessImpact(CodeQuestion[results.CallReport], frozen=True, kw_only=True):
     """Show what a change may break, its risk, and the tests to run.
 
-    Without a name, it assesses the tree's uncommitted changes. The text is cut to 1,500 tokens unless you raise the
-    limit.
+    Without a name, it assesses the tree's uncommitted changes, or else the branch. The text is cut to 1,500 tokens
+    unless you raise the limit.
     """
 
     deadline_factor: ClassVar[int] = 3
@@ -140,12 +145,17 @@ class AssessImpact(CodeQuestion[results.CallReport], frozen=True, kw_only=True):
     limit: Limit = ITEMS_DEFAULT
     path: ResultPath | None = None
     offset: Offset = 0
+    since: BaseRevision | None = None
+
+    def check(self) -> None:
+        _check_since(self.name, self.since)
 
 
 class FindTests(CodeQuestion[results.CallReport], frozen=True, kw_only=True):
     """List the tests that reach a symbol or file, with a command that runs them.
 
-    Without a name, it lists the tests for the uncommitted changes.
+    Without a name, it lists the tests for the uncommitted changes, or else for the branch. The text names only the
+    nearest tests unless you set a limit or a path.
     """
 
     deadline_factor: ClassVar[int] = 3
@@ -154,6 +164,15 @@ class FindTests(CodeQuestion[results.CallReport], frozen=True, kw_only=True):
     depth: Depth = TESTS_DEPTH
     limit: Limit = ITEMS_DEFAULT
     path: ResultPath | None = None
+    since: BaseRevision | None = None
+
+    def check(self) -> None:
+        _check_since(self.name, self.since)
+
+
+def _check_since(name: str | None, since: str | None) -> None:
+    if name and since:
+        raise Invalid("name and since cannot be used together", "choose one")
 
 
 class ShowHierarchy(CodeQuestion[results.TypeHierarchy], frozen=True, kw_only=True):

@@ -198,13 +198,15 @@ class CallReport(CodeAnswer, frozen=True, kw_only=True):
     # The number of matching symbols, if a token budget shortened `units`.
     units_total: int | None = None
     changes: list[ChangedUnit] | None = None
+    # The revision that `changes` are relative to. None if they are the uncommitted changes.
+    since: str | None = None
     affected: list[RelatedUnit] | None = None
     depth: int | None = None
     risk: ChangeRisk | None = None
     tests: list[RelatedUnit] | None = None
     # Shell commands that run the tests from the root of the tree.
     commands: list[str] | None = None
-    # The commands for the whole suite, if `commands` may miss tests behind an entry point that was not followed.
+    # The commands for the whole suite, if any test may reach the code. A note names the reason.
     wider_commands: list[str] = []
     # Replacements for long `commands`, for small token budgets. Each is shorter and runs more tests than the last.
     shorter_commands: list[list[str]] = []
@@ -213,6 +215,8 @@ class CallReport(CodeAnswer, frozen=True, kw_only=True):
     affected_total: int | None = None
     # The token budget of the report's text. It does not shorten the lists.
     max_tokens: int | None = None
+    # True if the text names only the nearest tests.
+    is_brief: bool = False
 
 
 class TypeHierarchy(CodeAnswer, frozen=True, kw_only=True):

@@ -11,7 +11,7 @@ from cortex.base.plurals import format_count
 from cortex.base.quoting import format_label
 from cortex.code.answers import results
 from cortex.code.answers.calls_text import format_calls, group_by_origin
-from cortex.code.answers.impact_text import fit_impact, format_impact
+from cortex.code.answers.impact_text import fit_impact, format_impact, keep_nearest_tests
 from cortex.code.answers.phrases import (
     CERTAINTY_WORDS,
     format_addresses,
@@ -41,6 +41,8 @@ def format_answer(answer: CodeAnswer) -> list[str]:
     """Format any result except a graph, within its token budget if it has one."""
     if isinstance(answer, results.CodeMap):
         return answer.text.split("\n") if answer.text else ["No code found.", *format_footer(answer)]
+    if isinstance(answer, CallReport) and answer.is_brief:
+        answer = keep_nearest_tests(answer)
     if isinstance(answer, CallReport) and answer.max_tokens is not None:
         return [escape_line(line) for line in fit_impact(answer, format_footer, answer.max_tokens)]
     lines = format_uncut(answer)
@@ -68,7 +70,8 @@ def format_footer(answer: CodeAnswer, *, with_edges: bool = True) -> list[str]:
         lines.append("Partial result: the deadline passed. Try again, or set a longer deadline.")
     if answer.unparsed:
         lines.append(f"Not fully parsed: {join_some([f'{file.path} ({file.reason})' for file in answer.unparsed])}.")
-    if with_edges and not isinstance(answer, UnitListing | results.CodeMap):
+    is_brief = isinstance(answer, CallReport) and answer.is_brief
+    if with_edges and not is_brief and not isinstance(answer, UnitListing | results.CodeMap):
         edges = answer.edges
         lines.append(
             f"Edges: {edges.certain:,} certain, {edges.argument:,} through an argument, "

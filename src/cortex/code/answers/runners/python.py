@@ -35,7 +35,7 @@ _PYTEST_SECTIONS = {"tox.ini": "[pytest]", "setup.cfg": "[tool:pytest]"}
 _PYTEST_REQUIREMENT = re.compile(r"^\s*(pytest(?:[-_][\w-]+)?)\s*(?:$|[\[<>=!~;@#(])", re.MULTILINE | re.IGNORECASE)
 _IMPORT = re.compile(r"^(?:from|import)\s+(\w+)", re.MULTILINE)
 # A command with longer selectors than this names classes and files instead of tests.
-_SELECTOR_CHARS_MAX = 2_000
+_SELECTOR_CHARS_MAX = 500
 _BASE_DEPTH_MAX = 4
 
 # A file, followed by the names of a class or a test in it.

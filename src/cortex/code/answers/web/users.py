@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from functools import cached_property
 from typing import NamedTuple
 
+from cortex.code.answers.common_names import drop_other_receivers, is_test_class_member
 from cortex.code.answers.entry_points import AMBIENT_KINDS, COMPUTED_URL, UNCALLED, OpenEntry, classify_entry
 from cortex.code.answers.inquiry import Inquiry, make_file_unit_id
 from cortex.code.answers.results import Sureness
@@ -74,6 +75,12 @@ class WebUsers:
         users = SymbolUsers(self._convert_edges(unit_id, edges), [])
         is_common = sum(step.is_guess for step in users.steps) > GUESSES_FOLLOWED_MAX
         if is_test_code(unit_id.path):
+            if is_common:
+                # The tests that get such an object or function are found through its class or its fixture.
+                users.steps[:] = [step for step in users.steps if not step.is_guess]
+                users.entries.append(OpenEntry("common name", address))
+                if unit.parent:
+                    self._add_owner(unit_id, users)
             self._add_test_users(unit_id, users)
             return users
         kind = classify_entry(unit_id.path, unit)
@@ -151,7 +158,9 @@ class WebUsers:
         is_specific = "_" in name.strip("_") and not _HOOK.fullmatch(name)
         if is_test_code(unit_id.path):
             steps = [step for step in steps if is_test_code(step.site) or not step.is_guess]
-            is_specific = True
+            if not is_specific and is_test_class_member(inquiry, unit_id):
+                steps = drop_other_receivers(inquiry, unit_id, steps)
+                is_specific = True
         if inquiry.get_unit(unit_id).kind in VARIABLE_KINDS and _FORM_MEMBER.search(address):
             # A form repeats the names of its model's fields. Its own users are found through its class.
             steps = [step for step in steps if not step.is_guess]
@@ -206,10 +215,16 @@ class WebUsers:
         unit = self._inquiry.get_unit(member)
         owner = UnitId(member.path, unit.parent or MODULE_UNIT)
         steps = [step for step in users.steps if not self._is_guessed_super_call(step)]
-        # Unlike a model, a form or a view gets its instances only from code that names the class.
-        if unit.kind == "method" and _FORM_MEMBER.search(unit.qualified_name) and not self._is_model(owner):
+        if self._is_form_method(member):
             steps = [step for step in steps if not step.is_guess and step.relation != "dispatch"]
         users.steps[:] = [*steps, self._make_member_step(member, owner, "possible")]
+
+    def _is_form_method(self, member: UnitId) -> bool:
+        """Check for a method of a form or a view. Unlike a model, it gets instances only from code that names it."""
+        unit = self._inquiry.get_unit(member)
+        if unit.kind != "method" or not _FORM_MEMBER.search(unit.qualified_name):
+            return False
+        return not self._is_model(UnitId(member.path, unit.parent or MODULE_UNIT))
 
     def _is_model(self, owner: UnitId) -> bool:
         return any(edge.name.endswith(_MODEL_BASES) for edge in self._list_bases(owner) if edge.target is None)
@@ -298,6 +313,8 @@ class WebUsers:
         if unit.kind not in ("method", "property") or unit.name in dir(dict) or _HOOK.fullmatch(unit.name):
             return
         is_unique = "_" in unit.name.strip("_") and len(self._inquiry.find_named(unit.name, 2)) == 1
+        if not is_unique and self._is_form_method(unit_id):
+            return  # `objects.create` is not a serializer's `create`
         receiver = "" if is_unique else _CONTEXT_OBJECT
         yield from self._search_code(unit_id, unit.name, rf"{receiver}\.{re.escape(unit.name)}\b", "name")
 
