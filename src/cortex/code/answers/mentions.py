@@ -7,6 +7,7 @@ from typing import NamedTuple
 from cortex.code.answers.computed_names import find_computed_uses
 from cortex.code.answers.conventions import find_convention
 from cortex.code.answers.inquiry import Inquiry
+from cortex.code.answers.orm_lookups import find_lookup_places
 from cortex.code.answers.text_search import TextSearch
 from cortex.code.answers.type_family import find_owning_types
 from cortex.code.units import MODULE_UNIT, UnitId
@@ -54,6 +55,8 @@ def find_doubt(inquiry: Inquiry, unit: UnitId, search: TextSearch) -> Doubt | No
     if first := list(islice(mentions, _NOTED_PLACES_MAX + 1)):
         kind = "its name occurs in other code" if all(one.is_code for one in first) else _OUTSIDE_CODE
         return Doubt(kind, f"its name occurs at {_join_places(one.place for one in first)}")
+    if places := _join_places(find_lookup_places(inquiry, unit)):
+        return Doubt("its name occurs in other code", f"a query names it at {places}")
     if places := _join_places(find_computed_uses(inquiry, unit)):
         return Doubt("its name may be computed", f"its name may be computed at {places}")
     if reason := find_convention(inquiry, unit, search):

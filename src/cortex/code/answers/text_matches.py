@@ -10,6 +10,7 @@ from cortex.base.plurals import format_count
 from cortex.base.quoting import abridge
 from cortex.code.answers import text_search
 from cortex.code.answers.inquiry import Inquiry
+from cortex.code.answers.orm_lookups import FieldLookups, is_field
 from cortex.code.answers.results import TextMatch
 from cortex.code.answers.roles import classify_file
 from cortex.code.answers.steps import CODE_CHARS_MAX
@@ -102,6 +103,7 @@ class _NameSearch:
         # Every class has these names, and its users do not write them.
         self._names -= {"", "__init__", "__construct", "constructor", "initialize"}
         self._properties = {name for unit in self._symbols for name in text_search.list_properties(inquiry, unit)}
+        self._lookups = [FieldLookups(inquiry, unit) for unit in self._symbols if is_field(inquiry, unit)]
         if len(units) == 1 and not self._symbols:
             self._names = _list_file_names(units[0].path)
 
@@ -113,6 +115,8 @@ class _NameSearch:
         if not names:
             return matches, 0
         paths = sorted(filter(self._is_searched, text_search.find_files(inquiry, names)), key=self._rank_file)
+        querying = {path for lookups in self._lookups for path in lookups.find_files()}.difference(paths)
+        paths += sorted(filter(self._is_searched, querying), key=self._rank_file)
         unread = 0
         if self._is_quick:
             # The result already names the files with known uses, so the others are searched first.
@@ -169,6 +173,10 @@ class _NameSearch:
         is_code = self._inquiry.has_edges(path)
         text = self._inquiry.read_text(path)
         lines: dict[int, tuple[bool, str]] = {}
+        for lookups in self._lookups:
+            for number, before, rest in lookups.find_lines(path):
+                if (path, number) not in self._known:
+                    lines[number] = True, _quote_line(before, "", rest)
         for name in sorted(self._names | self._properties):
             for number, before, after in _find_word(text, name):
                 if (path, number) in self._known or (number in lines and lines[number][0]):
@@ -259,9 +267,13 @@ def _is_use_in_text(path: str, before: str, name: str, after: str) -> bool:
     return not (_PROSE_BEFORE.search(before[-3:]) or _PROSE_AFTER.match(after))
 
 
+def is_quotable_template(path: str) -> bool:
+    return _TEMPLATE.search(path) is not None and not _CONFIGURATION.search(path)
+
+
 def _quote_text(path: str, before: str, name: str, after: str) -> str:
     """Quote a template's line. In other files, quote only the dotted name, since the line may hold a password."""
-    if _TEMPLATE.search(path) and not _CONFIGURATION.search(path):
+    if is_quotable_template(path):
         return _quote_line(before, name, after)
     qualifier = _QUALIFIER.search(before[-_CONTEXT_CHARS:])
     return qualifier[0] + name if qualifier else name
