@@ -46,10 +46,14 @@ def find_callers(inquiry: Inquiry, question: questions.FindCallers) -> CallRepor
     depth = question.depth
     selection: dict[str, Any] = {"name": name, "limit": question.limit, "path": question.path}
     if question.mode == "tests":
-        return find_tests(inquiry, questions.FindTests(depth=depth or questions.TESTS_DEPTH, **selection))
+        return find_tests(
+            inquiry, questions.FindTests(depth=depth or questions.TESTS_DEPTH, since=question.since, **selection)
+        )
     page: dict[str, Any] = selection | {"offset": question.offset}
     if question.mode == "impact":
-        return assess_impact(inquiry, questions.AssessImpact(depth=depth or questions.IMPACT_DEPTH, **page))
+        return assess_impact(
+            inquiry, questions.AssessImpact(depth=depth or questions.IMPACT_DEPTH, since=question.since, **page)
+        )
     assert name is not None, "the question's check requires it"
     if question.mode == "callees":
         return find_callees(inquiry, questions.FindCallees(depth=depth or 1, **page))
