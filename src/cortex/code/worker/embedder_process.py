@@ -11,6 +11,7 @@ from cortex.code.jobs import JobCaller
 from cortex.code.search.jobs import ExchangeVectors, TextBatch
 from cortex.code.worker.client import CodeClient
 from cortex.code.worker.embedding import TreeEmbedder, is_worker_running
+from cortex.code.worker.embedding_queue import EmbeddingTicket
 from cortex.code.worker.files import WorkerFiles
 from cortex.errors import CortexError
 from cortex.retrieval.embed.batches import BatchEmbedder
@@ -38,7 +39,8 @@ def embed_tree(settings: Settings, caller: JobCaller, job: ExchangeVectors) -> N
         texts_per_call = 1 if settings.embedder_kind == "local" else limits.EMBED_BATCH
         prefix = get_prefixes(settings).document
         batches = BatchEmbedder(lambda texts: embed_texts(load_embedder(), texts), prefix, texts_per_call)
-        TreeEmbedder(job, exchange, batches.embed_each).embed_unless_busy(files)
+        embedder = TreeEmbedder(job, exchange, batches.embed_each)
+        EmbeddingTicket(files, caller, job).run_in_turn(embedder.embed_all, files.is_running)
 
 
 if __name__ == "__main__":

@@ -10,7 +10,6 @@ from msgspec.structs import replace
 from cortex.base import channel
 from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system.daemon.launch import spawn_detached
-from cortex.base.system.file_lock import try_lock
 from cortex.base.system.python_command import build_python_command
 from cortex.code.jobs import JobCaller
 from cortex.code.search.jobs import ExchangeVectors, SearchCode, TextBatch
@@ -26,7 +25,6 @@ URGENT_TEXTS = 128
 BATCH_TEXTS = 128
 
 _INT8_MAX = 127
-_LOCK_NAME = "embedding.lock"
 
 
 @dataclass(frozen=True)
@@ -52,12 +50,6 @@ class TreeEmbedder:
             progress(batch.vectors.embedded, batch.vectors.total, "symbols embedded")
             batch = self.exchange(replace(self.job, limit=BATCH_TEXTS, vectors=self._embed_batch(batch)))
         return batch
-
-    def embed_unless_busy(self, files: WorkerFiles) -> None:
-        """Run `embed_all` as background work, unless another process is already embedding."""
-        with files.open_file(files.folder / _LOCK_NAME) as handle, try_lock(handle) as is_ours:
-            if is_ours:
-                self.embed_all()
 
     def _embed_batch(self, batch: TextBatch) -> dict[int, bytes]:
         texts = {key: text for key, text in batch.texts.items() if key not in self.refused}
@@ -90,11 +82,6 @@ def is_worker_running(files: WorkerFiles) -> bool:
     if (connection := channel.connect(files.address)) is not None:
         connection.close()
     return connection is not None
-
-
-def is_background_busy(files: WorkerFiles) -> bool:
-    with files.open_file(files.folder / _LOCK_NAME) as handle, try_lock(handle) as is_ours:
-        return not is_ours
 
 
 def quantize_vector(vector: "Vectors") -> bytes:

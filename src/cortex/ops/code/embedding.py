@@ -11,6 +11,7 @@ from cortex.code.jobs import JobCaller
 from cortex.code.search.jobs import ExchangeVectors, TextBatch, VectorSpace
 from cortex.code.worker import embedding
 from cortex.code.worker.embedding import TreeEmbedder
+from cortex.code.worker.embedding_queue import EmbeddingState, EmbeddingTicket
 from cortex.code.worker.files import WorkerFiles
 from cortex.errors import CortexError, Unavailable
 from cortex.memory.background.embedder_handle import EmbedderHandle
@@ -23,6 +24,12 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 STOP_SECONDS = 10
+# For each result of `embed_later`, the end of a sentence about the symbols without vectors.
+EMBEDDING_PHRASES: dict[EmbeddingState | None, str] = {
+    "running": "are being embedded in the background; `cortex code embed` waits for them",
+    "queued": "will be embedded in the background after another tree; `cortex code embed` embeds them now",
+    None: "need `cortex code embed`",
+}
 
 logger = logging.getLogger("cortex.code.search")
 
@@ -46,23 +53,28 @@ async def embed_now(
     return await run_jobs(ctx, lambda run: work(TreeEmbedder(job, run, embedder.embed_documents)))
 
 
-def embed_later(ctx: Context, embedder: EmbedderHandle, job: ExchangeVectors) -> bool:
-    """Start embedding in the background unless it is already running. Return whether it is running now."""
-    files = WorkerFiles(ctx.settings.code_folder)
+def embed_later(ctx: Context, embedder: EmbedderHandle, job: ExchangeVectors) -> EmbeddingState | None:
+    """Add the tree to the queue for background embedding. Return its state, or None if it cannot be added."""
     # If the workspace is deleted in the meantime, the background job must not register it again.
     caller = replace(describe_caller(ctx.caller), may_register=False)
     try:
-        if embedding.is_background_busy(files):
-            return True
+        ticket = EmbeddingTicket(WorkerFiles(ctx.settings.code_folder), caller, job)
+        state: EmbeddingState = "queued" if ticket.must_wait() else "running"
+        if ticket.is_taken():
+            return state
+        if ticket.is_queue_full() or (ctx.resource_guard and ctx.resource_guard.tight):
+            return None
         if ctx.caller.face == "cli":
-            return embedding.start_embedder_process(ctx.settings, caller, job)
+            return state if embedding.start_embedder_process(ctx.settings, caller, job) else None
     except OSError:  # This can happen in a sandbox. The response then says that embedding is not running.
-        return False
-    _start_thread(ctx, embedder, caller, job)
-    return True
+        return None
+    _start_thread(ctx, embedder, caller, job, ticket)
+    return state
 
 
-def _start_thread(ctx: Context, embedder: EmbedderHandle, caller: JobCaller, job: ExchangeVectors) -> None:
+def _start_thread(
+    ctx: Context, embedder: EmbedderHandle, caller: JobCaller, job: ExchangeVectors, ticket: EmbeddingTicket
+) -> None:
     client = open_client(ctx)
     stopping = threading.Event()
 
@@ -81,7 +93,7 @@ def _start_thread(ctx: Context, embedder: EmbedderHandle, caller: JobCaller, job
 
     def embed_in_background() -> None:
         try:
-            TreeEmbedder(job, exchange, embed).embed_unless_busy(WorkerFiles(ctx.settings.code_folder))
+            ticket.run_in_turn(TreeEmbedder(job, exchange, embed).embed_all, lambda: not stopping.is_set())
         except (CortexError, OSError) as error:  # the next search restarts the embedding, or reports the same error
             logger.info("embedding code stopped: %s", error)
 
