@@ -13,8 +13,8 @@ _ADDRESS_CHARS_MAX = 200
 AnchorState: TypeAlias = Literal["fresh", "stale", "moved", "gone", "unchecked"]
 
 # Validated strictly, because records can come from an import or sync and some fields are passed to git.
-_ObjectId = Annotated[str, Meta(pattern=r"\A([0-9a-f]{40}|[0-9a-f]{64})\Z")]
-_Text = Annotated[str, Meta(pattern=r"\A[^\x00]*\Z", max_length=4096)]
+_ObjectId = Annotated[str, Meta(pattern=r"\A([0-9a-f]{40}|[0-9a-f]{64})\Z", extra={"form": "a full git object id"})]
+_Text = Annotated[str, Meta(pattern=r"\A[^\x00]*\Z", max_length=4096, extra={"form": "text without NUL"})]
 
 
 class AnchorRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -65,6 +65,8 @@ class Caller:
     alias: str | None = None
     # The name that a signed-in caller sent, before the server added the person to make `actor`.
     declared_agent: str = ""
+    # The tree in which anchors are resolved and checked, if it is not the one of `folder`.
+    tree: str | None = None
 
     def describe(self) -> str:
         """Name the caller for the log, by the credential instead of the name that the caller chose."""

@@ -8,7 +8,7 @@ from msgspec import Struct, structs
 
 from cortex.base.anchors import AnchorRecord
 from cortex.base.request_base import Request, Run
-from cortex.errors import Invalid, Unavailable
+from cortex.errors import Conflict, Invalid, NotFound, Unavailable
 from cortex.memory.anchors import stored
 from cortex.memory.model import Fact, RevisionContent, WrittenFact
 from cortex.memory.recall.briefings import Briefing
@@ -17,7 +17,9 @@ from cortex.ops.calls import add_notes
 from cortex.ops.client import older_errors
 from cortex.ops.context import Context
 from cortex.ops.facts import anchoring, write
-from cortex.ops.facts.read import FactPage, ShowFact
+from cortex.ops.facts.anchored_requests import cite_new
+from cortex.ops.facts.commands import STORED_COMPARED_MAX
+from cortex.ops.facts.read import FactPage, ListFacts, ShowFact
 from cortex.ops.facts.write import NewFact, ReviseFact, StoreFact, StoreFacts
 from cortex.ops.review.model import ReviewQueue
 from cortex.ops.search.hook_request import SelectHookFacts
@@ -33,11 +35,11 @@ async def send_with_anchors(ctx: Context, send: Run, request: Request[R]) -> R:
     response: Struct
     match request:
         case StoreFact():
-            (cited,), notes = await _cite_new(ctx, [request], allow_secret=request.allow_secret)
+            (cited,), notes = await _cite_new(ctx, send, [request], allow_secret=request.allow_secret)
             response = add_notes(await send(cited), notes[0])
         case StoreFacts():
             facts, notes = await _cite_new(
-                ctx, request.facts, allow_secret=request.allow_secret or request.mask_secrets
+                ctx, send, request.facts, allow_secret=request.allow_secret or request.mask_secrets
             )
             batch = await send(structs.replace(request, facts=facts))
             response = structs.replace(batch, facts=list(map(add_notes, batch.facts, notes)))
@@ -56,18 +58,26 @@ async def send_with_anchors(ctx: Context, send: Run, request: Request[R]) -> R:
     return cast("R", await _check_response(ctx, response))
 
 
-async def _cite_new(ctx: Context, facts: Sequence[N], *, allow_secret: bool) -> tuple[list[N], list[list[str]]]:
-    """Return the facts with anchor records in their `meta`, and the notes for each."""
-    named = [fact.at for fact in facts]
-    if not (any(named) or ctx.code.has_workspaces(ctx.settings)):
+async def _cite_new(
+    ctx: Context, send: Run, facts: Sequence[N], *, allow_secret: bool
+) -> tuple[list[N], list[list[str]]]:
+    if not (any(fact.at for fact in facts) or ctx.code.has_workspaces(ctx.settings)):
         return list(facts), [[] for _ in facts]
-    command, notes = await anchoring.anchor_new(ctx, write.decide_all(ctx, list(facts), allow_secret), named)
-    cited = list(facts)
-    for number, new in enumerate(command.facts):
-        if records := _read_records(new):
-            meta = stored.write_records(facts[number].meta, records)
-            cited[number] = structs.replace(facts[number], at=None, meta=meta)
-    return cited, [[notes[number]] if number in notes else [] for number in range(len(facts))]
+    write.decide_all(ctx, list(facts), allow_secret)  # refuses a secret in a key before that is looked up
+    olds = [await _read_olds(send, fact, is_bulk=len(facts) > STORED_COMPARED_MAX) for fact in facts]
+    return await cite_new(ctx, facts, olds, allow_secret=allow_secret)
+
+
+async def _read_olds(send: Run, new: NewFact, *, is_bulk: bool) -> Sequence[Fact]:
+    """Read the facts whose anchors `new` inherits. The server would pass them on too, but cannot renew them."""
+    if new.at is not None:
+        return []
+    if new.key and not new.replaces and not is_bulk:
+        return (await send(ListFacts(project=new.project, key=new.key, limit=1))).facts
+    try:
+        return [await send(ShowFact(id=name)) for name in new.replaces]
+    except (Conflict, NotFound):  # the store reports it
+        return []
 
 
 def _read_records(revision: RevisionContent) -> list[AnchorRecord]:

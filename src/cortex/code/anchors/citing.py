@@ -4,15 +4,32 @@ import math
 import posixpath
 from collections.abc import Sequence
 
-from cortex.base.anchors import format_address
-from cortex.code.anchors.reader import PlacedUnit, UnitReader
+from cortex.base.anchors import AnchorRecord, format_address
+from cortex.code.anchors.comparing import CodeComparer
+from cortex.code.anchors.reader import PlacedUnit, UnitReader, open_reader
 from cortex.code.answers.inquiry import Inquiry
-from cortex.code.answers.lookup import find_units
+from cortex.code.answers.lookup import find_other_worktree, find_units
 from cortex.code.answers.phrases import join_some
 from cortex.code.context import JobContext
 from cortex.code.languages.registry import WITH_EDGES
 from cortex.code.units import CALLABLE_KINDS, MODULE_UNIT, TYPE_KINDS
-from cortex.errors import Invalid
+from cortex.code.workspaces.access import JobTarget
+from cortex.errors import Invalid, NotFound
+
+_WORKTREE_HINT = "for code in a work session or another worktree, use the file's absolute path"
+
+
+def cite_named(ctx: JobContext, reader: UnitReader, name: str) -> list[AnchorRecord]:
+    """Create the records for a name. A path into another worktree of the repository cites the code there."""
+    if other := find_other_worktree(Inquiry(reader.opened, math.inf, ctx.check_cancelled), name):
+        root, name = other
+        reader = open_reader(reader.workspace, JobTarget(reader.workspace.record, root=root))
+    try:
+        return list(map(CodeComparer(reader).cite, find_named(ctx, reader, name)))
+    except NotFound as error:
+        if other is None and len(reader.workspace.worktrees()) > 1:
+            error.hint = f"{error.hint} ({_WORKTREE_HINT})"
+        raise
 
 
 def find_named(ctx: JobContext, reader: UnitReader, name: str) -> list[PlacedUnit]:

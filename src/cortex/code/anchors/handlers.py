@@ -3,6 +3,7 @@
 import dataclasses
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -32,11 +33,10 @@ _NO_WORKSPACE = "its repository is not indexed on this machine: run `cortex code
 
 
 def cite_units(ctx: JobContext, job: jobs.CiteUnits) -> jobs.Citations:
-    def cite(reader: UnitReader) -> dict[str, list[AnchorRecord]]:
-        comparer = CodeComparer(reader)
-        return {name: list(map(comparer.cite, citing.find_named(ctx, reader, name))) for name in job.names}
-
-    return jobs.Citations(_read_tree(ctx, _find_own_target(ctx, job) or find_target(ctx, job), cite))
+    target = _find_own_target(ctx, job) or find_target(ctx, job)
+    # Each name gets a new reader, because opening another worktree may close the previous one.
+    records = {name: _read_tree(ctx, target, partial(citing.cite_named, ctx, name=name)) for name in job.names}
+    return jobs.Citations(records)
 
 
 def cite_mentions(ctx: JobContext, job: jobs.CiteMentions) -> jobs.Citations:

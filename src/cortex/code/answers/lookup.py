@@ -53,15 +53,24 @@ def find_code_files(inquiry: Inquiry, name: str | None) -> list[str]:
     return sorted(filter(inquiry.has_edges, paths))
 
 
-def _refuse_other_worktree(inquiry: Inquiry, name: str) -> None:
-    """Reject a path in another worktree. Suggesting this tree's file of the same name would show the wrong code."""
+def find_other_worktree(inquiry: Inquiry, name: str) -> tuple[Path, str] | None:
+    """If `name` has a path into another worktree, return that worktree's root and the name relative to it."""
     root = inquiry.view.tree.root
     if root is None or Path(name).name == name or name.partition(":")[0] in inquiry.view.files:
-        return
+        return None
     path = Path(os.path.normpath(root / inquiry.folder / name))
     owners = [Path(one.root) for one in inquiry.workspace.worktrees() if path.is_relative_to(one.root)]
-    if (owner := max(owners, default=root)) != root:
-        raise Invalid(f"{name!r} is in a different worktree from {root}", f"retry with `tree` (--tree) set to {owner}")
+    owner = max(owners, default=root)
+    return None if owner == root else (owner, path.relative_to(owner).as_posix())
+
+
+def _refuse_other_worktree(inquiry: Inquiry, name: str) -> None:
+    """Reject a path in another worktree. Suggesting this tree's file of the same name would show the wrong code."""
+    if other := find_other_worktree(inquiry, name):
+        raise Invalid(
+            f"{name!r} is in a different worktree from {inquiry.view.tree.root}",
+            f"retry with `tree` (--tree) set to {other[0]}",
+        )
 
 
 def _repeats_other_name(unit: Unit) -> bool:

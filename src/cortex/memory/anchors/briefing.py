@@ -37,13 +37,5 @@ def choose_nearby(facts: Sequence[Fact], states: stored.AnchorStates) -> list[Fa
 
 
 def choose_mentioned(facts: Sequence[Fact], mentions: Sequence[str]) -> list[Fact]:
-    """Return up to NEARBY_FACTS_MAX facts that are anchored to a symbol or file named in `mentions`."""
-
-    def is_mentioned(fact: Fact) -> bool:
-        return any(
-            name == record.address or f".{record.name}".endswith(f".{name}") or f"/{record.path}".endswith(f"/{name}")
-            for record in stored.read_records(fact.meta)
-            for name in mentions
-        )
-
-    return list(filter(is_mentioned, facts))[:NEARBY_FACTS_MAX]
+    """Return up to NEARBY_FACTS_MAX facts that are anchored to a symbol, file or folder named in `mentions`."""
+    return [fact for fact in facts if stored.cites_path(fact, mentions)][:NEARBY_FACTS_MAX]

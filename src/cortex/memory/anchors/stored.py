@@ -1,13 +1,15 @@
 """Storage of anchors under one key of a fact's `meta`. Responses add their states in the `anchors` field."""
 
-from collections.abc import Iterable, Mapping, Sequence
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import islice
 from typing import Annotated, Any, TypeAlias, TypeVar
 
 import msgspec
 from msgspec import Meta, structs
 
 from cortex.base import limits
-from cortex.base.anchors import ANCHORS_MAX, Anchor, AnchorRecord, make_unchecked_anchor
+from cortex.base.anchors import ANCHORS_MAX, Anchor, AnchorRecord, is_within, make_unchecked_anchor
 from cortex.db.connect import Tx
 from cortex.memory import lookup, projects
 from cortex.memory.model import Fact
@@ -20,6 +22,7 @@ AnchorStates: TypeAlias = Mapping[AnchorRecord, Anchor]
 
 META_KEY = "cortex.anchors"
 
+_ABSOLUTE = re.compile(r"(?:~|[A-Za-z]:)?/")
 _Records = Annotated[list[AnchorRecord], Meta(max_length=ANCHORS_MAX)]
 
 
@@ -80,16 +83,25 @@ def select_citing(facts: Iterable[Fact], states: AnchorStates) -> list[Fact]:
 
 def find_anchored(tx: Tx, filters: lookup.Filters, view: TimeView, limit: int | None = None) -> list[Fact]:
     """Return the facts that have anchors, most recently changed first. Long texts are truncated as in a briefing."""
-    filter_sql, filter_params = filters.to_sql()
-    visible, bindings = view.to_sql()
-    selected = lookup.build_columns(limits.RECALL_FACT_CHARS)
-    read = f"SELECT {selected} {lookup.FROM} WHERE r.id = :id AND {filter_sql} AND {visible}"
-    facts: list[Fact] = []
-    for row_id in sorted(_scan_rows(tx, filters), reverse=True):
-        facts += map(lookup.decode_fact, tx.execute(read, {**filter_params, **bindings, "id": row_id}))
-        if len(facts) == limit:
-            break
-    return facts
+    return list(islice(_read_anchored(tx, filters, view, lookup.build_columns(limits.RECALL_FACT_CHARS)), limit))
+
+
+def cites_path(fact: Fact, paths: Sequence[str]) -> bool:
+    """Check whether a fact is anchored in one of these folders, files or symbols. A file's path may be absolute."""
+    return any(
+        is_within(record.address, path)
+        or (_ABSOLUTE.match(path) and path.endswith((f"/{record.path}", f"/{record.address}")))
+        for record in read_records(fact.meta)
+        for path in paths
+    )
+
+
+def find_citing(tx: Tx, filters: lookup.Filters, view: TimeView, paths: Sequence[str]) -> Iterator[Fact]:
+    """Yield the facts that are anchored at these paths, most recently changed first."""
+    # Only the rows that contain the longest word of a path's last part are decoded.
+    words = [max(re.split(r"\W", path.rstrip("/").rpartition("/")[2]), key=len) for path in paths]
+    facts = _read_anchored(tx, filters, view, lookup.COLUMNS, words)
+    return (fact for fact in facts if cites_path(fact, paths))
 
 
 def find_unprompted(tx: Tx, filters: lookup.Filters, view: TimeView, limit: int | None = None) -> list[Fact]:
@@ -105,11 +117,22 @@ def find_unprompted(tx: Tx, filters: lookup.Filters, view: TimeView, limit: int 
     return lasting
 
 
-def _scan_rows(tx: Tx, filters: lookup.Filters) -> Iterable[int]:
+def _read_anchored(
+    tx: Tx, filters: lookup.Filters, view: TimeView, columns: str, words: Sequence[str] = ()
+) -> Iterator[Fact]:
+    filter_sql, filter_params = filters.to_sql()
+    visible, bindings = view.to_sql()
+    read = f"SELECT {columns} {lookup.FROM} WHERE r.id = :id AND {filter_sql} AND {visible}"
+    for row_id in sorted(_scan_rows(tx, filters, words), reverse=True):
+        yield from map(lookup.decode_fact, tx.execute(read, {**filter_params, **bindings, "id": row_id}).fetchall())
+
+
+def _scan_rows(tx: Tx, filters: lookup.Filters, words: Sequence[str]) -> Iterable[int]:
     """Scan for revisions with anchors. An index would need a schema change that older versions cannot open."""
-    scan = f"""SELECT id FROM revision WHERE instr(meta, '"{META_KEY}"')"""
+    has_word = " OR ".join("instr(meta, ?)" for _ in words) or "1"
+    scan = f"""SELECT id FROM revision WHERE instr(meta, '"{META_KEY}"') AND ({has_word})"""
     numbers = projects.find_numbers(tx, filters.projects, filters.reach)
     if numbers is None:
-        yield from (row_id for (row_id,) in tx.execute(scan))
+        yield from (row_id for (row_id,) in tx.execute(scan, words))
     for number in numbers or ():
-        yield from (row_id for (row_id,) in tx.execute(f"{scan} AND project_id = ?", (number,)))
+        yield from (row_id for (row_id,) in tx.execute(f"{scan} AND project_id = ?", (*words, number)))

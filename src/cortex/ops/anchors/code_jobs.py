@@ -32,9 +32,10 @@ class AnchorJobs:
 
     def __init__(self, ctx: Context) -> None:
         self._ctx = ctx
+        self._tree = ctx.caller.tree
 
     async def cite_units(self, names: list[str]) -> list[AnchorRecord]:
-        cited = await run_job(self._ctx, jobs.CiteUnits(names=names))
+        cited = await run_job(self._ctx, jobs.CiteUnits(tree=self._tree, names=names))
         return list(dict.fromkeys(record for name in names for record in cited.records[name]))
 
     async def cite_mentions(self, names: list[str], *, wait: bool = False) -> list[AnchorRecord]:
@@ -42,9 +43,9 @@ class AnchorJobs:
 
         Without `wait`, a slow job raises TimedOut.
         """
-        if not await asyncio.to_thread(self._is_in_workspace):
+        if self._tree is None and not await asyncio.to_thread(self._is_in_workspace):
             return []
-        job = jobs.CiteMentions(names=names)
+        job = jobs.CiteMentions(tree=self._tree, names=names)
         cited = await (run_job(self._ctx, job) if wait else self._run_with_deadline(job))
         return list(dict.fromkeys(record for records in cited.records.values() for record in records))
 
@@ -52,7 +53,7 @@ class AnchorJobs:
         self, records: list[AnchorRecord], *, wait: bool = False, renew: bool = False
     ) -> jobs.CheckedAnchors:
         """Return each anchor's state. If code memory fails, mark all as unchecked, with the error as the reason."""
-        job = jobs.CheckAnchors(records=records, wait=wait, renew=renew)
+        job = jobs.CheckAnchors(tree=self._tree, records=records, wait=wait, renew=renew)
         try:
             return await (run_job(self._ctx, job) if wait else self._run_with_deadline(job))
         except CortexError as error:
@@ -62,13 +63,13 @@ class AnchorJobs:
 
     async def select_nearby(self, records: list[AnchorRecord]) -> dict[AnchorRecord, Anchor]:
         try:
-            return (await self._run_with_deadline(jobs.SelectAnchors(records=records))).by_record
+            return (await self._run_with_deadline(jobs.SelectAnchors(tree=self._tree, records=records))).by_record
         except CortexError:
             return {}
 
     async def list_touched(self, since: str | None) -> list[str]:
         """List the symbols in the caller's tree that differ from the git revision `since`, or from HEAD."""
-        return (await run_job(self._ctx, jobs.ListTouchedUnits(since=since))).addresses
+        return (await run_job(self._ctx, jobs.ListTouchedUnits(tree=self._tree, since=since))).addresses
 
     def _is_in_workspace(self) -> bool:
         """Check for a workspace in this process, so that storing a fact outside one does not start the worker."""

@@ -1,5 +1,6 @@
 """Chooses the anchors for a new or revised fact. This happens before the journal command is built."""
 
+from collections.abc import Sequence
 from typing import Annotated
 
 import msgspec
@@ -8,6 +9,8 @@ from msgspec import Meta, structs
 from cortex.base import limits
 from cortex.base.anchors import ANCHORS_MAX, AnchorRecord
 from cortex.base.ids import shorten_id
+from cortex.base.plurals import format_count
+from cortex.base.quoting import format_label
 from cortex.base.user_projects import is_user_project
 from cortex.errors import CortexError, Invalid, TooLarge, Unavailable
 from cortex.memory import kept_sessions
@@ -18,6 +21,8 @@ from cortex.ops import fields, refuse_secrets
 from cortex.ops.anchors.reading import attach_anchors, load_code_jobs
 from cortex.ops.context import Context
 from cortex.ops.facts.commands import STORED_COMPARED_MAX, FactsStored
+
+_NOTED_CHARS_MAX = 200
 
 UnitAddress = Annotated[str, Meta(min_length=1, max_length=1_000)]
 At = Annotated[
@@ -35,27 +40,69 @@ Confirm = Annotated[bool, Meta(description="Confirm that the fact is still true 
 
 
 async def anchor_new(
-    ctx: Context, command: FactsStored, named: list[list[str] | None]
+    ctx: Context, command: FactsStored, named: list[list[str] | None], inherited: Sequence[list[AnchorRecord]]
 ) -> tuple[FactsStored, dict[int, str]]:
     """Add anchors to the facts of a command.
 
-    A fact gets the anchors listed in `named`. Otherwise they are detected from its text, except in a bulk load. If code
-    memory fails for a fact, the result also has a note under that fact's position.
+    A fact gets the anchors listed in `named`. Otherwise it gets the `inherited` ones, and those detected from its text,
+    except in a bulk load. If some of them are left out, the result also has a note under that fact's position.
     """
     detect = len(named) <= STORED_COMPARED_MAX and ctx.code.has_workspaces(ctx.settings)
-    if not detect and not any(named):
+    if not (detect or any(named) or any(inherited)):
         return command, {}
     facts = list(command.facts)
     notes = {}
-    for number, (fact, at) in enumerate(zip(command.facts, named, strict=True)):
+    for number, (fact, at, earlier) in enumerate(zip(command.facts, named, inherited, strict=True)):
         if at:
             facts[number] = _add_records(fact, await _cite_named(ctx, at))
-        elif detect and at is None and stored.META_KEY not in (fact.meta or ""):
-            try:
-                facts[number] = _add_records(fact, await _cite_mentioned(ctx, fact))
-            except CortexError as error:
-                notes[number] = f"No anchors were added: {error.message}. Revise it with `confirm` to add them."
+        elif at is None and stored.META_KEY not in (fact.meta or ""):
+            facts[number], note = await _add_default_anchors(ctx, fact, earlier, detect=detect)
+            if note:
+                notes[number] = note
     return structs.replace(command, facts=tuple(facts)), notes
+
+
+async def _add_default_anchors(
+    ctx: Context, fact: RevisionContent, inherited: list[AnchorRecord], *, detect: bool
+) -> tuple[RevisionContent, str]:
+    """Add the inherited and the detected anchors, and describe any loss. An update is about the code as it is now."""
+    notes = []
+    mentioned = []
+    try:
+        mentioned = await _cite_mentioned(ctx, fact) if detect else []
+    except CortexError as error:
+        notes.append(f"No anchors were added: {error.message}. Revise it with `confirm` to add them.")
+    if mentioned:  # the symbols in the new text take the place of those in the old one
+        inherited = [record for record in inherited if not record.inferred]
+    checked = (await load_code_jobs(ctx).check(inherited, renew=True)).checked if inherited else []
+    if gone := [one.record for one in checked if one.anchor.state == "gone"]:
+        notes.append(f"The old fact's anchor was not kept, because its code is gone: {_join_addresses(gone)}.")
+    kept = [one.renewed or one.record for one in checked if one.anchor.state != "gone"]
+    cited = {record.address for record in kept}
+    wanted = list(dict.fromkeys([*kept, *(record for record in mentioned if record.address not in cited)]))
+    records = _fit_records(fact, wanted)
+    if lost := [record for record in wanted if record not in records]:
+        notes.append(f"{format_count(len(lost), 'anchor')} could not be kept. Revise it with `at` to choose them.")
+    return _add_records(fact, records), " ".join(notes)
+
+
+def describe_left_behind(new: Fact, olds: Sequence[Fact]) -> list[str]:
+    """Name the anchors of facts that an existing fact replaced. Adding them would reset its author and votes."""
+    records = stored.collect_records(olds)
+    if not records or stored.read_records(new.meta):
+        return []
+    return [f"The old fact was anchored to {_join_addresses(records)}. Revise this one with `at` to anchor it too."]
+
+
+def describe_other_worktree(fact: Fact, at: list[str] | None) -> list[str]:
+    """Explain why an anchor that was just set is outdated in the caller's tree."""
+    if not (at and any(anchor.is_outdated for anchor in fact.anchors)):
+        return []
+    return ["It cites the code of another worktree. The anchor is fresh there, and will be here after the merge."]
+
+
+def _join_addresses(records: Sequence[AnchorRecord]) -> str:
+    return ", ".join(dict.fromkeys(format_label(record.address, _NOTED_CHARS_MAX) for record in records[:ANCHORS_MAX]))
 
 
 async def describe_stored(ctx: Context, fact: StoredFact, wanted: RevisionContent) -> StoredFact:
@@ -139,7 +186,12 @@ async def _cite_mentioned(ctx: Context, fact: RevisionContent, *, wait: bool = F
         return []
     if fact.type == kept_sessions.TYPE or fact.thread is not None or not (names := find_mentions(fact.content)):
         return []
-    records = list(filter(_is_storable, await load_code_jobs(ctx).cite_mentions(names, wait=wait)))[:ANCHORS_MAX]
+    return _fit_records(fact, await load_code_jobs(ctx).cite_mentions(names, wait=wait))
+
+
+def _fit_records(fact: RevisionContent, records: list[AnchorRecord]) -> list[AnchorRecord]:
+    """Return the records that can be stored with a fact. Anchors that nobody asked for must not fail a store."""
+    records = list(filter(_is_storable, records))[:ANCHORS_MAX]
     size = len((fact.meta or "").encode()) + len(msgspec.json.encode({stored.META_KEY: records}))
     return records if size <= limits.META_BYTES_MAX else []
 

@@ -2,18 +2,20 @@
 
 import asyncio
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Annotated, Any, Literal
 
 from msgspec import Meta, Struct, structs
 
 from cortex.base import limits
+from cortex.base.anchors import AnchorRecord
 from cortex.base.ids import shorten_id
 from cortex.base.result import Result
 from cortex.base.sensitive.match import redact
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx
-from cortex.errors import CortexError, Forbidden, Invalid, RevisionConflict, TooLarge, Unavailable
+from cortex.errors import CortexError, Forbidden, Invalid, NotFound, RevisionConflict, TooLarge, Unavailable
 from cortex.ledger.fact_fields import FACT_FIELDS, list_fields_of_type
 from cortex.ledger.mark_entries import PIN_EXPORT_KEY, REVIEW_EXPORT_KEY
 from cortex.memory import captured, lookup, slots
@@ -144,7 +146,7 @@ async def store(ctx: Context, request: StoreFact) -> StoredFact:
         note = place.note
     command = await refuse_secrets.in_thread_if_long(request, decide_all, ctx, [request], request.allow_secret)
     await refuse_user_facts(ctx, command.facts)
-    command, anchor_notes = await anchoring.anchor_new(ctx, command, [request.at])
+    command, anchor_notes = await _add_anchors(ctx, command, [request])
     command = await resolve_replaced(ctx, command, [request.replaces])
     command = await _inherit_labels(ctx, command, [request])
     compare = nearest.should_compare(ctx, command.facts[0], command.at) if request.compare is None else request.compare
@@ -157,6 +159,8 @@ async def store(ctx: Context, request: StoreFact) -> StoredFact:
     fact = (await ctx.journal.commit(command))[0]
     if fact.meta or fact.duplicate:
         fact = await anchoring.describe_stored(ctx, fact, command.facts[0])
+    if request.at and not fact.duplicate:
+        fact = write_guard.add_notes(fact, anchoring.describe_other_worktree(fact, request.at))
     return await _confirm_known(ctx, await nearest.add_nearest(ctx, fact) if compare else fact)
 
 
@@ -238,7 +242,7 @@ async def store_batch(ctx: Context, request: StoreFacts) -> StoredFacts:
         request = await refuse_secrets.in_thread_if_long(request, _mask_secrets, ctx, request)
     command = await asyncio.to_thread(decide_all, ctx, list(request.facts), request.allow_secret)
     await refuse_user_facts(ctx, command.facts)
-    command, anchor_notes = await anchoring.anchor_new(ctx, command, [fact.at for fact in request.facts])
+    command, anchor_notes = await _add_anchors(ctx, command, request.facts)
     command = await resolve_replaced(ctx, command, [fact.replaces for fact in request.facts])
     command = await _inherit_labels(ctx, command, request.facts)
     if request.skip_retries:
@@ -345,7 +349,14 @@ async def revise(ctx: Context, request: ReviseFact) -> WrittenFact:
     """
     named_id = await ctx.database.read(lambda tx: lookup.resolve(tx, request.id, ctx.reach))
     fact_id, notes = await choose_version(ctx, named_id, request.if_revision)
-    return write_guard.add_notes(await _revise_version(ctx, structs.replace(request, id=fact_id)), notes)
+    fact = await _revise_version(ctx, structs.replace(request, id=fact_id))
+    if request.replaces:
+        with suppress(NotFound):  # an old fact was forgotten meanwhile
+            olds = await ctx.database.read(
+                lambda tx: [lookup.get_current(tx, lookup.resolve(tx, old.id, ctx.reach)) for old in fact.replaced]
+            )
+            notes += anchoring.describe_left_behind(fact, olds)
+    return write_guard.add_notes(fact, [*notes, *anchoring.describe_other_worktree(fact, request.at)])
 
 
 async def _revise_version(ctx: Context, request: ReviseFact) -> WrittenFact:
@@ -503,6 +514,22 @@ async def resolve_replaced(ctx: Context, command: FactsStored, names: list[list[
         return structs.replace(command, facts=tuple(facts), at=at, reach=ctx.reach.patterns, hidden=ctx.reach.hidden)
 
     return await ctx.database.read(read)
+
+
+async def _add_anchors(
+    ctx: Context, command: FactsStored, requested: Sequence[NewFact]
+) -> tuple[FactsStored, dict[int, str]]:
+    def read(tx: Tx) -> list[list[AnchorRecord]]:
+        from cortex.ops.facts.inheriting import read_anchors  # imported late: most facts succeed no other
+
+        pairs = zip(command.facts, requested, strict=True)
+        return [read_anchors(tx, new, asked.replaces, ctx.reach, command.at) for new, asked in pairs]
+
+    inherited: list[list[AnchorRecord]] = [[] for _ in requested]
+    if not ctx.caller.grant.is_user_view and any(fact.key or fact.replaces for fact in requested):
+        at_once = ctx.database.try_read_now(read) if len(requested) == 1 else None
+        inherited = at_once or await ctx.database.read(read)
+    return await anchoring.anchor_new(ctx, command, [fact.at for fact in requested], inherited)
 
 
 async def _inherit_labels(ctx: Context, command: FactsStored, requested: Sequence[NewFact]) -> FactsStored:

@@ -16,7 +16,7 @@ from cortex.errors import Conflict, CortexError, Invalid, NotFound, Unauthentica
 from cortex.memory import replacements
 from cortex.memory.model import ChainFact, Fact, WrittenFact
 from cortex.memory.replacements import CHAIN_MAX, PRIVATE, REPLACED_BY, REPLACES_SHARED
-from cortex.ops.facts import replacing
+from cortex.ops.facts import anchoring, replacing
 from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.read import FactHistory, FactView, ReadHistory, ShowFact
 from cortex.ops.facts.write import ReviseFact
@@ -106,6 +106,7 @@ async def revise(both: BothFiles, request: ReviseFact) -> WrittenFact:
     if not (near or rest.changes() or rest.clear or rest.confirm or rest.at is not None):
         rest = structs.replace(rest, confidence=before.confidence)  # a no-op change that still checks `if_revision`
     new = await run(rest)
+    new = structs.replace(new, notes=[*new.notes, *anchoring.describe_left_behind(new, olds)])
     return await end_in_other_file(both, new, olds, since=new.valid_from, is_private=is_private)
 
 

@@ -8,6 +8,7 @@ from cortex.errors import Invalid, NotFound
 from cortex.memory import kept_sessions, private_record, projects, slots
 from cortex.memory.model import PRIVATE_NOTE, StoredFact
 from cortex.memory.personal_preferences import is_about_person
+from cortex.ops.calls import add_notes
 from cortex.ops.facts import nearest, preferences
 from cortex.ops.facts.read import ShowFact
 from cortex.ops.facts.write import StoredFacts, StoreFact, StoreFacts
@@ -55,6 +56,12 @@ async def store(both: BothFiles, request: StoreFact) -> StoredFact:
 
         kind, tags = choose_labels(request.type, request.tags, olds[0].type, olds[0].tags)
         request = structs.replace(request, type=request.type if is_personal else kind, tags=tags)
+    notes: list[str] = []
+    if not is_personal and any(old.anchors for old in olds):
+        from cortex.ops.facts.anchored_requests import cite_new  # few replaced facts have anchors
+
+        replaced = [*olds, *[await both.private(ShowFact(id=fact_id)) for fact_id in private_ids]]
+        (request,), (notes,) = await cite_new(ctx, [request], [replaced], allow_secret=request.allow_secret)
     fact = await both.private(structs.replace(request, private=False, replaces=private_ids, compare=False))
     if olds:
         since = ctx.now() if fact.duplicate and request.valid_from is None else fact.valid_from
@@ -63,7 +70,7 @@ async def store(both: BothFiles, request: StoreFact) -> StoredFact:
         # A server is not asked: any request would reveal that a private fact was stored.
         fact = structs.replace(fact, compared_by=nearest.choose_method(ctx, fact.content))
         fact = await nearest.add_nearest(both.shared_ctx or ctx, fact)
-    return _note_private(fact)
+    return _note_private(add_notes(fact, notes))
 
 
 async def move(both: BothFiles, request: "MoveFact") -> StoredFact:

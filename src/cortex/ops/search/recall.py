@@ -9,7 +9,7 @@ from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.memory.anchors import stored
 from cortex.memory.anchors.briefing import BriefingAnchors, choose_mentioned, choose_nearby
-from cortex.memory.anchors.mentions import find_mentions
+from cortex.memory.anchors.mentions import find_mentions, find_paths
 from cortex.memory.model import Fact
 from cortex.memory.recall import briefings, by_question, essentials, ranks
 from cortex.memory.recall.arranging import NOTHING, Selection
@@ -177,7 +177,7 @@ async def _check_anchors(ctx: Context, query: OpenQuery, anchors: BriefingAnchor
         return [fact for file in files for fact in stored.find_unprompted(*file, query.make_view(now))]
 
     if ctx.code.has_workspaces(ctx.settings):
-        if mentions := find_mentions(words):
+        if mentions := find_mentions(words) + find_paths(words):
             anchors.nearby = choose_mentioned(await query.sources.read(query.filters, read), mentions)
         elif not words and (anchored := await query.sources.read(query.filters, read)):
             states = await load_code_jobs(ctx).select_nearby(stored.collect_records(anchored))
@@ -239,4 +239,4 @@ def _can_revalidate(query: OpenQuery, plan: SearchPlan) -> bool:
     if ctx.caller.grant.is_user_view:  # its briefing includes the latest facts
         return False
     # A new fact may be anchored to a symbol in the query without sharing any word with the query.
-    return not (ctx.code.has_workspaces(ctx.settings) and find_mentions(words))
+    return not (ctx.code.has_workspaces(ctx.settings) and (find_mentions(words) or find_paths(words)))

@@ -13,6 +13,7 @@ from cortex.db.connect import Tx
 from cortex.errors import Invalid
 from cortex.memory import lookup
 from cortex.memory.anchors import stored
+from cortex.memory.anchors.mentions import find_paths
 from cortex.memory.background import backlog
 from cortex.memory.learned.opening import open_records
 from cortex.memory.runtime.answer_cache import CachedResult, read_last_row
@@ -242,7 +243,8 @@ def _run_search(
     if "recency" in request.boost:
         until = min(until, find_recency_expiry(now))
     # A user has few facts, so each new one changes the scores too much for revalidation.
-    if not query.sources.is_single or selects_user_data(query.filters):
+    # A new fact may also be anchored at a path in the query without sharing any word with it.
+    if not query.sources.is_single or selects_user_data(query.filters) or find_paths(request.query):
         return structs.replace(entry, until=until)
     tx, filters = files[0]
     lists = cache_rerank.keep_rankings(tx, ranking, filters.projects, pending=bool(result.pending)) if exact else None
@@ -316,7 +318,12 @@ def _rank_hits(
     now: str,
 ) -> tuple[SearchResult, search.Ranking]:
     plan, period = resolve_period(files, check_embedder(files, ctx, initial_plan), view)
-    hits, parsed, ranking = session_questions.search_with_sessions(files, _build_query(request, plan, now), view)
+    wanted = _build_query(request, plan, now)
+    hits, parsed, ranking = session_questions.search_with_sessions(files, wanted, view)
+    if (paths := find_paths(request.query)) and request.min_score is None and not selects_user_data(files[0].filters):
+        from cortex.memory.search.anchored_hits import add_anchored_hits  # few queries have a path
+
+        hits, ranking = add_anchored_hits(files, wanted, view, paths, hits, ranking)
     if not selects_items(files[0].filters):
         hits = _add_related(files, hits, view)
     if request.context:
