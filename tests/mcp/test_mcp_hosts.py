@@ -201,9 +201,9 @@ def test_results_report_their_effect_and_a_guessed_project(tmp_path: Path) -> No
         fact = call("store", content="Tests need Docker").partition("[")[2][:8]
 
         for tool in ("search", "recall"):
-            assert "leave `project` out" in call(tool, query="docker", project="shop")
+            assert "leave `project` out" in call(tool, query="docker", project="store")
             assert "leave `project` out" not in call(tool, query="docker", project="ana/shop")
-        assert "That project is new" in call("store", content="CI is slow", project="shop")
+        assert "That project is new" in call("store", content="CI is slow", project="store")
         assert "That project is new" not in call("store", content="Lives in Graz", project="user")
         assert "voted +1" in call("vote", id=fact, vote="+1")
         assert call("revise", id=fact, content="Tests need Podman").startswith("The fact now reads")

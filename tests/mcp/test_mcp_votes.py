@@ -142,9 +142,9 @@ def test_an_error_names_the_tool_and_a_vote_is_not_called_idempotent(tmp_path: P
     with connect_client(tmp_path, CORTEX_MCP_TOOLS="trust") as client:
         tools = {tool["name"]: tool for tool in client.ask("tools/list")["result"]["tools"]}
 
-        wrong = client.call("cortex_vote_history", {"id": "00000000"})
+        wrong = client.call("cortex_vote_history", {"uuid": "00000000"})
 
-    assert wrong.text == "invalid: cortex_vote_history has no field 'id' — it takes fact, limit, cursor, consistency"
+    assert wrong.text == "invalid: cortex_vote_history has no field 'uuid' — it takes fact, limit, cursor, consistency"
     assert not tools["cortex_vote"]["annotations"]["idempotentHint"]
 
 

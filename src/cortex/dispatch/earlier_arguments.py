@@ -53,28 +53,33 @@ def parse_json_text(name: str, text: str) -> Any:
         raise Invalid(f"{name} is nested too deeply", "flatten it") from None
 
 
-def _rename_value(arguments: dict[str, Any]) -> dict[str, Any]:
+def rename_argument(arguments: dict[str, Any], alias: str, name: str) -> dict[str, Any]:
+    """Move the value of `alias` to `name`. Raises Invalid if both are set and differ."""
     rest = dict(arguments)
-    value = rest.pop("value", None)
+    value = rest.pop(alias, None)
     if value is None:
         return rest
-    if rest.get("vote") not in (None, value):
-        raise Invalid("value and vote are different", "pass only vote")
-    return rest | {"vote": value}
+    if rest.get(name) in (None, "", [], value):
+        return rest | {name: value}
+    if value in ("", []):
+        return rest
+    raise Invalid(f"{alias} and {name} have different values", f"pass only {name}")
+
+
+def _rename_value(arguments: dict[str, Any]) -> dict[str, Any]:
+    return rename_argument(arguments, "value", "vote")
 
 
 def _rename_type(arguments: dict[str, Any], fields: tuple[str, ...]) -> dict[str, Any]:
     name = "type" if "type" in fields else "types"
     if "fact_type" not in arguments or name not in fields:
         return arguments
-    rest = dict(arguments)
-    value = rest.pop("fact_type")
+    value = arguments["fact_type"]
     if value in (None, ""):
-        return rest
-    value = [value] if name == "types" else value
-    if rest.get(name) not in (None, "", [], value):
-        raise Invalid(f"fact_type and {name} have different values", f"pass only {name}")
-    return rest | {name: value}
+        value = None
+    elif name == "types":
+        value = [value]
+    return rename_argument(arguments | {"fact_type": value}, "fact_type", name)
 
 
 def _rename_in_fact(fact: object) -> object:

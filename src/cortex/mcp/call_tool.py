@@ -1,7 +1,7 @@
 """Execution of one tool call. It returns text, plus structured content for programs, each within the token budget."""
 
 import logging
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from datetime import datetime
 from functools import partial
 from typing import Any
@@ -51,6 +51,8 @@ class _ResultFormat(Struct, frozen=True):
     tokens: int
     structured: bool
     reserved: int = 0
+    # The tree in which the result's anchors are resolved and checked.
+    tree: str | None = None
 
 
 async def call(
@@ -68,7 +70,10 @@ async def call(
             session.overload.refuse_if_overloaded(may_write=operation.effect == "write")
         values = dict(params.arguments or {})
         form = _choose_format(session, calling, arguments.take_max_tokens(operation, values))
-        return await _answer(session, calling, operation, arguments.decode_arguments(operation, values, name), form)
+        form = structs.replace(form, tree=arguments.take_tree(operation, values))
+        notices = arguments.take_unused(operation, values) + arguments.widen_empty_project(operation, values)
+        request = arguments.decode_arguments(operation, values, name)
+        return await _answer(session, calling, operation, request, form, notices)
     except CortexError as error:
         return _build_error_result(redact.redact_error(error, session.settings))
     except (MCPError, roots.RootsNeeded):
@@ -87,28 +92,41 @@ async def run_for_text(session: ClientSession, calling: Calling, request: Reques
 
 
 async def _answer(
-    session: ClientSession, calling: Calling, tool: Operation, request: Request[Any], form: _ResultFormat
+    session: ClientSession,
+    calling: Calling,
+    tool: Operation,
+    request: Request[Any],
+    form: _ResultFormat,
+    notices: Sequence[str] = (),
 ) -> dict[str, Any]:
-    """Run a request and build its result. A notice about the project may follow the text, within the budget."""
+    """Run a request and build its result. Notices on its arguments and project follow the text, within the budget."""
+    guesses: list[str] = []
+    if any(request.list_projects()):
+        from cortex.mcp.guessed_projects import resolve_guesses  # imported late: most calls name no project
+
+        request, guesses = await resolve_guesses(session, calling, request, is_read=tool.effect == "read")
+    on_arguments = abridge(" ".join([*notices, *guesses]), form.tokens)
     try:
-        response = await _run(session, calling, _cap_briefing_budget(request, session, form))
+        response = await _run(session, calling, _cap_briefing_budget(request, session, form), form)
     except Forbidden as error:  # the API key may have no access to the server's project
         error.hint = await _suggest_projects(session, calling, request, None) or error.hint
         raise
     notice = session.resolver.tracker.take_notice()
     if notice is None and (notice := await _suggest_projects(session, calling, request, response)):
         notice = abridge(notice, form.tokens)  # one character per token leaves most of the budget to the result
-    if notice is None and not form.structured:
+    if notice is None and not form.structured and not guesses:
         notice = describe_named_project(request, response)
-    if notice is not None:
+    if notice := " ".join(filter(None, (on_arguments, notice))):
         form = structs.replace(form, reserved=form.reserved + token_count.count(f"\n{notice}"))
         if isinstance(response, Briefing):
-            response = await _run(session, calling, _cap_briefing_budget(request, session, form))
+            response = await _run(session, calling, _cap_briefing_budget(request, session, form), form)
     if form.structured and isinstance(response, StoredFacts) and tool.response is not StoredFacts:
         result = await _build_batch_result(session, calling, request, response, form)
     else:
         result = await _build_result(session, calling, request, response, form)
-    if notice is not None:
+    if on_arguments and "notes" in (data := result.get("structuredContent", {})):
+        result = result | {"structuredContent": data | {"notes": [*data["notes"], on_arguments]}}
+    if notice:
         result = result | {"content": [{"type": "text", "text": f"{result['content'][0]['text']}\n{notice}"}]}
     session.record_reply(calling, tool.tool_name, request, response, result)
     return result
@@ -132,9 +150,9 @@ def _choose_format(session: ClientSession, calling: Calling, max_tokens: int | N
     )
 
 
-async def _run(session: ClientSession, calling: Calling, request: Request[Any]) -> Struct:
+async def _run(session: ClientSession, calling: Calling, request: Request[Any], form: _ResultFormat) -> Struct:
     with PartialRead(BY_REQUEST[type(request)]) as reading:
-        return redact.redact_response(reading.mark(request, await session.run(calling, request)))
+        return redact.redact_response(reading.mark(request, await session.run(calling, request, form.tree)))
 
 
 async def _build_batch_result(
@@ -200,7 +218,7 @@ async def _build_result(
             break
         # A page's cursor points past its last item, so fetch the page again with a smaller limit.
         request = structs.replace(request, limit=page_size)
-        fitted = _fit(await _run(session, calling, request), now, form)
+        fitted = _fit(await _run(session, calling, request, form), now, form)
     rendered = text.render(fitted.response, now)
     if not fitted.is_complete and not isinstance(fitted.response, Briefing):
         rendered = _append_note(rendered, _describe_truncation(session, fitted, response, form.tokens), tokens_max)

@@ -14,7 +14,7 @@ from msgspec import Struct, structs
 from cortex.app import App, open_app, sanitize_actor_name
 from cortex.base import limits
 from cortex.dispatch.catalog import BY_REQUEST
-from cortex.errors import CortexError, Unavailable
+from cortex.errors import CortexError, Invalid, Unavailable
 from cortex.mcp import hosts
 from cortex.mcp.activity_recorder import ActivityRecorder
 from cortex.mcp.connection import McpConnection
@@ -73,7 +73,10 @@ class ClientSession:
         # Other resources of this client, by type. They are closed with the session.
         self.resources: dict[type, Closeable] = {}
 
-    async def run(self, calling: Calling, request: Request[R]) -> R:
+    async def run(self, calling: Calling, request: Request[R], tree: str | None = None) -> R:
+        """Run a request. Its anchors are resolved and checked in `tree`, by default the client's own."""
+        if tree is not None and self.settings.url is not None:
+            raise Invalid("cannot use `tree`: anchors are resolved on the server that `url` names", "leave it out")
         if self._calls_running >= limits.MCP_CALLS_MAX:
             raise Unavailable(
                 f"too many concurrent calls (the limit is {limits.MCP_CALLS_MAX})",
@@ -91,6 +94,8 @@ class ClientSession:
                 lacks_roots = self.resolver.lacks_roots(calling)
                 caller = stateless_calls.place_caller(operation, request, caller, lacks_roots=lacks_roots)
             context = self._get_context(app, await self.resolver.place_caller(app, caller))
+            if tree is not None:
+                context = replace(context, caller=replace(context.caller, tree=tree))
             if operation.destructive:
                 context = replace(context, caller=replace(context.caller, full_ids=True))
             if operation.order == "home" or getattr(request, "at", None):
