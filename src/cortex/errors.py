@@ -231,3 +231,11 @@ def by_kind(table: Mapping[str, T], error: type[CortexError]) -> T:
 def advise_extra(extra: str) -> str:
     """Return the hint for a missing extra. It names a path, because a package index could serve anyone's code."""
     return f'in Cortex\'s source folder, run pip install ".[{extra}]"'
+
+
+def describe_invalid(error: Exception) -> str:
+    """Return the message of a msgspec error, without the regular expression that it may quote."""
+    start, separator, rest = str(error).partition("Expected `str` matching regex ")
+    if not separator:
+        return start
+    return f"{start}Text in the wrong format" + "".join(rest.partition(" - at `")[1:])

@@ -17,7 +17,7 @@ from msgspec import Meta, Struct, structs
 from cortex.base import limits
 from cortex.base.system import files
 from cortex.base.system.file_lock import hold_lock
-from cortex.errors import Unavailable
+from cortex.errors import Unavailable, describe_invalid
 
 _HASH_CHARS = 64
 
@@ -97,7 +97,7 @@ def load(home: Path, database: Path) -> VerifiedState:
         return _make_empty_state(database)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError, OSError) as error:
         raise Unavailable(
-            f"cannot read {file}, the verified state of {database}: {error}",
+            f"cannot read {file}, the verified state of {database}: {describe_invalid(error)}",
             "restore the file, or remove it to skip the comparison with earlier verifications",
         ) from None
 

@@ -67,9 +67,13 @@ class _Place:
 
 def explain(operation: Operation, data: object, error: msgspec.ValidationError, caller: str) -> CortexError:
     """Convert a msgspec error about `data` to a Cortex error. `caller` is the operation's name in the interface."""
+    return explain_request(operation.request, data, error, caller)
+
+
+def explain_request(kind: type, data: object, error: msgspec.ValidationError, caller: str) -> CortexError:
     message = str(error)
     matched = _PLACE.search(message)
-    place = root = _Place(caller, "", data, _unwrap_type(inspect.type_info(operation.request)))
+    place = root = _Place(caller, "", data, _unwrap_type(inspect.type_info(kind)))
     for attribute, index in _STEP.findall(matched[2] if matched else ""):
         place = _enter_field(place, attribute) if attribute else _enter_item(place, index)
     if not place.types or (message.startswith(_UNKNOWN) and not place.unknown_fields):
@@ -155,8 +159,10 @@ def _explain_length(place: _Place, form: re.Match[str]) -> CortexError:
     return TooLarge(message, hint) if is_too_long else Invalid(message, hint)
 
 
-def _explain_format(place: _Place, form: re.Match[str]) -> CortexError:
-    return Invalid(f"{place} cannot be {_format_value(place.value)}", f"use {place.accepted or f'text like {form[1]}'}")
+def _explain_format(place: _Place, _form: re.Match[str]) -> CortexError:
+    return Invalid(
+        f"{place} cannot be {_format_value(place.value)}", f"use {place.accepted or 'the documented format'}"
+    )
 
 
 def _explain_type(place: _Place, form: re.Match[str]) -> CortexError:
@@ -192,7 +198,7 @@ _FORMS: tuple[tuple[re.Pattern[str], Callable[[_Place, re.Match[str]], CortexErr
     (re.compile(r"Object missing required field `(\w+)`"), _explain_missing_field),
     (re.compile(r"Expected `(?:int|float)` (<=|>=|<|>) (\S+)\Z"), _explain_range),
     (re.compile(r"Expected `(str|array|object)` of length (<=|>=) (\d+)\Z"), _explain_length),
-    (re.compile(r"Expected `str` matching regex (.*)\Z", re.DOTALL), _explain_format),
+    (re.compile(r"Expected `str` matching regex "), _explain_format),
     (re.compile(r"Expected `([^`]+)`(?:, got `\w+`)?\Z"), _explain_type),
     (re.compile(r"Invalid enum value "), _explain_choice),
 )

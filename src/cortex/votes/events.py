@@ -14,7 +14,7 @@ from nacl.exceptions import CryptoError
 
 from cortex.base import limits, times
 from cortex.base.sensitive.lazy_pattern import compile_lazily
-from cortex.errors import BadSignature, Invalid
+from cortex.errors import BadSignature, Invalid, describe_invalid
 from cortex.settings.value_types import AGENT_PATTERN
 from cortex.votes.policy import Level, Policy
 
@@ -191,7 +191,7 @@ def decode(kind: str, encoded: bytes) -> Event:
         event: Event = decoder.decode(encoded)
         times.parse(event.at)
     except (msgspec.DecodeError, UnicodeDecodeError, ValueError, RecursionError) as error:
-        raise Invalid(f"malformed event of kind {kind} ({error})", _HINT) from None
+        raise Invalid(f"malformed event of kind {kind} ({describe_invalid(error)})", _HINT) from None
     check(event)
     if encode(event) != encoded:
         raise Invalid(f"the event of kind {kind} is not in canonical form", _HINT)

@@ -9,7 +9,7 @@ from msgspec import Meta, Struct
 
 from cortex.base.quoting import flatten
 from cortex.base.system.files import read_up_to
-from cortex.errors import Invalid
+from cortex.errors import Invalid, describe_invalid
 
 STORY_BYTES_MAX = 16 << 20
 STORY_SESSIONS_MAX = 300
@@ -86,7 +86,7 @@ def read_story(path: Path) -> Story:
     try:
         story = msgspec.json.decode(data, type=Story)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-        raise Invalid(f"invalid story {path}: {error}", _HINT) from None
+        raise Invalid(f"invalid story {path}: {describe_invalid(error)}", _HINT) from None
     for fault, place in (*_check_sessions(story), *_check_questions(story)):
         raise Invalid(f"invalid story {path}: {fault} - at `$.{place}`", _HINT)
     return story

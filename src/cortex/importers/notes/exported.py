@@ -14,7 +14,7 @@ import msgspec
 from msgspec import Struct, structs
 
 from cortex.base import limits, times
-from cortex.errors import Invalid
+from cortex.errors import Invalid, describe_invalid
 from cortex.importers import files
 from cortex.importers.items import Entry, Item, Passage, ReadOptions, Skip, check_item, sanitize_label
 from cortex.importers.notes.properties import FACT_TYPES
@@ -162,7 +162,9 @@ def _take_details(lines: list[str]) -> tuple[dict[str, dict[str, Any]], list[Ent
                 key, _ = msgspec.convert([fields.get("id"), fields.get("checksums")], tuple[str, tuple[str, str, str]])
                 details[key] = fields
             except (msgspec.DecodeError, UnicodeError, RecursionError) as error:
-                skips.append(Skip(f"line {number + 1}", sanitize_label(f"the details are damaged: {error}")))
+                skips.append(
+                    Skip(f"line {number + 1}", sanitize_label(f"the details are damaged: {describe_invalid(error)}"))
+                )
         elif not (line.startswith("<!-- ") and line.find("-->") == len(line) - 3 and "<!-- id:" not in line):
             continue
         elif line != _HELP:
@@ -218,7 +220,7 @@ def _read_item(item: Item, details: Mapping[str, Mapping[str, Any]]) -> Item | S
         }
         return check_item(structs.replace(msgspec.convert(fields, ExportedItem), content=content))
     except (msgspec.DecodeError, UnicodeError, RecursionError, Invalid) as error:
-        return Skip(item.where, sanitize_label(f"its tags or details cannot be read: {error}"))
+        return Skip(item.where, sanitize_label(f"its tags or details cannot be read: {describe_invalid(error)}"))
 
 
 def _separate_copies(entries: list[Entry]) -> list[Entry]:

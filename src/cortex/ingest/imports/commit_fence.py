@@ -19,7 +19,10 @@ from cortex.ops.operation import Order
 R = TypeVar("R")
 
 Published = Annotated[
-    dict[Annotated[str, Meta(max_length=limits.NAME_CHARS_MAX)], Annotated[str, Meta(pattern=r"\A[0-9a-f]{40}\Z")]],
+    dict[
+        Annotated[str, Meta(max_length=limits.NAME_CHARS_MAX)],
+        Annotated[str, Meta(pattern=r"\A[0-9a-f]{40}\Z", extra={"form": "40 hexadecimal digits"})],
+    ],
     Meta(description="The repository and commit that the files are from. Following fills this in.", max_length=1),
 ]
 

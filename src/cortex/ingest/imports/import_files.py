@@ -12,7 +12,7 @@ from msgspec import structs
 from cortex.base.request_base import R, Request
 from cortex.base.system.invocation import get_current_folder
 from cortex.db.connect import Tx, query_value
-from cortex.errors import CortexError, Invalid
+from cortex.errors import CortexError, Invalid, describe_invalid
 from cortex.importers.sources.collect import Blame, SourceFile
 from cortex.ingest.imports import document_endings, documents
 from cortex.ingest.imports.commit_fence import fence_writes
@@ -110,7 +110,7 @@ class _LocalTarget:
         try:
             self._blames = msgspec.json.decode(ctx.blame or b"{}", type=dict[str, Blame])
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
-            raise Invalid(f"invalid part 'blame' ({error})", "leave it out") from None
+            raise Invalid(f"invalid part 'blame' ({describe_invalid(error)})", "leave it out") from None
 
     async def import_files(self, sources: Sequence[SourceFile]) -> list[FileImported]:
         ctx = self._ctx

@@ -22,7 +22,10 @@ TEAM_FILES_MAX = 2_000
 TEAM_BYTES_MAX = 8 << 20
 TEAM_PATH_CHARS_MAX = 300
 
-FileId = Annotated[str, Meta(description="The id of a team file.", pattern=r"\A[0-9a-f]{12}\Z")]
+FileId = Annotated[
+    str,
+    Meta(description="The id of a team file.", pattern=r"\A[0-9a-f]{12}\Z", extra={"form": "12 hexadecimal digits"}),
+]
 FilePath = Annotated[str, Meta(description="A path in the repository.", max_length=limits.SOURCE_CHARS_MAX)]
 
 _SLUG_CHARS_MAX = 40

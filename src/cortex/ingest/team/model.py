@@ -20,7 +20,14 @@ TEAM_REPOSITORIES_MAX = 50
 Repository = Annotated[
     str, Meta(description="The repository, as owner/name.", min_length=1, max_length=limits.NAME_CHARS_MAX)
 ]
-Commit = Annotated[str, Meta(description="The first 40 digits of a commit id.", pattern=r"\A[0-9a-f]{40}\Z")]
+Commit = Annotated[
+    str,
+    Meta(
+        description="The first 40 digits of a commit id.",
+        pattern=r"\A[0-9a-f]{40}\Z",
+        extra={"form": "40 hexadecimal digits"},
+    ),
+]
 
 
 class TeamFileState(Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -17,7 +17,7 @@ from cortex.base import limits
 from cortex.base.system import files, private_files
 from cortex.base.system.file_lock import hold_lock
 from cortex.base.system.syncing import sync_handle
-from cortex.errors import Corrupt, Invalid, NotFound, TooLarge, Unavailable
+from cortex.errors import Corrupt, Invalid, NotFound, TooLarge, Unavailable, describe_invalid
 from cortex.votes.receipts.receipt import AgentReceipt
 
 RECEIPTS_BYTES_MAX = 4 << 30
@@ -232,7 +232,7 @@ def _encode_checked(receipt: AgentReceipt) -> bytes:
         line = _encode_line(receipt)
         readable = _decoder.decode(line) == receipt
     except (msgspec.ValidationError, UnicodeEncodeError, TypeError, RecursionError) as error:
-        raise Invalid(f"invalid receipt: {error}", "pass the values that the log returned") from None
+        raise Invalid(f"invalid receipt: {describe_invalid(error)}", "pass the values that the log returned") from None
     if not readable:
         raise Invalid("the receipt would change when it is read back", "pass the values that the log returned")
     if len(line) > limits.RECEIPT_LINE_BYTES_MAX:
