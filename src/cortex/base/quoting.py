@@ -13,6 +13,8 @@ _HIDDEN = compile_lazily(
     "\u2028-\u202e\u2060-\u206f\u2800\u3164\ufe00-\ufe0f\ufeff\uffa0\ufff9-\ufffb\U0001d173-\U0001d17a"
     "\U000e0000-\U000e0fff]"
 )
+# Colours and cursor movements, titles and hyperlinks, and the choice of a character set.
+_TERMINAL_ESCAPE = compile_lazily(r"\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b\n]*(?:\x07|\x1b\\)|[ -/]*[0-~])")
 # Persian and Indic words and some emoji are written with these.
 _JOINERS = "\u200c\u200d"
 # A `<` that could open or close a tag. Comparisons (`a < b`), type arguments (`List<int>`) and `<<EOF` stay.
@@ -27,6 +29,10 @@ _WORD_CHARS_MAX = 16
 
 def flatten(text: str) -> str:
     return " ".join(blank_hidden(text).split())
+
+
+def strip_terminal_escapes(text: str) -> str:
+    return _TERMINAL_ESCAPE().sub("", text)
 
 
 def blank_hidden(text: str) -> str:

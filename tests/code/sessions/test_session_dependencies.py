@@ -6,7 +6,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from tests.code.sessions.history_shop import name_user
+from tests.code.sessions.history_shop import add_hook, name_user
 from tests.code.sessions.shop import merge, read, start, start_virtual
 from tests.repositories import Repository
 
@@ -32,11 +32,17 @@ def declare(kind: str, version: str) -> dict[str, str]:
         "pip folder": {"pyproject.toml": "", "requirements/base.txt": f"uuid=={version}\n"},
         "project": {"pyproject.toml": f'[project]\ndependencies = ["uuid=={version}"]\n'},
         "uv": {"uv.lock": f'[[package]]\nname = "uuid"\nversion = "{version}"\n'},
+        "range": {"pyproject.toml": f'[project]\ndependencies = ["uuid>={version},<10"]\n'},
+        "included": {"requirements.txt": "-r api/requirements.txt\n", "api/requirements.txt": f"uuid~={version}.0\n"},
+        "nested": {"pyproject.toml": "[tool.ruff]\n", "api/requirements.txt": f"uuid=={version}\n"},
+        "pipenv": {"Pipfile.lock": json.dumps({"default": {"uuid": {"version": f"=={version}"}}})},
+        "unlocked": {"package.json": json.dumps({"dependencies": {"uuid": f"^{version}.0.0"}})},
+        "pnpm": {"package.json": '{"dependencies": {"uuid": ">=1"}}', "pnpm-lock.yaml": f"uuid@{version}: {{}}\n"},
     }[kind]
 
 
 def install(folder: Repository, kind: str, version: str) -> Repository:
-    if kind in {"npm", "workspace"}:
+    if kind in {"npm", "workspace", "unlocked", "pnpm"}:
         files = {"node_modules/uuid/package.json": json.dumps({"version": version})}
     else:
         shutil.rmtree(folder.root / ".venv", ignore_errors=True)
@@ -53,22 +59,26 @@ def test_check_uses_the_packages_that_the_session_installed(shop: Repository, ki
     install(shop, kind, "3").write(expect("3")).commit()
     task = install(start(shop), kind, "9").commit()
 
-    assert not merge(shop, check_with="test").merged
+    assert f"install it in {task.root}" in merge(shop, check_with="test").check.output
     assert not merge(shop, commit=True, check_with="test").merged
     assert not shop.ask(requests.RunFlush(tree="task", checks=("test",))).flushed
     task.write(expect("9")).commit()
     report = merge(shop, commit=True, check_with="test")
     assert report.merged
-    assert any("Install" in note for note in report.notes)
+    assert any("install the dependencies" in note for note in report.notes)
 
 
-@pytest.mark.parametrize("kind", ["npm", "pip", "pip folder", "project", "uv"])
+@pytest.mark.parametrize(
+    "kind", ["npm", "pip", "pip folder", "project", "uv", "range", "included", "nested", "pipenv", "unlocked", "pnpm"]
+)
 def test_check_refuses_an_upgrade_that_was_not_installed(shop: Repository, kind: str) -> None:
     install(shop, kind, "3").write(expect("3")).commit()
-    install(start(shop), kind, "3").write(declare(kind, "9"))
+    task = install(start(shop), kind, "3").write(declare(kind, "9"))
 
     with pytest.raises(Conflict, match="another version of uuid"):
         merge(shop, check_with="test")
+    install(task, kind, "9").write(expect("9"))
+    assert merge(shop, check_with="test").merged
 
 
 def test_check_refuses_an_edit_that_npm_has_not_locked(shop: Repository) -> None:
@@ -86,10 +96,14 @@ def test_releases_comments_and_lint_settings_need_no_install(shop: Repository) -
             "package-lock.json": json.dumps({"version": version, "packages": {"": {"version": version}}}),
             "uv.lock": f'[[package]]\nname = "shop"\nversion = "{version}"\nsource = {{ editable = "." }}\n',
             "requirements.txt": f"# Release {version}\nuuid==3  # since {version}\n",
+            "setup.py": f"# {version}\nsetup(version='{version}', install_requires=['uuid'])\n",
+            "pyproject.toml": f"[tool.uv]\nconcurrent-builds = {version}\n",
+            "Pipfile": f"[scripts]\nserve = 'serve {version}'\n",
             "setup.cfg": f"[options]\ninstall_requires = uuid\n[flake8]\nmax-complexity = {version}\n",
         }
 
     install(install(shop, "npm", "3"), "pip", "3").write(expect("3") | release("1")).commit()
+    shop.write({".venv/lib/python3/site-packages/shop-0.dist-info/direct_url.json": '{"dir_info": {"editable": true}}'})
     start_virtual(shop, "task", release("2"))
     start_virtual(shop, "other", {"setup.cfg": read(shop, "setup.cfg").replace("uuid", "ulid")})
 
@@ -121,13 +135,55 @@ def test_dependencies_from_both_sides_need_an_update(shop: Repository) -> None:
     assert merge(shop, commit=True, check_with="test").merged
 
 
-def test_outdated_target_is_avoided_or_named(shop: Repository) -> None:
+@pytest.mark.parametrize("place", ["target", "session"])
+def test_outdated_target_needs_an_install(shop: Repository, place: str) -> None:
     install(shop, "npm", "3").write(declare("npm", "9") | expect("9")).commit()
     task = start(shop).write({"a.txt": "a\n"})
 
-    assert "another version of uuid" in str(merge(shop, check_with="test").notes)
-    install(task, "npm", "9")
+    with pytest.raises(Conflict, match=f"another version of uuid.*install the dependencies in {shop.root}"):
+        merge(shop, check_with="test")
+    install(task if place == "session" else shop, "npm", "9")
     assert merge(shop, check_with="test").merged
+
+
+@pytest.mark.parametrize("tree", ["draft", "upgrade"])
+def test_command_on_a_tree_without_a_folder_leads_to_a_session(shop: Repository, tree: str) -> None:
+    install(shop, "npm", "3").commit().git("switch", "-qc", "upgrade")
+    shop.write(declare("npm", "9") | expect("9")).commit().git("switch", "-q", "main")
+    start_virtual(shop, "draft", declare("npm", "9") | expect("9"))
+
+    with pytest.raises(Conflict, match="other dependencies") as raised:
+        shop.ask(requests.RunCommand(name="test", tree=tree))
+    for command in raised.value.hint.split("`")[1::2]:
+        assert shop.run_cli(*command.replace("NAME", "task").split()[1:]).stderr == ""
+    folder = shop.ask(requests.ShowSession(session="task")).session.folder
+    task = install(Repository(Path(str(folder)), shop.home), "npm", "9")
+
+    assert task.ask(requests.RunCommand(name="test")).ok
+
+
+def test_command_in_a_session_refuses_linked_old_packages(shop: Repository) -> None:
+    task = start(install(shop, "npm", "3").write(expect("3")).commit(), link_environments=True)
+    assert task.ask(requests.RunCommand(name="test")).ok
+
+    with pytest.raises(Conflict, match="delete the linked node_modules"):
+        task.write(declare("npm", "9")).ask(requests.RunCommand(name="test"))
+    shutil.rmtree(task.root / "node_modules")
+
+    assert not install(task, "npm", "9").ask(requests.RunCommand(name="test")).ok
+
+
+def test_hooks_get_a_copy_of_the_new_packages(shop: Repository) -> None:
+    install(shop, "npm", "3").commit()
+    task = start(shop, link_environments=True).write(declare("npm", "9") | expect("9"))
+    add_hook(shop, "pre-commit", "touch node_modules/uuid/installed; sh test.sh")
+
+    assert "delete the linked node_modules" in str(merge(shop, commit=True).notes)
+    shutil.rmtree(task.root / "node_modules")
+    install(task, "npm", "9")
+
+    assert merge(shop, commit=True).merged
+    assert not (shop.root / "node_modules/uuid/installed").exists()
 
 
 def test_other_edits_of_manifests_need_no_install(shop: Repository) -> None:

@@ -7,7 +7,7 @@ from tests.repositories import Repository
 
 from cortex.code.flush.jobs import RunFlush, SetCommand
 from cortex.code.merge.results import AutoResolution, LineSpan
-from cortex.code.sessions.jobs import ListSessions, StartSession, UpdateSession
+from cortex.code.sessions.jobs import ListSessions, ResolveConflict, StartSession, UpdateSession
 from cortex.code.trees.blobs import CONTENT_BYTES_MAX
 from cortex.errors import Conflict
 
@@ -71,15 +71,11 @@ def test_fixup_of_an_older_shared_commit_is_never_dropped(shop: Repository, way:
     assert read_status(shop) == []
 
 
-@pytest.mark.parametrize("way", ["merge", "pick"])
-def test_dropping_a_delivered_commit_gives_a_warning(shop: Repository, way: str) -> None:
+def test_dropping_a_picked_commit_gives_a_warning(shop: Repository) -> None:
     task = start(shop)
     debug = commit(task, "Debug", {"notes.txt": DEBUG})
     commit(shop, "Other", {"other.txt": "other\n"})
-    if way == "merge":
-        merge(shop, commit=True, keep_open=True)
-    else:
-        shop.git("cherry-pick", debug)
+    shop.git("cherry-pick", debug)
     task.git("reset", "-q", "--hard", "HEAD~")
     commit(task, "More", {"a.txt": "a\n"})
 
@@ -256,6 +252,48 @@ def test_advice_on_a_rewritten_start_delivers_the_undoing(shop: Repository, way:
     task = rewrite_start(shop, way)
     (conflict,) = merge(shop, commit=True).conflicts
 
+    task.git(*conflict.reason.split("`")[1].split()[1:])
+    task.commit()
+
+    assert merge(shop, commit=True).merged
+    assert read(shop, "notes.txt") == NOTES
+
+
+@pytest.mark.parametrize("way", ["reset", "accept", "rebase", "delivered"])
+def test_dropped_start_needs_one_decision(shop: Repository, way: str) -> None:
+    files = {"notes.txt": DEBUG, "trace.txt": "trace\n"}
+    if way == "delivered":
+        task = start(shop).write(files).commit()
+        merge(shop.write({"other.txt": "other\n"}).commit(), commit=True, keep_open=True)
+    else:
+        task = start(shop.write(files).commit())
+    task.git("reset", "-q", "--hard", "HEAD~")
+    commit(task, "More", {"a.txt": "a\n"})
+
+    (conflict,) = merge(shop, commit=True).conflicts
+    if way == "accept":
+        shop.ask(ResolveConflict(session="task", conflict=conflict.id, take="accept"))
+    elif way == "rebase":
+        with pytest.raises(Conflict) as raised:
+            shop.ask(UpdateSession(session="task"))
+        task.git(*raised.value.hint.split("`")[3].split()[1:])
+    else:
+        task.git(*conflict.reason.split("`")[1].split()[1:])
+        task.commit()
+
+    assert merge(shop, commit=True).merged
+    assert read(shop, "notes.txt") == (DEBUG if way in {"accept", "rebase"} else NOTES)
+    assert read(shop, "a.txt") == "a\n"
+
+
+def test_rewrite_before_adoption_is_never_half_merged(shop: Repository) -> None:
+    commit(shop, "Feature", {"notes.txt": DEBUG, "feature.txt": "feature\n"})
+    task = shop.add_worktree("task")
+    task.git("reset", "-q", "--soft", "HEAD~")
+    commit(task, "Again", {"notes.txt": NOTES})
+    task.ask(StartSession(name="task", adopt=True))
+
+    (conflict,) = merge(shop, commit=True).conflicts
     task.git(*conflict.reason.split("`")[1].split()[1:])
     task.commit()
 

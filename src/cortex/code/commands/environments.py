@@ -89,6 +89,12 @@ def copy_environment(source: Path, destination: Path, paths: PathMap, copy: Call
 
     On failure, remove the partial copy and raise OSError or Unavailable.
     """
+    # A copy of links would let an install change the environment behind them.
+    has_own_folders = any(
+        entry.is_dir() and not entry.is_symlink() and entry.name not in ENVIRONMENT_CACHES for entry in source.iterdir()
+    )
+    if not has_own_folders:
+        source = _find_linked_environment(source) or source
     source = real_path(source)
     paths = PathMap({**paths.folders, source: destination})
     try:
@@ -121,10 +127,12 @@ def link_environment(source: Path, destination: Path) -> bool:
 def is_linked(root: Path, path: str) -> bool:
     """Check whether a worktree's environment at `path` is a link, or a folder of links to another environment."""
     folder = root / path
-    if not real_path(folder).is_relative_to(root):
-        return True
-    targets = (entry.readlink() for entry in folder.iterdir() if entry.is_symlink())
-    return any(one.is_absolute() and one.parent.name == folder.name and one.parent != folder for one in targets)
+    return not real_path(folder).is_relative_to(root) or _find_linked_environment(folder) is not None
+
+
+def _find_linked_environment(folder: Path) -> Path | None:
+    parents = (entry.readlink().parent for entry in folder.iterdir() if entry.is_symlink())
+    return next((one for one in parents if one.is_absolute() and one.name == folder.name and one != folder), None)
 
 
 def loads_code_from(environment: Path, source: Path) -> bool:

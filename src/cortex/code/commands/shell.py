@@ -9,6 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from cortex.base.quoting import strip_terminal_escapes
 from cortex.base.system.child_process import kill_process_group
 from cortex.code.commands.model import RunOutcome
 
@@ -50,7 +51,8 @@ class _OutputReader(threading.Thread):
     def read_text(self) -> str:
         output = bytes(self._buffer)
         gap = f"\n[{self.size - len(output):,} bytes left out]\n" if self.size > len(output) else ""
-        return (output[:KEPT_START_BYTES] + gap.encode() + output[KEPT_START_BYTES:]).decode("utf-8", "replace")
+        text = (output[:KEPT_START_BYTES] + gap.encode() + output[KEPT_START_BYTES:]).decode("utf-8", "replace")
+        return strip_terminal_escapes(text)
 
 
 def run_shell(

@@ -18,8 +18,8 @@ from cortex.code.flush.destinations import FlushOrder
 from cortex.code.flush.model import FlushReport
 from cortex.code.flush.plans import FlushPlan, open_plan
 from cortex.code.flush.resolving import resolve_flush
-from cortex.code.sessions.dependencies import choose_check_files
-from cortex.code.sessions.local_files import fill_scratch_folder, find_local_files
+from cortex.code.sessions.dependencies import choose_check_files, require_own_packages
+from cortex.code.sessions.local_files import fill_scratch_folder
 from cortex.code.trees.model import name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.workspaces.access import JobTarget, find_target, open_workspace, use_workspace
@@ -79,8 +79,12 @@ def run_command(ctx: JobContext, job: jobs.RunCommand) -> CommandRun:
             command = runs.get_command(workspace.work_db, ctx.caller, job.name)
             tree = workspace.tree(place.tree_name, place.root)
             workspace.retry(lambda: workspace.refresh(tree, ctx.progress))
+            require_own_packages(workspace.tree(), tree, command)
             folder = tree.root or stack.enter_context(make_scratch_folder())
-            left_out = [] if tree.root else _fill_scratch(workspace, folder, tree)
+            left_out = []
+            if tree.root is None:
+                left_out = export_files(folder, tree.files, tree.read)
+                _add_local_files(workspace, folder, tree)
             run_place = RunPlace(folder, place.tree_name or tree.name, tree.revision, left_out)
         return runs.run_command(ctx, place.record, command, run_place)
 
@@ -164,19 +168,15 @@ def _export_result(plan: FlushPlan, folder: Path) -> RunPlace:
 
     originals = [tree.root for tree in (plan.target.tree, plan.source.tree) if tree.root]
     left_out = export_files(folder, result.files, read)
-    sources, _ = choose_check_files(folder, plan.workspace.tree(), plan.source.tree)
-    for local in sources:
-        fill_scratch_folder(local, folder)
+    _add_local_files(plan.workspace, folder, plan.source.tree)
     return RunPlace(folder, plan.source.name, result.revision, left_out, originals)
 
 
-def _fill_scratch(workspace: Workspace, folder: Path, tree: Tree) -> list[str]:
-    """Copy a tree to `folder`, adding the main worktree's local settings and environments. Return skipped files."""
-    left_out = export_files(folder, tree.files, tree.read)
-    git = workspace.trees.git
-    if git and workspace.tree().root:
-        fill_scratch_folder(find_local_files(git), folder)
-    return left_out
+def _add_local_files(workspace: Workspace, folder: Path, source: Tree) -> None:
+    main = workspace.tree()
+    sources, _ = choose_check_files(folder, main, main, source)
+    for local in sources:
+        fill_scratch_folder(local, folder)
 
 
 HANDLERS = (preview_flush, run_flush, resolve_flush, set_command, unset_command, list_commands, run_command, list_runs)

@@ -1,6 +1,9 @@
 """Generated lock files. Their entries depend on each other, so they are never merged by syntax."""
 
+import re
+
 from cortex.code.merge.file_names import match_name
+from cortex.code.merge.versions import Three
 
 _COMMANDS = {
     "package-lock.json npm-shrinkwrap.json .package-lock.json": "npm install --package-lock-only",
@@ -39,10 +42,26 @@ def list_lock_file_patterns() -> list[str]:
     return " ".join(_COMMANDS).split()
 
 
-def advise_on_lock_file(path: str) -> str | None:
+def advise_on_lock_file(path: str, *, in_session: bool = False) -> str | None:
     name = path.replace("\\", "/").rpartition("/")[2].lower()
     for patterns, command in _COMMANDS.items():
         if any(match_name(name, pattern) for pattern in patterns.split()):
             how = f"`{command}`" if command else "the tool that wrote it"
+            if in_session:
+                return (
+                    "this lock file is generated: copy the target's version into the session, add the target's "
+                    f"changes to the manifest there, and run {how}; once that is done, take theirs"
+                )
             return f"this lock file is generated: merge its manifest, take either side, and regenerate it with {how}"
     return None
+
+
+def is_regenerated(contents: Three[bytes]) -> bool:
+    """Check whether `theirs` has all the lines that `ours` added to a lock file, and none that it removed."""
+    base, ours, theirs = contents.map(_list_entries)
+    return base != ours and ours - base <= theirs and theirs.isdisjoint(base - ours)
+
+
+def _list_entries(content: bytes) -> set[bytes]:
+    # The hash of the manifest differs in all three versions.
+    return {line.strip(b" \t,") for line in content.splitlines() if not re.search(rb"content[-_]hash", line)}

@@ -10,7 +10,8 @@ from cortex.code.answers.changes import UnitChange
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.answers.steps import UnitStep, list_calls_from
 from cortex.code.merge.worktree.drafts import read_available
-from cortex.code.sessions.peers import PeerTree, list_changed_units
+from cortex.code.merge.worktree.moved_symbols import MovedSymbols, list_changed_units
+from cortex.code.sessions.peers import PeerTree
 from cortex.code.sessions.results import CollisionRelation, SessionCollision
 from cortex.code.trees.model import PathChange
 from cortex.code.units import CALLABLE_KINDS, TYPE_KINDS, UnitId
@@ -57,7 +58,14 @@ class UnitCollision(NamedTuple):
 class CollisionSearch:
     """A comparison of this tree's `changes` with other trees. `users` is the code in this tree that uses them."""
 
-    def __init__(self, inquiry: Inquiry, changes: Sequence[UnitChange], users: Sequence[UnitStep]) -> None:
+    def __init__(
+        self,
+        inquiry: Inquiry,
+        changes: Sequence[UnitChange],
+        users: Sequence[UnitStep],
+        moves: MovedSymbols | None = None,
+    ) -> None:
+        self._moves = moves
         self._inquiry = inquiry
         # The symbols whose change would affect us, by path and qualified name. Each maps a relation to our change.
         self.concerns: dict[str, dict[str, dict[CollisionRelation, UnitChange]]] = defaultdict(dict)
@@ -75,7 +83,7 @@ class CollisionSearch:
     def compare(self, peer: PeerTree, callees: Iterable[UnitChange] = ()) -> list[UnitCollision]:
         """Return the collisions with one peer. Passing `callees` adds a slower search of its new code for calls."""
         collisions = [
-            _make_collision(peer, relation, ours, change)
+            self._make_collision(peer, relation, ours, change)
             for file in peer.changes
             if file.path in self.concerns
             for change in self._list_foreign_changes(peer, file)
@@ -121,7 +129,26 @@ class CollisionSearch:
             for callee in _list_callees(theirs, change):
                 own = ours.get(theirs.locate(callee).address)
                 if own and (own.kind == "removed" or own.unit.body_hash != theirs.get_unit(callee).body_hash):
-                    yield _make_collision(peer, "called_by", own, change)
+                    yield self._make_collision(peer, "called_by", own, change)
+
+    def _make_collision(
+        self, peer: PeerTree, relation: CollisionRelation, ours: UnitChange, theirs: UnitChange
+    ) -> UnitCollision:
+        own, other = (quote_name(change.unit.qualified_name or change.id.path) for change in (ours, theirs))
+        wordings = {
+            "same_unit": f"you {ours.kind if ours.kind in {'added', 'removed'} else 'changed'} here",
+            "calls": f"your {own} calls",
+            "called_by": f"uses your {own}",
+        }
+        if self._moves and (move := self._moves.find(ours)):
+            wordings["same_unit"] = f"you {move}"
+            wordings["called_by"] += f" ({move})"
+        subject = f"{other} ({quote_name(theirs.id.path)}), which {wordings[relation]}"
+        clause = f"{CHANGE_VERBS[theirs.kind]} {subject}"
+        if move := peer.moves.find(theirs):
+            clause = f"{move.verb} {subject}, to {move.destination}"
+        agent = peer.session.agent if peer.session else None
+        return UnitCollision(peer.name, agent, relation, ours.describe().address, theirs.describe().address, clause)
 
 
 def quote_name(name: str) -> str:
@@ -139,15 +166,3 @@ def _read_words(peer: PeerTree, file: PathChange) -> list[bytes]:
     is_listed = peer.tree.files.get(file.path) == file.new
     content = read_available(peer.tree, file.path) if is_listed else peer.tree.read_blob(file.new.blob)
     return re.findall(rb"\w+", content or b"")
-
-
-def _make_collision(peer: PeerTree, relation: CollisionRelation, ours: UnitChange, theirs: UnitChange) -> UnitCollision:
-    own, other = (quote_name(change.unit.qualified_name or change.id.path) for change in (ours, theirs))
-    wordings = {
-        "same_unit": f"you {ours.kind if ours.kind in {'added', 'removed'} else 'changed'} here",
-        "calls": f"your {own} calls",
-        "called_by": f"uses your {own}",
-    }
-    clause = f"{CHANGE_VERBS[theirs.kind]} {other} ({quote_name(theirs.id.path)}), which {wordings[relation]}"
-    agent = peer.session.agent if peer.session else None
-    return UnitCollision(peer.name, agent, relation, ours.describe().address, theirs.describe().address, clause)

@@ -361,12 +361,17 @@ def _prepare_check(
         left_out = merge.commits.export_tip(plan, folder)
     else:
         left_out = scratch.export_files(folder, plan.result.files, plan.result.read)
-    sources, merge.check_notes = choose_check_files(folder, plan.target, plan.trees.tree)
+    sources, merge.check_notes = choose_check_files(folder, workspace.tree(), plan.target, plan.trees.tree)
     originals = [tree.root for tree in (plan.target, plan.trees.tree) if tree.root]
     place = runs.RunPlace(folder, plan.session.name, revision, left_out, originals)
 
     def run_check() -> None:
         notes = [note for local in sources for note in fill_scratch_folder(local, folder)]
+        notes += [
+            f"If a package is missing, install it in {local.source}, whose {name_some(local.environments)} was used."
+            for local in sources
+            if local.environments
+        ]
         run = runs.run_command(ctx, record, command, place, scripts.list_variables(plan.session))
         ending_notes = [] if run.ok else [f"Outcome of the run: {run.outcome}.", *notes]
         output = "\n".join([run.output.rstrip(), *ending_notes])

@@ -59,7 +59,7 @@ class _Update(NamedTuple):
     undelivered: list[AutoResolution]
     # The files in which the new commits would bring back delivered work that the session has undone.
     restored: list[str]
-    rewrites: dict[str, str]
+    rewrites: dict[tuple[str, ...], str]
 
 
 class UpdateOutcome(NamedTuple):
@@ -67,6 +67,7 @@ class UpdateOutcome(NamedTuple):
 
     notes: list[str]
     auto_resolved: list[AutoResolution]
+    is_complete: bool
 
 
 def follow_target(ctx: JobContext, workspace: Workspace, tree: Tree) -> bool:
@@ -105,6 +106,7 @@ def update_from_target(ctx: JobContext, workspace: Workspace, session: CodeSessi
     target = planning.require_target(session, opened.target)
     opened = opened._replace(base=sides.open_target_base(workspace, session, opened))
     copies = find_committed_copies(workspace, session, opened)
+    revision = target.head.branch or target.head.commit
     try:
         move = plan_move(ctx, workspace, session, opened, copies)
         update = _plan_update(ctx, workspace, session, opened, move, copies)
@@ -114,21 +116,20 @@ def update_from_target(ctx: JobContext, workspace: Workspace, session: CodeSessi
         if move:
             move.check()
     except Conflict as error:
-        revision = target.head.branch or target.head.commit
         raise Conflict(
             f"cannot update {session.name}: {error.message}",
             f"nothing was changed; fix that in the session's folder, for example with `git rebase {revision}`",
         ) from None
     if update.rewrites:
-        path, reason = min(update.rewrites.items())
-        raise Conflict(f"cannot update {session.name}: that would bring back work that it undid in {path}", reason)
+        hint = f"{min(update.rewrites.values())}, or run `git rebase {revision}` to keep them"
+        raise Conflict(f"cannot update {session.name}: that would bring back work that it undid", hint)
     if update.restored:
         raise Conflict(
             f"cannot update {session.name}: that would bring back work that it undid in {name_some(update.restored)}",
             "nothing was changed; merge with --commit --keep-open first, which decides whether that work stays",
         )
     if update.obstacles:
-        return UpdateOutcome(["Nothing was updated.", *update.obstacles], [])
+        return UpdateOutcome(["Nothing was updated.", *update.obstacles], [], is_complete=False)
     if move:
         move.remove_copies()
     _write_update(ctx, workspace, session, opened, update)
@@ -142,7 +143,8 @@ def update_from_target(ctx: JobContext, workspace: Workspace, session: CodeSessi
         notes.append(move.note)
     if blocking:
         notes.append(f"Its branch was not moved, since the target's commits change {name_some(blocking)}.")
-    return UpdateOutcome(notes, update.auto_resolved)
+        notes.append(f"Commit the session's edits, and run `git rebase {revision}` in its folder.")
+    return UpdateOutcome(notes, update.auto_resolved, is_complete=not blocking)
 
 
 def _copy_large_files(move: HeadMove, files: list[LargeFile]) -> None:

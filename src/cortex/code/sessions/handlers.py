@@ -9,6 +9,7 @@ from msgspec.structs import asdict, replace
 from cortex.base import times
 from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.code.context import JobContext
+from cortex.code.merge.worktree.moved_symbols import MovedSymbols
 from cortex.code.model import CodeSession, ConflictResolution
 from cortex.code.sessions import committing, ending, following, jobs, opening, reports, results, sides, starting
 from cortex.code.sessions.bases import skip_pulled_commits
@@ -84,7 +85,7 @@ def update_session(ctx: JobContext, job: jobs.UpdateSession) -> results.SessionD
         session_guards.require_running(session)
         outcome = following.update_from_target(ctx, workspace, session)
         details = opening.describe_session(workspace, session, outcome.notes + warn_of_links(session))
-        return replace(details, auto_resolved=outcome.auto_resolved)
+        return replace(details, auto_resolved=outcome.auto_resolved, ok=outcome.is_complete)
 
 
 def preview_merge(ctx: JobContext, job: jobs.PreviewMerge) -> results.SessionMerge:
@@ -110,6 +111,8 @@ def resolve_conflict(ctx: JobContext, job: jobs.ResolveConflict) -> results.Sess
         conflict = next((one for one in plan.decisions.open + plan.decisions.resolved if one.id == job.conflict), None)
         if conflict is None:
             hint = "ids change when a side edits those lines: preview the merge again, with the same strategy"
+            if in_file := [other.id for other in plan.decisions.open if other.path == job.conflict]:
+                hint = f"pass the id of a conflict in that file: {name_some(in_file)}"
             raise NotFound(f"the merge of {session.name} has no conflict {job.conflict}", hint)
         if job.take not in conflict.choices:
             raise Invalid(f"this conflict cannot be resolved with {job.take}", f"take {' or '.join(conflict.choices)}")
@@ -140,7 +143,8 @@ def _describe_status(
 ) -> results.SessionChanges:
     trees = base, tree, _ = sides.open_sides(workspace, session) if session else _open_worktree(workspace, root)
     files = reports.describe_files(base, tree, _list_own_changes(workspace, trees))
-    shown = [reports.add_units(workspace, base, tree, file) for file in files[:limit]]
+    moves = MovedSymbols(workspace, base, tree)
+    shown = [reports.add_units(workspace, base, tree, file, moves) for file in files[:limit]]
     status = _make_changes(workspace, session, shown, len(files))
     if session and session.ended_at:
         return status

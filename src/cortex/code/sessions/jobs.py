@@ -22,12 +22,16 @@ _Line = Annotated[
 # A session's name is also used for its folder and its branch.
 _Name = Annotated[
     str,
-    Meta(max_length=64, pattern=r"\A[A-Za-z0-9][A-Za-z0-9_-]*\Z", extra={"form": "letters, digits, - and _"}),
+    Meta(
+        max_length=64,
+        pattern=r"\A[A-Za-z0-9][A-Za-z0-9_-]*\Z",
+        extra={"form": "letters, digits, - and _, as in feat-refunds"},
+    ),
 ]
 _Globs = Annotated[list[_Line], Meta(max_length=100)]
 _Ttl = Annotated[int, Meta(ge=1, le=TTL_SECONDS_MAX, description="Seconds until it expires.")]
 _Limit = Annotated[int, Meta(ge=1, le=10_000, description="Maximum number of items in each list.")]
-_Into = Annotated[_Line, Meta(description="The worktree or virtual tree to merge into.")]
+IntoField = Annotated[_Line, Meta(description="The worktree or virtual tree to merge into.")]
 _PreviewsCommits = Annotated[bool, Meta(description="Plan a merge with commits (default: code.commit_merges).")]
 
 SessionField = Annotated[_Line, Meta(description="Session (default: this folder's, or your only one).")]
@@ -78,7 +82,7 @@ class StartSession(TreeJob[results.SessionDetails], frozen=True, kw_only=True):
     virtual: VirtualField = False
     adopt: AdoptField = False
     folder: Annotated[_Line, Meta(description="Folder in which to create the worktree.")] | None = None
-    into: _Into | None = None
+    into: IntoField | None = None
     isolation: Annotated[
         Isolation,
         Meta(description="read_committed follows the target; serializable checks at merge time for stale reads."),
@@ -150,7 +154,7 @@ class UpdateSession(SessionJob[results.SessionDetails], frozen=True, kw_only=Tru
 class MergeJob(SessionJob[R], frozen=True, kw_only=True):
     """A job that plans the merge of a session."""
 
-    into: _Into | None = None
+    into: IntoField | None = None
     strategy: StrategyField = "auto"
     limit: _Limit = ITEMS_DEFAULT
 

@@ -145,7 +145,8 @@ def find_dropped_pull(git: Git, line: WorkLine, tip: str, started: str | None, a
         return None
     # Prefer the branch's reflog. HEAD's also has aborted rebases and visits to other branches.
     tips = [commit for commit, _ in reversed(read_reflog(git, line.reflogs[-1]))]
-    if started in tips:
+    # A worktree that is adopted after a reset starts at the commit to which it was reset, so its earlier tips count.
+    if started in tips and not is_ancestor(git, started, aimed):
         tips = tips[tips.index(started) :]
     earlier = [commit for commit in dict.fromkeys(tips) if commit not in {tip, started}]
     pulled = find_shared_commit(git, aimed, *earlier[-_EARLIER_TIPS_MAX:]) if earlier else None

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from cortex.code.answers.changes import UnitChange, compare_units
+from cortex.code.merge.worktree.moved_symbols import MovedSymbols
 from cortex.code.model import CodeSession
 from cortex.code.sessions import sides
 from cortex.code.sessions.bases import skip_pulled_commits
@@ -27,6 +27,7 @@ class PeerTree(NamedTuple):
     base: Tree
     tree: Tree
     open: Callable[[], Tree]
+    moves: MovedSymbols
 
 
 def list_peers(
@@ -71,14 +72,8 @@ def _make_peer(workspace: Workspace, base: Tree, tree: Tree, paths: Collection[s
             *({path: one.files[path] for path in paths if path in one.files} for one in (base, tree))
         )
     session = session_rows.find_by_tree(workspace.work_db, tree)
-    return PeerTree(session.name if session else tree.name, session, changes, base, tree, lambda: tree)
-
-
-def list_changed_units(workspace: Workspace, base: Tree, tree: Tree, change: PathChange) -> list[UnitChange]:
-    """Return the symbols that differ in a changed file, or nothing if its new version cannot be parsed."""
-    old = workspace.units_of(base, change.path, change.old.blob) if change.old else []
-    new = workspace.units_of(tree, change.path, change.new.blob) if change.new else []
-    return [] if change.new and not new else compare_units(change.path, old, new)
+    moves = MovedSymbols(workspace, base, tree)
+    return PeerTree(session.name if session else tree.name, session, changes, base, tree, lambda: tree, moves)
 
 
 def _find_base(workspace: Workspace, tree: Tree, sibling: Tree) -> Tree | None:
@@ -96,4 +91,5 @@ def _make_virtual_peer(workspace: Workspace, session: CodeSession, reader: Tree)
     store = workspace.store
     row = sides.get_stored_tree(workspace, session.name)
     changes = store.list_changes(replace(row, base=sides.get_base_row(workspace, session).base))
-    return PeerTree(session.name, session, changes, reader, reader, partial(store.open_tree, row))
+    moves = MovedSymbols(workspace, reader, reader, changes)
+    return PeerTree(session.name, session, changes, reader, reader, partial(store.open_tree, row), moves)

@@ -83,9 +83,9 @@ def plan_merge(
         sides.require_known_work(workspace, session, tree)
     changes = _drop_ignored_clashes(target, _decide_changes(workspace, session, opened, selected, decisions), decisions)
     notes = sides.describe_removal(workspace, session, tree) + shared.warnings
-    for path, reason in shared.explain_rewrites(base).items():
-        entries = (target.files.get(path), tree.files.get(path))
-        decisions.decide(path, "undone", f"{reason}, or accept to keep that change", entries, choices=("accept",))
+    for paths, reason in shared.explain_rewrites(base).items():
+        entries = tuple(side.files.get(path) for path in paths for side in (target, tree))
+        decisions.decide(paths[0], "undone", f"{reason}, or accept to keep them", entries, choices=("accept",))
     check_markers(opened._replace(base=base), changes, decisions)
     _check_git_index(workspace, opened, passed, decisions)
     incoming = sides.list_changes(workspace, base, target)

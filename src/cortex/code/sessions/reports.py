@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.context import JobContext
 from cortex.code.merge.worktree.drafts import read_shareable
+from cortex.code.merge.worktree.moved_symbols import MovedSymbols, list_changed_units
 from cortex.code.merge.worktree.renames import find_renames
 from cortex.code.sessions import peers, sides
 from cortex.code.sessions.collisions import CollisionSearch, UnitCollision, quote_name
@@ -56,10 +57,11 @@ def add_patches(old: Tree, new: Tree, files: Sequence[SessionFile]) -> list[Sess
     return patched
 
 
-def add_units(workspace: Workspace, old: Tree, new: Tree, file: SessionFile) -> SessionFile:
+def add_units(workspace: Workspace, old: Tree, new: Tree, file: SessionFile, moves: MovedSymbols) -> SessionFile:
     change = PathChange(file.path, old.files.get(file.old_path or file.path), new.files.get(file.path))
-    units = peers.list_changed_units(workspace, old, new, change)
-    return replace(file, units=[unit.describe() for unit in units if unit.unit.qualified_name])
+    units = list_changed_units(workspace, old, new, change)
+    moved = {unit.unit.qualified_name: str(move) for unit in units if (move := moves.find(unit))}
+    return replace(file, units=[unit.describe() for unit in units if unit.unit.qualified_name], moved=moved)
 
 
 def find_collisions(
@@ -76,9 +78,9 @@ def find_collisions(
     units = [
         unit
         for file in inquiry.iterate_until_deadline(files)
-        for unit in peers.list_changed_units(workspace, base, tree, file)
+        for unit in list_changed_units(workspace, base, tree, file)
     ]
-    search = CollisionSearch(inquiry, units, [])
+    search = CollisionSearch(inquiry, units, [], MovedSymbols(workspace, base, tree, files))
     paths = {file.path for file in files}
     collisions = []
     others = peers.list_peers(workspace, tree, paths | search.concerns.keys(), PEERS_MAX, whole=True)

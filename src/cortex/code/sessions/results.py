@@ -18,13 +18,17 @@ CollisionRelation: TypeAlias = Literal["same_unit", "calls", "called_by", "same_
 
 
 class SessionDetails(Result, frozen=True, kw_only=True):
-    """A session with its merges. `notes` report side effects of the operation, and anything that it could not do."""
+    """A session with its merges. `notes` report side effects of the operation, and anything that it could not do.
+
+    `ok` is false if an update was refused, or could not move the session's branch.
+    """
 
     workspace: str
     session: CodeSession
     merges: list[SessionMergeRecord] = []
     auto_resolved: list[AutoResolution] = []
     notes: list[str] = []
+    ok: bool = True
 
 
 class SessionList(Result, frozen=True, kw_only=True):
@@ -40,12 +44,16 @@ class SessionList(Result, frozen=True, kw_only=True):
 
 
 class SessionFile(Result, frozen=True, kw_only=True):
-    """A changed file. `units` is set only in a status, and `patch` only in a diff or a preview with patches."""
+    """A changed file. `units` is set only in a status, and `patch` only in a diff or a preview with patches.
+
+    `moved` says where the symbols went that left the file or were renamed, such as `renamed to bill`.
+    """
 
     path: str
     change: Literal["added", "modified", "deleted", "renamed"]
     old_path: str | None = None
     units: list[ChangedUnit] = []
+    moved: dict[str, str] = {}
     patch: str | None = None
 
 

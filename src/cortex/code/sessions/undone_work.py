@@ -4,6 +4,7 @@ A line that was added and removed again is no change against the base, so a merg
 the work to the base makes its removal a change like any other.
 """
 
+from collections import defaultdict
 from collections.abc import Iterator
 from typing import NamedTuple
 
@@ -37,13 +38,17 @@ class SharedEdits(NamedTuple):
     # The target's edits that the session took out by rewriting history, each with the commit that had it.
     rewritten: dict[PathChange, str]
 
-    def explain_rewrites(self, base: Tree) -> dict[str, str]:
-        """Return a reason for each file with a rewritten edit that a merge from `base` cannot see."""
+    def explain_rewrites(self, base: Tree) -> dict[tuple[str, ...], str]:
+        """Return the files and a reason for each rewritten commit with edits that a merge from `base` cannot see."""
+        by_commit = defaultdict(set)
+        for change, commit in self.rewritten.items():
+            if not has_edit(base, change):
+                by_commit[commit].add(change.path)
         return {
-            change.path: f"the session rewrote or squashed {commit[:8]}, whose change the target would keep; "
-            f"run `git reset --soft {commit[:12]}` in the session and commit again"
-            for change, commit in self.rewritten.items()
-            if not has_edit(base, change)
+            tuple(sorted(files)): f"the session rewrote or dropped {commit[:8]}, and the target would keep its changes "
+            f"to {name_some(sorted(files))}; to undo them, run `git reset --soft {commit[:12]}` in the session and "
+            "commit again"
+            for commit, files in by_commit.items()
         }
 
     def add_to(
@@ -131,6 +136,8 @@ def _add_own_edits(
     dropped = own_commits.list_dropped(git, line, tip, started, int(times.parse(session.started_at).timestamp()))
     handled = {change for change, _ in shared.edits}
     shared.rewritten.update(_find_rewritten(workspace, trees, dropped, started, handled))
+    if started in shared.rewritten.values():
+        return
     is_shared = started and started not in picked and is_ancestor(git, started, aimed)
     if started and is_shared and not is_ancestor(git, started, tip):
         shared.warnings.append(
@@ -241,7 +248,10 @@ def _find_rewritten(
     started: str | None,
     handled: set[PathChange],
 ) -> Iterator[tuple[PathChange, str]]:
-    """Yield the edits that the target has from dropped commits, if the session has kept or redone a part of those."""
+    """Yield the edits that the target has from dropped commits.
+
+    One of the session's own commits does not count if all of it was dropped, since it may have been moved on purpose.
+    """
     _, tree, target = trees
     git = workspace.trees.git
     assert git is not None
@@ -251,7 +261,8 @@ def _find_rewritten(
         # The start may be a merge, and its ancestors may have been dropped with it.
         by_commit[started] = _compare_commits(workspace, fork, started)
     for commit, changes in by_commit.items():
-        if all(tree.files.get(change.path) == change.old for change in changes if _is_file(change)):
+        is_all_dropped = all(tree.files.get(change.path) == change.old for change in changes if _is_file(change))
+        if is_all_dropped and commit != started:
             continue
         is_shared = is_ancestor(git, commit, target.head.commit)
         for change in filter(_is_file, changes):

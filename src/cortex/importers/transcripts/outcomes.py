@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 
 from cortex.base import fences
+from cortex.base.quoting import strip_terminal_escapes
 from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.base.sentences import split_sentences
 
@@ -21,7 +22,6 @@ _FAILED = compile_lazily(
 _PASSED = compile_lazily(
     r"(?m)\b[1-9]\d*%? (?:tests )?pass(?:ed|ing)\b|\b0 failures\b|^(?:ok|OK|PASS)\b|^Passed!|BUILD SUCCESS"
 )
-_COLOUR = compile_lazily(r"\x1b\[[\d;]*m")
 _FORMER_LESSON_END = compile_lazily(r"(?<=[.!?]) |\n")
 _LESSON = compile_lazily(
     r"(?i)^(?:lessons?(?: learned)?|gotcha|caveat|takeaway|(?:root )?cause): *[\w`'\"]"
@@ -40,7 +40,7 @@ def is_test_command(command: str) -> bool:
 
 def read_test_result(output: str) -> bool | None:
     """Return whether the tests passed, or None if the output does not say. A pipe can hide the exit status."""
-    tail = _COLOUR().sub("", output[-_OUTPUT_TAIL_CHARS:])
+    tail = strip_terminal_escapes(output[-_OUTPUT_TAIL_CHARS:])
     if _FAILED().search(tail):
         return False
     return True if _PASSED().search(tail) else None

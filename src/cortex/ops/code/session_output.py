@@ -16,6 +16,7 @@ from cortex.code.trees.model import name_some, quote_path
 Report = TypeVar("Report", results.SessionChanges, results.SessionMerge)
 
 _PURPOSE_CHARS_MAX = 80
+_MOVES_MAX = 5
 _TEXT_HEADINGS = {"ours": "ours (the target)", "theirs": "theirs (the session)"}
 # Limits to try in turn until a response fits: (items per list, characters per text).
 _SIZES = ((100, 20_000), (30, 8_000), (10, 4_000), (3, 4_000), (1, 2_000), (1, 200))
@@ -162,7 +163,7 @@ def shorten_step(step: results.SessionStep, fits: Callable[[results.SessionStep]
 
 def _cut_file(file: results.SessionFile, items: int, chars: int) -> results.SessionFile:
     patch = f"{file.patch[:chars]}\n[patch truncated]\n" if file.patch and file.patch[chars:] else file.patch
-    return replace(file, patch=patch, units=file.units[:items])
+    return replace(file, patch=patch, units=file.units[:items], moved=dict(list(file.moved.items())[:items]))
 
 
 def _format_heading(session: CodeSession, *, is_done: bool = False) -> str:
@@ -175,9 +176,11 @@ def _format_files(files: Sequence[results.SessionFile]) -> Iterator[str]:
         if file.patch:
             yield from file.patch.removesuffix("\n").split("\n")
         else:
-            units = name_some([unit.qualified_name for unit in file.units])
+            units = name_some([unit.qualified_name for unit in file.units if unit.qualified_name not in file.moved])
             path = " -> ".join(map(quote_path, filter(None, (file.old_path, file.path))))
             yield f"  {file.change:<8} {path}" + (f": {units}" if units else "")
+            moves = [f"{format_label(name)} {move}" for name, move in file.moved.items() if name]
+            yield from (f"           {line}" for line in moves[:_MOVES_MAX] + _format_omitted(len(moves[_MOVES_MAX:])))
 
 
 def _format_conflict(conflict: TreeConflict) -> Iterator[str]:

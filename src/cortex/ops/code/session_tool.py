@@ -57,6 +57,7 @@ class UseSession(TreeJob[results.SessionStep], frozen=True, kw_only=True, omit_d
     commit: jobs.CommitField | None = None
     branch: jobs.BranchField | None = None
     message: jobs.MessageField | None = None
+    into: jobs.IntoField | None = None
 
 
 async def use_session(ctx: Context, request: UseSession) -> results.SessionStep:
@@ -71,13 +72,26 @@ async def use_session(ctx: Context, request: UseSession) -> results.SessionStep:
             ctx = replace(ctx, caller=replace(ctx.caller, folder=Path(tree)))
         elif kind is not jobs.ListSessions:
             arguments.setdefault("session", tree)
-    try:
-        job = msgspec.convert(arguments, kind)
-    except msgspec.ValidationError as error:
-        raise Invalid(f"invalid arguments for the action {request.action}: {error}") from None
-    job.check()
-    if isinstance(job, jobs.MergeSession | jobs.AbandonSession):
+    if kind is jobs.PreviewMerge and (request.check_with or request.branch or request.message or request.keep_open):
+        kind = jobs.MergeSession
+        arguments["preview"] = True
+    job = _make_job(request.action, kind, arguments)
+    if request.action != "preview" and isinstance(job, jobs.MergeSession | jobs.AbandonSession):
         result: Any = await end_with_episode(ctx, job)
     else:
         result = await run_job(ctx, job)
     return results.SessionStep(**{field: result})
+
+
+def _make_job(action: SessionAction, kind: type[Job[Any]], arguments: dict[str, Any]) -> Job[Any]:
+    for name in arguments:
+        if name not in kind.__struct_fields__:
+            raise Invalid(f"the action {action} does not take {name}", "leave it out")
+    try:
+        job: Job[Any] = msgspec.convert(arguments, kind)
+    except msgspec.ValidationError as error:
+        from cortex.ops import validation_errors  # slow to import, and most requests are valid
+
+        raise validation_errors.explain_request(kind, arguments, error, f"the action {action}") from None
+    job.check()
+    return job

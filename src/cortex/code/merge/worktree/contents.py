@@ -7,13 +7,16 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from cortex.code.merge.lock_files import advise_on_lock_file, is_regenerated
 from cortex.code.merge.resolution import list_auto_resolved, resolve_by_choice, resolve_with_text
 from cortex.code.merge.results import AutoResolution, FileMerge, MergeConflict, Side
+from cortex.code.merge.tokens import quote_code
 from cortex.code.merge.versions import Three
 from cortex.code.merge.worktree.decisions import MergeDecisions, show_content, show_files
 from cortex.code.merge.worktree.drafts import read_available, read_shareable
 from cortex.code.merge.worktree.file_merger import FileMerger
 from cortex.code.merge.worktree.merge_orders import MergeOrder
+from cortex.code.merge.worktree.moved_symbols import MovedSymbols
 from cortex.code.trees import paths
 from cortex.code.trees.blobs import hash_blob
 from cortex.code.trees.model import LINK, FileEntry
@@ -43,6 +46,7 @@ class ContentMerger:
         self.fold = workspace.trees.fold
         self._workspace = workspace
         self._files = files
+        self._moves = {side: MovedSymbols(workspace, trees.base, trees.get(side)) for side in ("ours", "theirs")}
 
     def list_entries(self, places: Three[str | None]) -> Three[FileEntry | None]:
         return Three(*(tree.files[path] if path else None for tree, path in zip(self.trees, places, strict=True)))
@@ -92,13 +96,36 @@ class ContentMerger:
             return self._take_winner(places, "limit", "the merge of the file ran out of time or memory")
         if merge.conflicts and merge.conflicts[0].kind == "binary":
             return self._take_winner(places, "binary", merge.conflicts[0].reason)
+        if merge.conflicts and (advice := advise_on_lock_file(path, in_session=True)):
+            if is_regenerated(Three(base or b"", ours, theirs)):
+                return self._take_regenerated(path, places)
+            reasons = [advice] * len(merge.conflicts)
+        else:
+            reasons = [self._explain(places.base, conflict) for conflict in merge.conflicts]
         self.warnings += [f"{path}: {one.message}" for one in merge.warnings]
         if self.decisions.strategy == "manual" and not merge.conflicts:
             return self._review(path, places, merge)
-        for conflict in merge.conflicts:
-            merge = self._resolve_conflict(path, merge, conflict)
+        for conflict, reason in zip(merge.conflicts, reasons, strict=True):
+            merge = self._resolve_conflict(path, merge, replace(conflict, reason=reason))
         self.auto_resolved += list_auto_resolved(merge, path)
         return self._wrap(merge.content)
+
+    def _take_regenerated(self, path: str, places: Three[str | None]) -> MergedContent:
+        """Decide a lock file as a whole, since mixing its versions could repeat entries."""
+        reason = "the session's lock file already has the target's changes; take theirs"
+        resolution = self.decisions.decide(path, "both_changed", reason, self.list_entries(places))
+        return self.take_side(places, "theirs" if resolution and resolution.choice == "theirs" else "ours")
+
+    def _explain(self, path: str | None, conflict: MergeConflict) -> str:
+        """Return a conflict's reason, with the new name or file of the symbol that it is about."""
+        clauses = [
+            f"{side} {move.verb} {name} to {move.destination}"
+            for side, moves in self._moves.items()
+            for move in moves.list_from(path)
+            if (name := quote_code(move.old.unit.name.encode())) in conflict.reason
+            or move.old.unit.qualified_name == conflict.unit
+        ]
+        return "; ".join([conflict.reason, *clauses])
 
     def _merge_secrets_file(self, path: str, places: Three[str | None]) -> bytes | None:
         """Merge a secrets file only if it merges cleanly, because conflicts and warnings would quote its content."""

@@ -18,6 +18,7 @@ from cortex.code.merge.worktree.decisions import MergeDecisions, show_content
 from cortex.code.merge.worktree.drafts import DraftTree, read_available
 from cortex.code.merge.worktree.file_merger import FileMerger
 from cortex.code.merge.worktree.migrations import check_migrations
+from cortex.code.merge.worktree.moved_symbols import MovedSymbols
 from cortex.code.merge.worktree.trees import OTHER_SIDE, MergedTree, TrackedFile
 from cortex.code.resolve.edges import CodeEdge
 from cortex.code.trees.tree import Tree
@@ -26,6 +27,13 @@ from cortex.code.workspaces.access import OpenedTree
 from cortex.code.workspaces.workspace import Workspace
 
 CHECK_SECONDS_MAX = 120
+
+# The session does not have the target's new use yet, and an update refuses to bring it.
+_ADVICE = {
+    "theirs": "change that use in the session",
+    "ours": "commit both sides, `git rebase` the session onto the target, and change that use; "
+    "or accept, and change it after the merge",
+}
 
 
 class _BrokenUse(NamedTuple):
@@ -58,10 +66,13 @@ def check_merged_tree(
         uses += _find_removed_names(result, trees, merged.files, user, new_lines)
         for use in uses:
             first_uses.setdefault((use.source.path, use.address), use)
+    moves = {side: MovedSymbols(workspace, trees.base, trees.get(side)) for side in OTHER_SIDE}
     for (path, address), use in sorted(first_uses.items()):
         text = _read_line(result, path, use.line)
         unit = result.locate(use.source).qualified_name
-        reason = f"{use.user} has a new use of {address}, which {OTHER_SIDE[use.user]} removed or moved"
+        remover = OTHER_SIDE[use.user]
+        fate = moves[remover].by_address.get(address) or "removed or moved"
+        reason = f"{use.user} has a new use of {address}, which {remover} {fate}; {_ADVICE[use.user]}"
         details = {"unit": unit, "line": use.line, use.user: f"{text}\n"}
         decisions.decide(path, "reference", reason, (address, text), choices=("accept",), **details)
     if any(inquiry.partial or inquiry.view.tree.unindexed for inquiry in (result, *sides.values())):

@@ -148,13 +148,13 @@ class Committer:
         message = self._job.message or session.purpose.strip() or f"Apply the changes of the session {session.name}"
         with _translate_errors():
             self._created = hooks.create_commits(
-                self._ctx, self._get_repository(), series.start, series.drafts, message
+                self._ctx, self._get_repository(), series.start, series.drafts, message, self._own_plan.trees.tree
             )
 
     def describe(self, workspace: Workspace, report: SessionMerge) -> SessionMerge:
         assert self._series is not None
         created = self._created
-        notes = list(self._series.notes)
+        notes = [*self._series.notes, *(created.notes if created else ())]
         if created and created.failure:
             return replace(report, ok=False, commit_failure=created.failure, notes=[*report.notes, str(created.advice)])
         report = replace(report, auto_resolved=report.auto_resolved + self._series.auto_resolved)

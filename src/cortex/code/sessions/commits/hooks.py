@@ -2,6 +2,7 @@
 
 import os
 import shlex
+import shutil
 import subprocess
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -16,9 +17,14 @@ from cortex.code.commands.shell import run_shell
 from cortex.code.context import JobContext
 from cortex.code.sessions.commits.drafting import DraftCommit
 from cortex.code.sessions.commits.scratch_repository import ScratchRepository
+from cortex.code.sessions.dependencies import EnvironmentChoice, choose_environments
 from cortex.code.sessions.local_files import fill_scratch_folder, find_local_files
+from cortex.code.sessions.manifests import is_manifest
 from cortex.code.sessions.results import SessionCommit
 from cortex.code.trees.git import Git
+from cortex.code.trees.git_layout import has_no_links
+from cortex.code.trees.model import name_some
+from cortex.code.trees.tree import Tree
 from cortex.errors import Invalid, Unavailable
 
 COMMIT_SECONDS_MAX = 600
@@ -37,6 +43,7 @@ class CreatedCommits(NamedTuple):
     commits: list[SessionCommit]
     failure: str | None = None
     advice: str | None = None
+    notes: Sequence[str] = ()
 
 
 def select_environment(environ: Mapping[str, str]) -> dict[str, str]:
@@ -62,7 +69,12 @@ def require_identity(repository: ScratchRepository) -> None:
 
 
 def create_commits(
-    ctx: JobContext, repository: ScratchRepository, start: str | None, drafts: Sequence[DraftCommit], message: str
+    ctx: JobContext,
+    repository: ScratchRepository,
+    start: str | None,
+    drafts: Sequence[DraftCommit],
+    message: str,
+    session: Tree,
 ) -> CreatedCommits:
     """Commit the drafts on `start`. `message` is for uncommitted work. Do not hold the workspace lock."""
     hooks = _find_hooks(repository.origin, repository.environ, _COMMIT_HOOKS)
@@ -71,12 +83,16 @@ def create_commits(
     if hooks:
         _fill_checkout(repository, start)
     commits: list[SessionCommit] = []
+    copied: set[Path] = set()
+    unmet: list[EnvironmentChoice] = []
     for draft in drafts:
         ctx.progress(len(commits), len(drafts), "commits created")
         parent = commits[-1].id if commits else start
         repository.stage(draft.files)
         if hooks:
             repository.check_out(draft.files)
+            if any(map(is_manifest, draft.files)):
+                unmet = _replace_environments(repository, session, copied)
         text = draft.source.message if draft.source else f"{message.strip()}\n"
         staged = repository.run("write-tree") if hooks else None
         failure = _run_commit(ctx, repository, draft, text, launchers)
@@ -84,11 +100,12 @@ def create_commits(
             failure = _run_commit(ctx, repository, draft, text, launchers)
         if failure:
             subject = quote(text.partition("\n")[0], _OUTPUT_CHARS_MAX)
-            return CreatedCommits([], f"git refused the commit {subject}:\n{failure}", _advise(draft))
+            return CreatedCommits([], f"git refused the commit {subject}:\n{failure}", _advise(draft, unmet))
         commits.append(_read_commit(repository, draft, parent))
         if hooks:  # as in git, changes that a hook did not stage are not committed
             repository.run("reset", "--quiet", "--hard")
-    return CreatedCommits(commits)
+    notes = [f"Git's hooks ran without the new dependencies in {name_some(choice.changed)}." for choice in unmet]
+    return CreatedCommits(commits, notes=notes)
 
 
 def _stage_fixes(repository: ScratchRepository, draft: DraftCommit) -> str:
@@ -99,7 +116,9 @@ def _stage_fixes(repository: ScratchRepository, draft: DraftCommit) -> str:
     return repository.run("write-tree")
 
 
-def _advise(refused: DraftCommit) -> str:
+def _advise(refused: DraftCommit, unmet: list[EnvironmentChoice]) -> str:
+    if unmet:
+        return f"A hook may have failed because {unmet[0].refusal}."
     if refused.source is None:
         return "If a hook objects, fix the session's files, or pass another commit message with `--message`."
     return f"If a hook objects, amend {refused.source.id[:8]} in the session, since hooks check every commit."
@@ -144,6 +163,25 @@ def _fill_checkout(repository: ScratchRepository, start: str | None) -> None:
         elif (repository.root / path).parent.is_dir() and not os.path.lexists(repository.root / path):
             environments.link_environment(local.source / path, repository.root / path)
     fill_scratch_folder(local._replace(environments=copied), repository.root)
+
+
+def _replace_environments(repository: ScratchRepository, session: Tree, copied: set[Path]) -> list[EnvironmentChoice]:
+    """Give hooks copies of the environments whose dependencies a commit changes. Return those that are outdated.
+
+    A hook may install packages, as `uv run` does, which would change the target's through a link. Many hooks need no
+    packages at all, so a missing install does not stop the merge.
+    """
+    paths = repository.run("ls-files", "-z").split("\0")
+    choices = choose_environments(repository.root, paths, find_local_files(repository.origin), session)
+    changed = [choice for choice in choices if choice.changed]
+    for local, _, _ in changed:
+        names = [name for name in local.environments if local.source / name not in copied]
+        for name in names:
+            copied.add(local.source / name)
+            if (repository.root / name).is_dir() and has_no_links(repository.root / name):
+                shutil.rmtree(repository.root / name)
+        fill_scratch_folder(local._replace(environments=names), repository.root)
+    return [choice for choice in changed if choice.refusal]
 
 
 def _run_commit(
