@@ -106,7 +106,10 @@ def test_every_result_says_that_much_code_is_not_indexed(tmp_path: Path, home: C
 
     for question in (ask.FindCallers(name="f"), ask.FindUnused(), ask.ShowCode(name="f"), ask.DrawCodeMap()):
         assert note in format_answer(app.ask(question))
-    assert note in format_hits(app.ask(RunCodeSearch(search=SearchCode(query="draw0", mode="words"))))
+    assert note in format_hits(app.ask(RunCodeSearch(search=SearchCode(query="draw0($$$)", mode="pattern"))))
+    by_text = app.ask(RunCodeSearch(search=SearchCode(query="draw0", mode="words")))
+    assert by_text.files[0].path == "ios/View0.swift"
+    assert by_text.notes == []
     with pytest.raises(NotFound) as refused:
         app.ask(ask.FindCallers(name="draw0"))
     assert "3 Swift" in refused.value.hint

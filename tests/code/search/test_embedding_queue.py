@@ -11,6 +11,7 @@ import pytest
 from tests.mcp.client import connect_client
 
 from cortex.code.worker.embedding import URGENT_TEXTS
+from cortex.code.worker.embedding_queue import EMBEDDING_TREES_MAX
 from embedding_server import Server, vectors
 from repositories import CodeHome, Repository
 
@@ -58,6 +59,12 @@ def test_waiting_trees_are_embedded_in_turn(tmp_path: Path) -> None:
                     cherry.run_cli("code", "search", "money").stdout,
                 ]
                 assert count_embedded("berry") < FUNCTIONS
+                for number in range(3, EMBEDDING_TREES_MAX + 1):
+                    last = write_repository(tmp_path / f"plum{'s' * number}", home)
+                    answers.append(agent.text("cortex_code_search", {"query": "money", "tree": str(last.root)}))
+                assert "need `cortex code embed`" in answers.pop()  # the queue is full
+                last.run_cli("code", "embed").check_returncode()
+                assert count_embedded(last.root.name) >= FUNCTIONS
 
                 server.released.set()
 

@@ -13,7 +13,8 @@ import pytest
 from cortex.code.index import commit_rows
 from cortex.code.search import searcher, text_files
 from cortex.code.search.jobs import FileHit, SearchCode
-from cortex.code.search.text import format_hits
+from cortex.code.search.text import format_hits, shorten_hits
+from cortex.code.workspaces.jobs import VerifyWorkspace
 from repositories import CodeHome, Repository
 
 pytestmark = pytest.mark.slow
@@ -124,6 +125,8 @@ def test_unreadable_history_is_reported(shop: Repository) -> None:
 
     assert hits.files[0].path == "shop/billing.py"
     assert hits.notes[0].startswith("Some commit subjects were not searched: git failed")
+    (shop.root / ".git/lost").rename(shop.root / ".git/objects" / tree[:2] / tree[2:])
+    assert list_paths(shop, "daylight") == ["shop/clock.py"]
 
 
 def test_next_search_continues_the_history(shop: Repository, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -190,7 +193,7 @@ def test_every_symbol_of_an_exact_name_is_shown(shop: Repository) -> None:
 
 def test_quoted_phrase_that_is_missing_gets_a_note(shop: Repository) -> None:
     assert shop.ask(SearchCode(query='"still there"', mode="words")).notes == []
-    assert "no file with this exact phrase" in shop.ask(SearchCode(query='"there still"', mode="words")).notes[0]
+    assert "No exact match" in shop.ask(SearchCode(query='"there still"', mode="words")).notes[0]
 
 
 def test_text_files_follow_edits_without_git(shop: Repository, tmp_path: Path) -> None:
@@ -222,14 +225,19 @@ def test_secrets_stay_out(shop: Repository) -> None:
         "deploy": "-----BEGIN RSA PRIVATE KEY-----\nmailer swordfish\n",
         "app.ini": "mailer = tr0ub4dor\n",
         "app.yml.erb": "mailer: tr0ub4dor\n",
+        "templates/pgpass.erb": "host:mailer:tr0ub4dor\n",
+        "templates/users.txt": "mailer tr0ub4dor\n",
+        "config/prod.exs": 'config :mailer, salt: "tr0ub4dor"\n',
+        "wp-config.php": "<?php define('MAILER_SALT', 'tr0ub4dor');\n",
+        "secrets.md": "mailer: root / tr0ub4dor\n",
         "send.py": f'def send():\n    mailer.login("{token}")\n',
     }
     commit(shop, f"mailer {token}", files)
 
-    hits = shop.ask(SearchCode(query="mailer"))
+    hits = shop.ask(SearchCode(query="mailer", limit=20))
     answer = json.dumps(hits.to_dict())
 
-    assert {file.path for file in hits.files} == {"app.ini", "app.yml.erb", "send.py"}
+    assert {file.path for file in hits.files} == files.keys() - {".env", "secrets.txt", "deploy"}
     assert "tr0ub4dor" not in answer
     assert token not in answer
     assert search(shop, "swordfish") == []
@@ -242,3 +250,55 @@ def test_test_of_another_file_with_the_same_name_is_not_suggested(shop: Reposito
         "a/index.ts": None,
         "b/index.ts": "b/index.test.ts",
     }
+
+
+def test_copied_text_finds_and_quotes_its_line(shop: Repository) -> None:
+    shop.write(
+        {
+            "a.py": '# user not found is handled below\nraise E("User not found.")\n',
+            "store.go": 'package a\nvar e = Errorf("unable to fetch sessions: %v", err)\n',
+            "locales/en.json": '{\n"key": "Register passkey"}',
+            "passkey.py": "def register(passkey_id): pass\n",
+            "mail.html": "\n" + "<td></td>" * 700 + "Welcome to our club",
+            "size.html": "\nGr&ouml;&szlig;e der Datei",
+            "editor.py": '\nfail("Set $EDITOR: no editor was found")\n',
+            "thread.tmpl": "\n{{ .Icon }} [warn] mention @admin to unlock this thread\n",
+        }
+    )
+    expected = {
+        "User not found.": ("a.py", "User not found."),
+        "unable to fetch sessions: dial tcp 10.0.0.1:5432: connect: connection refused": ("store.go", "sessions: %v"),
+        "Register passkey": ("locales/en.json", "Register passkey"),
+        "Welcome to our club": ("mail.html", "Welcome to our club"),
+        "Größe der Datei": ("size.html", "der Datei"),
+        "Set $EDITOR: no editor was found": ("editor.py", "$EDITOR"),
+        "[warn] mention @admin to unlock this thread": ("thread.tmpl", "@admin to unlock this thread"),
+    }
+
+    for query, (path, code) in expected.items():
+        best = shop.ask(SearchCode(query=query)).files[0]
+        assert (best.path, best.line) == (path, 2)
+        assert best.score > 1
+        assert code in best.code
+    assert shop.ask(SearchCode(query="for basket in shop: $X")).mode == "pattern"
+
+
+def test_index_with_text_files_and_commits_passes_verification(shop: Repository) -> None:
+    commit(shop, "Greet", {"a.tmpl": "hello"})
+    assert list_paths(shop, "hello") == ["a.tmpl"]
+
+    assert "damaged" not in str(shop.ask(VerifyWorkspace()))
+
+
+def test_small_budget_keeps_symbols_in_json_and_files_in_text(shop: Repository) -> None:
+    shop.write({f"step{number}.py": f"def ship_{number}(): pass\n" for number in range(40)})
+    hits = shop.ask(SearchCode(query="ship", mode="words", limit=40))
+
+    small = shorten_hits(hits, lambda part: len(json.dumps(part.to_dict())) < 2_000)
+    large = shorten_hits(hits, lambda part: len(json.dumps(part.to_dict())) < 7_000)
+    text = shorten_hits(hits, lambda part: len(format_hits(part)) <= 9)
+
+    assert len(small.results) == 40 - small.omitted > 1
+    assert len(large.results) > 10
+    assert len(large.files) == 5
+    assert len(text.files) == 40 - text.omitted == 3

@@ -260,11 +260,15 @@ def _is_use_in_text(path: str, before: str, name: str, after: str) -> bool:
     """Check whether a name in a template or configuration file is more than a word of a sentence or a tag."""
     if text_search.is_document(path):
         return "{{" in before or "{%" in before
-    if _TRANSLATIONS.search(path):
+    if is_translation(path):
         return False
     if _COMPOUND_NAME.search(name) or before.endswith(".") or after.startswith("(") or _OPEN_EXPRESSION.search(before):
         return True
     return not (_PROSE_BEFORE.search(before[-3:]) or _PROSE_AFTER.match(after))
+
+
+def is_translation(path: str) -> bool:
+    return _TRANSLATIONS.search(path) is not None
 
 
 def is_quotable_template(path: str) -> bool:

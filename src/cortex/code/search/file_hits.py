@@ -7,20 +7,15 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
-from cortex.base.quoting import abridge, flatten
-from cortex.base.sensitive import credentials
-from cortex.base.sensitive.match import redact
+from cortex.base.quoting import abridge
 from cortex.code.answers.inquiry import Inquiry
-from cortex.code.answers.text_matches import is_quotable_template
-from cortex.code.answers.text_search import is_rendered
-from cortex.code.answers.unindexed import is_unindexed_code
 from cortex.code.index.terms import list_terms, split_words
 from cortex.code.search.file_ranking import FileRanking, find_enclosing
 from cortex.code.search.hits import SearchFilter
 from cortex.code.search.jobs import CodeHit, FileHit, SimilarCommit
 from cortex.code.search.literal import find_offsets
 from cortex.code.search.nearest_test import NearestTests
-from cortex.code.search.text_files import STYLE_ENDINGS
+from cortex.code.search.quoted_lines import hide_credentials, quote_line
 from cortex.code.search.unit_table import pick_best
 from cortex.code.units import MODULE_UNIT, Unit, UnitId
 
@@ -29,15 +24,10 @@ SHOWN_COMMIT_SCORE = 0.25
 # Files are read only for this many hits.
 DETAILED_HITS_MAX = 10
 
-_CODE_CHARS_MAX = 120
-_CONTEXT_CHARS = 40
 _SUBJECT_CHARS_MAX = 72
-_SCANNED_CHARS_MAX = 2_000
 _STEM_CHARS_MIN = 3
 _IMPORT_LINE = re.compile(r"(import|from|use|using|require|package|#include) ")
 _IMPORT_FACTOR = 0.3
-_PROSE_ENDINGS = (".md", ".mdx", ".rst", ".adoc")
-_CONFIGURATION_ENDINGS = (".erb", ".nix", ".ps1", ".tf")
 
 
 class FileDescriber:
@@ -46,6 +36,7 @@ class FileDescriber:
     def __init__(self, inquiry: Inquiry, ranking: FileRanking, query: str, values: Mapping[str, float]) -> None:
         self._inquiry = inquiry
         self._ranking = ranking
+        self._query = query
         self._stems = _weigh_stems(query, values)
         self._tests = NearestTests(inquiry, ranking)
 
@@ -79,6 +70,7 @@ class FileDescriber:
         line = ranking.exact_lines.get(file)
         if not line and not is_brief and (line := self._find_best_line(path, units[ordinal])):
             ordinal = ordinal or find_enclosing(units, line)
+        has_line = bool(line or ordinal)
         line = line or units[ordinal].name_line
         symbol = inquiry.locate(UnitId(path, ordinal)) if ordinal else None
         score = round(float(ranking.files[file]), 4)
@@ -89,7 +81,7 @@ class FileDescriber:
             line=line,
             symbol=symbol,
             score=score,
-            code=self._quote_line(path, line),
+            code=self._quote_line(path, line) if has_line else "",
             commit=self._choose_commit(file),
             test=self._tests.find_test(file, path, units[ordinal]),
         )
@@ -106,33 +98,14 @@ class FileDescriber:
         return unit.line + text.count("\n", 0, max(sorted(scores), key=scores.__getitem__))
 
     def _quote_line(self, path: str, number: int) -> str:
-        inquiry = self._inquiry
-        if not _is_quotable(inquiry, path):
-            return ""
-        line = "".join(inquiry.read_text(path).split("\n", number)[number - 1 : number])
-        line = _hide_credentials(line[:_SCANNED_CHARS_MAX])
-        if len(line) > _CODE_CHARS_MAX:
-            lowered = line.lower()
-            rarest = max((stem for stem in self._stems if stem in lowered), key=self._stems.__getitem__, default="")
-            if (offset := lowered.find(rarest)) > _CODE_CHARS_MAX - _CONTEXT_CHARS:
-                line = f"…{line[offset - _CONTEXT_CHARS :]}"
-        return abridge(line, _CODE_CHARS_MAX)
+        return quote_line(self._inquiry, path, number, self._query, self._stems)
 
     def _choose_commit(self, file: int) -> SimilarCommit | None:
         matches = self._ranking.commits.get(file)
         if not matches or matches[0].score < SHOWN_COMMIT_SCORE:
             return None
         commit = matches[0].commit
-        return SimilarCommit(commit.oid, abridge(_hide_credentials(commit.subject), _SUBJECT_CHARS_MAX))
-
-
-def _is_quotable(inquiry: Inquiry, path: str) -> bool:
-    """Check for code, a template or a document. Any other file may be configuration, whose lines hold passwords."""
-    if inquiry.has_edges(path) or is_quotable_template(path) or is_rendered(path):
-        return True
-    if is_unindexed_code(path):
-        return not path.endswith(_CONFIGURATION_ENDINGS)
-    return path.endswith(STYLE_ENDINGS + _PROSE_ENDINGS)
+        return SimilarCommit(commit.oid, abridge(hide_credentials(commit.subject), _SUBJECT_CHARS_MAX))
 
 
 def _weigh_stems(query: str, values: Mapping[str, float]) -> dict[str, float]:
@@ -146,8 +119,3 @@ def _weigh_stems(query: str, values: Mapping[str, float]) -> dict[str, float]:
             if term in values and len(stem.encode()) >= _STEM_CHARS_MIN:
                 stems[stem] = values[term]
     return stems
-
-
-def _hide_credentials(line: str) -> str:
-    line = flatten(line)
-    return redact(line, credentials.find(line))

@@ -9,10 +9,9 @@ from functools import cache
 import numpy as np
 
 from cortex.code.answers.inquiry import Inquiry, is_anonymous
-from cortex.code.index.terms import list_terms
 from cortex.code.search import ranking
 from cortex.code.search.history import CommitMatch
-from cortex.code.search.literal import Phrase, fold_text
+from cortex.code.search.phrase_search import PhraseSearch
 from cortex.code.search.query import WordQuery
 from cortex.code.search.spooled_array import list_blocks
 from cortex.code.search.unit_table import Mask, Scores, UnitTable, WordScores, pick_best
@@ -31,12 +30,13 @@ SIDE_FILE_FACTOR = 0.4
 LEADING_SYMBOLS = 2
 LEADING_FILES = 4
 
-# A phrase with fewer terms is more likely a topic than a quotation. It promotes no document or test.
-_QUOTATION_TERMS_MIN = 3
-_MESSAGE_WORDS_MIN = 4
-# The number of files that are read to find a phrase without quotes.
-_FILES_PER_TERM = 6
-_MESSAGE_FILES = 8
+# Exact matches score from one of these values up to the next.
+_PHRASE_TIER = 1.0
+_SOURCE_PHRASE_TIER = 1.2
+_VERBATIM_TIER = 1.4
+_NAME_TIER = 1.6
+_PRIMARY_NAME_TIER = 1.8
+_TIER_HEIGHT = 0.2
 
 
 class FileRanking:
@@ -80,57 +80,33 @@ class FileRanking:
         """
         for position in ranking.find_names(self._inquiry, self.table, query, is_primary):
             line = self._inquiry.get_unit(self.table.list_units(position)[0]).name_line
-            self._promote(position, line, 1.75 if is_primary[position] else 1.5)
+            self._promote(position, line, _PRIMARY_NAME_TIER if is_primary[position] else _NAME_TIER)
         name = query.strip(" `\"'").removeprefix("./")
         for path in self._inquiry.view.files_named(posixpath.basename(name)) if " " not in name else ():
             file = self.table.files.find_row(path)
             if file is not None and f"/{path}".endswith(f"/{name}"):
-                self._promote(self.table.get_span(file).start, 1, 1.5)
+                self._promote(self.table.get_span(file).start, 1, _NAME_TIER)
 
     def promote_phrase(self, query: str, words: WordScores, symbol_words: Scores, limit: int) -> None:
         """Raise the files that contain the query. `symbol_words` is the best full-text score in each file."""
-        phrase = Phrase(query)
-        terms = len(list_terms(query.encode(errors="replace")))
-        closeness = symbol_words * self._weights
-        if not phrase.is_quoted and terms < _QUOTATION_TERMS_MIN:
-            closeness = self.files * (self._weights == 1)
-        count = len(closeness) if phrase.is_quoted else terms * _FILES_PER_TERM
-        for file in self._inquiry.iterate_until_deadline(pick_best(closeness * words.has_all_terms, count).tolist()):
-            if len(self.exact_lines) >= limit:
-                break
-            if file not in self.exact_lines and (line := phrase.find_line(self._read_text(file))):
-                self._promote_line(file, line)
-        if self.exact_lines:
-            return
-        if phrase.is_quoted and not self._inquiry.partial:
-            self._inquiry.notes.append("Found no file with this exact phrase. These are the nearest matches.")
-        if len(phrase.words) >= _MESSAGE_WORDS_MIN:
-            self._promote_message(phrase, pick_best(closeness + self.texts * self._weights, _MESSAGE_FILES).tolist())
-
-    def _promote_message(self, phrase: Phrase, files: Sequence[int]) -> None:
-        """Raise the files that have most of the query on one line, like a message before its values are filled in."""
-        parts = {file: phrase.find_parts(self._read_text(file)) for file in files}
-        required = max(_MESSAGE_WORDS_MIN, len(phrase.words) / 2, *(count for count, _ in parts.values()))
-        for file, (count, line) in parts.items():
-            if count >= required:
-                self._promote_line(file, line)
-
-    def _promote_line(self, file: int, line: int) -> None:
-        units = self._inquiry.list_units(self.table.files.list_paths(file)[0])
-        position = self.table.get_span(file).start + find_enclosing(units, line)
-        self._promote(position, line, 1.25 if self._weights[file] == 1 else 1)
+        search = PhraseSearch(self._inquiry, self.table.files, words, symbol_words + self.texts, self._weights)
+        for match in search.find_matches(query, limit):
+            tier = _PHRASE_TIER
+            if match.is_source:
+                tier = _VERBATIM_TIER if match.is_verbatim else _SOURCE_PHRASE_TIER
+            if match.file not in self.exact_lines:
+                units = self._inquiry.list_units(self.table.files.list_paths(match.file)[0])
+                position = self.table.get_span(match.file).start + find_enclosing(units, match.line)
+                self._promote(position, match.line, tier)
 
     def _promote(self, position: int, line: int, tier: float) -> None:
         if not self._allowed[position]:
             return
-        self.units[position] = tier + self.units[position].clip(0.01, 0.99) / 4
+        self.units[position] = tier + self.units[position].clip(0.01, 0.99) * _TIER_HEIGHT
         (file,) = self.table.find_files(np.array([position])).tolist()
         if self.units[position] > self.files[file]:
             self.files[file] = self.units[position]
             self.exact_lines[file] = line
-
-    def _read_text(self, file: int) -> str:
-        return fold_text(self._inquiry.read_text(self.table.files.list_paths(file)[0]))
 
     def _score_history(self, commits: Sequence[CommitMatch]) -> Scores:
         find_file = cache(self._find_changed_file)

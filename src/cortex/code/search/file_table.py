@@ -10,7 +10,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from cortex.code.answers.roles import classify_file
-from cortex.code.answers.text_search import is_document
+from cortex.code.answers.text_search import is_data_file, is_document
 from cortex.code.index import terms as term_splitting
 from cortex.code.index.view import IndexedTree
 
@@ -104,6 +104,8 @@ def _clear_term_caches() -> None:
 
 
 def _is_side_file(path: str, language: str) -> bool:
+    if "." not in path and is_data_file(path):  # such as LICENSE
+        return True
     return language in _DATA_LANGUAGES or is_document(path) or classify_file(path) == "example"
 
 

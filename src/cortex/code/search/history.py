@@ -22,7 +22,6 @@ SIMILAR_COMMITS = 40
 
 _COMMITS_AT_ONCE = 500
 _SUBJECT_CHARS_MAX = 300
-_RETRY_SECONDS = 60
 
 
 class CommitMatch(NamedTuple):
@@ -35,12 +34,11 @@ class CommitMatch(NamedTuple):
 class CommitHistory:
     """The newest ancestors of one commit. All statistics come from them, so other branches do not affect scores.
 
-    If some cannot be read by `deadline` or at all, `notes` says so, and `retry_at` is the time to load them again.
+    If some cannot be read by `deadline` or at all, `notes` says so.
     """
 
     def __init__(self, inquiry: Inquiry, git: Git, head: str, deadline: float) -> None:
         self.notes: list[str] = []
-        self.retry_at = float("inf")
         self._db = inquiry.view.db
         oids: list[str] = []
         try:
@@ -49,7 +47,6 @@ class CommitHistory:
             self._index_commits(inquiry, git, oids, deadline)
         except Unavailable as error:
             self.notes.append(f"Some commit subjects were not searched: {error}.")
-            self.retry_at = time.monotonic() + _RETRY_SECONDS
         term_counts = commit_rows.read_term_counts(self._db, oids)
         self._row_ids = np.fromiter(term_counts, np.int32)
         # Commits of other branches map to -1. The last element covers all higher ids.
@@ -81,7 +78,6 @@ class CommitHistory:
             inquiry.check_cancelled()
             if time.monotonic() > deadline:
                 self.notes.append("Some commit subjects are not indexed yet. The next search continues with them.")
-                self.retry_at = deadline
                 return
             commits = _read_commits(git, missing[start : start + _COMMITS_AT_ONCE])
             with transaction(self._db) as tx:

@@ -6,25 +6,31 @@ from collections.abc import Iterator, Sequence
 from itertools import islice, pairwise
 
 # A tag, an escape such as `\n`, the prefix of a continued string, or any other character that is not part of a word.
-_GAP = re.compile(r"""(?:</?[a-z][^<>]{0,300}>|\{%[^%\n]{0,100}%\}|\\[nrt]|\b[frb]["']|\W)++""")
+_GAP = re.compile(r"""(?:</?[a-z][^<>]{0,300}>|\{%[^%\n]{0,100}%\}|\\[nrt]|\b[frb]["']|\W|(?!))++""")
 _PUNCTUATION = re.compile(r"\W++")
 _ENTITY = re.compile(r"&#?\w{2,8};")
-_QUOTED = re.compile(r"""\s*["'`“‘].*["'`”’]\s*""", re.DOTALL)
+_QUOTED = re.compile(r"""\s*["'`“‘][^"`”]*["'`”’]\s*""")
 # A message with filled-in values is recognized by runs of this many words.
-_RUN_WORDS = 3
+RUN_WORDS = 3
 _MESSAGE_WORDS_MAX = 40
 _LINE_CHARS_MAX = 500
-# The number of occurrences of a word that are tried as the start of a phrase.
-_OCCURRENCES_MAX = 20_000
+# The number of words that are compared in one file, at most.
+_COMPARISONS_MAX = 200_000
 _OFFSETS_DEFAULT = 100
 
 
 class Phrase:
-    """The words of a query. The methods take a text from `fold_text`."""
+    """The words of a query. `find_line` and `find_parts` take a text from `fold_text`."""
 
     def __init__(self, query: str) -> None:
         self.words = [word for word in _PUNCTUATION.split(fold_text(query)) if word]
         self.is_quoted = _QUOTED.fullmatch(query) is not None
+        self.text = query.strip()[1:-1] if self.is_quoted else query.strip()
+
+    def find_verbatim(self, text: str) -> int | None:
+        """Return the first line that has the phrase with the same case and punctuation."""
+        offset = _find_words(text, [self.text])
+        return None if offset is None else text.count("\n", 0, offset) + 1
 
     def find_line(self, text: str) -> int | None:
         """Return the first line on which the complete phrase starts."""
@@ -41,7 +47,7 @@ class Phrase:
     def find_parts(self, text: str) -> tuple[int, int]:
         """Find the line that has most of the phrase, including a run of words. Return the word count and the line."""
         words = self.words[:_MESSAGE_WORDS_MAX]
-        runs = (" ".join(words[start : start + _RUN_WORDS]) for start in range(len(words) - _RUN_WORDS + 1))
+        runs = (" ".join(words[start : start + RUN_WORDS]) for start in range(len(words) - RUN_WORDS + 1))
         starts = {text.rfind("\n", 0, offset) + 1 for run in runs for offset in find_offsets(text, run)}
         matches = []
         for start in starts:
@@ -74,7 +80,7 @@ def find_offsets(text: str, part: str, limit: int = _OFFSETS_DEFAULT) -> Iterato
 
 def _find_words(text: str, words: Sequence[str]) -> int | None:
     """Return the offset of these words. Compiling a pattern for them would take longer than the whole search."""
-    for start in find_offsets(text, words[0], _OCCURRENCES_MAX):
+    for start in find_offsets(text, words[0], _COMPARISONS_MAX // len(words)):
         end = _match_words(text, start + len(words[0]), words)
         if end is None or _continues_word(text[end : end + 1]):
             continue

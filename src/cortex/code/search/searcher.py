@@ -158,7 +158,7 @@ class UnitSearcher(Resident):
             return []
         key = head, stamp_file(git.folders.common / "shallow")  # a deeper fetch adds ancestors to the same commit
         history = self._histories.pop(key, None)
-        if history is None or time.monotonic() > history.retry_at:
+        if history is None or history.notes:
             history = CommitHistory(inquiry, git, head, _halve_deadline(inquiry))
         self._histories[key] = history
         if len(self._histories) > _CACHED_HISTORIES_MAX:

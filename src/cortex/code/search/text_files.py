@@ -7,6 +7,7 @@ from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.answers.roles import classify_file
 from cortex.code.answers.text_search import is_data_file
+from cortex.code.answers.unindexed import is_unindexed_code
 from cortex.code.index.blob_data import PLAIN_TEXT, BlobKey
 from cortex.code.index.view import IndexedTree
 from cortex.code.trees.model import LINK
@@ -54,6 +55,8 @@ class TextFiles:
 
 
 def _may_be_text(view: IndexedTree, path: str) -> bool:
-    if is_data_file(path) and not path.endswith(STYLE_ENDINGS):
+    has_ending = "." in path.rpartition("/")[2]
+    if has_ending and is_data_file(path) and not (path.endswith(STYLE_ENDINGS) or is_unindexed_code(path)):
         return False
-    return view.language(path) is None and view.files[path].mode != LINK and not is_secret_file(path)
+    # HTML on one long line, as in an email template, is not parsed.
+    return view.language(path) in (None, "html") and view.files[path].mode != LINK and not is_secret_file(path)

@@ -36,10 +36,17 @@ class WordScores:
 
     units: Scores
     files: Scores
-    # The files that have every term of full weight.
-    has_all_terms: Mask
+    # For each term, a bit for every file that has it.
+    files_by_term: dict[str, NDArray[np.uint8]] = field(default_factory=dict)
     # The weight of each term, times its rarity.
     values: dict[str, float] = field(default_factory=dict)
+
+    def mark_files(self, terms: Iterable[str]) -> Mask:
+        """Mark the files that have all of these terms. Terms that were not searched are ignored."""
+        marks = np.ones(len(self.files), np.bool_)
+        for term in self.files_by_term.keys() & set(terms):
+            marks &= np.unpackbits(self.files_by_term[term], count=len(marks)).view(np.bool_)
+        return marks
 
 
 class UnitTable:
@@ -73,7 +80,8 @@ class UnitTable:
         return int(self._starts[file]) + unit.ordinal
 
     def find_files(self, positions: Positions) -> Positions:
-        return self._starts.searchsorted(positions.astype(np.int32), "right") - 1
+        files: Positions = self._starts.searchsorted(positions.astype(np.int32), "right") - 1
+        return files
 
     def get_span(self, file: int) -> slice:
         """Return the positions of a file's symbols."""
@@ -104,9 +112,7 @@ class UnitTable:
     def score_words(self, weights: Mapping[str, float], *, with_paths: bool) -> WordScores:
         """Score symbols and files by BM25. With `with_paths`, the words of a path count once in each symbol."""
         file_count = len(self._counts)
-        scores = WordScores(
-            np.zeros(self.size, np.float32), np.zeros(file_count, np.float32), np.ones(file_count, np.bool_)
-        )
+        scores = WordScores(np.zeros(self.size, np.float32), np.zeros(file_count, np.float32))
         for term, weight in weights.items():
             counts = self._count_term(term, with_paths=with_paths)
             matches = int(np.count_nonzero(counts))
@@ -117,8 +123,7 @@ class UnitTable:
             file_counts = self._add_term(scores.units, value, counts)
             file_value = weight * measure_rarity(int(np.count_nonzero(file_counts)), file_count)
             scores.files += file_value * saturate_counts(file_counts, self._file_lengths)
-            if weight >= 1:
-                scores.has_all_terms &= file_counts > 0
+            scores.files_by_term[term] = np.packbits(file_counts > 0)
         scores.units /= sum(scores.values.values()) or 1
         return scores
 

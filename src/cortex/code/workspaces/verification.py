@@ -5,6 +5,7 @@ import apsw
 from cortex.base.progress import Progress
 from cortex.code import work_file
 from cortex.code.index import blob_rows
+from cortex.code.index.blob_data import PLAIN_TEXT
 from cortex.code.index.index_file import DAMAGE
 from cortex.db.connect import Tx
 from cortex.errors import Corrupt
@@ -35,7 +36,7 @@ def check_index(db: Tx, progress: Progress) -> list[str]:
     """Return the problems in an index: in its structure, a blob's parsed data, or the lookup of blobs by name."""
     try:
         with db:
-            blobs = list(db.execute("SELECT id FROM blob WHERE language NOT NULL AND skip_reason IS NULL"))
+            blobs = list(db.execute("SELECT id FROM blob WHERE language != ? AND skip_reason IS NULL", (PLAIN_TEXT,)))
             named = {blob for (blob,) in db.execute("SELECT rowid FROM name")}
             for done, (blob,) in enumerate(blobs, 1):
                 if done % _PROGRESS_BLOBS == 0:

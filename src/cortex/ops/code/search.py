@@ -1,11 +1,13 @@
 """The operations that search code."""
 
+import re
 from functools import partial
 
 from msgspec.structs import asdict, replace
 
 from cortex.base.plurals import format_count
 from cortex.code.search.jobs import (
+    QUERY_CHARS_MAX,
     SYNTAX_MODES,
     CodeHits,
     EmbedCode,
@@ -16,9 +18,9 @@ from cortex.code.search.jobs import (
     SearchCode,
     SearchSemantic,
 )
-from cortex.code.search.text import format_embedded, format_hits
+from cortex.code.search.text import format_embedded, format_hits, shorten_hits
 from cortex.code.worker.embedding import quantize_vector
-from cortex.errors import CortexError, Unavailable
+from cortex.errors import CortexError, Invalid, Unavailable
 from cortex.memory.background.embedder_handle import EmbedderHandle
 from cortex.ops.code.embedding import EMBEDDING_PHRASES, embed_later, embed_now, find_space, get_embedder
 from cortex.ops.code_jobs import run_job
@@ -26,9 +28,11 @@ from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Output, Tool, operation
 
 _HIDDEN = ("deadline_ms", "wait")
+_HITS = Output(text=format_hits, shorten=shorten_hits, shortens_text_separately=True)
+_PROSE = re.compile(r"(?<!\S)[^\W\d]+ [^\W\d]+ [^\W\d]")
 
 _search_operation = partial(
-    operation, effect="read", order="home", file="beside", confined=True, slow=True, output=Output(text=format_hits)
+    operation, effect="read", order="home", file="beside", confined=True, slow=True, output=_HITS
 )
 
 
@@ -45,7 +49,10 @@ async def search_code(ctx: Context, request: SearchCode) -> CodeHits:
 
     Searches symbols, text and commit subjects. A pattern is code with wildcards: open($PATH, $$$).
     """
-    return await _search(ctx, replace(request, mode=request.choose_mode()))
+    search = replace(request, mode=request.choose_mode())
+    if request.mode == "auto" and search.mode in SYNTAX_MODES and _PROSE.search(search.query):
+        return await _search_pattern_or_message(ctx, search)
+    return await _search(ctx, search)
 
 
 @_search_operation(
@@ -111,6 +118,26 @@ async def _search(ctx: Context, search: SearchCode) -> CodeHits:
             raise
         basis = "structure and text" if search.mode == "similar" else "text"
         return _add_note(await run_job(ctx, _drop_semantic_search(job)), f"Searched by {basis} only: {error}.")
+
+
+async def _search_pattern_or_message(ctx: Context, search: SearchCode) -> CodeHits:
+    """Search by syntax. If that fails, try the exact text, since `Set $EDITOR: none was found` is no pattern."""
+    try:
+        hits = await _search(ctx, search)
+    except Invalid:
+        if message_hits := await _find_exact_text(ctx, search):
+            return message_hits
+        raise
+    if hits.results or hits.partial:
+        return hits
+    return await _find_exact_text(ctx, search) or hits
+
+
+async def _find_exact_text(ctx: Context, search: SearchCode) -> CodeHits | None:
+    text = re.sub('["`]', " ", search.query)[: QUERY_CHARS_MAX - 2]
+    hits = await _search(ctx, replace(search, query=f'"{text}"', mode="words"))
+    files = [file for file in hits.files if file.score > 1]
+    return replace(hits, files=files, results=[hit for hit in hits.results if hit.score > 1]) if files else None
 
 
 async def _search_with_vectors(ctx: Context, embedder: EmbedderHandle, job: RunCodeSearch) -> CodeHits:
