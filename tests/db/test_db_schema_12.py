@@ -1,6 +1,7 @@
 """Files of schema 12 and later open intact."""
 
 from contextlib import closing
+from itertools import count
 from pathlib import Path
 from typing import Any
 
@@ -10,8 +11,12 @@ import pytest
 from cortex.base.ids import shorten_id
 from cortex.db import migrate
 from cortex.integrations.hooks.recall_from_file import select_facts
+from cortex.memory.anchors.stored import find_citing
 from cortex.memory.changes import facts
+from cortex.memory.lookup import Filters
 from cortex.memory.prompts.hook_query import HookQuery
+from cortex.memory.time_view import TimeView
+from cortex.ops.facts.write import NewFact, StoreFacts
 from cortex.requests import CastVote, SearchFacts, ShowFact, VerifyLedger, VerifyVotes
 from cortex.retrieval.embed.stub import WordEmbedder
 from embedders import MemoryFactory, embed
@@ -43,7 +48,7 @@ def downgrade(path: Path, schema: int) -> dict[str, str]:
     return columns
 
 
-@pytest.mark.parametrize("schema", [12, 13, 14, 15, 16, 17])
+@pytest.mark.parametrize("schema", [12, 13, 14, 15, 16, 17, 18])
 def test_facts_dialogues_vectors_and_votes_survive_migration(memory_factory: MemoryFactory, schema: int) -> None:
     older = memory_factory(embedder=WordEmbedder(64))
     older.store("Ann: I bought a kayak", thread="talk", seq=1)
@@ -101,3 +106,16 @@ def test_a_hook_follows_a_replacement_in_a_file_that_is_not_migrated(
         assert [fact.id for fact in found.facts] == [new.id]
     with closing(apsw.Connection(str(older.path))) as tx:
         assert schema == migrate.read_version(tx)
+
+
+def test_anchored_facts_are_found_without_reading_the_others(memory_factory: MemoryFactory) -> None:
+    memory = memory_factory()
+    memory.call(StoreFacts(facts=[NewFact(content=f"Box {number}") for number in range(500)]))
+    steps = count()
+
+    with closing(memory.sql()) as tx:
+        tx.execute("SELECT 1 FROM project").fetchall()  # loads the schema
+        tx.set_progress_handler(lambda: next(steps) < 0, 1)
+        assert list(find_citing(tx, Filters(projects=("work",)), TimeView(memory.clock()), ["node.js"])) == []
+
+    assert next(steps) < 500

@@ -23,6 +23,8 @@ AnchorStates: TypeAlias = Mapping[AnchorRecord, Anchor]
 META_KEY = "cortex.anchors"
 
 _ABSOLUTE = re.compile(r"(?:~|[A-Za-z]:)?/")
+# The condition of the partial index `revision_anchored`.
+_IS_ANCHORED = f"""instr(meta, '"{META_KEY}"')"""
 _Records = Annotated[list[AnchorRecord], Meta(max_length=ANCHORS_MAX)]
 
 
@@ -98,10 +100,16 @@ def cites_path(fact: Fact, paths: Sequence[str]) -> bool:
 
 def find_citing(tx: Tx, filters: lookup.Filters, view: TimeView, paths: Sequence[str]) -> Iterator[Fact]:
     """Yield the facts that are anchored at these paths, most recently changed first."""
-    # Only the rows that contain the longest word of a path's last part are decoded.
-    words = [max(re.split(r"\W", path.rstrip("/").rpartition("/")[2]), key=len) for path in paths]
-    facts = _read_anchored(tx, filters, view, lookup.COLUMNS, words)
+    facts = _read_anchored(tx, filters, view, lookup.COLUMNS, list(map(_choose_literal, paths)))
     return (fact for fact in facts if cites_path(fact, paths))
+
+
+def _choose_literal(path: str) -> str:
+    """Return text that the JSON of every anchor at `path` contains, so that other rows need not be decoded."""
+    literal = path.removeprefix("./").strip("/")
+    if _ABSOLUTE.match(path):
+        literal = literal.rpartition("/")[2]
+    return max(re.split(r"[^\w./-]", literal), key=len)
 
 
 def find_unprompted(tx: Tx, filters: lookup.Filters, view: TimeView, limit: int | None = None) -> list[Fact]:
@@ -128,9 +136,9 @@ def _read_anchored(
 
 
 def _scan_rows(tx: Tx, filters: lookup.Filters, words: Sequence[str]) -> Iterable[int]:
-    """Scan for revisions with anchors. An index would need a schema change that older versions cannot open."""
+    """Yield the revisions with anchors. The query names no index, because hooks also read older databases."""
     has_word = " OR ".join("instr(meta, ?)" for _ in words) or "1"
-    scan = f"""SELECT id FROM revision WHERE instr(meta, '"{META_KEY}"') AND ({has_word})"""
+    scan = f"SELECT id FROM revision WHERE {_IS_ANCHORED} AND ({has_word})"
     numbers = projects.find_numbers(tx, filters.projects, filters.reach)
     if numbers is None:
         yield from (row_id for (row_id,) in tx.execute(scan, words))

@@ -135,8 +135,8 @@ def open_source(settings: Settings, progress: Progress) -> Iterator[SourceUsers]
 
 def _check_schema(tx: Tx, path: Path) -> None:
     pending = migrate.list_pending_migrations(tx, str(path), migrate.load_migrations())
-    # The tables for signing in hold no users' data. A migration would lock out an application that still runs 0.2.0.
-    if any(migration.name != "0018_people.sql" for migration in pending):
+    # These migrations change no users' data, and running them would lock out an application that still runs 0.2.0.
+    if any(migration.name not in ("0018_people.sql", "0019_anchors.sql") for migration in pending):
         raise Invalid(f"{path} has an older schema", f"upgrade it with `cortex --db {path} migrate`")
 
 
