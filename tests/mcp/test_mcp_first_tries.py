@@ -78,11 +78,26 @@ def test_no_argument_is_dropped_silently(agent: Client) -> None:
     assert "text and content have different values" in store(agent, "One", text="Two").text
     assert store(agent, "One", reason="Two") == ToolError("invalid")
     assert store(agent, "One", tree=3) == ToolError("invalid")
-    assert "`limit` was ignored" in agent.text("cortex_recall", {"limit": 3})
+    assert agent.call("cortex_recall", {"limit": "few"}) == ToolError("invalid")
+    assert agent.call("cortex_revise", {"id": fact["id"], "note": "Checked today"}) == ToolError("invalid")
     retracted = agent.result("cortex_retract", {"fact_id": fact["id"], "reason": "It was never true"})
     assert "`reason` was not stored" in retracted["content"][0]["text"]
     assert "`reason` was not stored" in retracted["structuredContent"]["notes"][-1]
     assert search(agent, "deploys") == []
+
+
+def test_recall_limit_does_not_count_preferences(agent: Client) -> None:
+    store(agent, "Keep answers short", type="preference")
+    for content in ("Deploys need a ticket", "Ana reviews the deploys of billing", "A bot announces deploys in chat"):
+        store(agent, content)
+
+    for query in ("deploys", None):
+        complete = agent.call("cortex_recall", {"query": query})
+        limited = agent.call("cortex_recall", {"query": query, "limit": "1"})
+
+        assert limited["facts"] == complete["facts"][:2]
+        assert limited["omitted"] == 2
+        assert complete["facts"][-1]["content"] not in limited["text"]
 
 
 def test_guessed_project_names_do_not_split_the_memory(shop: Repository, agent: Client) -> None:
@@ -120,6 +135,7 @@ def test_guesses_stay_within_an_api_key(shared_node: Node) -> None:
     record = {"workspace": "w", "path": "vault/door.py", "name": "", "kind": "file", "body_hash": "0", "blob": "0" * 40}
     with cortex.open(shared_node.url, key=shared_node.key) as admin:
         admin.store("Kiosks are hidden", project="kiosk", meta={"cortex.anchors": [record]})
+        admin.for_user("ana").store("My kiosks are hidden")
         key = admin.call(CreateKey(name="kiosk", scopes=["write"], projects=["acme/kiosk"])).secret
 
     async def run() -> None:
@@ -152,10 +168,30 @@ def test_update_keeps_and_renews_the_anchor(shop: Repository, shared_node: Node,
         assert list_anchors(store(agent, "The limit is five", key="limit")) == ["fresh charge"]
         assert search(agent, FILE) == ["The limit is five", "We try five times"]
         assert list_anchors(store(agent, "There is no limit", key="limit", at=[])) == []
+        shop.write({FILE: CHARGE})
+        new = agent.call("cortex_revise", {"id": store(agent, "It is three again")["id"], "replaces": new["id"]})
+        assert list_anchors(new) == ["fresh charge"]
         shop.write({FILE: REFUND})
         last = store(agent, "We take no money", replaces=new["id"])
         assert list_anchors(last) == []
         assert f"its code is gone: {ADDRESS}" in " ".join(last["notes"])
+
+
+def test_inherited_anchors_reach_the_hub(shop: Repository, shared_node: Node) -> None:
+    shop.git("remote", "set-url", "origin", "https://git.example.org/acme/synced.git")
+    shop.run_cli("hub", "set", shared_node.url, "--key", shared_node.key).check_returncode()
+    with start_agent(shop) as agent:
+        old = store(agent, "We try three times", at=ADDRESS)
+        shop.write({FILE: CHANGED})
+        new = store(agent, "We try five times", replaces=old["id"])
+        last = agent.call("cortex_revise", {"id": store(agent, "We give up late")["id"], "replaces": new["id"]})
+
+    shop.run_cli("hub", "sync").check_returncode()
+
+    with cortex.open(shared_node.url, key=shared_node.key) as hub:
+        (hit,) = hub.search(FILE, project="acme/synced")
+    assert hit.fact.id == last["id"]
+    assert hit.fact.meta == new["meta"]
 
 
 def test_private_update_keeps_the_anchor(shop: Repository, agent: Client) -> None:
@@ -174,11 +210,13 @@ def test_anchors_that_are_not_inherited(shop: Repository, agent: Client) -> None
     shop.write({FILE: CHARGE + REFUND})
     first, second = (store(agent, text, at=ADDRESS)["id"] for text in ("We try twice", "Cards are tokens"))
     detected = store(agent, "charge() writes the log")["id"]
-    existing = store(agent, "Cards are numbers")["id"]
+    existing = store(agent, "refund() takes card numbers")["id"]
+    shop.run_cli("vote", existing, "+1", "--agent", "bo").check_returncode()
 
     assert list_anchors(store(agent, "Always try twice", replaces=first, project="user")) == []
     assert list_anchors(store(agent, "refund() writes the log", replaces=detected)) == ["fresh refund"]
     assert f"anchored to {ADDRESS}" in agent.text("cortex_revise", {"id": existing, "replaces": second})
+    assert agent.call("cortex_show", {"id": existing})["revision"] == 1  # so it keeps its vote
     assert list_anchors(agent.call("cortex_revise", {"id": existing, "at": ADDRESS})) == ["fresh charge"]
 
 
@@ -212,6 +250,9 @@ def test_anchoring_from_a_work_session(agent: Client) -> None:
         assert list_anchors(agent.call("cortex_show", {"id": by_path["id"], "tree": tree})) == ["fresh refund"]
     assert list_anchors(store(agent, "refund() is slow", tree=folder)) == ["fresh refund"]
     assert store(agent, "Nowhere", at=address, tree="missing") == ToolError("not_found")
+    update = store(agent, "Only the first line", replaces=by_path["id"])
+    assert "absolute path as `at`" in " ".join(update["notes"])
+    agent.call("cortex_revise", {"id": update["id"], "at": f"{folder}/{address}"})
 
     agent.call("cortex_session_merge", {"session": "refunds"})
-    assert list_anchors(agent.call("cortex_show", {"id": by_path["id"]})) == ["fresh refund"]
+    assert list_anchors(agent.call("cortex_show", {"id": update["id"]})) == ["fresh refund"]

@@ -40,6 +40,7 @@ from cortex.requests import (
     VerifyLedger,
     VerifyVotes,
 )
+from embedders import MemoryFactory
 from memory_harness import Memory
 
 pytestmark = pytest.mark.slow
@@ -139,6 +140,18 @@ def test_replace_ends_every_wording_and_undo_brings_them_back(memory: Memory) ->
     assert current(memory) == {OLD, f"Note: {OLD}", MIDDLE}
     assert memory.call(ShowFact(id=old)).actor == "codex"
     assert [item.kind for item in queue(memory)] == ["update", "new"]
+
+
+def test_undo_removes_an_inherited_anchor(memory_factory: MemoryFactory) -> None:
+    memory = memory_factory(code_worker="off")
+    record = {"workspace": "w", "path": "backup.py", "name": "", "kind": "file", "body_hash": "0", "blob": "0" * 40}
+    store(memory, OLD, meta={"cortex.anchors": [record]})
+    new = store(memory, MIDDLE, actor=memory.app.context.caller.actor)
+    decide(memory, "update", "replace")
+    assert [anchor.path for anchor in memory.call(ShowFact(id=new)).anchors] == ["backup.py"]
+    undo(memory)
+    assert memory.call(ShowFact(id=new)).anchors == []
+    assert current(memory) == {OLD, MIDDLE}
 
 
 def test_prompt_matching_a_replaced_fact_gets_its_successor(memory: Memory) -> None:

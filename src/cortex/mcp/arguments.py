@@ -1,7 +1,7 @@
 """Lenient decoding of tool arguments. Models send lists and objects as strings, and `null` or `""` for unset fields."""
 
 from functools import cache
-from typing import Any
+from typing import Annotated, Any
 
 import msgspec
 
@@ -18,7 +18,8 @@ MCP_ASKED_TOKENS_MIN = 200
 
 # The names that models try for an argument. A tool's own arguments take precedence, and then the first entry.
 _ALIASES = {
-    "content": "text fact memory note body new_content new_text",
+    # Not `note` or `fact`: in a revision, a comment or an id would overwrite the text.
+    "content": "text body new_content new_text",
     "id": "fact_id memory_id",
     "type": "kind category",
     "types": "type kind category",
@@ -46,8 +47,9 @@ _UNUSED = {
     "cortex_retract": {"reason": _NO_REASON},
     "cortex_revise": {"reason": _NO_REASON},
     "cortex_forget": {"reason": "`reason` was not stored."},
-    "cortex_recall": {name: f"`{name}` was ignored: `max_tokens` sets the size." for name in ("limit", "top_k")},
 }
+
+_Counts = list[Annotated[int, msgspec.Meta(ge=1)]]
 
 _schema_of = cache(json_schema.build_request_schema)
 
@@ -79,6 +81,18 @@ def take_tree(operation: Operation, arguments: dict[str, Any]) -> str | None:
         return str(msgspec.convert(tree, TreeField))
     except msgspec.ValidationError:
         raise Invalid("tree is not a folder or a name", "pass the folder of a worktree") from None
+
+
+def take_recall_limit(operation: Operation, arguments: dict[str, Any]) -> int | None:
+    """Remove and return the `limit` of a recall, whose operation has only a token budget."""
+    if operation.tool_name != "cortex_recall":
+        return None
+    values = [arguments.pop(name, None) for name in ("limit", *_ALIASES["limit"].split())]
+    try:
+        counts = msgspec.convert([value for value in values if value not in (None, "")], _Counts, strict=False)
+    except msgspec.ValidationError:
+        raise Invalid("limit is not a positive whole number", "pass one such as 5, or leave it out") from None
+    return min(counts, default=None)
 
 
 def take_unused(operation: Operation, arguments: dict[str, Any]) -> list[str]:

@@ -24,7 +24,7 @@ from cortex.mcp.output.result_cache import ResultCache
 from cortex.mcp.project import Calling
 from cortex.mcp.session import ClientSession
 from cortex.memory.model import Fact, StoredFact
-from cortex.memory.recall.briefings import Briefing
+from cortex.memory.recall.briefings import Briefing, limit_briefing
 from cortex.ops.facts.write import StoredFacts
 from cortex.ops.operation import Operation, Request
 from cortex.ops.search.search import SearchResult
@@ -53,6 +53,7 @@ class _ResultFormat(Struct, frozen=True):
     reserved: int = 0
     # The tree in which the result's anchors are resolved and checked.
     tree: str | None = None
+    recall_limit: int | None = None
 
 
 async def call(
@@ -70,7 +71,8 @@ async def call(
             session.overload.refuse_if_overloaded(may_write=operation.effect == "write")
         values = dict(params.arguments or {})
         form = _choose_format(session, calling, arguments.take_max_tokens(operation, values))
-        form = structs.replace(form, tree=arguments.take_tree(operation, values))
+        tree = arguments.take_tree(operation, values)
+        form = structs.replace(form, tree=tree, recall_limit=arguments.take_recall_limit(operation, values))
         notices = arguments.take_unused(operation, values) + arguments.widen_empty_project(operation, values)
         request = arguments.decode_arguments(operation, values, name)
         return await _answer(session, calling, operation, request, form, notices)
@@ -152,7 +154,10 @@ def _choose_format(session: ClientSession, calling: Calling, max_tokens: int | N
 
 async def _run(session: ClientSession, calling: Calling, request: Request[Any], form: _ResultFormat) -> Struct:
     with PartialRead(BY_REQUEST[type(request)]) as reading:
-        return redact.redact_response(reading.mark(request, await session.run(calling, request, form.tree)))
+        response = await session.run(calling, request, form.tree)
+        if form.recall_limit:
+            response = limit_briefing(response, form.recall_limit, has_query=bool(getattr(request, "query", None)))
+        return redact.redact_response(reading.mark(request, response))
 
 
 async def _build_batch_result(

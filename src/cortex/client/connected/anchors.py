@@ -74,9 +74,13 @@ async def _read_olds(send: Run, new: NewFact, *, is_bulk: bool) -> Sequence[Fact
         return []
     if new.key and not new.replaces and not is_bulk:
         return (await send(ListFacts(project=new.project, key=new.key, limit=1))).facts
+    return await _read_replaced(send, new.replaces)
+
+
+async def _read_replaced(send: Run, names: list[str]) -> Sequence[Fact]:
     try:
-        return [await send(ShowFact(id=name)) for name in new.replaces]
-    except (Conflict, NotFound):  # the store reports it
+        return [await send(ShowFact(id=name)) for name in names]
+    except (Conflict, NotFound):  # the write reports it
         return []
 
 
@@ -88,15 +92,18 @@ async def _revise(ctx: Context, send: Run, request: ReviseFact) -> WrittenFact:
     is_restated = request.content is not None
     is_explicit = bool(request.at) or request.confirm
     is_decided = "anchors" in request.clear or request.at == [] or request.cited is not None
-    if is_decided or not (is_explicit or (is_restated and ctx.code.has_workspaces(ctx.settings))):
+    is_update = is_restated or bool(request.replaces)
+    if is_decided or not (is_explicit or (is_update and ctx.code.has_workspaces(ctx.settings))):
         return await send(request)
     before = await send(ShowFact(id=request.id))
     after = write.decide_revision(ctx, request, before)
     after = await anchoring.anchor_revised(
         ctx, before, after, request.at, restated=is_restated, confirm=request.confirm
     )
-    records = _read_records(after)
-    if not (records or before.anchors):
+    olds = await _read_replaced(send, request.replaces) if request.at is None else []
+    has_votes = bool(before.votes) or before.resolved
+    records = _read_records(await anchoring.inherit_in_revision(ctx, before, after, olds, has_votes=has_votes))
+    if not (records or before.anchors or stored.collect_records(olds)):
         return await send(request)
     revision = request.if_revision or before.revision
     try:

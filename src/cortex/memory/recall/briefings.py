@@ -15,7 +15,7 @@ from cortex.base.result import Incomplete, Result
 from cortex.ledger.fact_fields import RECORD_META_KEY
 from cortex.memory import unvouched
 from cortex.memory.model import Confidence, Contradicts, Fact, Objection, RecordPart, read_record_part
-from cortex.memory.recall import arranging, fact_lines, folding
+from cortex.memory.recall import arranging, fact_lines, folding, ranks
 from cortex.memory.recall.arranging import Arrangement, Selection
 from cortex.memory.recall.line_writer import CHARS_PER_TOKEN, RECALL_LINE_TOKENS, BriefingLine, FindPassage, LineWriter
 from cortex.memory.sources import FactSource
@@ -172,6 +172,19 @@ def rebuild_briefing(briefing: Briefing, facts: list[Fact], notes: Sequence[str]
     )
     omitted = rebuilt.omitted + briefing.omitted if has_query else rebuilt.omitted
     return structs.replace(rebuilt, omitted=omitted, period=briefing.period)
+
+
+def limit_briefing(briefing: Briefing, limit: int, *, has_query: bool) -> Briefing:
+    """Keep the first `limit` facts and their updates. Pins and preferences come first, so they are not counted."""
+    facts = [restore_fact(fact) for fact in briefing.facts]
+    dropped = set([fact.id for fact in facts if not ranks.is_standing(fact)][limit:])
+    for recalled in briefing.facts:
+        if recalled.id not in dropped:
+            dropped.difference_update(recalled.later)
+    if not dropped:
+        return briefing
+    shorter = structs.replace(briefing, omitted=briefing.omitted + len(dropped))
+    return rebuild_briefing(shorter, [fact for fact in facts if fact.id not in dropped], (), has_query=has_query)
 
 
 def _find_sent_passage(briefing: Briefing, fact: Fact) -> "FactPassage | None":

@@ -72,26 +72,57 @@ async def _add_default_anchors(
         mentioned = await _cite_mentioned(ctx, fact) if detect else []
     except CortexError as error:
         notes.append(f"No anchors were added: {error.message}. Revise it with `confirm` to add them.")
+    fact, losses = await _add_inherited(ctx, fact, inherited, mentioned)
+    return fact, " ".join(notes + losses)
+
+
+async def _add_inherited(
+    ctx: Context, fact: RevisionContent, inherited: list[AnchorRecord], mentioned: list[AnchorRecord]
+) -> tuple[RevisionContent, list[str]]:
+    notes = []
     if mentioned:  # the symbols in the new text take the place of those in the old one
         inherited = [record for record in inherited if not record.inferred]
     checked = (await load_code_jobs(ctx).check(inherited, renew=True)).checked if inherited else []
     if gone := [one.record for one in checked if one.anchor.state == "gone"]:
         notes.append(f"The old fact's anchor was not kept, because its code is gone: {_join_addresses(gone)}.")
+        notes.append("If it is in another worktree, revise this fact with its absolute path as `at`.")
     kept = [one.renewed or one.record for one in checked if one.anchor.state != "gone"]
     cited = {record.address for record in kept}
     wanted = list(dict.fromkeys([*kept, *(record for record in mentioned if record.address not in cited)]))
     records = _fit_records(fact, wanted)
     if lost := [record for record in wanted if record not in records]:
         notes.append(f"{format_count(len(lost), 'anchor')} could not be kept. Revise it with `at` to choose them.")
-    return _add_records(fact, records), " ".join(notes)
+    return _add_records(fact, records), notes
+
+
+async def inherit_in_revision(
+    ctx: Context, before: Fact, after: RevisionContent, olds: Sequence[Fact], *, has_votes: bool
+) -> RevisionContent:
+    """Give an existing fact the anchors of those that it replaces, unless it has explicit anchors of its own.
+
+    A revision resets the author and the votes, and marks an imported text as edited. Anchors alone must not cause that.
+    """
+    from cortex.ops.facts.inheriting import choose_anchors  # imported late: most revisions replace nothing
+
+    is_own = before.actor == ctx.caller.actor and before.source is None
+    if ctx.caller.grant.is_user_view or (after.content == before.content and (has_votes or not is_own)):
+        return after
+    records = stored.read_records(msgspec.json.decode(after.meta or "null"))
+    inherited = choose_anchors(before.project, olds)
+    if not inherited or not all(record.inferred for record in records):
+        return after
+    anchored, _ = await _add_inherited(ctx, after, inherited, records)
+    return anchored if stored.META_KEY in (anchored.meta or "") else after
 
 
 def describe_left_behind(new: Fact, olds: Sequence[Fact]) -> list[str]:
-    """Name the anchors of facts that an existing fact replaced. Adding them would reset its author and votes."""
-    records = stored.collect_records(olds)
-    if not records or stored.read_records(new.meta):
+    """Name the anchors that an existing fact did not inherit from the facts that it replaced."""
+    own = stored.read_records(new.meta)
+    cited = {record.address for record in own}
+    records = [old for old in stored.collect_records(olds) if old.address not in cited and not (own and old.inferred)]
+    if not records or not all(record.inferred for record in own):
         return []
-    return [f"The old fact was anchored to {_join_addresses(records)}. Revise this one with `at` to anchor it too."]
+    return [f"The old fact was anchored to {_join_addresses(records)}. If that code exists, revise this one with `at`."]
 
 
 def describe_other_worktree(fact: Fact, at: list[str] | None) -> list[str]:
@@ -114,7 +145,7 @@ async def describe_stored(ctx: Context, fact: StoredFact, wanted: RevisionConten
     records = stored.read_records(msgspec.json.decode(wanted.meta))
     if all(record.inferred or record.address in holding for record in records):
         return shown
-    note = f"Its anchors are unchanged: revise {shorten_id(fact.id)} with `at` to set them."
+    note = f"Its anchors are unchanged: revise {shorten_id(fact.id)} with `at` to cite {_join_addresses(records)}."
     return structs.replace(shown, notes=[*shown.notes, note])
 
 

@@ -24,6 +24,7 @@ from cortex.memory.model import (
 )
 from cortex.memory.project_access import EVERYWHERE, ProjectAccess
 from cortex.memory.replacements import REPLACED_BY, REPLACES_SHARED
+from cortex.memory.tally_sql import select_tally
 from cortex.memory.time_view import compute_effective_now
 from cortex.ops import fields
 from cortex.settings.project_detection import USER
@@ -157,6 +158,11 @@ def read_salt(tx: Tx, fact: Fact) -> bytes:
     salt = query_value(tx, "SELECT salt FROM revision WHERE fact_id = ? AND number = ?", (fact.id, fact.revision))
     assert isinstance(salt, bytes)
     return salt
+
+
+def has_votes(tx: Tx, fact: Fact) -> bool:
+    sql = f"SELECT {select_tally('1')} FROM revision AS r WHERE r.fact_id = ? AND r.number = ?"
+    return bool(tx.execute(sql, (fact.id, fact.revision)).get)
 
 
 def carry_links(before: Fact, after: Fact, now: str) -> Fact:

@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import Iterable, Sequence
-from contextlib import suppress
 from functools import partial
 from typing import Annotated, Any, Literal
 
@@ -15,10 +14,11 @@ from cortex.base.result import Result
 from cortex.base.sensitive.match import redact
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx
-from cortex.errors import CortexError, Forbidden, Invalid, NotFound, RevisionConflict, TooLarge, Unavailable
+from cortex.errors import CortexError, Forbidden, Invalid, RevisionConflict, TooLarge, Unavailable
 from cortex.ledger.fact_fields import FACT_FIELDS, list_fields_of_type
 from cortex.ledger.mark_entries import PIN_EXPORT_KEY, REVIEW_EXPORT_KEY
 from cortex.memory import captured, lookup, slots
+from cortex.memory.anchors.stored import collect_records
 from cortex.memory.learned.records import QUOTE_KEY
 from cortex.memory.model import (
     GIT_META_KEY,
@@ -350,23 +350,18 @@ async def revise(ctx: Context, request: ReviseFact) -> WrittenFact:
     named_id = await ctx.database.read(lambda tx: lookup.resolve(tx, request.id, ctx.reach))
     fact_id, notes = await choose_version(ctx, named_id, request.if_revision)
     fact = await _revise_version(ctx, structs.replace(request, id=fact_id))
-    if request.replaces:
-        with suppress(NotFound):  # an old fact was forgotten meanwhile
-            olds = await ctx.database.read(
-                lambda tx: [lookup.get_current(tx, lookup.resolve(tx, old.id, ctx.reach)) for old in fact.replaced]
-            )
-            notes += anchoring.describe_left_behind(fact, olds)
     return write_guard.add_notes(fact, [*notes, *anchoring.describe_other_worktree(fact, request.at)])
 
 
 async def _revise_version(ctx: Context, request: ReviseFact) -> WrittenFact:
-    def read(tx: Tx) -> tuple[Fact, bytes, tuple[str, ...], str]:
+    def read(tx: Tx) -> tuple[Fact, bytes, list[Fact], str]:
         fact = lookup.get_current(tx, lookup.resolve(tx, request.id, ctx.reach))
         replaced = replacing.resolve_all(tx, request.replaces, ctx.reach, ctx.now())
-        return fact, replacing.read_salt(tx, fact), replaced, replacing.choose_time(tx, ctx.now()) if replaced else ""
+        olds = [lookup.get_current(tx, fact_id) for fact_id in replaced]
+        return fact, replacing.read_salt(tx, fact), olds, replacing.choose_time(tx, ctx.now()) if olds else ""
 
     for _ in range(_REVISE_ATTEMPTS_MAX):
-        before, salt, replaced, earliest = await ctx.database.read(read)
+        before, salt, olds, earliest = await ctx.database.read(read)
         after = await refuse_secrets.in_thread_if_long(request, decide_revision, ctx, request, before)
         at = [] if "anchors" in request.clear else request.at
         restated = request.content is not None
@@ -374,10 +369,13 @@ async def _revise_version(ctx: Context, request: ReviseFact) -> WrittenFact:
             after = anchoring.set_cited(after, request.cited)
         else:
             after = await anchoring.anchor_revised(ctx, before, after, at, restated=restated, confirm=request.confirm)
+            if at is None and collect_records(olds):
+                has_votes = await ctx.database.read(partial(replacing.has_votes, fact=before))
+                after = await anchoring.inherit_in_revision(ctx, before, after, olds, has_votes=has_votes)
         is_same = request.if_revision in {None, before.revision} and is_unchanged(after, before)
         if request.confirm and ctx.settings.is_private_file and before.revision == 1:
             is_same = False  # A private fact takes no votes, so only a revision records that it is still true.
-        if is_same and not replaced:
+        if is_same and not olds:
             slot = await ctx.database.read(
                 partial(slots.find_current_id, project=before.project, key=before.key, now=ctx.now())
             )
@@ -387,14 +385,15 @@ async def _revise_version(ctx: Context, request: ReviseFact) -> WrittenFact:
         command = FactRevised(
             actor=ctx.caller.actor,
             at=max(ctx.now(), earliest),
-            new=structs.replace(after, replaces=replaced),
+            new=structs.replace(after, replaces=tuple(old.id for old in olds)),
             if_revision=request.if_revision or before.revision,
             is_unchanged=is_same,
             reach=ctx.reach.patterns,
             hidden=ctx.reach.hidden,
         )
         try:
-            return await attach_anchors(ctx, await write_guard.commit_with_warnings(ctx, command))
+            fact = await attach_anchors(ctx, await write_guard.commit_with_warnings(ctx, command))
+            return write_guard.add_notes(fact, anchoring.describe_left_behind(fact, olds))
         except RevisionConflict:
             if request.if_revision is not None:
                 raise

@@ -146,7 +146,10 @@ class CaseChanges:
         holding = [row for row in older if row.holds and (await self._read(row)).valid_until == row.valid_until]
         if not holding:
             return f"{shorten_id(older[0].id)} was already replaced."
+        before = await self._read(newer)
         written: WrittenFact = await self._call(ReviseFact(id=newer.id, replaces=[row.id for row in holding]))
+        if written.revision != before.revision:  # it inherited anchors
+            await self._note_revision(newer)
         if written.pinned and not newer.is_pinned:
             self.add_step(newer, StepKind.PINNED)
         for row in holding:
