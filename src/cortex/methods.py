@@ -1617,9 +1617,9 @@ class Methods:
         wait: bool | None = None,
         mode: Literal["auto", "fused", "words", "meaning", "pattern", "tree-sitter", "similar"] | None = None,
     ) -> "CodeHits":
-        """Find code by what it does, by name or by syntax pattern.
+        """Find the files to change for a task, message, name or pattern.
 
-        Text matches identifier parts, docstrings and meaning. A pattern is code with wildcards: open($PATH, $$$).
+        Searches symbols, text and commit subjects. A pattern is code with wildcards: open($PATH, $$$).
         """
         return await self.call(_make_request("code.search", locals()))
 
@@ -1715,11 +1715,12 @@ class Methods:
         limit: int | None = None,
         path: str | None = None,
         offset: int | None = None,
+        since: str | None = None,
     ) -> "CallReport":
         """List the callers of a function, class or file, and its uses as a value.
 
         Other modes list its callees or references, or the impact of changing it, with the tests to run. Without a name,
-        the impact and tests modes analyze the uncommitted changes.
+        the impact and tests modes analyze the uncommitted changes, or else the branch.
         """
         return await self.call(_make_request("code.callers", locals()))
 
@@ -1779,11 +1780,12 @@ class Methods:
         limit: int | None = None,
         path: str | None = None,
         offset: int | None = None,
+        since: str | None = None,
     ) -> "CallReport":
         """Show what a change may break, its risk, and the tests to run.
 
-        Without a name, it assesses the tree's uncommitted changes. The text is cut to 1,500 tokens unless you raise the
-        limit.
+        Without a name, it assesses the tree's uncommitted changes, or else the branch. The text is cut to 1,500 tokens
+        unless you raise the limit.
         """
         return await self.call(_make_request("code.impact", locals()))
 
@@ -1797,10 +1799,12 @@ class Methods:
         depth: int | None = None,
         limit: int | None = None,
         path: str | None = None,
+        since: str | None = None,
     ) -> "CallReport":
         """List the tests that reach a symbol or file, with a command that runs them.
 
-        Without a name, it lists the tests for the uncommitted changes.
+        Without a name, it lists the tests for the uncommitted changes, or else for the branch. The text names only the
+        nearest tests unless you set a limit or a path.
         """
         return await self.call(_make_request("code.tests", locals()))
 
@@ -2268,6 +2272,7 @@ class Methods:
         commit: bool | None = None,
         branch: str | None = None,
         message: str | None = None,
+        into: str | None = None,
     ) -> "SessionStep":
         """Work in isolation from other agents, then merge.
 

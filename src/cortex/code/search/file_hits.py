@@ -19,8 +19,9 @@ from cortex.code.search.quoted_lines import hide_credentials, quote_line
 from cortex.code.search.unit_table import pick_best
 from cortex.code.units import MODULE_UNIT, Unit, UnitId
 
-# A commit is shown if its subject has about this share of the query.
+# A commit is shown if its subject has about this share of the query, and more than a single word of it.
 SHOWN_COMMIT_SCORE = 0.25
+SHOWN_COMMIT_WORDS = 2
 # Files are read only for this many hits.
 DETAILED_HITS_MAX = 10
 
@@ -105,6 +106,8 @@ class FileDescriber:
         if not matches or matches[0].score < SHOWN_COMMIT_SCORE:
             return None
         commit = matches[0].commit
+        if sum(stem in commit.subject.lower() for stem in self._stems) < min(len(self._stems), SHOWN_COMMIT_WORDS):
+            return None
         return SimilarCommit(commit.oid, abridge(hide_credentials(commit.subject), _SUBJECT_CHARS_MAX))
 
 

@@ -8,6 +8,7 @@ from cortex.code.answers.inquiry import Inquiry
 from cortex.code.answers.results import CodeAnswer
 from cortex.code.context import JobContext
 from cortex.code.queries.handlers import make_handler
+from cortex.code.resolve.cache import PROCESS_CACHE
 from cortex.code.search.jobs import SYNTAX_MODES, ExchangeVectors, RunCodeSearch
 from cortex.code.search.syntax_search import search_syntax
 
@@ -41,7 +42,10 @@ def exchange_vectors(ctx: JobContext, job: ExchangeVectors) -> CodeAnswer:
 
 
 def _use_searcher(ctx: JobContext, inquiry: Inquiry) -> AbstractContextManager["UnitSearcher"]:
-    inquiry.workspace.make_room(_SEARCH_MB if "numpy" in sys.modules else _FIRST_SEARCH_MB)
+    if "numpy" in sys.modules:
+        inquiry.workspace.make_room(_SEARCH_MB)
+    elif PROCESS_CACHE.measure_room_mb() < _FIRST_SEARCH_MB:  # the caches of a small tree can fill the worker too
+        inquiry.workspace.release_memory()
     from cortex.code.search.searcher import UnitSearcher  # imported late, because NumPy takes 12 MB of memory
 
     return ctx.use(inquiry.workspace.searcher_key, UnitSearcher)

@@ -69,7 +69,7 @@ def _format_files(hits: CodeHits) -> Iterator[str]:
         if others := [f"{format_name(hit)} (line {hit.line})" for hit in list_other_symbols(hits, file)]:
             yield f"  also: {join_some(others)}"
         if file.commit:
-            subject = "" if file.commit in shown_commits else f" | {file.commit.subject}"
+            subject = " (as above)" if file.commit in shown_commits else f" | {file.commit.subject}"
             shown_commits.add(file.commit)
             yield f"  similar commit: {file.commit.id[:_COMMIT_CHARS]}{subject}"
         if file.test:

@@ -242,9 +242,12 @@ class Workspace(Resident):
     def make_room(self, needed_mb: float) -> None:
         """Drop caches before a step that needs this much memory, if a large tree has left less."""
         if PROCESS_CACHE.lacks_room(needed_mb):
-            self.trim_in_use()
-            self.work_db.release_memory()
-            process_memory.trim()
+            self.release_memory()
+
+    def release_memory(self) -> None:
+        self.trim_in_use()
+        self.work_db.release_memory()
+        process_memory.trim()
 
     def make_room_for_embedder(self) -> None:
         """Free caches and parsers when a long embedding run begins, and suspend cache warming while it lasts."""
