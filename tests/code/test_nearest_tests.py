@@ -185,3 +185,91 @@ def test_common_file_name_selects_only_its_own_test_file(repository: Repository)
     repository.write({"src/view/index.test.tsx": "test('works', () => {})"})
 
     assert list_names(repository.ask(FindTests(name="draw"))) == ["index.test.tsx"]
+
+
+@pytest.mark.parametrize("site", ["", SITE], ids=["library", "web"])
+@pytest.mark.parametrize(
+    ("helper", "use"),
+    [
+        ("login", "def test_it(self): flow(self)\ndef flow(actor): actor.login()"),
+        ("login", "def test_it(self, api): api.login()\n@pytest.fixture\ndef api(): return TestPay()"),
+        ("notify", "def test_it(self): bus.emit(self)"),
+        ("place_order", "def test_it(self): find_actor().place_order()"),
+    ],
+)
+def test_helper_is_followed_when_its_object_is_passed_on(
+    repository: Repository, site: str, helper: str, use: str
+) -> None:
+    tests = f"import bus, pay\nclass TestPay:\n    def {helper}(self): pay.pay()\n"
+    tests += f"    def test_own(self): self.{helper}()\n    {use}\n"
+    repository.write(SHOP | {"app.py": site, "bus.py": "def emit(listener): listener.notify()", "test_pay.py": tests})
+
+    assert list_names(repository.ask(FindTests(name="pay.py:pay"))) == ["test_own", "test_it"]
+
+
+def test_many_doubtful_users_of_a_helper_are_left_out_with_a_warning(repository: Repository) -> None:
+    tests = "class TestIt:\n    def get(self): self.client.get('/badge')\n    def test_it(self): self.get()\n"
+    others = OTHER_REQUESTS.replace("client", "api")
+    repository.write({"app.py": SITE, "test_badge.py": tests, "test_other.py": others})
+    report = repository.ask(FindTests(name="badge"))
+
+    assert list_names(report) == ["test_it"]
+    assert "Tests may be missing" in format_text(report)
+
+
+def test_fixture_is_followed_through_an_attribute_of_the_test_class(repository: Repository) -> None:
+    fixture = "import pay, pytest\n@pytest.fixture\ndef shop(request): request.cls.shop = pay.pay()\n"
+    tests = "".join(f"    def test_{number}(self): self.shop.open()\n" for number in range(12))
+    tests = f"@pytest.mark.usefixtures('shop')\nclass TestShop:\n{tests}"
+    repository.write(SHOP | {"app.py": SITE, "conftest.py": fixture, "test_shop.py": tests})
+
+    assert repository.ask(FindTests(name="pay.py:pay")).tests_total == 13
+
+
+def test_filter_is_followed_through_the_request_context(repository: Repository) -> None:
+    site = f"from flask import g\n{SITE.replace('pass', 'g.filter.apply()')}class Filter:\n    def apply(self): pass\n"
+    tests = "import app\ndef test_direct(): app.Filter().apply()\ndef test_page(client): client.get('/badge')\n"
+    repository.write({"app.py": site, "test_app.py": tests})
+
+    assert list_names(repository.ask(FindTests(name="Filter.apply"))) == ["test_direct", "test_page"]
+
+
+def test_extended_url_may_be_set_further_down(repository: Repository) -> None:
+    tests = (
+        "class TestOther:\n    def setUp(self): self.url = '/other'\nclass TestBadge:\n"
+        "    def test_it(self): self.url = self.url + '/new'; self.client.get(self.url)\n"
+        "    def setUp(self): self.url = '/badge'\n"
+    )
+    repository.write({"app.py": SITE.replace("/badge", "/badge/new"), "test_pages.py": tests})
+
+    assert list_names(repository.ask(FindTests(name="badge"))) == ["test_it"]
+
+
+def test_submodule_replaces_a_name_from_an_earlier_wildcard_import(repository: Repository) -> None:
+    files = {
+        "views/__init__.py": "from .assets import *\nfrom .settings import *\nfrom .health import *\n",
+        "views/assets.py": "from django.conf import settings\n",
+        "views/settings.py": "def export(): pass\n",
+        "views/health.py": "def health(): pass\n",
+        "test_pages.py": "import views\ndef test_it(): views.settings.export(); views.health()\n",
+    }
+    repository.write(files)
+
+    assert list_names(repository.ask(FindTests(name="export"))) == ["test_it"]
+    assert list_names(repository.ask(FindTests(name="views/health.py:health"))) == ["test_it"]
+
+
+def test_shallow_clone_says_how_to_include_the_branch(repository: Repository, tmp_path: Path) -> None:
+    edit(repository.write(SHOP).commit().add_worktree("feature"), "pay").commit()
+    folder = tmp_path / "shallow"
+    repository.git("clone", "-q", "--depth=1", "--no-single-branch", "-bfeature", repository.root.as_uri(), str(folder))
+    clone = Repository(folder, repository.home)
+    with pytest.raises(NotFound) as refusal:
+        clone.ask(FindTests(since="HEAD~1"))
+    [advice] = re.findall(r"`git (.+)`", format_text(clone.ask(FindTests())))
+    assert advice in str(refusal.value.hint)
+
+    clone.git(*advice.split())
+
+    assert list_names(clone.ask(FindTests())) == ["test_pay"]
+    assert list_names(clone.ask(FindTests(since="HEAD~1"))) == ["test_pay"]

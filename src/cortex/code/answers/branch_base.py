@@ -31,7 +31,10 @@ def resolve_base(inquiry: Inquiry, revision: str) -> BranchBase:
         git = Git(tree.root, tree.git_folders)
     commit = git.find_commit(_HEAD.sub(head, revision))
     if commit is None:
-        raise NotFound(f"unknown revision {revision!r}", "set since to a branch, tag or commit of this repository")
+        hint = "set since to a branch, tag or commit of this repository"
+        if _is_shallow(git):
+            hint += "; for an older commit, first run `git fetch --unshallow`"
+        raise NotFound(f"unknown revision {revision!r}", hint)
     base = git.find_merge_base(head, commit)
     if base is None:
         raise Invalid(
@@ -63,4 +66,10 @@ def find_branch_base(inquiry: Inquiry) -> BranchBase | None:
         base = commit and git.find_merge_base(head, commit)
         if base and (newest is None or git.find_merge_base(newest.commit, base) != base):
             newest = BranchBase(revision, base)
+    if newest is None and revisions and _is_shallow(git):
+        inquiry.notes.append("To include the branch's commits in this shallow clone, run `git fetch --unshallow`.")
     return newest if newest and newest.commit != head else None
+
+
+def _is_shallow(git: Git) -> bool:
+    return (git.folders.common / "shallow").exists()

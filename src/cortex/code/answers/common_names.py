@@ -1,6 +1,7 @@
 """Filters for matches by a common name such as `get`, which would select many unrelated tests."""
 
 import re
+from pathlib import PurePosixPath
 
 from cortex.base.plurals import format_count
 from cortex.code.answers.inquiry import Inquiry
@@ -8,12 +9,18 @@ from cortex.code.answers.steps import GUESSES_FOLLOWED_MAX, UnitStep
 from cortex.code.answers.testing import is_test_case, is_test_code
 from cortex.code.units import UnitId
 
+_TEST_INSTANCE = r"self|cls|tc|super\([^()]*\)|\w*(?:case|test)"
+# Production code can call a test's method only if the test passes itself on, for example as a listener.
+_SELF_ARGUMENT = re.compile(r"(?:(?<!def )\b\w+\(|[\[,=] ?)\s*self\b(?!\.)")
 
-def is_test_class_member(inquiry: Inquiry, member: UnitId) -> bool:
-    """Check whether a symbol belongs to a Python class that has tests, or whose subclasses do."""
-    parent = inquiry.get_unit(member).parent
-    if not (parent and member.path.endswith(".py") and is_test_code(member.path)):
+
+def is_test_helper(inquiry: Inquiry, member: UnitId) -> bool:
+    """Check for Python test code that is at the top level, or in a class that has tests or whose subclasses do."""
+    if not (member.path.endswith(".py") and is_test_code(member.path)):
         return False
+    parent = inquiry.get_unit(member).parent
+    if not parent:
+        return True
     classes = [UnitId(member.path, parent)]
     if inquiry.get_unit(classes[0]).kind != "class":
         return False
@@ -24,18 +31,43 @@ def is_test_class_member(inquiry: Inquiry, member: UnitId) -> bool:
     return False
 
 
-def drop_other_receivers(inquiry: Inquiry, member: UnitId, steps: list[UnitStep]) -> list[UnitStep]:
-    """Drop guesses such as `client.get` for a test class's `get`. Only the runner creates instances of that class."""
-    if not any(step.is_guess for step in steps) or not is_test_class_member(inquiry, member):
+def drop_other_receivers(inquiry: Inquiry, helper: UnitId, steps: list[UnitStep]) -> list[UnitStep]:
+    """Drop guesses such as `client.get` for a test helper named `get`.
+
+    A real use is on the test's own instance or the helper's module, or on a parameter that may hold either.
+    """
+    name = inquiry.get_unit(helper).name
+    if not any(step.is_guess for step in steps) or not is_test_helper(inquiry, helper):
         return steps
-    name = re.escape(inquiry.get_unit(member).name)
-    own_use = re.compile(rf"(?:\b(?:self|cls|tc|super\([^()]*\))|case|test)\.{name}\b")
+    is_passed_on = bool(inquiry.get_unit(helper).parent and _SELF_ARGUMENT.search(inquiry.read_text(helper.path)))
+    steps = [step for step in steps if not step.is_guess or is_test_code(step.site) or is_passed_on]
+    if "_" in name.strip("_") or (not inquiry.get_unit(helper).parent and _has_few_guesses(steps)):
+        return steps
 
-    def may_use_member(step: UnitStep) -> bool:
-        lines = inquiry.read_lines(step.site) if is_test_code(step.site) else []
-        return any(own_use.search(text) for line in step.lines for text in lines[line - 1 : line])
+    def has_receiver(step: UnitStep, receiver: str) -> bool:
+        lines = inquiry.read_lines(step.site)
+        use = re.compile(rf"\b(?:{receiver})\.{re.escape(name)}\b")
+        return any(use.search(text) for line in step.lines for text in lines[line - 1 : line])
 
-    return [step for step in steps if not step.is_guess or may_use_member(step)]
+    own_receiver = f"{_TEST_INSTANCE}|{re.escape(PurePosixPath(helper.path).stem)}"
+    users = []
+    doubtful = []
+    for step in steps:
+        parameters = (parameter.name for parameter in inquiry.get_unit(step.unit).parameters)
+        if not step.is_guess or (is_test_code(step.site) and has_receiver(step, own_receiver)):
+            users.append(step)
+        elif not is_test_code(step.site) or any(
+            has_receiver(step, re.escape(parameter)) for parameter in parameters if "client" not in parameter
+        ):
+            doubtful.append(step)
+    if _has_few_guesses(doubtful):
+        return users + doubtful
+    inquiry.notes.append(f"Tests may be missing: the test helper {name} has too common a name to follow all its uses.")
+    return users
+
+
+def _has_few_guesses(steps: list[UnitStep]) -> bool:
+    return sum(step.is_guess for step in steps) <= GUESSES_FOLLOWED_MAX
 
 
 def drop_unrelated_tests(inquiry: Inquiry, member: UnitId, steps: list[UnitStep]) -> list[UnitStep]:

@@ -88,8 +88,9 @@ class PythonSource:
         scope = find_ancestor(node, kind)
         bound = self.bindings.get(name, [])
         if any(value.start_byte <= node.start_byte < value.end_byte for value in bound):
-            # In `url = url + "?page=2"`, the second `url` has one of the earlier values.
-            bound = [value for value in bound if value.end_byte <= node.start_byte] or bound
+            # In `url = url + "?page=2"`, the second `url` has one of the earlier values, or one from another function.
+            end = (find_ancestor(node, "function_definition", "module") or node).end_byte
+            bound = [value for value in bound if not node.start_byte < value.end_byte <= end] or bound
         values = [value for value in bound if scope and scope.start_byte <= value.start_byte < scope.end_byte]
         # A base class or a subclass may set an attribute.
         return values or [value for value in bound if is_attribute or find_ancestor(value, kind) is None]

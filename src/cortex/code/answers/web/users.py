@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from functools import cached_property
 from typing import NamedTuple
 
-from cortex.code.answers.common_names import drop_other_receivers, is_test_class_member
+from cortex.code.answers.common_names import drop_other_receivers, is_test_helper
 from cortex.code.answers.entry_points import AMBIENT_KINDS, COMPUTED_URL, UNCALLED, OpenEntry, classify_entry
 from cortex.code.answers.inquiry import Inquiry, make_file_unit_id
 from cortex.code.answers.results import Sureness
@@ -34,6 +34,7 @@ _DJANGO_HOOK = re.compile(
 )
 _INVOCATION = re.compile(r"(command|invoke)\w*\(")
 _CONTEXT_OBJECT = r"\b(?:current_user|objects|query|(?:g|request|state|current_app)\.\w+)(?:\.\w+)?"
+_CONTEXT_FORM = r"\b(?:g|request|state|current_app)\.(?!user)[a-z]\w*"
 _FORM_MEMBER = re.compile(r"(Form|Serializer|Schema|Filter|View|ViewSet|Meta)\.\w+$")
 _MODEL_BASES = ("Model", "Base", "Query", "QuerySet", "AbstractUser", "AbstractBaseUser")
 _PLAIN_BASES = frozenset({"object", "ABC", "Generic", "Protocol", "NamedTuple", "Enum", "Exception"})
@@ -156,11 +157,11 @@ class WebUsers:
         steps = merge_edges(address, uses)
         name = inquiry.get_unit(unit_id).name
         is_specific = "_" in name.strip("_") and not _HOOK.fullmatch(name)
-        if is_test_code(unit_id.path):
+        if any(step.is_guess for step in steps) and is_test_helper(inquiry, unit_id):
+            steps = drop_other_receivers(inquiry, unit_id, steps)
+            is_specific = True
+        elif is_test_code(unit_id.path):
             steps = [step for step in steps if is_test_code(step.site) or not step.is_guess]
-            if not is_specific and is_test_class_member(inquiry, unit_id):
-                steps = drop_other_receivers(inquiry, unit_id, steps)
-                is_specific = True
         if inquiry.get_unit(unit_id).kind in VARIABLE_KINDS and _FORM_MEMBER.search(address):
             # A form repeats the names of its model's fields. Its own users are found through its class.
             steps = [step for step in steps if not step.is_guess]
@@ -313,9 +314,9 @@ class WebUsers:
         if unit.kind not in ("method", "property") or unit.name in dir(dict) or _HOOK.fullmatch(unit.name):
             return
         is_unique = "_" in unit.name.strip("_") and len(self._inquiry.find_named(unit.name, 2)) == 1
-        if not is_unique and self._is_form_method(unit_id):
-            return  # `objects.create` is not a serializer's `create`
         receiver = "" if is_unique else _CONTEXT_OBJECT
+        if not is_unique and self._is_form_method(unit_id):
+            receiver = _CONTEXT_FORM  # `objects.create` is not a serializer's `create`
         yield from self._search_code(unit_id, unit.name, rf"{receiver}\.{re.escape(unit.name)}\b", "name")
 
     def _add_string_users(self, unit_id: UnitId, users: SymbolUsers) -> None:

@@ -37,7 +37,7 @@ def find_module_member(solver: Solver, module: ModuleValue | ScopeValue, name: s
         if own := _find_own_member(solver, current, name):
             bindings |= _choose_exports(solver, own, pending, name) if pending else own
             pending.clear()
-        for exported in list_rebinding_modules(solver, own) if own else _find_wildcard_exports(solver, current):
+        for exported in list_rebinding_modules(solver, own) if own else _list_exporters(solver, current, name):
             if exported not in seen and not is_hidden_from_wildcard(solver, exported, name):
                 seen.add(exported)
                 pending.append(exported)
@@ -46,6 +46,17 @@ def find_module_member(solver: Solver, module: ModuleValue | ScopeValue, name: s
     if isinstance(module, ModuleValue) and (submodule := module.rules.find_submodule(module.module, name)) is not None:
         return only(ModuleValue(module.rules, submodule))
     return find_unimported(solver, module.rules, module.module, name) if isinstance(module, ModuleValue) else NOTHING
+
+
+def _list_exporters(solver: Solver, module: ModuleValue | ScopeValue, name: str) -> Sequence[ModuleValue | ScopeValue]:
+    """List the modules whose wildcard import may give a module a name, latest first."""
+    exporters = _find_wildcard_exports(solver, module)
+    if exporters and isinstance(module, ModuleValue) and module.rules.wildcards_rebind:
+        # `from .settings import *` also binds `settings` in the package, replacing one from an earlier import.
+        path = module.rules.find_submodule(module.module, name)
+        if path and (submodule := ModuleValue(module.rules, path)) in exporters:
+            return exporters[: exporters.index(submodule) + 1]
+    return exporters
 
 
 def _choose_exports(solver: Solver, first: Values, others: Sequence[ModuleValue | ScopeValue], name: str) -> Values:
