@@ -273,3 +273,15 @@ def test_shallow_clone_says_how_to_include_the_branch(repository: Repository, tm
 
     assert list_names(clone.ask(FindTests())) == ["test_pay"]
     assert list_names(clone.ask(FindTests(since="HEAD~1"))) == ["test_pay"]
+
+
+def test_script_that_maintains_tests_is_not_run(repository: Repository) -> None:
+    files = {
+        "pay.js": "export function pay() {}\n",
+        "scripts/rebuild_specs.js": "import { pay } from '../pay.js'\npay()\n",
+        "scripts/pay.test.js": "import { pay } from '../pay.js'\npay()\n",
+    }
+
+    report = repository.write(files).ask(FindTests(name="pay"))
+
+    assert [test.path for test in report.tests] == ["scripts/pay.test.js"]

@@ -6,6 +6,8 @@ from functools import lru_cache
 from cortex.code.units import CALLABLE_KINDS, Unit
 
 _TEST_FILE = re.compile(r"(^|/)(test_[^/]*|tests?|[^/]*([._-](test|spec)s?|Tests?|[a-z]IT))\.\w+$|(^|/)tests_\w+\.py$")
+# A script such as `scripts/rebuild_specs.js` maintains tests. A runner would execute it when loading it.
+_MAINTENANCE_SCRIPT = re.compile(r"(^|/)(scripts?|tools|bin)/(?!test_)[^/]*[_-](test|spec)s\.\w+$")
 _TEST_FOLDER = re.compile(r"(^|/)(tests?|spec|__tests__|testdata|[\w.]*\.Tests)/|(^|/)conftest\.py$")
 _TEST_NAME = re.compile(r"test|Test|TEST|Benchmark|Example|Fuzz")
 _TEST_MARKER = re.compile(r"[@#\[]*([\w.]+(::|\.))?(test|rstest|\w*Test|TestMethod|TestCase|Fact|Theory)\b(?!\.)")
@@ -20,6 +22,8 @@ def is_script(path: str) -> bool:
 
 @lru_cache(_CACHED_PATHS_MAX)
 def is_test_file(path: str) -> bool:
+    if _MAINTENANCE_SCRIPT.search(path):
+        return False
     return _TEST_FILE.search(path) is not None and not ("src/main/" in path and path.endswith((".java", ".kt")))
 
 
