@@ -34,8 +34,16 @@ def test_each_edit_is_described_against_the_version_before_it(shop: Repository) 
         ("* 2", "* 3", []),
         ("return add_tax", "return -add_tax", ["You changed charge, used by checkout (cart.py:5)."]),
         ("def add_tax", "# A comment.\ndef add_tax", []),
-        ("def add_tax", "def add_vat", ["You removed add_tax, still used by charge (billing.py:7)."]),
-        ("def charge", "def bill", ["You removed charge, still used by checkout (cart.py:5)."]),
+        (
+            "def add_tax",
+            "def add_vat",
+            ["You renamed add_tax to add_vat, but the old one is still used by charge (billing.py:7)."],
+        ),
+        (
+            "def charge",
+            "def bill",
+            ["You renamed charge to bill, but the old one is still used by checkout (cart.py:5)."],
+        ),
     ]:
         source = source.replace(old, new)
         assert lines == edit(shop, {"billing.py": source})

@@ -37,7 +37,7 @@ def declare(kind: str, version: str) -> dict[str, str]:
         "nested": {"pyproject.toml": "[tool.ruff]\n", "api/requirements.txt": f"uuid=={version}\n"},
         "pipenv": {"Pipfile.lock": json.dumps({"default": {"uuid": {"version": f"=={version}"}}})},
         "unlocked": {"package.json": json.dumps({"dependencies": {"uuid": f"^{version}.0.0"}})},
-        "pnpm": {"package.json": '{"dependencies": {"uuid": ">=1"}}', "pnpm-lock.yaml": f"uuid@{version}: {{}}\n"},
+        "pnpm": {"package.json": '{"dependencies": {"uuid": ">=1"}}', "pnpm-lock.yaml": f"  uuid@{version}: {{}}\n"},
     }[kind]
 
 
@@ -137,10 +137,10 @@ def test_dependencies_from_both_sides_need_an_update(shop: Repository) -> None:
 
 @pytest.mark.parametrize("place", ["target", "session"])
 def test_outdated_target_needs_an_install(shop: Repository, place: str) -> None:
-    install(shop, "npm", "3").write(declare("npm", "9") | expect("9")).commit()
-    task = start(shop).write({"a.txt": "a\n"})
+    task = start(install(shop, "npm", "3").commit()).write({"a.txt": "a\n"})
+    shop.write(declare("npm", "9") | expect("9")).commit()
 
-    with pytest.raises(Conflict, match=f"another version of uuid.*install the dependencies in {shop.root}"):
+    with pytest.raises(Conflict, match=f"install the dependencies in {shop.root}.*another version of uuid"):
         merge(shop, check_with="test")
     install(task if place == "session" else shop, "npm", "9")
     assert merge(shop, check_with="test").merged
@@ -198,6 +198,86 @@ def test_other_edits_of_manifests_need_no_install(shop: Repository) -> None:
     install(shop, "pip", "3").commit()
 
     assert merge(shop, commit=True, check_with="test").merged
+
+
+@pytest.mark.parametrize("kind", ["npm", "pip"])
+def test_overridden_version_only_gets_a_note(shop: Repository, kind: str) -> None:
+    install(shop, kind, "9").write(declare(kind, "3") | expect("9")).commit()
+    install(start(shop), kind, "5").write(declare(kind, "3") | {"docs/requirements.txt": "uuid==1\n"})
+    start_virtual(shop, "draft", {"b.txt": "b\n"})
+
+    for command in ("session merge task --check test", "command run test --tree draft", "flush run draft --check test"):
+        result = shop.run_cli(*command.split())
+        assert result.returncode == 0
+        assert "another version of uuid" in result.stdout
+
+
+@pytest.mark.parametrize(
+    ("remaining", "requirement", "is_needed"),
+    [("web", "uuid>=1", True), ("web", "uuid; extra == 'ids'", False), ("web[ids]", "uuid; extra == 'ids'", True)],
+)
+def test_removed_package_must_go_unless_needed(
+    shop: Repository, remaining: str, requirement: str, is_needed: bool
+) -> None:
+    packages = ".venv/lib/python3/site-packages"
+    task = install(start(install(shop, "pip", "3").write(expect("3")).commit()), "pip", "3")
+    task.write({"requirements.txt": remaining, f"{packages}/web-1.dist-info/METADATA": f"Requires-Dist: {requirement}"})
+
+    if not is_needed:
+        with pytest.raises(Conflict, match="still has the removed uuid"):
+            merge(shop, check_with="test")
+        shutil.rmtree(task.root / packages / "uuid-3.dist-info")
+
+    assert merge(shop, check_with="test").merged == is_needed
+
+
+@pytest.mark.parametrize(
+    ("lock", "entry"),
+    [("yarn.lock", 'uuid@*:\n  version "N"\n'), ("pnpm-lock.yaml", "  uuid@N: {}\n"), ("bun.lock", '["uuid@N", ""]')],
+)
+def test_indirect_dependency_needs_an_install(shop: Repository, lock: str, entry: str) -> None:
+    module = "node_modules/@shop/web/node_modules/uuid/package.json"
+    shop.write({lock: entry.replace("N", "3"), module: '{"version": "3"}', "test.sh": "true"}).commit()
+    task = start(shop).write({module: '{"version": "3"}'})
+
+    for text, fault in (("", "removed uuid"), (entry.replace("N", "9"), "another version of uuid")):
+        task.write({lock: text})
+        with pytest.raises(Conflict, match=fault):
+            merge(shop, check_with="test")
+    task.write({module: '{"version": "9"}'})
+
+    assert merge(shop, check_with="test").merged
+
+
+def test_environment_outside_the_checkout_is_compared(shop: Repository, tmp_path: Path) -> None:
+    record = "lib/python3/site-packages/uuid-3.dist-info"
+    conda = Repository(tmp_path / "conda", shop.home, git=False)
+    conda.write({"conda-meta/history": "", f"{record}/RECORD": "", "bin/pytest": "#!/bin/sh\n"})
+    (conda.root / "bin/pytest").chmod(0o700)
+    shop.ask(requests.SetCommand(name="test", command=f"{conda.root}/bin/pytest"))
+    start(shop.write(declare("pip", "3")).commit()).write(declare("pip", "9"))
+
+    with pytest.raises(Conflict, match="still has the old uuid"):
+        merge(shop, check_with="test")
+    (conda.root / record).rename(conda.root / record.replace("-3", "-9"))
+
+    assert merge(shop, check_with="test").merged
+
+
+@pytest.mark.parametrize("path", ["environment.yml", "requirements.txt", "patches/uuid.patch"])
+def test_check_says_which_changes_it_cannot_verify(shop: Repository, path: str) -> None:
+    install(start(install(shop, "npm", "3").write(expect("3")).commit()), "npm", "3").write({path: "ulid\n"})
+
+    assert f"cannot tell whether the dependency changes in {path}" in str(merge(shop, check_with="test").notes)
+
+
+def test_command_that_installs_needs_no_earlier_install(shop: Repository) -> None:
+    install(shop, "npm", "3").write({"npm": "echo 9 > node_modules/uuid/package.json"}).commit()
+    shop.ask(requests.SetCommand(name="test", command="sh npm ci && sh test.sh"))
+    start_virtual(shop, "task", declare("npm", "9") | expect("9"))
+
+    assert merge(shop, check_with="test").merged
+    assert "3" in read(shop, "node_modules/uuid/package.json")
 
 
 @pytest.mark.system("package managers", found=bool(shutil.which("npm")))

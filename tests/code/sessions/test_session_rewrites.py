@@ -71,15 +71,50 @@ def test_fixup_of_an_older_shared_commit_is_never_dropped(shop: Repository, way:
     assert read_status(shop) == []
 
 
-def test_dropping_a_picked_commit_gives_a_warning(shop: Repository) -> None:
-    task = start(shop)
-    debug = commit(task, "Debug", {"notes.txt": DEBUG})
+@pytest.mark.parametrize("way", ["picked", "uncommitted", "adopted", "adopted and picked", "end of a pull"])
+def test_dropping_a_shared_commit_needs_a_decision(shop: Repository, way: str) -> None:
+    if way == "adopted":
+        commit(shop, "Debug", {"notes.txt": DEBUG})
+    task = shop.add_worktree("task") if "adopted" in way else start(shop)
     commit(shop, "Other", {"other.txt": "other\n"})
-    shop.git("cherry-pick", debug)
+    if way == "end of a pull":
+        task.git("merge", commit(shop, "Debug", {"notes.txt": DEBUG}))
+    elif way != "adopted":
+        shop.git("cherry-pick", commit(task, "Debug", {"notes.txt": DEBUG}))
+    task.git("reset", "-q", "--hard", "HEAD~")
+    task.write({"a.txt": "a\n"})
+    if way != "uncommitted":
+        task.commit()
+    if "adopted" in way:
+        task.ask(StartSession(name="task", adopt=True))
+
+    (conflict,) = merge(shop, commit=True).conflicts
+    task.git(*conflict.reason.split("`")[1].split()[1:])
+    task.commit()
+
+    assert merge(shop, commit=True).merged
+    assert [read(shop, path) for path in ("notes.txt", "other.txt", "a.txt")] == [NOTES, "other\n", "a\n"]
+
+
+def test_dropping_a_new_submodule_needs_a_decision(shop: Repository) -> None:
+    (shop.root / "lib").mkdir()
+    shop.git("update-index", "--add", "--cacheinfo", f"160000,{'1' * 40},lib")
+    task = start(shop.commit())
     task.git("reset", "-q", "--hard", "HEAD~")
     commit(task, "More", {"a.txt": "a\n"})
 
-    assert any("changes to notes.txt stay" in warning for warning in merge(shop, commit=True).warnings)
+    assert list_conflicts(merge(shop, commit=True)) == [("lib", "undone")]
+
+
+def test_commit_on_another_branch_is_not_dropped(shop: Repository) -> None:
+    task = start(shop)
+    task.git("switch", "-qc", "hotfix")
+    shop.git("merge", commit(task, "Fix", {"notes.txt": DEBUG}))
+    task.git("switch", "-q", "-")
+    commit(task, "More", {"a.txt": "a\n"})
+
+    assert merge(shop, commit=True).merged
+    assert read(shop, "notes.txt") == DEBUG
 
 
 def test_revert_of_a_picked_large_file_arrives(shop: Repository) -> None:

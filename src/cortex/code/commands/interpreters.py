@@ -42,6 +42,18 @@ done
 """
 
 
+def find_python_environment(command: str, search_path: str) -> Path | None:
+    """Return the conda or virtual environment of the Python program with which a command starts, if it has one."""
+    word = Path(command.strip().partition(" ")[0])
+    if not _PROGRAM_NAME.fullmatch(word.name) or not (word.is_absolute() or len(word.parts) == 1):
+        return None
+    program = shutil.which(str(word), path=search_path)
+    prefixes = Path(program).parents[:2] if program else ()
+    return next(
+        (real_path(one) for one in prefixes if (one / "conda-meta").exists() or environments.is_environment(one)), None
+    )
+
+
 def keep_redirect(command: str, redirect: Path) -> str:
     """Prepend the redirect folder to each value that the command assigns to PYTHONPATH."""
     if os.name == "nt":

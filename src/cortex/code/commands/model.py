@@ -27,7 +27,7 @@ class CommandRun(Result, frozen=True, kw_only=True):
     """One run of a command on a tree at a revision.
 
     A long `output` is cut down to its start and end. `left_out` lists the files that were too large to be copied to the
-    temporary folder.
+    temporary folder. `notes` say if its packages may differ from those that the tree asks for.
     """
 
     id: int = 0
@@ -41,6 +41,7 @@ class CommandRun(Result, frozen=True, kw_only=True):
     exit_code: int | None
     output: str
     left_out: list[str] = []
+    notes: list[str] = []
 
     @property
     def ok(self) -> bool:

@@ -44,6 +44,7 @@ class RunPlace(NamedTuple):
     left_out: Sequence[str] = ()
     # Worktrees other than the main one. The command must not run their code instead of the code in `folder`.
     originals: Sequence[Path] = ()
+    notes: Sequence[str] = ()
 
 
 def list_commands(db: Tx) -> list[WorkspaceCommand]:
@@ -111,6 +112,7 @@ def run_command(
         exit_code=result.exit_code,
         output=redact(result.output, credentials.find(result.output)),
         left_out=list(place.left_out),
+        notes=list(place.notes),
     )
     with use_workspace(ctx, record) as workspace, transaction(workspace.work_db) as tx:
         number = tx.execute("INSERT INTO command_run (run) VALUES (?) RETURNING id", (msgspec.json.encode(run),)).get

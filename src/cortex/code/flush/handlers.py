@@ -79,13 +79,16 @@ def run_command(ctx: JobContext, job: jobs.RunCommand) -> CommandRun:
             command = runs.get_command(workspace.work_db, ctx.caller, job.name)
             tree = workspace.tree(place.tree_name, place.root)
             workspace.retry(lambda: workspace.refresh(tree, ctx.progress))
+            if tree is not workspace.tree():
+                workspace.retry(lambda: workspace.refresh(workspace.tree(), ctx.progress))
             require_own_packages(workspace.tree(), tree, command)
             folder = tree.root or stack.enter_context(make_scratch_folder())
             left_out = []
+            notes = []
             if tree.root is None:
                 left_out = export_files(folder, tree.files, tree.read)
-                _add_local_files(workspace, folder, tree)
-            run_place = RunPlace(folder, place.tree_name or tree.name, tree.revision, left_out)
+                notes = _add_local_files(workspace, folder, tree, command)
+            run_place = RunPlace(folder, place.tree_name or tree.name, tree.revision, left_out, notes=notes)
         return runs.run_command(ctx, place.record, command, run_place)
 
 
@@ -144,7 +147,7 @@ def _run_checks(ctx: JobContext, place: JobTarget, job: jobs.RunFlush) -> list[C
         with open_plan(ctx, place, job) as plan:
             chosen = [runs.get_command(plan.workspace.work_db, ctx.caller, name) for name in job.checks]
             _approve(ctx, plan, job)
-            run_place = _export_result(plan, folder)
+            run_place = _export_result(plan, folder, chosen)
         for command in chosen:
             checks.append(runs.run_command(ctx, place.record, command, run_place))
             if not checks[-1].ok:
@@ -159,7 +162,7 @@ def _build_result(plan: FlushPlan) -> Tree:
     return result
 
 
-def _export_result(plan: FlushPlan, folder: Path) -> RunPlace:
+def _export_result(plan: FlushPlan, folder: Path, commands: list[WorkspaceCommand]) -> RunPlace:
     result = _build_result(plan)
     changed = {change.path for change in plan.changes}
 
@@ -168,15 +171,17 @@ def _export_result(plan: FlushPlan, folder: Path) -> RunPlace:
 
     originals = [tree.root for tree in (plan.target.tree, plan.source.tree) if tree.root]
     left_out = export_files(folder, result.files, read)
-    _add_local_files(plan.workspace, folder, plan.source.tree)
-    return RunPlace(folder, plan.source.name, result.revision, left_out, originals)
+    # The commands share the folder, so one may install packages for the next.
+    combined = replace(commands[0], command=" && ".join(command.command for command in commands))
+    notes = _add_local_files(plan.workspace, folder, plan.source.tree, combined)
+    return RunPlace(folder, plan.source.name, result.revision, left_out, originals, notes)
 
 
-def _add_local_files(workspace: Workspace, folder: Path, source: Tree) -> None:
-    main = workspace.tree()
-    sources, _ = choose_check_files(folder, main, main, source)
+def _add_local_files(workspace: Workspace, folder: Path, source: Tree, command: WorkspaceCommand) -> list[str]:
+    sources, notes = choose_check_files(folder, workspace, workspace.tree(), source, command)
     for local in sources:
         fill_scratch_folder(local, folder)
+    return notes
 
 
 HANDLERS = (preview_flush, run_flush, resolve_flush, set_command, unset_command, list_commands, run_command, list_runs)

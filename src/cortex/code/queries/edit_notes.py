@@ -15,6 +15,7 @@ from cortex.code.answers.steps import UnitStep
 from cortex.code.answers.testing import is_test_code
 from cortex.code.answers.text import escape_closing_tags
 from cortex.code.locks.leases import LockHolder, LockTarget, list_leases
+from cortex.code.merge.worktree.moved_symbols import SymbolMove, pair_moves
 from cortex.code.sessions.collisions import CHANGE_VERBS, CollisionSearch, quote_name
 from cortex.code.sessions.peers import list_peers
 from cortex.code.trees.model import FileEntry
@@ -46,13 +47,14 @@ def describe_edit(inquiry: Inquiry, question: DescribeEdit) -> EditNotes:
         # A syntax error in an unfinished edit can hide symbols that still exist.
         if change.id.ordinal != MODULE_UNIT and not (change.kind == "removed" and path in inquiry.view.syntax_errors)
     ]
+    moves = pair_moves(changes)
     changes = inquiry.cut(sorted(changes, key=lambda change: list(CHANGE_VERBS).index(change.kind)), CHANGED_UNITS_MAX)
     users = find_dangling_uses(inquiry, changes, old_blobs)
     for change in changes:
         if change.kind in ("signature", "body"):
             users += list_direct_users(inquiry, change.id)
     inquiry.edges.update(step.certainty for step in users)
-    lines = [_describe_users(inquiry, changes, users), _describe_collisions(inquiry, changes, users)]
+    lines = [_describe_users(inquiry, changes, users, moves), _describe_collisions(inquiry, changes, users, moves)]
     # Record the reported versions last, because the query is retried if a file changes while it runs.
     _described.setdefault(inquiry.view.tree, {}).update({path: inquiry.view.files.get(path) for path in old_blobs})
     return inquiry.answer(EditNotes, lines=[escape_closing_tags(line) for line in lines if line])
@@ -77,7 +79,9 @@ def _find_old_blobs(inquiry: Inquiry, names: Sequence[str]) -> dict[str, str | N
     return dict(sorted(blobs.items()))
 
 
-def _describe_users(inquiry: Inquiry, changes: Sequence[UnitChange], users: Sequence[UnitStep]) -> str:
+def _describe_users(
+    inquiry: Inquiry, changes: Sequence[UnitChange], users: Sequence[UnitStep], moves: dict[str, SymbolMove]
+) -> str:
     edited = {change.id for change in changes if change.kind != "removed"}
     clauses = []
     for change in changes:
@@ -87,9 +91,11 @@ def _describe_users(inquiry: Inquiry, changes: Sequence[UnitChange], users: Sequ
         if steps:
             places = join_some([_format_location(inquiry, step) for step in steps], _PLACES_MAX)
             still = "still " * (change.kind == "removed")
-            clauses.append(
-                f"{CHANGE_VERBS[change.kind]} {quote_name(change.unit.qualified_name)}, {still}used by {places}"
-            )
+            name = quote_name(change.unit.qualified_name)
+            if move := moves.get(address):
+                clauses.append(f"{move.verb} {name} to {move.destination}, but the old one is still used by {places}")
+            else:
+                clauses.append(f"{CHANGE_VERBS[change.kind]} {name}, {still}used by {places}")
     return f"You {_join_clauses(clauses)}" if clauses else ""
 
 
@@ -99,10 +105,12 @@ def _is_worth_noting(change: UnitChange, user: UnitStep, edited: set[UnitId]) ->
     return change.kind == "removed" or user.unit not in edited
 
 
-def _describe_collisions(inquiry: Inquiry, changes: Sequence[UnitChange], users: Sequence[UnitStep]) -> str:
+def _describe_collisions(
+    inquiry: Inquiry, changes: Sequence[UnitChange], users: Sequence[UnitStep], moves: dict[str, SymbolMove]
+) -> str:
     if not changes:
         return ""
-    search = CollisionSearch(inquiry, changes, users)
+    search = CollisionSearch(inquiry, changes, users, moves)
     # Search the other trees' new code only for changes that can break callers.
     breaking = [change for change in changes if change.kind in ("removed", "signature")]
     peers = list_peers(inquiry.workspace, inquiry.view.tree, search.concerns, SIBLINGS_MAX, whole=bool(breaking))

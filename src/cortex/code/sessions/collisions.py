@@ -10,7 +10,7 @@ from cortex.code.answers.changes import UnitChange
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.answers.steps import UnitStep, list_calls_from
 from cortex.code.merge.worktree.drafts import read_available
-from cortex.code.merge.worktree.moved_symbols import MovedSymbols, list_changed_units
+from cortex.code.merge.worktree.moved_symbols import SymbolMove, list_changed_units
 from cortex.code.sessions.peers import PeerTree
 from cortex.code.sessions.results import CollisionRelation, SessionCollision
 from cortex.code.trees.model import PathChange
@@ -63,7 +63,7 @@ class CollisionSearch:
         inquiry: Inquiry,
         changes: Sequence[UnitChange],
         users: Sequence[UnitStep],
-        moves: MovedSymbols | None = None,
+        moves: dict[str, SymbolMove],
     ) -> None:
         self._moves = moves
         self._inquiry = inquiry
@@ -140,7 +140,7 @@ class CollisionSearch:
             "calls": f"your {own} calls",
             "called_by": f"uses your {own}",
         }
-        if self._moves and (move := self._moves.find(ours)):
+        if ours.kind == "removed" and (move := self._moves.get(ours.describe().address)):
             wordings["same_unit"] = f"you {move}"
             wordings["called_by"] += f" ({move})"
         subject = f"{other} ({quote_name(theirs.id.path)}), which {wordings[relation]}"

@@ -361,9 +361,9 @@ def _prepare_check(
         left_out = merge.commits.export_tip(plan, folder)
     else:
         left_out = scratch.export_files(folder, plan.result.files, plan.result.read)
-    sources, merge.check_notes = choose_check_files(folder, workspace.tree(), plan.target, plan.trees.tree)
+    sources, merge.check_notes = choose_check_files(folder, workspace, plan.target, plan.trees.tree, command)
     originals = [tree.root for tree in (plan.target, plan.trees.tree) if tree.root]
-    place = runs.RunPlace(folder, plan.session.name, revision, left_out, originals)
+    place = runs.RunPlace(folder, plan.session.name, revision, left_out, originals, merge.check_notes)
 
     def run_check() -> None:
         notes = [note for local in sources for note in fill_scratch_folder(local, folder)]

@@ -1,11 +1,12 @@
 """Choosing the environments for a command, so that it runs with the packages that its files ask for."""
 
+import re
 import shlex
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
-from cortex.code.commands import environments
+from cortex.code.commands import environments, interpreters
 from cortex.code.commands.model import WorkspaceCommand
 from cortex.code.sessions import manifests
 from cortex.code.sessions.local_files import LocalFiles, find_local_files
@@ -13,7 +14,12 @@ from cortex.code.sessions.manifests import InstallRoot
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.model import name_some
 from cortex.code.trees.tree import Tree
+from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Conflict
+
+_NODE_INSTALL = re.compile(r"\b(p?npm|yarn|bun) (ci|i|install)\b")
+_PYTHON_INSTALL = re.compile(r"\b((pip3?|poetry|pdm|pipenv|uv)[ -](install|sync)|uv run(?!.*--no-sync)|[nt]ox(?!\S))\b")
+_CONDA_MANIFEST = re.compile(r"(.*/)?(environment[^/]*|conda-lock)\.ya?ml")
 
 
 class EnvironmentChoice(NamedTuple):
@@ -22,6 +28,7 @@ class EnvironmentChoice(NamedTuple):
     If they have the wrong packages, `refusal` says so and how to install the right ones.
     """
 
+    root: InstallRoot
     local: LocalFiles
     changed: list[str]
     refusal: Conflict | None = None
@@ -31,25 +38,75 @@ def find_tree_files(tree: Tree) -> LocalFiles | None:
     return find_local_files(tree.git) if isinstance(tree, DiskTree) and tree.git else None
 
 
-def choose_check_files(folder: Path, main: Tree, target: Tree, session: Tree) -> tuple[list[LocalFiles], list[str]]:
+def _find_main_files(workspace: Workspace) -> LocalFiles | None:
+    # A tree has no git runner until it is scanned, and a job on another tree does not scan the main one.
+    git = workspace.trees.git
+    return find_local_files(git) if git and workspace.tree().root else None
+
+
+def choose_check_files(
+    folder: Path, workspace: Workspace, target: Tree, session: Tree, command: WorkspaceCommand
+) -> tuple[list[LocalFiles], list[str]]:
     """Return the settings and environments to copy to the result in `folder`, and notes. Raises Conflict."""
-    local = find_tree_files(target)
+    main = workspace.tree()
+    local = _find_main_files(workspace) if target is main else find_tree_files(target)
     chosen = [local._replace(environments=[])] if local else []
     if target is not main and (local is None or local.environments == _list_linked(local)):
-        local = find_tree_files(main)  # a command would find these through links or its PATH anyway
+        local = _find_main_files(workspace)  # a command would find these through links or its PATH anyway
     if local is None:
         return chosen, []
-    notes = []
-    for choice in choose_environments(folder, {*target.files, *session.files}, local, session):
-        if choice.refusal:
-            raise Conflict(f"cannot run the check: {choice.refusal.message}", choice.refusal.hint)
-        chosen.append(choice.local)
-        if choice.local.source != local.source:
-            used = name_some(choice.local.environments)
-            notes.append(
-                f"The check used the session's {used}. Once merged, install the dependencies in {local.source}."
-            )
+    paths = {*target.files, *session.files}
+    declaring = [path for path in paths if manifests.is_manifest(path) or _CONDA_MANIFEST.fullmatch(path)]
+    unverified = set(manifests.list_differences(declaring, local.source, folder))
+    outside = interpreters.find_python_environment(command.command, command.search_path)
+    if outside and any(outside.is_relative_to(tree.root) for tree in (main, target, session) if tree.root):
+        outside = None
+    if outside and not _installs(command, is_node=False):
+        _require_outside_install(outside, paths, local.source, folder)
+    notes: list[str] = []
+    for root, side, changed, refusal in choose_environments(folder, paths, local, session):
+        if refusal and not _installs(command, is_node=root.is_node):
+            raise Conflict(f"cannot run the check: {refusal.message}", refusal.hint)
+        chosen.append(side)
+        if refusal and changed:
+            continue
+        notes += _describe_choice(root, paths, side, local.source)
+        if changed and (root.is_node or not outside):
+            unverified -= manifests.select_installed(root, changed, local.source, side.source, side.environments)
+    if unverified:
+        notes.append(
+            f"Cortex cannot tell whether the dependency changes in {name_some(sorted(unverified))} were installed. "
+            "Unless you or the command installed them, it ran with the old packages: install them and run it again."
+        )
     return chosen, notes
+
+
+def _installs(command: WorkspaceCommand, *, is_node: bool) -> bool:
+    pattern = _NODE_INSTALL if is_node else _PYTHON_INSTALL
+    return pattern.search(command.command) is not None
+
+
+def _require_outside_install(environment: Path, paths: Collection[str], before: Path, after: Path) -> None:
+    root = InstallRoot(PurePosixPath(), is_node=False, is_workspace=False)
+    declaring = manifests.list_manifests(root, paths, before, [environment])
+    outdated, removed = manifests.compare_install(root, declaring, before, after, [environment])
+    if outdated or removed:
+        raise Conflict(
+            f"cannot run the check: {environment} still has the old {name_some(outdated + removed)}",
+            "install the new dependencies in that environment, and uninstall the removed ones",
+        )
+
+
+def _describe_choice(root: InstallRoot, paths: Collection[str], side: LocalFiles, target: Path) -> Iterator[str]:
+    if side.source != target:
+        used = name_some(side.environments)
+        yield f"The check used the session's {used}. Once merged, install the dependencies in {target}."
+    declaring = manifests.list_manifests(root, paths, side.source, _locate(side))
+    if outdated := _list_outdated(root, declaring, side):
+        yield (
+            f"{side.source} has another version of {name_some(outdated)} than its manifests ask for, and the command "
+            "got that version. If that is not intended, install the dependencies there and run it again."
+        )
 
 
 def require_own_packages(main: Tree, tree: Tree, command: WorkspaceCommand) -> None:
@@ -62,7 +119,7 @@ def require_own_packages(main: Tree, tree: Tree, command: WorkspaceCommand) -> N
         assert tree.root is not None
         if (tree.root / name).exists():
             return environments.is_linked(tree.root, name)
-        if command.name in {"setup", "teardown"}:
+        if command.name in {"setup", "teardown"} or _installs(command, is_node=name == "node_modules"):
             return False
         if name == "node_modules":  # Node.js searches the parent folders
             return tree.root.is_relative_to(local.source)
@@ -92,20 +149,24 @@ def choose_environments(
         theirs = select(own, root) if own else None
         declaring = manifests.list_manifests(root, paths, ours.source, _locate(ours))
         changed = manifests.list_differences(declaring, ours.source, folder)
-        outdated = manifests.list_outdated(root, declaring, ours.source, _locate(ours))
-        if (ours.environments and not (changed or outdated)) or not (folder / root.path).is_dir():
-            yield EnvironmentChoice(ours, [])
+        outdated = _list_outdated(root, declaring, ours)
+        # The target may have changed its dependencies since the session started.
+        pending = _explain_pending(root, declaring, theirs.source, ours) if theirs and not changed else ""
+        if (ours.environments and not (changed or outdated or pending)) or not (folder / root.path).is_dir():
+            yield EnvironmentChoice(root, ours, [])
             continue
         steps = _explain_unusable(root, declaring, folder, ours, theirs) if theirs else _explain_no_folder(session)
-        if theirs and not steps:
-            yield EnvironmentChoice(theirs, changed)
+        if theirs and not steps and (changed or not ours.environments or not _list_outdated(root, declaring, theirs)):
+            yield EnvironmentChoice(root, theirs, changed)
         elif changed:
             message = f"the files have other dependencies than {ours.source} ({name_some(changed)})"
             closest = theirs if theirs and theirs.environments and not _list_linked(theirs) else ours
-            yield EnvironmentChoice(closest, changed, Conflict(message, steps))
-        elif outdated:
-            message = f"{ours.source} has another version of {name_some(outdated)} than its manifests ask for"
-            yield EnvironmentChoice(ours, [], Conflict(message, _explain_install(root, ours)))
+            yield EnvironmentChoice(root, closest, changed, Conflict(message, steps))
+        elif pending:
+            hint = f"{pending}; to keep those packages instead, run `cortex session update`"
+            yield EnvironmentChoice(root, ours, [], Conflict("the target's new dependencies are not installed", hint))
+        else:
+            yield EnvironmentChoice(root, ours, [])
 
 
 def _explain_no_folder(tree: Tree) -> str:
@@ -135,10 +196,21 @@ def _explain_unusable(
     # A command finds a Python environment by its path.
     if not root.is_node and (missing := sorted(set(ours.environments) - set(theirs.environments))):
         return f"{install}, as {name_some(missing)}"
-    outdated = manifests.list_outdated(root, declaring, theirs.source, _locate(theirs))
-    if not (outdated or root.is_node):
-        outdated = manifests.list_uninstalled(declaring, ours.source, theirs.source, _locate(theirs))
+    return _explain_pending(root, declaring, ours.source, theirs)
+
+
+def _explain_pending(root: InstallRoot, declaring: Sequence[str], before: Path, side: LocalFiles) -> str:
+    """Return the steps that install the changes from the manifests in `before` to those of `side`, if any remain."""
+    outdated, removed = manifests.compare_install(root, declaring, before, side.source, _locate(side))
+    install = _explain_install(root, side)
+    if removed:  # pip's install removes nothing, and its uninstall leaves indirect dependencies
+        names = name_some(side.environments)
+        return f"delete {names}, which still has the removed {name_some(removed)}, and {install}"
     return f"{install}, which has another version of {name_some(outdated)}" if outdated else ""
+
+
+def _list_outdated(root: InstallRoot, declaring: Sequence[str], side: LocalFiles) -> list[str]:
+    return manifests.list_outdated(root, declaring, side.source, _locate(side))
 
 
 def _list_linked(side: LocalFiles) -> list[str]:

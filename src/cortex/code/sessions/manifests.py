@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 
 from cortex.base.system import files
 from cortex.code.commands import environments
+from cortex.code.merge.lock_files import advise_on_lock_file
 from cortex.code.trees.blobs import CONTENT_BYTES_MAX
 from cortex.code.trees.git_layout import real_path
 
@@ -44,6 +45,18 @@ _COMMENT = re.compile(r"(?<!\S)#.*")
 _OWN_VERSION = re.compile(r'^version = .*\n(?=source = \{ (editable|virtual) )|^ {6}"version": .*\n', re.MULTILINE)
 # A requirement with a marker does not match, since it may not apply to this machine.
 _REQUIREMENT = re.compile(r"^([\w.-]+)(?:\[.*\])? *\(?([<>=~][<>=~\d., ]+)\)? *\\?$", re.MULTILINE)
+_REQUIRES_DIST = re.compile(r"^Requires-Dist: ([\w.-]+)(\[.*?\])?(?:.*extra == .([\w.-]+))?", re.MULTILINE)
+_VERSIONED_MODULE = re.compile(r"""(?:^  '?/?|\[")((?:@[\w.-]+/)?[\w.-]+)[@/](\d[^\s"':(_]*)""", re.MULTILINE)
+_LOCKED_MODULES = {
+    "pnpm-lock.yaml": _VERSIONED_MODULE,
+    "bun.lock": _VERSIONED_MODULE,
+    "yarn.lock": re.compile(r'^"?(@?[^@\s]+)@.*:\n  version:? "?([^"\s]+)', re.MULTILINE),
+}
+_MODULE_FIELDS = ("dependencies", "optionalDependencies", "peerDependencies")
+# A new virtual environment may have these without being asked.
+_SEED_PACKAGES = {"pip", "setuptools", "wheel"}
+# An extra can ask for an extra of another package.
+_EXTRAS_DEPTH_MAX = 4
 _RELEASE = r"\d{1,20}(?:\.\d{1,20})*"
 _BOUND = re.compile(rf"(==|[<>]=?|~=?|\^|) *({_RELEASE})")
 _COMPARISONS = {"==": operator.eq, "<": operator.lt, "<=": operator.le, ">": operator.gt, ">=": operator.ge}
@@ -120,10 +133,124 @@ def list_outdated(root: InstallRoot, manifests: Sequence[str], folder: Path, ins
     return sorted(outdated)
 
 
-def list_uninstalled(manifests: Sequence[str], before: Path, after: Path, installed: Sequence[Path]) -> list[str]:
-    """List the Python packages whose requirement changed without an install, including optional ones."""
-    old, new = (_find_requirements([_read_dependencies(top / path) for path in manifests]) for top in (before, after))
-    return sorted(_find_unsatisfied(new - old, _read_distributions(installed)))
+def compare_install(
+    root: InstallRoot, manifests: Sequence[str], before: Path, after: Path, installed: Sequence[Path]
+) -> tuple[list[str], list[str]]:
+    """Return the packages whose version changed without an install, and the removed ones that are still installed.
+
+    Packages that are declared alike in `before` and `after` do not count. The user may override them on purpose.
+    """
+    changed = list_differences(manifests, before, after)
+    if not changed:
+        return [], []
+    old, new = ({entry for path in changed for entry in _read_entries(top / path)} for top in (before, after))
+    versions = _read_versions(root, installed)
+    outdated = {name for name, _ in old ^ new}.intersection(
+        list_outdated(root, manifests if root.is_node else changed, after, installed)
+    )
+    removed = {name for path in changed for name in _read_names(before / path) - _read_names(after / path)}
+    # A lock file that has not been regenerated still lists a removed package.
+    direct = [after / path for path in manifests if not advise_on_lock_file(path)]
+    removed.difference_update(*map(_read_names, direct))
+    if root.is_node:
+        for lock in (path for path in changed if Path(path).name in _LOCKED_MODULES):
+            locked = _read_entries(after / lock)
+            stale = {
+                name for name, version in _read_entries(before / lock) - locked if version in versions.get(name, ())
+            }
+            outdated |= stale & dict(locked).keys()
+        removed.difference_update(*(dict(_read_ranges(one / "package.json")) for one in _list_modules(installed)))
+    else:
+        # This adds optional dependencies. A lock file's new version may be for another platform.
+        added = (new - old) & _find_requirements(list(map(_read_dependencies, direct)))
+        overrides = _read_fields(after / root.path / "pyproject.toml", "tool.uv.override-dependencies")
+        outdated |= _find_unsatisfied(added, versions) - dict(_find_requirements(overrides)).keys()
+        removed -= _SEED_PACKAGES | _list_required_distributions(installed, direct)
+    return sorted(outdated), sorted(name for name in removed if any(versions.get(name, ())))
+
+
+def select_installed(root: InstallRoot, changed: list[str], before: Path, after: Path, names: list[str]) -> set[str]:
+    """Return the manifests whose change shows in the environments `names`. A patch or a git revision does not."""
+    old, new = (_read_versions(root, [top / name for name in names]) for top in (before, after))
+    different = {name for name in {*old, *new} if old.get(name) != new.get(name)}
+    selected = set()
+    for path in changed:
+        packages = _read_names(before / path) ^ _read_names(after / path)
+        packages.update(name for name, _ in _read_entries(before / path) ^ _read_entries(after / path))
+        if packages & different and Path(path).suffix not in {".patch", ".lockb"}:
+            selected.add(path)
+    return selected
+
+
+def _read_versions(root: InstallRoot, installed: Sequence[Path]) -> dict[str, set[str]]:
+    if not root.is_node:
+        return _read_distributions(installed)
+    versions = defaultdict(set)
+    for module in _list_modules(installed):
+        versions[module.as_posix().rpartition("node_modules/")[2]].add(str(_read_module_version(module)))
+    return versions
+
+
+def _list_modules(installed: Sequence[Path]) -> set[Path]:
+    """Find the packages that code can load. The stores of pnpm and Bun also keep packages that nothing links to."""
+    modules = set()
+    pending = set(installed)
+    visited = set()
+    while pending:
+        folder = pending.pop()
+        visited.add(folder)
+        for module in map(real_path, (*folder.glob("[!.@]*"), *folder.glob("@*/*"))):
+            if siblings := next((parent for parent in module.parents if parent.name == "node_modules"), None):
+                modules.add(module)
+                pending |= {siblings, module / "node_modules"} - visited
+    return modules
+
+
+def _list_required_distributions(installed: Sequence[Path], manifests: Sequence[Path]) -> set[str]:
+    """Return the packages that other installed packages need, either always or for an extra that is asked for."""
+    requirements = [
+        (_normalize(record.stem.rpartition("-")[0]), *map(_normalize, requirement))
+        for record in _list_records(installed)
+        if not _is_from_source(record)
+        for requirement in _REQUIRES_DIST.findall(_read(record / "METADATA"))
+    ]
+    asked = [_normalize(_read(file)) for file in manifests]
+    required = set()
+    for _ in range(_EXTRAS_DEPTH_MAX):
+        text = "\n".join(asked)
+        for owner, name, extras, condition in requirements:
+            if not condition or (
+                owner in text and re.search(rf"{re.escape(owner)}( *|.*extras *= *)\[[^]]*{condition}", text)
+            ):
+                required.add(name)
+                asked.append(name + extras)
+    return required
+
+
+def _read_entries(file: Path) -> set[tuple[str, str]]:
+    """Return each package in a manifest or a lock file with its version or range."""
+    if pattern := _LOCKED_MODULES.get(file.name):
+        return set(pattern.findall(_read(file)))
+    if file.name == "package.json":
+        return _read_ranges(file, "devDependencies")
+    with suppress(AttributeError, KeyError, TypeError):  # a file in an unknown format requires nothing
+        if file.suffix == ".json":
+            locked = _parse(file)["packages"].items()
+            return {(path.rpartition("node_modules/")[2], f"{entry.get('version')} {path}") for path, entry in locked}
+        return _read_main_requirements(file) | _find_requirements(_read_dependencies(file))
+    return set()
+
+
+def _read_ranges(file: Path, *more_fields: str) -> set[tuple[str, str]]:
+    tables = _read_fields(file, *_MODULE_FIELDS, *more_fields).values()
+    return {(name, str(spec)) for table in tables if isinstance(table, dict) for name, spec in table.items()}
+
+
+def _read_names(file: Path) -> set[str]:
+    """Return the names of a manifest's packages. Python has many formats, so there every word counts."""
+    if _NODE_MANIFEST.fullmatch(file.name):
+        return {name for name, _ in _read_entries(file)}
+    return set(re.findall(r"[\w-]+", _normalize(str(_read_dependencies(file)))))
 
 
 def _read_dependencies(file: Path) -> object:
@@ -160,7 +287,7 @@ def _read_setup_script(file: Path) -> list[str]:
 def _find_outdated_modules(file: Path, root: Path) -> Iterator[str]:
     # A project that changed its package manager may still have the other one's lock file.
     is_from_npm = (root / "node_modules/.package-lock.json").exists()
-    lock = "" if is_from_npm else "".join(_read(root / name) for name in ("pnpm-lock.yaml", "yarn.lock", "bun.lock"))
+    lock = "" if is_from_npm else "".join(_read(root / name) for name in _LOCKED_MODULES)
     if file.name == "package.json":
         yield from _find_outdated_direct(file, root, lock)
     elif file.suffix == ".json" and not lock:
@@ -225,13 +352,21 @@ def _find_requirements(declared: object) -> set[tuple[str, str]]:
 def _read_distributions(installed: Sequence[Path]) -> dict[str, set[str]]:
     """Return the versions in Python environments. A project installed from its folder has the empty version."""
     versions = defaultdict(set)
+    for record in _list_records(installed):
+        name, version = record.stem.rsplit("-", 1)
+        versions[_normalize(name)].add("" if _is_from_source(record) else version.partition("+")[0])
+    return versions
+
+
+def _list_records(installed: Sequence[Path]) -> Iterator[Path]:
     for environment in installed:
         for packages in environments.list_site_packages(environment):
-            for record in packages.glob("*-*.dist-info"):
-                name, version = record.stem.rsplit("-", 1)
-                is_source = "dir_info" in _parse(record / "direct_url.json")
-                versions[_normalize(name)].add("" if is_source else version.partition("+")[0])
-    return versions
+            yield from packages.glob("*-*.dist-info")
+
+
+def _is_from_source(record: Path) -> bool:
+    # Conda's packages name the folder in which they were built.
+    return "dir_info" in _parse(record / "direct_url.json") and _read(record / "INSTALLER").strip() != "conda"
 
 
 def _find_unsatisfied(required: set[tuple[str, str]], versions: dict[str, set[str]]) -> set[str]:

@@ -155,6 +155,14 @@ def find_dropped_pull(git: Git, line: WorkLine, tip: str, started: str | None, a
     return pulled
 
 
+def is_pull_taken_back(git: Git, line: WorkLine, tip: str, pulled: str) -> bool:
+    """Check whether a branch has the same commits of `pulled` as just before it pulled that commit."""
+    tips = [commit for commit, _ in read_reflog(git, line.reflogs[-1])][:_EARLIER_TIPS_MAX]
+    forks = (find_shared_commit(git, pulled, commit) for commit in tips)
+    before = next((older for newer, older in pairwise(forks) if newer == pulled != older), None)
+    return before == find_shared_commit(git, pulled, tip)
+
+
 def find_squashed_pull(git: Git, tree: Tree, commits: Sequence[OwnCommit], aimed: str) -> str | None:
     """Return the target's newest commit that `git merge --squash` brought in. Only its message shows that."""
     messages = [commit.message for commit in commits]

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.context import JobContext
 from cortex.code.merge.worktree.drafts import read_shareable
-from cortex.code.merge.worktree.moved_symbols import MovedSymbols, list_changed_units
+from cortex.code.merge.worktree.moved_symbols import MovedSymbols, list_changed_units, pair_moves
 from cortex.code.merge.worktree.renames import find_renames
 from cortex.code.sessions import peers, sides
 from cortex.code.sessions.collisions import CollisionSearch, UnitCollision, quote_name
@@ -80,7 +80,7 @@ def find_collisions(
         for file in inquiry.iterate_until_deadline(files)
         for unit in list_changed_units(workspace, base, tree, file)
     ]
-    search = CollisionSearch(inquiry, units, [], MovedSymbols(workspace, base, tree, files))
+    search = CollisionSearch(inquiry, units, [], pair_moves(units))
     paths = {file.path for file in files}
     collisions = []
     others = peers.list_peers(workspace, tree, paths | search.concerns.keys(), PEERS_MAX, whole=True)

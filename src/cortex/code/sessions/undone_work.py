@@ -5,7 +5,6 @@ the work to the base makes its removal a change like any other.
 """
 
 from collections import defaultdict
-from collections.abc import Iterator
 from typing import NamedTuple
 
 from cortex.base import times
@@ -14,7 +13,7 @@ from cortex.code.merge.worktree.drafts import DraftTree, make_tree, read_availab
 from cortex.code.merge.worktree.renames import find_renames
 from cortex.code.model import CodeSession
 from cortex.code.sessions import own_commits, sides
-from cortex.code.sessions.history import WorkLine, find_shared_commit, is_ancestor
+from cortex.code.sessions.history import WorkLine, find_shared_commit, is_ancestor, read_reflog
 from cortex.code.sessions.line_merges import includes_lines, try_merge_lines
 from cortex.code.sessions.own_commits import OwnCommit
 from cortex.code.sessions.submodules import has_submodule
@@ -89,10 +88,12 @@ def find_shared_edits(workspace: Workspace, session: CodeSession, trees: sides.S
         commits = own_commits.read_session_log(workspace, session, tree, target).own
         _add_own_edits(workspace, session, trees, line, shared)
         shared.altered.extend(_list_mixed_in(trees, commits, shared))
+    _add_dropped_commits(workspace, session, trees, line, shared)
     if squashed := own_commits.find_squashed_pull(git, tree, commits, aimed):
-        _add_dropped_pull(workspace, trees, squashed, shared)
+        _add_dropped_pull(workspace, trees, squashed, shared, may_be_whole=True)
     if pulled := own_commits.find_dropped_pull(git, line, tip, started, aimed):
-        _add_dropped_pull(workspace, trees, pulled, shared)
+        may_be_whole = own_commits.is_pull_taken_back(git, line, tip, pulled)
+        _add_dropped_pull(workspace, trees, pulled, shared, may_be_whole=may_be_whole)
     return shared
 
 
@@ -133,19 +134,46 @@ def _add_own_edits(
         shared.warnings.append(
             f"The session changed or undid earlier edits that the target has too: {name_some(undone)}."
         )
-    dropped = own_commits.list_dropped(git, line, tip, started, int(times.parse(session.started_at).timestamp()))
+
+
+def _add_dropped_commits(
+    workspace: Workspace, session: CodeSession, trees: sides.SessionSides, line: WorkLine, shared: SharedEdits
+) -> None:
+    """Record the edits that the target has from the session's dropped commits, including its starting commit."""
+    _, tree, target = trees
+    git = workspace.trees.git
+    assert git is not None
+    assert target is not None
+    started = sides.get_base_row(workspace, session).commit
+    tip = str(tree.head.commit)
+    started_second = int(times.parse(session.started_at).timestamp())
+    dropped = own_commits.list_dropped(git, line, tip, started, 0 if session.kind == "adopted" else started_second)
+    # A commit that was made on another branch is only left behind, unless the session has redone a part of it.
+    on_branch = {started, *(commit for reflog in line.reflogs[-1:] for commit, _ in read_reflog(git, reflog))}
+    by_commit = {
+        commit.id: commit.changes
+        for commit in reversed(dropped)
+        if commit.id in on_branch
+        or (commit.second >= started_second and any(tree.files.get(one.path) != one.old for one in commit.changes))
+    }
+    if started and (fork := find_shared_commit(git, started, tip)) not in {None, started}:
+        # The start may be a merge, and its ancestors may have been dropped with it.
+        by_commit[started] = _compare_commits(workspace, fork, started)
     handled = {change for change, _ in shared.edits}
-    shared.rewritten.update(_find_rewritten(workspace, trees, dropped, started, handled))
-    if started in shared.rewritten.values():
-        return
-    is_shared = started and started not in picked and is_ancestor(git, started, aimed)
-    if started and is_shared and not is_ancestor(git, started, tip):
-        shared.warnings.append(
-            f"The session dropped the commit {started[:8]}, from which it started. The target keeps its changes; "
-            "use `git revert` to undo them."
-        )
-    else:
-        _warn_of_kept(trees, {change for commit in dropped for change in commit.changes} - handled, shared)
+    for commit, changes in by_commit.items():
+        is_shared = is_ancestor(git, commit, target.head.commit)
+        for change in filter(_is_file, changes):
+            if change not in handled and _is_left_out(tree, target, change) and (is_shared or has_edit(target, change)):
+                shared.rewritten[change] = commit
+    for each in dropped:
+        # A tree has no entry for a submodule that is not checked out.
+        for change in each.changes:
+            if each.id in by_commit and has_submodule(change.new):
+                links = [git.run("ls-tree", str(one), "--", change.path) for one in (each.id, target.head.commit, tip)]
+                if links[0] == links[1] != links[2]:
+                    shared.rewritten[change] = each.id
+    recent = {change for commit in dropped if commit.second >= started_second for change in commit.changes}
+    _warn_of_kept(trees, recent - handled, shared)
 
 
 def _list_mixed_in(trees: sides.SessionSides, commits: list[OwnCommit], shared: SharedEdits) -> list[PathChange]:
@@ -168,7 +196,9 @@ def _list_mixed_in(trees: sides.SessionSides, commits: list[OwnCommit], shared: 
     return undone
 
 
-def _add_dropped_pull(workspace: Workspace, trees: sides.SessionSides, pulled: str, shared: SharedEdits) -> None:
+def _add_dropped_pull(
+    workspace: Workspace, trees: sides.SessionSides, pulled: str, shared: SharedEdits, *, may_be_whole: bool
+) -> None:
     """Record the pulled edits that a rewrite left out. Taking back the whole pull only causes a warning."""
     _, tree, target = trees
     assert workspace.trees.git is not None
@@ -176,7 +206,7 @@ def _add_dropped_pull(workspace: Workspace, trees: sides.SessionSides, pulled: s
     fork = find_shared_commit(workspace.trees.git, pulled, str(tree.head.commit))
     changes = list(filter(_is_file, _compare_commits(workspace, fork, pulled)))
     lost = {change for change in changes if _is_left_out(tree, target, change)} - {change for change, _ in shared.edits}
-    if lost and any(_may_have_part(tree, change) for change in changes):
+    if lost and (not may_be_whole or any(_may_have_part(tree, change) for change in changes)):
         shared.rewritten.update(dict.fromkeys(lost, pulled))
     else:
         _warn_of_kept(trees, lost, shared)
@@ -241,40 +271,11 @@ def has_edit(tree: Tree, change: PathChange, sources: tuple[Tree, ...] = ()) -> 
     return includes_lines(Three(old, current, new).map(_use_line_feeds), may_border=True)
 
 
-def _find_rewritten(
-    workspace: Workspace,
-    trees: sides.SessionSides,
-    dropped: list[OwnCommit],
-    started: str | None,
-    handled: set[PathChange],
-) -> Iterator[tuple[PathChange, str]]:
-    """Yield the edits that the target has from dropped commits.
-
-    One of the session's own commits does not count if all of it was dropped, since it may have been moved on purpose.
-    """
-    _, tree, target = trees
-    git = workspace.trees.git
-    assert git is not None
-    assert target is not None
-    by_commit = {commit.id: commit.changes for commit in reversed(dropped)}
-    if started and (fork := find_shared_commit(git, started, str(tree.head.commit))) not in {None, started}:
-        # The start may be a merge, and its ancestors may have been dropped with it.
-        by_commit[started] = _compare_commits(workspace, fork, started)
-    for commit, changes in by_commit.items():
-        is_all_dropped = all(tree.files.get(change.path) == change.old for change in changes if _is_file(change))
-        if is_all_dropped and commit != started:
-            continue
-        is_shared = is_ancestor(git, commit, target.head.commit)
-        for change in filter(_is_file, changes):
-            if change not in handled and _is_left_out(tree, target, change) and (is_shared or has_edit(target, change)):
-                yield change, commit
-
-
 def _warn_of_kept(trees: sides.SessionSides, dropped: set[PathChange], shared: SharedEdits) -> None:
     """Name the files in which only the target has the edit of a dropped commit, so that a merge keeps it."""
     base, tree, target = trees
     assert target is not None
-    changes = filter(_is_file, dropped)
+    changes = filter(_is_file, dropped - shared.rewritten.keys())
     kept = (one for one in changes if has_edit(target, one) and not (has_edit(tree, one) or has_edit(base, one)))
     if names := sorted({change.path for change in kept}):
         shared.warnings.append(

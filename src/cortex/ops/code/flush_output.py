@@ -47,7 +47,7 @@ def format_flush(report: FlushReport) -> Iterator[str]:
         yield f"  and {len(report.files) - _FILES_MAX:,} more"
     yield from format_auto_resolved(report.auto_resolved)
     for check in report.checks:
-        yield from [_summarize_run(check)] if check.ok else format_run(check)
+        yield from [_summarize_run(check), *map(flatten, check.notes)] if check.ok else format_run(check)
 
 
 def format_resolved(result: ResolvedFlush) -> Iterator[str]:
@@ -66,6 +66,7 @@ def format_commands(listed: WorkspaceCommands) -> Iterator[str]:
 
 def format_run(run: CommandRun) -> Iterator[str]:
     yield _summarize_run(run)
+    yield from map(flatten, run.notes)
     if run.left_out:
         yield f"Too large to be copied: {name_some(run.left_out)}"
     lines = run.output.splitlines()

@@ -70,20 +70,25 @@ class MovedSymbols:
     def by_address(self) -> dict[str, SymbolMove]:
         files = (self._changes or compare_files(self._base.files, self._tree.files))[:_SEARCHED_FILES_MAX]
         changes = [unit for file in files for unit in list_changed_units(self._workspace, self._base, self._tree, file)]
-        changes = [change for change in changes if change.kind in {"added", "removed"}]
-        unpaired = {(change.id, change.kind): change for change in changes}
-        moves = {}
-        for make_key in _KEYS:
-            groups = defaultdict(list)
-            for change in unpaired.values():
-                if key := make_key(change):
-                    groups[key].append(change)
-            for group in groups.values():
-                group.sort(key=lambda change: change.kind, reverse=True)
-                if [change.kind for change in group] == ["removed", "added"]:
-                    old, new = (unpaired.pop((change.id, change.kind)) for change in group)
-                    moves[old.describe().address] = SymbolMove(old, new)
-        return moves
+        return pair_moves(changes)
+
+
+def pair_moves(changes: Sequence[UnitChange]) -> dict[str, SymbolMove]:
+    """Pair removed symbols with added ones. The keys are the old addresses."""
+    changes = [change for change in changes if change.kind in {"added", "removed"}]
+    unpaired = {(change.id, change.kind): change for change in changes}
+    moves = {}
+    for make_key in _KEYS:
+        groups = defaultdict(list)
+        for change in unpaired.values():
+            if key := make_key(change):
+                groups[key].append(change)
+        for group in groups.values():
+            group.sort(key=lambda change: change.kind, reverse=True)
+            if [change.kind for change in group] == ["removed", "added"]:
+                old, new = (unpaired.pop((change.id, change.kind)) for change in group)
+                moves[old.describe().address] = SymbolMove(old, new)
+    return moves
 
 
 def list_changed_units(workspace: Workspace, base: Tree, tree: Tree, change: PathChange) -> list[UnitChange]:

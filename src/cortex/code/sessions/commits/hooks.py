@@ -174,7 +174,7 @@ def _replace_environments(repository: ScratchRepository, session: Tree, copied: 
     paths = repository.run("ls-files", "-z").split("\0")
     choices = choose_environments(repository.root, paths, find_local_files(repository.origin), session)
     changed = [choice for choice in choices if choice.changed]
-    for local, _, _ in changed:
+    for _, local, _, _ in changed:
         names = [name for name in local.environments if local.source / name not in copied]
         for name in names:
             copied.add(local.source / name)
