@@ -21,11 +21,14 @@ class IndexedCommit(NamedTuple):
 
 def insert_commits(tx: Tx, commits: Iterable[IndexedCommit]) -> None:
     sql = "INSERT OR IGNORE INTO git_commit (oid, subject, paths, term_count) VALUES (unhex(?), ?, ?, ?) RETURNING id"
+    documents = []
     for commit in commits:
         terms = set(list_terms(commit.subject.encode())) if commit.paths else set()
         row_id = tx.execute(sql, (commit.oid, commit.subject, json.dumps(commit.paths), len(terms))).get
         if row_id and terms:
-            tx.execute("INSERT INTO commit_word (rowid, tokens) VALUES (?, ?)", (row_id, " ".join(terms)))
+            documents.append((row_id, " ".join(terms)))
+    # With other statements in between, FTS5 would write a segment for each row.
+    tx.executemany("INSERT INTO commit_word (rowid, tokens) VALUES (?, ?)", documents)
 
 
 def select_missing(db: Tx, oids: Sequence[str]) -> list[str]:

@@ -107,7 +107,7 @@ class BlobIndexer:
         self, missing: Mapping[BlobKey, str], read: Callable[[str], bytes], deadline: float | None
     ) -> Generator[tuple[BlobKey, DerivedBlob], None, None]:
         queue: deque[_QueuedFile] = deque()
-        is_parallel = len(missing) >= _PARALLEL_FILES_MIN
+        is_parallel = sum(key.path_language != PLAIN_TEXT for key in missing) >= _PARALLEL_FILES_MIN
         small_files = ThreadPoolExecutor(PARSERS_MAX if is_parallel else 1, "cortex-parse")
         # Larger files are parsed one at a time in a separate queue, so that they do not delay small ones.
         larger_files = ThreadPoolExecutor(1, "cortex-parse") if is_parallel else small_files

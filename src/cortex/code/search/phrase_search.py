@@ -1,8 +1,6 @@
 """Finding the files that contain a query as a phrase. The index has no positions, so the likeliest files are read."""
 
 import re
-from collections.abc import Callable
-from functools import lru_cache
 from typing import NamedTuple
 
 from cortex.code.answers.inquiry import Inquiry
@@ -11,6 +9,7 @@ from cortex.code.index.terms import list_terms
 from cortex.code.search.file_table import FileTable
 from cortex.code.search.literal import RUN_WORDS, Phrase, fold_text
 from cortex.code.search.unit_table import Scores, WordScores, pick_best
+from cortex.code.syntax.decoding import decode_source
 
 # A phrase with fewer terms may be a topic instead of a quotation, so documents and tests do not count.
 _QUOTATION_TERMS_MIN = 3
@@ -20,6 +19,7 @@ _CAUSES_MAX = 3
 _FILES_PER_TERM = 6
 _COPIED_PHRASE_FILES = 60
 _MESSAGE_FILES = 8
+_CLOSEST_FILES = 3
 _ENGLISH = re.compile(r"(?<![a-zA-Z])en(?![a-z])")
 
 
@@ -43,9 +43,6 @@ class PhraseSearch:
         self._words = words
         self._closeness = closeness * weights
         self._is_production = weights == 1
-        self._read_folded: Callable[[str], str] = lru_cache(_MESSAGE_FILES)(
-            lambda path: fold_text(inquiry.read_text(path))
-        )
 
     def find_matches(self, query: str, limit: int) -> list[PhraseMatch]:
         """Find the query. Failing that, find a message in it, as in `cannot save Ada: disk full`."""
@@ -68,9 +65,9 @@ class PhraseSearch:
     def _find_exact(self, phrase: Phrase, limit: int) -> list[PhraseMatch]:
         matches = []
         for file in self._inquiry.iterate_until_deadline(self._list_candidates(phrase)):
-            path = self._files.list_paths(file)[0]
-            if line := phrase.find_line(self._read_folded(path)):
-                verbatim_line = phrase.find_verbatim(self._inquiry.read_text(path))
+            text = self._read_text(file)
+            if line := phrase.find_line(fold_text(text)):
+                verbatim_line = phrase.find_verbatim(text)
                 matches.append(PhraseMatch(file, verbatim_line or line, self._is_source(file), bool(verbatim_line)))
             if len(matches) == limit:
                 break
@@ -90,16 +87,20 @@ class PhraseSearch:
         if len(terms) < _QUOTATION_TERMS_MIN and not phrase.is_quoted:
             return production + [file for file in others if is_translation(self._files.list_paths(file)[0])]
         # The closest files may have the phrase without its terms, if an entity or escape touches a word.
-        return list(dict.fromkeys([*production, *others, *pick_best(self._closeness, _MESSAGE_FILES).tolist()]))
+        return list(dict.fromkeys([*production, *others, *pick_best(self._closeness, _CLOSEST_FILES).tolist()]))
 
     def _find_message(self, phrase: Phrase) -> list[PhraseMatch]:
         """Find the lines that have most of the phrase, like a message before its values are filled in."""
         if len(phrase.words) < _MESSAGE_WORDS_MIN:
             return []
         files = filter(self._is_source, pick_best(self._closeness, _MESSAGE_FILES).tolist())
-        parts = {file: phrase.find_parts(self._read_folded(self._files.list_paths(file)[0])) for file in files}
+        parts = {file: phrase.find_parts(fold_text(self._read_text(file))) for file in files}
         required = max(_MESSAGE_WORDS_MIN, len(phrase.words) / 2, *(count for count, _ in parts.values()))
         return [PhraseMatch(file, line, is_source=True) for file, (count, line) in parts.items() if count >= required]
+
+    def _read_text(self, file: int) -> str:
+        """Read a file without the query's cache, which a few large translations would fill with megabytes."""
+        return decode_source(self._inquiry.view.read_file(self._files.list_paths(file)[0]) or b"")
 
     def _is_source(self, file: int) -> bool:
         path = self._files.list_paths(file)[0]
