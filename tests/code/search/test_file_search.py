@@ -258,6 +258,7 @@ def test_copied_text_finds_and_quotes_its_line(shop: Repository) -> None:
             "a.py": '# user not found is handled below\nraise E("User not found.")\n',
             "store.go": 'package a\nvar e = Errorf("unable to fetch sessions: %v", err)\n',
             "locales/en.json": '{\n"key": "Register passkey"}',
+            "tags.py": "\nsay(f'Basket \"{name}\" already exists.')\n",
             "passkey.py": "def register(passkey_id): pass\n",
             "mail.html": "\n" + "<td></td>" * 700 + "Welcome to our club",
             "size.html": "\nGr&ouml;&szlig;e der Datei",
@@ -268,6 +269,7 @@ def test_copied_text_finds_and_quotes_its_line(shop: Repository) -> None:
     expected = {
         "User not found.": ("a.py", "User not found."),
         "unable to fetch sessions: dial tcp 10.0.0.1:5432: connect: connection refused": ("store.go", "sessions: %v"),
+        'Basket "weekly shop" already exists.': ("tags.py", "already exists"),
         "Register passkey": ("locales/en.json", "Register passkey"),
         "Welcome to our club": ("mail.html", "Welcome to our club"),
         "Größe der Datei": ("size.html", "der Datei"),

@@ -10,8 +10,11 @@ _GAP = re.compile(r"""(?:</?[a-z][^<>]{0,300}>|\{%[^%\n]{0,100}%\}|\\[nrt]|\b[fr
 _PUNCTUATION = re.compile(r"\W++")
 _ENTITY = re.compile(r"&#?\w{2,8};")
 _QUOTED = re.compile(r"""\s*["'`“‘][^"`”]*["'`”’]\s*""")
-# A message with filled-in values is recognized by runs of this many words.
-RUN_WORDS = 3
+_STRING = re.compile(r"""(["'`])(.*?)(?<!\\)\1""")
+_PLACEHOLDER = re.compile(r"\{[^{}]*\}|%(?:\(\w+\))?[-+#\d.]*[a-z]|\$\w+")
+# A message with filled-in values must have this many fixed words, which make up at least this share of it.
+FIXED_WORDS_MIN = 3
+_FIXED_SHARE_MIN = 1 / 3
 _MESSAGE_WORDS_MAX = 40
 _LINE_CHARS_MAX = 500
 # The number of words that are compared in one file, at most.
@@ -45,21 +48,15 @@ class Phrase:
         return None if offset is None else text.count("\n", 0, offset) + 1
 
     def find_parts(self, text: str) -> tuple[int, int]:
-        """Find the line that has most of the phrase, including a run of words. Return the word count and the line."""
+        """Find the line that explains most of the phrase. Return its score, in words, and its number."""
         words = self.words[:_MESSAGE_WORDS_MAX]
-        runs = (" ".join(words[start : start + RUN_WORDS]) for start in range(len(words) - RUN_WORDS + 1))
-        starts = {text.rfind("\n", 0, offset) + 1 for run in runs for offset in find_offsets(text, run)}
+        offsets = (offset for pair in pairwise(words) for offset in find_offsets(text, " ".join(pair)))
         matches = []
-        for start in starts:
+        for start in {text.rfind("\n", 0, offset) + 1 for offset in offsets}:
             line = text[start : start + _LINE_CHARS_MAX].partition("\n")[0]
-            pairs = set(pairwise(_PUNCTUATION.split(line)))
-            shared = {index for index, pair in enumerate(pairwise(words)) if pair in pairs}
-            count = len(shared | {index + 1 for index in shared})
-            # The start of a string counts as a word, so that a message of three words and a value is found.
-            count += any(quote + words[0] in line for quote in "\"'`")
-            matches.append((count, -len(pairs), start))
-        count, _, start = max(matches, default=(0, 0, 0))
-        return count, text.count("\n", 0, start) + 1
+            matches.append((_score_format_string(words, line) or _count_shared_words(words, line), -len(line), start))
+        score, _, start = max(matches, default=(0, 0, 0))
+        return score, text.count("\n", 0, start) + 1
 
 
 def fold_text(text: str) -> str:
@@ -76,6 +73,29 @@ def find_offsets(text: str, part: str, limit: int = _OFFSETS_DEFAULT) -> Iterato
         if offset < 0:
             return
         yield offset
+
+
+def _score_format_string(words: Sequence[str], line: str) -> int:
+    """Score a format string that can produce these words. It beats any partial match, more so if it is long."""
+    for string in _STRING.finditer(line):
+        text, placeholders = _PLACEHOLDER.subn(" ", string[2])
+        fixed = [word for word in _PUNCTUATION.split(text) if word]
+        remaining = iter(words)
+        is_long_enough = len(fixed) >= max(FIXED_WORDS_MIN, len(words) * _FIXED_SHARE_MIN)
+        if placeholders and is_long_enough and all(word in remaining for word in fixed):
+            return len(words) + len(fixed)
+    return 0
+
+
+def _count_shared_words(words: Sequence[str], line: str) -> int:
+    """Count the words that a line has next to the same neighbour, if it has three in a row."""
+    pairs = set(pairwise(_PUNCTUATION.split(line)))
+    firsts = {index for index, pair in enumerate(pairwise(words)) if pair in pairs}
+    seconds = {index + 1 for index in firsts}
+    if firsts.isdisjoint(seconds):
+        return 0
+    # The start of a string counts as a word, so that a message of three words and a value is found.
+    return len(firsts | seconds) + any(quote + words[0] in line for quote in "\"'`")
 
 
 def _find_words(text: str, words: Sequence[str]) -> int | None:

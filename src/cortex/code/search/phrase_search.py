@@ -7,7 +7,7 @@ from cortex.code.answers.inquiry import Inquiry
 from cortex.code.answers.text_matches import is_translation
 from cortex.code.index.terms import list_terms
 from cortex.code.search.file_table import FileTable
-from cortex.code.search.literal import RUN_WORDS, Phrase, fold_text
+from cortex.code.search.literal import FIXED_WORDS_MIN, Phrase, fold_text
 from cortex.code.search.unit_table import Scores, WordScores, pick_best
 from cortex.code.syntax.decoding import decode_source
 
@@ -54,7 +54,9 @@ class PhraseSearch:
             )
         if matches or phrase.is_quoted:
             return matches
-        parts = [part for part in map(Phrase, query.split(": ")) if RUN_WORDS <= len(part.words) < len(phrase.words)]
+        parts = [
+            part for part in map(Phrase, query.split(": ")) if FIXED_WORDS_MIN <= len(part.words) < len(phrase.words)
+        ]
         for part in parts[:_CAUSES_MAX]:
             if matches := [match for match in self._find_exact(part, limit) if match.is_source and match.is_verbatim]:
                 return matches
