@@ -50,14 +50,18 @@ class FileDescriber:
             for rank, (file, path) in enumerate(paths[:limit])
         ]
 
-    def add_lines(self, hits: list[CodeHit]) -> list[CodeHit]:
+    def add_lines(self, hits: list[CodeHit], files: list[FileHit]) -> list[CodeHit]:
         """Move each hit for a whole file, such as a template, from line 1 to the best line."""
-        return [*map(self._add_line, hits[:DETAILED_HITS_MAX]), *hits[DETAILED_HITS_MAX:]]
+        described = {file.path: file for file in files if file.code and file.symbol is None}
+        moved = [self._add_line(hit, described.get(hit.path)) for hit in hits[:DETAILED_HITS_MAX]]
+        return moved + hits[DETAILED_HITS_MAX:]
 
-    def _add_line(self, hit: CodeHit) -> CodeHit:
+    def _add_line(self, hit: CodeHit, described: FileHit | None) -> CodeHit:
         file = self._ranking.table.files.find_row(hit.path)
         if hit.qualified_name or file is None:
             return hit
+        if described:
+            return replace(hit, line=described.line, end_line=described.line, code=described.code)
         module = self._inquiry.list_units(hit.path)[MODULE_UNIT]
         line = self._ranking.exact_lines.get(file) or self._find_best_line(hit.path, module)
         return replace(hit, line=line, end_line=line, code=self._quote_line(hit.path, line) or None) if line else hit

@@ -77,6 +77,8 @@ class PhraseSearch:
 
     def _list_candidates(self, phrase: Phrase) -> list[int]:
         terms = list_terms(phrase.text.encode(errors="replace"))
+        if len(terms) == 1 and not phrase.is_quoted:  # BM25 already ranks the files with one plain word
+            return []
         closeness = self._closeness * self._words.mark_files(terms)
         count = min(len(terms) * _FILES_PER_TERM, _COPIED_PHRASE_FILES)
         if phrase.is_quoted:

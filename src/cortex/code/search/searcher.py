@@ -87,7 +87,7 @@ class UnitSearcher(Resident):
         hits = (make_hit(inquiry, unit, score) for unit, score in ranked if wanted.allows_file(unit.path))
         results = list(islice(hits, search.symbol_limit))
         if files:
-            results = describer.add_lines(results)
+            results = describer.add_lines(results, files)
         coverage = vectors and vectors.coverage
         answer = inquiry.answer(CodeHits, mode=search.mode, results=results, files=files, vectors=coverage)
         if search.mode in ("fused", "words"):  # these modes search the text of every language
