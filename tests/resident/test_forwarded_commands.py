@@ -2,6 +2,7 @@
 
 import fcntl
 import json
+import multiprocessing
 import os
 import re
 import shlex
@@ -19,6 +20,7 @@ from tests.resident.machines import Machine, Outcome, has_open, wait_until
 import local_model
 from cortex.base import ids
 from cortex.cli.command_tree import list_command_specs
+from cortex.cli.resident.forwarded import ForwardedInvocation
 from cortex.cli.thin_client import FORWARDED, is_forwardable
 from cortex.cli.usage import parse_usage
 from cortex.dispatch.catalog import OPERATIONS
@@ -444,6 +446,17 @@ def test_timed_out_hook_does_not_mark_facts_as_shown(machine: Machine) -> None:
     wait_until(lambda: not has_open(pid, state))
 
     assert state.read_bytes() == b""
+
+
+def test_command_is_over_before_its_client_gets_the_response() -> None:
+    client, server = multiprocessing.Pipe()
+    forwarded = ForwardedInvocation(server, folder="/", environ={}, streams={}, columns=0, parent_pid=1)
+    forwarded.write("stdout", bytes(16 << 20))  # sending this much blocks until the client reads it
+
+    with server, ThreadPoolExecutor() as pool, client:
+        pool.submit(forwarded.finish, 0)
+        assert client.poll(100)
+        assert forwarded.is_over
 
 
 def test_new_database_is_created_by_the_client(resident_machine: Machine) -> None:

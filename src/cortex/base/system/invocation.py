@@ -39,7 +39,7 @@ class Invocation:
     send_progress: Progress | None = None
     # Hands output to the client's pager, and returns True. None if this process runs the pager.
     send_paged: Callable[[bytes], bool] | None = None
-    # True once the client of a forwarded command has received its response or disconnected.
+    # True once the response of a forwarded command is final, or its client has disconnected.
     is_over = False
 
     def __init__(self) -> None:

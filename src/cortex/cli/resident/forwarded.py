@@ -133,13 +133,14 @@ class ForwardedInvocation(Invocation):
 
     def finish(self, code: int | None) -> None:
         """Send the output and the exit code. If `code` is None, tell the client to run the command itself."""
+        # The thread of a timed-out hook may still run. It must record nothing once the client has its response.
+        self.is_over = True
         if self._has_turn:
             _turns.release()
         outcome = ("declined", self.is_accepted) if code is None else ("done", code, self._output)
         if self.launches:
             self._send("launch", self.launches)
         self._send(*outcome)
-        self.is_over = True
         self._awaits_reply = False
         self._output = []
         self._streams.clear()
