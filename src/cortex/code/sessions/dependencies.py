@@ -11,8 +11,9 @@ from cortex.code.commands.model import WorkspaceCommand
 from cortex.code.sessions import manifests
 from cortex.code.sessions.local_files import LocalFiles, find_local_files
 from cortex.code.sessions.manifests import InstallRoot
+from cortex.code.sessions.undeclared import CheckedChange, require_declared
 from cortex.code.trees.disk_tree import DiskTree
-from cortex.code.trees.model import name_some
+from cortex.code.trees.model import compare_files, name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Conflict
@@ -20,6 +21,7 @@ from cortex.errors import Conflict
 _NODE_INSTALL = re.compile(r"\b(p?npm|yarn|bun) (ci|i|install)\b")
 _PYTHON_INSTALL = re.compile(r"\b((pip3?|poetry|pdm|pipenv|uv)[ -](install|sync)|uv run(?!.*--no-sync)|[nt]ox(?!\S))\b")
 _CONDA_MANIFEST = re.compile(r"(.*/)?(environment[^/]*|conda-lock)\.ya?ml")
+_OUTSIDE_ROOT = InstallRoot(PurePosixPath(), is_node=False, is_workspace=False)
 
 
 class EnvironmentChoice(NamedTuple):
@@ -61,13 +63,20 @@ def choose_check_files(
     outside = interpreters.find_python_environment(command.command, command.search_path)
     if outside and any(outside.is_relative_to(tree.root) for tree in (main, target, session) if tree.root):
         outside = None
+    edited = [difference.path for difference in compare_files(target.files, session.files)]
+    change = CheckedChange(local.source, folder, paths, edited, declaring, command.command)
+    notes: list[str] = []
     if outside and not _installs(command, is_node=False):
         _require_outside_install(outside, paths, local.source, folder)
-    notes: list[str] = []
+        notes += require_declared(change, _OUTSIDE_ROOT, [outside], [outside])
     for root, side, changed, refusal in choose_environments(folder, paths, local, session):
-        if refusal and not _installs(command, is_node=root.is_node):
+        will_install = _installs(command, is_node=root.is_node)
+        if refusal and not will_install:
             raise Conflict(f"cannot run the check: {refusal.message}", refusal.hint)
         chosen.append(side)
+        if root.is_node or not outside:
+            old = [local.source / name for name in side.environments]
+            notes += require_declared(change, root, old, _locate(side), will_install=will_install)
         if refusal and changed:
             continue
         notes += _describe_choice(root, paths, side, local.source)
@@ -87,9 +96,8 @@ def _installs(command: WorkspaceCommand, *, is_node: bool) -> bool:
 
 
 def _require_outside_install(environment: Path, paths: Collection[str], before: Path, after: Path) -> None:
-    root = InstallRoot(PurePosixPath(), is_node=False, is_workspace=False)
-    declaring = manifests.list_manifests(root, paths, before, [environment])
-    outdated, removed = manifests.compare_install(root, declaring, before, after, [environment])
+    declaring = manifests.list_manifests(_OUTSIDE_ROOT, paths, before, [environment])
+    outdated, removed = manifests.compare_install(_OUTSIDE_ROOT, declaring, before, after, [environment])
     if outdated or removed:
         raise Conflict(
             f"cannot run the check: {environment} still has the old {name_some(outdated + removed)}",

@@ -46,6 +46,7 @@ _OWN_VERSION = re.compile(r'^version = .*\n(?=source = \{ (editable|virtual) )|^
 # A requirement with a marker does not match, since it may not apply to this machine.
 _REQUIREMENT = re.compile(r"^([\w.-]+)(?:\[.*\])? *\(?([<>=~][<>=~\d., ]+)\)? *\\?$", re.MULTILINE)
 _REQUIRES_DIST = re.compile(r"^Requires-Dist: ([\w.-]+)(\[.*?\])?(?:.*extra == .([\w.-]+))?", re.MULTILINE)
+_RECORDED_MODULE = re.compile(r"^(\w+)[/.]", re.MULTILINE)
 _VERSIONED_MODULE = re.compile(r"""(?:^  '?/?|\[")((?:@[\w.-]+/)?[\w.-]+)[@/](\d[^\s"':(_]*)""", re.MULTILINE)
 _LOCKED_MODULES = {
     "pnpm-lock.yaml": _VERSIONED_MODULE,
@@ -70,8 +71,22 @@ class InstallRoot(NamedTuple):
     is_workspace: bool
 
 
+class InstalledPackage(NamedTuple):
+    needs: set[str]
+    # The top-level modules of a Python package.
+    modules: set[str]
+    # False if pip installed it as a dependency of another package.
+    is_requested: bool = True
+    # True if it belongs in the environment even if no manifest has its name, such as pip or the project itself.
+    is_implied: bool = False
+
+
 def is_manifest(path: str) -> bool:
-    return bool(_NODE_MANIFEST.fullmatch(path) or _PYTHON_MANIFEST.fullmatch(path))
+    return is_node_manifest(path) or _PYTHON_MANIFEST.fullmatch(path) is not None
+
+
+def is_node_manifest(path: str) -> bool:
+    return _NODE_MANIFEST.fullmatch(path) is not None
 
 
 def find_install_root(folder: Path, environment: PurePosixPath) -> InstallRoot:
@@ -80,7 +95,9 @@ def find_install_root(folder: Path, environment: PurePosixPath) -> InstallRoot:
         place = folder / parent
         is_workspace: object
         if is_node:
-            is_workspace = _read_fields(place / "package.json", "workspaces") or _read(place / "pnpm-workspace.yaml")
+            is_workspace = _read_fields(place / "package.json", "workspaces") or read_file(
+                place / "pnpm-workspace.yaml"
+            )
         else:
             is_workspace = _read_fields(place / "pyproject.toml", "tool.uv.workspace")
         if is_workspace:
@@ -148,10 +165,10 @@ def compare_install(
     outdated = {name for name, _ in old ^ new}.intersection(
         list_outdated(root, manifests if root.is_node else changed, after, installed)
     )
-    removed = {name for path in changed for name in _read_names(before / path) - _read_names(after / path)}
+    removed = {name for path in changed for name in read_names(before / path) - read_names(after / path)}
     # A lock file that has not been regenerated still lists a removed package.
     direct = [after / path for path in manifests if not advise_on_lock_file(path)]
-    removed.difference_update(*map(_read_names, direct))
+    removed.difference_update(*map(read_names, direct))
     if root.is_node:
         for lock in (path for path in changed if Path(path).name in _LOCKED_MODULES):
             locked = _read_entries(after / lock)
@@ -159,13 +176,13 @@ def compare_install(
                 name for name, version in _read_entries(before / lock) - locked if version in versions.get(name, ())
             }
             outdated |= stale & dict(locked).keys()
-        removed.difference_update(*(dict(_read_ranges(one / "package.json")) for one in _list_modules(installed)))
     else:
         # This adds optional dependencies. A lock file's new version may be for another platform.
         added = (new - old) & _find_requirements(list(map(_read_dependencies, direct)))
         overrides = _read_fields(after / root.path / "pyproject.toml", "tool.uv.override-dependencies")
         outdated |= _find_unsatisfied(added, versions) - dict(_find_requirements(overrides)).keys()
-        removed -= _SEED_PACKAGES | _list_required_distributions(installed, direct)
+        removed -= _SEED_PACKAGES
+    removed.difference_update(*_read_needs(root, installed, direct).values())
     return sorted(outdated), sorted(name for name in removed if any(versions.get(name, ())))
 
 
@@ -175,11 +192,34 @@ def select_installed(root: InstallRoot, changed: list[str], before: Path, after:
     different = {name for name in {*old, *new} if old.get(name) != new.get(name)}
     selected = set()
     for path in changed:
-        packages = _read_names(before / path) ^ _read_names(after / path)
+        packages = read_names(before / path) ^ read_names(after / path)
         packages.update(name for name, _ in _read_entries(before / path) ^ _read_entries(after / path))
         if packages & different and Path(path).suffix not in {".patch", ".lockb"}:
             selected.add(path)
     return selected
+
+
+def read_packages(
+    root: InstallRoot, installed: Sequence[Path], manifests: Sequence[Path]
+) -> dict[str, InstalledPackage]:
+    needs = _read_needs(root, installed, manifests)
+    if root.is_node:
+        return {name: InstalledPackage(needed, set()) for name, needed in needs.items()}
+    # Conda has its own names for packages, such as pytorch for torch.
+    has_conda_manifest = any(file.suffix in {".yml", ".yaml"} for file in manifests)
+    packages = {}
+    for record in _list_records(installed):
+        name = _name_distribution(record)
+        installer = read_file(record / "INSTALLER").strip()
+        packages[name] = InstalledPackage(
+            needs[name],
+            set(_RECORDED_MODULE.findall(read_file(record / "RECORD"))),
+            is_requested=installer != "pip" or (record / "REQUESTED").exists(),
+            is_implied=name in _SEED_PACKAGES
+            or _is_from_source(record)
+            or (installer == "conda" and has_conda_manifest),
+        )
+    return packages
 
 
 def _read_versions(root: InstallRoot, installed: Sequence[Path]) -> dict[str, set[str]]:
@@ -187,7 +227,7 @@ def _read_versions(root: InstallRoot, installed: Sequence[Path]) -> dict[str, se
         return _read_distributions(installed)
     versions = defaultdict(set)
     for module in _list_modules(installed):
-        versions[module.as_posix().rpartition("node_modules/")[2]].add(str(_read_module_version(module)))
+        versions[_name_module(module)].add(str(_read_module_version(module)))
     return versions
 
 
@@ -206,31 +246,43 @@ def _list_modules(installed: Sequence[Path]) -> set[Path]:
     return modules
 
 
-def _list_required_distributions(installed: Sequence[Path], manifests: Sequence[Path]) -> set[str]:
-    """Return the packages that other installed packages need, either always or for an extra that is asked for."""
+def _name_module(module: Path) -> str:
+    return module.as_posix().rpartition("node_modules/")[2]
+
+
+def _name_distribution(record: Path) -> str:
+    return normalize_name(record.stem.rpartition("-")[0])
+
+
+def _read_needs(root: InstallRoot, installed: Sequence[Path], manifests: Sequence[Path]) -> dict[str, set[str]]:
+    """Return the packages that each installed package needs, either always or for an extra that is asked for."""
+    needs: dict[str, set[str]] = defaultdict(set)
+    if root.is_node:
+        for module in _list_modules(installed):
+            needs[_name_module(module)].update(name for name, _ in _read_ranges(module / "package.json"))
+        return needs
+    asked = [normalize_name(read_file(file)) for file in manifests]
     requirements = [
-        (_normalize(record.stem.rpartition("-")[0]), *map(_normalize, requirement))
+        (_name_distribution(record), *map(normalize_name, requirement))
         for record in _list_records(installed)
         if not _is_from_source(record)
-        for requirement in _REQUIRES_DIST.findall(_read(record / "METADATA"))
+        for requirement in _REQUIRES_DIST.findall(read_file(record / "METADATA"))
     ]
-    asked = [_normalize(_read(file)) for file in manifests]
-    required = set()
     for _ in range(_EXTRAS_DEPTH_MAX):
         text = "\n".join(asked)
         for owner, name, extras, condition in requirements:
             if not condition or (
                 owner in text and re.search(rf"{re.escape(owner)}( *|.*extras *= *)\[[^]]*{condition}", text)
             ):
-                required.add(name)
+                needs[owner].add(name)
                 asked.append(name + extras)
-    return required
+    return needs
 
 
 def _read_entries(file: Path) -> set[tuple[str, str]]:
     """Return each package in a manifest or a lock file with its version or range."""
     if pattern := _LOCKED_MODULES.get(file.name):
-        return set(pattern.findall(_read(file)))
+        return set(pattern.findall(read_file(file)))
     if file.name == "package.json":
         return _read_ranges(file, "devDependencies")
     with suppress(AttributeError, KeyError, TypeError):  # a file in an unknown format requires nothing
@@ -246,11 +298,11 @@ def _read_ranges(file: Path, *more_fields: str) -> set[tuple[str, str]]:
     return {(name, str(spec)) for table in tables if isinstance(table, dict) for name, spec in table.items()}
 
 
-def _read_names(file: Path) -> set[str]:
+def read_names(file: Path) -> set[str]:
     """Return the names of a manifest's packages. Python has many formats, so there every word counts."""
     if _NODE_MANIFEST.fullmatch(file.name):
         return {name for name, _ in _read_entries(file)}
-    return set(re.findall(r"[\w-]+", _normalize(str(_read_dependencies(file)))))
+    return set(re.findall(r"[\w-]+", normalize_name(str(_read_dependencies(file)))))
 
 
 def _read_dependencies(file: Path) -> object:
@@ -263,17 +315,17 @@ def _read_dependencies(file: Path) -> object:
     if file.name == "setup.py":
         return _read_setup_script(file)
     if file.name == "setup.cfg":
-        return "".join(_SETUP_OPTIONS.findall(_read(file))).split()
+        return "".join(_SETUP_OPTIONS.findall(read_file(file))).split()
     if file.suffix in {".txt", ".in"}:
-        return sorted(filter(None, (line.strip(" \t\\") for line in _COMMENT.sub("", _read(file)).split("\n"))))
-    return _OWN_VERSION.sub("", _read(file))
+        return sorted(filter(None, (line.strip(" \t\\") for line in _COMMENT.sub("", read_file(file)).split("\n"))))
+    return _OWN_VERSION.sub("", read_file(file))
 
 
 def _read_setup_script(file: Path) -> list[str]:
     """Return the lines of a setup.py without its comments and metadata. Any other code may compute dependencies."""
     try:
         with warnings.catch_warnings(action="ignore"):
-            module = ast.parse(_read(file))
+            module = ast.parse(read_file(file))
         for node in ast.walk(module):
             if isinstance(node, ast.keyword | ast.Assign):
                 name = node.arg if isinstance(node, ast.keyword) else ast.unparse(node.targets[0])
@@ -281,13 +333,13 @@ def _read_setup_script(file: Path) -> list[str]:
                     node.value = ast.Constant(None)
         return ast.unparse(module).splitlines()
     except (SyntaxError, ValueError, RecursionError):
-        return _read(file).splitlines()
+        return read_file(file).splitlines()
 
 
 def _find_outdated_modules(file: Path, root: Path) -> Iterator[str]:
     # A project that changed its package manager may still have the other one's lock file.
     is_from_npm = (root / "node_modules/.package-lock.json").exists()
-    lock = "" if is_from_npm else "".join(_read(root / name) for name in _LOCKED_MODULES)
+    lock = "" if is_from_npm else "".join(read_file(root / name) for name in _LOCKED_MODULES)
     if file.name == "package.json":
         yield from _find_outdated_direct(file, root, lock)
     elif file.suffix == ".json" and not lock:
@@ -306,7 +358,7 @@ def _find_outdated_modules(file: Path, root: Path) -> Iterator[str]:
 def _find_outdated_direct(file: Path, root: Path, lock: str) -> Iterator[str]:
     """Compare the dependencies in a package.json with their ranges, and with a lock file of Yarn, pnpm or Bun."""
     overrides = _read_fields(root / "package.json", "overrides", "resolutions", "pnpm.overrides")
-    settings = f"{overrides} {_read(root / 'pnpm-workspace.yaml')}"
+    settings = f"{overrides} {read_file(root / 'pnpm-workspace.yaml')}"
     package = _parse(file)
     # A fixture or an example is not linked into node_modules, and does not use the root's packages.
     is_member = (root / "node_modules" / package.get("name", "")).is_symlink()
@@ -339,14 +391,14 @@ def _read_main_requirements(file: Path) -> set[tuple[str, str]]:
     document = _parse(file)
     if file.name == "Pipfile.lock":
         entries = document.get("develop", {}) | document["default"]
-        return {(_normalize(name), entry.get("version", "")) for name, entry in entries.items()}
+        return {(normalize_name(name), entry.get("version", "")) for name, entry in entries.items()}
     packages = document.get("package") or document.get("packages", [])
-    return {(_normalize(entry["name"]), f"=={entry['version']}") for entry in packages if "version" in entry}
+    return {(normalize_name(entry["name"]), f"=={entry['version']}") for entry in packages if "version" in entry}
 
 
 def _find_requirements(declared: object) -> set[tuple[str, str]]:
     """Find the strings such as `name>=1.2` in nested lists and tables."""
-    return {(_normalize(name), spec) for name, spec in _REQUIREMENT.findall(re.sub("[\"']", "\n", str(declared)))}
+    return {(normalize_name(name), spec) for name, spec in _REQUIREMENT.findall(re.sub("[\"']", "\n", str(declared)))}
 
 
 def _read_distributions(installed: Sequence[Path]) -> dict[str, set[str]]:
@@ -354,7 +406,7 @@ def _read_distributions(installed: Sequence[Path]) -> dict[str, set[str]]:
     versions = defaultdict(set)
     for record in _list_records(installed):
         name, version = record.stem.rsplit("-", 1)
-        versions[_normalize(name)].add("" if _is_from_source(record) else version.partition("+")[0])
+        versions[normalize_name(name)].add("" if _is_from_source(record) else version.partition("+")[0])
     return versions
 
 
@@ -366,7 +418,7 @@ def _list_records(installed: Sequence[Path]) -> Iterator[Path]:
 
 def _is_from_source(record: Path) -> bool:
     # Conda's packages name the folder in which they were built.
-    return "dir_info" in _parse(record / "direct_url.json") and _read(record / "INSTALLER").strip() != "conda"
+    return "dir_info" in _parse(record / "direct_url.json") and read_file(record / "INSTALLER").strip() != "conda"
 
 
 def _find_unsatisfied(required: set[tuple[str, str]], versions: dict[str, set[str]]) -> set[str]:
@@ -391,7 +443,7 @@ def _satisfies(version: str, spec: str) -> bool:
     return True
 
 
-def _normalize(name: str) -> str:
+def normalize_name(name: str) -> str:
     return re.sub(r"[-_.]+", "-", name).lower()
 
 
@@ -412,13 +464,13 @@ def _parse(file: Path) -> dict[str, Any]:
     """Parse JSON or TOML. An invalid file declares no dependencies."""
     is_json = file.suffix == ".json" or file.name == "Pipfile.lock"
     try:
-        document = json.loads(_read(file)) if is_json else tomllib.loads(_read(file))
+        document = json.loads(read_file(file)) if is_json else tomllib.loads(read_file(file))
     except (ValueError, RecursionError):
         return {}
     return document if isinstance(document, dict) else {}
 
 
-def _read(file: Path) -> str:
+def read_file(file: Path) -> str:
     try:
         content = files.read_start(file, CONTENT_BYTES_MAX)
     except (FileNotFoundError, NotADirectoryError):

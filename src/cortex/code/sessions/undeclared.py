@@ -1,0 +1,164 @@
+"""Installed packages that no manifest asks for. A check can pass with them, although a new install would lack them.
+
+Most of them are the user's own tools, so a check is refused only if the change is what leaves a package undeclared.
+"""
+
+import re
+import sys
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from pathlib import Path, PurePosixPath
+from typing import NamedTuple
+
+from cortex.code.sessions import manifests
+from cortex.code.sessions.manifests import InstalledPackage, InstallRoot
+from cortex.code.trees.model import name_some
+from cortex.errors import Conflict
+
+_NODE_SUFFIXES = (".js", ".jsx", ".mjs", ".cjs", ".ts", ".tsx", ".mts", ".cts", ".vue", ".svelte", ".astro")
+# The groups are the indentation and the imported modules.
+_PYTHON_IMPORT = re.compile(r"^([ \t]*)(?:from +(?=[\w.]+ +import\b)|import +)(\w[\w., ]*)", re.MULTILINE)
+_NODE_IMPORT = re.compile(
+    r"""^([ \t]*)(?![\s/*]).{0,200}?\b(?:from|import|require) ?\(?["']((?:@[\w.-]+/)?\w[\w.-]*)["'/]""", re.MULTILINE
+)
+_HANDLER = re.compile(r"\b(ImportError|ModuleNotFoundError|catch)\b")
+# Files other than manifests that can install a package, such as tox.ini, a Dockerfile or a CI workflow.
+_SETUP_FILE = re.compile(
+    r"\.(ini|cfg|toml|ya?ml|txt|in|pip|sh|mk|nix)$|(docker|make|just|nox)file[^/]*$", re.IGNORECASE
+)
+
+
+class CheckedChange(NamedTuple):
+    """The folders of the target and of the result. `paths` has the files of both, and `edited` those that differ."""
+
+    before: Path
+    after: Path
+    paths: Collection[str]
+    edited: Collection[str]
+    manifests: Sequence[str]
+    command: str
+
+
+def require_declared(
+    change: CheckedChange, root: InstallRoot, old: Sequence[Path], used: Sequence[Path], *, will_install: bool = False
+) -> list[str]:
+    """Raise Conflict if a change may rely on undeclared packages in `used`. Return a note on any other such packages.
+
+    `old` are the target's environments.
+    """
+    declaring = [path for path in change.manifests if manifests.is_node_manifest(path) == root.is_node]
+    if not declaring:
+        return []
+    old_files = [change.before / path for path in declaring]
+    new_files = [change.after / path for path in declaring]
+    old_names = _read_declared(old_files, change.command)
+    new_names = _read_declared(new_files, change.command)
+    packages = manifests.read_packages(root, used, new_files)
+    undeclared = packages.keys() - _list_provided(new_names, packages)
+    if not undeclared:
+        return []
+    dropped = undeclared & _list_provided(old_names, manifests.read_packages(root, old, old_files))
+    if old == used and old_names - new_names - packages.keys():
+        # The uninstall also erased the record of what the package needed.
+        dropped |= undeclared - _list_needed((name for name in packages if packages[name].is_requested), packages)
+    place = name_some([str(environment) for environment in used])
+    orphans = dropped - _list_needed(undeclared - dropped, packages)
+    if orphans and not will_install:
+        raise Conflict(
+            f"cannot run the check: the dependencies no longer need {name_some(sorted(orphans))}, which {place} has",
+            "uninstall those packages there, or declare the ones that the project still uses",
+        )
+    modules = _map_modules(change, root, packages, undeclared)
+    for path, name in _find_new_imports(change, root, modules, dropped):
+        raise Conflict(
+            f"cannot run the check: {name_some([path])} imports {name}, which is installed but not declared",
+            f"add {name} to the project's dependencies, or remove the import",
+        )
+    indirect = {needed for name in undeclared for needed in packages[name].needs if needed != name}
+    names = name_some(sorted(undeclared - indirect or undeclared))
+    return [f"{place} has packages that no manifest asks for: {names}. Declare any that the project uses."]
+
+
+def _read_declared(files: Sequence[Path], command: str) -> set[str]:
+    words = re.findall(r"[\w-]+", manifests.normalize_name(command))
+    return set(words).union(*map(manifests.read_names, files))
+
+
+def _list_provided(declared: set[str], packages: Mapping[str, InstalledPackage]) -> set[str]:
+    return _list_needed(declared | {name for name in packages if packages[name].is_implied}, packages)
+
+
+def _list_needed(names: Iterable[str], packages: Mapping[str, InstalledPackage]) -> set[str]:
+    """Return `names` and everything that they need, directly or indirectly."""
+    needed: set[str] = set()
+    pending = set(names)
+    while pending:
+        name = pending.pop()
+        needed.add(name)
+        if name in packages:
+            pending |= packages[name].needs - needed
+    return needed
+
+
+def _map_modules(
+    change: CheckedChange, root: InstallRoot, packages: Mapping[str, InstalledPackage], undeclared: set[str]
+) -> dict[str, str]:
+    """Map each module that only an undeclared package provides to that package."""
+    if root.is_node:
+        return {name: name for name in undeclared}
+    available = set(sys.stdlib_module_names).union(*(packages[name].modules for name in packages.keys() - undeclared))
+    sources = [PurePosixPath(path) for path in change.paths if path.endswith(".py")]
+    for module in {*sources, *(parent for source in sources for parent in source.parents)}:
+        if f"{module.parent}/__init__.py" not in change.paths:
+            available.add(module.stem)
+    return {module: name for name in sorted(undeclared) for module in packages[name].modules - available}
+
+
+def _find_new_imports(
+    change: CheckedChange, root: InstallRoot, modules: Mapping[str, str], dropped: set[str]
+) -> Iterator[tuple[str, str]]:
+    """Yield a file and a package for each undeclared import, unless the target has the same fault."""
+    importers = _find_importers(change.after, change.paths if dropped else change.edited, root, modules)
+    if not importers:
+        return
+    established = _find_importers(change.before, change.paths, root, modules).keys() - dropped
+    for name, path in importers.items():
+        if name not in established and not _is_installed_by_script(change, name):
+            yield path, name
+
+
+def _find_importers(
+    folder: Path, paths: Iterable[str], root: InstallRoot, modules: Mapping[str, str]
+) -> dict[str, str]:
+    """Map packages to the first file that imports them."""
+    suffixes = _NODE_SUFFIXES if root.is_node else ".py"
+    importers: dict[str, str] = {}
+    for path in sorted(paths):
+        if path.endswith(suffixes) and PurePosixPath(path).is_relative_to(root.path) and (folder / path).is_file():
+            for module in _list_imports(manifests.read_file(folder / path), is_node=root.is_node):
+                if module in modules:
+                    importers.setdefault(modules[module], path)
+    return importers
+
+
+def _list_imports(source: str, *, is_node: bool) -> Iterator[str]:
+    """Yield the top-level modules that a file imports, except those that may be optional."""
+    if "# /// script" in source:  # such a script declares its own dependencies (PEP 723)
+        return
+    has_handler = _HANDLER.search(source) is not None
+    pattern = _NODE_IMPORT if is_node else _PYTHON_IMPORT
+    for indentation, names in pattern.findall(source):
+        if indentation and has_handler:
+            continue
+        if is_node:
+            yield names
+        else:
+            yield from re.findall(r"(?:^|, *)(\w+)", names.partition(" import")[0])
+
+
+def _is_installed_by_script(change: CheckedChange, name: str) -> bool:
+    spellings = re.escape(name).replace(r"\-", "[-_.]")
+    listed = rf"""^[ \t"'-]*{spellings} *([<>=~\[;#"'\\]|$)"""
+    installed = rf"\b(install|add|deps)\b.{{0,500}}(?<![\w-]){spellings}(?![\w-])"
+    pattern = re.compile(f"{listed}|{installed}", re.MULTILINE | re.IGNORECASE)
+    scripts = (change.after / path for path in change.paths if _SETUP_FILE.search(path))
+    return any(pattern.search(manifests.read_file(script)) for script in scripts if script.is_file())

@@ -1,0 +1,124 @@
+"""A check does not pass because of a package that a new install would lack."""
+
+import json
+import shutil
+from pathlib import Path
+
+import pytest
+from tests.code.sessions.history_shop import name_user
+from tests.code.sessions.shop import merge, start, start_virtual
+from tests.repositories import Repository
+
+from cortex import requests
+from cortex.errors import Conflict
+
+pytestmark = pytest.mark.slow
+
+PACKAGES = ".venv/lib/python3/site-packages"
+
+
+def install(name: str, *needed: str, module: str = "") -> dict[str, str]:
+    return {
+        ".venv/pyvenv.cfg": "",
+        f"{PACKAGES}/{name}-1.dist-info/INSTALLER": "pip\n",
+        f"{PACKAGES}/{name}-1.dist-info/RECORD": f"{module or name}/__init__.py,,\n",
+        f"{PACKAGES}/{name}-1.dist-info/METADATA": "".join(f"Requires-Dist: {other}\n" for other in needed),
+    }
+
+
+@pytest.fixture
+def shop(shop: Repository) -> Repository:
+    shop.ask(requests.SetCommand(name="test", command="echo pytest"))
+    files = {"requirements.txt": "web\n"} | install("web", "urls") | install("urls")
+    return name_user(shop).write(files).commit()
+
+
+def test_orphan_of_an_uninstall_must_go(shop: Repository) -> None:
+    task = start(shop).write({"requirements.txt": ""} | install("urls"))
+    shutil.rmtree(task.root / PACKAGES / "web-1.dist-info", ignore_errors=True)
+
+    with pytest.raises(Conflict, match="no longer need urls"):
+        merge(shop, check_with="test")
+    shutil.rmtree(task.root / PACKAGES / "urls-1.dist-info")
+
+    assert merge(shop, check_with="test").merged
+
+
+def test_orphan_in_an_outside_environment_must_go(shop: Repository, tmp_path: Path) -> None:
+    shutil.rmtree(shop.root / ".venv")
+    outside = Repository(tmp_path / "outside", shop.home, git=False)
+    outside.write(install("urls") | {".venv/bin/pytest": "#!/bin/sh\n"})
+    (outside.root / ".venv/bin/pytest").chmod(0o700)
+    shop.ask(requests.SetCommand(name="test", command=f"{outside.root}/.venv/bin/pytest"))
+    task = start(shop).write({"requirements.txt": ""})
+
+    with pytest.raises(Conflict, match="no longer need urls"):
+        merge(shop, check_with="test")
+    task.write({"requirements.txt": "urls\n"})
+
+    assert merge(shop, check_with="test").merged
+
+
+def test_removed_package_that_a_personal_tool_needs_must_be_unused(shop: Repository) -> None:
+    shop.write({"links.py": "import urls\n"}).commit()
+    task = start(shop).write({"requirements.txt": ""} | install("urls") | install("debugger", "urls"))
+    shutil.rmtree(task.root / PACKAGES / "web-1.dist-info", ignore_errors=True)
+
+    with pytest.raises(Conflict, match=r"links\.py imports urls"):
+        merge(shop, check_with="test")
+    task.write({"links.py": ""})
+
+    assert merge(shop, check_with="test").merged
+
+
+@pytest.mark.parametrize("code", ["import os, yaml as y\n", "def load():\n    from yaml.loader import Loader\n"])
+def test_new_import_of_a_leftover_must_be_declared(shop: Repository, code: str) -> None:
+    leftover = install("PyYAML", module="yaml")
+    task = start(shop.write(leftover)).write({"config.py": code})
+
+    with pytest.raises(Conflict, match=r"config\.py imports pyyaml"):
+        merge(shop, check_with="test")
+    task.write({"requirements.txt": "web\nPyYAML\n"} | leftover)
+
+    assert merge(shop, check_with="test").merged
+
+
+def test_new_import_of_an_extraneous_module_is_refused(shop: Repository) -> None:
+    needs = {"": ["web"], "node_modules/web/": ["urls"], "node_modules/urls/": [], "node_modules/@old/ids/": []}
+    for folder, names in needs.items():
+        shop.write({f"{folder}package.json": json.dumps({"dependencies": dict.fromkeys(names, "*")})})
+    task = start(shop.commit()).write({"a.ts": 'import {\n  v4,\n} from "@old/ids/v4";\n'})
+
+    with pytest.raises(Conflict, match=r"a\.ts imports @old/ids"):
+        merge(shop, check_with="test")
+    task.write({"a.ts": 'require("urls");\n// require("@old/ids");\n'})
+
+    assert merge(shop, check_with="test").merged
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"a.py": "import urls, pytest\n"},
+        {"a.py": "import faker\n"},
+        {"a.py": "try:\n    import debugger\nexcept ImportError:\n    pass\n"},
+        {"a.py": "import debugger\n", "debugger.py": ""},
+        {"a.py": "import debugger\n", "tox.ini": "[testenv]\ndeps =\n    debugger>=1\n"},
+        {"a.py": "import debugger\n", "Dockerfile": "RUN pip install web debugger\n"},
+    ],
+    ids=["indirect", "already imported", "optional", "own module", "tox", "docker"],
+)
+def test_other_undeclared_packages_get_a_note(shop: Repository, files: dict[str, str]) -> None:
+    tools = install("pip") | install("pytest") | install("faker") | install("debugger", "colors") | install("colors")
+    start_virtual(shop.write(tools | {"conftest.py": "import faker\n"}).commit(), "task", files)
+
+    report = merge(shop, check_with="test")
+
+    assert report.merged
+    assert "no manifest asks for: debugger, faker." in str(report.notes)
+
+
+def test_exact_install_gets_no_note(shop: Repository) -> None:
+    start_virtual(shop, "task", {"a.py": "import urls\n"})
+
+    assert "no manifest" not in str(merge(shop, check_with="test").notes)
