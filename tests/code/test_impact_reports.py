@@ -24,6 +24,8 @@ FILES = {
     **{f"tests/test_wide_{number}.py": f"import wide\n{TESTS}" for number in range(8)},
     **{f"package_{number}/pyproject.toml": "" for number in range(60)},
     **{f"package_{n}/test_it.py": "import wide\ndef test_it(): wide.everywhere()\n" for n in range(60)},
+    "hub.py": "def central(): pass\n" + USERS.replace("core", "central"),
+    **{f"tests/test_hub_{n}.py": "import hub\n" + TESTS.replace("wide.core", "hub.central") for n in range(70)},
 }
 RUN = "Run from the root: "
 
@@ -89,6 +91,22 @@ def test_text_starts_with_the_tests_and_says_what_it_left_out(shop: Repository) 
 
     assert whole.count("-> core") == 150
     assert "Left out" not in whole
+
+
+@pytest.mark.parametrize("tokens", [1_500, 800])
+def test_callers_get_most_of_the_budget(shop: Repository, client: Client, tokens: int) -> None:
+    report = replace(shop.ask(AssessImpact(name="central")), max_tokens=tokens)
+    mcp_text = client.text("cortex_code_callers", {"name": "central", "mode": "impact", "max_tokens": tokens})
+
+    for text in ("\n".join(format_answer(report)), mcp_text):
+        callers = re.findall(r".* -> central\n", text)
+        test_files = text.count("\n  tests/")
+
+        assert token_count.count("".join(callers)) > token_count.count(text) / 2
+        assert list_commands(text) == report.commands
+        assert test_files > 0
+        assert "100 of 700" not in text
+        assert f"at least {70 - test_files} test files, 700 test names, {150 - len(callers)} affected symbols" in text
 
 
 def test_commands_that_do_not_fit_are_counted(shop: Repository) -> None:

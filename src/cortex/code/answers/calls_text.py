@@ -34,10 +34,10 @@ def format_calls(report: CallReport) -> Iterator[str]:
         yield f"  {format_count(group.count, 'line')} in {_format_files(group, files_max)}"
 
 
-def format_remaining(report: CallReport, files_max: int = COUNTED_FILES_MAX) -> Iterator[str]:
+def format_remaining(report: CallReport) -> Iterator[str]:
     """Count the items after a page, and say how to get them."""
     for group in report.remaining:
-        yield f"Not shown: {group.count:,} in {_format_files(group, files_max)}"
+        yield f"Not shown: {group.count:,} in {_format_files(group, COUNTED_FILES_MAX)}"
     if report.next_offset == report.offset:
         yield "Allow more tokens to list them."
     elif report.next_offset is not None:

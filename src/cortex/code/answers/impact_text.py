@@ -1,4 +1,4 @@
-"""The text of impact and test reports. Tests and their commands come first, and are the last to be left out."""
+"""The text of impact and test reports. The budget goes to commands first, then to affected symbols and tests."""
 
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from cortex.base import token_count
 from cortex.base.plurals import format_count
 from cortex.code.answers.calls_text import format_remaining
-from cortex.code.answers.pages import cut_page, list_page_items
+from cortex.code.answers.pages import cut_file_names, cut_page, list_page_items
 from cortex.code.answers.phrases import format_addresses, format_empty_result, format_name, format_related, join_some
 from cortex.code.answers.questions import IMPACT_TOKENS, ITEMS_DEFAULT, ITEMS_MAX
 from cortex.code.answers.results import CallReport, RelatedUnit
@@ -18,9 +18,10 @@ from cortex.code.answers.results import CallReport, RelatedUnit
 _NAMES_PER_FILE = (8, 4, 2, 1, 0)
 # Kept free for the lines that MCP servers and their clients add.
 _SPARE_SHARE = 0.04
-# The largest share of a budget for the title, the risk and the notes. The nearest affected symbols keep the other.
+# The largest share of a budget for the title, the risk and the notes.
 _FRAME_SHARE = 0.45
-_AFFECTED_SHARE = 0.12
+# Affected symbols may take this share of the room for lists, because the commands also run the unlisted tests.
+_AFFECTED_SHARE = 0.85
 _CUT_LINE_TOKENS_MIN = 12
 # Commands are replaced by shorter ones if they take more than this share, or leave less than this for the frame.
 _COMMAND_SHARE = 0.6
@@ -95,8 +96,7 @@ def fit_impact(report: CallReport, format_footer: Callable[[CallReport], list[st
         if _count_tokens([line]) <= room:
             command_lines.append(line)
             room -= _count_tokens([line])
-    affected_room = min(int(max_tokens * _AFFECTED_SHARE), room // 2)
-    test_room = room - min(affected_room, _count_tokens(list(_format_affected(affected))))
+    test_room = room - _count_tokens(_fit_affected(report, int(room * _AFFECTED_SHARE)))
     for names_max in _NAMES_PER_FILE:
         if _count_tokens(test_lines := list(_format_tests(report, names_max))) <= test_room:
             break
@@ -133,8 +133,8 @@ def _fit_affected(report: CallReport, max_tokens: int) -> list[str]:
         return lines
     items = list_page_items(report)
     for count in range(sum(line.startswith(" ") for line in lines), 0, -1):
-        page = cut_page(report, items, count)
-        lines = [*_format_affected(page.affected or ()), *format_remaining(page, min(count - 1, _NAMED_FILES_MAX))]
+        page = cut_file_names(cut_page(report, items, count), min(count - 1, _NAMED_FILES_MAX), 0)
+        lines = [*_format_affected(page.affected or ()), *format_remaining(page)]
         if _count_tokens(lines) <= max_tokens:
             return lines
     return []
@@ -170,7 +170,7 @@ def _format_tests(report: CallReport, names_max: int) -> Iterator[str]:
     tests = report.tests or ()
     total = report.tests_total or 0
     if tests:
-        share = f"{len(tests):,} of {total:,}, " * (len(tests) < total)
+        share = f"{len(tests):,} of {total:,}, " if names_max and len(tests) < total else ""
         yield f"Tests to run ({share}nearest first; there may be others):"
     for path, members in _group_by_file(tests).items():
         if names_max:
@@ -194,14 +194,15 @@ def _group_by_file(tests: Sequence[RelatedUnit]) -> dict[str, list[RelatedUnit]]
 
 
 def _describe_omissions(report: CallReport, commands: int, files: int, names: int, symbols: int) -> str:
+    counts = {"command": commands, "test file": files, "test name": names, "affected symbol": symbols}
+    parts = {noun: format_count(count, noun) for noun, count in counts.items() if count}
     # The files of the tests that are over the report's limit are not known.
-    is_complete = len(report.tests or ()) == report.tests_total
-    counts = {"command": commands, "test file": files * is_complete, "test name": names, "affected symbol": symbols}
-    parts = [format_count(count, noun) for noun, count in counts.items() if count]
+    if files and len(report.tests or ()) != report.tests_total:
+        parts["test file"] = f"at least {parts['test file']}"
     limit = max(report.tests_total or 0, report.affected_total or 0, ITEMS_DEFAULT + 1)
     is_default = report.mode == "impact" and report.max_tokens == IMPACT_TOKENS
     advice = f"Set the limit to {limit} for the full report." if is_default else "Allow more tokens."
-    return f"Left out to fit {report.max_tokens:,} tokens: {', '.join(parts)}. {advice}" if parts else ""
+    return f"Left out to fit {report.max_tokens:,} tokens: {', '.join(parts.values())}. {advice}" if parts else ""
 
 
 def _count_tokens(lines: Sequence[str]) -> int:
