@@ -26,6 +26,20 @@ def install(name: str, *needed: str, module: str = "") -> dict[str, str]:
     }
 
 
+def install_folder(folder: Path, name: str, *needed: str) -> dict[str, str]:
+    folder.mkdir(exist_ok=True)
+    origin = json.dumps({"dir_info": {"editable": True}, "url": folder.as_uri()})
+    return install(name, *needed) | {f"{PACKAGES}/{name}-1.dist-info/direct_url.json": origin}
+
+
+def use_outside_environment(shop: Repository, tmp_path: Path, packages: dict[str, str]) -> None:
+    shutil.rmtree(shop.root / ".venv")
+    outside = Repository(tmp_path / "outside", shop.home, git=False)
+    outside.write(packages | {".venv/bin/pytest": "#!/bin/sh\n"})
+    (outside.root / ".venv/bin/pytest").chmod(0o700)
+    shop.ask(requests.SetCommand(name="test", command=f"{outside.root}/.venv/bin/pytest"))
+
+
 @pytest.fixture
 def shop(shop: Repository) -> Repository:
     shop.ask(requests.SetCommand(name="test", command="echo pytest"))
@@ -45,11 +59,7 @@ def test_orphan_of_an_uninstall_must_go(shop: Repository) -> None:
 
 
 def test_orphan_in_an_outside_environment_must_go(shop: Repository, tmp_path: Path) -> None:
-    shutil.rmtree(shop.root / ".venv")
-    outside = Repository(tmp_path / "outside", shop.home, git=False)
-    outside.write(install("urls") | {".venv/bin/pytest": "#!/bin/sh\n"})
-    (outside.root / ".venv/bin/pytest").chmod(0o700)
-    shop.ask(requests.SetCommand(name="test", command=f"{outside.root}/.venv/bin/pytest"))
+    use_outside_environment(shop, tmp_path, install("urls"))
     task = start(shop).write({"requirements.txt": ""})
 
     with pytest.raises(Conflict, match="no longer need urls"):
@@ -71,27 +81,44 @@ def test_removed_package_that_a_personal_tool_needs_must_be_unused(shop: Reposit
     assert merge(shop, check_with="test").merged
 
 
-@pytest.mark.parametrize("code", ["import os, yaml as y\n", "def load():\n    from yaml.loader import Loader\n"])
+@pytest.mark.parametrize(
+    "code",
+    [
+        "import os, yaml as y\n",
+        "def load():\n    from yaml.loader import Loader\n",
+        "try:\n    import fast\nexcept ImportError:\n    pass\ndef load():\n    import yaml\n",
+        "try:\n    import yaml\nfinally:\n    pass\n",
+    ],
+)
 def test_new_import_of_a_leftover_must_be_declared(shop: Repository, code: str) -> None:
     leftover = install("PyYAML", module="yaml")
     task = start(shop.write(leftover)).write({"config.py": code})
 
-    with pytest.raises(Conflict, match=r"config\.py imports pyyaml"):
+    with pytest.raises(Conflict, match=r"config\.py imports yaml, but the package pyyaml"):
         merge(shop, check_with="test")
     task.write({"requirements.txt": "web\nPyYAML\n"} | leftover)
 
     assert merge(shop, check_with="test").merged
 
 
-def test_new_import_of_an_extraneous_module_is_refused(shop: Repository) -> None:
+@pytest.mark.parametrize(
+    "code",
+    [
+        'import {\n  v4,\n} from "@old/ids/v4";\n',
+        'const web = require("web"), ids = require("@old/ids");\n',
+        'run(() => {\n  require("@old/ids");\n}).catch(log);\n',
+    ],
+)
+def test_new_import_of_an_extraneous_module_is_refused(shop: Repository, code: str) -> None:
     needs = {"": ["web"], "node_modules/web/": ["urls"], "node_modules/urls/": [], "node_modules/@old/ids/": []}
     for folder, names in needs.items():
         shop.write({f"{folder}package.json": json.dumps({"dependencies": dict.fromkeys(names, "*")})})
-    task = start(shop.commit()).write({"a.ts": 'import {\n  v4,\n} from "@old/ids/v4";\n'})
+    task = start(shop.commit()).write({"a.ts": code})
 
     with pytest.raises(Conflict, match=r"a\.ts imports @old/ids"):
         merge(shop, check_with="test")
-    task.write({"a.ts": 'require("urls");\n// require("@old/ids");\n'})
+    task.write({"a.ts": 'require("urls");\n// require("@old/ids");\nBuffer.from("@old/ids");\n'})
+    task.write({"b.js": 'try {\n  require("@old/ids");\n} catch {}\ntry { require("@old/ids") } catch {}\n'})
 
     assert merge(shop, check_with="test").merged
 
@@ -105,8 +132,25 @@ def test_new_import_of_an_extraneous_module_is_refused(shop: Repository) -> None
         {"a.py": "import debugger\n", "debugger.py": ""},
         {"a.py": "import debugger\n", "tox.ini": "[testenv]\ndeps =\n    debugger>=1\n"},
         {"a.py": "import debugger\n", "Dockerfile": "RUN pip install web debugger\n"},
+        {"a.py": '"""Example:\n\n    import debugger\n"""\n'},
+        {"a.py": "try:\n    import debugger\n\nexcept Exception:\n    pass\n"},
+        {"a.py": "with suppress(ImportError):\n    import debugger\n"},
+        {"a.py": "import debugger\n", "hatch.toml": '[envs.default]\ndependencies = ["debugger"]\n'},
+        {"a.py": "import debugger\n", "Makefile": "test:\n\t.venv/bin/debugger -q\n"},
     ],
-    ids=["indirect", "already imported", "optional", "own module", "tox", "docker"],
+    ids=[
+        "indirect",
+        "already imported",
+        "optional",
+        "own module",
+        "tox",
+        "docker",
+        "docstring",
+        "broad handler",
+        "suppress",
+        "hatch",
+        "make",
+    ],
 )
 def test_other_undeclared_packages_get_a_note(shop: Repository, files: dict[str, str]) -> None:
     tools = install("pip") | install("pytest") | install("faker") | install("debugger", "colors") | install("colors")
@@ -122,3 +166,70 @@ def test_exact_install_gets_no_note(shop: Repository) -> None:
     start_virtual(shop, "task", {"a.py": "import urls\n"})
 
     assert "no manifest" not in str(merge(shop, check_with="test").notes)
+
+
+@pytest.mark.parametrize("requirement", ["-e ../lib", "acme"])
+def test_requirements_of_an_outside_library_are_declared(shop: Repository, tmp_path: Path, requirement: str) -> None:
+    library = install_folder(tmp_path / "lib", "acme", "colors") | install("colors")
+    shop.write(library | {"requirements.txt": f"web\ncolors\n{requirement}\n"}).commit()
+    start(shop).write(library | {"requirements.txt": f"web\n{requirement}\n", "a.py": "import acme, colors\n"})
+
+    report = merge(shop, check_with="test")
+
+    assert report.merged
+    assert "no manifest" not in str(report.notes)
+
+
+@pytest.mark.parametrize("source", ["checkout", "session", "undeclared library"])
+def test_other_source_installs_declare_nothing(shop: Repository, tmp_path: Path, source: str) -> None:
+    shop.write({"setup.py": "setup(name='acme')\n"} if source != "undeclared library" else {"b.py": ""}).commit()
+    task = start(shop).write({"a.py": "import colors\n"})
+    folder = {"checkout": shop.root, "session": task.root}.get(source, tmp_path / "lib")
+    shop.write(install_folder(folder, "acme", "colors") | install("colors"))
+
+    with pytest.raises(Conflict, match="imports colors"):
+        merge(shop, check_with="test")
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"poetry.lock": '[[package]]\nname = "web"\nversion = "1"\n[package.extras]\ncache = ["redis"]\n'},
+        {"compose.yml": "depends_on:\n  - redis\n"},
+        {"Makefile": "# Maybe add redis later.\n"},
+    ],
+    ids=["unused extra", "service", "comment"],
+)
+def test_mention_does_not_declare_a_package(shop: Repository, files: dict[str, str]) -> None:
+    start_virtual(shop.write(files | install("redis")).commit(), "task", {"a.py": "import redis\n"})
+
+    with pytest.raises(Conflict, match="imports redis"):
+        merge(shop, check_with="test")
+
+
+def test_upgrade_is_not_blamed_for_an_earlier_orphan(shop: Repository, tmp_path: Path) -> None:
+    use_outside_environment(shop, tmp_path, install("web") | install("colors"))
+    start(shop.write({"requirements.txt": "web>=0.9\n"}).commit()).write({"requirements.txt": "web>=1\n"})
+
+    assert merge(shop, check_with="test").merged
+
+
+def test_orphan_of_an_upgrade_may_stay_unless_imported(shop: Repository) -> None:
+    shop.write({"requirements.txt": "web>=0.9\n", "links.py": "import urls\n"}).commit()
+    task = start(shop).write({"requirements.txt": "web>=1\n"} | install("web") | install("urls"))
+
+    with pytest.raises(Conflict, match="imports urls"):
+        merge(shop, check_with="test")
+    task.write({"links.py": ""})
+
+    assert merge(shop, check_with="test").merged
+
+
+def test_hint_names_every_orphan(shop: Repository, tmp_path: Path) -> None:
+    use_outside_environment(shop, tmp_path, install("a") | install("b") | install("c") | install("d"))
+    start(shop).write({"requirements.txt": ""})
+
+    with pytest.raises(Conflict) as refusal:
+        merge(shop, check_with="test")
+
+    assert "a b c d" in str(refusal.value.hint)

@@ -3,6 +3,7 @@
 import ast
 import json
 import operator
+import os
 import posixpath
 import re
 import tomllib
@@ -13,12 +14,13 @@ from contextlib import suppress
 from itertools import zip_longest
 from pathlib import Path, PurePosixPath
 from typing import Any, NamedTuple
+from urllib.parse import unquote
 
 from cortex.base.system import files
 from cortex.code.commands import environments
 from cortex.code.merge.lock_files import advise_on_lock_file
 from cortex.code.trees.blobs import CONTENT_BYTES_MAX
-from cortex.code.trees.git_layout import real_path
+from cortex.code.trees.git_layout import find_git_folders, real_path
 
 # The first group is the project's folder.
 _NODE_MANIFEST = re.compile(
@@ -182,7 +184,7 @@ def compare_install(
         overrides = _read_fields(after / root.path / "pyproject.toml", "tool.uv.override-dependencies")
         outdated |= _find_unsatisfied(added, versions) - dict(_find_requirements(overrides)).keys()
         removed -= _SEED_PACKAGES
-    removed.difference_update(*_read_needs(root, installed, direct).values())
+    removed.difference_update(*_read_needs(root, installed, direct, before).values())
     return sorted(outdated), sorted(name for name in removed if any(versions.get(name, ())))
 
 
@@ -200,24 +202,26 @@ def select_installed(root: InstallRoot, changed: list[str], before: Path, after:
 
 
 def read_packages(
-    root: InstallRoot, installed: Sequence[Path], manifests: Sequence[Path]
+    root: InstallRoot, installed: Sequence[Path], manifests: Sequence[Path], checkout: Path
 ) -> dict[str, InstalledPackage]:
-    needs = _read_needs(root, installed, manifests)
+    needs = _read_needs(root, installed, manifests, checkout)
     if root.is_node:
         return {name: InstalledPackage(needed, set()) for name, needed in needs.items()}
     # Conda has its own names for packages, such as pytorch for torch.
     has_conda_manifest = any(file.suffix in {".yml", ".yaml"} for file in manifests)
+    words = set().union(*map(read_names, manifests))
     packages = {}
     for record in _list_records(installed):
         name = _name_distribution(record)
         installer = read_file(record / "INSTALLER").strip()
+        library = _find_library(record, checkout)
+        # A requirement such as `-e ../lib` names only the folder.
+        is_wanted_source = normalize_name(library.name) in words if library else _is_from_source(record)
         packages[name] = InstalledPackage(
             needs[name],
             set(_RECORDED_MODULE.findall(read_file(record / "RECORD"))),
             is_requested=installer != "pip" or (record / "REQUESTED").exists(),
-            is_implied=name in _SEED_PACKAGES
-            or _is_from_source(record)
-            or (installer == "conda" and has_conda_manifest),
+            is_implied=name in _SEED_PACKAGES or is_wanted_source or (installer == "conda" and has_conda_manifest),
         )
     return packages
 
@@ -254,7 +258,9 @@ def _name_distribution(record: Path) -> str:
     return normalize_name(record.stem.rpartition("-")[0])
 
 
-def _read_needs(root: InstallRoot, installed: Sequence[Path], manifests: Sequence[Path]) -> dict[str, set[str]]:
+def _read_needs(
+    root: InstallRoot, installed: Sequence[Path], manifests: Sequence[Path], checkout: Path
+) -> dict[str, set[str]]:
     """Return the packages that each installed package needs, either always or for an extra that is asked for."""
     needs: dict[str, set[str]] = defaultdict(set)
     if root.is_node:
@@ -265,7 +271,8 @@ def _read_needs(root: InstallRoot, installed: Sequence[Path], manifests: Sequenc
     requirements = [
         (_name_distribution(record), *map(normalize_name, requirement))
         for record in _list_records(installed)
-        if not _is_from_source(record)
+        # The project's own record may be older than its manifests.
+        if not _is_from_source(record) or _find_library(record, checkout)
         for requirement in _REQUIRES_DIST.findall(read_file(record / "METADATA"))
     ]
     for _ in range(_EXTRAS_DEPTH_MAX):
@@ -419,6 +426,23 @@ def _list_records(installed: Sequence[Path]) -> Iterator[Path]:
 def _is_from_source(record: Path) -> bool:
     # Conda's packages name the folder in which they were built.
     return "dir_info" in _parse(record / "direct_url.json") and read_file(record / "INSTALLER").strip() != "conda"
+
+
+def _find_library(record: Path, checkout: Path) -> Path | None:
+    """Return the folder that a package was installed from, if it exists outside the repository of `checkout`."""
+    url = str(_parse(record / "direct_url.json").get("url"))
+    folder = Path(unquote(re.sub(r"^file://(/(?=\w:))?", "", url)))
+    if (
+        _is_from_source(record)
+        and os.access(folder, os.X_OK)
+        and _find_repository(folder) != _find_repository(checkout)
+    ):
+        return folder
+    return None
+
+
+def _find_repository(folder: Path) -> Path | None:
+    return next((git.common for git in map(find_git_folders, (folder, *folder.parents)) if git), None)
 
 
 def _find_unsatisfied(required: set[tuple[str, str]], versions: dict[str, set[str]]) -> set[str]:

@@ -15,12 +15,24 @@ from cortex.code.trees.model import name_some
 from cortex.errors import Conflict
 
 _NODE_SUFFIXES = (".js", ".jsx", ".mjs", ".cjs", ".ts", ".tsx", ".mts", ".cts", ".vue", ".svelte", ".astro")
-# The groups are the indentation and the imported modules.
-_PYTHON_IMPORT = re.compile(r"^([ \t]*)(?:from +(?=[\w.]+ +import\b)|import +)(\w[\w., ]*)", re.MULTILINE)
-_NODE_IMPORT = re.compile(
-    r"""^([ \t]*)(?![\s/*]).{0,200}?\b(?:from|import|require) ?\(?["']((?:@[\w.-]+/)?\w[\w.-]*)["'/]""", re.MULTILINE
+# The group has the imported modules. The other alternatives skip comments and strings.
+_PYTHON_IMPORT = re.compile(
+    r"^[ \t]*(?:from +(?=[\w.]+ +import\b)|import +)(\w[\w., ]*)"
+    r"""|#.*|"{3}(?s:.*?)"{3}|'{3}(?s:.*?)'{3}|"[^"\n]*"|'[^'\n]*'""",
+    re.MULTILINE,
 )
-_HANDLER = re.compile(r"\b(ImportError|ModuleNotFoundError|catch)\b")
+_NODE_IMPORT = re.compile(
+    r"""\b(?:from ?|import ?|(?:import|require)\(\s*)["']((?:@[\w.-]+/)?\w[\w.-]*)(?:/[^"'\s]*)?["']"""
+    r"""|//.*|^[ \t]*/?\*.*|"[^"\n]*"|'[^'\n]*'""",
+    re.MULTILINE,
+)
+# A block that handles a failed import. It ends where its indentation does.
+_BLOCK_BODY = r".*\n(?:\1[ \t].*\n|[ \t]*\n)*+"
+_OPTIONAL_BLOCK = re.compile(
+    rf"^([ \t]*)(?:try:{_BLOCK_BODY}\1except(?::|.*(?:ImportError|ModuleNotFoundError|Exception))"
+    rf"|(?:try ?\{{|with [\w.]*suppress\(){_BLOCK_BODY})",
+    re.MULTILINE,
+)
 # Files other than manifests that can install a package, such as tox.ini, a Dockerfile or a CI workflow.
 _SETUP_FILE = re.compile(
     r"\.(ini|cfg|toml|ya?ml|txt|in|pip|sh|mk|nix)$|(docker|make|just|nox)file[^/]*$", re.IGNORECASE
@@ -46,32 +58,36 @@ def require_declared(
     `old` are the target's environments.
     """
     declaring = [path for path in change.manifests if manifests.is_node_manifest(path) == root.is_node]
+    if not root.is_node:  # a lock file may be stale, and Poetry's also names the packages of unused extras
+        declaring = [path for path in declaring if not path.endswith(".lock")]
     if not declaring:
         return []
     old_files = [change.before / path for path in declaring]
     new_files = [change.after / path for path in declaring]
     old_names = _read_declared(old_files, change.command)
     new_names = _read_declared(new_files, change.command)
-    packages = manifests.read_packages(root, used, new_files)
+    packages = manifests.read_packages(root, used, new_files, change.before)
     undeclared = packages.keys() - _list_provided(new_names, packages)
     if not undeclared:
         return []
-    dropped = undeclared & _list_provided(old_names, manifests.read_packages(root, old, old_files))
-    if old == used and old_names - new_names - packages.keys():
+    dropped = undeclared & _list_provided(old_names, manifests.read_packages(root, old, old_files, change.before))
+    removed = {word for word in old_names - new_names if word[:1].isalpha()}  # the other words are versions
+    if old == used and removed - packages.keys():
         # The uninstall also erased the record of what the package needed.
         dropped |= undeclared - _list_needed((name for name in packages if packages[name].is_requested), packages)
     place = name_some([str(environment) for environment in used])
     orphans = dropped - _list_needed(undeclared - dropped, packages)
-    if orphans and not will_install:
+    if removed and orphans and not will_install:
         raise Conflict(
             f"cannot run the check: the dependencies no longer need {name_some(sorted(orphans))}, which {place} has",
-            "uninstall those packages there, or declare the ones that the project still uses",
+            f"declare the ones that the project still uses, and uninstall the rest there: {' '.join(sorted(orphans))}",
         )
     modules = _map_modules(change, root, packages, undeclared)
-    for path, name in _find_new_imports(change, root, modules, dropped):
+    for path, module in _find_new_imports(change, root, modules, dropped):
+        name = modules[module]
         raise Conflict(
-            f"cannot run the check: {name_some([path])} imports {name}, which is installed but not declared",
-            f"add {name} to the project's dependencies, or remove the import",
+            f"cannot run the check: {name_some([path])} imports {module}, but the package {name} is not declared",
+            f"add {name} to the project's dependencies and install them in the session, or remove the import",
         )
     indirect = {needed for name in undeclared for needed in packages[name].needs if needed != name}
     names = name_some(sorted(undeclared - indirect or undeclared))
@@ -116,49 +132,48 @@ def _map_modules(
 def _find_new_imports(
     change: CheckedChange, root: InstallRoot, modules: Mapping[str, str], dropped: set[str]
 ) -> Iterator[tuple[str, str]]:
-    """Yield a file and a package for each undeclared import, unless the target has the same fault."""
+    """Yield a file and a module for each undeclared import, unless the target has the same fault."""
     importers = _find_importers(change.after, change.paths if dropped else change.edited, root, modules)
     if not importers:
         return
     established = _find_importers(change.before, change.paths, root, modules).keys() - dropped
-    for name, path in importers.items():
-        if name not in established and not _is_installed_by_script(change, name):
-            yield path, name
+    for name, importer in importers.items():
+        if name not in established and not _is_used_by_script(change, name):
+            yield importer
 
 
 def _find_importers(
     folder: Path, paths: Iterable[str], root: InstallRoot, modules: Mapping[str, str]
-) -> dict[str, str]:
-    """Map packages to the first file that imports them."""
+) -> dict[str, tuple[str, str]]:
+    """Map packages to the file and the module of their first import."""
     suffixes = _NODE_SUFFIXES if root.is_node else ".py"
-    importers: dict[str, str] = {}
+    importers: dict[str, tuple[str, str]] = {}
     for path in sorted(paths):
         if path.endswith(suffixes) and PurePosixPath(path).is_relative_to(root.path) and (folder / path).is_file():
             for module in _list_imports(manifests.read_file(folder / path), is_node=root.is_node):
                 if module in modules:
-                    importers.setdefault(modules[module], path)
+                    importers.setdefault(modules[module], (path, module))
     return importers
 
 
 def _list_imports(source: str, *, is_node: bool) -> Iterator[str]:
     """Yield the top-level modules that a file imports, except those that may be optional."""
-    if "# /// script" in source:  # such a script declares its own dependencies (PEP 723)
+    if "# /// script\n" in source:  # such a script declares its own dependencies (PEP 723)
         return
-    has_handler = _HANDLER.search(source) is not None
     pattern = _NODE_IMPORT if is_node else _PYTHON_IMPORT
-    for indentation, names in pattern.findall(source):
-        if indentation and has_handler:
-            continue
+    for names in filter(None, pattern.findall(_OPTIONAL_BLOCK.sub("", source))):
         if is_node:
             yield names
         else:
             yield from re.findall(r"(?:^|, *)(\w+)", names.partition(" import")[0])
 
 
-def _is_installed_by_script(change: CheckedChange, name: str) -> bool:
+def _is_used_by_script(change: CheckedChange, name: str) -> bool:
+    """Check whether a file such as tox.ini or a Makefile installs a package or runs it."""
     spellings = re.escape(name).replace(r"\-", "[-_.]")
-    listed = rf"""^[ \t"'-]*{spellings} *([<>=~\[;#"'\\]|$)"""
-    installed = rf"\b(install|add|deps)\b.{{0,500}}(?<![\w-]){spellings}(?![\w-])"
-    pattern = re.compile(f"{listed}|{installed}", re.MULTILINE | re.IGNORECASE)
+    listed = rf"""^[ \t"']*{spellings} *([<>=~\[;#"'\\]|$)"""
+    installed = rf"^[^#\n]*\b(install|add|deps|dependencies)\b[^#\n]{{0,500}}(?<![\w-]){spellings}(?![\w-])"
+    executed = rf"(^\t@?|bin/| -m ){spellings}(?!\S)"
+    pattern = re.compile(f"{listed}|{installed}|{executed}", re.MULTILINE | re.IGNORECASE)
     scripts = (change.after / path for path in change.paths if _SETUP_FILE.search(path))
     return any(pattern.search(manifests.read_file(script)) for script in scripts if script.is_file())
