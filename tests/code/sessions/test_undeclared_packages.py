@@ -118,6 +118,7 @@ def test_new_import_of_an_extraneous_module_is_refused(shop: Repository, code: s
     with pytest.raises(Conflict, match=r"a\.ts imports @old/ids"):
         merge(shop, check_with="test")
     task.write({"a.ts": 'require("urls");\n// require("@old/ids");\nBuffer.from("@old/ids");\n'})
+    task.write({"c.js": """const example = "import ids from '@old/ids'";\n"""})
     task.write({"b.js": 'try {\n  require("@old/ids");\n} catch {}\ntry { require("@old/ids") } catch {}\n'})
 
     assert merge(shop, check_with="test").merged
@@ -233,3 +234,15 @@ def test_hint_names_every_orphan(shop: Repository, tmp_path: Path) -> None:
         merge(shop, check_with="test")
 
     assert "a b c d" in str(refusal.value.hint)
+
+
+def test_orphan_of_uv_must_be_unused(shop: Repository, tmp_path: Path) -> None:
+    record = {f"{PACKAGES}/urls-1.dist-info/INSTALLER": "uv", f"{PACKAGES}/urls-1.dist-info/REQUESTED": ""}
+    use_outside_environment(shop, tmp_path, install("urls") | record)
+    task = start(shop.write({"links.py": "import urls\n"}).commit()).write({"requirements.txt": ""})
+
+    with pytest.raises(Conflict, match="imports urls"):
+        merge(shop, check_with="test")
+    task.write({"links.py": ""})
+
+    assert merge(shop, check_with="test").merged
