@@ -58,17 +58,6 @@ def test_orphan_of_an_uninstall_must_go(shop: Repository) -> None:
     assert merge(shop, check_with="test").merged
 
 
-def test_orphan_in_an_outside_environment_must_go(shop: Repository, tmp_path: Path) -> None:
-    use_outside_environment(shop, tmp_path, install("urls"))
-    task = start(shop).write({"requirements.txt": ""})
-
-    with pytest.raises(Conflict, match="no longer need urls"):
-        merge(shop, check_with="test")
-    task.write({"requirements.txt": "urls\n"})
-
-    assert merge(shop, check_with="test").merged
-
-
 def test_removed_package_that_a_personal_tool_needs_must_be_unused(shop: Repository) -> None:
     shop.write({"links.py": "import urls\n"}).commit()
     task = start(shop).write({"requirements.txt": ""} | install("urls") | install("debugger", "urls"))
@@ -210,6 +199,7 @@ def test_mention_does_not_declare_a_package(shop: Repository, files: dict[str, s
 
 def test_upgrade_is_not_blamed_for_an_earlier_orphan(shop: Repository, tmp_path: Path) -> None:
     use_outside_environment(shop, tmp_path, install("web") | install("colors"))
+    shop.write({"a.py": "import colors\n"})
     start(shop.write({"requirements.txt": "web>=0.9\n"}).commit()).write({"requirements.txt": "web>=1\n"})
 
     assert merge(shop, check_with="test").merged
@@ -226,9 +216,10 @@ def test_orphan_of_an_upgrade_may_stay_unless_imported(shop: Repository) -> None
     assert merge(shop, check_with="test").merged
 
 
-def test_hint_names_every_orphan(shop: Repository, tmp_path: Path) -> None:
-    use_outside_environment(shop, tmp_path, install("a") | install("b") | install("c") | install("d"))
-    start(shop).write({"requirements.txt": ""})
+def test_hint_names_every_orphan(shop: Repository) -> None:
+    orphans = install("a") | install("b") | install("c") | install("d")
+    task = start(shop.write(install("web", *"abcd"))).write({"requirements.txt": ""} | orphans)
+    shutil.rmtree(task.root / PACKAGES / "web-1.dist-info", ignore_errors=True)
 
     with pytest.raises(Conflict) as refusal:
         merge(shop, check_with="test")
@@ -236,8 +227,9 @@ def test_hint_names_every_orphan(shop: Repository, tmp_path: Path) -> None:
     assert "a b c d" in str(refusal.value.hint)
 
 
-def test_orphan_of_uv_must_be_unused(shop: Repository, tmp_path: Path) -> None:
-    record = {f"{PACKAGES}/urls-1.dist-info/INSTALLER": "uv", f"{PACKAGES}/urls-1.dist-info/REQUESTED": ""}
+@pytest.mark.parametrize("files", [{"INSTALLER": "pip"}, {"INSTALLER": "uv", "REQUESTED": ""}], ids=["pip", "uv"])
+def test_outside_orphan_must_be_unused(shop: Repository, tmp_path: Path, files: dict[str, str]) -> None:
+    record = {f"{PACKAGES}/urls-1.dist-info/{name}": text for name, text in files.items()}
     use_outside_environment(shop, tmp_path, install("urls") | record)
     task = start(shop.write({"links.py": "import urls\n"}).commit()).write({"requirements.txt": ""})
 

@@ -77,8 +77,8 @@ class InstalledPackage(NamedTuple):
     needs: set[str]
     # The top-level modules of a Python package.
     modules: set[str]
-    # False if pip installed it as a dependency of another package. None if the installer does not record that.
-    is_requested: bool | None = None
+    # True if pip installed it by name. uv marks every package as requested, so its mark does not count.
+    is_requested: bool = False
     # True if it belongs in the environment even if no manifest has its name, such as pip or the project itself.
     is_implied: bool = False
 
@@ -220,7 +220,7 @@ def read_packages(
         packages[name] = InstalledPackage(
             needs[name],
             set(_RECORDED_MODULE.findall(read_file(record / "RECORD"))),
-            is_requested=(record / "REQUESTED").exists() if installer == "pip" else None,
+            is_requested=installer == "pip" and (record / "REQUESTED").exists(),
             is_implied=name in _SEED_PACKAGES or is_wanted_source or (installer == "conda" and has_conda_manifest),
         )
     return packages

@@ -72,13 +72,6 @@ def require_declared(
         return []
     dropped = undeclared & _list_provided(old_names, manifests.read_packages(root, old, old_files, change.before))
     removed = {word for word in old_names - new_names if word[:1].isalpha()}  # the other words are versions
-    suspects: set[str] = set()
-    is_outside = old == used and not used[0].is_relative_to(change.before)
-    if is_outside and removed - packages.keys():
-        # The uninstall also erased the only record of what the package needed.
-        requested = (name for name in packages if packages[name].is_requested is not False)
-        dropped |= undeclared - _list_needed(requested, packages)
-        suspects = {name for name in undeclared if not packages[name].is_requested}
     place = name_some([str(environment) for environment in used])
     orphans = dropped - _list_needed(undeclared - dropped, packages)
     if removed and orphans and not will_install:
@@ -86,8 +79,12 @@ def require_declared(
             f"cannot run the check: the dependencies no longer need {name_some(sorted(orphans))}, which {place} has",
             f"declare the ones that the project still uses, and uninstall the rest there: {' '.join(sorted(orphans))}",
         )
+    is_outside = old == used and not used[0].is_relative_to(change.before)
+    if is_outside and removed - packages.keys():
+        # The uninstall erased the only record of what the package needed, so any of these may be its orphan.
+        dropped |= {name for name in undeclared if not packages[name].is_requested}
     modules = _map_modules(change, root, packages, undeclared)
-    for path, module in _find_new_imports(change, root, modules, dropped | suspects):
+    for path, module in _find_new_imports(change, root, modules, dropped):
         name = modules[module]
         raise Conflict(
             f"cannot run the check: {name_some([path])} imports {module}, but the package {name} is not declared",
