@@ -149,7 +149,7 @@ def test_other_undeclared_packages_get_a_note(shop: Repository, files: dict[str,
     report = merge(shop, check_with="test")
 
     assert report.merged
-    assert "no manifest asks for: debugger, faker." in str(report.notes)
+    assert "no manifest asks for there: debugger, faker." in str(report.notes)
 
 
 def test_exact_install_gets_no_note(shop: Repository) -> None:
@@ -238,3 +238,35 @@ def test_outside_orphan_must_be_unused(shop: Repository, tmp_path: Path, files: 
     task.write({"links.py": ""})
 
     assert merge(shop, check_with="test").merged
+
+
+def test_requirements_of_the_docs_count_only_there(shop: Repository) -> None:
+    shop.write({"docs/requirements.txt": "theme\n"} | install("theme")).commit()
+    task = start(shop).write({"docs/conf.py": "import theme\n", "pages.py": "import theme\n"})
+
+    with pytest.raises(Conflict, match=r"pages\.py imports theme"):
+        merge(shop, check_with="test")
+    task.write({"pages.py": ""})
+
+    assert merge(shop, check_with="test").merged
+
+
+@pytest.mark.parametrize(
+    ("marker", "is_needed"),
+    [("python_version < '3.9'", False), ("os_name == 'java'", False), ("python_version < '3.10'", True), ("?", True)],
+)
+def test_indirect_requirement_counts_if_its_marker_applies(shop: Repository, marker: str, is_needed: bool) -> None:
+    shop.write(install("web", f"urls; {marker}") | {".venv/pyvenv.cfg": "version = 3.9.2\n"})
+    start_virtual(shop, "task", {"a.py": "import urls\n"})
+
+    result = shop.run_cli("session", "merge", "task", "--check", "test")
+
+    assert (result.returncode == 0) == is_needed
+    assert ("urls is not declared" in result.stderr) != is_needed
+
+
+def test_package_from_the_manifest_of_another_folder_gets_a_note(shop: Repository) -> None:
+    shop.write({"ci/requirements.txt": "faker\n"} | install("faker")).commit()
+    start_virtual(shop, "task", {"test_a.py": "import faker\n"})
+
+    assert "no manifest asks for there: faker." in str(merge(shop, check_with="test").notes)

@@ -58,13 +58,14 @@ def choose_check_files(
     if local is None:
         return chosen, []
     paths = {*target.files, *session.files}
-    declaring = [path for path in paths if manifests.is_manifest(path) or _CONDA_MANIFEST.fullmatch(path)]
+    conda_manifests = list(filter(_CONDA_MANIFEST.fullmatch, paths))
+    declaring = [*filter(manifests.is_manifest, paths), *conda_manifests]
     unverified = set(manifests.list_differences(declaring, local.source, folder))
     outside = interpreters.find_python_environment(command.command, command.search_path)
     if outside and any(outside.is_relative_to(tree.root) for tree in (main, target, session) if tree.root):
         outside = None
     edited = [difference.path for difference in compare_files(target.files, session.files)]
-    change = CheckedChange(local.source, folder, paths, edited, declaring, command.command)
+    change = CheckedChange(local.source, folder, paths, edited, conda_manifests, command.command)
     notes: list[str] = []
     if outside and not _installs(command, is_node=False):
         _require_outside_install(outside, paths, local.source, folder)

@@ -47,7 +47,9 @@ _COMMENT = re.compile(r"(?<!\S)#.*")
 _OWN_VERSION = re.compile(r'^version = .*\n(?=source = \{ (editable|virtual) )|^ {6}"version": .*\n', re.MULTILINE)
 # A requirement with a marker does not match, since it may not apply to this machine.
 _REQUIREMENT = re.compile(r"^([\w.-]+)(?:\[.*\])? *\(?([<>=~][<>=~\d., ]+)\)? *\\?$", re.MULTILINE)
-_REQUIRES_DIST = re.compile(r"^Requires-Dist: ([\w.-]+)(\[.*?\])?(?:.*extra == .([\w.-]+))?", re.MULTILINE)
+_REQUIRES_DIST = re.compile(r"^Requires-Dist: ([\w.-]+)(\[.*?\])?[^;\n]*;?(.*)", re.MULTILINE)
+_EXTRA = re.compile(r"extra == .([\w.-]+)")
+_PYTHON_VERSION = re.compile(r"^(?:version\w* = |python)(\d\.\d+)(\.\d+)?", re.MULTILINE)
 _RECORDED_MODULE = re.compile(r"^(\w+)[/.]", re.MULTILINE)
 _VERSIONED_MODULE = re.compile(r"""(?:^  '?/?|\[")((?:@[\w.-]+/)?[\w.-]+)[@/](\d[^\s"':(_]*)""", re.MULTILINE)
 _LOCKED_MODULES = {
@@ -84,11 +86,7 @@ class InstalledPackage(NamedTuple):
 
 
 def is_manifest(path: str) -> bool:
-    return is_node_manifest(path) or _PYTHON_MANIFEST.fullmatch(path) is not None
-
-
-def is_node_manifest(path: str) -> bool:
-    return _NODE_MANIFEST.fullmatch(path) is not None
+    return bool(_NODE_MANIFEST.fullmatch(path) or _PYTHON_MANIFEST.fullmatch(path))
 
 
 def find_install_root(folder: Path, environment: PurePosixPath) -> InstallRoot:
@@ -269,11 +267,11 @@ def _read_needs(
         return needs
     asked = [normalize_name(read_file(file)) for file in manifests]
     requirements = [
-        (_name_distribution(record), *map(normalize_name, requirement))
+        (_name_distribution(record), *requirement)
         for record in _list_records(installed)
         # The project's own record may be older than its manifests.
         if not _is_from_source(record) or _find_library(record, checkout)
-        for requirement in _REQUIRES_DIST.findall(read_file(record / "METADATA"))
+        for requirement in _read_requirements(record)
     ]
     for _ in range(_EXTRAS_DEPTH_MAX):
         text = "\n".join(asked)
@@ -284,6 +282,23 @@ def _read_needs(
                 needs[owner].add(name)
                 asked.append(name + extras)
     return needs
+
+
+def _read_requirements(record: Path) -> Iterator[tuple[str, ...]]:
+    """Yield the name and extras of each requirement that applies here, and the extra that asks for it, if any."""
+    from packaging.markers import Marker  # slow to import, and only a check needs it
+
+    # The record is in Lib/site-packages on Windows, and elsewhere in lib/pythonX.Y/site-packages.
+    hints = [*(read_file(folder / "pyvenv.cfg") for folder in record.parents[2:4]), record.parents[1].name]
+    interpreter = {}
+    if version := _PYTHON_VERSION.search("\n".join(hints)):
+        interpreter = {"python_version": version[1], "python_full_version": "".join(version.groups(""))}
+    for name, extras, marker in _REQUIRES_DIST.findall(read_file(record / "METADATA")):
+        for extra in _EXTRA.findall(marker) or [""]:
+            with suppress(KeyError, ValueError):  # an invalid marker excludes nothing
+                if marker and not Marker(marker).evaluate({**interpreter, "extra": extra}):
+                    continue
+            yield tuple(map(normalize_name, (name, extras, extra)))
 
 
 def _read_entries(file: Path) -> set[tuple[str, str]]:

@@ -27,7 +27,7 @@ _NODE_IMPORT = re.compile(
     re.MULTILINE,
 )
 # A block that handles a failed import. It ends where its indentation does.
-_BLOCK_BODY = r".*\n(?:\1[ \t].*\n|[ \t]*\n)*+"
+_BLOCK_BODY = r".*\n(?:\1[ \t].*\n|[ \t]*\n|(?!))*+"
 _OPTIONAL_BLOCK = re.compile(
     rf"^([ \t]*)(?:try:{_BLOCK_BODY}\1except(?::|.*(?:ImportError|ModuleNotFoundError|Exception))"
     rf"|(?:try ?\{{|with [\w.]*suppress\(){_BLOCK_BODY})",
@@ -35,8 +35,10 @@ _OPTIONAL_BLOCK = re.compile(
 )
 # Files other than manifests that can install a package, such as tox.ini, a Dockerfile or a CI workflow.
 _SETUP_FILE = re.compile(
-    r"\.(ini|cfg|toml|ya?ml|txt|in|pip|sh|mk|nix)$|(docker|make|just|nox)file[^/]*$", re.IGNORECASE
+    r"\.(ini|cfg|toml|ya?ml|txt|in|pip|sh|mk|nix)$|(docker|make|just|nox)file[^/]*$|package\.json$", re.IGNORECASE
 )
+# The dependencies in these folders are not installed with the project's.
+_SEPARATE_FOLDERS = {"doc", "docs", "example", "examples"}
 
 
 class CheckedChange(NamedTuple):
@@ -46,7 +48,7 @@ class CheckedChange(NamedTuple):
     after: Path
     paths: Collection[str]
     edited: Collection[str]
-    manifests: Sequence[str]
+    conda_manifests: Sequence[str]
     command: str
 
 
@@ -57,9 +59,7 @@ def require_declared(
 
     `old` are the target's environments.
     """
-    declaring = [path for path in change.manifests if manifests.is_node_manifest(path) == root.is_node]
-    if not root.is_node:  # a lock file may be stale, and Poetry's also names the packages of unused extras
-        declaring = [path for path in declaring if not path.endswith(".lock")]
+    declaring = _list_declaring(change, root, old)
     if not declaring:
         return []
     old_files = [change.before / path for path in declaring]
@@ -92,7 +92,22 @@ def require_declared(
         )
     indirect = {needed for name in undeclared for needed in packages[name].needs if needed != name}
     names = name_some(sorted(undeclared - indirect or undeclared))
-    return [f"{place} has packages that no manifest asks for: {names}. Declare any that the project uses."]
+    return [f"{place} has packages that no manifest asks for there: {names}. Declare any that the project uses."]
+
+
+def _list_declaring(change: CheckedChange, root: InstallRoot, old: Sequence[Path]) -> list[str]:
+    declaring = {
+        *manifests.list_manifests(root, change.paths, change.before, old),
+        *manifests.list_manifests(root, change.paths, change.after, []),
+    }
+    if not root.is_node:  # a lock file may be stale, and Poetry's also names the packages of unused extras
+        declaring = {path for path in (*declaring, *change.conda_manifests) if not path.endswith(".lock")}
+    return sorted(path for path in declaring if _applies_to(path, str(root.path)))
+
+
+def _applies_to(declaring: str, path: str) -> bool:
+    top = declaring.partition("/")[0]
+    return top not in _SEPARATE_FOLDERS or top == path.partition("/")[0]
 
 
 def _read_declared(files: Sequence[Path], command: str) -> set[str]:
@@ -137,23 +152,24 @@ def _find_new_imports(
     importers = _find_importers(change.after, change.paths if dropped else change.edited, root, modules)
     if not importers:
         return
-    established = _find_importers(change.before, change.paths, root, modules).keys() - dropped
-    for name, importer in importers.items():
-        if name not in established and not _is_used_by_script(change, name):
+    established = _find_importers(change.before, change.paths, root, modules)
+    for (top, name), importer in importers.items():
+        is_established = any(other == name and _applies_to(folder, top) for folder, other in established)
+        if (name in dropped or not is_established) and not _is_used_by_script(change, name, top):
             yield importer
 
 
 def _find_importers(
     folder: Path, paths: Iterable[str], root: InstallRoot, modules: Mapping[str, str]
-) -> dict[str, tuple[str, str]]:
-    """Map packages to the file and the module of their first import."""
+) -> dict[tuple[str, str], tuple[str, str]]:
+    """Map each top-level folder and package to the file and the module of the first import there."""
     suffixes = _NODE_SUFFIXES if root.is_node else ".py"
-    importers: dict[str, tuple[str, str]] = {}
+    importers: dict[tuple[str, str], tuple[str, str]] = {}
     for path in sorted(paths):
         if path.endswith(suffixes) and PurePosixPath(path).is_relative_to(root.path) and (folder / path).is_file():
             for module in _list_imports(manifests.read_file(folder / path), is_node=root.is_node):
                 if module in modules:
-                    importers.setdefault(modules[module], (path, module))
+                    importers.setdefault((path.partition("/")[0], modules[module]), (path, module))
     return importers
 
 
@@ -169,12 +185,12 @@ def _list_imports(source: str, *, is_node: bool) -> Iterator[str]:
             yield from re.findall(r"(?:^|, *)(\w+)", names.partition(" import")[0])
 
 
-def _is_used_by_script(change: CheckedChange, name: str) -> bool:
+def _is_used_by_script(change: CheckedChange, name: str, folder: str) -> bool:
     """Check whether a file such as tox.ini or a Makefile installs a package or runs it."""
     spellings = re.escape(name).replace(r"\-", "[-_.]")
     listed = rf"""^[ \t"']*{spellings} *([<>=~\[;#"'\\]|$)"""
     installed = rf"^[^#\n]*\b(install|add|deps|dependencies)\b[^#\n]{{0,500}}(?<![\w-]){spellings}(?![\w-])"
     executed = rf"(^\t@?|bin/| -m ){spellings}(?!\S)"
     pattern = re.compile(f"{listed}|{installed}|{executed}", re.MULTILINE | re.IGNORECASE)
-    scripts = (change.after / path for path in change.paths if _SETUP_FILE.search(path))
+    scripts = (change.after / path for path in change.paths if _SETUP_FILE.search(path) and _applies_to(path, folder))
     return any(pattern.search(manifests.read_file(script)) for script in scripts if script.is_file())
