@@ -270,3 +270,11 @@ def test_package_from_the_manifest_of_another_folder_gets_a_note(shop: Repositor
     start_virtual(shop, "task", {"test_a.py": "import faker\n"})
 
     assert "no manifest asks for there: faker." in str(merge(shop, check_with="test").notes)
+
+
+def test_folder_in_the_command_declares_no_package(shop: Repository) -> None:
+    shop.ask(requests.SetCommand(name="test", command="echo .venv/bin/pytest tests/redis"))
+    start_virtual(shop.write(install("pytest") | install("redis")), "task", {"a.py": "import pytest, redis\n"})
+
+    with pytest.raises(Conflict, match="redis is not declared"):
+        merge(shop, check_with="test")

@@ -199,7 +199,7 @@ def _rewrite_paths(source: Path, copy: Path, paths: PathMap) -> None:
 def _make_editable(record: Path, packages: Path, paths: PathMap) -> None:
     """Turn a `pip install .` of the original project into an editable install of the copy."""
     text = read_text(record)
-    project = next((Path(unquote(path)) for path in _FILE_URL.findall(text)), None)
+    project = next(find_file_urls(text), None)
     if project is None or paths.map_path(project) == project or not project.is_dir():
         return
     if re.search(r'"editable":\s*true', text):
@@ -220,6 +220,11 @@ def _make_editable(record: Path, packages: Path, paths: PathMap) -> None:
     shutil.copystat(record, packages / f"{record.parent.stem}.pth")
 
 
+def find_file_urls(text: str) -> Iterator[Path]:
+    """Yield the local paths in the text of a direct_url.json."""
+    return (Path(unquote(path)) for path in _FILE_URL.findall(text))
+
+
 def list_site_packages(environment: Path) -> list[Path]:
     return [folder for glob in ("lib/*/site-packages", "Lib/site-packages") for folder in environment.glob(glob)]
 
@@ -232,4 +237,4 @@ def _list_install_sources(packages: Path) -> Iterator[Path]:
         yield from (packages / line for line in text.splitlines() if file.suffix != ".py")
         yield from map(Path, _QUOTED_PATH.findall(text))
     for file in packages.glob("*.dist-info/direct_url.json"):
-        yield from (Path(unquote(path)) for path in _FILE_URL.findall(read_text(file)))
+        yield from find_file_urls(read_text(file))

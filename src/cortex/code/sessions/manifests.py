@@ -14,7 +14,6 @@ from contextlib import suppress
 from itertools import zip_longest
 from pathlib import Path, PurePosixPath
 from typing import Any, NamedTuple
-from urllib.parse import unquote
 
 from cortex.base.system import files
 from cortex.code.commands import environments
@@ -445,15 +444,10 @@ def _is_from_source(record: Path) -> bool:
 
 def _find_library(record: Path, checkout: Path) -> Path | None:
     """Return the folder that a package was installed from, if it exists outside the repository of `checkout`."""
-    url = str(_parse(record / "direct_url.json").get("url"))
-    folder = Path(unquote(re.sub(r"^file://(/(?=\w:))?", "", url)))
-    if (
-        _is_from_source(record)
-        and os.access(folder, os.X_OK)
-        and _find_repository(folder) != _find_repository(checkout)
-    ):
-        return folder
-    return None
+    folder = next(environments.find_file_urls(read_file(record / "direct_url.json")), None)
+    if folder is None or not _is_from_source(record) or not os.access(folder, os.X_OK):
+        return None
+    return folder if _find_repository(folder) != _find_repository(checkout) else None
 
 
 def _find_repository(folder: Path) -> Path | None:

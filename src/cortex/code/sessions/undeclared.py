@@ -37,6 +37,8 @@ _OPTIONAL_BLOCK = re.compile(
 _SETUP_FILE = re.compile(
     r"\.(ini|cfg|toml|ya?ml|txt|in|pip|sh|mk|nix)$|(docker|make|just|nox)file[^/]*$|package\.json$", re.IGNORECASE
 )
+# A program or an argument, but not a folder as in `pytest tests/redis`.
+_COMMAND_WORD = re.compile(r"(?:(?<![\w/-])|bin/|scripts/)([\w-]+)(?![\w/-])")
 # The dependencies in these folders are not installed with the project's.
 _SEPARATE_FOLDERS = {"doc", "docs", "example", "examples"}
 
@@ -70,7 +72,9 @@ def require_declared(
     undeclared = packages.keys() - _list_provided(new_names, packages)
     if not undeclared:
         return []
-    dropped = undeclared & _list_provided(old_names, manifests.read_packages(root, old, old_files, change.before))
+    dropped: set[str] = set()
+    if old != used or manifests.list_differences(declaring, change.before, change.after):
+        dropped = undeclared & _list_provided(old_names, manifests.read_packages(root, old, old_files, change.before))
     removed = {word for word in old_names - new_names if word[:1].isalpha()}  # the other words are versions
     place = name_some([str(environment) for environment in used])
     orphans = dropped - _list_needed(undeclared - dropped, packages)
@@ -111,7 +115,7 @@ def _applies_to(declaring: str, path: str) -> bool:
 
 
 def _read_declared(files: Sequence[Path], command: str) -> set[str]:
-    words = re.findall(r"[\w-]+", manifests.normalize_name(command))
+    words = _COMMAND_WORD.findall(manifests.normalize_name(command))
     return set(words).union(*map(manifests.read_names, files))
 
 
