@@ -66,7 +66,10 @@ class _Sizes(click.ParamType[tuple[int, ...]]):
     " sessions.",
 )
 @click.option(
-    "--results", default="", metavar="FILE", help="Write the details to a new file (retrieval, sessions, month)."
+    "--questions", default="", metavar="FILE", help="Score whether the notes reach the agent for these prompts (notes)."
+)
+@click.option(
+    "--results", default="", metavar="FILE", help="Write the details to a new file (retrieval, sessions, month, notes)."
 )
 @click.option("--first", type=click.IntRange(min=0), default=0, metavar="N", help="Replay only the N oldest sessions.")
 @click.option("--labels", default="", metavar="FILE", help="Score a results file of sessions that you have labelled.")
@@ -89,7 +92,7 @@ def benchmark(ctx: click.Context, /, named_suite: str | None, **flags: Any) -> i
     table = importlib.import_module("cortex.bench.table")
     names = tuple(name.strip() for name in flags.pop("against").split(",") if name.strip())
     options = bench.Options(against=names, **flags)
-    if options.postgres:  # Drop the temporary databases, as after Ctrl-C.
+    if options.postgres or options.questions:  # Drop temporary databases and stop processes, as after Ctrl-C.
         signal.signal(signal.SIGTERM, signal.default_int_handler)
     with show_progress() as progress:
         result = bench.run(options, progress)

@@ -123,6 +123,14 @@ def make_mean_figure(
     return _build_figure(name, unit, statistics.fmean(samples), samples, target, note)
 
 
+def make_share(name: str, count: int, total: int, target: Target | None = None, unit: str = "%") -> Figure:
+    """Return a count per 100. The figure keeps both numbers, so that several repositories can be added up."""
+    if not total:
+        return structs.replace(skip_figure(name, unit, "", target), count=0)
+    figure = make_figure(name, unit, [100 * count / total], target)
+    return structs.replace(figure, count=count, samples=total)
+
+
 def make_ratio_figure(
     name: str, samples: Sequence[float], baselines: Sequence[float], target: Target | None = None
 ) -> Figure:

@@ -36,6 +36,7 @@ class Options(Struct, frozen=True, kw_only=True):
     postgres: str = ""
     repository: str = ""
     data: str = ""
+    questions: str = ""
     results: str = ""
     first: int = 0
     labels: str = ""

@@ -69,7 +69,7 @@ _SUITE_OPTIONS = MappingProxyType(
         "applications": {"against", "data", "facts", "users", "postgres"},
         "month": {"data", "results", "agent"},
         "sessions": {"data", "results", "first", "labels"},
-        "notes": {"data"},
+        "notes": {"data", "questions", "results"},
         "trust": {"plot"},
         "ledger": {"entries", "only"},
         "edge": {"facts", "entries", "only"},

@@ -1,1 +1,1 @@
-"""The `notes` suite, which scores Cortex on the git history of a repository's agent notes."""
+"""The `notes` suite, which scores Cortex on a repository's agent notes: their git history, or their delivery."""

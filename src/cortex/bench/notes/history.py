@@ -108,9 +108,13 @@ def run_git(clone: Path, *arguments: str) -> str:
     return done.stdout.decode(errors="replace")
 
 
-def _check_clone(clone: Path) -> None:
+def check_repository(clone: Path) -> None:
     if not any((clone / name).exists() for name in (".git", "HEAD")):
         raise Invalid(f"{clone} is not a git repository", "pass the root folder of a clone")
+
+
+def _check_clone(clone: Path) -> None:
+    check_repository(clone)
     if run_git(clone, "rev-parse", "--is-shallow-repository").strip() == "true":
         raise Invalid(f"{clone} is a shallow clone, so its history is missing", "run `git fetch --unshallow` in it")
 

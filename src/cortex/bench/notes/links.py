@@ -1,13 +1,10 @@
 """The probe that stores every note as a fact without a key, and compares Cortex's update links with git's history."""
 
 import asyncio
-import json
 import os
 import random
 import re
-import subprocess
 import sys
-import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing
 from datetime import UTC, datetime
@@ -17,12 +14,12 @@ import cortex
 from cortex import settings
 from cortex.app import App, open_app
 from cortex.base.ids import shorten_id
-from cortex.base.system.python_command import build_python_command
 from cortex.bench import figures
-from cortex.bench.figures import Figure, at_least, at_most
+from cortex.bench.figures import Figure, at_least, at_most, make_share
 from cortex.bench.month.processes import SimulatedUser
 from cortex.bench.notes.history import NoteHistory
-from cortex.bench.notes.suite import load_history, make_share
+from cortex.bench.notes.processes import CortexShell
+from cortex.bench.notes.suite import load_history
 from cortex.bench.task import Task
 from cortex.client.api import SyncCortex
 from cortex.errors import Unavailable
@@ -36,7 +33,6 @@ HOOK_SAMPLE_QUICK = 2
 
 _QUERY_CHARS = 400
 _HITS = 5
-_COMMAND_SECONDS_MAX = 120
 _SHOWN_ID = re.compile(r"^- \[([0-9a-f]{8})", re.MULTILINE)
 
 
@@ -131,18 +127,21 @@ def _list_pairs(memory: SyncCortex) -> Iterator[ReviewItem]:
 
 
 def _score_hook(history: NoteHistory, numbers: Mapping[str, int], *, quick: bool) -> list[Figure]:
+    shell = CortexShell(Path.cwd(), os.environ)
+
     def ask_about_sample(notes: Sequence[int]) -> dict[int, set[int]]:
         size = min(len(notes), HOOK_SAMPLE_QUICK if quick else HOOK_SAMPLE)
         sample = random.Random(0).sample(notes, size)  # noqa: S311  # a repeatable sample
-        return {one: {numbers[shown] for shown in _ask_hook(one, history.notes[one].text)} for one in sample}
+        return {one: {numbers[shown] for shown in _ask_hook(shell, one, history.notes[one].text)} for one in sample}
 
     try:
         if not quick and sys.platform != "win32":
-            _start_resident()
+            os.environ["CORTEX_RESIDENT"] = "on"
+            shell.start_resident()
         current = ask_about_sample(history.list_current())
         replaced = ask_about_sample(sorted(history.updates))
     finally:
-        _run_cortex("stop")
+        shell.run("stop")
     if errors := error_log.read_lines(settings.home()):  # hooks fail silently
         raise Unavailable(f"the hook failed: {errors[-1]}")
     answered = sum(asked in shown for asked, shown in current.items())
@@ -153,36 +152,7 @@ def _score_hook(history: NoteHistory, numbers: Mapping[str, int], *, quick: bool
     ]
 
 
-def _start_resident() -> None:
-    """Start the resident process and load its model, as a user's first commands do."""
-    os.environ["CORTEX_RESIDENT"] = "on"
-    deadline = time.monotonic() + _COMMAND_SECONDS_MAX
-    while json.loads(_run_cortex("status", "--json"))["resident_pid"] is None:
-        if time.monotonic() > deadline:
-            raise Unavailable(f"the resident process did not start within {_COMMAND_SECONDS_MAX} s")
-        time.sleep(0.2)
-    _run_cortex("search", "load the model")
-
-
-def _ask_hook(session: int, text: str) -> list[str]:
+def _ask_hook(shell: CortexShell, session: int, text: str) -> list[str]:
     """Ask about a note in a new agent session. Return the short ids of the facts that the hook shows."""
-    event = {
-        "session_id": f"note-{session}",
-        "cwd": str(Path.cwd()),
-        "hook_event_name": "UserPromptSubmit",
-        "prompt": f"What do we know about this: {text[:_QUERY_CHARS].rstrip('.')}?",
-    }
-    output = _run_cortex("hook", "claude-code", "UserPromptSubmit", data=json.dumps(event))
-    if output.startswith("{"):
-        output = json.loads(output).get("hookSpecificOutput", {}).get("additionalContext", "")
-    return _SHOWN_ID.findall(output)
-
-
-def _run_cortex(*arguments: str, data: str = "") -> str:
-    command = build_python_command("-m", "cortex", *arguments)
-    done = subprocess.run(  # noqa: S603  # fixed commands
-        command, input=data, capture_output=True, encoding="utf-8", check=False, timeout=_COMMAND_SECONDS_MAX
-    )
-    if done.returncode:
-        raise Unavailable(f"`cortex {arguments[0]}` exited with {done.returncode}: {done.stderr.strip()}")
-    return done.stdout
+    prompt = f"What do we know about this: {text[:_QUERY_CHARS].rstrip('.')}?"
+    return _SHOWN_ID.findall(shell.run_hook("UserPromptSubmit", f"note-{session}", prompt=prompt))
