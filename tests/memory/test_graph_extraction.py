@@ -313,3 +313,40 @@ def test_a_fact_of_many_entities_keeps_the_first() -> None:
 @pytest.mark.parametrize("content", ["`pay_all`’s result is cached", "See `pay_all` (’s result)"])
 def test_a_possessive_after_code_is_ignored(content: str) -> None:
     assert names(content) == ["pay_all"]
+
+
+def list_section_names(heading: str, body: str) -> list[str]:
+    return [name for name, _ in entities(f"My Note > {heading}: {body}", path=["My Note", heading])]
+
+
+@pytest.mark.parametrize(
+    "heading",
+    ["Original Prompt", "What I Learned", "Files Modified", "Steps to Reproduce", "NEXT STEPS", "2. Key Risks"],
+)
+def test_heading_in_title_case_is_not_a_name(heading: str) -> None:
+    assert list_section_names(heading, "we moved to Redis") == ["Redis"]
+
+
+@pytest.mark.parametrize(
+    ("heading", "body", "expected"),
+    [
+        ("Tuning PostgreSQL Indexes", "add one", ["PostgreSQL"]),
+        ("JWT Refresh Rules", "renew the JWT hourly", ["JWT"]),
+        ("Changes to `pay.py`", "none", ["pay.py"]),
+        ("Why we moved to Cloud Run", "it is cheaper", ["Cloud Run"]),
+        ("Ada Lovelace", "Ada wrote the first program", ["Ada Lovelace"]),
+        ("Cloud Run", "we deploy to Cloud Run", ["Cloud Run"]),
+    ],
+)
+def test_heading_keeps_names_that_have_other_evidence(heading: str, body: str, expected: list[str]) -> None:
+    assert list_section_names(heading, body) == expected
+
+
+def test_stored_fact_may_start_with_a_name_and_a_colon() -> None:
+    assert names("Ada Lovelace: a mathematician") == ["Ada Lovelace"]
+
+
+def test_front_matter_keys_are_not_entities() -> None:
+    found = entities("Crash:\n\nroot_cause: a bug in load_user", path=[], front_matter={"root_cause": "…"})
+
+    assert found == [("load_user", "symbol")]

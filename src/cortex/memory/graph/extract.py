@@ -4,6 +4,7 @@ The result depends only on the fact's own text, tags and `meta`. It never depend
 name, which may change. The rules prefer missing a name to inventing one, so an ambiguous word is not a name.
 """
 
+import re
 from collections import defaultdict
 from collections.abc import Iterator
 from itertools import chain
@@ -31,6 +32,7 @@ _PREPOSITIONS = frozenset(
 )
 _LIST_SEPARATORS = ([BREAK], ["and"], [BREAK, "and"], ["and", "the"], [BREAK, "the"])
 _SINGULAR = frozenset({"is", "was", "has", "wrote", "built"})
+_FIELD_LABEL = re.compile(r"(?<=\n)([\w-]+): ")
 _SHOUTED_WORDS = 4
 _TITLE_WORDS = 5
 _NOUN_CAPITAL_SIGNS = 2
@@ -74,7 +76,7 @@ def extract(content: str, tags: list[str], meta: str | None) -> Extracted:
         if not kinds or name_patterns.clean_name(tag.lower()) not in kinds:
             collector.add_entity(tag, "tag")
     if content not in readable:
-        _collect_from_text(collector, _remove_outer_headings(content, meta)[:EXTRACTED_CHARS_MAX])
+        _collect_from_text(collector, *_split_section(content, meta))
     return Extracted(tuple(collector.mentions), tuple(collector.relations))
 
 
@@ -166,23 +168,64 @@ def _collect_stated_relation(collector: _Collector, subject: object, predicate: 
 # Entities and relations in the text.
 
 
-def _remove_outer_headings(content: str, meta: str | None) -> str:
-    """Keep only an imported section's own heading. The outer ones would link all names in the document."""
+def _split_section(content: str, meta: str | None) -> tuple[str, str]:
+    """Return an imported section's own heading and its text. Other facts have no heading.
+
+    The outer headings and the keys of the front matter are left out, because they would link unrelated names.
+    """
     if meta is None or '"path"' not in meta:
-        return content
-    path = msgspec.json.decode(meta).get("path")
+        return "", content
+    fields = msgspec.json.decode(meta)
+    if isinstance(front_matter := fields.get("front_matter"), dict):
+        content = _FIELD_LABEL.sub(lambda label: "" if label[1] in front_matter else label[0], content)
+    path = fields.get("path")
     if not path or not isinstance(path, list):
-        return content
+        return "", content
     first_line = content.partition("\n")[0]
     headings = " > ".join(map(str, path))
     before, label, _ = f"{first_line}:".partition(f"{headings}:")
     if not label or (before and not before.endswith((" > ", "] "))):
-        return content
-    return f"{path[-1]}{content[len(before) + len(headings) :]}"
+        return "", content
+    return str(path[-1]), content[len(before) + len(label) :]
 
 
-def _collect_from_text(collector: _Collector, text: str) -> None:
-    parsed = [sentence for sentence in sentences.read_sentences(text) if sentence.items]
+def _parse_sentences(text: str) -> list[Sentence]:
+    return [sentence for sentence in sentences.read_sentences(text[:EXTRACTED_CHARS_MAX]) if sentence.items]
+
+
+def _parse_heading(heading: str, body: list[Sentence]) -> list[Sentence]:
+    """Parse a heading. In title case, its capitals do not indicate names: "Root Cause" looks like "Ada Lovelace".
+
+    A name then needs the same spelling evidence as at the start of a sentence, or the body must use it as a name.
+    """
+    parsed = _parse_sentences(heading)
+    if not parsed or any(w.isalpha() and w.islower() and w not in word_lists.PLAIN_WORDS for w in heading.split()):
+        return parsed
+    confirmed = {
+        name.name
+        for sentence in body
+        for place, name in _list_capitalised_names(sentence)
+        if not _has_name_spelling(name.name) and (not name.unsure or _acts_like_a_name(sentence.items, place))
+    }
+    for sentence in parsed:
+        for place, name in reversed(_list_capitalised_names(sentence)):
+            words = name.name.split()
+            if confirmed.isdisjoint((name.name, words[0], words[-1])):
+                sentence.items[place : place + 1] = [
+                    Name(word, "name") if _has_name_spelling(word) and not heading.isupper() else word.lower()
+                    for word in words
+                ]
+    return parsed
+
+
+def _has_name_spelling(word: str) -> bool:
+    """Check for one word that title case does not explain: `JWT`, `PostgreSQL`, `EC2`."""
+    return len(word) > 1 and " " not in word and (word.isupper() or sentences.is_name_anywhere(word))
+
+
+def _collect_from_text(collector: _Collector, heading: str, text: str) -> None:
+    body = _parse_sentences(text)
+    parsed = [*_parse_heading(heading, body), *body]
     if next(_iter_names(parsed), None) is None:
         return
     _demote_doubtful_names(parsed)

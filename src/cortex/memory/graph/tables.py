@@ -24,7 +24,7 @@ SCRATCH_PROJECT = 1
 _CHUNK = 200
 _TABLES = ("mention", "relation", "link", "entity_form", "entity")
 # Increase this when `extract` gives different results for the same text. Older graphs are then rebuilt.
-_RULES_VERSION = 3
+_RULES_VERSION = 4
 # The version is stored in `link_progress`, the only table of named values for derived data.
 _VERSION_NAME = "entity_rules"
 _decode_tags = msgspec.json.Decoder(list[str]).decode
