@@ -122,6 +122,83 @@ def test_sentence_is_not_taken_for_a_new_project() -> None:
     assert ask("store 'We squash merges' decision")["project"] == "We squash merges"
 
 
+@pytest.fixture
+def files(home: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    folder = tmp_path / "files"
+    (folder / "docs").mkdir(parents=True)
+    for name in ("README.md", "docs/My Notes.md"):
+        (folder / name).write_text("Deploy on Mondays\n")
+    monkeypatch.chdir(folder)
+    return folder
+
+
+@pytest.mark.parametrize("paths", ["./README.md", "README.md", "docs/", ".", "README.md 'docs/My Notes.md'"])
+def test_path_is_not_stored_as_text(files: Path, paths: str) -> None:
+    shown = say(f"store {paths}", 2)
+
+    assert f"`cortex import {paths}`" in shown
+    assert "| cortex store -`" in shown
+
+
+@pytest.mark.parametrize(
+    "line", ["docs", "Node.js", "/healthz", "'Read README.md'", "README.md --key entry", "x." * 300]
+)
+def test_text_that_resembles_a_path_is_stored(files: Path, line: str) -> None:
+    assert ask(f"store {line}")["content"] == shlex.split(line)[0]
+
+
+def test_piped_path_is_stored(files: Path) -> None:
+    say("store -", stdin=b"./README.md\n")
+
+    assert list_texts("") == ["./README.md"]
+
+
+VSCODE_REQUEST = '{"message": {"text": "Fix it"}, "response": [{"value": "Done"}], "isCanceled": false}'
+AIDER_HISTORY = "\n# aider chat started at 2026-01-02 10:00:00\n\n> Aider v0.86.2\n\n#### fix it\n\nDone.\n"
+
+
+@pytest.mark.parametrize("in_folder", [False, True])
+@pytest.mark.parametrize(
+    ("name", "text", "program"),
+    [
+        ("chat.json", '{"responderUsername": "GitHub Copilot", "requests": [{"message": "Fix it"}]}', "VS Code"),
+        ("chat.json", f'{{"requests": [{VSCODE_REQUEST}]}}', "VS Code"),
+        ("a1.jsonl", '{"kind":0,"v":{"version":3,"sessionId":"a1","requests":[]}}\n', "VS Code"),
+        ("history.md", AIDER_HISTORY, "Aider"),
+        ("prompts.txt", "\n# 2026-01-02 10:00:00.123456\n+fix it\n", "Aider"),
+    ],
+)
+def test_unsupported_chat_is_refused(files: Path, name: str, text: str, program: str, in_folder: bool) -> None:
+    (files / "docs" / name).write_text(text)
+
+    shown = say("import docs" if in_folder else f"import docs/{name}", 1)
+
+    assert program in shown
+    assert len(list_texts("")) == in_folder
+
+
+def test_hidden_aider_history_is_named(files: Path) -> None:
+    (files / "docs/.aider.chat.history.md").write_text(AIDER_HISTORY)
+
+    assert "Aider" in say("import docs/.aider.chat.history.md", 1)
+    assert "Aider" in say("import docs")
+    say("import docs/.aider.chat.history.md --format markdown")
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        ("tickets.json", '{"requests": [{"message": "The export is slow", "response": "Use a filter"}]}'),
+        ("aider.md", f"# Aider\n\nIts history starts like this:\n\n```{AIDER_HISTORY}```\n"),
+        ("journal.md", "# 2026-01-02 10:00:00\n+ bought a new keyboard\n"),
+    ],
+)
+def test_file_that_resembles_a_chat_is_imported(files: Path, name: str, text: str) -> None:
+    (files / name).write_text(text)
+
+    assert ask(f"import {name}")["stored"] == 1
+
+
 def test_odd_labels_are_stored_with_a_warning() -> None:
     shown = say("store Retry --tag ci,flaky --type errox")
 

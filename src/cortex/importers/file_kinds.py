@@ -27,6 +27,7 @@ _NOTION_NAME = re.compile(r"(?:.* )[0-9a-f]{32}(?:\.md|\.html|(?:_all)?\.csv)")
 
 _AS_TEXT = "save it as Markdown or plain text"
 _AS_TABLE = "save it as .xlsx or CSV"
+_AS_NOTES = "copy the parts worth keeping into a note, or pass --format markdown to import all of it"
 _UNPACK = "unpack it and import what is in it"
 _DOCUMENTS = {
     rb"%PDF-": ("a PDF document", "convert it to text, for example with `pdftotext`"),
@@ -46,6 +47,8 @@ _DOCUMENTS = {
     rb"(?s).{257}ustar[\0 ][0 ]": ("a tar archive, such as Joplin's .jex", _UNPACK),
     rb"PAR1\x15": ("a Parquet table", "convert it to CSV or JSON lines"),
     rb"\x37\x7f\x06[\x82\x83]": ("the write-ahead log of a SQLite file", "import the file without -wal in its name"),
+    rb"\s*# aider chat started at \d": ("an Aider chat history", _AS_NOTES),
+    rb"\s*# [\d-]{10} [\d:]{8}\.\d{6}\r?\n\+": ("Aider's list of prompts", _AS_NOTES),
 }
 _MARKUP = {
     r"<en-export": ("an Evernote export", "export the notes as HTML, or convert them to Markdown"),

@@ -77,6 +77,7 @@ _KEYS = {
 }
 _SLACK_SIGNS = (r'"type"\s*:\s*"message"', r'"ts"\s*:\s*"\d{10}\.\d+"')
 _AS_LIST = "export the notes as CSV, JSON lines or Markdown"
+_VSCODE_CHAT = ("a VS Code chat", "choose Copy All in the chat's context menu, and save the text as Markdown")
 _UNREAD_KEYS = {
     "nbformat": ("a Jupyter notebook", "convert it with `jupyter nbconvert --to markdown`"),
     "cells.cell_type": ("a Jupyter notebook", "convert it with `jupyter nbconvert --to markdown`"),
@@ -89,6 +90,10 @@ _UNREAD_KEYS = {
     "children.string": ("a Roam Research export", "export it as Markdown"),
     "blocks.page-name": ("a Logseq export", "import the graph's folder of Markdown"),
     "chat.history": ("an Open WebUI export", "use `jq '.[].chat' FILE | cortex import -`"),
+    "requests responderUsername": _VSCODE_CHAT,
+    "requests.message requests.isCanceled": _VSCODE_CHAT,
+    "requests.message requests.variableData": _VSCODE_CHAT,
+    "kind v.sessionId v.requests": _VSCODE_CHAT,
     "display pastedContents": ("Claude Code's list of prompts", "import the transcripts in ~/.claude/projects"),
     "sessionId messageId message": ("Gemini CLI's list of prompts", "import the `chats` folder next to it"),
     "votes.prev_hash": ("a votes log", "check it with `cortex vote-ledger verify-external`"),

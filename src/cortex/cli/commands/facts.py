@@ -1,11 +1,13 @@
 """The everyday commands for facts, with the conveniences and the checks for slips that only a command line needs."""
 
+import os
 import re
 import shlex
 from collections.abc import Container, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from itertools import pairwise
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, cast
 
 import click
@@ -116,13 +118,15 @@ class SearchCommand(QueryCommand, FactsCommand):
 
 
 class StoreCommand(FactsCommand):
-    """`cortex store`, which reads piped text and notices swapped arguments."""
+    """`cortex store`, which reads piped text, and notices paths and swapped arguments."""
 
     def _read_arguments(self, words: list[str], inputs: values.Inputs, options: Container[str]) -> dict[str, object]:
         if not words and is_input_piped() and (text := inputs.read_stdin()):
             return {"content": text}
         if len(words) == 2 and words[0] == "-m":  # as in `git commit -m`
             words = words[1:]
+        if words and "key" not in options:  # a path is a plausible value for a fact key
+            _refuse_paths_as_text(words)
         if len(words) == 2:
             _refuse_text_as_project(*words)
         return super()._read_arguments(words, inputs, options)
@@ -164,6 +168,29 @@ def warn_of_labels(data: dict[str, Any], options: Globals) -> None:
             if near := difflib.get_close_matches(kind.lower(), KNOWN_TYPES, 1, _TYPO_SIMILARITY_MIN):
                 warnings.append(f"{kind!r} is not a built-in type; did you mean --type {near[0]}?")
     terminal.note(f"warning: {terminal.one_line(warning)}" for warning in warnings)
+
+
+def _refuse_paths_as_text(words: list[str]) -> None:
+    """Raise Invalid if the text is the path of a file or folder. The user probably wants its content."""
+    text = words[-1]
+    if not _is_existing_path(text):
+        return
+    importing = shlex.join(["cortex", "import", *filter(_is_existing_path, words)])
+    raise Invalid(
+        f"{text!r} is a path, and `store` does not read files",
+        f"run `{importing}`, or store the path itself with `echo {shlex.quote(text)} | cortex store -`",
+    )
+
+
+def _is_existing_path(word: str) -> bool:
+    """Check for a path with a dot or a separator. A plain word such as `tests` may match a folder by chance."""
+    path = Path(word)
+    if "." not in word and path.name == word:
+        return False
+    try:
+        return os.access(invocation.make_absolute(path), os.F_OK)
+    except (OSError, ValueError):  # the working directory was deleted, or the text cannot be a path
+        return False
 
 
 def _refuse_text_as_project(project: str, content: str) -> None:

@@ -157,6 +157,8 @@ class FolderListing:
 
     def _find_file_skip_reason(self, path: Path, siblings: Collection[str]) -> str | None:
         name = path.name
+        if name == ".aider.chat.history.md":
+            return "an Aider chat history, which is not imported"
         if name.startswith((".", "~$")) and name not in file_kinds.RULE_NAMES:
             return "hidden"
         if _LICENSE.fullmatch(name):
