@@ -342,6 +342,12 @@ def test_heading_keeps_names_that_have_other_evidence(heading: str, body: str, e
     assert list_section_names(heading, body) == expected
 
 
+def test_bold_line_is_read_as_a_heading() -> None:
+    body = "\n\n**Key Design Decisions**:\nnone\n\n**Why we chose Redis**\n\n**Ana Silva:** it is fast"
+
+    assert list_section_names("Notes", body) == ["Redis", "Ana Silva"]
+
+
 def test_stored_fact_may_start_with_a_name_and_a_colon() -> None:
     assert names("Ada Lovelace: a mathematician") == ["Ada Lovelace"]
 

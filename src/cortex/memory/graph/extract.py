@@ -33,6 +33,7 @@ _PREPOSITIONS = frozenset(
 _LIST_SEPARATORS = ([BREAK], ["and"], [BREAK, "and"], ["and", "the"], [BREAK, "the"])
 _SINGULAR = frozenset({"is", "was", "has", "wrote", "built"})
 _FIELD_LABEL = re.compile(r"(?<=\n)([\w-]+): ")
+_BOLD_LINE = re.compile(r"^\*\*([^*\n]{1,100})\*\*:?$", re.MULTILINE)
 _SHOUTED_WORDS = 4
 _TITLE_WORDS = 5
 _NOUN_CAPITAL_SIGNS = 2
@@ -168,25 +169,26 @@ def _collect_stated_relation(collector: _Collector, subject: object, predicate: 
 # Entities and relations in the text.
 
 
-def _split_section(content: str, meta: str | None) -> tuple[str, str]:
-    """Return an imported section's own heading and its text. Other facts have no heading.
+def _split_section(content: str, meta: str | None) -> tuple[list[str], str]:
+    """Return an imported section's own headings, including bold lines, and its text. Other facts have no headings.
 
     The outer headings and the keys of the front matter are left out, because they would link unrelated names.
     """
     if meta is None or '"path"' not in meta:
-        return "", content
+        return [], content
     fields = msgspec.json.decode(meta)
     if isinstance(front_matter := fields.get("front_matter"), dict):
         content = _FIELD_LABEL.sub(lambda label: "" if label[1] in front_matter else label[0], content)
     path = fields.get("path")
     if not path or not isinstance(path, list):
-        return "", content
+        return [], content
     first_line = content.partition("\n")[0]
     headings = " > ".join(map(str, path))
     before, label, _ = f"{first_line}:".partition(f"{headings}:")
     if not label or (before and not before.endswith((" > ", "] "))):
-        return "", content
-    return str(path[-1]), content[len(before) + len(label) :]
+        return [], content
+    text = content[len(before) + len(label) :][:EXTRACTED_CHARS_MAX]
+    return [str(path[-1]), *_BOLD_LINE.findall(text)[:ENTITIES_PER_FACT_MAX]], _BOLD_LINE.sub("", text)
 
 
 def _parse_sentences(text: str) -> list[Sentence]:
@@ -196,10 +198,11 @@ def _parse_sentences(text: str) -> list[Sentence]:
 def _parse_heading(heading: str, body: list[Sentence]) -> list[Sentence]:
     """Parse a heading. In title case, its capitals do not indicate names: "Root Cause" looks like "Ada Lovelace".
 
-    A name then needs the same spelling evidence as at the start of a sentence, or the body must use it as a name.
+    A name is then kept only if its spelling shows it, or if the body uses it as a name.
     """
     parsed = _parse_sentences(heading)
-    if not parsed or any(w.isalpha() and w.islower() and w not in word_lists.PLAIN_WORDS for w in heading.split()):
+    lowercase = {word for word in heading.split() if word.isalpha() and word.islower()}
+    if not lowercase.issubset(word_lists.PLAIN_WORDS):
         return parsed
     confirmed = {
         name.name
@@ -223,9 +226,9 @@ def _has_name_spelling(word: str) -> bool:
     return len(word) > 1 and " " not in word and (word.isupper() or sentences.is_name_anywhere(word))
 
 
-def _collect_from_text(collector: _Collector, heading: str, text: str) -> None:
+def _collect_from_text(collector: _Collector, headings: list[str], text: str) -> None:
     body = _parse_sentences(text)
-    parsed = [*_parse_heading(heading, body), *body]
+    parsed = [sentence for heading in headings for sentence in _parse_heading(heading, body)] + body
     if next(_iter_names(parsed), None) is None:
         return
     _demote_doubtful_names(parsed)
