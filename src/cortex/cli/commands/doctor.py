@@ -8,6 +8,7 @@ from pathlib import Path
 import click
 from msgspec import structs
 
+from cortex.base import resident, times
 from cortex.base.plurals import format_count
 from cortex.base.system.invocation import get_current_folder
 from cortex.base.version import DISTRIBUTION, FORMER_DISTRIBUTION
@@ -22,7 +23,7 @@ from cortex.dispatch.missing_private import describe_loss
 from cortex.errors import CortexError
 from cortex.ingest.following.listing import diagnose_followed
 from cortex.integrations import config_paths, find_installed, git_driver, self_test
-from cortex.integrations.hooks import error_log, recall_from_file, save_queue
+from cortex.integrations.hooks import activity, error_log, recall_from_file, save_queue
 from cortex.memory import private_record
 from cortex.memory.learned.status import read_daily_learning
 from cortex.memory.project_location import locate_project
@@ -32,6 +33,7 @@ from cortex.ops.node.forgotten_copies import diagnose_copies
 from cortex.ops.operation import Cli, Operation
 from cortex.ops.private.enable import SHARED_FOUND, SHARED_HINT
 from cortex.ops.sync.repair_clock import RepairClock
+from cortex.retrieval.embed import choose
 from cortex.settings import Settings, get_default_project, project_detection
 from cortex.settings.connections import apply_connection, list_connections
 from cortex.settings.embedder_consent import CONSENT_KEY, lacks_hook_consent
@@ -68,6 +70,7 @@ class DoctorCommand(OperationCommand):
             *_check_client_copies(settings),
             *_check_clients(settings),
             *_check_hook_embedder(settings),
+            *_check_prompt_matching(settings),
             *_check_daily_learning(settings),
             *_check_renamed_project(settings),
             *_check_former_distribution(),
@@ -230,6 +233,37 @@ def _check_hook_embedder(settings: Settings) -> list[Check]:
     except CortexError as error:
         return [Check(name=name, ok=True, found=f"off: {error.message}", hint=error.hint, warning=True)]
     return [Check(name=name, ok=True, found=f"on, with {settings.embedder_model}", hint="")]
+
+
+def _check_prompt_matching(settings: Settings) -> list[Check]:
+    """Report the last prompt that a hook matched without the embedder. Warn if no semantic match has followed."""
+    if settings.embedder_kind == "none" or settings.url is not None or lacks_hook_consent(settings):
+        return []
+    name = "prompt matching"
+    try:
+        semantic_at, full_text_at = activity.read_matching_times(settings)
+    except OSError as error:
+        return [Check(name=name, ok=True, found=f"cannot read the activity record: {error}", hint="", warning=True)]
+    if not full_text_at:
+        return []
+    when = times.format_local(times.from_micros(round(full_text_at * 1e6)))
+    if semantic_at > full_text_at:
+        return [
+            Check(name=name, ok=True, found=f"semantic; the last fallback to full-text search was at {when}", hint="")
+        ]
+    found = f"the last prompt, at {when}, was matched with full-text search only"
+    return [Check(name=name, ok=True, found=found, hint=_explain_full_text_match(settings), warning=True)]
+
+
+def _explain_full_text_match(settings: Settings) -> str:
+    if reason := choose.explain_unavailable(settings):
+        return reason
+    if settings.embedder_kind == "http":
+        return "check that the embedder responds, then run `cortex embed`"
+    if not resident.is_enabled(settings):
+        return "hooks need the resident process for semantic search: run `cortex config set resident on`"
+    log = resident.locate_files(settings.home).log
+    return f"the resident process was not ready, which is normal just after it starts; if this persists, see {log}"
 
 
 def _check_clients(settings: Settings) -> list[Check]:

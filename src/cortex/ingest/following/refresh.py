@@ -161,7 +161,7 @@ def _list_failed(run: SourceRun) -> list[str]:
 
 def build_local_access(ctx: Context, source: FollowedSource) -> MemoryAccess:
     """Act as the user who followed the source, even if another caller's search caused the import."""
-    # Without `alone`, the import does not embed. The search that follows does, as for any pending fact.
+    # Without `alone`, the import does not embed. `follow_source`, a search or a session's start does that later.
     caller = replace(
         ctx.caller, actor=source.actor, project=source.project, grant=EVERYTHING, claimed=False, alone=False
     )

@@ -15,6 +15,7 @@ from cortex.importers.following.sources import FollowedSource, SourceState
 from cortex.importers.following.stamps import Stamps
 from cortex.ingest.following import files, moves, refresh, sharing
 from cortex.ingest.following.source_run import SourceRun
+from cortex.ingest.imports.import_files import embed_imported
 from cortex.ingest.imports.import_request import ImportFiles, ImportReport
 from cortex.ingest.imports.import_sources import sum_reports
 from cortex.ingest.imports.memory_access import MemoryAccess
@@ -137,6 +138,10 @@ async def follow_source(access: MemoryAccess, source: FollowedSource, *, replace
         await sharing.sync_device(access)
     if source.kind == "file":
         moves.drop_former_file(settings, main)
+    if (local := access.local) is not None:  # embed after releasing the lock, for which searches would wait
+        has_private = any(file.is_private for file in run.state.files.values())
+        private = [await local.private.open(local)] if has_private else []
+        report = await embed_imported(report, local, *private)
     if reason and report.files:
         first = structs.replace(report.files[0], notices=[*report.files[0].notices, describe_replacement(reason)])
         return structs.replace(report, files=[first, *report.files[1:]])

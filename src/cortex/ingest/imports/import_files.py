@@ -9,6 +9,7 @@ from typing import cast
 import msgspec
 from msgspec import structs
 
+from cortex.base.plurals import format_count
 from cortex.base.request_base import R, Request
 from cortex.base.system.invocation import get_current_folder
 from cortex.db.connect import Tx, query_value
@@ -72,7 +73,7 @@ async def import_files(ctx: Context, request: ImportFiles) -> ImportReport:
         return report
     if shared is not None:
         report = _note_first_shares(report, await ctx.database.read(first_share.list_shared) - shared)
-    return structs.replace(report, pending=await embed_imported(ctx))
+    return await embed_imported(report, ctx)
 
 
 def _note_first_shares(report: ImportReport, new_projects: set[str]) -> ImportReport:
@@ -92,14 +93,24 @@ async def _read_locally(ctx: Context, request: Request[R]) -> R:
     return cast("R", await reader.run(ctx, request))
 
 
-async def embed_imported(ctx: Context) -> int:
-    """Embed the imported facts, unless a background thread will. Return the number still pending.
-
-    If the embedder fails, the facts stay imported, and searches report that they are pending.
-    """
-    if ctx.caller.alone:
-        await ctx.semantic_index.try_embed_pending(ctx.progress)
-    return await ctx.database.read(lambda tx: ctx.semantic_index.count_pending(tx, ctx.reach))
+async def embed_imported(report: ImportReport, *contexts: Context) -> ImportReport:
+    """Embed the imported facts, unless a background thread will. If that fails, they stay imported, with a notice."""
+    pending = 0
+    cause = None
+    for ctx in contexts:
+        index = ctx.semantic_index
+        if ctx.caller.alone:
+            await index.try_embed_pending(ctx.progress)
+        left = await ctx.database.read(partial(index.count_pending, reach=ctx.reach))
+        pending += left
+        if left and ctx.caller.alone and not index.embedder.unwanted:
+            cause = index.embedder.explain_unavailable() or index.trouble or "run `cortex embed`"
+    files = list(report.files)
+    if cause and (changed := [place for place, file in enumerate(files) if file.stored or file.revised]):
+        notice = f"{format_count(pending, 'fact')} not embedded yet, so found only by full-text search: {cause}"
+        last = files[changed[-1]]
+        files[changed[-1]] = structs.replace(last, notices=[*last.notices, notice])
+    return structs.replace(report, files=files, pending=pending)
 
 
 class _LocalTarget:

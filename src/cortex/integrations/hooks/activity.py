@@ -24,6 +24,18 @@ def note_use(config: Settings, event: Event, project: str) -> None:
         keeping.apply_hook_option(record, event.host, project, keep=event.keeps)
 
 
+def note_matching(config: Settings, *, is_semantic: bool) -> None:
+    """Record how a prompt was matched, so that `cortex doctor` can report a fallback to full-text search."""
+    if config.embedder_kind != "none":
+        ActivityRecord.locate(config).set_flag("matched", "semantic" if is_semantic else "full-text")
+
+
+def read_matching_times(config: Settings) -> tuple[float, float]:
+    """Return the Unix times of the last semantic and the last full-text match, or 0 for none. Raises OSError."""
+    flags = ActivityRecord.locate(config).read_flags("matched")
+    return flags.get("semantic", 0), flags.get("full-text", 0)
+
+
 def record_reply(
     config: Settings, event: Event, project: str, kind: EventKind, text: str, facts: Iterable[Revised] = ()
 ) -> None:

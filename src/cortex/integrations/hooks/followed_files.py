@@ -3,6 +3,7 @@
 import contextvars
 import threading
 import time
+from contextlib import closing
 from pathlib import Path
 
 from cortex.base import limits
@@ -12,6 +13,7 @@ from cortex.importers.following import check, sources
 from cortex.importers.following.sources import FollowedSource
 from cortex.ingest.following import outdated
 from cortex.integrations.hooks import error_log, events, save_queue
+from cortex.integrations.hooks.recall_from_file import HookFiles
 from cortex.memory.project_location import locate_project
 from cortex.memory.prompts.hook_query import HookQuery
 from cortex.settings import Settings
@@ -20,6 +22,8 @@ from cortex.settings.project_detection import USER
 # The part of the hook's time that it may spend waiting. The rest is for the briefing.
 _WAITING_SHARE = 0.7
 _POLL_SECONDS = 0.01
+# The time for embedding in the background after a session starts. Later turns and sessions continue the work.
+_EMBED_MS = 120_000
 _UNFINISHED = "Some imported files have just changed, and their facts below may be outdated. A search has the new text."
 
 
@@ -28,14 +32,40 @@ def refresh_for_briefing(
 ) -> list[str]:
     """Import the project's changed files. Return notes for the briefing if that failed or has not finished."""
     notes = []
+    needs_embedding = False
     for own, projects in _group_projects(config, project):
         left = check.list_changed_sources(own, projects)
         unfinished = []
         if (due := check.select_due(own, left, folder)) and _is_reachable(own, project):
             unfinished = _wait_for_import(own, flags, due, folder, started)
+        needs_embedding = needs_embedding or _needs_embedding(own, is_importing=bool(unfinished))
         found = outdated.find_outdated(own, projects, left)
         notes += [*unfinished, *(note for note in found.notes if not (unfinished and note == outdated.UNFINISHED_NOTE))]
+    if needs_embedding:
+        from cortex.integrations.hooks import background  # most sessions start without a backlog
+
+        background.start_command(folder, *_build_arguments(flags))
     return list(dict.fromkeys(notes))
+
+
+def _needs_embedding(config: Settings, *, is_importing: bool) -> bool:
+    """Check for facts that this import or an earlier read left unembedded. A prompt's hook has time for only a few."""
+    if config.embedder_kind == "none":
+        return False
+    with closing(HookFiles(config)) as files:
+        return (is_importing or files.has_backlog()) and _can_embed(config)
+
+
+def _can_embed(config: Settings) -> bool:
+    from cortex.retrieval.embed import choose  # most sessions start without a backlog
+    from cortex.settings.embedder_consent import restrict_embedder
+
+    return choose.explain_unavailable(restrict_embedder(config)) is None
+
+
+def _build_arguments(flags: dict[str, str]) -> list[str]:
+    """Return the arguments of the `cortex` command that runs `import_changed`."""
+    return ["hook", "--waiting", save_queue.FOLLOWED, *(f"--{name}={value}" for name, value in flags.items())]
 
 
 def find_outdated(config: Settings, project: str) -> outdated.OutdatedFiles:
@@ -101,24 +131,35 @@ def _wait_for_import(
     from cortex.base.system.child_process import start_process  # files rarely change
     from cortex.base.system.python_command import build_python_command
 
-    options = [f"--{name}={value}" for name, value in flags.items()]
+    arguments = _build_arguments(flags)
     if has_changes:
-        options.append(save_queue.AWAITED)
-    command = build_python_command("-m", "cortex", "hook", "--waiting", save_queue.FOLLOWED, *options)
-    process = start_process(command, cwd=folder)
+        arguments.append(save_queue.AWAITED)
+    process = start_process(build_python_command("-m", "cortex", *arguments), cwd=folder)
     while process.poll() is None and time.monotonic() < deadline:
         time.sleep(_POLL_SECONDS)
     return [_UNFINISHED] if process.returncode is None and has_changes else []
 
 
 def import_changed(flags: dict[str, str], *, is_awaited: bool = False) -> None:
-    """Import the changed files of the current project, however long that takes."""
+    """Import the changed files of the current project, however long that takes. Embed them unless a hook waits."""
     folder = invocation.get_current_folder()
     config = events.load_settings(flags, folder)
     # The local files come first, because a server may hang.
     for own, projects in reversed(_group_projects(config, locate_project(config, folder).name)):
         if (due := check.list_due_sources(own, projects, folder)) and not _is_hanging(own):
             _import(own, due, folder, is_awaited)
+        if not is_awaited and _needs_embedding(own, is_importing=False):
+            _embed(own)
+
+
+def _embed(config: Settings) -> None:
+    import asyncio  # an import that a hook waits for must not load these
+
+    from cortex.integrations.hooks import save
+    from cortex.retrieval.embed.choose import share_resident_model
+
+    share_resident_model(may_start=False)
+    asyncio.run(save.index_new_facts(config, for_ms=_EMBED_MS))
 
 
 def _import(config: Settings, due: list[FollowedSource], folder: Path, is_awaited: bool) -> None:

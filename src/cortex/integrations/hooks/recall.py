@@ -500,9 +500,11 @@ def _ask_sources(config: Settings, files: HookFiles, query: HookQuery) -> HookFa
     if query.prompt and stat_or_none(config.db) is not None:
         try:
             if selected := _select_semantically(config, files, query):
+                activity.note_matching(config, is_semantic=True)
                 return selected
         except CortexError as error:
             error_log.write_line(settings.home(), f"a prompt was matched with full-text search only: {error.message}")
+        activity.note_matching(config, is_semantic=False)
     return files.select_facts(query)
 
 

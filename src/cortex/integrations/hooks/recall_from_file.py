@@ -93,6 +93,15 @@ class HookFiles:
                     return False
         return True
 
+    def has_backlog(self) -> bool:
+        """Check whether a local database has facts that are not embedded or indexed yet."""
+        shared = [self.settings.db] if self.settings.url is None else []
+        for path in filter(stat_or_none, [*shared, self.settings.private_db]):
+            with suppress(CortexError), self._read(path) as tx:  # the briefing's own read reports the error
+                if query_value(tx, "SELECT 1 FROM pending LIMIT 1") is not None:
+                    return True
+        return False
+
     def has_private(self) -> bool:
         with self.read_private() as tx:
             return tx is not None

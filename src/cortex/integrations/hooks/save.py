@@ -83,14 +83,14 @@ def save_waiting(home: Path) -> set[Path]:
             error_log.write_line(home, f"{_SUBJECTS.get(type(entry), 'a session')} is not saved yet: {reason}")
     for config in memories.values():
         try:
-            asyncio.run(_finish(config))
+            asyncio.run(index_new_facts(config, for_ms=CATCH_UP_MS))
         except CortexError as error:
             error_log.write_line(home, f"new facts are not embedded and linked yet: {error.message}")
     sessions.forget_old(home)
     return failed
 
 
-async def _finish(config: Settings) -> None:
+async def index_new_facts(config: Settings, *, for_ms: int) -> None:
     """Embed and link the new facts, so that the next session's hooks need no model.
 
     Also create the shared database next to a private one, since commands such as `retract` need it.
@@ -108,7 +108,7 @@ async def _finish(config: Settings) -> None:
             contexts.append(await app.context.private.open())
         for ctx in contexts:
             await backlog.renew_session_vectors(ctx.database)
-        await catch_up(app.context, for_ms=CATCH_UP_MS)
+        await catch_up(app.context, for_ms=for_ms)
         indexes = [ctx.semantic_index for ctx in contexts]
     # An index keeps its error only in memory, so raise it to get it logged. A missing model is not an error.
     for index in indexes:
