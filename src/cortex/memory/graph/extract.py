@@ -32,6 +32,7 @@ _PREPOSITIONS = frozenset(
 )
 _LIST_SEPARATORS = ([BREAK], ["and"], [BREAK, "and"], ["and", "the"], [BREAK, "the"])
 _SINGULAR = frozenset({"is", "was", "has", "wrote", "built"})
+_PERSONAL_PRONOUNS = ("he", "she", "his", "her")
 _FIELD_LABEL = re.compile(r"(?<=\n)([\w-]+): ")
 _BOLD_LINE = re.compile(r"^\*\*([^*\n]{1,100})\*\*:?$", re.MULTILINE)
 _SHOUTED_WORDS = 4
@@ -203,6 +204,8 @@ def _parse_heading(heading: str, body: list[Sentence]) -> list[Sentence]:
     parsed = _parse_sentences(heading)
     lowercase = {word for word in heading.split() if word.isalpha() and word.islower()}
     if not lowercase.issubset(word_lists.PLAIN_WORDS):
+        return parsed
+    if body and body[0].items[0] in _PERSONAL_PRONOUNS:  # it can only refer to the heading
         return parsed
     confirmed = {
         name.name
