@@ -20,6 +20,12 @@ _BLOCK_CHARS_MAX = 800
 _PARENT_CHARS_MAX = 240
 # The text is parsed this far beyond the focus.
 _LOOKAHEAD_CHARS = 4_000
+# A text up to this length is about one subject, and its end often has the conclusion or the fix.
+_ENTRY_CHARS_MAX = 4_000
+# With more labels than this, a text is a list of separate subjects.
+_ENTRY_PARTS_MAX = 6
+# An excerpt that fills its room tries this many blocks outside the focus.
+_FILLING_BLOCKS_MAX = 10
 # The usual length of an outline after its title, and the limit for its first sentence.
 _OUTLINE_CHARS = 180
 _OUTLINE_CHARS_MAX = 440
@@ -35,11 +41,15 @@ class ExcerptSource(Struct, frozen=True):
 
 
 class Focus(Struct, frozen=True):
-    """The range that an excerpt should cover, and the words, in lower case, that matter most in it."""
+    """The range that an excerpt should cover, and the words, in lower case, that matter most in it.
+
+    With `fills`, the excerpt takes other blocks too, as long as they fit.
+    """
 
     start: int
     end: int
     words: Collection[str] = ()
+    fills: bool = False
 
     @property
     def chars(self) -> int:
@@ -151,13 +161,37 @@ def cut_passage(source: ExcerptSource, fits: Callable[[str], bool], focus: Focus
             return excerpt.spans
         return cut_opening(source, fits, focus.chars)
     excerpt.add(outcome)
+    for block in _list_entry_parts(text, content) if focus.fills else ():
+        excerpt.add([*excerpt.list_context(block), excerpt.list_essence(block)[0]])
     for block in ranked[1:]:
         if excerpt.is_in_focus(block.start, block.end):
             excerpt.add_block(block, _list_ends(block, blocks)[-1])
     for block in ahead[ahead.index(best) + 1 :]:
         if block.end - best.start > focus.chars or not excerpt.add_block(block, _list_ends(block, blocks)[-1]):
             break
+    if focus.fills:
+        others = sorted((block for block in content if not excerpt.has(block)), key=excerpt.rank_filler)
+        for block in others[:_FILLING_BLOCKS_MAX]:
+            excerpt.add_block(block, _list_ends(block, blocks)[-1])
     return excerpt.spans
+
+
+def _list_entry_parts(text: str, content: Sequence[TextBlock]) -> list[TextBlock]:
+    """Return the first block after each label such as "Cause:" or "Fix:", or else the last block of prose.
+
+    The beginning comes last, because the reader usually knows the problem already.
+    """
+    prose = [block for block in content if block.kind != "code"]
+    if len(text) > _ENTRY_CHARS_MAX:
+        return []
+    parts: dict[TextBlock, TextBlock] = {}
+    for block in prose:
+        for labelled in (block, block.parent):
+            name, colon, _ = text[labelled.start : labelled.end].partition(":") if labelled else ("", "", "")
+            if labelled and labelled.kind != "heading" and colon and len(name) <= PHRASE_CHARS:
+                parts.setdefault(labelled, block)
+    labelled_blocks = list(dict.fromkeys(parts.values()))
+    return [*labelled_blocks[1:], labelled_blocks[0]] if 1 < len(labelled_blocks) <= _ENTRY_PARTS_MAX else prose[-1:]
 
 
 def _is_mere_label(block: TextBlock) -> bool:
@@ -195,7 +229,8 @@ class _Excerpt:
         return True
 
     def add_block(self, block: TextBlock, end: int) -> bool:
-        return end - block.start <= _BLOCK_CHARS_MAX and self.add([*self.list_context(block), (block.start, end)])
+        chars_max = _ENTRY_CHARS_MAX if self._focus.fills else _BLOCK_CHARS_MAX
+        return end - block.start <= chars_max and self.add([*self.list_context(block), (block.start, end)])
 
     def add_best(self, block: TextBlock, ends: list[int]) -> bool:
         """Add the block with what it governs, or else its best part."""
@@ -209,6 +244,10 @@ class _Excerpt:
         if block.kind == "item" and ends[0] > block.end:  # Its first child often qualifies it.
             context.append((block.end, ends[0]))
         governing = list(pieces.list_governing(best))
+        if self._focus.fills and block.kind != "code" and self.add([*context, *pieces.list_required()]):
+            for place in (best, *range(best + 1, len(pieces.spans)), *range(best))[:_FILLING_BLOCKS_MAX]:
+                self.add(pieces.list_governing(place))
+            return True
         if not self.add([*context, *pieces.list_required(), *governing]):
             # Plain text has no title to fall back on.
             return not context and block.kind == "paragraph" and self.add(governing)
@@ -245,6 +284,14 @@ class _Excerpt:
         own = self._find_words(block.start, block.end)
         inherited = (self._find_words(parent.start, parent.end) for parent in block.list_parents())
         return len(own.union(*inherited)), len(own), self.is_in_focus(block.start, block.end)
+
+    def has(self, block: TextBlock) -> bool:
+        return any(start <= block.start and block.end <= end for start, end in self.spans)
+
+    def rank_filler(self, block: TextBlock) -> tuple[bool, int, bool]:
+        """Put prose before code, then the blocks with most of the words, then those that follow the focus."""
+        text = self._text[block.start : block.end].lower()
+        return block.kind == "code", -sum(word in text for word in self._focus.words), block.start < self._focus.start
 
     def _rank_span(self, start: int, end: int) -> tuple[int, bool, bool]:
         overlaps = start < self._focus.end and end > self._focus.start

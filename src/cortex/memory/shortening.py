@@ -1,6 +1,7 @@
 """Excerpts of facts. This module tells `base/excerpts.py` which structure an import gave a fact's text."""
 
 from collections.abc import Callable, Collection
+from os.path import commonprefix
 from typing import NamedTuple
 
 from cortex.base import excerpts, limits, token_count
@@ -12,6 +13,7 @@ from cortex.memory.recall import sent_parts
 
 _TITLE_CHARS_MAX = 1_000
 _CHARS_PER_TOKEN_MAX = 5
+_SHORT_HEADING_WORDS = 3
 
 
 class FactPassage(NamedTuple):
@@ -30,6 +32,27 @@ def describe_source(fact: Fact, text: str | None = None) -> ExcerptSource:
     if record is not None and record.label:
         outcome_at = text.find(f"\n{record.label}") + 1
     return ExcerptSource(text, title_chars, record.headings if record else (), outcome_at)
+
+
+def list_headings(section: Fact) -> list[str]:
+    """Return the headings that an import put before a section's text, the outermost first."""
+    title = section.content[: describe_source(section).title_chars]
+    return title.removesuffix(":").split(" > ") if title else []
+
+
+def quote_shared_headings(previous: Fact, section: Fact) -> str:
+    """Return the headings that a section need not repeat after another, as they appear in its quotation.
+
+    A short inner heading is repeated, because it costs little and may be a verdict such as "Rejected alternatives".
+    """
+    shared = list(commonprefix([list_headings(previous), list_headings(section)[:-1]]))
+    while len(shared) > 1 and len(shared[-1].split()) <= _SHORT_HEADING_WORDS:
+        shared.pop()
+    return f"{quote_lines(' > '.join(shared))[1:-1]} > " if shared else ""
+
+
+def is_mere_title(section: Fact, excerpt: str) -> bool:
+    return not excerpt[describe_source(section).title_chars :].strip(f"{GAP}\n ")
 
 
 def _measure_title(text: str, *, is_section: bool = False, path: object = None) -> int:

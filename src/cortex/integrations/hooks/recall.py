@@ -5,9 +5,7 @@ import time
 import zlib
 from collections.abc import Iterable
 from contextlib import closing
-from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import msgspec
 from msgspec import structs
@@ -35,10 +33,6 @@ from cortex.repository import is_checkable
 from cortex.settings import Settings, document_naming
 from cortex.settings.project_detection import find_subfolder
 
-if TYPE_CHECKING:
-    from cortex.memory.shortening import FactPassage
-
-PROMPT_FACTS_MAX = 3
 SUBAGENT_TOKENS_MAX = 600
 
 
@@ -126,7 +120,6 @@ def _record_briefing(event: Event, found: HookFacts, briefing: briefings.Briefin
     """Record what the session has seen and what it lacks. Return whether anything was new to it."""
     with sessions.open_session_state(settings.home(), event.context) as state:
         has_news = sessions.mark_shown(state, [*shown, *(zlib.crc32(note.encode()) for note in found.notes)])
-        state.lacks_facts = briefing.omitted > 0
         if event.source != "fork":
             state.omitted_rules = _list_omitted_rules(found, briefing)
     return has_news
@@ -280,19 +273,16 @@ def deliver_learned(event: Event, config: Settings) -> list[str]:
 
 def answer_prompt(event: Event, config: Settings) -> list[str]:
     """Return the facts that are relevant to a prompt and that the session has not seen. Usually there are none."""
-    from cortex.memory.prompts import terms  # the start hook does not need it
+    from cortex.integrations.hooks import prompt_lines
+    from cortex.memory.prompts import terms  # the start hook needs neither
 
     prompt = terms.shorten_prompt(_strip_markup(_drop_own_briefing(event)))
     if not (config.recall_prompt_tokens and _has_memory(config) and terms.extract_request(prompt)):
         return []
-    with sessions.open_session_state(settings.home(), event.context) as state:
-        # The first prompt describes the task, so use it to choose among the facts that the briefing omitted.
-        loosely = state.lacks_facts
-        state.lacks_facts = False
     with closing(HookFiles(config)) as files:
         project = files.locate_project(event.folder).name
         activity.note_use(config, event, project)
-        found = _select(config, event, HookQuery(project=project, prompt=prompt, loosely=loosely), files)
+        found = _select(config, event, HookQuery(project=project, prompt=prompt), files)
     if not found.facts:
         return []
     found = _add_caveats(config, event, project, found)
@@ -301,8 +291,11 @@ def answer_prompt(event: Event, config: Settings) -> list[str]:
         if sessions.is_duplicate_event(state, f"prompt {sum(checksums.values())}"):
             return []
         unseen = _list_unseen(found, Conversation(event, state), set(state.told))
-        briefing = _brief_on_prompt(found, unseen, prompt, config.recall_prompt_tokens)
-        sessions.mark_shown(state, [checksums[fact.id] for fact in briefing.facts])
+        briefing = prompt_lines.write_lines(found, unseen, prompt, config.recall_prompt_tokens)
+        # An abridged part of a note may still be shown with a prompt that matches it.
+        parts = found.list_part_ids().difference(found.passages)
+        shown = [fact for fact in briefing.facts if not (fact.abridged and fact.id in parts)]
+        sessions.mark_shown(state, [checksums[fact.id] for fact in shown])
     if not briefing.facts:
         return []
     by_id = {fact.id: fact for fact in found.facts}
@@ -339,60 +332,6 @@ def record_code_note(config: Settings, event: Event, kind: EventKind, text: str,
     """Record a code map or the notes after an edit. Nothing is recorded if code memory runs without a database."""
     if text and _has_memory(config):
         activity.record_reply(config, event, locate_project(config, event.folder).name, kind, text, facts)
-
-
-def _brief_on_prompt(found: HookFacts, unseen: list[Fact], prompt: str, max_tokens: int) -> briefings.Briefing:
-    """Format the first few unseen facts. A guessed update follows its fact, and does not count as one of them."""
-    quoted = " ".join(found.passages.get(fact.id, "") for fact in unseen if ranks.is_episode(fact))
-    # Skip a lesson that a shown episode already quotes.
-    first = [f for f in unseen if ranks.is_episode(f) or f.content not in quoted]
-    parts = {fact.id: _cut_to_turn(fact, found.passages.get(fact.id, fact.content)) for fact in found.facts}
-    links = Arrangement(facts=list(parts.values()), later=found.later)
-    facts = arranging.insert_later([parts[fact.id] for fact in _limit_matches(first, found)], links)
-    return briefings.build_briefing(
-        facts,
-        max_tokens=max_tokens,
-        now=times.now(),
-        passage=partial(_find_passage, found, prompt),
-        focused={fact.id for fact in found.facts if fact.id in found.passages and not _has_turns(fact)},
-        links=links,
-    )
-
-
-def _find_passage(found: HookFacts, prompt: str, fact: Fact) -> "FactPassage | None":
-    from cortex.memory import shortening  # only long facts need it
-    from cortex.memory.prompts import terms
-
-    matched = found.passages.get(fact.id, fact.content[: limits.SNIPPET_CHARS_MAX])
-    focus = shortening.find_focus(fact.content, matched, terms.list_shared_words(prompt, matched))
-    return shortening.FactPassage(fact.content, focus) if focus else None
-
-
-def _limit_matches(facts: list[Fact], found: HookFacts) -> list[Fact]:
-    """Return the first PROMPT_FACTS_MAX facts, not counting those that follow an earlier one as its later fact."""
-    attached: set[str] = set()
-    count = 0
-    for place, fact in enumerate(facts):
-        count += fact.id not in attached
-        if count > PROMPT_FACTS_MAX:
-            return facts[:place]
-        attached.update(found.later.get(fact.id, ()))
-    return facts
-
-
-def _has_turns(fact: Fact) -> bool:
-    from cortex.memory import session_turns  # the start hook does not need it
-
-    return ranks.is_episode(fact) and session_turns.has_turns(fact.content)
-
-
-def _cut_to_turn(fact: Fact, passage: str) -> Fact:
-    """Put its date before an episode, and reduce a saved session to the turn that matches a prompt."""
-    if not ranks.is_episode(fact):
-        return fact
-    if not _has_turns(fact):
-        passage = fact.content
-    return structs.replace(fact, content=f"On {times.parse(fact.valid_from).astimezone().date()}: {passage}")
 
 
 def read_anchored(config: Settings, folder: Path) -> HookFacts:

@@ -18,7 +18,6 @@ class HookQuery(Struct, frozen=True, kw_only=True, omit_defaults=True):
     former_projects: tuple[str, ...] = ()
     max_tokens: int = limits.HOOK_RECALL_TOKENS
     anchored: bool = False
-    loosely: bool = False
     without_tag: str | None = None
     raw_scores: bool = False
     named: tuple[str, ...] = ()
@@ -73,13 +72,18 @@ class HookFacts(Selection, frozen=True, kw_only=True):
     other facts that say the same. `passages` holds the part of a long fact that matches the prompt. `unvouched` lists
     the ids to set apart. `unread` is the number of further facts that did not fit. `scores` is set on request.
     For a briefing, `loaded` holds the sections of `without_documents`. The hook checks them, but does not show them.
+    `note_parts` maps the section that leads a note to the note's other sections, which are shown only after it.
     `aliases` are the project's former names, under which a client may still have private facts.
     """
 
     passages: dict[str, str] = {}
+    note_parts: dict[str, list[str]] = {}
     scores: PromptScores | None = None
     loaded: list[Fact] = []
     aliases: list[str] = []
+
+    def list_part_ids(self) -> set[str]:
+        return {part for parts in self.note_parts.values() for part in parts}
 
     def hide_project(self, project: str | None) -> "HookFacts":
         named = {fact_id: fact for fact_id, fact in self.named.items() if fact.project != project}

@@ -49,13 +49,21 @@ class PromptSearches(Struct, frozen=True, kw_only=True):
         """Put a hit's cosine on the scale of the local models, on which unrelated texts have 0."""
         return structs.replace(hit, cosine=_rescale(hit.cosine, max(0.0, self.unrelated_cosine)))
 
+    def calibrate_cosine(self, cosine: float) -> float:
+        """Return the cosine that the English model would give to an equally good match."""
+        return _rescale(cosine, max(0.0, self.unrelated_cosine)) + ENGLISH_SCORE_MIN - self.score_min
+
 
 class MeaningMatches(Struct, frozen=True):
-    """The matches, nearest first, each one's cosines with both prompts, and the cosines of all the nearest facts."""
+    """The matches, nearest first, and each one's cosines with both prompts.
+
+    `cosines` and `nearest_rows` cover all the nearest facts. The latter has a list for each source.
+    """
 
     matches: list[PromptMatch]
     by_id: dict[str, tuple[float, float]]
     cosines: list[float]
+    nearest_rows: list[list[int]]
 
 
 def estimate_score_min(prompt: str, unrelated_cosine: float) -> float:
@@ -79,18 +87,20 @@ def borrow_searches(embedding: PromptEmbedding, vectors_max: int = small_search.
 def match_meaning(
     sources: Sequence[FactSource], searches: PromptSearches, view: TimeView, remote: HookFacts
 ) -> MeaningMatches:
-    """Match the nearest facts of all sources against one baseline."""
+    """Match the nearest facts of all sources against one baseline. Sections are left to `note_match.py`."""
     offered = remote.scores.by_meaning if remote.scores else {}
     cosines = list(remote.scores.cosines) if remote.scores else []
     near = [
         (fact, remote.passages.get(fact.id, fact.content), *offered[fact.id])
         for fact in remote.facts
-        if fact.id in offered
+        if fact.id in offered and not ranks.is_document_part(fact)
     ]
+    nearest_rows = []
     for place, (tx, filters) in enumerate(narrow_sources(sources, sessions="without")):
         numbers = projects.find_numbers(tx, filters.projects, filters.reach)
         narrow = build_vector_filter(filters, view, numbers)
         nearest = searches.prompt[place](tx, PASSAGE, NEIGHBOURS, narrow) if numbers else []
+        nearest_rows.append([hit.revision_id for hit in nearest])
         cosines += [hit.cosine for hit in nearest]
         # More sources can only raise the baseline.
         likely = [hit for hit in nearest if _rescale(hit.cosine, _get_crowd(cosines)) >= searches.score_min]
@@ -100,7 +110,7 @@ def match_meaning(
         usual = searches.neutral[place](tx, PASSAGE, NEIGHBOURS, narrow, among=rows)
         neutral = {hit.revision_id: hit.cosine for hit in usual}
         for hit, fact in zip(likely, word_match.read_facts(tx, rows), strict=True):
-            if hit.start < len(fact.content) and not ranks.is_episode(fact):
+            if hit.start < len(fact.content) and not (ranks.is_episode(fact) or ranks.is_document_part(fact)):
                 passage = next(word_match.split_passages(fact.content, hit.start))
                 near.append((fact, passage, hit.cosine, neutral.get(hit.revision_id, 0.0)))
     matches = []
@@ -110,7 +120,7 @@ def match_meaning(
         if score >= searches.score_min:
             matches.append(PromptMatch(fact, passage, score))
             by_id[fact.id] = cosine, neutral_cosine
-    return MeaningMatches(matches, by_id, cosines)
+    return MeaningMatches(matches, by_id, cosines, nearest_rows)
 
 
 def _get_crowd(cosines: list[float]) -> float:

@@ -5,12 +5,10 @@ import re
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from msgspec import structs
-
 from cortex.base import times
 from cortex.base.rule_scopes import Viewpoint, extract_words
-from cortex.memory.model import Fact, read_record_part
-from cortex.memory.prompts import scope_match, terms, turn_match, word_match
+from cortex.memory.model import Fact
+from cortex.memory.prompts import note_choice, note_match, terms, turn_match, word_match
 from cortex.memory.prompts.hook_query import NO_FACTS, HookFacts, HookQuery, PromptScores, TermCounts
 from cortex.memory.prompts.word_match import PromptMatch
 from cortex.memory.recall import arranging, fading, ranks
@@ -24,6 +22,8 @@ if TYPE_CHECKING:
 PROMPT_CANDIDATES_MAX = 10
 # A server also offers the facts that miss the threshold by this much. They may pass with the client's term counts.
 _OFFER_MARGIN = 1.0
+# For the same reason, it offers the sections that reach this share of their threshold.
+_OFFERED_SHARE = 0.9
 # A later match with this fraction of the best match's longer words may be a new version of it.
 _VERSION_WORDS_MIN = 0.2
 _VERSION_CHARS = 1_000
@@ -34,33 +34,29 @@ _LOOKS_BACK = r"\b(?:ago|last|past|since|yesterday|did|was|were|had|happened)\b"
 def find_relevant(
     sources: Sequence[FactSource], query: HookQuery, now: str, remote: HookFacts, searches: "PromptSearches | None"
 ) -> HookFacts:
-    """Return the relevant facts and their passages. Facts that match by both words and vectors come first.
+    """Return the relevant facts and their passages: stored facts, then session outcomes, then notes.
 
-    With `loosely`, facts that share about one rare word follow. If no confirmed fact is relevant, session outcomes are
-    tried. Recent status facts are the last resort.
+    Session outcomes are tried only if no confirmed fact is relevant. Recent status facts are the last resort.
     """
     prompt = query.prompt or ""
     if not terms.extract_request(prompt):
         return NO_FACTS
     view = TimeView(as_of=now)
     matcher = word_match.WordMatcher(sources, prompt, view)
-    counts = TermCounts(0, {})
-    if matcher.has_candidates() or remote.facts or query.raw_scores:
-        counts = matcher.weigh_terms(remote.scores.counts if remote.scores else None)
-    score_min = word_match.LOOSE_SCORE_MIN if query.loosely else word_match.SCORE_MIN
-    viewpoint = Viewpoint(query.folder, extract_words(prompt))
-    worded = matcher.match_facts(score_min - _OFFER_MARGIN * query.raw_scores, viewpoint)
-    offered, unscored = _score_remote(matcher, remote)
     searches = _borrow_searches(remote) or searches
+    counts = TermCounts(0, {})
+    if matcher.has_candidates() or remote.facts or query.raw_scores or searches:
+        counts = matcher.weigh_terms(remote.scores.counts if remote.scores else None)
+    viewpoint = Viewpoint(query.folder, extract_words(prompt))
+    matcher.rank_rows(viewpoint)
+    worded = matcher.match_facts(word_match.SCORE_MIN - _OFFER_MARGIN * query.raw_scores)
+    offered, unscored = _score_remote(matcher, remote)
     meant = _match_meaning(sources, view, remote, searches)
-    candidates = [match for match in (*worded, *offered) if match.score >= score_min]
-    ordered = _order_matches(candidates, meant.matches if meant else [])
+    ordered = _order_matches([*worded, *offered], meant.matches if meant else [])
     others = [match for match in unscored if not ranks.is_episode(match.fact)]
     if remote.scores is None:  # an older server: keep its selection and its order
         ordered = list(heapq.merge(others, ordered, key=lambda match: -match.score))
-    chosen_ids = {match.fact.id for match in (*worded, *offered, *others)}
-    matched = scope_match.arrange_facts([match.fact for match in ordered], chosen_ids, viewpoint)
-    matched = arranging.prepare_matches(sources, view, matched, remote)
+    matched = arranging.prepare_matches(sources, view, [match.fact for match in ordered], remote)
     lasting, passing = fading.split_faded(sources, view, matched)
     episodes = []
     lasting = _prefer_later_versions(turn_match.keep_close_lessons(prompt, lasting))
@@ -68,37 +64,28 @@ def find_relevant(
         episodes = turn_match.match_turns(sources, view, prompt, searches)
         episodes += [match for match in unscored if ranks.is_episode(match.fact)]
     passing += [match.fact for match in others]
-    best = _prefer_period([*lasting, *(match.fact for match in episodes)], prompt, now) or passing[:1]
-    best = best[:PROMPT_CANDIDATES_MAX]
+    scorer = note_match.SectionMatcher(matcher, searches if meant else None)
+    score_min = note_match.compute_score_min(counts.size) * (_OFFERED_SHARE if query.raw_scores else 1)
+    sections = [*scorer.match_sections(sources, view, meant.nearest_rows if meant else [], score_min)]
+    sections += [match for match in scorer.score_remote(remote) if match.score >= score_min]
+    notes = note_choice.choose_notes(sources, view, sections, prompt, viewpoint, remote)
+    best = _prefer_period([*lasting, *(match.fact for match in episodes)], prompt, now)[:PROMPT_CANDIDATES_MAX]
+    best = [*best, *notes.facts] or passing[:1]
     scores = None
     if query.raw_scores:
         spare, _ = fading.split_faded(sources, view, [match.fact for match in worded])
         best += [fact for fact in spare if fact not in best]
+        sections = [match for match in sections if match.fact in best]
+        by_meaning = {fact.id: meant.by_id[fact.id] for fact in lasting if meant and fact.id in meant.by_id}
         scores = PromptScores(
             counts=counts,
-            by_words={fact.id: matcher.scored_texts[fact.id] for fact in spare},
-            by_meaning={fact.id: meant.by_id[fact.id] for fact in lasting if meant and fact.id in meant.by_id},
+            by_words={fact.id: matcher.scored_texts[fact.id] for fact in spare} | {m.fact.id: m.text for m in sections},
+            by_meaning=by_meaning | {m.fact.id: (m.cosine, 0.0) for m in sections if m.cosine is not None},
             cosines=meant.cosines if meant else [],
         )
-    passages = {match.fact.id: match.passage for match in (*worded, *others, *ordered, *episodes)}
+    passages = {match.fact.id: match.passage for match in (*worded, *others, *ordered, *episodes)} | notes.passages
     shortened = {fact.id: passages[fact.id] for fact in best if passages.get(fact.id, fact.content) != fact.content}
-    selected = HookFacts(facts=best, passages=remote.passages | shortened, scores=scores)
-    return _add_outcome(sources, view, selected, remote)
-
-
-def _add_outcome(sources: Sequence[FactSource], view: TimeView, selected: HookFacts, remote: HookFacts) -> HookFacts:
-    """If the best match is a detail of a decision record, follow it with that record's outcome."""
-    record = read_record_part(selected.facts[0]) if selected.facts else None
-    if record is None or record.part != "detail":
-        return selected
-    from cortex.memory.prompts.record_outcomes import find_outcome  # few prompts need it
-
-    best, *others = selected.facts
-    if (found := find_outcome(sources, view, best, remote.facts)) is None:
-        return selected
-    outcome, outline = found
-    facts = list({fact.id: fact for fact in (best, outcome, *others)}.values())
-    return structs.replace(selected, facts=facts, passages={outcome.id: outline} | selected.passages)
+    return HookFacts(facts=best, passages=remote.passages | shortened, note_parts=notes.note_parts, scores=scores)
 
 
 def _score_remote(matcher: word_match.WordMatcher, remote: HookFacts) -> tuple[list[PromptMatch], list[PromptMatch]]:
@@ -109,6 +96,8 @@ def _score_remote(matcher: word_match.WordMatcher, remote: HookFacts) -> tuple[l
     offered = []
     unscored = []
     for fact in remote.facts:
+        if remote.scores and ranks.is_document_part(fact):
+            continue
         passage = remote.passages.get(fact.id, fact.content)
         match = PromptMatch(fact, passage, matcher.score_text(by_words.get(fact.id, passage)))
         if fact.id in by_words:
@@ -142,7 +131,7 @@ def _order_matches(candidates: list[PromptMatch], by_meaning: list[PromptMatch])
     by_words = {match.fact.id: match for match in candidates if match.score >= word_match.SCORE_MIN}
     both = [by_words[match.fact.id] for match in by_meaning if match.fact.id in by_words]
     matches: dict[str, PromptMatch] = {}
-    for match in (*both, *by_meaning[:1], *by_words.values(), *by_meaning, *candidates):
+    for match in (*both, *by_meaning[:1], *by_words.values(), *by_meaning):
         matches.setdefault(match.fact.id, match)
     return list(matches.values())
 

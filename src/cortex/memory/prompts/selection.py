@@ -11,7 +11,8 @@ from cortex.memory import lookup, projects
 from cortex.memory.anchors import stored
 from cortex.memory.model import Fact
 from cortex.memory.prompts.hook_query import HookFacts, HookQuery
-from cortex.memory.recall import arranging
+from cortex.memory.recall import arranging, ranks
+from cortex.memory.recall.arranging import Arrangement
 from cortex.memory.sources import FactSource, narrow_sources
 from cortex.memory.time_view import TimeView
 from cortex.settings import known_folders
@@ -51,11 +52,24 @@ def select_facts(
         arranged = arranging.attach_later(sources, view, selected.facts)
     else:
         arranged = arranging.arrange_facts(sources, view, selected.facts, frozenset(selected.unvouched))
+    if selected.note_parts:
+        arranged = _drop_unmatched_sections(arranged, selected)
     arranged = arranging.finish_arrangement(sources, view, arranged, remote)
     unread = arranging.count_unread(selected.unread, selected.facts, arranged)
     return structs.replace(
         selected, facts=arranged.facts, later=arranged.later, repeats=arranged.repeats, unread=unread
     )
+
+
+def _drop_unmatched_sections(arranged: Arrangement, selected: HookFacts) -> Arrangement:
+    """Remove the guesses that link a note to another section. They would take the room of the note's own text."""
+    sections = {fact.id for fact in arranged.facts if ranks.is_document_part(fact)}
+    later = {older: ids for older, ids in arranged.later.items() if not sections.issuperset((older, *ids))}
+    guessed = {each for ids in arranged.later.values() for each in ids}.difference(*later.values())
+    guessed.difference_update(fact.id for fact in selected.facts)
+    places = {fact.id: place for place, fact in enumerate(selected.facts)}
+    facts = sorted((f for f in arranged.facts if f.id not in guessed), key=lambda f: places.get(f.id, 0))
+    return structs.replace(arranged, facts=facts, later=later)
 
 
 def _select_for_start(sources: Sequence[FactSource], query: HookQuery, view: TimeView, remote: HookFacts) -> HookFacts:

@@ -4,7 +4,8 @@ import functools
 import math
 import re
 import unicodedata
-from collections.abc import Iterable, Iterator
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator
 from itertools import chain, islice
 
 from msgspec import Struct
@@ -95,13 +96,24 @@ class TermReader:
     def read_fact(self, text: str) -> list[MatchTerm]:
         return [*self._read_words(text), *_read_identifiers(text)]
 
+    def count_terms(self, text: str, wanted: Collection[MatchTerm]) -> Counter[str]:
+        """Count the occurrences of some terms by their keys. This is much faster than reading all of a text's terms."""
+        counts = Counter({term.key: text.count(term.key.strip("`")) for term in wanted if term.identifier})
+        keys = {term.key for term in wanted}
+        # A stem begins like its word, and stemming every word would be slow.
+        beginnings = tuple({key[: min(3, len(key) - 1) or 1] for key in keys})
+        for word in _list_words(text):
+            if word.startswith(beginnings) or not word.isascii():
+                counts.update(term.key for term in self._read_word(word) if term.key in keys)
+        return +counts
+
     def _read_words(self, text: str) -> list[MatchTerm]:
-        terms: list[MatchTerm] = []
-        for word in _WORD.findall(unspaced.drop_thai_grammar(unicodedata.normalize("NFC", text)).lower()):
-            if word not in self._terms:
-                self._terms[word] = list(self._split_word(word))
-            terms += self._terms[word]
-        return terms
+        return [term for word in _list_words(text) for term in self._read_word(word)]
+
+    def _read_word(self, word: str) -> list[MatchTerm]:
+        if word not in self._terms:
+            self._terms[word] = list(self._split_word(word))
+        return self._terms[word]
 
     def _split_word(self, word: str) -> Iterator[MatchTerm]:
         for part in (word,) if word.isascii() else unspaced.list_spaced_parts([word]):
@@ -116,6 +128,10 @@ class TermReader:
             # Hiragana are mostly endings and particles.
             everyday = pair in EVERYDAY or any("\u3041" <= char <= "\u309f" for char in pair)
             yield MatchTerm(pair, f'"{pair}"', everyday=everyday, pair=True)
+
+
+def _list_words(text: str) -> list[str]:
+    return _WORD.findall(unspaced.drop_thai_grammar(unicodedata.normalize("NFC", text)).lower())
 
 
 def shorten_prompt(prompt: str, chars: int = PROMPT_CHARS_MAX) -> str:

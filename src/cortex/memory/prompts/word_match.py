@@ -24,6 +24,7 @@ from cortex.memory.model import Fact
 from cortex.memory.prompts import scope_match
 from cortex.memory.prompts.hook_query import TermCounts
 from cortex.memory.prompts.terms import MatchTerm, TermGroup, TermReader, count_words
+from cortex.memory.recall import ranks
 from cortex.memory.sources import FactSource
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates import reading
@@ -44,8 +45,6 @@ PASSAGE_CHARS = 400
 
 # Tuned on half of tests/memory/labelled_prompts.json.
 SCORE_MIN = -0.8
-# This corresponds to about one shared rare word.
-LOOSE_SCORE_MIN = -3.0
 # Smoothing, added to the number of facts. A word in one of three facts does not have a frequency of one third.
 _PRIOR_FACTS = 300
 # The assumed share of facts that contain an everyday word, or a word with more than TERM_ROWS_MAX rows.
@@ -65,6 +64,9 @@ _IS_REPLACED = (
     "r.retired_at IS NULL AND r.valid_until <= :as_of"
     f""" AND typeof(r.meta ->> '$."{replacements.REPLACED_BY}"') = 'text' AND NOT {_EPISODE}"""
 )
+# `note_match.py` scores the sections of documents. A replaced one only leads to its successor.
+_IS_STORED = f"NOT {_EPISODE} AND (NOT {ranks.IS_DOCUMENT_PART} OR {_IS_REPLACED})"
+_IS_SECTION = f"{ranks.IS_DOCUMENT_PART} AND NOT ({_IS_REPLACED})"
 _NEWEST_ROW = "SELECT id FROM revision WHERE fact_id = ? ORDER BY number DESC LIMIT 1"
 
 
@@ -81,10 +83,11 @@ class WordMatcher:
 
     def __init__(self, sources: Sequence[FactSource], prompt: str, view: TimeView) -> None:
         self._sources = sources
-        self._reader = TermReader(prompt)
-        self._sentences = [each for each in self._reader.read_prompt() if not all(t.everyday for t in each.terms)]
+        self.reader = TermReader(prompt)
+        self._sentences = [each for each in self.reader.read_prompt() if not all(t.everyday for t in each.terms)]
         self._indexes = [_TermIndex(source, self._sentences, view) for source in sources if self._sentences]
         self._weights: dict[str, float] = {}
+        self._rankings: list[dict[int, float]] = []
         self._size = 0
         # For each match, the text that was scored. It belongs to the older fact if that one was replaced.
         self.scored_texts: dict[str, str] = {}
@@ -101,12 +104,27 @@ class WordMatcher:
         self._weights = {key: _weigh_term(count, self._size) for key, count in having.items()}
         return TermCounts(self._size, dict(having))
 
-    def match_facts(self, score_min: float, viewpoint: Viewpoint) -> list[PromptMatch]:
-        """Return the local facts that score at least `score_min`, best first."""
-        scored = []
+    def list_weights(self) -> dict[MatchTerm, float]:
+        """Return the prompt's terms, each with its rarity."""
+        everyday = -math.log(_EVERYDAY_SHARE)
+        return {term: self._weights.get(term.key, everyday) for each in self._sentences for term in each.terms}
+
+    def rank_rows(self, viewpoint: Viewpoint) -> None:
+        """Rank each source's rows by the terms that they contain. Call this after weighing the terms."""
         rankings = [_rank_rows(self._sentences, index.rows, self._weights) for index in self._indexes]
-        rankings = scope_match.narrow_rows(self._sources, rankings, viewpoint)
-        chosen = [index.choose_rows(ranked) for index, ranked in zip(self._indexes, rankings, strict=True)]
+        self._rankings = scope_match.narrow_rows(self._sources, rankings, viewpoint)
+
+    def list_section_rows(self, place: int) -> list[int]:
+        """Return the rows of the sections that share most with the prompt, in the source at this place."""
+        if not self._indexes:
+            return []
+        return list(self._indexes[place].choose_rows(self._rankings[place], _IS_SECTION))
+
+    def match_facts(self, score_min: float) -> list[PromptMatch]:
+        """Return the local facts other than sections that score at least `score_min`, best first."""
+        scored = []
+        pairs = zip(self._indexes, self._rankings, strict=True)
+        chosen = [index.choose_rows(ranked, _IS_STORED) for index, ranked in pairs]
         # Compare no more facts in detail than a single database would.
         best = heapq.nlargest(
             CANDIDATES_MAX + PASSING_CANDIDATES_MAX, (one for rows in chosen for one in rows.values())
@@ -127,7 +145,7 @@ class WordMatcher:
         if not self._sentences:
             return -math.inf
         chances = math.log(self._size + _PRIOR_FACTS)
-        return _score_passage(self._sentences, self._reader.read_fact(text), self._weights) - chances
+        return _score_passage(self._sentences, self.reader.read_fact(text), self._weights) - chances
 
 
 class _TermIndex:
@@ -151,11 +169,11 @@ class _TermIndex:
         having = {key: len({statements[row] for row in rows} - {None}) for key, rows in self.rows.items()}
         return TermCounts(len(set(statements.values()) - {None}), having)
 
-    def choose_rows(self, ranked: dict[int, float]) -> dict[int, float]:
+    def choose_rows(self, ranked: dict[int, float], kind: str) -> dict[int, float]:
         """Return the best of these rows that pass the filters, with their weights."""
         if not ranked:
             return {}
-        chosen = _choose_rows(self._tx, list(ranked), self._filters, self._matchable, f"NOT {_EPISODE}")
+        chosen = _choose_rows(self._tx, list(ranked), self._filters, self._matchable, kind)
         return {row: ranked[row] for row in chosen}
 
     def read_candidates(self, chosen: list[int]) -> Iterator[Fact]:

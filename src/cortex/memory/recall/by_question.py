@@ -5,6 +5,7 @@ from functools import partial
 
 from cortex.base import limits
 from cortex.base.rule_scopes import Viewpoint
+from cortex.memory import notes as document_notes
 from cortex.memory.anchors.briefing import BriefingAnchors
 from cortex.memory.model import Fact
 from cortex.memory.recall import arranging, briefings, essentials, fading, ranks
@@ -15,6 +16,7 @@ from cortex.memory.time_view import TimeView
 
 # If no fact is close to the query, show only this many of the nearest instead of filling the budget.
 FAR_FACTS_MAX = 5
+_NOTE_RANK_MAX = 3
 
 
 def brief_on_question(
@@ -58,9 +60,22 @@ def _find_matches(
 ) -> tuple[list[Fact], bool]:
     """Return the matching facts, and whether any is close."""
     hits, _, ranking = session_questions.search_with_sessions(sources, wanted, view, chars=limits.RECALL_FACT_CHARS)
-    facts = arranging.prepare_matches(sources, view, [hit.fact for hit in hits], remote)
+    facts = _complete_best_note(sources, view, [hit.fact for hit in hits], wanted.query, remote)
+    facts = arranging.prepare_matches(sources, view, facts, remote)
     facts = _rank_lasting_first(sources, view, facts, wanted.query)
     return facts if ranking.close else facts[:FAR_FACTS_MAX], ranking.close
+
+
+def _complete_best_note(
+    sources: Sequence[FactSource], view: TimeView, facts: list[Fact], query: str, remote: Selection
+) -> list[Fact]:
+    """Follow the best section with the rest of its note, if it is among the first few facts."""
+    best = next(filter(ranks.is_document_part, facts[:_NOTE_RANK_MAX]), None)
+    if best is None:
+        return facts
+    place = facts.index(best)
+    note = document_notes.read_note(sources, view, best, query, remote.facts)
+    return list({fact.id: fact for fact in (*facts[:place], best, *note, *facts[place:])}.values())
 
 
 def _rank_lasting_first(sources: Sequence[FactSource], view: TimeView, facts: list[Fact], query: str) -> list[Fact]:

@@ -49,6 +49,13 @@ def find_defaults(facts: Sequence[Fact], now: datetime) -> LineDefaults:
     )
 
 
+def inherit_defaults(fact: Fact, now: datetime, defaults: LineDefaults) -> LineDefaults:
+    """Return the defaults for a line that continues this fact's line."""
+    return LineDefaults(
+        project=fact.project, type=defaults.type, actor=fact.actor, age=format_age(fact.valid_from, now)
+    )
+
+
 def _find_commonest(values: list[str], count_min: int) -> str | None:
     value, count = Counter(values).most_common(1)[0]
     return value if count >= count_min else None

@@ -10,7 +10,7 @@ from msgspec import Struct, structs
 
 from cortex.base import limits, token_count
 from cortex.base.ids import shorten_id
-from cortex.base.quoting import quote_lines
+from cortex.base.quoting import quote_lines, read_quoted
 from cortex.ledger.fact_fields import RECORD_META_KEY
 from cortex.memory import kept_sessions
 from cortex.memory.model import LATER_LABEL, Fact
@@ -30,6 +30,9 @@ _ABRIDGED_TOKENS_MIN = 24
 _OLDER_NAMED_MAX = 2
 # A long fact is abridged to leave its later fact up to this fraction of the room, if that is enough for a line.
 _LATER_SHARE = 0.4
+# For a query, a section leaves this many tokens to each of this many further lines.
+_AHEAD_TOKENS = 100
+_LINES_AHEAD = 2
 _APART = "Set apart because their authors are unvouched. Check before relying on any of these:"
 
 
@@ -40,6 +43,7 @@ class BriefingLine(Struct, frozen=True):
     text: str
     abridged: bool
     contradicts: list[str]
+    is_mere_title: bool = False
 
 
 class LineWriter:
@@ -118,16 +122,16 @@ class LineWriter:
         room -= token_count.count(heading)
         written: dict[str, BriefingLine] = {}
         chosen = {fact.id for fact in facts}
-        for fact in facts:
+        for place, fact in enumerate(facts):
             if room < RECALL_LINE_TOKENS:
                 break
             later = [each for each in self._later.get(fact.id, ()) if each.id in chosen]
             group = [each for each in (fact, *later) if each.id not in written]
-            room = self._write_group(group, written, room, defaults)
+            room = self._write_group(group, facts[place + 1 : place + 1 + _LINES_AHEAD], written, room, defaults)
         return heading, list(written.values())
 
     def _write_group(
-        self, group: list[Fact], written: dict[str, BriefingLine], room: int, defaults: LineDefaults
+        self, group: list[Fact], ahead: list[Fact], written: dict[str, BriefingLine], room: int, defaults: LineDefaults
     ) -> int:
         """Write a fact and then its later fact, which may claim a part of the room. Return the room that is left."""
         for place, fact in enumerate(group):
@@ -135,14 +139,20 @@ class LineWriter:
             share = int(room * _LATER_SHARE)
             wanted = sum(shares.LINE_TOKENS_MIN + len(each.content) // CHARS_PER_TOKEN for each in group[place + 1 :])
             reserved = min(wanted, share) if share >= shares.LINE_TOKENS_MIN else 0
+            if self._is_matched_section(fact):
+                reserved = max(reserved, _reserve_ahead(ahead, room))
             line = self._write_line(fact, written, min(line_max, room - reserved), defaults)
-            if line is None and reserved:
+            if reserved and (line is None or line.is_mere_title):
                 line = self._write_line(fact, written, line_max, defaults)
-            if line is None:
+            # The title of the best match at least tells the agent where to look.
+            if line is None or (line.is_mere_title and written):
                 break
             written[fact.id] = line
             room -= token_count.count(line.text)
         return room
+
+    def _is_matched_section(self, fact: Fact) -> bool:
+        return self._passage is not None and ranks.is_document_part(fact)
 
     def _write_line(
         self, fact: Fact, written: dict[str, BriefingLine], room: int, defaults: LineDefaults
@@ -153,10 +163,36 @@ class LineWriter:
         ]
         opens_apart = fact.id in self._apart and not any(each in self._apart for each in written)
         before = f"\n{_APART}\n" if opens_apart else "\n"
+        if self._is_matched_section(fact):
+            previous = next(reversed(written.values())).fact if written and not opens_apart else None
+            return self._write_section(BriefingLine(fact, before, False, against), previous, room, defaults)
         text, abridged = self._fit_line(
             fact, self._format_bracket(fact, defaults, against), room - token_count.count(before)
         )
         return None if text is None else BriefingLine(fact, before + text, abridged, against)
+
+    def _write_section(
+        self, start: BriefingLine, previous: Fact | None, room: int, defaults: LineDefaults
+    ) -> BriefingLine | None:
+        """Complete a section's line. After another of its file, it is indented and omits what the two share."""
+        from cortex.memory import shortening  # many briefings have no sections
+
+        fact = start.fact
+        before = start.text
+        bracket = self._format_bracket(fact, defaults, start.contradicts)
+        omitted = ""
+        if previous is not None and ranks.share_document(previous, fact):
+            before += "  "
+            inherited = fact_lines.inherit_defaults(previous, self._now, defaults)
+            bracket = self._format_bracket(structs.replace(fact, key=None), inherited, start.contradicts)
+            omitted = shortening.quote_shared_headings(previous, fact)
+        text, abridged = self._fit_line(fact, bracket, room - token_count.count(before) + token_count.count(omitted))
+        opening = f'- {bracket} "'
+        if text is None or not text.startswith(opening + omitted):
+            return None
+        is_mere_title = abridged and shortening.is_mere_title(fact, read_quoted(text[len(opening) - 1 :]))
+        text = before + opening + text.removeprefix(opening + omitted)
+        return structs.replace(start, text=text, abridged=abridged, is_mere_title=is_mere_title)
 
     def _format_bracket(self, fact: Fact, defaults: LineDefaults, against: list[str]) -> str:
         remarks = [f"contradicts {' '.join(map(shorten_id, against))}"] if against else []
@@ -199,6 +235,13 @@ class LineWriter:
         if self._passages[fact.id] is None and ranks.is_episode(fact):
             fact = structs.replace(fact, content=f"{kept_sessions.drop_files(fact.content)}…")
         return shortening.quote_within_tokens(fact, room, self._passages[fact.id])
+
+
+def _reserve_ahead(ahead: list[Fact], room: int) -> int:
+    """Return the tokens that a section leaves to the next lines. A long symptom must not displace its fix."""
+    sizes = (RECALL_LINE_TOKENS + len(fact.content) // CHARS_PER_TOKEN for fact in ahead)
+    reserved = min(sum(min(size, _AHEAD_TOKENS) for size in sizes), room // 2)
+    return reserved if room - reserved >= _AHEAD_TOKENS else 0
 
 
 def outline_fact(fact: Fact) -> str:

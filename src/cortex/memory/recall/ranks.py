@@ -12,6 +12,17 @@ _RANK_REPEATED = -1
 
 # True if revision `r` is a section of an imported document. The index `revision_briefing` uses this expression.
 IS_SECTION = "(instr(ifnull(r.key, ''), '#') > 0 AND instr(ifnull(r.source, ''), '#') > 0)"
+# The same, without the facts whose key and source merely contain a `#`, such as `issue#7` and a link to a comment.
+IS_DOCUMENT_PART = f"({IS_SECTION} AND substr(r.key, 1, instr(r.key, '#')) = substr(r.source, 1, instr(r.source, '#')))"
+
+
+def is_document_part(fact: Fact) -> bool:
+    document = find_document(fact)
+    return document is not None and str(fact.source).startswith(f"{document}#")
+
+
+def share_document(one: Fact, other: Fact) -> bool:
+    return is_document_part(one) and (one.project, find_document(one)) == (other.project, find_document(other))
 
 
 def find_document(fact: Fact) -> str | None:

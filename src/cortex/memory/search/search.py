@@ -11,6 +11,7 @@ from cortex.base.excerpts import Focus
 from cortex.db.connect import Tx, query_value
 from cortex.memory import lookup, projects
 from cortex.memory.model import Fact
+from cortex.memory.recall import ranks
 from cortex.memory.search import collecting, passages, period_ranking, ranking, reranking, snippets
 from cortex.memory.search.application_scope import selects_items
 from cortex.memory.search.candidates import Lists, pool_candidates
@@ -78,9 +79,14 @@ def search(
         close = close or server.close
     if pool.is_pooled:
         hits = _drop_copies(hits)[: wanted.top_k]
+    has_sections = any(ranks.is_document_part(hit.fact) for hit in hits)
+    if has_sections:
+        from cortex.memory.search import note_hits  # many memories have no documents
+
+        hits = note_hits.put_substance_first(sources, wanted, view, hits)
     first = pool.collected[0]
-    # The cache cannot repeat the steps for several sources or for episodes.
-    lists = {} if pool.is_pooled or has_episodes else ranked.lists
+    # The cache cannot repeat the steps for several sources, for episodes or for notes.
+    lists = {} if pool.is_pooled or has_episodes or has_sections else ranked.lists
     return hits, first.parsed, Ranking(lists, first.spare, [one.id for one in best], close)
 
 
@@ -174,7 +180,13 @@ def _drop_copies(hits: list[Hit]) -> list[Hit]:
 
 
 def find_passage(sources: Sequence[FactSource], wanted: SearchQuery, fact: Fact) -> FactPassage:
-    """Return the part of a fact that matches the query. A server's fact is matched only by its words."""
+    """Return the part of a fact that matches the query. An excerpt of a section takes as much more as fits."""
+    text, focus = _locate_passage(sources, wanted, fact)
+    return FactPassage(text, structs.replace(focus, fills=ranks.is_document_part(fact)))
+
+
+def _locate_passage(sources: Sequence[FactSource], wanted: SearchQuery, fact: Fact) -> FactPassage:
+    """Find the part of a fact that matches the query. A server's fact is matched only by its words."""
     anywhere = VectorFilter(sql="1", bindings={}, projects=None, believed=False)
     for place, (tx, filters) in enumerate(sources):
         row = query_value(tx, "SELECT id FROM revision WHERE fact_id = ? AND number = ?", (fact.id, fact.revision))

@@ -1,0 +1,82 @@
+"""The text that a hook adds to a prompt: the first few matches, each cut to the part that matters."""
+
+from functools import partial
+from typing import TYPE_CHECKING
+
+from msgspec import structs
+
+from cortex.base import limits, times
+from cortex.memory import session_turns
+from cortex.memory.model import Fact
+from cortex.memory.prompts import terms
+from cortex.memory.prompts.hook_query import HookFacts
+from cortex.memory.recall import arranging, briefings, ranks
+from cortex.memory.recall.arranging import Arrangement
+
+if TYPE_CHECKING:
+    from cortex.memory.shortening import FactPassage
+
+PROMPT_FACTS_MAX = 3
+
+
+def write_lines(found: HookFacts, unseen: list[Fact], prompt: str, max_tokens: int) -> briefings.Briefing:
+    """Format the first few unseen facts. A guessed update follows its fact, and does not count as one of them."""
+    quoted = " ".join(found.passages.get(fact.id, "") for fact in unseen if ranks.is_episode(fact))
+    # Skip a lesson that a shown episode already quotes.
+    first = [f for f in unseen if ranks.is_episode(f) or f.content not in quoted]
+    parts = {fact.id: _cut_to_turn(fact, found.passages.get(fact.id, fact.content)) for fact in found.facts}
+    links = Arrangement(facts=list(parts.values()), later=found.later)
+    facts = arranging.insert_later([parts[fact.id] for fact in _limit_matches(first, found)], links)
+    return briefings.build_briefing(
+        facts,
+        max_tokens=max_tokens,
+        now=times.now(),
+        passage=partial(_find_passage, found, prompt),
+        focused={fact.id for fact in found.facts if fact.id in found.passages and _needs_focus(fact)},
+        links=links,
+    )
+
+
+def _find_passage(found: HookFacts, prompt: str, fact: Fact) -> "FactPassage | None":
+    from cortex.memory import shortening  # only long facts need it
+
+    matched = found.passages.get(fact.id, fact.content[: limits.SNIPPET_CHARS_MAX])
+    is_section = ranks.is_document_part(fact)
+    words = terms.list_shared_words(prompt, fact.content if is_section else matched)
+    focus = shortening.find_focus(fact.content, matched, words)
+    return shortening.FactPassage(fact.content, structs.replace(focus, fills=is_section)) if focus else None
+
+
+def _limit_matches(facts: list[Fact], found: HookFacts) -> list[Fact]:
+    """Return the first PROMPT_FACTS_MAX matches. A later fact or a note's further part does not count as one."""
+    parts = found.list_part_ids()
+    attached: set[str] = set()
+    kept = []
+    count = 0
+    for fact in facts:
+        if fact.id in parts and fact.id not in attached:
+            continue  # The session already has the beginning of this note.
+        count += fact.id not in attached
+        if count > PROMPT_FACTS_MAX:
+            break
+        kept.append(fact)
+        attached.update(found.later.get(fact.id, ()), found.note_parts.get(fact.id, ()))
+    return kept
+
+
+def _needs_focus(fact: Fact) -> bool:
+    """Check whether a fact is reduced to its matching passage even if there is room for all of it."""
+    return not (_has_turns(fact) or ranks.is_document_part(fact))
+
+
+def _has_turns(fact: Fact) -> bool:
+    return ranks.is_episode(fact) and session_turns.has_turns(fact.content)
+
+
+def _cut_to_turn(fact: Fact, passage: str) -> Fact:
+    """Put its date before an episode, and reduce a saved session to the turn that matches a prompt."""
+    if not ranks.is_episode(fact):
+        return fact
+    if not _has_turns(fact):
+        passage = fact.content
+    return structs.replace(fact, content=f"On {times.parse(fact.valid_from).astimezone().date()}: {passage}")

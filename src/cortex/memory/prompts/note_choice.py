@@ -1,0 +1,52 @@
+"""The notes for a prompt, from the sections that match it."""
+
+from collections.abc import Sequence
+
+from cortex.base.rule_scopes import Viewpoint
+from cortex.memory.model import Fact, read_record_part
+from cortex.memory.prompts import scope_match, terms
+from cortex.memory.prompts.hook_query import NO_FACTS, HookFacts
+from cortex.memory.prompts.note_match import SectionMatch
+from cortex.memory.recall import arranging, fading
+from cortex.memory.sources import FactSource
+from cortex.memory.time_view import TimeView
+
+# A hook shows up to three. It skips those that its session has seen.
+NOTES_MAX = 4
+
+
+def choose_notes(
+    sources: Sequence[FactSource],
+    view: TimeView,
+    matches: list[SectionMatch],
+    prompt: str,
+    viewpoint: Viewpoint,
+    remote: HookFacts,
+) -> HookFacts:
+    """Return the best notes in order. Each has its leading section first, and a decision record has its outcome."""
+    if not matches:
+        return NO_FACTS
+    from cortex.memory import notes  # most prompts match no section
+    from cortex.memory.prompts.record_outcomes import find_outcome
+
+    matches = sorted(matches, key=lambda match: (match.score, match.fact.recorded_at), reverse=True)
+    by_words = {match.fact.id for match in matches if match.is_word_candidate}
+    sections = scope_match.arrange_facts([match.fact for match in matches], by_words, viewpoint)
+    sections = arranging.prepare_matches(sources, view, sections, remote)
+    passages = {match.fact.id: match.passage for match in matches}
+    chosen: dict[str, Fact] = {}
+    note_parts: dict[str, list[str]] = {}
+    for section in fading.split_faded(sources, view, sections)[0]:
+        if section.id in chosen or len(note_parts) == NOTES_MAX:
+            continue
+        lead, *parts = notes.read_note(sources, view, section, terms.extract_request(prompt), remote.facts)
+        record = read_record_part(lead)
+        if record and record.part == "detail" and (found := find_outcome(sources, view, lead, remote.facts)):
+            outcome, outline = found
+            parts = [outcome, *(part for part in parts if part.id != outcome.id)]
+            passages.setdefault(outcome.id, outline)
+        if lead.id not in chosen:
+            parts = [part for part in parts if part.id not in chosen]
+            note_parts[lead.id] = [part.id for part in parts]
+            chosen |= {fact.id: fact for fact in (lead, *parts)}
+    return HookFacts(facts=list(chosen.values()), passages=passages, note_parts=note_parts)
