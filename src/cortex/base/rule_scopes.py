@@ -46,6 +46,7 @@ _RULE_FILES = frozenset({
     ".windsurfrules", ".clinerules", ".roorules", ".kilocoderules", ".continuerules", ".augment-guidelines",
     ".goosehints",
 })  # fmt: skip
+_LOWER_CASE_RULE_FILES = frozenset(map(str.lower, _RULE_FILES))
 _CLIENT_FOLDERS = (AGENT_FOLDERS - {".github"}) | {".agents", ".codex", ".copilot", ".gemini"}
 _COPILOT_RULES = ("instructions", "copilot-instructions.md")
 # These names do not identify a part of a repository.
@@ -211,9 +212,16 @@ def _find_rule_start(parts: list[str]) -> int | None:
     for place, name in enumerate(parts[:-1]):
         if name in _CLIENT_FOLDERS or (name == ".github" and parts[place + 1] in _COPILOT_RULES):
             return place
-    if parts[-1] in _RULE_FILES or parts[-1].startswith(".roorules-"):
+    if has_rule_name(parts) or parts[-1].startswith(".roorules-"):
         return len(parts) - 1
     return 0 if parts[-1].endswith((".mdc", ".instructions.md")) else None
+
+
+def has_rule_name(parts: list[str]) -> bool:
+    """Check for a name such as CLAUDE.md, in any case. But `docs/gemini.md` is a page of a manual."""
+    if parts[-1] in _RULE_FILES:
+        return True
+    return parts[-1].lower() in _LOWER_CASE_RULE_FILES and {"doc", "docs"}.isdisjoint(parts)
 
 
 def _read_mode(parts: list[str]) -> str:

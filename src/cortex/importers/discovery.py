@@ -1,4 +1,4 @@
-"""Discovery of importable rules, memories and decision records in a project and in the user's home folder."""
+"""Discovery of importable rules, notes and decision records in a project and in the user's home folder."""
 
 import glob
 import hashlib
@@ -7,26 +7,29 @@ import re
 from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import suppress
 from fnmatch import fnmatchcase
+from functools import cache
 from pathlib import Path
+from typing import NamedTuple
 
 from msgspec import Struct, structs
 
 from cortex.base import limits
-from cortex.base.rule_scopes import AGENT_FOLDERS, RuleScope, Scopes
+from cortex.base.rule_scopes import AGENT_FOLDERS, RuleScope, Scopes, has_rule_name
 from cortex.base.sensitive import credentials
 from cortex.base.sensitive.match import redact
 from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.base.system import client_folders
 from cortex.errors import CortexError
-from cortex.importers import document_names, file_kinds, files, readers, rule_imports
+from cortex.importers import document_names, file_kinds, files, note_paths, readers, rule_imports
 from cortex.importers.inherited_scopes import FileReference, inherit_scopes, read_own_scope
 from cortex.importers.items import Item, sanitize_label
 from cortex.importers.notes import decisions, markdown
-from cortex.importers.sources.folders import PROGRAM_FOLDERS, SkippedFile, find_boilerplate_reason, is_markdown
+from cortex.importers.sources.folders import SkippedFile, find_boilerplate_reason, is_markdown
 from cortex.settings import project_detection
 from cortex.settings.document_naming import NamingContext, escape_name, name_document
 
 DISCOVER_FOLDERS_MAX = 20_000
+DISCOVER_NOTES_MAX = 2_000
 # Claude Code and Gemini CLI follow imports this far.
 DISCOVER_IMPORT_DEPTH_MAX = 5
 
@@ -79,7 +82,12 @@ _USER_FILES = (
 # Claude Code's automatic memory. There is one per main checkout, or per folder that it was started in.
 NOTES_KIND = "Claude Code's memory"
 _NOTES = (NOTES_KIND, "claude", "projects/*/memory/*.md")
-_LEFT_OUT = PROGRAM_FOLDERS | {"vendor", "target", "dist", "build"}
+REPOSITORY_NOTE = "note"
+# The files of these kinds instruct no agent, so what they refer to does not count.
+_PASSIVE_KINDS = frozenset({"decision", _README, NOTES_KIND, REPOSITORY_NOTE})
+
+UNTRACKED = "git does not track it"
+TEST_DATA = "it belongs to a test, an example or a template"
 
 # Matches a line that only refers to a file: `@AGENTS.md` or `- [Tests](tests.md)`. An index may add a summary.
 _REFERENCE = re.compile(r"@\S+|(?:[-*] )?\[[^\]]*\]\([^)\s]+\.md\)")
@@ -94,7 +102,7 @@ class Discovered(Struct, frozen=True, kw_only=True):
     format: str
     project: str
     imported_by: Path | None = None
-    # Empty unless links or imports give the file other scopes than its own path and front matter do.
+    # Empty unless links or imports make the file a rule, or give it other scopes than its own.
     scopes: Scopes = ()
     # `ingest/privacy` decides these. A doubtful file is private only because git could not be asked.
     is_private: bool = True
@@ -104,8 +112,20 @@ class Discovered(Struct, frozen=True, kw_only=True):
 MarkShared = Callable[[list[Discovered]], list[Discovered]]
 
 
-def discover(here: NamingContext, mark_shared: MarkShared = list) -> tuple[list[Discovered], list[SkippedFile]]:
-    """Return the files to import for this user and folder, in a stable order. Also return the skipped files."""
+class GitFiles(NamedTuple):
+    """The names of a repository's files that git does not ignore. `fetch` makes some of them readable."""
+
+    names: Collection[str]
+    fetch: Callable[[Collection[str]], None] = lambda _names: None
+
+
+def discover(
+    here: NamingContext, mark_shared: MarkShared = list, git_files: GitFiles | None = None
+) -> tuple[list[Discovered], list[SkippedFile]]:
+    """Return the files to import for this user and folder, in a stable order. Also return the skipped files.
+
+    Without `git_files`, only rule files and decision records are found, by their exact names and usual places.
+    """
     candidates = [each for own in _USER_FILES for each in _find_user_files(here.home, *own, project_detection.USER)]
     skipped = list[SkippedFile]()
     if here.root is not None:
@@ -118,11 +138,79 @@ def discover(here: NamingContext, mark_shared: MarkShared = list) -> tuple[list[
         if moved := _find_moved_notes(here.home):
             notes = sorted(moved.glob("*.md"))
             candidates += [Discovered(path=path, kind=kind, format="markdown", project=here.project) for path in notes]
-    candidates = _add_referenced_files(mark_shared(candidates), here, mark_shared, skipped)
+    candidates = mark_shared(candidates)
+    if here.root is None or git_files is None:
+        candidates = _add_referenced_files(candidates, here, mark_shared, skipped)
+    else:
+        candidates = _NoteSearch(here, here.root, git_files, mark_shared, skipped).extend(candidates)
     # Of two files with the same content, the first is imported. A personal copy must not displace the team's file,
-    # nor a link its target.
-    candidates.sort(key=lambda each: (each.is_private, _is_link(each.path)))
+    # nor a link its target, nor a note a rule.
+    candidates.sort(key=lambda each: (each.kind == REPOSITORY_NOTE, each.is_private, _is_link(each.path)))
     return _filter_importable(candidates, here.root, skipped), skipped
+
+
+class _NoteSearch:
+    """A search of git's files for notes, and for the rules and decision records that a walk of the folders misses."""
+
+    def __init__(
+        self, here: NamingContext, root: Path, git_files: GitFiles, mark_shared: MarkShared, skipped: list[SkippedFile]
+    ) -> None:
+        self._here = here
+        self._root = root
+        self._git_files = git_files
+        self._paths = note_paths.RepositoryPaths(git_files.names)
+        self._mark_shared = mark_shared
+        self._skipped = skipped
+
+    def extend(self, walked: list[Discovered]) -> list[Discovered]:
+        """Return the walked files without test data, and with everything that the search adds."""
+        dummies = {each.path for each in walked if _is_dummy(each.kind, self._name(each.path))}
+        self._skipped += [SkippedFile(path=str(path), reason=TEST_DATA) for path in sorted(dummies)]
+        found = [each for each in walked if each.path not in dummies]
+        kinds = {name: kind for name in sorted(self._git_files.names) if (kind := classify_any_case(name))}
+        own = {name: kind for name, kind in kinds.items() if self._paths.is_own(name) and not _is_dummy(kind, name)}
+        found += self._select(own, found)
+        found = _add_referenced_files(found, self._here, self._mark_shared, self._skipped)
+        rules = {self._name(each.path): each.path for each in found if each.kind not in _PASSIVE_KINDS}
+        texts = {name: rule_imports.read_rules(path) for name, path in rules.items() if name}
+        return found + self._select(dict.fromkeys(self._paths.select_notes(texts), REPOSITORY_NOTE), found)
+
+    def _name(self, path: Path) -> str:
+        return path.relative_to(self._root).as_posix() if path.is_relative_to(self._root) else ""
+
+    def _select(self, kinds: dict[str, str], found: list[Discovered]) -> list[Discovered]:
+        """Return the named files that are new and safe to share. `kinds` has their kinds by name."""
+        root = self._root
+        known = {each.path for each in found} | {Path(each.path) for each in self._skipped}
+        names = [name for name in kinds if root / name not in known]
+        if len(names) > DISCOVER_NOTES_MAX:
+            reason = f"stopped after {DISCOVER_NOTES_MAX} notes: import the others with `cortex import --follow`"
+            self._skipped.append(SkippedFile(path=str(root / names[DISCOVER_NOTES_MAX]), reason=reason))
+            del names[DISCOVER_NOTES_MAX:]
+        self._git_files.fetch(names)
+        existing = (name for name in names if os.path.lexists(root / name))
+        selected = []
+        for file in self._mark_shared([_describe(root / name, kinds[name], self._here.project) for name in existing]):
+            if reason := _find_note_problem(file, root):
+                self._skipped.append(SkippedFile(path=str(file.path), reason=reason, unread=file.is_doubtful))
+            else:
+                selected.append(file)
+        return selected
+
+
+def _is_dummy(kind: str, within: str) -> bool:
+    """Check for test data that would count for the whole project. A rule file applies only to its own folder."""
+    return kind in {"decision", "memory bank"} and note_paths.is_test_data(within)
+
+
+def _find_note_problem(file: Discovered, root: Path) -> str | None:
+    if reason := rule_imports.find_problem(project_detection.resolve_path(file.path), root, root):
+        return reason
+    if file.kind == REPOSITORY_NOTE and _is_link(file.path):
+        return "it is a symlink"
+    if is_secret_file(file.path.name):
+        return "it is a secrets file"
+    return UNTRACKED if file.is_private else None
 
 
 def map_scopes(discovered: Iterable[Discovered], here: NamingContext) -> dict[str, list[RuleScope]]:
@@ -146,10 +234,13 @@ def preview_facts(file: Discovered, skipped_places: Collection[str] = ()) -> lis
 
 
 def find_vanished_documents(
-    known: Iterable[str], skipped: Iterable[SkippedFile], here: NamingContext
+    known: Iterable[str], skipped: Iterable[SkippedFile], here: NamingContext, followed: Collection[str]
 ) -> dict[str, Path]:
-    """Find previously discovered documents that are now missing or skipped. Return their paths by name."""
-    skipped_paths = {each.path for each in skipped if not each.unread}
+    """Find previously discovered documents that are now missing or skipped. Return their paths by name.
+
+    A note or test data counts only if discovery `followed` it. Otherwise the user imported it by hand.
+    """
+    reasons = {each.path: each.reason for each in skipped if not each.unread}
     # Worktrees share a project, so a file that exists in another worktree has not vanished.
     trees = [] if here.root is None else [here.root, *project_detection.list_worktrees(here.root)]
     vanished: dict[str, Path] = {}
@@ -159,12 +250,13 @@ def find_vanished_documents(
             continue
         if here.root in path.parents:
             within = path.relative_to(trees[0])
-            is_discoverable = classify_path(within.as_posix()) is not None
+            is_left_out = reasons.get(str(path)) in {UNTRACKED, TEST_DATA}
+            is_discoverable = name in followed or (classify_path(within.as_posix()) is not None and not is_left_out)
             places = [tree / within for tree in trees]
         else:
             is_discoverable = _is_user_file(path, here.home)
             places = [path]
-        if is_discoverable and (str(path) in skipped_paths or all(map(files.is_missing, places))):
+        if is_discoverable and (str(path) in reasons or all(map(files.is_missing, places))):
             vanished[name] = path
     return vanished
 
@@ -208,8 +300,13 @@ def _assign_scopes(
     teams = standalone | {each.target for each in references if not by_path[each.origin].is_private}
     teams = {path for path in teams & by_path.keys() if not by_path[path].is_private}
     counted = [each for each in references if not (by_path[each.origin].is_private and each.target in teams)]
-    scopes = inherit_scopes(counted, standalone, lambda path: read_own_scope(path, by_path[path].project, root))
-    return [structs.replace(each, scopes=scopes.get(each.path, ())) for each in by_path.values()]
+    read_own = cache(lambda path: read_own_scope(path, by_path[path].project, root))
+    inherited = inherit_scopes(counted, standalone, read_own)
+    # A stored scope also shows that a file is a rule, if its name does not.
+    rules = {each.target for each in counted if by_path[each.origin].kind not in _PASSIVE_KINDS}
+    unnamed = {path for path in rules if classify_path(path.as_posix()) in {None, "decision", "memory bank"}}
+    stored = {path: scopes for path, scopes in inherited.items() if path in unnamed or scopes != (read_own(path),)}
+    return [structs.replace(each, scopes=stored.get(each.path, ())) for each in by_path.values()]
 
 
 def _is_link(path: Path) -> bool:
@@ -223,7 +320,7 @@ def _is_project_link(file: Discovered) -> bool:
 def _list_references(file: Discovered, here: NamingContext) -> list[FileReference]:
     if _is_project_link(file):
         return [FileReference(file.path, project_detection.resolve_path(file.path), is_alias=True)]
-    if file.kind in {"decision", _README, NOTES_KIND}:
+    if file.kind in _PASSIVE_KINDS:
         return []
     targets = rule_imports.list_imports(file.path, here.home)
     is_alias = False
@@ -253,7 +350,7 @@ def _find_target_problem(file: Discovered, target: Discovered, here: NamingConte
         return None
     if not is_markdown(target.path.name) and file.kind != "decision":
         return "it is not Markdown"
-    return "git does not track it" if target.is_private and not target.is_doubtful else None
+    return UNTRACKED if target.is_private and not target.is_doubtful else None
 
 
 def _find_moved_notes(home: Path) -> Path | None:
@@ -291,8 +388,12 @@ def _find_project_files(root: Path, project: str, skipped: list[SkippedFile]) ->
         if not project_detection.resolve_path(path).is_relative_to(root):
             skipped.append(SkippedFile(path=str(path), reason="it is a symlink to a file outside the project"))
             continue
-        form = "decisions" if kind == _README else file_kinds.find_document_format(path.name) or "markdown"
-        yield Discovered(path=path, kind=kind, format=form, project=project)
+        yield _describe(path, kind, project)
+
+
+def _describe(path: Path, kind: str, project: str) -> Discovered:
+    form = "decisions" if kind == _README else file_kinds.find_document_format(path.name) or "markdown"
+    return Discovered(path=path, kind=kind, format=form, project=project)
 
 
 def classify_path(within: str) -> str | None:
@@ -301,6 +402,13 @@ def classify_path(within: str) -> str | None:
         return _README
     matched = _KIND.fullmatch(within)
     return None if matched is None else _NAMES[(matched.lastindex or 1) - 1]
+
+
+def classify_any_case(within: str) -> str | None:
+    parts = within.split("/")
+    if has_rule_name(parts) and (matched := re.fullmatch(_KIND.pattern, parts[-1], re.IGNORECASE)):
+        return _NAMES[(matched.lastindex or 1) - 1]
+    return classify_path(within)
 
 
 def _walk_files(root: Path, skipped: list[SkippedFile]) -> Iterator[Path]:
@@ -329,7 +437,7 @@ def _is_linked_rule_folder(folder: Path, root: Path) -> bool:
 
 def should_enter(folder: Path, skipped: list[SkippedFile]) -> bool:
     name = folder.name
-    if name in _LEFT_OUT or (name.startswith(".") and name not in AGENT_FOLDERS):
+    if name in note_paths.GENERATED_FOLDERS or (name.startswith(".") and name not in AGENT_FOLDERS):
         return False
     if os.access(folder / ".git", os.F_OK):  # `exists` raises if the folder is not accessible
         skipped.append(SkippedFile(path=str(folder), reason="a separate repository: run discovery inside it"))

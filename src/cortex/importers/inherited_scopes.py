@@ -37,7 +37,7 @@ def read_own_scope(path: Path, project: str, root: Path | None) -> RuleScope:
 def inherit_scopes(
     references: Sequence[FileReference], standalone: Collection[Path], read_own: Callable[[Path], RuleScope]
 ) -> Mapping[Path, Scopes]:
-    """Return the targets' scopes, unless they are just their own. `standalone` files count without a reference."""
+    """Return the scopes of the targets. `standalone` files count without a reference."""
     paths = {path for origin, target, _ in references for path in (origin, target)}
     own = {path: read_own(path) for path in paths}
     scopes = {path: {own[path]} if path in standalone else set() for path in paths}
@@ -48,8 +48,7 @@ def inherit_scopes(
             passed = {_pass_on(scope, own[target], is_alias=is_alias) for scope in scopes[origin]}
             has_grown = has_grown or not passed <= scopes[target]
             scopes[target] |= passed
-    reduced = {target: _drop_covered(scopes[target]) for _, target, _ in references}
-    return {path: inherited for path, inherited in reduced.items() if inherited not in {(), (own[path],)}}
+    return {target: _drop_covered(scopes[target]) for _, target, _ in references}
 
 
 def _pass_on(scope: RuleScope, own: RuleScope, *, is_alias: bool) -> RuleScope:

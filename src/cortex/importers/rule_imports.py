@@ -20,14 +20,18 @@ _IMPORT = re.compile(r"`[^`]*+`|(?<![^\s(*])@((?:\\ |[^\s`]|(?!)){1,500}+)")
 _PLAIN_NAMES = frozenset({"README", "CONTRIBUTING", "CONVENTIONS", "NOTES", "RULES", "TODO"})
 
 
-def list_imports(path: Path, home: Path) -> list[Path]:
-    """Return the files that a rule file imports, including documents that do not exist yet."""
+def read_rules(path: Path) -> str:
     try:
         files.check_size(path)
         # A merge conflict is not refused here. The files that it imports would count as removed.
-        text = files.read_text(path, limits.IMPORT_MARKDOWN_BYTES_MAX)
+        return files.read_text(path, limits.IMPORT_MARKDOWN_BYTES_MAX)
     except (CortexError, OSError):
-        return []  # discovery reports the file when it reads it
+        return ""  # discovery reports the file when it reads it
+
+
+def list_imports(path: Path, home: Path) -> list[Path]:
+    """Return the files that a rule file imports, including documents that do not exist yet."""
+    text = read_rules(path)
     lines = text.split("\n")[: outline.IMPORT_MARKDOWN_LINES_MAX]
     prose = outline.parse_markdown(lines).list_prose() if "@" in text else []
     mentions = dict.fromkeys(mention for line in prose for mention in _IMPORT.findall(line) if mention)

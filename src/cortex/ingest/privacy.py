@@ -14,7 +14,7 @@ from msgspec import structs
 
 from cortex.base import fences
 from cortex.importers import discovery
-from cortex.importers.discovery import Discovered
+from cortex.importers.discovery import Discovered, GitFiles
 from cortex.importers.following import checkouts
 from cortex.importers.sources import ignore_rules
 from cortex.importers.sources.folders import SkippedFile
@@ -37,9 +37,18 @@ _LOOKALIKE = re.compile(r"(?<=\w)<(?=Private\b)|<(?=(?i:private(?: [\w-]+){1,4}>
 _MASK = "\ufdd0"
 
 
-def discover_files(naming: NamingContext) -> tuple[list[Discovered], list[SkippedFile]]:
+def discover_files(naming: NamingContext, git_files: GitFiles | None) -> tuple[list[Discovered], list[SkippedFile]]:
     """Return the files that discovery finds, each with its destination, and the skipped ones."""
-    return discovery.discover(naming, lambda candidates: _mark_tracked(candidates, naming.root))
+    return discovery.discover(naming, lambda candidates: _mark_tracked(candidates, naming.root), git_files)
+
+
+def list_git_files(root: Path | None, *, with_untracked: bool = True) -> GitFiles | None:
+    """List a repository's files, except those that git ignores. Return None outside git, or if it fails."""
+    if root is None or not os.access(root / ".git", os.F_OK):
+        return None
+    untracked = ("--others", "--exclude-standard") if with_untracked else ()
+    output = checkouts.run_git(root, "-c", "core.fsmonitor=false", "ls-files", "-z", "--cached", *untracked)
+    return None if output is None else GitFiles(os.fsdecode(output).split("\0")[:-1])
 
 
 def _mark_tracked(candidates: list[Discovered], root: Path | None) -> list[Discovered]:

@@ -15,8 +15,9 @@ from cortex.base.plurals import format_count
 from cortex.base.system.invocation import get_current_folder
 from cortex.cli import terminal
 from cortex.cli.click_classes import Globals
-from cortex.cli.commands import watch_files
+from cortex.cli.commands import import_leftovers, watch_files
 from cortex.cli.commands.import_following import DiscoveredSources
+from cortex.cli.commands.import_leftovers import OtherMarkdown, shorten_path
 from cortex.cli.load_settings import load
 from cortex.cli.output import imports
 from cortex.cli.run import call_operation, follow_project, note_team_memory, print_result
@@ -37,6 +38,7 @@ from cortex.settings.document_naming import NamingContext, escape_name
 
 # The plan shows this many facts of each file.
 DISCOVER_FACTS_SHOWN = 40
+_WITHOUT_GIT = "notes are found only among the files that git tracks: add yours with `cortex import --follow PATH`"
 
 
 class DiscoveredImport(Struct, frozen=True, kw_only=True):
@@ -58,6 +60,7 @@ class Discovery(Struct, frozen=True, kw_only=True):
     imported: bool
     files: list[DiscoveredImport]
     passed_over: list[SkippedFile]
+    other_markdown: list[OtherMarkdown] = []
 
     @property
     def changes(self) -> int:
@@ -81,11 +84,15 @@ def discover(options: Globals, *, yes: bool | None, watch: bool, allow_secret: b
         settings, get_current_folder(), follow_project(settings), shared=settings.url is not None
     )
     terminal.note([] if options.json else note_team_memory(settings))
-    discovered, skipped = privacy.discover_files(naming)
+    git_files = privacy.list_git_files(naming.root)
+    if naming.root and git_files is None:
+        terminal.note([] if options.json else [_WITHOUT_GIT])
+    discovered, skipped = privacy.discover_files(naming, git_files)
     stamps = watch_files.read_stamps(each.path for each in discovered)
     followed = DiscoveredSources(settings, naming, allow_secret=allow_secret, replaces=replace)
     run = partial(_import_discovered, settings, naming=naming, followed=followed, allow_secret=allow_secret)
-    result = run(discovered, skipped, dry_run=True)
+    others = import_leftovers.list_other_markdown(settings, naming, discovered, skipped)
+    result = structs.replace(run(discovered, skipped, dry_run=True), other_markdown=others)
     terminal.note([] if options.json else map(one_line, followed.notes))
     if yes is None:
         _print_discovery(result, as_json=options.json)
@@ -97,19 +104,24 @@ def discover(options: Globals, *, yes: bool | None, watch: bool, allow_secret: b
             return result.exit_code
     was_previewed = result.changes and not yes
     if result.changes or (yes and followed.is_published):
-        result = run(discovered, skipped, dry_run=False)
-    _print_discovery(structs.replace(result, passed_over=[]) if was_previewed else result, as_json=options.json)
+        result = structs.replace(run(discovered, skipped, dry_run=False), other_markdown=others)
+    unseen = structs.replace(result, passed_over=[], other_markdown=[]) if was_previewed else result
+    _print_discovery(unseen, as_json=options.json)
     imported = {each.file.path for each in result.files}
     taken = [each for each in discovered if escape_name(str(each.path)) in imported]
-    notes = followed.follow(taken) if yes or taken else []
+    notes = followed.follow(taken, is_confirmed=bool(yes)) if yes or taken else []
     if yes or was_previewed:
         notes += followed.update_hooked_notes(discovered)
+    notes += _describe_losses(result)
     terminal.note([] if options.json else map(one_line, notes))
     if not watch:
         return result.exit_code
 
+    def discover_again() -> tuple[list[Discovered], list[SkippedFile]]:
+        return privacy.discover_files(naming, privacy.list_git_files(naming.root))
+
     def import_changed(paths: Collection[Path]) -> None:
-        discovered, skipped = privacy.discover_files(naming)
+        discovered, skipped = discover_again()
         # A decision record can supersede the others in its folder.
         folders = {each.path.parent for each in discovered if each.path in paths and each.kind == "decision"}
         changed = [each for each in discovered if each.path in paths or each.path.parent in folders]
@@ -117,8 +129,16 @@ def discover(options: Globals, *, yes: bool | None, watch: bool, allow_secret: b
         if result.files:
             _print_discovery(structs.replace(result, passed_over=[]), as_json=options.json)
 
-    watch_files.watch(stamps, lambda: [each.path for each in privacy.discover_files(naming)[0]], import_changed)
+    watch_files.watch(stamps, lambda: [each.path for each in discover_again()[0]], import_changed)
     return 0
+
+
+def _describe_losses(result: Discovery) -> list[str]:
+    """Say that the import works although it exits with 1, if it lost only single sections."""
+    lost = sum(each.file.lost for each in result.files)
+    if not lost or any(each.file.error for each in result.files) or any(each.unread for each in result.passed_over):
+        return []
+    return [f"skipped {format_count(lost, 'section')} (see above); everything else is imported and ready to use"]
 
 
 def _import_discovered(
@@ -238,6 +258,8 @@ def _describe_file(
     found: Discovered, file: FileImported, facts: list[str], skipped: list[SkippedFile]
 ) -> Iterator[DiscoveredImport]:
     """Yield a file's result, or add the file to `skipped` if it has no facts."""
+    if file.lost and (advice := import_leftovers.explain_secret(found)):
+        file = structs.replace(file, notices=[*file.notices, advice])
     if file.stored or file.revised or file.duplicates or file.lost or file.ended or file.error:
         yield DiscoveredImport(kind=found.kind, project=found.project, file=file, facts=facts, private=found.is_private)
         return
@@ -256,6 +278,7 @@ def _end_missing_documents(
     dry_run: bool,
 ) -> Iterator[DiscoveredImport]:
     """Expire the facts from files that were deleted or are now skipped."""
+    own = followed.list_documents() if naming.project != project_detection.USER else set()
     cursor: str | None = None
     while True:
         try:
@@ -264,7 +287,7 @@ def _end_missing_documents(
             for is_private in (False, True):
                 names = [each.name for each in page.documents if each.private == is_private]
                 here = structs.replace(naming, whose="") if is_private else naming
-                paths = discovery.find_vanished_documents(names, skipped, here)
+                paths = discovery.find_vanished_documents(names, skipped, here, own)
                 gone = [name for name, path in paths.items() if followed.may_end(path, is_private=is_private)]
                 if not gone:
                     continue
@@ -301,14 +324,13 @@ def _format_discovery(result: Discovery) -> Iterator[str]:
         for each in group:
             kind = "now skipped" if each.kind == "passed over now" else each.kind
             counts = imports.format_counts(each.file, dry_run=dry_run)
-            yield f"  {one_line(_shorten_path(each.file.path))}  {one_line(kind)}  {counts}"
+            yield f"  {one_line(shorten_path(each.file.path))}  {one_line(kind)}  {counts}"
             yield from (f"    - {one_line(fact)}" for fact in each.facts[:DISCOVER_FACTS_SHOWN])
             if len(each.facts) > DISCOVER_FACTS_SHOWN:
                 yield f"    and {len(each.facts) - DISCOVER_FACTS_SHOWN} more, which --json lists"
             yield from (f"  {line}" for line in imports.format_remarks(each.file))
-    if result.passed_over:
-        yield "skipped:"
-    yield from (f"  {one_line(_shorten_path(each.path))}: {one_line(each.reason)}" for each in result.passed_over)
+    yield from import_leftovers.format_skipped(result.passed_over)
+    yield from import_leftovers.format_other_markdown(result.other_markdown)
     if dry_run and not result.changes and not result.exit_code:
         yield (
             "nothing to import: all discovered files are already imported"
@@ -321,11 +343,3 @@ def _format_discovery(result: Discovery) -> Iterator[str]:
     total = f"{format_count(stored, 'fact')} {'to import' if dry_run else 'imported'}"
     ended_note = f", {ended} {'to end' if dry_run else 'ended'} because their source is gone" if ended else ""
     yield f"{total} from {format_count(len(result.files), 'file')}{ended_note}"
-
-
-def _shorten_path(path: str) -> str:
-    """Return the path relative to the working directory or the home folder, if it is inside one of them."""
-    for base, prefix in ((get_current_folder(), ""), (project_detection.find_user_home(), "~/")):
-        if base is not None and Path(path).is_relative_to(base):
-            return f"{prefix}{Path(path).relative_to(base).as_posix()}"
-    return path

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 _FLAGS_META_KEY = "cortex.discover"
 _OPTIONS = {
-    "--discover": "Import and follow the agent rules, memories and decision records of this project and your home.",
+    "--discover": "Import and follow the agent rules, notes and decision records of this project and your home.",
     "--yes": "Import a large folder or the discovered files without asking.",
     "--watch": "Keep running: import files when they change, and end the facts of deleted files.",
 }

@@ -44,6 +44,12 @@ class DiscoveredSources:
         self.notes: list[str] = []
         self._followed = self._own and sources.find_source(self._settings, starting.locate_in_main(self._own))
 
+    def list_documents(self) -> set[str]:
+        """Return the names of the repository's documents that discovery follows."""
+        if self._followed is None:
+            return set()
+        return sources.read_state(self._settings, self._followed).files.keys() - self._followed.excluded
+
     async def preview_published(self) -> tuple[SourceRun, ImportReport]:
         assert self._own is not None
         async with open_access(self._settings, self._naming.folder) as access:
@@ -76,7 +82,8 @@ class DiscoveredSources:
             if is_export(SourceFile(path=str(each.path), shown="", name="", format=each.format), ImportFiles(paths=[]))
         ]
         shared = [each for each in own if not each.is_private]
-        return exports + (asyncio.run(self._find_outdated(shared)) if shared and self._is_shared else [])
+        held = exports + (asyncio.run(self._find_private(shared)) if shared and _has_memory(self._settings) else [])
+        return held + (asyncio.run(self._find_outdated(shared)) if shared and self._is_shared else [])
 
     def may_end(self, path: Path, *, is_private: bool) -> bool:
         """Check whether the facts of a missing or skipped file may end. It may exist in the checkout that counts."""
@@ -93,9 +100,11 @@ class DiscoveredSources:
             or bool(checkouts.run_git(Path(self._own.path), *history))
         )
 
-    def follow(self, imported: Sequence[Discovered]) -> list[str]:
+    def follow(self, imported: Sequence[Discovered], *, is_confirmed: bool) -> list[str]:
         """Follow the project's rules, and the other places from which files were imported. Return notes to print."""
-        wanted = [self._own] if self._own else []
+        # In the wrong checkout, the user has not seen which notes following would import.
+        is_unseen = self._wrong_checkout and self._followed and not (is_confirmed or self._followed.finds_notes)
+        wanted = [self._own] if self._own and not is_unseen else []
         if any(each.project == USER for each in imported):
             wanted.append(self._describe(self._naming.home, USER))
         for each in imported:
@@ -103,7 +112,9 @@ class DiscoveredSources:
                 wanted += [source for source in [self._describe(each.path.parent)] if source not in wanted]
         if asyncio.run(self._follow_all(wanted)) == 0:
             return []
-        notes = ["these files are followed, and so are rule files that appear later; see `cortex document list`"]
+        notes = [
+            "these files are followed, and so are rule files and notes that appear later; see `cortex document list`"
+        ]
         if self._wrong_checkout and not (self._followed or self.is_published):
             notes.append(starting.describe_replacement(self._wrong_checkout))
         return notes
@@ -140,6 +151,8 @@ class DiscoveredSources:
         if path != naming.root:  # a client's folder may be in a repository of dotfiles, whose branch does not matter
             source = structs.replace(source, repository="", branch="")
             source = source if project else structs.replace(source, options={"root": str(naming.root)})
+        elif project is None:
+            source = structs.replace(source, options={"notes": True})
         return structs.replace(source, options=source.options | ({"allow_secret": True} if self._allow_secret else {}))
 
     @cached_property
@@ -152,6 +165,13 @@ class DiscoveredSources:
                 return await question(access, starting.locate_in_main(source))
 
         return self._own is not None and _has_memory(self._settings) and asyncio.run(ask(self._own))
+
+    async def _find_private(self, own: Sequence[Discovered]) -> list[SkippedFile]:
+        async with open_access(self._settings, self._naming.folder) as access:
+            with suspend_following(), suppress(Forbidden):  # the import reports that this API key lacks the project
+                naming = self._naming
+                return await destinations.hold_back_private(access, naming.project, own, naming, self.list_documents())
+        return []
 
     async def _find_outdated(self, own: Sequence[Discovered]) -> list[SkippedFile]:
         known = sources.read_state(self._settings, self._followed).files if self._followed else {}

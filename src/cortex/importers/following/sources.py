@@ -62,6 +62,11 @@ class FollowedSource(Struct, frozen=True, kw_only=True, omit_defaults=True):
     # The paths of those with sections that did not become private, because they seem to be forgotten on the server.
     held_back: tuple[str, ...] = ()
 
+    @property
+    def finds_notes(self) -> bool:
+        """Whether the user agreed to a discovery that also finds a repository's notes. Earlier releases found none."""
+        return "notes" in self.options
+
 
 class FollowedFile(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A file as it was last imported. `version` identifies the state of its document in a shared memory."""
@@ -74,7 +79,7 @@ class FollowedFile(Struct, frozen=True, kw_only=True, omit_defaults=True):
     imports: tuple[int, str] | None = None
     # True if discovery found it only through another file's `@path` line.
     is_included: bool = False
-    # The scopes that it inherited. They can change while the file stays the same.
+    # The scopes that it has from links and imports. They can change while the file stays the same.
     scopes: list[RuleScope] = []
     # None if a release without the privacy rule imported it.
     is_private: bool | None = None

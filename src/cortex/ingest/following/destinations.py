@@ -1,10 +1,10 @@
 """Keeps each followed document in one database, also when git begins or ceases to track its file."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from cortex.importers.discovery import NOTES_KIND, Discovered
+from cortex.importers.discovery import NOTES_KIND, REPOSITORY_NOTE, UNTRACKED, Discovered
 from cortex.importers.following import checkouts, sources
 from cortex.importers.following.stamps import UNSETTLED
 from cortex.importers.sources import ignore_rules
@@ -12,13 +12,14 @@ from cortex.importers.sources.collect import SourceFile
 from cortex.importers.sources.folders import SkippedFile
 from cortex.ingest import privacy
 from cortex.ingest.following import document_copies, exposed
-from cortex.ingest.following.source_run import SourceRun
+from cortex.ingest.following.source_run import SourceRun, build_naming
 from cortex.ingest.imports.commit_fence import Published
-from cortex.ingest.imports.documents import EndDocuments, ImportedDocument
+from cortex.ingest.imports.documents import EndDocuments, ImportedDocument, list_all
 from cortex.ingest.imports.import_request import FileImported, ImportFiles
+from cortex.ingest.imports.memory_access import MemoryAccess
 from cortex.memory import private_record
 from cortex.settings import Settings
-from cortex.settings.document_naming import escape_name
+from cortex.settings.document_naming import NamingContext, escape_name, name_document
 from cortex.settings.project_detection import USER
 
 if TYPE_CHECKING:
@@ -38,35 +39,64 @@ def hold_back(settings: Settings, discovered: Sequence[Discovered]) -> list[Skip
         for source in listed
         for file in sources.read_state(settings, source).files.values()
     }
+    # The options of such a source, such as `--allow-secret`, would be lost in an import by discovery.
+    lenient = {
+        file.path
+        for source in listed
+        if source.kind != "rules" and "allow_secret" in source.options
+        for file in sources.read_state(settings, source).files.values()
+    }
     held = []
     for each in discovered:
         path = str(each.path)
+        is_private = known.get((False, each.project, escape_name(path)))
         if each.kind == NOTES_KIND and each.path.parent in hooked:
             held.append(SkippedFile(path=path, reason="it is kept as a note of the hooks, which --yes updates too"))
-        elif known.get((False, each.project, escape_name(path)), each.is_private) != each.is_private:
+        elif is_private is not None and (
+            is_private != each.is_private or each.kind == REPOSITORY_NOTE or escape_name(path) in lenient
+        ):
             held.append(SkippedFile(path=path, reason=_FOLLOWED_BY_NAME))
         elif each.is_doubtful and known.get((True, each.project, escape_name(path))) is False:
             held.append(SkippedFile(path=path, reason=privacy.GIT_FAILED, unread=True))
     return held
 
 
-def select_importable(run: SourceRun, discovered: list[Discovered], skipped: list[SkippedFile]) -> list[Discovered]:
+async def hold_back_private(
+    access: MemoryAccess, project: str, discovered: Sequence[Discovered], naming: NamingContext, known: Collection[str]
+) -> list[SkippedFile]:
+    """Return the notes that the user imported with `--private`. `known` has the documents that discovery imported."""
+    notes = {name_document(each.path, naming): each.path for each in discovered if each.kind == REPOSITORY_NOTE}
+    if not (new := notes.keys() - known):
+        return []
+    return [
+        SkippedFile(path=str(notes[document.name]), reason="you imported it with --private")
+        for document in await list_all(access.call, project)
+        if document.private and document.name in new
+    ]
+
+
+async def select_importable(
+    run: SourceRun, discovered: list[Discovered], skipped: list[SkippedFile]
+) -> list[Discovered]:
     """Return the discovered files to import, and add the others to `skipped`."""
     exposed.judge_earlier_imports(run.access.settings, run.source, run.state)
-    _stamp_index(run, discovered)
+    _stamp_index(run, discovered, skipped)
     held = hold_back(run.access.settings, discovered)
+    naming = build_naming(run.source, shared=False)
+    held += await hold_back_private(run.access, run.source.project, discovered, naming, run.state.files)
     skipped += held
     paths = {each.path for each in held if each.reason != _FOLLOWED_BY_NAME}  # the import hands these over
     return [each for each in discovered if str(each.path) not in paths]
 
 
-def _stamp_index(run: SourceRun, discovered: Sequence[Discovered]) -> None:
-    """Notice `git add` at once if a rule file waits for it. The index changes too often to watch it otherwise."""
+def _stamp_index(run: SourceRun, discovered: Sequence[Discovered], skipped: Sequence[SkippedFile]) -> None:
+    """Notice `git add` at once if a file waits for it. The index changes too often to watch it otherwise."""
     if not run.source.repository:
         return
     root = Path(run.source.repository)
     private = (each.path for each in discovered if each.is_private and each.path.is_relative_to(root))
-    if not all(ignore_rules.is_ignored_in(root, path) for path in private):
+    has_new_note = any(each.reason == UNTRACKED for each in skipped)
+    if has_new_note or not all(ignore_rules.is_ignored_in(root, path) for path in private):
         run.stamps.add_file(checkouts.locate_git_folders(root)[0] / "index")
 
 

@@ -16,7 +16,7 @@ from cortex.base.rule_scopes import AGENT_FOLDERS
 from cortex.base.system import files
 from cortex.errors import Conflict, RevisionConflict, Unavailable
 from cortex.importers import discovery
-from cortex.importers.discovery import Discovered
+from cortex.importers.discovery import Discovered, GitFiles
 from cortex.importers.following import check, checkouts
 from cortex.importers.sources import folders
 from cortex.importers.sources.folders import FolderListing, SkippedFile
@@ -116,7 +116,8 @@ class BranchView(DiskView):
 
     def discover(self, naming: NamingContext, on_disk: Collection[Path]) -> tuple[list[Discovered], list[SkippedFile]]:
         """Copy the rule files and those that they lead to, and discover them. The results have the user's paths."""
-        wanted = set(filter(discovery.classify_path, self._blobs))
+        classify = discovery.classify_any_case if self._run.source.finds_notes else discovery.classify_path
+        wanted = set(filter(classify, self._blobs))
         links = {name for name, (mode, _) in self._blobs.items() if mode == _LINK}
         wanted |= {name for name in links if not AGENT_FOLDERS.isdisjoint(name.split("/"))}
         self._copy_files(wanted, on_disk)
@@ -128,7 +129,12 @@ class BranchView(DiskView):
                 break
             self._copy_files(more, [])
             wanted |= more
-        discovered, skipped = discovery.discover(self.adapt_naming(naming), self._mark_tracked)
+        git_files = None
+        if self._run.source.finds_notes:
+            local = (self._name(path) for path in on_disk if path.is_relative_to(self._root))
+            names = {*self._blobs, *(name for name in local if (self._copy / name).exists())}
+            git_files = GitFiles(names, lambda notes: self._copy_files(notes, []))
+        discovered, skipped = discovery.discover(self.adapt_naming(naming), self._mark_tracked, git_files)
         own = [each for each in discovered if each.path.is_relative_to(self._copy)]
         return (
             [structs.replace(each, path=self._root / each.path.relative_to(self._copy)) for each in own],

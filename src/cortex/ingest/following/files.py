@@ -19,9 +19,9 @@ from cortex.base import limits
 from cortex.base.rule_scopes import RuleScope
 from cortex.base.system import client_folders
 from cortex.errors import CortexError, TooLarge
-from cortex.importers import discovery, files, readers, rule_imports
+from cortex.importers import discovery, files, note_paths, readers, rule_imports
 from cortex.importers.detect import detect
-from cortex.importers.discovery import Discovered
+from cortex.importers.discovery import Discovered, GitFiles
 from cortex.importers.following import check, sources
 from cortex.importers.following.sources import FollowedFile
 from cortex.importers.following.stamps import UNSETTLED, Stamps
@@ -58,6 +58,7 @@ _CHECKOUT_SECONDS = 0.05
 _SYMLINK = "it is a symbolic link, and a followed file of a repository cannot be one"
 _NESTED = "it is in a repository of its own: follow it there"
 _MISSING = "it was deleted, or moved to an unknown place: follow its new path, or run `cortex document end` on this one"
+_UNLISTED = "git cannot list the repository's files: check that `git status` works"
 _UNPUBLISHED = "it is not shared until it is pushed to the default branch"
 _UNORDERED = "the shared text is not from this clone's history: run `git fetch`, or replace it with `{}`"
 EXPORT_REFUSAL = "it is an export of Cortex, which can carry pins and review decisions: import it without following it"
@@ -133,7 +134,7 @@ async def import_rules(run: SourceRun) -> ImportReport:
 
 async def _import_rules(run: SourceRun, view: DiskView) -> ImportReport:
     discovered, skipped = await asyncio.to_thread(_discover_rules, run, view)
-    discovered = destinations.select_importable(run, discovered, skipped)
+    discovered = await destinations.select_importable(run, discovered, skipped)
     discovered = [each for each in discovered if not (run.is_preview and each.is_private)]
     run.discovered = {escape_name(str(each.path)): each for each in discovered}
     target = _ChangedFiles(run, view)
@@ -602,7 +603,10 @@ def _discover_rules(run: SourceRun, view: DiskView) -> tuple[list[Discovered], l
     else:
         _stamp_rule_folders(stamps, [root])
     stamps.expire_after(REDISCOVER_SECONDS)
-    everything, skipped = privacy.discover_files(naming)
+    git_files = privacy.list_git_files(root) if source.finds_notes else None
+    if git_files is not None:
+        _stamp_hidden_folders(stamps, root, git_files)
+    everything, skipped = privacy.discover_files(naming, git_files)
     if source.project != USER:
         skipped = [each for each in skipped if Path(each.path).is_relative_to(root)]
     discovered = [
@@ -613,21 +617,34 @@ def _discover_rules(run: SourceRun, view: DiskView) -> tuple[list[Discovered], l
     listed = {str(each.path) for each in discovered} | {each.path for each in skipped}
     if source.project == USER or project_root != root:
         discovered += _keep_unlisted(run, listed)
+    elif source.finds_notes and git_files is None:  # the notes must not count as deleted
+        unlisted = (file.path for file in run.state.files.values() if file.path not in listed and not file.is_private)
+        skipped += [SkippedFile(path=path, reason=_UNLISTED, unread=True) for path in unlisted if os.path.lexists(path)]
+    notes = {each.path for each in discovered if each.kind == discovery.REPOSITORY_NOTE}
     for path in map(Path, listed):
-        _stamp_rule_file(stamps, path, naming.home)
+        _stamp_rule_file(stamps, path, naming.home, has_imports=path not in notes)
     if isinstance(view, BranchView):
         discovered, more = view.discover(naming, [Path(path) for path in listed])
         skipped = [each for each in more if Path(each.path).is_relative_to(root)]
     return discovered, skipped
 
 
-def _stamp_rule_file(stamps: Stamps, path: Path, home: Path) -> None:
+def _stamp_hidden_folders(stamps: Stamps, root: Path, git_files: GitFiles) -> None:
+    """Stamp the hidden folders that hold Markdown. The others are mostly caches, which change all the time."""
+    documents = note_paths.RepositoryPaths(git_files.names).list_markdown()
+    hidden = {folder for name in documents for folder in note_paths.list_folders(name) if "/." in f"/{folder}"}
+    for folder in sorted(hidden, key=lambda name: (name.count("/"), name))[:RULE_FOLDERS_MAX]:
+        stamps.add_folder(root / folder)
+
+
+def _stamp_rule_file(stamps: Stamps, path: Path, home: Path, *, has_imports: bool) -> None:
     if path.is_dir():  # a skipped repository
         return
     stamps.add_file(path)
     stamps.add_folder(path.parent)
-    for target in () if path.is_symlink() else rule_imports.list_imports(path, home):
-        stamps.add_file(target)  # it may not exist yet
+    if has_imports and not path.is_symlink():
+        for target in rule_imports.list_imports(path, home):
+            stamps.add_file(target)  # it may not exist yet
 
 
 def _keep_unlisted(run: SourceRun, listed: Collection[str]) -> list[Discovered]:

@@ -10,6 +10,7 @@ from cortex.base.plurals import format_count
 from cortex.errors import CortexError
 from cortex.importers import document_names
 from cortex.importers.following import check, checkouts, sources
+from cortex.ingest import privacy
 from cortex.ingest.imports import documents
 from cortex.ingest.imports.documents import FollowedPath, ImportedDocument
 from cortex.ingest.imports.import_request import ImportFiles
@@ -18,7 +19,7 @@ from cortex.ingest.imports.renamed_folders import build_folder_naming
 from cortex.ops.node.doctor import Check
 from cortex.settings import Settings
 from cortex.settings.connections import unbind_settings
-from cortex.settings.document_naming import NamingContext, escape_name
+from cortex.settings.document_naming import NamingContext, build_naming_context, escape_name
 from cortex.settings.project_detection import USER
 
 # The maximum number of modified files that are read to find out whether their facts are outdated.
@@ -72,11 +73,48 @@ def diagnose_followed(settings: Settings) -> list[Check]:
     return checks or [Check(name=name, ok=True, found=format_count(len(paths), "path"), hint="")] * bool(paths)
 
 
+def list_followed_files(settings: Settings, project: str) -> set[str]:
+    """Return the paths of the files that any source of a project follows."""
+    listed = check.select_sources(sources.list_sources(settings), [project])
+    return {file.path for source in listed for file in sources.read_state(settings, source).files.values()}
+
+
+def diagnose_notes(settings: Settings) -> list[Check]:
+    """Name the notes of the repositories whose discovery the user agreed to before it found notes."""
+    try:
+        listed = sources.list_sources(settings)
+    except CortexError:
+        return []  # `diagnose_followed` reports a damaged list
+    checks = []
+    for source in listed:
+        root = Path(source.path)
+        if source.kind != "rules" or source.finds_notes or check.locate_repository(source) != root:
+            continue
+        if check.explain_pause(source) or (git_files := privacy.list_git_files(root)) is None:
+            continue
+        naming = build_naming_context(root, source.project, shared=False)
+        known = {escape_name(str(each.path)) for each in privacy.discover_files(naming, None)[0]}
+        known |= list_followed_files(settings, source.project)
+        paths = [each.path for each in privacy.discover_files(naming, git_files)[0] if each.path.is_relative_to(root)]
+        names = [
+            escape_name(path.relative_to(root).as_posix()) for path in paths if escape_name(str(path)) not in known
+        ]
+        if names:
+            finding = f"{escape_name(source.path)} has notes that are not followed: {_join_first(names)}"
+            hint = "run `cortex import --discover` in that folder to preview and follow them"
+            checks.append(Check(name="notes", ok=True, found=finding, hint=hint))
+    return checks
+
+
+def _join_first(names: list[str]) -> str:
+    more = f" and {len(names) - _PROBLEMS_SHOWN} more" if len(names) > _PROBLEMS_SHOWN else ""
+    return ", ".join(names[:_PROBLEMS_SHOWN]) + more
+
+
 def diagnose_changed(paths: list[str]) -> list[Check]:
     if not paths:
         return []
-    more = f" and {len(paths) - _PROBLEMS_SHOWN} more" if len(paths) > _PROBLEMS_SHOWN else ""
-    finding = f"changed since the import: {', '.join(paths[:_PROBLEMS_SHOWN])}{more}"
+    finding = f"changed since the import: {_join_first(paths)}"
     hint = f"run `cortex import --follow {shlex.quote(paths[0])}` to keep a file up to date"
     return [Check(name="imported files", ok=True, found=finding, hint=hint)]
 

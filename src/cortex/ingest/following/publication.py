@@ -10,7 +10,7 @@ from cortex.base import ids
 from cortex.base.plurals import format_count
 from cortex.code.trees.git import Git
 from cortex.errors import Invalid, NotFound, RevisionConflict, Unavailable
-from cortex.importers import discovery
+from cortex.importers import discovery, note_paths
 from cortex.importers.following.sources import FollowedFile, FollowedSource, SourceState
 from cortex.importers.items import sanitize_label
 from cortex.importers.sources import folders
@@ -195,7 +195,7 @@ def covers(source: FollowedSource, root: Path, path: Path) -> bool:
         return False
     within = path.relative_to(root).as_posix()
     if source.kind == "rules":
-        return discovery.classify_path(within) is not None
+        return discovery.classify_path(within) is not None or (source.finds_notes and note_paths.may_be_note(within))
     return source.kind == "file" or folders.may_hold_notes(within)
 
 

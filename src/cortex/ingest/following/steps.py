@@ -163,6 +163,7 @@ async def _diagnose(call: FollowedCall, request: "Diagnose") -> "Diagnosis":
     await _refresh(call, None)
     result = await call.proceed(request)
     added = await asyncio.to_thread(listing.diagnose_followed, call.settings)
+    added += await asyncio.to_thread(listing.diagnose_notes, call.settings)
     added += await exposed.diagnose_exposed(call.access)
     added += listing.diagnose_changed(await _find_changed_files(call, call.caller.project))
     return structs.replace(result, ok=result.ok and all(each.ok for each in added), checks=[*result.checks, *added])
@@ -193,13 +194,17 @@ async def _import(call: FollowedCall, request: "ImportFiles") -> "ImportReport":
         from cortex.ingest.following import sharing, starting
 
         if not request.dry_run or await sharing.is_shared(call.access):
-            return await starting.follow_paths(call.access, request, call.name_project(request), call.caller.actor)
-        return await call.proceed(
-            structs.replace(request, follow=False, end_missing=True, project=call.name_project(request))
-        )
-    result = await call.proceed(request)
+            result = await starting.follow_paths(call.access, request, call.name_project(request), call.caller.actor)
+        else:
+            result = await call.proceed(
+                structs.replace(request, follow=False, end_missing=True, project=call.name_project(request))
+            )
+    else:
+        result = await call.proceed(request)
     with suppress(OSError, CortexError):  # the problems are then shown until the next retry
         for source in () if request.dry_run else sources.list_sources(call.settings):
+            if request.follow and source.kind != "rules":
+                continue
             if source.project == result.project and sources.read_state(call.settings, source).problems:
                 sources.expire_source(call.settings, source)  # this import may have resolved them
     return result
