@@ -18,7 +18,7 @@ from nodes import run_server
 
 pytestmark = pytest.mark.slow
 
-
+WITHOUT_GIT = b"notes are found only among the files that git tracks: add yours with `cortex import --follow PATH`\n"
 FILES = {
     "AGENTS.md": "# Rules\n\nBe kind.\n\n## Style\n\nUse tabs.\n",
     "CLAUDE.md": "@AGENTS.md\n",
@@ -141,7 +141,7 @@ def test_dry_run_does_not_prompt(documented_repo: Path) -> None:
     code, out, err = drive(["import", "--discover", "--dry-run"])
 
     assert code == 0
-    assert err == b""
+    assert err == WITHOUT_GIT
     assert "    - Rules > Style: Use tabs." in out.decode().splitlines()
     assert b"14 facts to import from 13 files" in out
 
@@ -395,7 +395,7 @@ def until(lines: IO[str], wanted: str) -> None:
 
 
 def test_discovery_on_a_new_machine_finds_nothing(home: Path) -> None:
-    assert drive(["import", "--discover"]) == (0, b"no files found to import\n", b"")
+    assert drive(["import", "--discover"]) == (0, b"no files found to import\n", WITHOUT_GIT)
     assert not (home / ".cortex").exists()
 
 

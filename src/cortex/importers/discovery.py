@@ -191,8 +191,8 @@ class _NoteSearch:
         existing = (name for name in names if os.path.lexists(root / name))
         selected = []
         for file in self._mark_shared([_describe(root / name, kinds[name], self._here.project) for name in existing]):
-            if reason := _find_note_problem(file, root):
-                self._skipped.append(SkippedFile(path=str(file.path), reason=reason, unread=file.is_doubtful))
+            if problem := _find_note_problem(file, root):
+                self._skipped.append(SkippedFile(path=str(file.path), reason=problem, unread=file.is_doubtful))
             else:
                 selected.append(file)
         return selected

@@ -13,7 +13,7 @@ from msgspec import Struct
 # The stamp of a file that was written while it was being read. It never equals a real stamp.
 UNSETTLED = 0
 # Raise this if sources that an earlier Cortex imported must be read again.
-STAMPS_VERSION = 2
+STAMPS_VERSION = 3
 _MISSING = 1
 _SECOND_NS = 10**9
 # Two writes within one tick of a file system's clock get the same time. FAT and HFS+ store whole seconds.
