@@ -218,7 +218,7 @@ def _find_rule_start(parts: list[str]) -> int | None:
 
 
 def has_rule_name(parts: list[str]) -> bool:
-    """Check for a name such as CLAUDE.md, in any case. But `docs/gemini.md` is a page of a manual."""
+    """Check for a name such as CLAUDE.md, in any case. In a `docs` folder, `gemini.md` is a page of a manual."""
     if parts[-1] in _RULE_FILES:
         return True
     return parts[-1].lower() in _LOWER_CASE_RULE_FILES and {"doc", "docs"}.isdisjoint(parts)
