@@ -48,6 +48,10 @@ _RULE_FILES = frozenset({
 })  # fmt: skip
 _LOWER_CASE_RULE_FILES = frozenset(map(str.lower, _RULE_FILES))
 _CLIENT_FOLDERS = (AGENT_FOLDERS - {".github"}) | {".agents", ".codex", ".copilot", ".gemini"}
+_RULE_SUFFIXES = (".mdc", ".instructions.md")
+# Clients load the files in these folders, and the entries of their own folder that begin like this.
+_LOADED_FOLDERS = frozenset({".clinerules", ".codeium", "Cline", "cline_docs", "memory-bank", "memory_bank"})
+_LOADED_PREFIXES = ("rules", "steering", "guidelines", "playbook", "copilot-instructions", "memories", "projects")
 _COPILOT_RULES = ("instructions", "copilot-instructions.md")
 # These names do not identify a part of a repository.
 _GENERIC_FOLDERS = frozenset({"src", "lib", "main", "packages", "apps"})
@@ -214,7 +218,19 @@ def _find_rule_start(parts: list[str]) -> int | None:
             return place
     if has_rule_name(parts) or parts[-1].startswith(".roorules-"):
         return len(parts) - 1
-    return 0 if parts[-1].endswith((".mdc", ".instructions.md")) else None
+    return 0 if parts[-1].endswith(_RULE_SUFFIXES) else None
+
+
+def is_rule_document(document: str) -> bool:
+    """Check by its name whether some client loads a document by itself, as it does with rule files and its memory."""
+    parts = document.rpartition(":")[2].split("/")
+    if has_rule_name(parts) or parts[-1].startswith(".roorules-") or parts[-1].endswith(_RULE_SUFFIXES):
+        return True
+    if not _LOADED_FOLDERS.isdisjoint(parts):
+        return True
+    # A client's folder may also hold notes, such as `.claude/lessons.md`.
+    start = _find_rule_start(parts)
+    return start is not None and parts[start + 1].startswith(_LOADED_PREFIXES)
 
 
 def has_rule_name(parts: list[str]) -> bool:
@@ -241,7 +257,7 @@ def _read_conditions(front: Mapping[str, object], file_name: str) -> tuple[tuple
     if globs := tuple(glob for name in GLOB_PROPERTIES for glob in _split_globs(front.get(name))):
         has_exceptions = any(glob.startswith("!") for glob in globs)
         return globs if has_exceptions or ALL_FILES.isdisjoint(globs) else (), "always"
-    if always == "false" or file_name.endswith((".mdc", ".instructions.md")):
+    if always == "false" or file_name.endswith(_RULE_SUFFIXES):
         return (), "requested" if front.get("description") else "manual"
     return (), "always"
 

@@ -5,7 +5,6 @@ A fact's key has the document and its headings (`lessons.md#title/entry/fix`), s
 
 import re
 from collections.abc import Callable, Sequence
-from os.path import commonprefix
 from typing import Any, NamedTuple
 
 from cortex.base import fences, limits
@@ -88,7 +87,7 @@ def _read_sections(
         if not (is_short or len(find_asked(_find_common_title(list(wider.values())))) >= SUBJECT_WORDS_MIN):
             break
         note = wider
-    return sorted(note.values(), key=read_line)
+    return sorted(note.values(), key=_read_line)
 
 
 def _is_below(key: str, heading: str) -> bool:
@@ -111,7 +110,7 @@ def _read_below(source: FactSource, view: TimeView, project: str, heading: str) 
     return [lookup.decode_fact(row) for row in rows]
 
 
-def read_line(section: Fact) -> int:
+def _read_line(section: Fact) -> int:
     line = (section.meta or {}).get("line")
     return line if isinstance(line, int) else 0
 
@@ -122,8 +121,7 @@ def _is_outcome(section: Fact) -> bool:
 
 
 def _find_common_title(sections: Sequence[Fact]) -> str:
-    titles = [shortening.list_headings(fact) for fact in sections]
-    return " > ".join(commonprefix(titles))
+    return " > ".join(shortening.list_shared_headings(sections))
 
 
 def _count_statement_words(section: Fact, note: Sequence[Fact]) -> int:

@@ -1,7 +1,7 @@
 """Excerpts of facts. This module tells `base/excerpts.py` which structure an import gave a fact's text."""
 
-from collections.abc import Callable, Collection
-from os.path import commonprefix
+from collections.abc import Callable, Collection, Iterable
+from itertools import takewhile
 from typing import NamedTuple
 
 from cortex.base import excerpts, limits, token_count
@@ -40,12 +40,17 @@ def list_headings(section: Fact) -> list[str]:
     return title.removesuffix(":").split(" > ") if title else []
 
 
+def list_shared_headings(sections: Iterable[Fact]) -> list[str]:
+    levels = zip(*map(list_headings, sections), strict=False)
+    return [names[0] for names in takewhile(lambda names: len(set(names)) == 1, levels)]
+
+
 def quote_shared_headings(previous: Fact, section: Fact) -> str:
     """Return the headings that a section need not repeat after another, as they appear in its quotation.
 
     A short inner heading is repeated, because it costs little and may be a verdict such as "Rejected alternatives".
     """
-    shared = list(commonprefix([list_headings(previous), list_headings(section)[:-1]]))
+    shared = list_shared_headings([previous, section])[: len(list_headings(section)) - 1]
     while len(shared) > 1 and len(shared[-1].split()) <= _SHORT_HEADING_WORDS:
         shared.pop()
     return f"{quote_lines(' > '.join(shared))[1:-1]} > " if shared else ""

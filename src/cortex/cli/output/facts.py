@@ -45,6 +45,7 @@ from cortex.memory.model import (
     describe_key_change,
     is_resolved_false,
 )
+from cortex.memory.recall import ranks
 from cortex.memory.recall.fact_lines import format_age
 from cortex.memory.replacements import read_link, strip_links
 from cortex.ops.facts.replacing import describe_undo
@@ -70,6 +71,8 @@ LISTED_CHARS_MAX = 2_000
 # Wrapped lines are indented past the id column, except on terminals narrower than _NARROW_CELLS.
 _INDENT = " " * 10
 _NARROW_INDENT = "  "
+# The further hits of a file are indented below its first one.
+_GROUP_INDENT = "  "
 _NARROW_CELLS = 60
 
 
@@ -364,12 +367,12 @@ def _format_changes(changes: "list[FactChange]", screen: Screen) -> Iterator[str
 
 def render_search_results(result: "SearchResult", screen: Screen) -> Iterator[str]:
     with_project = len({hit.fact.project for hit in result.hits}) > 1
-    for hit in result.hits:
-        if screen.width is None:
-            yield from _format_piped_hit(hit, screen)
-        else:
-            yield from _wrap_hit(hit, screen, with_project=with_project)
-        yield from _format_hit_details(hit, screen)
+    indented = replace(screen, width=screen.width and screen.width - len(_GROUP_INDENT))
+    for first, *others in ranks.group_by_document(result.hits, lambda hit: hit.fact):
+        yield from _format_hit(first, screen, with_project=with_project, names_file=True)
+        for hit in others:
+            lines = _format_hit(hit, indented, with_project=with_project, names_file=False)
+            yield from (_GROUP_INDENT + line for line in lines)
     if not result.hits:
         words = f" for {one_line(', '.join(result.terms))}" if result.terms else ""
         ignored = f" (ignored: {one_line(', '.join(result.ignored))})" if result.ignored else ""
@@ -509,17 +512,26 @@ def _format_key_values(slot: list[SlotValue], screen: Screen) -> Iterator[str]:
         yield screen.line([(period, False), (one_line(span.content), False), (f"  ({shorten_id(span.id)})", False)])
 
 
-def _format_piped_hit(hit: "Hit", screen: Screen) -> Iterator[str]:
+def _format_hit(hit: "Hit", screen: Screen, *, with_project: bool, names_file: bool) -> Iterator[str]:
+    if screen.width is None:
+        yield from _format_piped_hit(hit, screen, names_file=names_file and ranks.is_document_part(hit.fact))
+    else:
+        yield from _wrap_hit(hit, screen, with_project=with_project, names_file=names_file)
+    yield from _format_hit_details(hit, screen)
+
+
+def _format_piped_hit(hit: "Hit", screen: Screen, *, names_file: bool) -> Iterator[str]:
     marked = _highlight_snippet(hit)
     # If the snippet is the start of the fact, a second line would only repeat it.
     is_at_start = _is_snippet_at_start(hit)
     content = marked if is_at_start else [(_truncate_content(hit.fact.content), False)]
-    yield format_fact_line(hit.fact, screen, content=content) + _format_objection(hit.fact)
+    file = f"  [{_format_source(hit.fact)}]" if names_file else ""
+    yield format_fact_line(hit.fact, screen, content=content) + file + _format_objection(hit.fact)
     if not is_at_start:
         yield screen.line([("    ", False), *marked])
 
 
-def _wrap_hit(hit: "Hit", screen: Screen, *, with_project: bool) -> Iterator[str]:
+def _wrap_hit(hit: "Hit", screen: Screen, *, with_project: bool, names_file: bool) -> Iterator[str]:
     """Yield the matching text. For a section of a document, or a match far into a text, a line of context leads."""
     assert screen.width is not None
     head = _format_head(hit.fact, with_project=with_project)
@@ -532,7 +544,8 @@ def _wrap_hit(hit: "Hit", screen: Screen, *, with_project: bool) -> Iterator[str
         context = _fit_headings(headings, screen.width - count_cells(head)) or _truncate_content(hit.fact.content)
         yield screen.line([(head + context, False)])
         head = _choose_indent(screen.width)
-    yield from _wrap_with_tail([(head, False), *spans], hit.fact, screen)
+    fact = hit.fact if names_file else structs.replace(hit.fact, source=None)
+    yield from _wrap_with_tail([(head, False), *spans], fact, screen)
 
 
 def _read_headings(fact: Fact) -> str:

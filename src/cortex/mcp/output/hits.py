@@ -1,14 +1,16 @@
 """Search hits as text for a model. Within the character budget, the best hits keep the most text."""
 
 from datetime import datetime
-from itertools import chain
+from itertools import chain, pairwise
+
+from msgspec import structs
 
 from cortex.base import limits
 from cortex.base.ids import shorten_id
 from cortex.base.quoting import quote_lines
 from cortex.memory import shortening
 from cortex.memory.model import LATER_LABEL, Fact
-from cortex.memory.recall import fact_lines
+from cortex.memory.recall import fact_lines, ranks
 from cortex.memory.recall.fact_lines import LineDefaults
 from cortex.memory.search.search import Hit
 
@@ -42,6 +44,7 @@ def format_hits(hits: list[Hit], notes: list[str], now: datetime) -> list[str]:
 
 def _write_lines(hits: list[Hit], notes: list[str], now: datetime, chars: int) -> tuple[list[str], int]:
     """Return the lines, and the number of characters by which even their shortest form exceeds `chars`."""
+    hits = list(chain(*ranks.group_by_document(hits, lambda hit: hit.fact)))
     defaults = fact_lines.find_defaults([hit.fact for hit in hits], now)
     heading = fact_lines.format_heading(defaults)
     room = chars - len("\n".join([heading, _CUT_NOTE, *notes]))
@@ -60,7 +63,7 @@ def _write_lines(hits: list[Hit], notes: list[str], now: datetime, chars: int) -
     lines = [heading]
     rows = zip(hits, frames, texts, later, strict=True)
     for hit, (bracket, objection), text, later_lines in rows:
-        lines.append(f"- {bracket} {text}{objection}")
+        lines.append(f"{bracket} {text}{objection}")
         lines += later_lines
         lines += [f"  found by {reason.list}: rank {reason.rank}, score {reason.score:g}" for reason in hit.explain]
         lines += [f"  {fact_lines.format_line(turn, now, defaults)}" for turn in hit.context]
@@ -123,11 +126,16 @@ def _format_tersely(later: Fact, printed: set[str]) -> str:
 
 def _fit_frames(hits: list[Hit], now: datetime, defaults: LineDefaults, room: int) -> list[tuple[str, str]]:
     """Return each hit's prefix and suffix, shortened from the last hit upward until they fit."""
+    continuing = {hit.fact.id for previous, hit in pairwise(hits) if ranks.share_document(previous.fact, hit.fact)}
 
     def format_frame(hit: Hit, *, terse: bool) -> tuple[str, str]:
         similar = " ".join(map(shorten_id, hit.similar_to[:_SIMILAR_SHOWN]))
-        bracket = fact_lines.format_bracket(hit.fact, now, defaults, similar and f"similar to {similar}", terse=terse)
-        return bracket, fact_lines.format_objection(hit.fact.objection, terse=terse)
+        # The further hits of a file are indented below its first one, which names it.
+        fact = structs.replace(hit.fact, key=None) if hit.fact.id in continuing else hit.fact
+        bracket = fact_lines.format_bracket(fact, now, defaults, similar and f"similar to {similar}", terse=terse)
+        return f"{'  ' * (hit.fact.id in continuing)}- {bracket}", fact_lines.format_objection(
+            hit.fact.objection, terse=terse
+        )
 
     frames = [format_frame(hit, terse=False) for hit in hits]
     excess = sum(map(_count_frame_chars, frames)) - room
@@ -141,7 +149,7 @@ def _fit_frames(hits: list[Hit], now: datetime, defaults: LineDefaults, room: in
 
 
 def _count_frame_chars(frame: tuple[str, str]) -> int:
-    return len('\n-  ""') + len(frame[0]) + len(frame[1])
+    return len('\n ""') + len(frame[0]) + len(frame[1])
 
 
 def _share_room(lengths: list[int], room: int) -> list[int]:

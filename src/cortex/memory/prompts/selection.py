@@ -83,7 +83,7 @@ def _select_for_start(sources: Sequence[FactSource], query: HookQuery, view: Tim
     return HookFacts(
         facts=candidates.facts,
         unvouched=candidates.unvouched,
-        notes=[notice] if notice else [],
+        notes=[notice, *candidates.notes] if notice else candidates.notes,
         unread=candidates.unread,
         loaded=[*remote.loaded, *_list_loaded(sources, query, view)],
     )

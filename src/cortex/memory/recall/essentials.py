@@ -17,10 +17,10 @@ from cortex.memory.anchors.briefing import BriefingAnchors
 from cortex.memory.learned.opening import open_records
 from cortex.memory.lookup import Filters
 from cortex.memory.model import GIT_META_KEY, Fact
-from cortex.memory.recall import arranging, briefings, fading, ranks, shares
+from cortex.memory.recall import arranging, briefings, documents, fading, ranks, shares
 from cortex.memory.recall.arranging import NOTHING, Selection
 from cortex.memory.recall.briefings import Briefing
-from cortex.memory.recall.line_writer import CHARS_PER_TOKEN, RECALL_LINE_TOKENS
+from cortex.memory.recall.line_writer import CHARS_PER_TOKEN, RECALL_LINE_TOKENS, outline_fact
 from cortex.memory.sources import FactSource, narrow_sources
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates import reading
@@ -30,6 +30,9 @@ RECALL_EPISODES_LOOKED = 10
 # Read more than can be shown, because collapsing repeats and a hook's filters remove some facts.
 _SURPLUS = 1.4
 _DOCUMENTS_MAX = 8
+_NOTES_SHARE_MIN = 0.1
+_NOTES_SHARE_MAX = 0.35
+_SHOWN_LINE_TOKENS = 30
 # Each repeat makes a fact rank as if it were this many days newer.
 _REPEAT_DAYS = 10
 _REPEATS_COUNTED_MAX = 3
@@ -41,6 +44,7 @@ _SECTIONS = f"FROM revision AS r WHERE r.project_id = :place AND r.type = :kind 
 # A rule that is still in its file is current, however old its commit is. It therefore ranks by the time of its import.
 _IS_DATED_BY_GIT = f"""(r.meta ->> '$."{GIT_META_KEY}".date') IS 'commit'"""
 _SECTIONS_LOOKED = 50
+_BY_ROW_ID = "FROM revision AS r NOT INDEXED CROSS JOIN project AS p ON p.id = r.project_id"
 # Whether git dated one of the oldest sections. It is NULL if there are no sections.
 _HAS_GIT_DATES = (
     f"SELECT max({_IS_DATED_BY_GIT}) FROM (SELECT meta {_SECTIONS} ORDER BY valid_from LIMIT {_SECTIONS_LOOKED}) AS r"
@@ -89,7 +93,7 @@ def brief_essentials(
         max_tokens=max_tokens,
         now=now,
         apart=apart,
-        notes=remote.notes,
+        notes=[*remote.notes, *candidates.notes],
         links=arranged,
         unread=arranging.count_unread(candidates.unread, candidates.facts, arranged),
     )
@@ -120,13 +124,19 @@ def select_essentials(
     pinned = find_pinned(sources, view)
     unread = reader.unread
     if not reader.has_read_all and (apart or pinned or unread < briefings.COUNTED_MAX):
-        unread = sum(_count_others(*source, view, [*pinned, *facts]) for source in narrow)
+        unread = reader.count_others([*pinned, *facts])
     unread += len(stated[limits.RECALL_FACTS_MAX :])
     facts = [*pinned, *fading.split_faded(sources, view, facts)[0], *stated[: limits.RECALL_FACTS_MAX]]
     apart = apart.union(briefings.find_unvouched(sources, pinned), remote.unvouched)
-    return Selection(
-        facts=order_by_rank(facts, remote.facts, apart), unvouched=sorted(apart), unread=unread + remote.unread
-    )
+    facts = order_by_rank(facts, remote.facts, apart)
+    notes = documents.describe_notes(reader.list_notes(), _measure_room_for_notes(facts, max_tokens))
+    return Selection(facts=facts, unvouched=sorted(apart), notes=notes, unread=unread + remote.unread)
+
+
+def _measure_room_for_notes(facts: Sequence[Fact], max_tokens: int) -> int:
+    """Return the tokens for the list of notes: a small share of the budget, or more if the facts leave room."""
+    used = sum(_SHOWN_LINE_TOKENS + len(outline_fact(fact)) // CHARS_PER_TOKEN for fact in facts)
+    return int(min(max(_NOTES_SHARE_MIN * max_tokens, max_tokens - used), _NOTES_SHARE_MAX * max_tokens))
 
 
 def find_stated(sources: Sequence[FactSource], view: TimeView, remote: Selection) -> list[Fact]:
@@ -191,17 +201,6 @@ def _build_lasting_sql(tx: Tx, filters: Filters, view: TimeView) -> tuple[str, d
     return " AND ".join(sql for sql, _ in parts), {name: each for _, named in parts for name, each in named.items()}
 
 
-def _count_others(tx: Tx, filters: Filters, view: TimeView, read: Sequence[Fact]) -> int:
-    """Count the lasting facts that are not in `read`, up to _COUNTED_ROWS_MAX."""
-    condition, bindings = _build_lasting_sql(tx, filters, view)
-    rows = (
-        f"SELECT 1 {lookup.FROM} WHERE {condition} AND r.fact_id NOT IN (SELECT value FROM json_each(:read))"
-        f" LIMIT {_COUNTED_ROWS_MAX}"
-    )
-    ids = msgspec.json.encode([fact.id for fact in read]).decode()
-    return query_integer(tx, f"SELECT count(*) FROM ({rows})", bindings | {"read": ids})
-
-
 def _find_last_session(sources: Sequence[FactSource], view: TimeView) -> Fact | None:
     latest = []
     for tx, sessions in narrow_sources(sources, types=(kept_sessions.TYPE,), vouched=True):
@@ -238,13 +237,21 @@ class _Reader:
         self.unread = 0
         # For the type that is being read, by database and project.
         self._has_git_dates: dict[tuple[Tx, int], object] = {}
+        # By database and project. A caller who filters by type, tag or source gets the sections of notes too.
+        self._documents: dict[tuple[Tx, int], documents.Documents] = {}
+        self._projects: dict[str, list[_Project]] = {}
         self._tie = "r.rev" if len(sources) > 1 or change_order.is_merged(sources[0].tx) else "r.id"
 
     def read_all_types(self) -> list[Fact]:
-        kinds: dict[str, list[_Project]] = {}
+        kinds = self._projects
         for source in self._sources:
+            tx, filters = source
+            is_filtered = filters.types or filters.tags or filters.source or filters.key or filters.meta
             for project, kind in lookup.list_types(*source):
                 kinds.setdefault(kind, []).append((source, project))
+                if not is_filtered and (tx, project) not in self._documents:
+                    vouched = FactSource(tx, structs.replace(filters, vouched=True))
+                    self._documents[tx, project] = documents.read_documents(vouched, project, self._view)
         by_rank = sorted(kinds, key=lambda kind: (ranks.RANKS.get(kind, ranks.RANK_OTHER), kind))[: self._limit]
         if len(by_rank) > 2:
             # half the budget still exceeds one type's share
@@ -265,6 +272,39 @@ class _Reader:
         )
         read = f"SELECT {lookup.build_columns(limits.RECALL_FACT_CHARS)} {lookup.FROM} WHERE r.id = ?"
         return [lookup.decode_fact(one) for row in chosen for one in row.tx.execute(read, (row.row_id,))]
+
+    def list_notes(self) -> set[str]:
+        return {name for each in self._documents.values() for name in each.notes}
+
+    def count_others(self, read: Sequence[Fact]) -> int:
+        """Count the lasting facts that a briefing could show and that are not in `read`, up to _COUNTED_ROWS_MAX."""
+        ids = msgspec.json.encode([fact.id for fact in read]).decode()
+        count = 0
+        for kind, projects in self._projects.items():
+            for (tx, filters), place in projects:
+                condition, bindings = _build_lasting_sql(tx, filters, self._view)
+                for is_section in (False, True):
+                    source, within, named = self._choose_rows(kind, tx, place, is_section=is_section)
+                    rows = (
+                        f"SELECT 1 {source} WHERE {within} AND {condition}"
+                        f" AND r.fact_id NOT IN (SELECT value FROM json_each(:read)) LIMIT {_COUNTED_ROWS_MAX - count}"
+                    )
+                    count += query_integer(tx, f"SELECT count(*) FROM ({rows})", bindings | named | {"read": ids})
+                if count == _COUNTED_ROWS_MAX:
+                    return count
+        return count
+
+    def _choose_rows(self, kind: str, tx: Tx, place: int, *, is_section: bool) -> tuple[str, str, dict[str, Any]]:
+        """Return the FROM clause, the condition and the bindings for a type's stored facts or its briefed sections."""
+        within = f"r.project_id = :place AND r.type = :kind AND {ranks.IS_SECTION} = {is_section:d}"
+        named: dict[str, Any] = {"place": place, "kind": kind}
+        if not self._skips_notes(kind, tx, place, is_section=is_section):
+            return lookup.FROM, within, named
+        named["briefed"] = msgspec.json.encode(self._documents[tx, place].briefed).decode()
+        return _BY_ROW_ID, f"r.id IN ({documents.BRIEFED_ROWS}) AND {within}", named
+
+    def _skips_notes(self, kind: str, tx: Tx, place: int, *, is_section: bool) -> bool:
+        return is_section and kind not in documents.BRIEFED_TYPES and (tx, place) in self._documents
 
     def _estimate_shares(self, sizes: dict[str, int]) -> dict[str, float]:
         """Estimate the tokens that each type will get, from the token counts of its candidates."""
@@ -326,25 +366,30 @@ class _Reader:
         document = "substr(r.key, 1, instr(r.key, '#') - 1)" if is_section else "NULL"
         others = "".join(f" AND {document} <> :but_{number}" for number in range(len(excluded)))
         since = "r.valid_from"
-        within = f"r.project_id = :place AND r.type = :kind AND {ranks.IS_SECTION} = {is_section:d}"
-        order = f"r.valid_from DESC, {self._tie} DESC"
-        source = lookup.FROM
-        if is_section and self._has_git_dates[tx, place]:
+        source, within, named = self._choose_rows(kind, tx, place, is_section=is_section)
+        tie = self._tie
+        order = f"r.valid_from DESC, {tie} DESC"
+        if self._skips_notes(kind, tx, place, is_section=is_section):
+            # A rule file has its most important rules at the top.
+            since = f"iif({_IS_DATED_BY_GIT}, r.recorded_at, r.valid_from)"
+            tie = "-ifnull(r.meta ->> '$.line', 0)"
+            order = "1 DESC, 2 DESC"
+        elif is_section and self._has_git_dates[tx, place]:
             since = f"iif({_IS_DATED_BY_GIT}, r.recorded_at, r.valid_from)"
             within = f"r.id IN (SELECT r.id {_SECTIONS})"
             order = "r.id DESC"
-            source = "FROM revision AS r NOT INDEXED CROSS JOIN project AS p ON p.id = r.project_id"
+            source = _BY_ROW_ID
         sql = (
-            f"SELECT {since}, {self._tie}, {_REPEATS}, r.id, {_SHOWN_BYTES}, {document},"
+            f"SELECT {since}, {tie}, {_REPEATS}, r.id, {_SHOWN_BYTES}, {document},"
             f" {_HAS_LATER} {source} WHERE {within}{others}"
             f" AND r.valid_from >= :oldest AND {_RECORD_PART} IS NOT 'detail'"
             f" AND {condition} ORDER BY {order} LIMIT {self._limit}"
         )
-        named = bindings | {"kind": kind} | {f"but_{number}": name for number, name in enumerate(excluded)}
+        named |= bindings | {f"but_{number}": name for number, name in enumerate(excluded)}
         # Most tasks in a large database have faded, so look for tasks with a key only among the latest tasks.
         looked = query_value(tx, _OLDEST_TASK, (place,)) if kind == "task" and not is_section else None
         oldest = min(str(looked or ""), fading.subtract_days(self._view, fading.TASK_DAYS))
-        return [(*row, tx) for row in tx.execute(sql, named | {"place": place, "oldest": oldest})]
+        return [(*row, tx) for row in tx.execute(sql, named | {"oldest": oldest})]
 
 
 def _take(rows: list[_Row], tokens: float) -> Iterator[_Row]:

@@ -142,7 +142,7 @@ class LineWriter:
             if self._is_matched_section(fact):
                 reserved = max(reserved, _reserve_ahead(ahead, room))
             line = self._write_line(fact, written, min(line_max, room - reserved), defaults)
-            if reserved and (line is None or line.is_mere_title):
+            if reserved and (line is None or (line.is_mere_title and not written)):
                 line = self._write_line(fact, written, line_max, defaults)
             # The title of the best match at least tells the agent where to look.
             if line is None or (line.is_mere_title and written):
@@ -165,7 +165,9 @@ class LineWriter:
         before = f"\n{_APART}\n" if opens_apart else "\n"
         if self._is_matched_section(fact):
             previous = next(reversed(written.values())).fact if written and not opens_apart else None
-            return self._write_section(BriefingLine(fact, before, False, against), previous, room, defaults)
+            return self._write_section(
+                BriefingLine(fact, before, abridged=False, contradicts=against), previous, room, defaults
+            )
         text, abridged = self._fit_line(
             fact, self._format_bracket(fact, defaults, against), room - token_count.count(before)
         )

@@ -1,9 +1,14 @@
 """The order of a briefing without a query: pins, the user's repeats, facts that guide work, then episodes."""
 
+from collections.abc import Callable, Iterable
+from typing import TypeVar
+
 from cortex.memory import kept_sessions
 from cortex.memory.captured import LESSON_TAG
 from cortex.memory.learned.records import LEARNED_TAG
 from cortex.memory.model import USER_REPEATED, Fact
+
+_Item = TypeVar("_Item")
 
 RANKS = {"preference": 0, "decision": 1, "error": 2, "pattern": 3, "task": 4, "knowledge": 6, "episode": 8}
 RANK_OTHER = 5
@@ -23,6 +28,15 @@ def is_document_part(fact: Fact) -> bool:
 
 def share_document(one: Fact, other: Fact) -> bool:
     return is_document_part(one) and (one.project, find_document(one)) == (other.project, find_document(other))
+
+
+def group_by_document(items: Iterable[_Item], get_fact: Callable[[_Item], Fact]) -> list[list[_Item]]:
+    """Gather the sections of each document at the place of its first one. Any other fact is a group by itself."""
+    groups: dict[tuple[str, str | None] | int, list[_Item]] = {}
+    for place, item in enumerate(items):
+        fact = get_fact(item)
+        groups.setdefault((fact.project, find_document(fact)) if is_document_part(fact) else place, []).append(item)
+    return list(groups.values())
 
 
 def find_document(fact: Fact) -> str | None:

@@ -1,0 +1,115 @@
+"""The imported documents of a briefing without a query. Rule files are quoted, and notes are only listed."""
+
+import posixpath
+from collections import defaultdict
+from collections.abc import Collection
+from typing import Any, NamedTuple
+
+import msgspec
+
+from cortex.base import rule_scopes, token_count
+from cortex.base.plurals import format_count
+from cortex.base.quoting import format_label
+from cortex.memory.recall import ranks
+from cortex.memory.sources import FactSource
+from cortex.memory.time_view import TimeView
+
+# Sections of these types are briefed even if their document is a note.
+BRIEFED_TYPES = ("preference", "decision")
+# Work limits for each project: the documents that are named, and those whose sections are looked at.
+_NAMES_MAX = 50_000
+_INSPECTED_MAX = 2_000
+_INTRODUCTION = "Notes, not shown here. When a task touches the subject of one, open it or ask cortex_recall:"
+
+# Each step skips to the next document in the index of fact keys.
+_NEXT_NAME = (
+    "(SELECT substr(key, 1, instr(key, '#') - 1) FROM revision INDEXED BY revision_slot"
+    " WHERE project_id = ?1 AND key >= {} AND instr(key, '#') ORDER BY key LIMIT 1)"
+)
+_FIRST_NAME = _NEXT_NAME.format("''")
+_LATER_NAME = _NEXT_NAME.format("name || '$'")
+_NAMES = (
+    f"WITH RECURSIVE document (name) AS (SELECT {_FIRST_NAME} UNION ALL SELECT {_LATER_NAME} FROM document"
+    f" WHERE name IS NOT NULL LIMIT {_NAMES_MAX}) SELECT name FROM document WHERE name IS NOT NULL"
+)
+_OF_DOCUMENT = (
+    "FROM revision AS r INDEXED BY revision_slot CROSS JOIN project AS p ON p.id = r.project_id"
+    " WHERE r.project_id = :place AND r.key >= d.value || '#' AND r.key < d.value || '$'"
+)
+# The rows of the documents in the JSON list `:briefed`.
+BRIEFED_ROWS = (
+    "SELECT s.id FROM json_each(:briefed) AS d CROSS JOIN revision AS s INDEXED BY revision_slot"
+    " ON s.project_id = :place AND s.key >= d.value || '#' AND s.key < d.value || '$'"
+)
+# A file that a rule file imports has a stored scope. A section with votes may lack it, so a few are checked.
+_IS_BRIEFED = f"NOT {ranks.IS_DOCUMENT_PART} OR instr(ifnull(r.meta, ''), '{rule_scopes.META_KEY}') > 0"
+_SECTIONS_CHECKED = 3
+
+
+class Documents(NamedTuple):
+    """The names of a project's documents. `notes` has only those that the reader may see."""
+
+    briefed: list[str]
+    notes: list[str]
+
+
+def read_documents(source: FactSource, place: int, view: TimeView) -> Documents:
+    """Sort the documents of the project with the id `place`."""
+    rows: Any = source.tx.execute(_NAMES, (place,))
+    names = [name for (name,) in rows]
+    documents = Documents(list(filter(rule_scopes.is_rule_document, names)), [])
+    others = sorted(set(names).difference(documents.briefed))[:_INSPECTED_MAX]
+    if not others:
+        return documents
+    narrow, params = source.filters.to_sql()
+    visible, bindings = view.to_sql()
+    sections = f"SELECT {_IS_BRIEFED} AS is_briefed {_OF_DOCUMENT} AND {ranks.IS_SECTION} AND {narrow} AND {visible}"
+    rows = source.tx.execute(
+        f"SELECT d.value, (SELECT max(is_briefed) FROM ({sections} LIMIT {_SECTIONS_CHECKED}))"
+        " FROM json_each(:names) AS d",
+        params | bindings | {"place": place, "names": msgspec.json.encode(others).decode()},
+    )
+    for name, is_briefed in rows:
+        if is_briefed is not None:
+            (documents.briefed if is_briefed else documents.notes).append(name)
+    return documents
+
+
+def describe_notes(names: Collection[str], tokens_max: int) -> list[str]:
+    """Return a line that lists the notes by folder, or nothing if there are none or no folder fits.
+
+    If the names do not fit, the largest folders get only a count. After that, the smallest are left out.
+    """
+    folders: dict[str, list[str]] = defaultdict(list)
+    for name in sorted(names):
+        folders[posixpath.dirname(name)].append(posixpath.basename(name))
+    entries = {folder: _name_files(folder, files) for folder, files in folders.items()}
+    room = tokens_max - token_count.count(f"{_INTRODUCTION} {_describe_rest(len(names))}")
+    room -= sum(map(_measure_entry, entries.values()))
+    largest_first = sorted(folders, key=lambda folder: len(folders[folder]), reverse=True)
+    for folder in largest_first:
+        if room < 0 and len(folders[folder]) > 1:
+            counted = f"{format_label((folder or '.') + '/')} ({len(folders[folder])} files)"
+            room += _measure_entry(entries[folder]) - _measure_entry(counted)
+            entries[folder] = counted
+    omitted = 0
+    for folder in reversed(largest_first):
+        if room < 0:
+            room += _measure_entry(entries.pop(folder))
+            omitted += len(folders[folder])
+    rest = [_describe_rest(omitted)] if omitted else []
+    return [f"{_INTRODUCTION} {'; '.join([*entries.values(), *rest])}"] if entries else []
+
+
+def _name_files(folder: str, files: list[str]) -> str:
+    if folder and len(files) > 1:
+        return f"in {format_label(f'{folder}/')} {', '.join(map(format_label, files))}"
+    return ", ".join(format_label(posixpath.join(folder, name)) for name in files)
+
+
+def _measure_entry(entry: str) -> int:
+    return token_count.count(f"{entry};")
+
+
+def _describe_rest(omitted: int) -> str:
+    return f"and {format_count(omitted, 'more file')}"
