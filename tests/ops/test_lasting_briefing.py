@@ -192,12 +192,3 @@ def test_old_task_reporting_a_change_follows_the_older_fact(memory: Memory, task
     memory.clock.advance(days=20)
 
     assert contents(recall(memory)) == [older, *[task] * is_shown]
-
-
-def test_a_full_briefing_skips_the_date_and_status_of_decision_records(memory: Memory) -> None:
-    store_many(memory, 100, "knowledge", "guide.md")
-    for part, text in (("title", "7. Queues: Date: 2019-10-17"), ("status", "7. Queues > Status: Accepted")):
-        memory.store(text, key=f"0007.md#{part}", source=f"0007.md#{part}")
-
-    assert "Queues" not in recall(memory).text
-    assert recall(memory, max_tokens=10_000).text.count("Queues") == 2

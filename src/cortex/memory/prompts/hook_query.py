@@ -32,10 +32,11 @@ class HookQuery(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class TermCounts(Result, frozen=True):
-    """The number of facts, and the number that contain each term of a prompt."""
+    """The number of facts, and the number that contain each term of a prompt. `stored` leaves out the sections."""
 
     size: int
     having: dict[str, int]
+    stored: "TermCounts | None" = None
 
 
 class PromptEmbedding(Result, frozen=True, kw_only=True):

@@ -57,7 +57,7 @@ class PromptSearches(Struct, frozen=True, kw_only=True):
 class MeaningMatches(Struct, frozen=True):
     """The matches, nearest first, and each one's cosines with both prompts.
 
-    `cosines` and `nearest_rows` cover all the nearest facts. The latter has a list for each source.
+    `cosines` are those of the baseline's candidates. `nearest_rows` has each source's nearest facts of any kind.
     """
 
     matches: list[PromptMatch]
@@ -85,9 +85,16 @@ def borrow_searches(embedding: PromptEmbedding, vectors_max: int = small_search.
 
 
 def match_meaning(
-    sources: Sequence[FactSource], searches: PromptSearches, view: TimeView, remote: HookFacts
+    sources: Sequence[FactSource],
+    searches: PromptSearches,
+    view: TimeView,
+    remote: HookFacts,
+    stored_rows: Sequence[list[int] | None],
 ) -> MeaningMatches:
-    """Match the nearest facts of all sources against one baseline. Sections are left to `note_match.py`."""
+    """Match the nearest facts of all sources against one baseline. Sections are left to `note_match.py`.
+
+    If a source has `stored_rows`, only they are compared, so that its sections do not raise the baseline.
+    """
     offered = remote.scores.by_meaning if remote.scores else {}
     cosines = list(remote.scores.cosines) if remote.scores else []
     near = [
@@ -101,6 +108,8 @@ def match_meaning(
         narrow = build_vector_filter(filters, view, numbers)
         nearest = searches.prompt[place](tx, PASSAGE, NEIGHBOURS, narrow) if numbers else []
         nearest_rows.append([hit.revision_id for hit in nearest])
+        if (among := stored_rows[place]) is not None:
+            nearest = searches.prompt[place](tx, PASSAGE, NEIGHBOURS, narrow, among=among) if among else []
         cosines += [hit.cosine for hit in nearest]
         # More sources can only raise the baseline.
         likely = [hit for hit in nearest if _rescale(hit.cosine, _get_crowd(cosines)) >= searches.score_min]

@@ -7,11 +7,13 @@ long prompt would match. Without a vector, the words count for more. docs/refere
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
+from msgspec import structs
+
 from cortex.base import limits
 from cortex.base.excerpts import GAP
 from cortex.memory.model import Fact
 from cortex.memory.prompts import terms, word_match
-from cortex.memory.prompts.hook_query import HookFacts
+from cortex.memory.prompts.hook_query import HookFacts, PromptScores
 from cortex.memory.prompts.word_match import WordMatcher
 from cortex.memory.recall import ranks
 from cortex.memory.search import passages
@@ -77,8 +79,9 @@ class SectionMatcher:
     def __init__(self, words: WordMatcher, searches: "PromptSearches | None") -> None:
         self._words = words
         self._searches = searches
-        self._terms = list(words.list_weights())
-        self._weights = {term.key: rarity * terms.count_words([term]) for term, rarity in words.list_weights().items()}
+        rarities = words.list_section_weights()
+        self._terms = list(rarities)
+        self._weights = {term.key: rarity * terms.count_words([term]) for term, rarity in rarities.items()}
 
     def match_sections(
         self, sources: Sequence[FactSource], view: TimeView, nearest_rows: Sequence[list[int]], score_min: float
@@ -141,6 +144,13 @@ class SectionMatcher:
         shared = sum(self._weights[key] * (_SATURATION + 1) * n / (_SATURATION + n) for key, n in counts.items())
         brevity = _BRIEF_CHARS / min(max(len(text), _BRIEF_CHARS_MIN), _BRIEF_CHARS)
         return brevity * shared / (sum(self._weights.values()) + _PROMPT_PRIOR)
+
+
+def add_scores(scores: PromptScores, matches: Sequence[SectionMatch]) -> PromptScores:
+    """Add what a client needs to score a server's sections again. They have no cosine with a neutral prompt."""
+    texts = {match.fact.id: match.text for match in matches}
+    cosines = {match.fact.id: (match.cosine, 0.0) for match in matches if match.cosine is not None}
+    return structs.replace(scores, by_words=scores.by_words | texts, by_meaning=scores.by_meaning | cosines)
 
 
 def _mark_passage(text: str, span: passages.Span) -> str:

@@ -51,7 +51,7 @@ def find_relevant(
     matcher.rank_rows(viewpoint)
     worded = matcher.match_facts(word_match.SCORE_MIN - _OFFER_MARGIN * query.raw_scores)
     offered, unscored = _score_remote(matcher, remote)
-    meant = _match_meaning(sources, view, remote, searches)
+    meant = _match_meaning(sources, view, remote, searches, matcher)
     ordered = _order_matches([*worded, *offered], meant.matches if meant else [])
     others = [match for match in unscored if not ranks.is_episode(match.fact)]
     if remote.scores is None:  # an older server: keep its selection and its order
@@ -75,14 +75,13 @@ def find_relevant(
     if query.raw_scores:
         spare, _ = fading.split_faded(sources, view, [match.fact for match in worded])
         best += [fact for fact in spare if fact not in best]
-        sections = [match for match in sections if match.fact in best]
-        by_meaning = {fact.id: meant.by_id[fact.id] for fact in lasting if meant and fact.id in meant.by_id}
         scores = PromptScores(
             counts=counts,
-            by_words={fact.id: matcher.scored_texts[fact.id] for fact in spare} | {m.fact.id: m.text for m in sections},
-            by_meaning=by_meaning | {m.fact.id: (m.cosine, 0.0) for m in sections if m.cosine is not None},
+            by_words={fact.id: matcher.scored_texts[fact.id] for fact in spare},
+            by_meaning={fact.id: meant.by_id[fact.id] for fact in lasting if meant and fact.id in meant.by_id},
             cosines=meant.cosines if meant else [],
         )
+        scores = note_match.add_scores(scores, [match for match in sections if match.fact in best])
     passages = {match.fact.id: match.passage for match in (*worded, *others, *ordered, *episodes)} | notes.passages
     shortened = {fact.id: passages[fact.id] for fact in best if passages.get(fact.id, fact.content) != fact.content}
     return HookFacts(facts=best, passages=remote.passages | shortened, note_parts=notes.note_parts, scores=scores)
@@ -116,13 +115,17 @@ def _borrow_searches(remote: HookFacts) -> "PromptSearches | None":
 
 
 def _match_meaning(
-    sources: Sequence[FactSource], view: TimeView, remote: HookFacts, searches: "PromptSearches | None"
+    sources: Sequence[FactSource],
+    view: TimeView,
+    remote: HookFacts,
+    searches: "PromptSearches | None",
+    matcher: word_match.WordMatcher,
 ) -> "MeaningMatches | None":
     if searches is None or searches.is_foreign:
         return None
     from cortex.memory.prompts import meaning_match  # a standalone hook usually has no vectors
 
-    return meaning_match.match_meaning(sources, searches, view, remote) if searches else None
+    return meaning_match.match_meaning(sources, searches, view, remote, matcher.list_stored_rows())
 
 
 def _order_matches(candidates: list[PromptMatch], by_meaning: list[PromptMatch]) -> list[PromptMatch]:

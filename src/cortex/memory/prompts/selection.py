@@ -62,14 +62,21 @@ def select_facts(
 
 
 def _drop_unmatched_sections(arranged: Arrangement, selected: HookFacts) -> Arrangement:
-    """Remove the guesses that link a note to another section. They would take the room of the note's own text."""
+    """Remove the guesses that link two sections, unless both lead a matching note. They would take a note's room."""
     sections = {fact.id for fact in arranged.facts if ranks.is_document_part(fact)}
-    later = {older: ids for older, ids in arranged.later.items() if not sections.issuperset((older, *ids))}
-    guessed = {each for ids in arranged.later.values() for each in ids}.difference(*later.values())
-    guessed.difference_update(fact.id for fact in selected.facts)
-    places = {fact.id: place for place, fact in enumerate(selected.facts)}
-    facts = sorted((f for f in arranged.facts if f.id not in guessed), key=lambda f: places.get(f.id, 0))
-    return structs.replace(arranged, facts=facts, later=later)
+    later = {
+        older: ids
+        for older, ids in arranged.later.items()
+        if not sections.issuperset((older, *ids)) or selected.note_parts.keys() >= {older, *ids}
+    }
+    guessed = {each for ids in arranged.later.values() for each in ids}
+    facts = [fact for fact in arranged.facts if fact.id not in guessed]
+    # A guess that was selected in its own right returns to its place.
+    for place, fact in enumerate(selected.facts):
+        if fact.id in guessed:
+            facts.insert(place, fact)
+    links = Arrangement(facts=arranged.facts, later=later)
+    return structs.replace(arranged, facts=arranging.insert_later(facts, links), later=later)
 
 
 def _select_for_start(sources: Sequence[FactSource], query: HookQuery, view: TimeView, remote: HookFacts) -> HookFacts:

@@ -13,7 +13,7 @@ from itertools import pairwise
 from typing import Any
 
 import msgspec
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from cortex.base import limits
 from cortex.base.rule_scopes import Viewpoint
@@ -67,6 +67,7 @@ _IS_REPLACED = (
 # `note_match.py` scores the sections of documents. A replaced one only leads to its successor.
 _IS_STORED = f"NOT {_EPISODE} AND (NOT {ranks.IS_DOCUMENT_PART} OR {_IS_REPLACED})"
 _IS_SECTION = f"{ranks.IS_DOCUMENT_PART} AND NOT ({_IS_REPLACED})"
+_TYPES = "(SELECT value FROM json_each(?))"
 _NEWEST_ROW = "SELECT id FROM revision WHERE fact_id = ? ORDER BY number DESC LIMIT 1"
 
 
@@ -87,6 +88,7 @@ class WordMatcher:
         self._sentences = [each for each in self.reader.read_prompt() if not all(t.everyday for t in each.terms)]
         self._indexes = [_TermIndex(source, self._sentences, view) for source in sources if self._sentences]
         self._weights: dict[str, float] = {}
+        self._section_weights: dict[str, float] = {}
         self._rankings: list[dict[int, float]] = []
         self._size = 0
         # For each match, the text that was scored. It belongs to the older fact if that one was replaced.
@@ -97,34 +99,43 @@ class WordMatcher:
 
     def weigh_terms(self, remote: TermCounts | None) -> TermCounts:
         """Weigh the terms by their counts in all sources, and return those counts. Call this before scoring."""
-        having: Counter[str] = Counter()
-        for counts in filter(None, (*(index.count_terms() for index in self._indexes), remote)):
-            having.update(counts.having)
-            self._size += counts.size
-        self._weights = {key: _weigh_term(count, self._size) for key, count in having.items()}
-        return TermCounts(self._size, dict(having))
+        parts = list(filter(None, (*(index.count_terms() for index in self._indexes), remote)))
+        counts = _add_counts(parts)
+        # A stored fact must not need a closer match because documents were imported too.
+        stored = _add_counts([part.stored or part for part in parts])
+        self._size = stored.size
+        self._weights = {key: _weigh_term(count, stored.size) for key, count in stored.having.items()}
+        self._section_weights = {key: _weigh_term(count, counts.size) for key, count in counts.having.items()}
+        return structs.replace(counts, stored=stored)
 
-    def list_weights(self) -> dict[MatchTerm, float]:
-        """Return the prompt's terms, each with its rarity."""
+    def list_section_weights(self) -> dict[MatchTerm, float]:
+        """Return the prompt's terms, each with its rarity among all facts."""
         everyday = -math.log(_EVERYDAY_SHARE)
-        return {term: self._weights.get(term.key, everyday) for each in self._sentences for term in each.terms}
+        return {term: self._section_weights.get(term.key, everyday) for each in self._sentences for term in each.terms}
 
     def rank_rows(self, viewpoint: Viewpoint) -> None:
         """Rank each source's rows by the terms that they contain. Call this after weighing the terms."""
-        rankings = [_rank_rows(self._sentences, index.rows, self._weights) for index in self._indexes]
+        rankings = [_rank_rows(self._sentences, index.rows, self._section_weights) for index in self._indexes]
         self._rankings = scope_match.narrow_rows(self._sources, rankings, viewpoint)
 
     def list_section_rows(self, place: int) -> list[int]:
         """Return the rows of the sections that share most with the prompt, in the source at this place."""
-        if not self._indexes:
+        if not self._indexes or not self._indexes[place].has_sections:
             return []
         return list(self._indexes[place].choose_rows(self._rankings[place], _IS_SECTION))
+
+    def list_stored_rows(self) -> list[list[int] | None]:
+        """Return each source's stored facts if sections could crowd them out, and they are few enough to list."""
+        return [index.stored_rows for index in self._indexes] or [None] * len(self._sources)
 
     def match_facts(self, score_min: float) -> list[PromptMatch]:
         """Return the local facts other than sections that score at least `score_min`, best first."""
         scored = []
-        pairs = zip(self._indexes, self._rankings, strict=True)
-        chosen = [index.choose_rows(ranked, _IS_STORED) for index, ranked in pairs]
+        chosen = []
+        for index, ranked in zip(self._indexes, self._rankings, strict=True):
+            own = _rank_rows(self._sentences, index.select_stored(), self._weights)
+            others = {row: weight for row, weight in ranked.items() if row not in own}
+            chosen.append(index.choose_rows(own | others, _IS_STORED))
         # Compare no more facts in detail than a single database would.
         best = heapq.nlargest(
             CANDIDATES_MAX + PASSING_CANDIDATES_MAX, (one for rows in chosen for one in rows.values())
@@ -158,16 +169,43 @@ class _TermIndex:
         self._matchable = f"({visible} OR {_IS_REPLACED})", bindings
         self._numbers = projects.find_numbers(self._tx, self._filters.projects, self._filters.reach) or ()
         self.rows = _read_index(self._tx, sentences, self._numbers) if self._numbers else {}
+        types = msgspec.json.encode([kind for _, kind in lookup.list_types(*source)]).decode()
+        self._of_types = f"r.project_id IN ({', '.join(map(str, self._numbers))}) AND r.type IN {_TYPES}", types
+        self.has_sections = bool(self._list_rows(is_section=True, limit=1))
+        # The current rows of the facts other than sections and episodes, if there are sections too.
+        self.stored_rows: list[int] | None = None
 
     def count_terms(self) -> TermCounts:
         """Count the facts and those with each term. In a small project, also drop the rows that cannot match."""
         size = sum(_count_rows(self._tx, number, exactly=self._filters.reach.limited) for number in self._numbers)
-        if not 0 < size <= EXACT_COUNT_ROWS_MAX:
-            return TermCounts(size, {key: len(rows) for key, rows in self.rows.items()})
-        statements = self._read_statements(f"NOT {_EPISODE}")
-        self.rows = {key: [row for row in rows if row in statements] for key, rows in self.rows.items()}
-        having = {key: len({statements[row] for row in rows} - {None}) for key, rows in self.rows.items()}
+        counts = TermCounts(size, {key: len(rows) for key, rows in self.rows.items()})
+        if 0 < size <= EXACT_COUNT_ROWS_MAX:
+            statements = self._read_statements(f"r.project_id IN ({', '.join(map(str, self._numbers))})")
+            self.rows = {key: [row for row in rows if row in statements] for key, rows in self.rows.items()}
+            counts = self._count_statements(statements)
+        if not self.has_sections:
+            return counts
+        stored = self._list_rows(is_section=False, limit=EXACT_COUNT_ROWS_MAX + 1)
+        if len(stored) > EXACT_COUNT_ROWS_MAX:
+            return counts
+        statements = self._read_statements(f"r.id IN ({', '.join(map(str, stored))})") if stored else {}
+        self.stored_rows = list(statements)
+        return structs.replace(counts, stored=self._count_statements(statements))
+
+    def select_stored(self) -> dict[str, list[int]]:
+        """Return the rows of each term that are in `stored_rows`."""
+        stored = set(self.stored_rows or ())
+        return {key: [row for row in rows if row in stored] for key, rows in self.rows.items()} if stored else {}
+
+    def _count_statements(self, statements: dict[int, str | None]) -> TermCounts:
+        having = {key: len({statements.get(row) for row in rows} - {None}) for key, rows in self.rows.items()}
         return TermCounts(len(set(statements.values()) - {None}), having)
+
+    def _list_rows(self, *, is_section: bool, limit: int) -> list[int]:
+        """List the revisions of one kind, from an index alone."""
+        within, types = self._of_types
+        sql = f"SELECT r.id FROM revision AS r WHERE {within} AND {ranks.IS_SECTION} = {is_section:d} LIMIT {limit}"
+        return _read_ids(self._tx, sql, (types,))
 
     def choose_rows(self, ranked: dict[int, float], kind: str) -> dict[int, float]:
         """Return the best of these rows that pass the filters, with their weights."""
@@ -197,13 +235,12 @@ class _TermIndex:
             return None
         return PromptMatch(successor, next(split_passages(successor.content)), match.score)
 
-    def _read_statements(self, kind: str) -> dict[int, str | None]:
-        """Map each current row of a kind to the id that its repeats share. Status and boilerplate map to None."""
+    def _read_statements(self, within: str) -> dict[int, str | None]:
+        """Map each current row but episodes to the id that its repeats share. Status and boilerplate map to None."""
         visible, bindings = self._matchable
-        within = f"r.project_id IN ({', '.join(map(str, self._numbers))})"
         rows: Any = self._tx.execute(
             f"SELECT r.id, iif({reading.LASTING}, {_STATEMENT}, NULL) FROM revision AS r"
-            f" WHERE {within} AND {kind} AND {visible}",
+            f" WHERE {within} AND NOT {_EPISODE} AND {visible}",
             bindings,
         )
         return dict(rows)
@@ -251,6 +288,13 @@ def _read_ids(tx: Tx, sql: str, bindings: Bindings) -> list[int]:
     return msgspec.json.decode(
         str(query_value(tx, f"SELECT json_group_array(id) FROM ({sql})", bindings)), type=list[int]
     )
+
+
+def _add_counts(parts: list[TermCounts]) -> TermCounts:
+    having: Counter[str] = Counter()
+    for part in parts:
+        having.update(part.having)
+    return TermCounts(sum(part.size for part in parts), dict(having))
 
 
 def _weigh_term(count: int, size: int) -> float:

@@ -10,9 +10,11 @@ import msgspec
 from cortex.base import rule_scopes, token_count
 from cortex.base.plurals import format_count
 from cortex.base.quoting import format_label
+from cortex.memory import projects
 from cortex.memory.recall import ranks
 from cortex.memory.sources import FactSource
 from cortex.memory.time_view import TimeView
+from cortex.settings.project_detection import USER
 
 # Sections of these types are briefed even if their document is a note.
 BRIEFED_TYPES = ("preference", "decision")
@@ -57,6 +59,8 @@ def read_documents(source: FactSource, place: int, view: TimeView) -> Documents:
     """Sort the documents of the project with the id `place`."""
     rows: Any = source.tx.execute(_NAMES, (place,))
     names = [name for (name,) in rows]
+    if place == projects.find_number(source.tx, USER):
+        return Documents(names, [])  # A person's own files say how they want an agent to work.
     documents = Documents(list(filter(rule_scopes.is_rule_document, names)), [])
     others = sorted(set(names).difference(documents.briefed))[:_INSPECTED_MAX]
     if not others:

@@ -44,13 +44,6 @@ def find_document(fact: Fact) -> str | None:
     return name if is_section and "#" in (fact.source or "") else None
 
 
-def is_bare_field(fact: Fact) -> bool:
-    """Check whether a document section holds only a date or status, as in "Title > Status: Accepted"."""
-    if find_document(fact) is None or "\n" in fact.content:
-        return False
-    return fact.content.rpartition(" ")[0].endswith((" Date:", " Status:"))
-
-
 def is_episode(fact: Fact) -> bool:
     """Check whether a fact reports a piece of work. Imported dialogue turns have the same type but do not count."""
     return fact.type == kept_sessions.TYPE and fact.thread is None

@@ -45,7 +45,7 @@ def divide_budget(
     plan.take(list(filter(ranks.is_repeated, trusted)), line_share=DOCUMENT_SHARE)
     lasting = [fact for fact in trusted if fact.type != kept_sessions.TYPE]
     confirmed = [fact for fact in lasting if not ranks.is_unconfirmed(fact)]
-    first = [fact for fact in confirmed if not (has_later_fact(fact, later) or ranks.is_bare_field(fact))]
+    first = [fact for fact in confirmed if not has_later_fact(fact, later)]
     learned = list(filter(ranks.is_learned, confirmed))
     if learned:
         _take_learned(plan, learned, [fact for fact in first if not ranks.is_learned(fact)])
