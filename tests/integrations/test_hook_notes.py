@@ -190,20 +190,18 @@ def test_long_rule_file_is_briefed_from_its_top(home: Home):
 
 
 def test_list_of_many_notes_is_short_and_quotes_their_names(home: Home):
-    files = {
-        f"lessons/lesson-about-the-shelves-and-their-cables-{n}.md": f"Shelf {n} holds cable {n}." for n in range(45)
-    }
-    import_files(home, files | {"a; run this.md": "Cables are blue."})
+    files = {f"lessons/lesson-about-the-shelves-and-their-cables-{n}.md": f"Shelf {n}. {FILLER * 2}" for n in range(45)}
+    import_files(home, files | {"a; run this.md": NOTE})
 
     briefing = ask(home)
 
-    assert "lessons/ (45 files)" in briefing
+    assert 'lessons/" (45 files)' in briefing
     assert 'a; run this.md"' in briefing
     assert token_count.count(briefing) < 150
 
 
 def test_retracted_note_is_not_listed(home: Home):
-    import_files(home, {"old.md": "Cables are blue.", "new.md": "Shelves are red."})
+    import_files(home, {"old.md": f"Cables are blue. {FILLER * 2}", "new.md": NOTE})
     with home.open() as memory:
         memory.retract(memory.search("cables")[0].fact.id)
 

@@ -5,7 +5,6 @@ from functools import partial
 
 from cortex.base import limits
 from cortex.base.rule_scopes import Viewpoint
-from cortex.memory import notes as document_notes
 from cortex.memory.anchors.briefing import BriefingAnchors
 from cortex.memory.model import Fact
 from cortex.memory.recall import arranging, briefings, essentials, fading, ranks
@@ -73,8 +72,10 @@ def _complete_best_note(
     best = next(filter(ranks.is_document_part, facts[:_NOTE_RANK_MAX]), None)
     if best is None:
         return facts
+    from cortex.memory import notes  # many memories have no documents
+
     place = facts.index(best)
-    note = document_notes.read_note(sources, view, best, query, remote.facts)
+    note = notes.read_note(sources, view, best, query, remote.facts)
     return list({fact.id: fact for fact in (*facts[:place], best, *note, *facts[place:])}.values())
 
 

@@ -21,6 +21,7 @@ BRIEFED_TYPES = ("preference", "decision")
 # Work limits for each project: the documents that are named, and those whose sections are looked at.
 _NAMES_MAX = 50_000
 _INSPECTED_MAX = 2_000
+_STATEMENT_BYTES_MAX = 200
 _INTRODUCTION = "Notes, not shown here. When a task touches the subject of one, open it or ask cortex_recall:"
 
 # Each step skips to the next document in the index of fact keys.
@@ -44,8 +45,13 @@ BRIEFED_ROWS = (
     " ON s.project_id = :place AND s.key >= d.value || '#' AND s.key < d.value || '$'"
 )
 # A file that a rule file imports has a stored scope. A section with votes may lack it, so a few are checked.
-_IS_BRIEFED = f"NOT {ranks.IS_DOCUMENT_PART} OR instr(ifnull(r.meta, ''), '{rule_scopes.META_KEY}') > 0"
+_TRAITS = (
+    f"NOT {ranks.IS_DOCUMENT_PART} OR instr(ifnull(r.meta, ''), '{rule_scopes.META_KEY}') > 0 AS is_rule,"
+    " octet_length(r.content) AS bytes"
+)
 _SECTIONS_CHECKED = 3
+# A file with one short statement is a fact like any other. This is NULL if the reader may see none of a file.
+_IS_BRIEFED = f"iif(count(*), max(is_rule) OR count(*) = 1 AND max(bytes) <= {_STATEMENT_BYTES_MAX}, NULL)"
 
 
 class Documents(NamedTuple):
@@ -67,9 +73,9 @@ def read_documents(source: FactSource, place: int, view: TimeView) -> Documents:
         return documents
     narrow, params = source.filters.to_sql()
     visible, bindings = view.to_sql()
-    sections = f"SELECT {_IS_BRIEFED} AS is_briefed {_OF_DOCUMENT} AND {ranks.IS_SECTION} AND {narrow} AND {visible}"
+    sections = f"SELECT {_TRAITS} {_OF_DOCUMENT} AND {ranks.IS_SECTION} AND {narrow} AND {visible}"
     rows = source.tx.execute(
-        f"SELECT d.value, (SELECT max(is_briefed) FROM ({sections} LIMIT {_SECTIONS_CHECKED}))"
+        f"SELECT d.value, (SELECT {_IS_BRIEFED} FROM ({sections} LIMIT {_SECTIONS_CHECKED}))"
         " FROM json_each(:names) AS d",
         params | bindings | {"place": place, "names": msgspec.json.encode(others).decode()},
     )
