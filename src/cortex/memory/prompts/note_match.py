@@ -80,7 +80,7 @@ class SectionMatcher:
         self._words = words
         self._searches = searches
         rarities = words.list_section_weights()
-        self._terms = list(rarities)
+        self._counter = terms.TermCounter(words.reader, rarities)
         self._weights = {term.key: rarity * terms.count_words([term]) for term, rarity in rarities.items()}
 
     def match_sections(
@@ -138,8 +138,8 @@ class SectionMatcher:
         return self._searches.calibrate_cosine(cosine) + _WORDS_WEIGHT * words
 
     def _weigh_words(self, text: str) -> float:
-        counts = self._words.reader.count_terms(text, self._terms)
-        if len(counts) < min(terms.SUBJECT_WORDS_MIN, len(self._terms)):
+        counts = self._counter.count_terms(text)
+        if len(counts) < min(terms.SUBJECT_WORDS_MIN, len(self._weights)):
             return 0.0  # Even a rare word is shared by chance. An identifier counts as several terms.
         shared = sum(self._weights[key] * (_SATURATION + 1) * n / (_SATURATION + n) for key, n in counts.items())
         brevity = _BRIEF_CHARS / min(max(len(text), _BRIEF_CHARS_MIN), _BRIEF_CHARS)

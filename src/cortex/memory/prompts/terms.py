@@ -96,21 +96,10 @@ class TermReader:
     def read_fact(self, text: str) -> list[MatchTerm]:
         return [*self._read_words(text), *_read_identifiers(text)]
 
-    def count_terms(self, text: str, wanted: Collection[MatchTerm]) -> Counter[str]:
-        """Count the occurrences of some terms by their keys. This is much faster than reading all of a text's terms."""
-        counts = Counter({term.key: text.count(term.key.strip("`")) for term in wanted if term.identifier})
-        keys = {term.key for term in wanted}
-        # A stem begins like its word, and stemming every word would be slow.
-        beginnings = tuple({key[: min(3, len(key) - 1) or 1] for key in keys})
-        for word in _list_words(text):
-            if word.startswith(beginnings) or not word.isascii():
-                counts.update(term.key for term in self._read_word(word) if term.key in keys)
-        return +counts
-
     def _read_words(self, text: str) -> list[MatchTerm]:
-        return [term for word in _list_words(text) for term in self._read_word(word)]
+        return [term for word in _list_words(text) for term in self.read_word(word)]
 
-    def _read_word(self, word: str) -> list[MatchTerm]:
+    def read_word(self, word: str) -> list[MatchTerm]:
         if word not in self._terms:
             self._terms[word] = list(self._split_word(word))
         return self._terms[word]
@@ -128,6 +117,34 @@ class TermReader:
             # Hiragana are mostly endings and particles.
             everyday = pair in EVERYDAY or any("\u3041" <= char <= "\u309f" for char in pair)
             yield MatchTerm(pair, f'"{pair}"', everyday=everyday, pair=True)
+
+
+class TermCounter:
+    """Counts a few terms in many texts. This is much faster than reading all the terms of each text."""
+
+    def __init__(self, reader: TermReader, wanted: Collection[MatchTerm]) -> None:
+        self._reader = reader
+        self._keys = {term.key for term in wanted}
+        self._identifiers = [term.key for term in wanted if term.identifier]
+        # A stem begins like its word, and stemming every word would be slow.
+        self._beginnings = tuple({key[: min(3, len(key) - 1) or 1] for key in self._keys})
+        self._seen: set[str] = set()
+        self._keys_by_word: dict[str, list[str]] = {}
+
+    def count_terms(self, text: str) -> Counter[str]:
+        """Return the number of occurrences of each term that the text contains, by its key."""
+        keys = [key for word in self.find_words(text) for key in self._keys_by_word[word]]
+        return Counter(keys + [key for key in self._identifiers for _ in range(text.count(key.strip("`")))])
+
+    def find_words(self, text: str) -> Iterator[str]:
+        """Yield the words of a text, in lower case, that contain one of the terms."""
+        words = _list_words(text)
+        for word in set(words) - self._seen:
+            may_match = word.startswith(self._beginnings) or not word.isascii()
+            if may_match and (keys := [term.key for term in self._reader.read_word(word) if term.key in self._keys]):
+                self._keys_by_word[word] = keys
+        self._seen.update(words)
+        return filter(self._keys_by_word.__contains__, words)
 
 
 def _list_words(text: str) -> list[str]:
@@ -155,11 +172,9 @@ def count_subject_words(text: str) -> int:
 def list_shared_words(prompt: str, text: str) -> set[str]:
     """Return the words of a text, in lower case, that match a subject word of the prompt."""
     reader = TermReader(prompt)
-    asked = {term.key for group in reader.read_prompt() for term in group.terms if not term.everyday}
-    # A stem keeps the first letter of its word, and stemming every word would be slow.
-    initials = tuple(key[0] for key in asked)
-    words = {word for word in _WORD.findall(text.lower()) if word.startswith(initials) or not word.isascii()}
-    return {term.key if term.pair else word for word in words for term in reader.read_fact(word) if term.key in asked}
+    asked = {term.key: term for group in reader.read_prompt() for term in group.terms if not term.everyday}
+    words = set(TermCounter(reader, asked.values()).find_words(text))
+    return {term.key if term.pair else word for word in words for term in reader.read_word(word) if term.key in asked}
 
 
 def count_words(terms: Iterable[MatchTerm]) -> float:
