@@ -11,19 +11,22 @@ from cortex.memory.recall import arranging, fading
 from cortex.memory.sources import FactSource
 from cortex.memory.time_view import TimeView
 
-# A hook shows up to three. It skips those that its session has seen.
-NOTES_MAX = 4
+NOTES_MAX = 3
+# A further note must exceed the threshold by this factor. On real prompts, few of those below it are useful.
+_FURTHER_NOTE_FACTOR = 1.18
 
 
 def choose_notes(
     sources: Sequence[FactSource],
     view: TimeView,
     matches: list[SectionMatch],
+    score_min: float,
     prompt: str,
     viewpoint: Viewpoint,
     remote: HookFacts,
 ) -> HookFacts:
     """Return the best notes in order. Each has its leading section first, and a decision record has its outcome."""
+    matches = [match for match in matches if match.score >= score_min]
     if not matches:
         return NO_FACTS
     from cortex.memory import notes  # most prompts match no section
@@ -34,10 +37,11 @@ def choose_notes(
     sections = scope_match.arrange_facts([match.fact for match in matches], by_words, viewpoint)
     sections = arranging.prepare_matches(sources, view, sections, remote)
     passages = {match.fact.id: match.passage for match in matches}
+    weak = {match.fact.id for match in matches if match.score < _FURTHER_NOTE_FACTOR * score_min}
     chosen: dict[str, Fact] = {}
     note_parts: dict[str, list[str]] = {}
     for section in fading.split_faded(sources, view, sections)[0]:
-        if section.id in chosen or len(note_parts) == NOTES_MAX:
+        if section.id in chosen or len(note_parts) == NOTES_MAX or (chosen and section.id in weak):
             continue
         lead, *parts = notes.read_note(sources, view, section, terms.extract_request(prompt), remote.facts)
         record = read_record_part(lead)

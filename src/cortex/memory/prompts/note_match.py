@@ -40,7 +40,7 @@ _BRIEF_CHARS_MIN = 60
 _FEW_FACTS = (5, 60)
 _FEW_FACTS_POWER = 0.12
 # Work limits: the passages that are scored in one source, and the sections that are read in full.
-_PASSAGES_MAX = 60
+_PASSAGES_MAX = 30
 _SECTIONS_MAX = 6
 
 _TEXTS = (

@@ -66,9 +66,9 @@ def find_relevant(
     passing += [match.fact for match in others]
     scorer = note_match.SectionMatcher(matcher, searches if meant else None)
     score_min = note_match.compute_score_min(counts.size) * (_OFFERED_SHARE if query.raw_scores else 1)
-    sections = [*scorer.match_sections(sources, view, meant.nearest_rows if meant else [], score_min)]
-    sections += [match for match in scorer.score_remote(remote) if match.score >= score_min]
-    notes = note_choice.choose_notes(sources, view, sections, prompt, viewpoint, remote)
+    sections = list(scorer.match_sections(sources, view, meant.nearest_rows if meant else [], score_min))
+    sections += scorer.score_remote(remote)
+    notes = note_choice.choose_notes(sources, view, sections, score_min, prompt, viewpoint, remote)
     best = _prefer_period([*lasting, *(match.fact for match in episodes)], prompt, now)[:PROMPT_CANDIDATES_MAX]
     best = [*best, *notes.facts] or passing[:1]
     scores = None

@@ -76,7 +76,7 @@ class LineWriter:
         if shared_budget and not self._outlines:
             self._outlines = {fact.id: outline_fact(fact) for fact in facts}
         # The heading and labels depend on which facts fit, and vice versa. Guess first, then correct the guess once.
-        costs = accumulate(RECALL_LINE_TOKENS + len(fact.content) // CHARS_PER_TOKEN for fact in facts)
+        costs = accumulate(map(self._estimate_tokens, facts))
         likely = facts if shared_budget else facts[: 1 + sum(cost <= room for cost in costs)]
         defaults = fact_lines.find_defaults(likely, self._now)
         self._older = self._list_older(facts)
@@ -90,6 +90,10 @@ class LineWriter:
             defaults = corrected
         older = self._list_older(shown)
         return heading, [_relabel(line, self._older.get(line.fact.id), older.get(line.fact.id)) for line in lines]
+
+    def _estimate_tokens(self, fact: Fact) -> int:
+        tokens = RECALL_LINE_TOKENS + len(fact.content) // CHARS_PER_TOKEN
+        return min(tokens, _LINES_AHEAD * _AHEAD_TOKENS) if self._is_matched_section(fact) else tokens
 
     def _list_older(self, facts: Sequence[Fact]) -> dict[str, list[str]]:
         older = defaultdict(list)
@@ -180,6 +184,8 @@ class LineWriter:
         from cortex.memory import shortening  # many briefings have no sections
 
         fact = start.fact
+        if previous is not None and room < min(shares.LINE_TOKENS_MIN, self._estimate_tokens(fact) // 2):
+            return None  # Such a small excerpt would say nothing.
         before = start.text
         bracket = self._format_bracket(fact, defaults, start.contradicts)
         omitted = ""
