@@ -32,11 +32,15 @@ class HookQuery(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class TermCounts(Result, frozen=True):
-    """The number of facts, and the number that contain each term of a prompt. `stored` leaves out the sections."""
+    """The number of facts, and the number that contain each term of a prompt.
+
+    `stored` leaves out the sections of documents, and `sections` is their number. An older server sends neither.
+    """
 
     size: int
     having: dict[str, int]
     stored: "TermCounts | None" = None
+    sections: int | None = None
 
 
 class PromptEmbedding(Result, frozen=True, kw_only=True):

@@ -36,9 +36,10 @@ _SATURATION = 1.2
 # Passages have about the same length, except for one-line rules. Their words count for more, down to this length.
 _BRIEF_CHARS = 160
 _BRIEF_CHARS_MIN = 60
-# Fewer facts have fewer chance matches. Below the larger number, the threshold falls by this power, to the smaller one.
-_FEW_FACTS = (5, 60)
-_FEW_FACTS_POWER = 0.12
+# More sections have more chance matches. Outside the usual range, the threshold follows their number by this power.
+_USUAL_SECTIONS = (60, 1_000)
+_SECTIONS_POWER = 0.12
+_SECTIONS_MIN = 5
 # Work limits: the passages that are scored in one source, and the sections that are read in full.
 _PASSAGES_MAX = 30
 _SECTIONS_MAX = 6
@@ -67,10 +68,10 @@ class _Passage(NamedTuple):
     cosine: float | None
 
 
-def compute_score_min(facts: int) -> float:
-    """Return the score from which a section is shown, in a memory with this many facts."""
-    fewest, enough = _FEW_FACTS
-    return float(SCORE_MIN * (min(max(facts, fewest), enough) / enough) ** _FEW_FACTS_POWER)
+def compute_score_min(sections: int) -> float:
+    """Return the score from which a section is shown, if a memory has this many."""
+    usual = min(max(sections, _USUAL_SECTIONS[0]), _USUAL_SECTIONS[1])
+    return float(SCORE_MIN * (max(sections, _SECTIONS_MIN) / usual) ** _SECTIONS_POWER)
 
 
 class SectionMatcher:

@@ -65,7 +65,7 @@ def find_relevant(
         episodes += [match for match in unscored if ranks.is_episode(match.fact)]
     passing += [match.fact for match in others]
     scorer = note_match.SectionMatcher(matcher, searches if meant else None)
-    score_min = note_match.compute_score_min(counts.size) * (_OFFERED_SHARE if query.raw_scores else 1)
+    score_min = note_match.compute_score_min(counts.sections or 0) * (_OFFERED_SHARE if query.raw_scores else 1)
     sections = list(scorer.match_sections(sources, view, meant.nearest_rows if meant else [], score_min))
     sections += scorer.score_remote(remote)
     notes = note_choice.choose_notes(sources, view, sections, score_min, prompt, viewpoint, remote)

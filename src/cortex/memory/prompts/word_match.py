@@ -67,7 +67,6 @@ _IS_REPLACED = (
 # `note_match.py` scores the sections of documents. A replaced one only leads to its successor.
 _IS_STORED = f"NOT {_EPISODE} AND (NOT {ranks.IS_DOCUMENT_PART} OR {_IS_REPLACED})"
 _IS_SECTION = f"{ranks.IS_DOCUMENT_PART} AND NOT ({_IS_REPLACED})"
-_TYPES = "(SELECT value FROM json_each(?))"
 _NEWEST_ROW = "SELECT id FROM revision WHERE fact_id = ? ORDER BY number DESC LIMIT 1"
 
 
@@ -106,7 +105,8 @@ class WordMatcher:
         self._size = stored.size
         self._weights = {key: _weigh_term(count, stored.size) for key, count in stored.having.items()}
         self._section_weights = {key: _weigh_term(count, counts.size) for key, count in counts.having.items()}
-        return structs.replace(counts, stored=stored)
+        sections = sum(part.size if part.sections is None else part.sections for part in parts)
+        return structs.replace(counts, stored=stored, sections=sections)
 
     def list_section_weights(self) -> dict[MatchTerm, float]:
         """Return the prompt's terms, each with its rarity among all facts."""
@@ -120,7 +120,7 @@ class WordMatcher:
 
     def list_section_rows(self, place: int) -> list[int]:
         """Return the rows of the sections that share most with the prompt, in the source at this place."""
-        if not self._indexes or not self._indexes[place].has_sections:
+        if not self._indexes or not self._indexes[place].sections:
             return []
         return list(self._indexes[place].choose_rows(self._rankings[place], _IS_SECTION))
 
@@ -169,9 +169,10 @@ class _TermIndex:
         self._matchable = f"({visible} OR {_IS_REPLACED})", bindings
         self._numbers = projects.find_numbers(self._tx, self._filters.projects, self._filters.reach) or ()
         self.rows = _read_index(self._tx, sentences, self._numbers) if self._numbers else {}
-        types = msgspec.json.encode([kind for _, kind in lookup.list_types(*source)]).decode()
-        self._of_types = f"r.project_id IN ({', '.join(map(str, self._numbers))}) AND r.type IN {_TYPES}", types
-        self.has_sections = bool(self._list_rows(is_section=True, limit=1))
+        self._within = f"r.project_id IN ({', '.join(map(str, self._numbers))})"
+        self._types = msgspec.json.encode([kind for _, kind in lookup.list_types(*source)]).decode()
+        sections = self._select_rows(is_section=True, limit=COUNTED_ROWS_MAX)
+        self.sections = query_integer(self._tx, f"SELECT count(*) FROM ({sections})", (self._types,))
         # The current rows of the facts other than sections and episodes, if there are sections too.
         self.stored_rows: list[int] | None = None
 
@@ -180,12 +181,14 @@ class _TermIndex:
         size = sum(_count_rows(self._tx, number, exactly=self._filters.reach.limited) for number in self._numbers)
         counts = TermCounts(size, {key: len(rows) for key, rows in self.rows.items()})
         if 0 < size <= EXACT_COUNT_ROWS_MAX:
-            statements = self._read_statements(f"r.project_id IN ({', '.join(map(str, self._numbers))})")
+            statements = self._read_statements(self._within)
             self.rows = {key: [row for row in rows if row in statements] for key, rows in self.rows.items()}
             counts = self._count_statements(statements)
-        if not self.has_sections:
+        counts = structs.replace(counts, sections=self.sections)
+        if not self.sections:
             return counts
-        stored = self._list_rows(is_section=False, limit=EXACT_COUNT_ROWS_MAX + 1)
+        query = self._select_rows(is_section=False, limit=EXACT_COUNT_ROWS_MAX + 1)
+        stored = _read_ids(self._tx, query, (self._types,))
         if len(stored) > EXACT_COUNT_ROWS_MAX:
             return counts
         statements = self._read_statements(f"r.id IN ({', '.join(map(str, stored))})") if stored else {}
@@ -201,11 +204,12 @@ class _TermIndex:
         having = {key: len({statements.get(row) for row in rows} - {None}) for key, rows in self.rows.items()}
         return TermCounts(len(set(statements.values()) - {None}), having)
 
-    def _list_rows(self, *, is_section: bool, limit: int) -> list[int]:
-        """List the revisions of one kind, from an index alone."""
-        within, types = self._of_types
-        sql = f"SELECT r.id FROM revision AS r WHERE {within} AND {ranks.IS_SECTION} = {is_section:d} LIMIT {limit}"
-        return _read_ids(self._tx, sql, (types,))
+    def _select_rows(self, *, is_section: bool, limit: int) -> str:
+        """Return SQL for the revisions of one kind. With the types as its binding, it reads only an index."""
+        return (
+            f"SELECT r.id FROM revision AS r WHERE {self._within} AND r.type IN (SELECT value FROM json_each(?))"
+            f" AND {ranks.IS_SECTION} = {is_section:d} LIMIT {limit}"
+        )
 
     def choose_rows(self, ranked: dict[int, float], kind: str) -> dict[int, float]:
         """Return the best of these rows that pass the filters, with their weights."""
