@@ -155,14 +155,16 @@ def cut_passage(source: ExcerptSource, fits: Callable[[str], bool], focus: Focus
     outcome = excerpt.list_outcome(content, source.outcome_at)
     # If the options come before the outcome, nothing above them says which was chosen.
     is_settled = not source.outcome_at or excerpt.add(outcome)
+    endings = _list_endings(text, content) if focus.fills else []
+    if is_settled and len(endings) > 1 and best.start < endings[-1].start:
+        excerpt.add_endings(best, endings, blocks)  # A long symptom must leave room for its cause and its fix.
     if not (is_settled and excerpt.add_best(best, _list_ends(best, blocks))):
         headings = [(each.start, each.end) for each in best.list_parents() if each.kind == "heading"]
         if any(map(excerpt.add, filter(None, (outcome, headings, headings[-1:], excerpt.list_context(best))))):
             return excerpt.spans
         return cut_opening(source, fits, focus.chars)
     excerpt.add(outcome)
-    for block in _list_entry_parts(text, content) if focus.fills else ():
-        excerpt.add([*excerpt.list_context(block), excerpt.list_essence(block)[0]])
+    excerpt.add_endings(best, endings, blocks)
     for block in ranked[1:]:
         if excerpt.is_in_focus(block.start, block.end):
             excerpt.add_block(block, _list_ends(block, blocks)[-1])
@@ -176,22 +178,22 @@ def cut_passage(source: ExcerptSource, fits: Callable[[str], bool], focus: Focus
     return excerpt.spans
 
 
-def _list_entry_parts(text: str, content: Sequence[TextBlock]) -> list[TextBlock]:
-    """Return the first block after each label such as "Cause:" or "Fix:", or else the last block of prose.
+def _list_endings(text: str, content: Sequence[TextBlock]) -> list[TextBlock]:
+    """Return the blocks that conclude an entry, the last one first.
 
-    The beginning comes last, because the reader usually knows the problem already.
+    If it has labels such as "Symptom:", "Cause:" and "Fix:", they are the first block of each part after the opening
+    one. Otherwise it is the last block of prose.
     """
-    prose = [block for block in content if block.kind != "code"]
     if len(text) > _ENTRY_CHARS_MAX:
         return []
-    parts: dict[TextBlock, TextBlock] = {}
+    prose = [block for block in content if block.kind != "code"]
+    first_by_label: dict[TextBlock, TextBlock] = {}
     for block in prose:
-        for labelled in (block, block.parent):
-            name, colon, _ = text[labelled.start : labelled.end].partition(":") if labelled else ("", "", "")
-            if labelled and labelled.kind != "heading" and colon and len(name) <= PHRASE_CHARS:
-                parts.setdefault(labelled, block)
-    labelled_blocks = list(dict.fromkeys(parts.values()))
-    return [*labelled_blocks[1:], labelled_blocks[0]] if 1 < len(labelled_blocks) <= _ENTRY_PARTS_MAX else prose[-1:]
+        for label in filter(None, (block, block.parent)):
+            if label.kind != "heading" and ":" in text[label.start : min(label.end, label.start + PHRASE_CHARS)]:
+                first_by_label.setdefault(label, block)
+    parts = list(dict.fromkeys(first_by_label.values()))
+    return parts[:0:-1] if 1 < len(parts) <= _ENTRY_PARTS_MAX else prose[-1:]
 
 
 def _is_mere_label(block: TextBlock) -> bool:
@@ -257,6 +259,12 @@ class _Excerpt:
                 if not (is_wanted and self.add(pieces.list_governing(place))):
                     break
         return True
+
+    def add_endings(self, best: TextBlock, endings: Sequence[TextBlock], blocks: Sequence[TextBlock]) -> None:
+        """Add the essence of the best block, and then each ending in full. Half of one could lose its warning."""
+        if endings and (self.has(best) or self.add([*self.list_context(best), *self.list_essence(best)])):
+            for block in endings:
+                self.add_block(block, _list_ends(block, blocks)[-1])
 
     def list_outcome(self, content: Sequence[TextBlock], start: int | None) -> list[Span]:
         """Return the beginning of the first block from `start`, with its parents."""

@@ -48,6 +48,7 @@ _RULE_FILES = frozenset({
 })  # fmt: skip
 _LOWER_CASE_RULE_FILES = frozenset(map(str.lower, _RULE_FILES))
 _CLIENT_FOLDERS = (AGENT_FOLDERS - {".github"}) | {".agents", ".codex", ".copilot", ".gemini"}
+_AIDER_RULES = "CONVENTIONS.md"
 _RULE_SUFFIXES = (".mdc", ".instructions.md")
 # Clients load the files in these folders, and the entries of their own folder that begin like this.
 _LOADED_FOLDERS = frozenset({".clinerules", ".codeium", "Cline", "cline_docs", "memory-bank", "memory_bank"})
@@ -226,7 +227,7 @@ def is_rule_document(document: str) -> bool:
     parts = document.rpartition(":")[2].split("/")
     if has_rule_name(parts) or parts[-1].startswith(".roorules-") or parts[-1].endswith(_RULE_SUFFIXES):
         return True
-    if not _LOADED_FOLDERS.isdisjoint(parts):
+    if parts[-1] == _AIDER_RULES or not _LOADED_FOLDERS.isdisjoint(parts):
         return True
     # A client's folder may also hold notes, such as `.claude/lessons.md`.
     start = _find_rule_start(parts)

@@ -23,7 +23,7 @@ _AMBIGUOUS_WORDS = frozenset({"memory", "memories", "rules"})
 _WORD = re.compile(r"[^\W\d_]+")
 
 _TEST_DATA = re.compile(
-    r"(?i)(?:^|/)(?:(?:[^/]*[-_.])?(?:fixtures?|snapshots|test[-_]?(?:data|projects?|repos?))_*|[^/]*templates?)/"
+    r"(?i)(?:^|/)(?:(?:[^/]*[-_.])?(?:fixtures?|snapshots|test[-_]?(?:data|projects?|repos?))_*|(?:[._]*|issue_|pull_request_)templates?)/"
 )
 # Most of these folders hold whole sample projects, but a rule file may point to a real note in one.
 _SAMPLES = re.compile(r"(?i)(?:^|/)(?:_*tests?_*|examples?|samples?)/[^/]+/")

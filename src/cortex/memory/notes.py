@@ -4,13 +4,13 @@ A fact's key has the document and its headings (`lessons.md#title/entry/fix`), s
 """
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import Any, NamedTuple
 
 from cortex.base import fences, limits
 from cortex.memory import lookup, shortening
 from cortex.memory.model import Fact, read_record_part
-from cortex.memory.prompts.terms import SUBJECT_WORDS_MIN, TermReader
+from cortex.memory.prompts.terms import SUBJECT_WORDS_MIN, TermCounter, TermReader
 from cortex.memory.recall import ranks
 from cortex.memory.sources import FactSource
 from cortex.memory.time_view import TimeView
@@ -28,39 +28,51 @@ _REFERENCE = re.compile(r"\s*[-*+] [`*]*(?:\[|[\w./@-]*(?:/|\w\.[a-z]{1,4}\b))")
 _PROSE_WORD = re.compile(r"[^\W\d_]{1,8}")
 
 
-class _Part(NamedTuple):
-    """A section, and the number of words with which it states something."""
+class Note(NamedTuple):
+    """A note's sections in the order of delivery. `stubs` are the ids of those that state nothing, such as a date."""
 
-    fact: Fact
-    words: int
+    sections: list[Fact]
+    stubs: set[str]
 
 
 def read_note(
-    sources: Sequence[FactSource], view: TimeView, section: Fact, query: str, offered: Sequence[Fact] = ()
-) -> list[Fact]:
-    """Return the note of a section that matches a query, with its substance first. `offered` are a server's facts."""
+    sources: Sequence[FactSource],
+    view: TimeView,
+    section: Fact,
+    query: str,
+    offered: Sequence[Fact] = (),
+    matching: Collection[str] = (),
+) -> Note:
+    """Return the note of a section that matches a query, with its substance first.
+
+    `offered` are a server's facts. `matching` are the ids of further matches, which precede the other sections.
+    """
     reader = TermReader(query)
-    asked = {term.key for term in reader.read_fact(query) if not term.everyday}
+    asked = [term for term in reader.read_fact(query) if not term.everyday]
+    counter = TermCounter(reader, asked)
 
     def find_asked(text: str) -> set[str]:
-        return asked.intersection(term.key for term in reader.read_fact(text))
+        return set(counter.count_terms(text))
 
     sections = _read_sections(sources, view, section, offered, find_asked)
     if len(sections) < 2:
-        return [section]
-    parts = [_Part(fact, _count_statement_words(fact, sections)) for fact in sections]
-    matched = next(part for part in parts if part.fact.id == section.id)
-    lead = max(parts, key=lambda part: (_is_outcome(part.fact), part.words))
+        return Note([section], set())
     in_title = find_asked(_find_common_title(sections))
+    words = {
+        fact.id: _count_statement_words(fact, sections, lambda line: not find_asked(line) <= in_title)
+        for fact in sections
+    }
+    fullest = max(sections, key=lambda fact: (_is_outcome(fact), words[fact.id]))
     # Every section begins with the title, so a query for the title matches the shortest one best.
-    is_title_match = 2 * len(in_title) > len(asked) and find_asked(section.content[:_JUDGED_CHARS]) <= in_title
-    if not lead.words or (matched.words and not is_title_match):
-        lead = matched
+    is_title_match = 2 * len(in_title) > len({term.key for term in asked}) and find_asked(section.content) <= in_title
+    lead = section
+    if (is_title_match or not words[section.id]) and words[fullest.id] and find_asked(fullest.content):
+        lead = fullest
     # A fix follows its symptom, so reading goes on from the match.
-    place = parts.index(matched)
-    rest = [part for part in (*parts[place:], *parts[:place]) if part is not lead]
-    rest.sort(key=lambda part: (not _is_outcome(part.fact), not part.words))
-    return [part.fact for part in (lead, *rest)][:PARTS_MAX]
+    place = [fact.id for fact in sections].index(section.id)
+    rest = [fact for fact in (*sections[place:], *sections[:place]) if fact.id != lead.id]
+    rest.sort(key=lambda fact: (not _is_outcome(fact), not words[fact.id], fact.id not in matching))
+    return Note([lead, *rest][:PARTS_MAX], {fact_id for fact_id, count in words.items() if not count})
 
 
 def _read_sections(
@@ -124,10 +136,10 @@ def _find_common_title(sections: Sequence[Fact]) -> str:
     return " > ".join(shortening.list_shared_headings(sections))
 
 
-def _count_statement_words(section: Fact, note: Sequence[Fact]) -> int:
+def _count_statement_words(section: Fact, note: Sequence[Fact], is_wanted: Callable[[str], bool]) -> int:
     """Count a section's words, except those of questions, lists of files, and the fields below a note's title.
 
-    Code counts as one word, so that it is substance but does not outweigh an explanation.
+    A file or field counts if the query asks for it. Code counts as one word, so that it never outweighs an explanation.
     """
     anchor = str(section.key)
     is_introduction = any(_is_below(str(other.key), anchor) for other in note if other.key != anchor)
@@ -137,7 +149,8 @@ def _count_statement_words(section: Fact, note: Sequence[Fact]) -> int:
     for line, is_code in fences.mark_code(body.split("\n")):
         has_code = has_code or is_code
         is_question = line.rstrip("\"'*_” ").endswith(("?", "\uff1f"))
-        if not (is_code or is_question or _REFERENCE.match(line) or (is_introduction and _is_field(line))):
+        is_detail = _REFERENCE.match(line) or (is_introduction and _is_field(line))
+        if not (is_code or is_question or (is_detail and not is_wanted(line))):
             words += len(_PROSE_WORD.findall(line))
     return words + has_code
 

@@ -13,7 +13,6 @@ from cortex.memory.recall import sent_parts
 
 _TITLE_CHARS_MAX = 1_000
 _CHARS_PER_TOKEN_MAX = 5
-_SHORT_HEADING_WORDS = 3
 
 
 class FactPassage(NamedTuple):
@@ -45,15 +44,14 @@ def list_shared_headings(sections: Iterable[Fact]) -> list[str]:
     return [names[0] for names in takewhile(lambda names: len(set(names)) == 1, levels)]
 
 
-def quote_shared_headings(previous: Fact, section: Fact) -> str:
-    """Return the headings that a section need not repeat after another, as they appear in its quotation.
+def quote_shared_title(previous: Fact, section: Fact) -> str:
+    """Return the title that a section need not repeat after another, as it begins the section's quotation.
 
-    A short inner heading is repeated, because it costs little and may be a verdict such as "Rejected alternatives".
+    The inner headings are always repeated, because one may be a verdict such as "Approaches that did not work".
     """
-    shared = list_shared_headings([previous, section])[: len(list_headings(section)) - 1]
-    while len(shared) > 1 and len(shared[-1].split()) <= _SHORT_HEADING_WORDS:
-        shared.pop()
-    return f"{quote_lines(' > '.join(shared))[1:-1]} > " if shared else ""
+    has_inner_headings = len(list_headings(section)) > 1
+    shared = list_shared_headings([previous, section])
+    return f"{quote_lines(shared[0])[1:-1]} > " if shared and has_inner_headings else ""
 
 
 def is_mere_title(section: Fact, excerpt: str) -> bool:

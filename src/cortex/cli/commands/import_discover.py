@@ -341,5 +341,7 @@ def _format_discovery(result: Discovery) -> Iterator[str]:
     ended = sum(each.file.ended for each in result.files)
     stored = sum(each.file.stored + each.file.revised for each in result.files)
     total = f"{format_count(stored, 'fact')} {'to import' if dry_run else 'imported'}"
-    ended_note = f", {ended} {'to end' if dry_run else 'ended'} because their source is gone" if ended else ""
+    ended_note = (
+        f", {ended} {'to end' if dry_run else 'ended'} because their source is gone or skipped" if ended else ""
+    )
     yield f"{total} from {format_count(len(result.files), 'file')}{ended_note}"

@@ -51,12 +51,12 @@ def _limit_matches(facts: list[Fact], found: HookFacts) -> list[Fact]:
     """Return the first PROMPT_FACTS_MAX matches. A later fact or a note's further part does not count as one."""
     parts = found.list_part_ids()
     attached: set[str] = set()
-    kept = []
+    kept: list[Fact] = []
     count = 0
     for fact in facts:
         if fact.id in parts and fact.id not in attached:
             continue  # The session already has the beginning of this note.
-        count += fact.id not in attached
+        count += not (fact.id in attached or (kept and ranks.share_document(kept[-1], fact)))
         if count > PROMPT_FACTS_MAX:
             break
         kept.append(fact)

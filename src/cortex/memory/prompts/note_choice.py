@@ -37,13 +37,15 @@ def choose_notes(
     sections = scope_match.arrange_facts([match.fact for match in matches], by_words, viewpoint)
     sections = arranging.prepare_matches(sources, view, sections, remote)
     passages = {match.fact.id: match.passage for match in matches}
-    weak = {match.fact.id for match in matches if match.score < _FURTHER_NOTE_FACTOR * score_min}
+    scores = {match.fact.id: match.score for match in matches}
+    weak = {fact_id for fact_id, score in scores.items() if score < _FURTHER_NOTE_FACTOR * score_min}
     chosen: dict[str, Fact] = {}
     note_parts: dict[str, list[str]] = {}
     for section in fading.split_faded(sources, view, sections)[0]:
         if section.id in chosen or len(note_parts) == NOTES_MAX or (chosen and section.id in weak):
             continue
-        lead, *parts = notes.read_note(sources, view, section, terms.extract_request(prompt), remote.facts)
+        note = notes.read_note(sources, view, section, terms.extract_request(prompt), remote.facts, scores)
+        lead, *parts = note.sections
         record = read_record_part(lead)
         if record and record.part == "detail" and (found := find_outcome(sources, view, lead, remote.facts)):
             outcome, outline = found
@@ -51,6 +53,7 @@ def choose_notes(
             passages.setdefault(outcome.id, outline)
         if lead.id not in chosen:
             parts = [part for part in parts if part.id not in chosen]
-            note_parts[lead.id] = [part.id for part in parts]
+            # A part that matches in its own right is shown even if the session already has the lead.
+            note_parts[lead.id] = [part.id for part in parts if part.id not in scores or part.id in note.stubs]
             chosen |= {fact.id: fact for fact in (lead, *parts)}
     return HookFacts(facts=list(chosen.values()), passages=passages, note_parts=note_parts)

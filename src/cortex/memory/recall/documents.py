@@ -46,7 +46,8 @@ BRIEFED_ROWS = (
 )
 # A file that a rule file imports has a stored scope. A section with votes may lack it, so a few are checked.
 _TRAITS = (
-    f"NOT {ranks.IS_DOCUMENT_PART} OR instr(ifnull(r.meta, ''), '{rule_scopes.META_KEY}') > 0 AS is_rule,"
+    f"d.value = '' OR NOT {ranks.IS_DOCUMENT_PART}"
+    f" OR instr(ifnull(r.meta, ''), '{rule_scopes.META_KEY}') > 0 AS is_rule,"
     " octet_length(r.content) AS bytes"
 )
 _SECTIONS_CHECKED = 3

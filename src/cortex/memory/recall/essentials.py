@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 from msgspec import Struct, structs
 
-from cortex.base import limits
+from cortex.base import limits, token_count
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.ledger.fact_fields import RECORD_META_KEY
 from cortex.memory import change_order, kept_sessions, lookup, pins
@@ -129,14 +129,16 @@ def select_essentials(
     facts = [*pinned, *fading.split_faded(sources, view, facts)[0], *stated[: limits.RECALL_FACTS_MAX]]
     apart = apart.union(briefings.find_unvouched(sources, pinned), remote.unvouched)
     facts = order_by_rank(facts, remote.facts, apart)
-    notes = documents.describe_notes(reader.list_notes(), _measure_room_for_notes(facts, max_tokens))
+    # A server has listed its own notes.
+    room = _measure_room_for_notes(facts, max_tokens) - token_count.count("".join(remote.notes))
+    notes = documents.describe_notes(reader.list_notes(), max(room, int(_NOTES_SHARE_MIN * max_tokens)))
     return Selection(facts=facts, unvouched=sorted(apart), notes=notes, unread=unread + remote.unread)
 
 
 def _measure_room_for_notes(facts: Sequence[Fact], max_tokens: int) -> int:
-    """Return the tokens for the list of notes: a small share of the budget, or more if the facts leave room."""
+    """Return the tokens that the facts leave to the list of notes, up to its largest share."""
     used = sum(_SHOWN_LINE_TOKENS + len(outline_fact(fact)) // CHARS_PER_TOKEN for fact in facts)
-    return int(min(max(_NOTES_SHARE_MIN * max_tokens, max_tokens - used), _NOTES_SHARE_MAX * max_tokens))
+    return int(min(max_tokens - used, _NOTES_SHARE_MAX * max_tokens))
 
 
 def find_stated(sources: Sequence[FactSource], view: TimeView, remote: Selection) -> list[Fact]:

@@ -193,7 +193,7 @@ class LineWriter:
             before += "  "
             inherited = fact_lines.inherit_defaults(previous, self._now, defaults)
             bracket = self._format_bracket(structs.replace(fact, key=None), inherited, start.contradicts)
-            omitted = shortening.quote_shared_headings(previous, fact)
+            omitted = shortening.quote_shared_title(previous, fact)
         text, abridged = self._fit_line(fact, bracket, room - token_count.count(before) + token_count.count(omitted))
         opening = f'- {bracket} "'
         if text is None or not text.startswith(opening + omitted):

@@ -27,7 +27,7 @@ def put_substance_first(
     for hit in hits:
         if count < _NOTES_MAX and hit.fact.id not in covered and ranks.is_document_part(hit.fact):
             count += 1
-            note = notes.read_note(sources, view, hit.fact, wanted.words, offered)
+            note = notes.read_note(sources, view, hit.fact, wanted.words, offered).sections
             covered.update(section.id for section in note)
             lead = by_id.get(note[0].id)
             if lead is None:

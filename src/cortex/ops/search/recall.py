@@ -220,9 +220,10 @@ def _read_briefing(
         briefing = essentials.brief_essentials(files, view, remote, max_tokens=budget, now=now, anchors=anchors)
     entry = stamp_result(briefing, files, query, plan, now)
     until = min(entry.until, briefings.find_expiry(briefing, now), find_recency_expiry(now))
-    return structs.replace(
-        entry, until=until, last=read_last_row(files[0].tx) if _can_revalidate(query, plan) else None
-    )
+    # A new section joins its note without having a word of the query.
+    has_notes = any("#" in (fact.source or "") for fact in briefing.facts)
+    last = read_last_row(files[0].tx) if _can_revalidate(query, plan) and not has_notes else None
+    return structs.replace(entry, until=until, last=last)
 
 
 def _can_revalidate(query: OpenQuery, plan: SearchPlan) -> bool:
