@@ -47,7 +47,7 @@ def write_questions(folder: Path, content: object) -> Path:
     return path
 
 
-def run_suite(clone: Path, questions: list[Any], **env: str) -> tuple[int, dict[str, Any]]:
+def run_suite(clone: Path, questions: object, **env: str) -> tuple[int, dict[str, Any]]:
     """Return the exit code, and the figures by name. The results file is next to the clone."""
     command = [sys.executable, "-m", "cortex", "benchmark", "notes", "--json", "--data", str(clone)]
     command += ["--questions", str(write_questions(clone.parent, questions)), "--results", "results.jsonl"]
@@ -142,3 +142,17 @@ def test_failing_hook_fails_the_run(clone: Path) -> None:
         code, figures = run_suite(clone, [NEEDED], **env)
     assert code == 1
     assert "a hook failed 5 times" in figures["delivery"]["note"]
+
+
+@pytest.mark.slow
+def test_older_commit_is_measured_without_later_notes(clone: Path) -> None:
+    git = ["git", "-C", str(clone), "-c", "user.name=Ana", "-c", "user.email=ana@example.com"]
+    (clone / "docs/lessons.md").write_text("The staging server listens on port 8443.\n")
+    subprocess.run([*git, "add", "."], check=True)
+    subprocess.run([*git, "commit", "-qm", "Add a lesson"], check=True)
+    later = {"prompt": "Which port does the staging server listen on?", "answer": "8443"}
+
+    code, figures = run_suite(clone, {"commit": "HEAD~1", "questions": [later]}, CORTEX_EMBEDDER_KIND="none")
+
+    assert code == 0
+    assert figures["needed prompts: answered"]["count"] == 0

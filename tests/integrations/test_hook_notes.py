@@ -313,3 +313,15 @@ def test_cached_recall_notices_a_new_section_of_its_note(home: Home):
         memory.store("That loses payments", key="pay.md#correction", source="pay.md#correction")
 
         assert "loses payments" in memory.recall("stripe gateway", mode="text").text
+
+
+@pytest.mark.parametrize("ending", ["", ". Make a note of that in AGENTS.md, as we never do it otherwise"])
+def test_reply_fits_the_budget_with_its_escapes_and_a_reminder(home: Home, ending):
+    items = "".join(f"- Wrap <Row{n}> in <b>{n}</b>.\n" for n in range(90))
+    import_files(home, {"bugs.md": f"# Bugs\n\n## Exports\n\n{SYMPTOM}.\n\n{items}\n\n## Other\n\n{FILLER}"})
+
+    reply = ask(home, SYMPTOM + ending)
+
+    assert "&lt;" in reply
+    assert ("cortex_store" in reply) == bool(ending)
+    assert token_count.count(reply) <= 500

@@ -5,7 +5,9 @@ from typing import TYPE_CHECKING
 
 from msgspec import structs
 
-from cortex.base import limits, times
+from cortex.base import limits, times, token_count
+from cortex.base.quoting import escape_tags
+from cortex.importers.transcripts import cues
 from cortex.memory import session_turns
 from cortex.memory.model import Fact
 from cortex.memory.prompts import terms
@@ -17,6 +19,12 @@ if TYPE_CHECKING:
     from cortex.memory.shortening import FactPassage
 
 PROMPT_FACTS_MAX = 3
+_REMINDER_TOKENS = 50
+
+
+def measure_room(prompt: str, max_tokens: int) -> int:
+    """Return the tokens for facts. A prompt that hints at a rule may also get a reminder to store it."""
+    return min(max_tokens, limits.PROMPT_TOKENS_MAX - _REMINDER_TOKENS * cues.may_hint_at_rule(prompt))
 
 
 def write_lines(found: HookFacts, unseen: list[Fact], prompt: str, max_tokens: int) -> briefings.Briefing:
@@ -27,14 +35,21 @@ def write_lines(found: HookFacts, unseen: list[Fact], prompt: str, max_tokens: i
     parts = {fact.id: _cut_to_turn(fact, found.passages.get(fact.id, fact.content)) for fact in found.facts}
     links = Arrangement(facts=list(parts.values()), later=found.later)
     facts = arranging.insert_later([parts[fact.id] for fact in _limit_matches(first, found)], links)
-    return briefings.build_briefing(
+    write = partial(
+        briefings.build_briefing,
         facts,
-        max_tokens=max_tokens,
         now=times.now(),
         passage=partial(_find_passage, found, prompt),
         focused={fact.id for fact in found.facts if fact.id in found.passages and _needs_focus(fact)},
         links=links,
     )
+    briefing = write(max_tokens=max_tokens)
+    # The hook escapes tags afterwards, which lengthens a text with much markup.
+    room = max_tokens
+    while briefing.facts and (excess := token_count.count(escape_tags(briefing.text)) - max_tokens) > 0:
+        room = min(room, briefing.tokens) - excess
+        briefing = write(max_tokens=room)
+    return briefing
 
 
 def _find_passage(found: HookFacts, prompt: str, fact: Fact) -> "FactPassage | None":

@@ -291,7 +291,8 @@ def answer_prompt(event: Event, config: Settings) -> list[str]:
         if sessions.is_duplicate_event(state, f"prompt {sum(checksums.values())}"):
             return []
         unseen = _list_unseen(found, Conversation(event, state), set(state.told))
-        briefing = prompt_lines.write_lines(found, unseen, prompt, config.recall_prompt_tokens)
+        budget = prompt_lines.measure_room(event.prompt, config.recall_prompt_tokens)
+        briefing = prompt_lines.write_lines(found, unseen, prompt, budget)
         # An abridged part of a note may still be shown with a prompt that matches it.
         parts = found.list_part_ids().difference(found.passages)
         shown = [fact for fact in briefing.facts if not (fact.abridged and fact.id in parts)]

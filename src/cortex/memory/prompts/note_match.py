@@ -27,14 +27,14 @@ if TYPE_CHECKING:
 
 SCORE_MIN = 0.85
 # The weight of the words, with a cosine and without one.
-_WORDS_WEIGHT = 1.5
-_WORDS_ALONE_WEIGHT = 2.55
+_WORDS_WEIGHT = 2.3
+_WORDS_ALONE_WEIGHT = 4.0
 # Added to the prompt's weight, so that the few words of a short prompt do not count for too much.
-_PROMPT_PRIOR = 20
+_PROMPT_PRIOR = 50
 # BM25's k1.
 _SATURATION = 1.2
 # Passages have about the same length, except for one-line rules. Their words count for more, down to this length.
-_BRIEF_CHARS = 160
+_BRIEF_CHARS = 200
 _BRIEF_CHARS_MIN = 60
 # More sections have more chance matches. Outside the usual range, the threshold follows their number by this power.
 _USUAL_SECTIONS = (60, 1_000)
