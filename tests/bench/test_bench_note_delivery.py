@@ -35,6 +35,7 @@ def clone(tmp_path: Path) -> Path:
     (folder / NOTE).write_text(f"# Round invoice totals\n\n## Status\n\nAccepted\n\n## Decision\n\n{LESSON}\n")
     token = "ghp_" + "abcdefghijklmnopqrstuvwxyzABCDEFGH12"
     (folder / "AGENTS.md").write_text(f"## Pets\n\nThe office cat eats at noon.\n\n## Access\n\nLog in with {token}.\n")
+    (folder / "CLAUDE.md").write_text("Claude Code reads this file itself.\n")
     git = ["git", "-C", str(folder), "-c", "user.name=Ana", "-c", "user.email=ana@example.com"]
     for arguments in (["init", "-q"], ["add", "."], ["commit", "-qm", "Add the notes"]):
         subprocess.run([*git, *arguments], check=True)
@@ -123,6 +124,7 @@ def test_command_scores_delivery(clone: Path, kind: str) -> None:
     rows = [json.loads(line) for line in (clone.parent / "results.jsonl").read_bytes().splitlines()]
     assert "half even" in rows[0][{"briefing": "briefing", "hook": "added"}[rows[0]["verdict"]]]
     assert [row["verdict"] for row in rows[1:]] == ["missed", "silent"]
+    assert "reads this file itself" not in rows[0]["briefing"]
     assert sorted(clone.rglob("*")) == before
 
 

@@ -246,7 +246,7 @@ def test_note_in_a_language_without_spaces_is_matched(home: Home):
     assert ask(home, "把按钮改成蓝色") == ""
 
 
-def test_older_clients_loose_request_is_accepted(home: Home):
+def test_loose_request_does_not_loosen_sections(home: Home):
     import_files(home, {"web/CLAUDE.md": "These rules come from many PRs."})
 
     with home.open() as memory:

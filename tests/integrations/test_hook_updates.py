@@ -81,6 +81,18 @@ def test_a_prompt_about_a_period_gets_its_facts_first(home: Home) -> None:
     assert "Adyen" in ask(home, "which checkout trial did we run in February 2024?")[0]
 
 
+def test_first_prompt_after_a_full_briefing_needs_one_rare_word(home: Home) -> None:
+    prompt = "draft the paragraph about refunds for our public handbook"
+    with home.open() as memory:
+        memory.store("Refunds need 36 hours of notice")
+        memory.store_batch([{"content": " ".join(f"w{n}{letter}" for letter in "abcdefgh")} for n in range(130)])
+    assert ask(home, prompt) == []
+
+    assert "Refunds" not in "".join(ask(home, "", "SessionStart"))
+
+    assert "Refunds need" in ask(home, prompt)[0]
+
+
 def test_a_private_fact_and_a_shared_one_are_shown_together(home: Home) -> None:
     with home.open() as memory:
         memory.store(OLD)

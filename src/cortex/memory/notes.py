@@ -45,7 +45,7 @@ def read_note(
 ) -> Note:
     """Return the note of a section that matches a query, with its substance first.
 
-    `offered` are a server's facts. `matching` are the ids of further matches, which precede the other sections.
+    `offered` are a server's facts. `matching` are the ids of further matches.
     """
     reader = TermReader(query)
     asked = [term for term in reader.read_fact(query) if not term.everyday]
@@ -71,7 +71,10 @@ def read_note(
     # A fix follows its symptom, so reading goes on from the match.
     place = [fact.id for fact in sections].index(section.id)
     rest = [fact for fact in (*sections[place:], *sections[:place]) if fact.id != lead.id]
-    rest.sort(key=lambda fact: (not _is_outcome(fact), not words[fact.id], fact.id not in matching))
+    # Sections match by their shared title too. Only one that answers another part of the query skips the queue.
+    covered = find_asked(lead.content)
+    urgent = {f.id for f in rest if f.id in matching and len(find_asked(f.content) - covered) >= SUBJECT_WORDS_MIN}
+    rest.sort(key=lambda fact: (not _is_outcome(fact), not words[fact.id], fact.id not in urgent))
     return Note([lead, *rest][:PARTS_MAX], {fact_id for fact_id, count in words.items() if not count})
 
 

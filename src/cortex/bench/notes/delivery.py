@@ -87,7 +87,18 @@ def _check_out(source: Path, commit: str, shell: CortexShell) -> Figure:
     parsed = run_git(source, "rev-parse", "-q", "--verify", "--end-of-options", revision, ok_codes=(0, 1))
     if parsed.returncode:
         raise Invalid(f"unknown commit {commit!r} in {source}", 'fetch it, or change "commit" in the questions')
-    run_git(source, "clone", "-q", "--no-checkout", "--shared", "--template=", "--origin=origin", "--", str(source), str(shell.folder))
+    run_git(
+        source,
+        "clone",
+        "-q",
+        "--no-checkout",
+        "--shared",
+        "--template=",
+        "--origin=origin",
+        "--",
+        str(source),
+        str(shell.folder),
+    )
     # Cortex would follow the source's default branch, which may be ahead of the commit.
     run_git(shell.folder, "remote", "remove", "origin", env=shell.env)
     run_git(shell.folder, "symbolic-ref", "HEAD", "refs/heads/main", env=shell.env)

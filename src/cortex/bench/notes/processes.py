@@ -47,8 +47,9 @@ class CortexShell(Struct, frozen=True):
 
     def run_hook(self, event: str, session: str, **fields: str) -> str:
         """Send one of Claude Code's events, and return the text that the hook adds for the model."""
-        sent = {"session_id": session, "cwd": str(self.folder), "hook_event_name": event, **fields}
-        return extract_context(self.run("hook", "claude-code", event, data=json.dumps(sent)))
+        # Without `transcript_path`, the hook would take the client for Windsurf, which does not read CLAUDE.md.
+        sent = {"session_id": session, "cwd": str(self.folder), "transcript_path": "", "hook_event_name": event}
+        return extract_context(self.run("hook", "claude-code", event, data=json.dumps(sent | fields)))
 
     def read_status(self) -> dict[str, Any]:
         return dict(json.loads(self.run("status", "--json")))

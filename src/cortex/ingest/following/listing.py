@@ -63,7 +63,10 @@ def diagnose_followed(settings: Settings) -> list[Check]:
     problems = [f"{path}: {problem}" for each in paths for path, problem in each.problems.items()]
     if len(problems) > _PROBLEMS_SHOWN:
         problems[_PROBLEMS_SHOWN:] = [f"{len(problems) - _PROBLEMS_SHOWN} more files cannot be imported"]
-    hint = "its earlier facts stay until you fix the file; see `cortex document list`"
+    hint = (
+        "its earlier facts stay until you fix the file; see `cortex document list`."
+        " If a secret is only an example, run `cortex import --follow FILE --allow-secret`"
+    )
     checks = [Check(name=name, ok=False, found=problem, hint=hint) for problem in problems]
     checks += [
         Check(name=name, ok=False, found=f"{each.path} is paused: {each.paused}", hint=_PAUSE_HINT)

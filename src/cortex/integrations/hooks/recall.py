@@ -120,6 +120,7 @@ def _record_briefing(event: Event, found: HookFacts, briefing: briefings.Briefin
     """Record what the session has seen and what it lacks. Return whether anything was new to it."""
     with sessions.open_session_state(settings.home(), event.context) as state:
         has_news = sessions.mark_shown(state, [*shown, *(zlib.crc32(note.encode()) for note in found.notes)])
+        state.lacks_facts = briefing.omitted > 0
         if event.source != "fork":
             state.omitted_rules = _list_omitted_rules(found, briefing)
     return has_news
@@ -279,10 +280,14 @@ def answer_prompt(event: Event, config: Settings) -> list[str]:
     prompt = terms.shorten_prompt(_strip_markup(_drop_own_briefing(event)))
     if not (config.recall_prompt_tokens and _has_memory(config) and terms.extract_request(prompt)):
         return []
+    with sessions.open_session_state(settings.home(), event.context) as state:
+        # The first prompt describes the task, so use it to choose among the stored facts that the briefing omitted.
+        loosely = state.lacks_facts
+        state.lacks_facts = False
     with closing(HookFiles(config)) as files:
         project = files.locate_project(event.folder).name
         activity.note_use(config, event, project)
-        found = _select(config, event, HookQuery(project=project, prompt=prompt), files)
+        found = _select(config, event, HookQuery(project=project, prompt=prompt, loosely=loosely), files)
     if not found.facts:
         return []
     found = _add_caveats(config, event, project, found)

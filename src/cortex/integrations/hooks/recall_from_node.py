@@ -80,7 +80,9 @@ def _ask_server(settings: Settings, query: HookQuery, local: NodeAddress | None)
             return _ask_server(settings, structs.replace(query, named=()), local)
         if query.raw_scores or query.without_tag:  # an older server rejects both
             return _ask_server(settings, structs.replace(query, raw_scores=False, without_tag=None), local)
-        raise
+        if not query.loosely:
+            raise
+        return _ask_server(settings, structs.replace(query, loosely=False), local)  # an older server rejects `loosely`
     except NotFound:
         if query.prompt is not None:
             raise

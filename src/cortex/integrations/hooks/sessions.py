@@ -45,6 +45,8 @@ class Session(Struct):
     episode: str | None = None
     # True if the code map has not been shown yet, because the index was not ready.
     lacks_map: bool = False
+    # True if the briefing omitted facts and no prompt has been matched since.
+    lacks_facts: bool = False
     # The recorded time of the newest learned fact that a briefing or a prompt's reply has considered.
     learned_until: str = ""
     # The ids of the learned preferences that did not fit in the briefing.

@@ -18,6 +18,7 @@ class HookQuery(Struct, frozen=True, kw_only=True, omit_defaults=True):
     former_projects: tuple[str, ...] = ()
     max_tokens: int = limits.HOOK_RECALL_TOKENS
     anchored: bool = False
+    loosely: bool = False
     without_tag: str | None = None
     raw_scores: bool = False
     named: tuple[str, ...] = ()

@@ -36,7 +36,8 @@ def find_relevant(
 ) -> HookFacts:
     """Return the relevant facts and their passages: stored facts, then session outcomes, then notes.
 
-    Session outcomes are tried only if no confirmed fact is relevant. Recent status facts are the last resort.
+    With `loosely`, a stored fact needs only about one rare word, but a section needs as much as ever. Session outcomes
+    are tried only if no confirmed fact is relevant. Recent status facts are the last resort.
     """
     prompt = query.prompt or ""
     if not terms.extract_request(prompt):
@@ -49,10 +50,12 @@ def find_relevant(
         counts = matcher.weigh_terms(remote.scores.counts if remote.scores else None)
     viewpoint = Viewpoint(query.folder, extract_words(prompt))
     matcher.rank_rows(viewpoint)
-    worded = matcher.match_facts(word_match.SCORE_MIN - _OFFER_MARGIN * query.raw_scores)
+    words_min = word_match.LOOSE_SCORE_MIN if query.loosely else word_match.SCORE_MIN
+    worded = matcher.match_facts(words_min - _OFFER_MARGIN * query.raw_scores)
     offered, unscored = _score_remote(matcher, remote)
     meant = _match_meaning(sources, view, remote, searches, matcher)
-    ordered = _order_matches([*worded, *offered], meant.matches if meant else [])
+    candidates = [match for match in (*worded, *offered) if match.score >= words_min]
+    ordered = _order_matches(candidates, meant.matches if meant else [])
     others = [match for match in unscored if not ranks.is_episode(match.fact)]
     if remote.scores is None:  # an older server: keep its selection and its order
         ordered = list(heapq.merge(others, ordered, key=lambda match: -match.score))
@@ -134,7 +137,7 @@ def _order_matches(candidates: list[PromptMatch], by_meaning: list[PromptMatch])
     by_words = {match.fact.id: match for match in candidates if match.score >= word_match.SCORE_MIN}
     both = [by_words[match.fact.id] for match in by_meaning if match.fact.id in by_words]
     matches: dict[str, PromptMatch] = {}
-    for match in (*both, *by_meaning[:1], *by_words.values(), *by_meaning):
+    for match in (*both, *by_meaning[:1], *by_words.values(), *by_meaning, *candidates):
         matches.setdefault(match.fact.id, match)
     return list(matches.values())
 

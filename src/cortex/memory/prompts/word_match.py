@@ -45,6 +45,8 @@ PASSAGE_CHARS = 400
 
 # Tuned on half of tests/memory/labelled_prompts.json.
 SCORE_MIN = -0.8
+# This corresponds to about one shared rare word.
+LOOSE_SCORE_MIN = -3.0
 # Smoothing, added to the number of facts. A word in one of three facts does not have a frequency of one third.
 _PRIOR_FACTS = 300
 # The assumed share of facts that contain an everyday word, or a word with more than TERM_ROWS_MAX rows.

@@ -36,7 +36,7 @@ class SelectHookFacts(Request[HookFacts], frozen=True, kw_only=True):
     anchored: Annotated[
         bool, Meta(description="Return the facts anchored to code instead, without checking their anchors.")
     ] = False
-    loosely: Annotated[bool, Meta(description="Has no effect. Older clients send it.")] = False
+    loosely: Annotated[bool, Meta(description="Include facts that share only one rare word with the prompt.")] = False
     without_tag: Annotated[str, Meta(description="Leave out the private facts with this tag.")] | None = None
     raw_scores: Annotated[
         bool, Meta(description="Add near misses and raw scores, for a client with private facts.")
