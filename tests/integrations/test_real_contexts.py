@@ -1,6 +1,7 @@
 """Subagents, forks and OpenCode get the memory in the real clients, and only the user can start the skill."""
 
 import json
+import subprocess
 from pathlib import Path
 from typing import Any
 
@@ -64,6 +65,24 @@ def test_session_is_briefed_and_its_subagent_gets_the_pinned_rule(home: Path, cl
     assert model.first_request.count(FACT) == 1
     assert model.requests[-1].count(RULE) == 1
     assert "cortex-learn" not in json.dumps(model.requests)
+
+
+@needs_client("claude")
+def test_discovered_note_reaches_claude_code(home: Path) -> None:
+    lesson = "Store the event's id before you send any mail."
+    note = f"# Webhook retries\n\n## Symptom\n\nStripe webhooks send two confirmation mails.\n\n## Fix\n\n{lesson}\n"
+    (home / "shop" / "LESSONS.md").write_text(note)
+    for words in (["init", "-q"], ["add", "."]):
+        subprocess.run(["git", *words], check=True)
+    real.install(home, "claude-code", "--hooks", "--no-keep")
+    cortex("import", "--discover", "--yes")
+
+    needed = talk(home, "claude-code", [], prompt="Why do Stripe webhooks send two confirmation mails?").first_request
+    ordinary = talk(home, "claude-code", [], prompt="Make the footer blue").first_request
+
+    assert lesson in needed
+    assert lesson not in ordinary
+    assert "ask cortex_recall: LESSONS.md" in ordinary
 
 
 @needs_client("claude")
