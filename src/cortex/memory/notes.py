@@ -28,7 +28,7 @@ _REFERENCE = re.compile(r"\s*[-*+] [`*]*(?:\[|[\w./@-]*(?:/|\w\.[a-z]{1,4}\b))")
 _PROSE_WORD = re.compile(r"[^\W\d_]{1,8}")
 
 
-class Note(NamedTuple):
+class NoteSections(NamedTuple):
     """A note's sections in the order of delivery. `stubs` are the ids of those that state nothing, such as a date."""
 
     sections: list[Fact]
@@ -42,7 +42,7 @@ def read_note(
     query: str,
     offered: Sequence[Fact] = (),
     matching: Collection[str] = (),
-) -> Note:
+) -> NoteSections:
     """Return the note of a section that matches a query, with its substance first.
 
     `offered` are a server's facts. `matching` are the ids of further matches.
@@ -56,7 +56,7 @@ def read_note(
 
     sections = _read_sections(sources, view, section, offered, find_asked)
     if len(sections) < 2:
-        return Note([section], set())
+        return NoteSections([section], set())
     in_title = find_asked(_find_common_title(sections))
     words = {
         fact.id: _count_statement_words(fact, sections, lambda line: not find_asked(line) <= in_title)
@@ -75,7 +75,7 @@ def read_note(
     covered = find_asked(lead.content)
     urgent = {f.id for f in rest if f.id in matching and len(find_asked(f.content) - covered) >= SUBJECT_WORDS_MIN}
     rest.sort(key=lambda fact: (not _is_outcome(fact), not words[fact.id], fact.id not in urgent))
-    return Note([lead, *rest][:PARTS_MAX], {fact_id for fact_id, count in words.items() if not count})
+    return NoteSections([lead, *rest][:PARTS_MAX], {fact_id for fact_id, count in words.items() if not count})
 
 
 def _read_sections(
