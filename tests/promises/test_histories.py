@@ -20,7 +20,7 @@ from cortex.ops.sync import forgotten_imports
 from cortex.requests import ForgetFact, ListFacts
 from cortex.settings import state_files
 
-ILL = "Orlo is ill."
+ILL = "Orlovic is ill."
 
 
 @pytest.fixture
@@ -63,7 +63,7 @@ def list_texts(memory: Any) -> list[str]:
     return sorted(fact.content for fact in memory.list_facts(all_projects=True))
 
 
-def find_traces(world: World, word: bytes = b"orlo") -> list[str]:
+def find_traces(world: World, word: bytes = b"orlovic") -> list[str]:
     world.close_memory()
     return [one.name for one in world.state_folder.rglob("*") if one.is_file() and word in one.read_bytes().lower()]
 
@@ -84,7 +84,7 @@ def without_links() -> Any:
 @pytest.mark.parametrize("private", [False, True])
 @pytest.mark.parametrize("named", [0, 2])
 def test_forget_erases_every_version(world: World, memory: Any, named: int, private: bool) -> None:
-    ids = import_office(memory, "Orlo has a cough.", opens_at(8), opens_at(9), private=private)
+    ids = import_office(memory, "Orlovic has a cough.", opens_at(8), opens_at(9), private=private)
     assert ids[:2] == [one.id for one in memory.history(ids[2]).versions]
 
     receipt = memory.forget(ids[named])
@@ -98,7 +98,7 @@ def test_forget_erases_every_version(world: World, memory: Any, named: int, priv
 
 
 def test_bulk_forget_previews_and_erases_versions(world: World, memory: Any) -> None:
-    ids = import_office(memory, "Orlo has a cough.", opens_at(9))
+    ids = import_office(memory, "Orlovic has a cough.", opens_at(9))
     memory.revise(ids[1], tags=["health"])
 
     preview = memory.forget_tagged(["health"])
@@ -128,7 +128,7 @@ def test_replacing_an_earlier_id_ends_the_current_version(memory: Any) -> None:
 
 
 def test_a_history_moves_to_the_private_database(world: World, memory: Any) -> None:
-    for text in ("Orlo has a cough.", "All are well."):
+    for text in ("Orlovic has a cough.", "All are well."):
         import_text(memory, f"## Health\n\n{text}", project="user")
     world.run_command("private", "enable")
 
@@ -221,9 +221,9 @@ def test_a_correction_survives_an_undo_and_an_edit_elsewhere(memory: Any) -> Non
     ("body", "options"),
     [
         (opens_at(10), {}),
-        ("Orlo\nis **ill**. The office opens at 10", {}),
-        ("1. Orlo is ill\n\nThe office opens at 10", {}),
-        ("Sadly, Orlo is ill again. The office opens at 10", {}),
+        ("Orlovic\nis **ill**. The office opens at 10", {}),
+        ("1. Orlovic is ill\n\nThe office opens at 10", {}),
+        ("Sadly, Orlovic is ill again. The office opens at 10", {}),
         (opens_at(10), {"name": "moved.md"}),
         (opens_at(10), {"private": True}),
     ],
@@ -272,14 +272,14 @@ def test_common_lines_stay_in_other_documents(memory: Any) -> None:
 @pytest.mark.parametrize(
     "rows",
     [
-        ["name,city,age", "Orlo,Graz,33", "Bo,Graz,33"],
-        ["id,text,status", "1,Orlo is ill,open", "2,Bo is in Graz,open"],
-        ["text,status", "Orlo is ill,open", "Bo is in Graz,open"],
+        ["name,city,age", "Orlovic,Graz,33", "Bo,Graz,33"],
+        ["id,text,status", "1,Orlovic is ill,open", "2,Bo is in Graz,open"],
+        ["text,status", "Orlovic is ill,open", "Bo is in Graz,open"],
     ],
 )
 def test_an_added_column_revives_no_forgotten_row(world: World, memory: Any, rows: list[str]) -> None:
     import_text(memory, "\n".join(rows), "people.csv")
-    memory.forget(memory.search("Orlo")[0].fact.id)
+    memory.forget(memory.search("Orlovic")[0].fact.id)
 
     widened = [row.replace(",", f",{cell},", 1) for row, cell in zip(rows, ["team", "red", "blue"], strict=True)]
     import_text(memory, "\n".join(widened), "people.csv", end_missing=True)
@@ -311,13 +311,13 @@ def test_revising_a_former_private_id_publishes_nothing(memory: Any) -> None:
     shared = memory.share_private([private]).facts[0].id
 
     with pytest.raises(NotFound) as refusal:
-        memory.revise(private, content="Orlo has measles")
+        memory.revise(private, content="Orlovic has measles")
 
     assert shared in refusal.value.hint
 
 
 def test_an_export_keeps_the_history(world: World, memory: Any) -> None:
-    import_office(memory, "Orlo has a cough.", opens_at(9))
+    import_office(memory, "Orlovic has a cough.", opens_at(9))
     memory.export_facts("all.jsonl")
 
     with cortex.open(world.root / "other.db") as other:
@@ -329,7 +329,7 @@ def test_an_export_keeps_the_history(world: World, memory: Any) -> None:
 
 def test_a_device_with_a_write_key_forgets_a_history(memory: Any, hub: Site) -> None:
     memory.set_hub(hub.url, key=hub.make_key(name="laptop", scopes=["write"]))
-    ids = import_office(memory, "Orlo has a cough.", opens_at(8), opens_at(9))
+    ids = import_office(memory, "Orlovic has a cough.", opens_at(8), opens_at(9))
     memory.sync_hub()
 
     assert memory.forget(ids[2]).unconfirmed == []
@@ -418,7 +418,7 @@ def test_a_new_section_does_not_continue_one_with_the_same_heading(memory: Any) 
     import_text(memory, f"## Note\n\n{ILL}\n\n## Note\n\nAna owns billing now.\n")
 
     assert [fact.content for fact in memory.list_facts(pinned=True)] == ["Note: Ana owns billing now."]
-    assert len(memory.forget(memory.search("Orlo")[0].fact.id).erased) == 1
+    assert len(memory.forget(memory.search("Orlovic")[0].fact.id).erased) == 1
 
 
 @pytest.mark.parametrize(("name", "versions"), [("Bo", 1), ("Anna", 2)])
@@ -433,7 +433,7 @@ def test_common_cells_do_not_join_two_rows(memory: Any, name: str, versions: int
 def test_other_sections_keep_a_common_line_when_added_or_moved(memory: Any, common: str) -> None:
     text = f"## Office\n\n{ILL}\n\n{common}\n\n## Reset\n\nWipe the build folder first.\n\n{common}\n"
     import_text(memory, text)
-    memory.forget(memory.search("Orlo")[0].fact.id)
+    memory.forget(memory.search("Orlovic")[0].fact.id)
 
     import_text(memory, f"{text}\n## Seed\n\nLoad the sample data next.\n\n{common}\n")
     assert [common in one for one in list_texts(memory)] == [True, True]
@@ -458,7 +458,7 @@ def test_forget_names_the_heading_and_the_section_that_the_text_left(memory: Any
     (first,) = import_office(memory, opens_at(8))
     import_office(memory, f"The office opens at 8\n\n## Health\n\n{ILL}")
 
-    receipt = memory.forget(memory.search("Orlo")[0].fact.id)
+    receipt = memory.forget(memory.search("Orlovic")[0].fact.id)
 
     assert receipt.state == "erased"
     assert receipt.copies == [first]
@@ -570,7 +570,7 @@ def test_a_client_without_private_facts_cleans_its_save_queue(world: World, hub:
 def test_a_retraction_follows_an_edited_section_into_an_existing_file(memory: Any, old: str, new: str) -> None:
     import_text(memory, f"## Lunch\n\nAt noon\n\n## Office\n\n{opens_at(8)}\n", old)
     import_text(memory, "## Parking\n\nFree\n", new)
-    memory.retract(memory.search("Orlo")[0].fact.id)
+    memory.retract(memory.search("Orlovic")[0].fact.id)
     Path(old).write_text("## Lunch\n\nAt noon\n\n## Tea\n\nAt five\n", "utf-8")
     Path(new).write_text(f"## Parking\n\nFree\n\n## Office\n\n{opens_at(9)}\n", "utf-8")
 
@@ -634,7 +634,7 @@ def test_a_line_with_another_comparison_sign_is_not_held_back(memory: Any, old: 
 def test_a_retraction_follows_an_edited_section_into_another_followed_file(memory: Any, private: bool) -> None:
     import_text(memory, "## Parking\n\nFree\n", "a.md", follow=True, private=private)
     import_text(memory, f"## Lunch\n\nAt noon\n\n## Office\n\n{opens_at(8)}\n", "b.md", follow=True, private=private)
-    memory.retract(memory.search("Orlo")[0].fact.id)
+    memory.retract(memory.search("Orlovic")[0].fact.id)
 
     Path("a.md").write_text(f"## Parking\n\nFree\n\n## Office\n\n{opens_at(9)}\n", "utf-8")
     Path("b.md").write_text("## Lunch\n\nAt noon\n", "utf-8")
