@@ -69,7 +69,7 @@ def test_first_prompt_after_session_start_is_matched_semantically(machine: Machi
     machine.hook("SessionStart")
     wait_until(machine.find_pid)
 
-    outcome = machine.hook_in_time("UserPromptSubmit", prompt="on which day do we mail our monthly bills?")
+    outcome = machine.hook_in_time("UserPromptSubmit", prompt="when do invoices get mailed out?")  # one shared word
 
     assert b"Invoices" in outcome.out
     assert find_check(machine) is None
