@@ -325,3 +325,31 @@ def test_reply_fits_the_budget_with_its_escapes_and_a_reminder(home: Home, endin
     assert "&lt;" in reply
     assert ("cortex_store" in reply) == bool(ending)
     assert token_count.count(reply) <= 500
+
+
+def test_limited_key_learns_nothing_of_another_projects_notes(home: Home, shared_node):
+    own = uuid4().hex
+    home.environ |= {"CORTEX_URL": shared_node.url, "CORTEX_KEY": shared_node.key, "CORTEX_PROJECT": uuid4().hex}
+    import_files(home, {"merger.md": NOTE, "bugs.md": write_log("### {}\n\n{}")})
+    home.environ["CORTEX_PROJECT"] = own
+    import_files(home, {"bugs.md": f"# Bugs\n\n## Lost connections\n\n### Symptom\n\n{SYMPTOM}. {FILLER * 2}\n"})
+    with cortex.open(shared_node.url, key=shared_node.key) as admin:
+        home.environ["CORTEX_KEY"] = admin.create_key(name=own, scopes=["read"], projects=[own]).secret
+
+    replies = [ask(home), ask(home, SYMPTOM), home.run("recall", "--all-projects")]
+    replies += [home.run(command, SYMPTOM, "--all-projects") for command in ("recall", "search")]
+
+    for reply in replies:
+        assert "bugs.md" in reply
+        assert "merger.md" not in reply
+        assert "pool_recycle" not in reply
+
+
+def test_forgotten_note_leaves_the_list(home: Home):
+    import_files(home, {"merger.md": f"Cables are blue. {FILLER * 2}", "webhooks.md": NOTE})
+    with home.open() as memory:
+        assert "merger.md" in memory.recall().text
+        memory.forget(memory.search("cables")[0].fact.id)
+
+        assert "merger.md" not in memory.recall().text
+    assert "merger.md" not in ask(home)

@@ -61,7 +61,7 @@ def test_session_start_embeds_changed_notes(machine: Machine, before: str) -> No
 
     machine.hook("SessionStart")
 
-    wait_until(lambda: machine.run_alone("status", "--json").read_json()["vectors"] > 50)
+    assert wait_until(lambda: machine.run_alone("status", "--json").read_json()["vectors"] > 50)
 
 
 def test_first_prompt_after_session_start_is_matched_semantically(machine: Machine) -> None:

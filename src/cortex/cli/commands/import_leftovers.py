@@ -1,4 +1,4 @@
-"""What `import --discover` did not import, and the commands that import it."""
+"""The files and sections that `import --discover` skips, and the commands that import them."""
 
 import os
 import shlex
