@@ -157,7 +157,7 @@ def render_reading_tools() -> str:
 def render_methods() -> str:
     used: dict[str, set[str]] = {"cortex.ops.operation": {"Request"}, "cortex.dispatch.catalog": {"BY_NAME"}}
     code: dict[str, set[str]] = {}
-    operations = [operation for operation in OPERATIONS if not operation.for_user]
+    operations = [operation for operation in OPERATIONS if not operation.access.for_user]
     bodies = [render_method(operation, used if operation in MEMORY_OPERATIONS else code) for operation in operations]
     used["cortex.base.system.blocking"] = {"make_blocking"}
     bodies.append('\n\nclass SyncMethods:\n    """The same methods without await."""\n\n')

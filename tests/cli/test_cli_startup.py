@@ -9,7 +9,7 @@ import pytest
 
 import cortex
 from cortex.__main__ import LONG_RUNNING, SINGLE_THREADED, is_any_command
-from cortex.cli.command_tree import list_command_specs
+from cortex.cli.command_tree import _COMMAND_CLASSES, list_command_specs
 from cortex.cli.main import main
 from cortex.dispatch.catalog import OPERATIONS, load_module_operations
 from cortex.memory.review import waiting
@@ -195,4 +195,6 @@ def test_long_running_commands_are_recognized(line: str, expected: bool) -> None
 
 
 def test_every_command_with_settings_of_its_own_exists() -> None:
-    assert {*LONG_RUNNING, *SINGLE_THREADED} <= {" ".join(line.words) for line in list_command_specs()}
+    assert {*LONG_RUNNING, *SINGLE_THREADED, *_COMMAND_CLASSES} <= {
+        " ".join(line.words) for line in list_command_specs()
+    }

@@ -18,9 +18,11 @@ from tests.integrations.model_apis import ScriptedModel, serve_model
 from tests.integrations.teams import TEAM_FACT, Team
 
 from cortex.base import token_count
+from cortex.dispatch.catalog import BY_REQUEST
 from cortex.integrations import launcher
 from cortex.mcp.initialize import INSTRUCTIONS
 from cortex.mcp.tool_texts import TOOL_TEXTS
+from cortex.requests import StoreFact
 from hook_timeouts import PATIENT_CORTEX
 from repositories import CodeHome, Repository
 from suites import needs
@@ -215,7 +217,7 @@ def test_tools_are_listed_but_store_is_refused_without_consent(home: Path, clien
     model = talk(home, client, STORE)
 
     if client != "gemini":  # without a terminal it leaves out every tool that it would have to ask for
-        assert json.dumps(TOOL_TEXTS["cortex_store"].description)[1:-1] in model.first_request
+        assert json.dumps(TOOL_TEXTS[StoreFact].description)[1:-1] in model.first_request
         assert "cortex_store" in (model.declarations or str(model.tools))
         assert len(model.results) == 1
     assert INSTRUCTIONS.partition("\n")[0] in model.first_request
@@ -261,8 +263,9 @@ def test_claude_code_loads_only_the_default_tools_of_the_set_all(home: Path) -> 
 
     # It does not wait for such a server, so the mock may have searched, which loads ten more.
     loaded = {tool["name"].removeprefix("mcp__cortex__") for tool in model.tools}
-    assert TOOL_TEXTS.keys() <= loaded
-    assert len(loaded - TOOL_TEXTS.keys()) in (0, 10)
+    described = {BY_REQUEST[request].tool_name for request in TOOL_TEXTS}
+    assert described <= loaded
+    assert len(loaded - described) in (0, 10)
 
 
 @needs_client("codex")

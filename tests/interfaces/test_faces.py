@@ -491,7 +491,7 @@ def test_the_scenario_covers_every_operation(tmp_path: Path) -> None:
     covered = {type(step(scene)) for step in STEPS}
 
     in_sync_tests = {AdmitEntries, EnablePrivate, RepairClock, SharePrivate}
-    in_user_tests = {ListUsers, *(operation.request for operation in MEMORY_OPERATIONS if operation.for_user)}
+    in_user_tests = {ListUsers, *(operation.request for operation in MEMORY_OPERATIONS if operation.access.for_user)}
     assert {operation.request for operation in MEMORY_OPERATIONS} - in_sync_tests - in_user_tests == covered
 
 

@@ -28,4 +28,4 @@ def test_operations_that_return_secrets_are_flagged() -> None:
         fields = set(operation.response.__struct_fields__) - public
         has_secret = bool({"secret", "api_key", "token"} & fields)
         names_forgotten_files = operation.name == "team.update"
-        assert operation.secret == (has_secret or names_forgotten_files), operation.name
+        assert operation.serving.secret == (has_secret or names_forgotten_files), operation.name

@@ -409,9 +409,12 @@ def test_every_operation_for_limited_callers_is_covered() -> None:
         "message.expire",
     }
     # tests/client/test_user_routes.py checks these.
-    need_view |= {"project.list_users", *(operation.name for operation in MEMORY_OPERATIONS if operation.for_user)}
+    need_view |= {
+        "project.list_users",
+        *(operation.name for operation in MEMORY_OPERATIONS if operation.access.for_user),
+    }
 
-    assert {operation.name for operation in MEMORY_OPERATIONS if operation.confined} == ASKED.keys() | need_view
+    assert {operation.name for operation in MEMORY_OPERATIONS if operation.access.confined} == ASKED.keys() | need_view
 
 
 @pytest.mark.parametrize("name", ASKED)

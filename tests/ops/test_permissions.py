@@ -71,7 +71,7 @@ def test_every_operation_has_the_expected_permissions() -> None:
         for name in names[scope].split()
     }
 
-    assert decided == {operation.name: (operation.scope, operation.confined) for operation in OPERATIONS}
+    assert decided == {operation.name: (operation.scope, operation.access.confined) for operation in OPERATIONS}
 
 
 @pytest.mark.parametrize("scope", SCOPES)

@@ -17,7 +17,7 @@ from cortex.dispatch.catalog import OPERATIONS
 from cortex.dispatch.routing import load_route
 from cortex.ingest.following import steps as following_steps
 from cortex.ops.client.http import decode_error
-from cortex.ops.operation import ClientStep, FollowingStep, Operation, RepositoryStep
+from cortex.ops.operation import ClientStep, Declaration, FollowingStep, Operation, RepositoryStep, RouteName
 from cortex.repository import steps as repository_steps
 from cortex.server.problems import encode_problem
 
@@ -36,14 +36,14 @@ ROUTING_FILES = (
 
 
 def list_steps(operation: Operation) -> Iterator[Callable]:
-    if operation.route:
-        yield load_route(operation.route)
-    if operation.repository:
-        yield repository_steps._STEPS[operation.repository]
+    if operation.private.route:
+        yield load_route(operation.private.route)
+    if operation.steps.repository:
+        yield repository_steps._STEPS[operation.steps.repository]
     if operation.following != "none":
         yield following_steps._STEPS[operation.following]
-    if operation.on_client:
-        yield server_backend._STEPS[operation.on_client]
+    if operation.remote.on_client:
+        yield server_backend._STEPS[operation.remote.on_client]
 
 
 def list_type_names(annotation: object) -> set[str]:
@@ -62,9 +62,15 @@ def test_each_declared_step_takes_its_operations_request() -> None:
 
 
 def test_each_step_is_declared_by_an_operation() -> None:
-    assert {operation.repository for operation in OPERATIONS} == {None, *get_args(RepositoryStep)}
+    assert {operation.steps.repository for operation in OPERATIONS} == {None, *get_args(RepositoryStep)}
+    assert {operation.private.route for operation in OPERATIONS} == {None, *get_args(RouteName)}
     assert {operation.following for operation in OPERATIONS} == set(get_args(FollowingStep))
-    assert {operation.on_client for operation in OPERATIONS} == {None, *get_args(ClientStep)}
+    assert {operation.remote.on_client for operation in OPERATIONS} == {None, *get_args(ClientStep)}
+
+
+def test_a_write_must_declare_its_order() -> None:
+    with pytest.raises(AssertionError, match="must declare its order"):
+        Declaration("test.write", effect="write", method="write")(OPERATIONS[0].run)
 
 
 def test_routing_has_no_untyped_signature() -> None:

@@ -14,6 +14,7 @@ import pytest
 
 import cortex
 from cortex import verify
+from cortex.ops.erasure import places
 from cortex.postgres import images, store, tables, vectors, working_copy
 from cortex.requests import ListProjects
 from cortex.retrieval.embed.stub import WordEmbedder
@@ -92,6 +93,28 @@ def test_erasure_leaves_only_the_chain_and_hashes(open_host, database_url, tmp_p
     assert read_tables(database_url).keys() == {"chain", "entry", "forgotten_part"}
     assert "zebra" not in str(read_tables(database_url))
     assert not (tmp_path / "host").exists()
+
+
+@pytest.mark.parametrize("store_kind", ["sqlite", "postgres"])
+def test_an_added_place_is_cleaned_on_both_stores(store_kind, open_host, tmp_path, monkeypatch):
+    cleaned = {}
+
+    def make_place(name, **options):
+        async def clean(erasure):
+            cleaned[name] = list(erasure.outcome.erased)
+
+        return places.Place(clean, **options)
+
+    added = (make_place("both"), make_place("sqlite", on_postgres=False))
+    monkeypatch.setattr(places, "PLACES", (*places.PLACES, *added))
+    memory = open_host() if store_kind == "postgres" else open_host(tmp_path / "memory.db")
+    ana = memory.for_user("ana")
+    fact = ana.store("Owns a zebra")
+
+    ana.erase()
+
+    assert cleaned.pop("both") == [fact.id]
+    assert cleaned == ({"sqlite": [fact.id]} if store_kind == "sqlite" else {})
 
 
 def test_forget_removes_the_vectors_of_neighbouring_windows(open_host, database_url):

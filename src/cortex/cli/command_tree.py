@@ -66,25 +66,25 @@ USAGES = {
 }
 # The commands with steps that run on the user's machine, even if the operation runs on a server.
 _COMMAND_CLASSES = {
-    "fact.store": "commands.facts:StoreCommand",
-    "fact.list": "commands.facts:ListCommand",
-    "fact.show": "commands.facts:ShowCommand",
-    "fact.history": "commands.facts:ShowCommand",
-    "memory.search": "commands.facts:SearchCommand",
-    "memory.recall": "commands.facts:QueryCommand",
-    "fact.revise": "commands.revise:ReviseCommand",
-    "fact.retract": "commands.forget:RetractCommand",
-    "fact.forget": "commands.forget:RemoveCommand",
-    "fact.retract_many": "commands.forget:RemoveManyCommand",
-    "fact.forget_many": "commands.forget:RemoveManyCommand",
-    "fact.forget_tagged": "commands.forget:RemoveManyCommand",
-    "project.delete": "commands.forget:RemoveManyCommand",
-    "project.rename": "commands.rename_project:RenameCommand",
-    "transfer.import": "commands.import_files:ImportCommand",
-    "transfer.export": "commands.export:ExportCommand",
-    "node.status": "status:StatusCommand",
-    "node.doctor": "commands.doctor:DoctorCommand",
-    "node.backup": "commands.backup:BackupCommand",
+    "store": "commands.facts:StoreCommand",
+    "list": "commands.facts:ListCommand",
+    "show": "commands.facts:ShowCommand",
+    "history": "commands.facts:ShowCommand",
+    "search": "commands.facts:SearchCommand",
+    "recall": "commands.facts:QueryCommand",
+    "revise": "commands.revise:ReviseCommand",
+    "retract": "commands.forget:RetractCommand",
+    "forget": "commands.forget:RemoveCommand",
+    "retract-many": "commands.forget:RemoveManyCommand",
+    "forget-many": "commands.forget:RemoveManyCommand",
+    "forget-tagged": "commands.forget:RemoveManyCommand",
+    "project delete": "commands.forget:RemoveManyCommand",
+    "project rename": "commands.rename_project:RenameCommand",
+    "import": "commands.import_files:ImportCommand",
+    "export": "commands.export:ExportCommand",
+    "status": "status:StatusCommand",
+    "doctor": "commands.doctor:DoctorCommand",
+    "backup": "commands.backup:BackupCommand",
 }
 # A mistyped command gets a suggestion only if the two names are at least this similar.
 _SIMILARITY_MIN = 0.7
@@ -279,7 +279,7 @@ def _make_operation_spec(words: tuple[str, ...], module: str) -> CommandSpec:
     def load() -> click.Command:
         operation, line = _load_operation(words, module)
         # Each command class is imported only when its command is used, to keep start-up short.
-        place, _, name = _COMMAND_CLASSES.get(operation.name, "operation_command:OperationCommand").partition(":")
+        place, _, name = _COMMAND_CLASSES.get(" ".join(words), "operation_command:OperationCommand").partition(":")
         command: click.Command = getattr(importlib.import_module(f"cortex.cli.{place}"), name)(operation, line)
         return command
 

@@ -22,7 +22,7 @@ def admit_operation(settings: Settings, operation: Operation, request: Request[A
 
     When retrying a store after the resident process died, raise Unavailable unless the store is safe to repeat.
     """
-    is_store = operation.name == "fact.store"
+    is_store = operation.terminal.is_store
     opens_database = request.opens(operation.file) not in ("unused", "beside")
     is_permitted = not operation.destructive and (is_store or operation.effect == "read")
     if not is_permitted or (opens_database and not os.access(settings.db, os.F_OK)):

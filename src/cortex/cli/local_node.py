@@ -11,18 +11,15 @@ from cortex.dispatch.catalog import BY_REQUEST
 from cortex.errors import CortexError
 from cortex.memory import private_record
 from cortex.memory.background import backlog
-from cortex.ops.operation import Request
+from cortex.ops.operation import Operation, Request
 from cortex.retrieval.embed import choose
 from cortex.server import node_file
 from cortex.settings import Settings
 from cortex.settings.value_types import Secret
 
-# Requests are identified by operation name, so that a command does not import other operations.
 if TYPE_CHECKING:
     from cortex.ops.facts.write import StoreFact, StoreFacts
     from cortex.ops.search.recall import Recall
-
-_STORING = ("fact.store", "fact.store_batch")
 
 
 def find_node_settings(settings: Settings) -> Settings | None:
@@ -35,13 +32,9 @@ def find_node_settings(settings: Settings) -> Settings | None:
     return structs.replace(settings, url=node.url, key=Secret(node.secret), agent=get_default_actor(settings))
 
 
-def add_member_secret(settings: Settings, request: Request[Any]) -> Settings:
+def add_member_secret(settings: Settings, operation: Operation) -> Settings:
     """Add the local secret, so that a user can query the status of their own cluster member without an API key."""
-    if (
-        settings.url is None
-        or settings.key is not None
-        or BY_REQUEST[type(request)].name not in ("cluster.status", "cluster.nodes")
-    ):
+    if settings.url is None or settings.key is not None or not operation.terminal.uses_member_secret:
         return settings
     record = node_file.find_port_record(settings.url)
     node = None if record is None else node_file.find_node(record)
@@ -53,18 +46,18 @@ def prepare_forwarded_request(settings: Settings, request: Request[Any]) -> Requ
 
     Each forwarded request is safe to retry on the database if the server dies: no fact is stored twice.
     """
-    name = BY_REQUEST[type(request)].name
-    if name in _STORING and _may_be_private(settings, cast("StoreFact | StoreFacts", request)):
+    declared = BY_REQUEST[type(request)].terminal
+    if declared.local_server == "store" and _may_be_private(settings, cast("StoreFact | StoreFacts", request)):
         return None  # the server would cache the private response in the shared database for retries
-    if name == "memory.recall":
+    if declared.local_server == "briefing":
         return structs.replace(request, max_tokens=cast("Recall", request).max_tokens or settings.recall_tokens)
-    if name == "fact.store" and cast("StoreFact", request).detect_preference is None:
+    if declared.is_store and cast("StoreFact", request).detect_preference is None:
         from cortex.ops.facts.preferences import detects_by_default  # only a store needs it
 
         return structs.replace(request, detect_preference=detects_by_default("cli", settings))
-    if name == "memory.audit":
+    if declared.local_server == "audit":
         return None if getattr(request, "paths", None) else request
-    return request if name in (*_STORING, "memory.search", "memory.embed") else None
+    return request if declared.local_server else None
 
 
 def _may_be_private(settings: Settings, request: "StoreFact | StoreFacts") -> bool:

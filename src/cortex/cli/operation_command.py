@@ -27,12 +27,8 @@ _COMPLETED_OPTIONS = {"type": "type", "types": "type", "tags": "tag", "replaces"
 # The arguments of these commands are code, in which a word such as `-p` is text.
 _LITERAL_GROUPS = ("command", "vfs")
 _PATH_FIELDS = {"file", "files", "output", "path", "paths"}
-_COMPLETED_ARGUMENTS = {
-    "fact": {"id": "id", "ids": "id"},
-    "vote": {"id": "id", "fact": "id"},
-    "private": {"ids": "id"},
-    "project": {"name": "project", "old": "project", "new": "project"},
-}
+# The positional fields that can hold each kind of value in `Cli.completes`.
+_COMPLETED_ARGUMENTS = {"id": ("id", "ids"), "project": ("name", "old", "new")}
 
 
 class CompletedArgument(click.ParamType[str]):
@@ -72,7 +68,7 @@ class OperationCommand(CommandLine):
         return "--" + self.line.rename.get(name, name).replace("_", "-")
 
     def _prepare_args(self, args: list[str], takes_value: Mapping[str, bool]) -> list[str]:
-        if self.operation.removes:  # nothing is removed on a guess, such as --until for --before
+        if self.operation.steps.removes:  # nothing is removed on a guess, such as --until for --before
             args = self._respell(args, takes_value, takes_value.keys() & {"--yes"})
         elif self.usage.words[0] not in _LITERAL_GROUPS:
             respelled = self._respell(args, takes_value, takes_value)
@@ -172,8 +168,8 @@ class OperationCommand(CommandLine):
     def _complete_argument(self, ctx: click.Context, parameter: click.Parameter, incomplete: str) -> Any:
         places = self.usage.positionals
         position = min(len(ctx.params.get(_VALUES) or ()), len(places) - 1)
-        kinds = _COMPLETED_ARGUMENTS.get(self.operation.name.partition(".")[0], {})
-        if kind := kinds.get(places[position].field):
+        kind = self.line.completes
+        if kind and places[position].field in _COMPLETED_ARGUMENTS[kind]:
             return complete_as(kind)(ctx, parameter, incomplete)
         return CompletedArgument(self.fields[places[position].field]).shell_complete(ctx, parameter, incomplete)
 

@@ -39,21 +39,6 @@ if TYPE_CHECKING:
 
 R = TypeVar("R", bound=Struct)
 
-_POSTGRES_COMMANDS = frozenset({"key.create", "key.list", "key.revoke"})
-_EMPTY_RESULTS: dict[str, dict[str, object]] = {
-    "project.list": {"projects": []},
-    "fact.list": {"facts": [], "next": None},
-    "memory.search": {
-        "hits": [],
-        "terms": [],
-        "ignored": [],
-        "mode": "text",
-        "pending": 0,
-        "notes": [],
-        "close": False,
-    },
-}
-
 
 @dataclass
 class _Stream:
@@ -70,7 +55,7 @@ def run_operation(operation: Operation, data: dict[str, object], options: Global
     request = decode(operation, data)
     request.check()  # validate first, so that an invalid request does not create a database
     stream = _Stream()
-    needs_no_file = operation.name in _POSTGRES_COMMANDS or request.opens(operation.file) == "unused"
+    needs_no_file = operation.terminal.accepts_postgres or request.opens(operation.file) == "unused"
     loaded = load(options, accepts_postgres=needs_no_file)
     settings = loaded.settings
     admit_operation(settings, operation, request)
@@ -79,14 +64,15 @@ def run_operation(operation: Operation, data: dict[str, object], options: Global
 
         project_consent.release_project(structs.replace(settings, project=named), get_current_folder())
     project = follow_project(settings) if _uses_current_project(operation, request) else None
-    if operation.name == "activity.list":
+    step = operation.terminal.step
+    if step == "activity":
         require_memory(settings, options)
-    if operation.name == "hub.set" and not options.json and not _confirm_hub(settings, cast("SetHub", request)):
+    if step == "hub" and not options.json and not _confirm_hub(settings, cast("SetHub", request)):
         return 1
-    if operation.name in _EMPTY_RESULTS and loaded.origins["db"] == "default" and is_new_memory(settings):
-        return _print_empty(settings, operation, options)
+    if operation.terminal.empty and loaded.origins["db"] == "default" and is_new_memory(settings):
+        return _print_empty(operation.terminal.empty(project or ""), options)
     reading = PartialRead(operation)
-    if operation.name == "session.merge":
+    if step == "merge":
         from cortex.cli.session_merge import merge_after_warnings  # no other command needs it
 
         send = partial(_dispatch, settings, operation, stream=stream)
@@ -151,13 +137,10 @@ def is_new_memory(settings: Settings) -> bool:
     return is_database_missing(settings) and not (settings.node_key_path.exists() or settings.private_db.exists())
 
 
-def _print_empty(settings: Settings, operation: Operation, options: Globals) -> int:
+def _print_empty(result: Struct, options: Globals) -> int:
     """Print the result of a read before the first store, without creating the database."""
-    values = dict(_EMPTY_RESULTS[operation.name])
-    if operation.name == "project.list":
-        values["current"] = locate_project(settings, get_current_folder()).name
     if not options.ids_only:
-        print_result(operation.response(**values), as_json=options.json)
+        print_result(result, as_json=options.json)
     if not options.json:
         terminal.note(['nothing is stored yet; start with `cortex store "TEXT"` or `cortex install`'])
     return exit_codes.DONE
@@ -205,7 +188,7 @@ def _is_on_server(settings: Settings, project: str) -> bool:
 
 
 def _uses_current_project(operation: Operation, request: Request[Any]) -> bool:
-    is_project_omitted = operation.name == "project.list" or getattr(request, "project", "") is None
+    is_project_omitted = operation.terminal.uses_project or getattr(request, "project", "") is None
     return is_project_omitted and request.opens(operation.file) != "unused"
 
 
@@ -217,14 +200,14 @@ def _dispatch(
         return _run_on_database(settings, operation, request, stream)
     if settings.postgres_url is not None:
         return _run_on_postgres(settings, request)
-    if operation.changes_access and settings.url is None:
+    if operation.serving.changes_access and settings.url is None:
         from cortex.ops.node import disk_reserve  # no other command needs it
 
         disk_reserve.release_reserve(settings.db)  # on a full disk, even opening the database needs space
     if settings.url is not None:
-        return _run_on_server(local_node.add_member_secret(settings, request), operation, request, stream)
+        return _run_on_server(local_node.add_member_secret(settings, operation), operation, request, stream)
     node = local_node.find_node_settings(settings)
-    if node is not None and operation.name == "transfer.import" and settings.embedder_kind != "none":
+    if node is not None and operation.terminal.step == "import" and settings.embedder_kind != "none":
         return _import_with_local_server(settings, operation, cast("ImportFiles", request), stream)
     if node is None or (forwarded := local_node.prepare_forwarded_request(settings, request)) is None:
         return _run_on_database(settings, operation, request, stream, project)
@@ -259,7 +242,7 @@ def _note_searched_project(
     settings: Settings, operation: Operation, request: Request[Any], result: Struct
 ) -> list[str]:
     """Name the project if the result does not. The user may be in another project's folder."""
-    list_field = {"memory.search": "hits", "fact.list": "facts"}.get(operation.name)
+    list_field = operation.terminal.lists
     if getattr(request, "all_projects", False) and terminal.detect_screen().width is not None:
         projects = {hit.fact.project for hit in getattr(result, "hits", ())}
         if len(projects) == 1:  # the hits then leave it out
@@ -328,12 +311,12 @@ def _run_on_server(
                 terminal.note([f"warning: {node.warning}"])
             return cast("Struct", await node.call(request, progress=progress, emit=stream.emit))
 
-    with show_progress(log=operation.name == "transfer.import") as progress:
+    with show_progress(log=operation.terminal.step == "import") as progress:
         return asyncio.run(call())
 
 
 def _run(context: Context, operation: Operation, request: Request[Any]) -> Struct:
-    with show_progress(log=operation.name == "transfer.import") as progress:
+    with show_progress(log=operation.terminal.step == "import") as progress:
         return asyncio.run(await_interruptibly(invoke(replace(context, progress=progress), operation, request)))
 
 

@@ -108,7 +108,7 @@ class Client:
         # The project for which the renames were last checked, and when.
         self._renames_checked = ("", 0.0)
         # The user operations that the server lacks. The copies from `for_project` share this set.
-        self._unsupported: set[str] = set()
+        self._unsupported: set[type[Struct]] = set()
         self._url = settings.url.rstrip("/")
         self._host = urlsplit(self._url).netloc
         # Headers that override those of the connection pool.
@@ -184,7 +184,7 @@ class Client:
             )
         # Validate before sending, so that an invalid request is reported even if the server is down.
         checked = validate(operation, request)
-        if operation.for_user:
+        if operation.access.for_user:
             return cast("R", await self._call_for_user(operation, checked))
         caller = self._caller
         if self.has_own_state:
@@ -200,7 +200,7 @@ class Client:
 
     async def _call_for_user(self, operation: Operation, request: Request[R]) -> R:
         """Send a user operation. If the server lacks it, run it here, which sends the general requests behind it."""
-        if operation.name not in self._unsupported:
+        if operation.request not in self._unsupported:
             try:
                 return await self.send_request(request)
             except Unavailable as error:
@@ -209,7 +209,7 @@ class Client:
         project = request.choose_default_project(self._project)
         if is_user_project(self._project):
             self._caller.grant.confine_to(self._project).check_project(project)
-        self._unsupported.add(operation.name)
+        self._unsupported.add(operation.request)
         # A user operation uses only the method `call` of its context.
         return cast("R", await operation.run(cast("Context", self.for_project(project)), request))
 
@@ -220,10 +220,11 @@ class Client:
         project = get_project(request) or self._project
         aliases = project_aliases.load_server_aliases(self._settings)
         # Another project may have taken an alias since it was saved.
-        may_be_outdated = project in aliases and operation.growing
+        may_be_outdated = project in aliases and operation.serving.growing
         # A removal by the new name must include the private facts that still have the old one.
-        is_filtered_removal = operation.removes is not None and not request.list_fact_ids()
-        if operation.follows_renames or ((may_be_outdated or is_filtered_removal) and not asks_for_private(request)):
+        is_filtered_removal = operation.steps.removes is not None and not request.list_fact_ids()
+        needs_renames = (may_be_outdated or is_filtered_removal) and not asks_for_private(request)
+        if operation.steps.follows_renames or needs_renames:
             await self.follow_renames(project, private)
             aliases = project_aliases.load_server_aliases(self._settings)
         names = (self._project, *filter(None, request.list_projects()))
@@ -324,7 +325,7 @@ class Client:
             await asyncio.wait({request_task, watchdog})
 
     async def _wait_until_unresponsive(self, operation: Operation) -> None:
-        is_awaited = self._is_interactive and operation.effect == "read" and not operation.slow
+        is_awaited = self._is_interactive and operation.effect == "read" and not operation.serving.slow
         seconds = CLIENT_READ_SILENCE_SECONDS if is_awaited else CLIENT_SILENCE_SECONDS
         with contextlib.suppress(httpx2.HTTPError):
             while True:
@@ -370,7 +371,7 @@ class Client:
         is_balanced = any(cookie.name == retries.BALANCER_COOKIE for cookie in self._http.cookies.jar)
         try:
             if retries.is_safe_on_any_member(operation):
-                if operation.for_user and headers and is_balanced:
+                if operation.access.for_user and headers and is_balanced:
                     send = retries.refuse_older_member(send)
                 return await retries.send_with_retries(send, retry_responses=not is_final)
             if headers and not is_balanced:

@@ -85,7 +85,7 @@ class ServerBackend:
         return self.client.call(request, private=self._private)
 
     def run_shared(self, operation: Operation, request: Request[R]) -> Awaitable[R]:
-        step = operation.on_client
+        step = operation.remote.on_client
         if step is None or (step in _STEPS_FOR_OWN_STATE and not self.client.has_own_state):
             return self.send_unchanged(request)
         return cast("Awaitable[R]", _STEPS[step](self, request))

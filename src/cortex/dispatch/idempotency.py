@@ -142,7 +142,7 @@ class IdempotentRequests:
         Raises KeyReused if the key belongs to another request, and Conflict if the response was not saved.
         """
         permit(ctx.caller.grant, operation)
-        if operation.for_user:  # in a cluster, one key would otherwise give the facts of two users the same id
+        if operation.access.for_user:  # in a cluster, one key would otherwise give the facts of two users the same id
             route = f"{route} {request.choose_default_project(ctx.caller.project)}"
         claim = build_claim(ctx.caller, request, route, name, ctx.now())
         while (running := self._running.get(claim.place)) is not None:
@@ -161,7 +161,7 @@ class IdempotentRequests:
     async def _run_once(self, ctx: Context, operation: Operation, request: Request[Any], claim: RequestKey) -> Struct:
         if ctx.cluster is not None:
             request = await add_vote_ids(ctx.database, request, claim.id_seed, compute_cutoff(claim.at))
-        may_save = not operation.secret
+        may_save = not operation.serving.secret
         recorded: object = None
         needs_claim = False
 

@@ -45,10 +45,10 @@ async def invoke(ctx: Context, operation: Operation, request: Struct, *, decoded
 
             await asyncio.to_thread(finish_restore, ctx.settings.db)
         if ctx.resource_guard is not None:
-            ctx.resource_guard.check(heavy=operation.heavy, growing=operation.growing)
+            ctx.resource_guard.check(heavy=operation.serving.heavy, growing=operation.serving.growing)
         with tracing.start_span(operation.name):
             checked = validate(operation, request, decoded=decoded)
-            if operation.for_user:
+            if operation.access.for_user:
                 ctx = confine(ctx, checked.choose_default_project(ctx.caller.project))
             await consistency.catch_up_if_needed(ctx, operation, checked)
             if _follows_connections(ctx, operation, checked):
@@ -113,19 +113,19 @@ def require_operation(request: Request[Struct]) -> Operation:
 
 
 def permit(grant: Permissions, operation: Operation) -> None:
-    if not operation.allows_tokens:
+    if not operation.access.allows_tokens:
         grant.refuse_token(operation.name)
     scope = operation.scope
     if grant.is_user_view:
-        if not operation.confined:
+        if not operation.access.confined:
             raise Forbidden(f"{operation.name} is not available in a user's view", "run it in another project")
-        scope = operation.user_scope or scope
+        scope = operation.access.user_scope or scope
     if not grant.allows(scope):
         raise Forbidden(
             f"{operation.name} needs the scope {scope!r}, but {grant.credential} has {grant.scope!r}",
             grant.advise_asking("with that scope"),
         )
-    if not (operation.confined or grant.has_all_projects):
+    if not (operation.access.confined or grant.has_all_projects):
         raise Forbidden(
             f"{operation.name} needs access to all projects, but {grant.credential} is limited to some",
             grant.advise_asking("for all projects"),
@@ -193,7 +193,7 @@ class PartialRead:
     def __init__(self, operation: Operation) -> None:
         self.operation = operation
         self.outage: CortexError | None = None
-        self.is_open = operation.outage_flag is not None
+        self.is_open = operation.remote.outage_flag is not None
 
     def __enter__(self) -> typing.Self:
         self._token = PARTIAL_READ.set(self)

@@ -41,7 +41,7 @@ async def route_around(backend: Backend, operation: Operation, request: Request[
         raise loss.make_error()
     if backend.local is not None:
         ctx = replace(backend.local, hides_user=loss.is_certain and loss.record.keeps_user)
-        if operation.reads_sources:
+        if operation.private.reads_sources:
             ctx = replace(ctx, private=PrivateHandle())
         backend = LocalBackend(ctx)
     return cast("R", _report_loss(loss, request, await backend.run_shared(operation, request)))

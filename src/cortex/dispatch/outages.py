@@ -27,7 +27,7 @@ async def read_locally(backend: Backend, operation: Operation, request: Request[
         outage.hint += "; with --include-private, your private facts are exported without the server"
         raise outage
     steps: list[PipelineStep] = [_read_private]
-    if operation.repository in ("facts", "briefing"):  # the other checks scan the server's facts
+    if operation.steps.repository in ("facts", "briefing"):  # the other checks scan the server's facts
         steps.insert(0, check_repository)
     return await OperationCall(backend, operation, steps).proceed(request)
 
@@ -55,7 +55,7 @@ def describe_outage(outage: CortexError) -> str:
 
 
 def mark_incomplete(operation: Operation, request: Struct, response: R, outage: CortexError) -> R:
-    assert operation.outage_flag is not None, "only such operations answer in an outage"
+    assert operation.remote.outage_flag is not None, "only such operations answer in an outage"
     notes = [describe_outage(outage)]
     marked: Struct = add_notes(response, notes)
     if isinstance(request, Recall) and isinstance(response, briefings.Briefing):
@@ -63,4 +63,4 @@ def mark_incomplete(operation: Operation, request: Struct, response: R, outage: 
         # This note comes first, because a small budget cuts off the last ones.
         noted = structs.replace(response, notes=[*notes, *response.notes])
         marked = briefings.rebuild_briefing(noted, facts, (), has_query=bool((request.query or "").strip()))
-    return cast("R", structs.replace(marked, **{str(operation.outage_flag): True}))
+    return cast("R", structs.replace(marked, **{str(operation.remote.outage_flag): True}))

@@ -31,14 +31,14 @@ def run_pipeline(backend: Backend, operation: Operation, request: Request[R]) ->
 
 
 async def follow_renames(call: OperationCall, request: Request[R]) -> R:
-    if call.operation.follows_renames:
+    if call.operation.steps.follows_renames:
         await call.backend.follow_renames(get_project(request) or call.backend.caller.project)
     return await call.proceed(request)
 
 
 def check_repository(call: OperationCall, request: Request[R]) -> Awaitable[R]:
     """Check the facts against the caller's clone. An import's own requests are not checked."""
-    step = call.operation.repository
+    step = call.operation.steps.repository
     if step is None or is_following_suspended() or call.backend.settings.is_private_file:
         return call.proceed(request)
     return _load_repository_step()(call, step, request)
@@ -66,7 +66,7 @@ def follow_files(call: OperationCall, request: Request[R]) -> Awaitable[R]:
 
 def erase(call: OperationCall, request: Request[R]) -> Awaitable[R]:
     """Hand an erasure to `ops/erasure`, which reaches the private database without a route."""
-    if call.operation.removes != "erase":
+    if call.operation.steps.removes != "erase":
         return call.proceed(request)
     from cortex.dispatch import erasing
 
@@ -84,7 +84,7 @@ def route_private(call: OperationCall, request: Request[R]) -> Awaitable[R]:
             return missing_private.route_around(backend, operation, request, loss)
         if not asks_for_private(request):
             return call.proceed(request)
-    if operation.route is None and not operation.reads_sources:
+    if operation.private.route is None and not operation.private.reads_sources:
         return call.proceed(request)
     from cortex.dispatch import routing
 

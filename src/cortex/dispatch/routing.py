@@ -1,10 +1,9 @@
 """Runs a request by its operation's declared route, when the caller has a private database."""
 
-import importlib
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from functools import cache
-from typing import Protocol, TypeVar, cast
+from typing import TypeVar, assert_never, cast
 
 from msgspec import Struct
 
@@ -15,17 +14,10 @@ from cortex.errors import Corrupt, Internal, Invalid, NotFound
 from cortex.memory.sources import has_private_user_project
 from cortex.ops.calls import Backend
 from cortex.ops.context import Context
-from cortex.ops.operation import Operation
+from cortex.ops.operation import Operation, RouteName
 from cortex.ops.private.files import BothFiles
 
 R = TypeVar("R", bound=Struct)
-
-
-class PrivateRoute(Protocol):
-    """A function that divides a request between the two databases, and joins their responses."""
-
-    def __call__(self, both: BothFiles, request: Request[R], /) -> Awaitable[R]:
-        """Run the request."""
 
 
 async def route_request(backend: Backend, operation: Operation, request: Request[R]) -> R:
@@ -40,31 +32,94 @@ async def route_request(backend: Backend, operation: Operation, request: Request
 
 
 @cache
-def load_route(name: str) -> PrivateRoute:
-    module, _, function = name.partition(":")
-    route: PrivateRoute = getattr(importlib.import_module(f"cortex.{module}"), function)
+def load_route(name: RouteName) -> Callable[..., Awaitable[Struct]]:  # noqa: C901, PLR0912, PLR0915 - it is a table
+    """Import one route, for fast start-up. It takes `BothFiles` and a request, and joins the two responses."""
+    route: Callable[..., Awaitable[Struct]]
+    match name:
+        case "by_id":
+            from cortex.ops.private.routes import route_by_id as route
+        case "by_project":
+            from cortex.ops.private.routes import route_by_project as route
+        case "both":
+            from cortex.ops.private.routes import run_on_both as route
+        case "vote":
+            from cortex.ops.private.routes import route_vote as route
+        case "votes":
+            from cortex.ops.private.routes import route_votes as route
+        case "verify":
+            from cortex.ops.private.routes import verify as route
+        case "record_episode":
+            from cortex.ops.private.routes import record_episode as route
+        case "shown_facts":
+            from cortex.ops.private.routes import look_up_shown_facts as route
+        case "store":
+            from cortex.ops.private.writing import store as route
+        case "store_batch":
+            from cortex.ops.private.writing import store_batch as route
+        case "move":
+            from cortex.ops.private.writing import move as route
+        case "unretract":
+            from cortex.ops.private.writing import unretract as route
+        case "rename_project":
+            from cortex.ops.private.writing import rename_project as route
+        case "revise":
+            from cortex.ops.private.replacing import revise as route
+        case "history":
+            from cortex.ops.private.replacing import show as route
+        case "show":
+            from cortex.ops.private.showing import show as route
+        case "retract_many":
+            from cortex.ops.private.retracting import retract_many as route
+        case "facts":
+            from cortex.ops.private.listing import list_facts as route
+        case "projects":
+            from cortex.ops.private.listing import list_projects as route
+        case "episodes":
+            from cortex.ops.private.listing import list_episodes as route
+        case "patterns":
+            from cortex.ops.private.listing import list_patterns as route
+        case "review":
+            from cortex.ops.private.reviewing import route_review as route
+        case "share":
+            from cortex.ops.private.sharing import share_facts as route
+        case "export":
+            from cortex.ops.private.exporting import export as route
+        case "status":
+            from cortex.ops.node.private_routes import read_status as route
+        case "doctor":
+            from cortex.ops.node.private_routes import diagnose as route
+        case "import":
+            from cortex.ingest.imports.private_documents import import_files as route
+        case "list_documents":
+            from cortex.ingest.imports.private_documents import list_documents as route
+        case "end_documents":
+            from cortex.ingest.imports.private_documents import end_documents as route
+        case "team_links":
+            from cortex.ingest.team.operations import route_links as route
+        case _:
+            assert_never(name)
     return route
 
 
 async def _route(backend: Backend, private: Context, operation: Operation, request: Request[R]) -> R:
-    assert operation.removes != "erase", "an erasure has no route, and would send a private id to the server"
-    if operation.reads_sources and backend.local is None:
+    assert operation.steps.removes != "erase", "an erasure has no route, and would send a private id to the server"
+    if operation.private.reads_sources and backend.local is None:
         return cast("R", await operation.run(replace(private, server=backend.send), request))
-    if operation.reads_sources or operation.route is None:
+    if operation.private.reads_sources or operation.private.route is None:
         return await backend.run_shared(operation, request)
-    route = load_route(operation.route)
+    route = cast("Callable[[BothFiles, Request[R]], Awaitable[R]]", load_route(operation.private.route))
     both = await _pair_databases(backend, private)
     try:
         return await route(both, request)
     except NotFound as error:
-        if operation.shared_ids is None:
+        if operation.private.shared_ids is None:
             raise
         from cortex.ops.private.sharing import follow_shares  # few requests name a fact that was shared
 
         followed = await follow_shares(both, request)
         if followed == request:
             raise
-        if operation.shared_ids == "report":
+        if operation.private.shared_ids == "report":
             error.hint = f"it was shared, and continues as {get_fact_id(followed)}"
             raise
     return await route(both, followed)

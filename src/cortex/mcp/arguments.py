@@ -10,7 +10,9 @@ from cortex.dispatch.invoke import decode
 from cortex.errors import Invalid, TooLarge
 from cortex.mcp.output import json_schema
 from cortex.mcp.output.json_schema import Schema
+from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact
 from cortex.ops.operation import Operation, Request
+from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
 
 # Enough for the truncation note and a line or two.
@@ -43,10 +45,10 @@ _READ_ALIASES = _ALIASES | {
 _FILE_ARGUMENTS = ("path", "file", "file_path")
 _NO_REASON = "`reason` was not stored. If later sessions need it, store it as a fact."
 # Arguments that have no equivalent, and whose absence changes nothing else. The result says that they were not used.
-_UNUSED = {
-    "cortex_retract": {"reason": _NO_REASON},
-    "cortex_revise": {"reason": _NO_REASON},
-    "cortex_forget": {"reason": "`reason` was not stored."},
+_UNUSED: dict[type, dict[str, str]] = {
+    RetractFact: {"reason": _NO_REASON},
+    ReviseFact: {"reason": _NO_REASON},
+    ForgetFact: {"reason": "`reason` was not stored."},
 }
 
 _Counts = list[Annotated[int, msgspec.Meta(ge=1)]]
@@ -85,7 +87,7 @@ def take_tree(operation: Operation, arguments: dict[str, Any]) -> str | None:
 
 def take_recall_limit(operation: Operation, arguments: dict[str, Any]) -> int | None:
     """Remove and return the `limit` of a recall, whose operation has only a token budget."""
-    if operation.tool_name != "cortex_recall":
+    if operation.request is not Recall:
         return None
     values = [arguments.pop(name, None) for name in ("limit", *_ALIASES["limit"].split())]
     try:
@@ -97,7 +99,7 @@ def take_recall_limit(operation: Operation, arguments: dict[str, Any]) -> int | 
 
 def take_unused(operation: Operation, arguments: dict[str, Any]) -> list[str]:
     """Remove the arguments that a tool accepts but cannot use, and return a notice for each."""
-    return [notice for name, notice in _UNUSED.get(operation.tool_name, {}).items() if arguments.pop(name, None)]
+    return [notice for name, notice in _UNUSED.get(operation.request, {}).items() if arguments.pop(name, None)]
 
 
 def widen_empty_project(operation: Operation, arguments: dict[str, Any]) -> list[str]:

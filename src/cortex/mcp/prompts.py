@@ -18,14 +18,15 @@ from mcp.types import (
 )
 
 from cortex.base.system.python_command import build_python_command
-from cortex.dispatch.catalog import BY_NAME
 from cortex.dispatch.invoke import decode
 from cortex.errors import CortexError, Invalid
 from cortex.mcp import call_tool, learn_text
 from cortex.mcp.project import Calling
 from cortex.mcp.session import ClientSession, get_client_name, to_protocol_error
 from cortex.memory.activity.client_names import identify_client
+from cortex.ops.facts.read import list_facts
 from cortex.ops.operation import Request
+from cortex.ops.search.recall import brief
 
 Write = Callable[[ClientSession, Calling, dict[str, str]], Awaitable[str]]
 
@@ -79,12 +80,12 @@ def _map_arguments(spec: _PromptSpec, arguments: dict[str, str]) -> dict[str, st
 
 
 async def _write_briefing(session: ClientSession, calling: Calling, arguments: dict[str, str]) -> str:
-    return await call_tool.run_for_text(session, calling, decode(BY_NAME["memory.recall"], arguments, lax=True))
+    return await call_tool.run_for_text(session, calling, decode(brief, arguments, lax=True))
 
 
 async def _write_review(session: ClientSession, calling: Calling, arguments: dict[str, str]) -> str:
     fields: dict[str, Any] = {"verdicts": ["contested", "disputed"], **arguments}
-    request: Request[Any] = decode(BY_NAME["fact.list"], fields)
+    request: Request[Any] = decode(list_facts, fields)
     return f"{_REVIEW}\n{await call_tool.run_for_text(session, calling, request)}"
 
 

@@ -116,9 +116,9 @@ class ClientSession:
         if fields.get("workspace", "") is None and fields.get("tree") is None:
             request = structs.replace(request, workspace=self._workspace)
         response = await _call_with_progress(app, context, calling, request)
-        name = BY_REQUEST[type(request)].name
-        if name in ("workspace.create", "workspace.delete"):
-            self._workspace = fields["name"] if name == "workspace.create" else None
+        tool = BY_REQUEST[type(request)].mcp
+        if tool and tool.default_workspace:
+            self._workspace = fields["name"] if tool.default_workspace == "set" else None
         return response
 
     async def identify_caller(self, calling: Calling) -> Caller:

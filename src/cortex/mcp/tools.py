@@ -20,11 +20,6 @@ from cortex.settings import Settings
 MCP_TEXT_CHARS_MAX = 2_047
 MCP_NAME_CHARS_MAX = 60
 
-# Clients written for the earlier design call these tools without listing tools first.
-EARLIER_TOOLS = frozenset(
-    {"cortex_workspace_create", "cortex_vfs_create_file", "cortex_code_list_units", "cortex_search_semantic"}
-)
-
 _MAX_TOKENS = {"type": "integer", "minimum": MCP_ASKED_TOKENS_MIN, "description": "The result's token budget."}
 
 
@@ -78,7 +73,10 @@ def _load_tool(tool_name: str) -> Operation:
 
 def find_unlisted(tool_name: str) -> Operation | None:
     """Find a tool that can be called even if it is not listed. Permission is checked when it runs."""
-    return _load_tool(tool_name) if tool_name in EARLIER_TOOLS else None
+    if tool_name not in TOOL_MODULES:
+        return None
+    operation = _load_tool(tool_name)
+    return operation if operation.mcp and operation.mcp.is_always_callable else None
 
 
 def normalize_tool_name(name: str) -> str:
@@ -90,7 +88,7 @@ def describe_tool(operation: Operation, settings: Settings) -> Tool:
     assert len(operation.about) <= MCP_TEXT_CHARS_MAX, f"the description of {operation.name} is too long"
     assert len(f"{NAME}{operation.tool_name}") <= MCP_NAME_CHARS_MAX, f"the name of {operation.name} is too long"
     reads = operation.effect == "read"
-    text = TOOL_TEXTS.get(operation.tool_name)
+    text = TOOL_TEXTS.get(operation.request)
     arguments = json_schema.build_request_schema(operation.request, operation.mcp.hidden)
     if "next_offset" in operation.response.__struct_fields__:  # the budget decides where a page ends
         arguments["properties"].setdefault("max_tokens", _MAX_TOKENS)

@@ -16,7 +16,8 @@ from cortex.code.jobs import Job, JobCaller, find_result_type
 from cortex.code.worker.client import CodeClient
 from cortex.errors import Unavailable
 from cortex.ops.context import Caller, Context
-from cortex.ops.operation import Cli, Operation, operation
+from cortex.ops.operation import Access, Cli, Operation, Serving, operation
+from cortex.ops.permissions import Scope
 
 R = TypeVar("R", bound=Struct)
 T = TypeVar("T")
@@ -36,6 +37,8 @@ def declare(
     cli: str | tuple[Cli, ...] = (),
     http: str | tuple[str, ...] = (),
     answer: Callable[[Context, Any], Awaitable[Struct]] | None = None,
+    scope: Scope | None = None,
+    allows_tokens: bool = True,
     **options: Any,
 ) -> Operation:
     """Declare an operation that runs `job`, using the handler `answer` if set. `options` override the defaults."""
@@ -52,8 +55,8 @@ def declare(
         "cli": (Cli(cli),) if isinstance(cli, str) else cli,
         "http": (http,) if isinstance(http, str) else http,
         "file": "beside",
-        "confined": True,
-        "slow": True,  # any job may have to index first
+        "access": Access(scope=scope, confined=True, allows_tokens=allows_tokens),
+        "serving": Serving(slow=True),  # any job may have to index first
     }
     return operation(name, **defaults | options)(run)
 

@@ -3,44 +3,28 @@
 A request is a frozen Struct that names its response (`class ShowFact(Request[FactView])`), so `call` is typed. All
 interfaces are generated from the declaration: commands from `cli`, the tool from `mcp`, the Python method from
 `method`, and routes from `http`. Each field is described once, with `Annotated[..., Meta(description=...)]`.
+
+The other options are in groups, one for each step that reads them. An option names a step of a higher layer with a
+literal, and that layer imports the step's code when it needs it.
 """
 
 import inspect
 import typing
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from dataclasses import dataclass, field
 from typing import Any, Literal, TypeVar
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from cortex.base.request_base import FileUse, Instant, Order, Request, decode_custom, encode_custom
 from cortex.ops.context import Context
 from cortex.ops.permissions import Scope
 
-__all__ = [
-    "Cli",
-    "FileUse",
-    "Instant",
-    "Operation",
-    "Order",
-    "Output",
-    "Request",
-    "Tool",
-    "decode_custom",
-    "encode_custom",
-    "operation",
-]
+__all__ = ["FileUse", "Instant", "Order", "Request", "decode_custom", "encode_custom"]  # re-exported
 
-R = TypeVar("R", bound=Struct)
 Q = TypeVar("Q", bound="Request[Any]")
 
 Effect = Literal["read", "write"]
-Removal = Literal["erase", "retract"]
-SharedIds = Literal["follow", "report"]
-Labels = Literal["new", "revised", "filter"]
 WaitsFor = Literal["nothing", "cluster", "hub"]
-OutageFlag = Literal["incomplete", "partial"]
-DeviceStep = Literal["run", "ask_hub", "refuse"]
 RepositoryStep = Literal[
     "facts", "briefing", "hook_facts", "audit", "listing", "revision", "review_queue", "review_decision"
 ]
@@ -69,6 +53,12 @@ ClientStep = Literal[
     "signing",
     "status",
 ]
+RouteName = Literal[
+    "by_id", "by_project", "both", "vote", "votes", "verify", "record_episode", "shown_facts",
+    "store", "store_batch", "move", "unretract", "rename_project", "revise", "retract_many", "review",
+    "show", "history", "facts", "projects", "episodes", "patterns", "status", "doctor",
+    "share", "export", "import", "list_documents", "end_documents", "team_links",
+]  # fmt: skip
 
 
 def schema_custom(kind: type) -> dict[str, Any]:
@@ -83,8 +73,7 @@ def to_json_pattern(pattern: str) -> str:
     return pattern.replace(r"\A", "^").replace(r"\Z", "$")
 
 
-@dataclass(frozen=True)
-class Cli:
+class Cli(Struct, frozen=True):
     """A CLI command. `usage` has its name and positional fields, with `[OPTIONAL]` ones in brackets.
 
     `rename` maps fields to other option names. `stdin` names the field that reads standard input when its value is `-`.
@@ -92,17 +81,18 @@ class Cli:
     """
 
     usage: str
-    rename: Mapping[str, str] = field(default_factory=dict)
+    rename: Mapping[str, str] = {}
     stdin: str | None = None
     also: tuple[str, ...] = ()
     # A second option name for a field.
-    aliases: Mapping[str, str] = field(default_factory=dict)
+    aliases: Mapping[str, str] = {}
     # If set, standard input is read as bytes and base64-encoded. The field named here is then set to "base64".
     stdin_encoding: str | None = None
+    # The kind of value with which the shell completes the positional fact ids or project names.
+    completes: Literal["id", "project"] | None = None
 
 
-@dataclass(frozen=True)
-class Tool:
+class Tool(Struct, frozen=True):
     """An MCP tool. `preset` is the smallest preset that includes it. Models cannot set the `hidden` fields."""
 
     preset: Literal["memory", "trust", "code", "all"]
@@ -110,10 +100,13 @@ class Tool:
     destructive: bool = False
     idempotent: bool = False
     hidden: tuple[str, ...] = ()
+    # True if it can be called even if it is not listed. Clients written for the earlier design list no tools first.
+    is_always_callable: bool = False
+    # Its effect on the workspace that the client's later requests use by default.
+    default_workspace: Literal["set", "clear"] | None = None
 
 
-@dataclass(frozen=True)
-class Output:
+class Output(Struct, frozen=True):
     """Response formatters for an operation whose module the interfaces do not import. Each takes the response."""
 
     # Lines for the terminal and for models.
@@ -130,85 +123,149 @@ class Output:
     raw: Callable[[Any], bytes] | None = None
 
 
-@dataclass(frozen=True)
-class Operation:
-    """The declaration of one operation, from which every interface is generated."""
+class Access(Struct, frozen=True, kw_only=True):
+    """The callers that may run an operation. The permission check in `dispatch/invoke` reads it."""
 
-    name: str
-    request: type["Request[Any]"]
-    response: type[Struct]
-    run: Callable[[Context, Any], Awaitable[Struct]]
-    effect: Effect
-    order: Order
-    method: str
-    # The Python method's positional parameters. None means the positional fields of the first command.
-    positional: tuple[str, ...] | None
-    # The response field that the Python method returns. None means the complete response.
-    returns: str | None
-    cli: tuple[Cli, ...]
-    mcp: Tool | None
-    # True if it changes or removes data irreversibly.
-    destructive: bool
-    # By default, a write creates the database and a read requires it.
-    file: FileUse
-    # Routes as `METHOD /path/{field}`, with request fields in braces. Cortex's own clients use the first.
-    http: tuple[str, ...]
-    # The scope that a caller needs. By default it equals the effect.
-    scope: Scope
-    # True if it enforces project access. Other operations are refused to callers limited to some projects.
-    confined: bool
-    # True if it needs much memory or CPU and can wait. It is refused while memory is low.
-    heavy: bool
-    # True if it grows the database. A server refuses such operations when the disk is nearly full. Operations that
-    # forget, retract or revoke never set this, even though they write.
-    growing: bool
-    # True if its run time grows with the database. A server's request deadline does not apply to it.
-    slow: bool
-    # True if its response may contain a secret or forgotten text. Such a response is not saved for retries.
-    secret: bool
-    # An example request for the REST documentation, as plain data.
-    example: Mapping[str, Any] | None
-    output: Output | None = None
+    # The scope that a caller needs.
+    scope: Scope | None = None  # `Operation.scope` adds the default
     # The scope that a user's view needs, if it is not `scope`.
     user_scope: Scope | None = None
-    # True if its request names a user of an application. It runs confined to that user, and Python has it in the view.
-    for_user: bool = False
-    # How it removes facts, if it does.
-    removes: Removal | None = None
+    # True if it enforces project access. Other operations are refused to callers limited to some projects.
+    confined: bool = False
     # False if an OAuth access token may not run it, because it yields a credential, a channel or the whole database.
     allows_tokens: bool = True
+    # True if its request names a user of an application. It runs confined to that user, and Python has it in the view.
+    for_user: bool = False
+
+
+class Serving(Struct, frozen=True, kw_only=True):
+    """The properties that a server's load control, deadlines and retries read."""
+
+    # True if it needs much memory or CPU and can wait. It is refused while memory is low.
+    heavy: bool = False
+    # True if it grows the database. A server refuses such operations when the disk is nearly full. Operations that
+    # forget, retract or revoke never set this, even though they write.
+    growing: bool = False
+    # True if its run time grows with the database. A server's request deadline does not apply to it.
+    slow: bool = False
+    # True if its response may contain a secret or forgotten text. Such a response is not saved for retries.
+    secret: bool = False
     # True if it revokes or restores access. It then runs despite overload or a full disk.
     changes_access: bool = False
 
-    # The remaining fields drive the request pipeline (dispatch/DESIGN.md), in the order of its steps.
+
+class Steps(Struct, frozen=True, kw_only=True):
+    """The steps of the request pipeline (dispatch/DESIGN.md) that an operation needs, in their order."""
+
     # The changes that must have arrived first: the other cluster members', or the hub's after a restore.
-    # By default, a change by consensus waits for the cluster.
-    waits_for: WaitsFor = "nothing"
-    # True if it runs on the server that its project is connected to. Other operations concern this machine.
-    # By default, `confined` operations do, except those of code memory.
-    follows_connections: bool = False
+    waits_for: WaitsFor | None = None  # `Operation.waits_for` adds the default
     # True if other machines' renames of projects are applied to private facts and followed files first.
     follows_renames: bool = False
     # The step of `repository/steps` that checks its facts against the caller's clone.
     repository: RepositoryStep | None = None
-    # The step of `ingest/following/steps` that keeps followed files up to date. Reads default to "facts".
-    following: FollowingStep = "none"
-    # The function that divides a request between the two databases, as "module:function" within Cortex. It is imported
-    # on first use. Without a route or `reads_sources`, the operation uses only the shared database.
-    route: str | None = None
-    # True if it reads all the caller's sources itself (ops/sources.py), so it needs no route to the private database.
+    # The step of `ingest/following/steps` that keeps followed files up to date.
+    following: FollowingStep | None = None  # `Operation.following` adds the default
+    # How it removes facts, if it does.
+    removes: Literal["erase", "retract"] | None = None
+    # The role of the request's fact keys, types and tags, which get the spelling of existing ones.
+    labels: Literal["new", "revised", "filter"] | None = None
+
+
+class Private(Struct, frozen=True, kw_only=True):
+    """An operation's way to the private database. `dispatch/routing` reads it. The default is the shared one only."""
+
+    # The route that divides a request between the two databases.
+    route: RouteName | None = None
+    # True if it reads all the caller's sources itself (ops/sources.py), so it needs no route.
     reads_sources: bool = False
     # How it treats the former private id of a shared fact: "follow" uses the new id, and "report" names it in the
     # error. A revision must not follow, because it would publish the new text.
-    shared_ids: SharedIds | None = None
+    shared_ids: Literal["follow", "report"] | None = None
+
+
+class Remote(Struct, frozen=True, kw_only=True):
+    """An operation's behaviour if the facts are on a server or a hub. A client or a device reads it."""
+
+    # True if it runs on the server that its project is connected to. Other operations concern this machine.
+    follows_connections: bool | None = None  # `Operation.follows_connections` adds the default
     # The step of `client/server_backend` that a server's client runs instead of only sending the request.
     on_client: ClientStep | None = None
     # If it can answer from this machine while its server is away: the response's field that is then true.
-    outage_flag: OutageFlag | None = None
-    # The role of the request's fact keys, types and tags, which get the spelling of existing ones.
-    labels: Labels | None = None
+    outage_flag: Literal["incomplete", "partial"] | None = None
     # A device has no votes log. It asks its hub for reads of that log, and refuses changes that would reach no one.
-    on_device: DeviceStep = "run"
+    on_device: Literal["run", "ask_hub", "refuse"] = "run"
+
+
+class Terminal(Struct, frozen=True, kw_only=True):
+    """An operation's behaviour on the command line. `cli/run` reads it, and so need not import other operations."""
+
+    # The step of `cli/run` that runs before or instead of sending the request.
+    step: Literal["activity", "hub", "import", "merge"] | None = None
+    # True if its command also runs on PostgreSQL.
+    accepts_postgres: bool = False
+    # True if it needs the current project although its request has no field for one.
+    uses_project: bool = False
+    # Builds the response from the current project while nothing is stored, so that no database is created.
+    empty: Callable[[str], Struct] | None = None
+    # The response's field that lists a project's facts. If it is empty, a note names the project.
+    lists: Literal["hits", "facts"] | None = None
+    # True if it stores one fact. The resident process runs no other write, because only this one may be repeated.
+    is_store: bool = False
+    # How `cli/local_node` prepares it for a local server, which has the model loaded. None means that it is not sent.
+    local_server: Literal["unchanged", "store", "briefing", "audit"] | None = None
+    # True if a user may ask their own cluster member for it without an API key.
+    uses_member_secret: bool = False
+
+
+class Declaration(Struct, frozen=True):
+    """The decorator `@operation(...)`, which turns a function into an `Operation`."""
+
+    name: str
+    effect: Effect
+
+    # The interfaces are generated from these fields.
+    method: str
+    # The Python method's positional parameters. None means the positional fields of the first command.
+    positional: tuple[str, ...] | None = None
+    # The response field that the Python method returns. None means the complete response.
+    returns: str | None = None
+    cli: tuple[Cli, ...] = ()
+    mcp: Tool | None = None
+    # Routes as `METHOD /path/{field}`, with request fields in braces. Cortex's own clients use the first.
+    http: tuple[str, ...] = ()
+    # An example request for the REST documentation, as plain data.
+    example: Mapping[str, Any] | None = None
+    output: Output | None = None
+
+    # A write must declare its order. By default, a read is "local".
+    order: Order | None = None
+    # By default, a write creates the database and a read requires it.
+    file: FileUse | None = None
+    access: Access = Access()
+    serving: Serving = Serving()
+    steps: Steps = Steps()
+    private: Private = Private()
+    remote: Remote = Remote()
+    terminal: Terminal = Terminal()
+
+    def __call__(self, run: Callable[[Context, Q], Awaitable[Struct]]) -> "Operation":
+        assert self.order or self.effect == "read", f"{self.name} writes, so it must declare its order"
+        hints = typing.get_type_hints(run)
+        options = structs.asdict(self)
+        options["order"] = self.order or "local"
+        options["file"] = self.file or ("made" if self.effect == "write" else "needed")
+        return Operation(request=hints["request"], response=hints["return"], run=run, **options)
+
+
+class Operation(Declaration, frozen=True, kw_only=True):
+    """A declaration with its function, whose annotations are the types. Every interface is generated from it."""
+
+    request: type["Request[Any]"]
+    response: type[Struct]
+    run: Callable[[Context, Any], Awaitable[Struct]]
+    # These two now have their defaults.
+    order: Order
+    file: FileUse
 
     @property
     def about(self) -> str:
@@ -220,58 +277,27 @@ class Operation:
         """The MCP tool name: `cortex_` plus the method name, since many clients reject dots."""
         return f"cortex_{self.method}"
 
+    @property
+    def destructive(self) -> bool:
+        return self.mcp is not None and self.mcp.destructive
 
-def operation(
-    name: str,
-    *,
-    effect: Effect,
-    order: Order,
-    method: str,
-    positional: tuple[str, ...] | None = None,
-    returns: str | None = None,
-    cli: tuple[Cli, ...] = (),
-    mcp: Tool | None = None,
-    file: FileUse | None = None,
-    http: tuple[str, ...] = (),
-    scope: Scope | None = None,
-    confined: bool = False,
-    heavy: bool = False,
-    growing: bool = False,
-    slow: bool = False,
-    secret: bool = False,
-    example: Mapping[str, Any] | None = None,
-    output: Output | None = None,
-    user_scope: Scope | None = None,
-    removes: Removal | None = None,
-    allows_tokens: bool = True,
-    changes_access: bool = False,
-    waits_for: WaitsFor | None = None,
-    follows_connections: bool | None = None,
-    follows_renames: bool = False,
-    repository: RepositoryStep | None = None,
-    following: FollowingStep | None = None,
-    route: str | None = None,
-    reads_sources: bool = False,
-    shared_ids: SharedIds | None = None,
-    on_client: ClientStep | None = None,
-    outage_flag: OutageFlag | None = None,
-    labels: Labels | None = None,
-    on_device: DeviceStep = "run",
-) -> Callable[[Callable[[Context, Q], Awaitable[R]]], Operation]:
-    """Declare an operation, whose types are the function's annotations. `Operation` documents the options."""
-    file = file or ("made" if effect == "write" else "needed")
-    scope = scope or effect
-    waits_for = waits_for or ("cluster" if order == "consensus" else "nothing")
-    following = following or ("facts" if effect == "read" and file == "needed" else "none")
-    if follows_connections is None:
-        follows_connections = confined and order != "home"
-    options = dict(locals())  # each parameter is a field of `Operation`
+    @property
+    def scope(self) -> Scope:
+        return self.access.scope or self.effect
 
-    def declare(run: Callable[[Context, Q], Awaitable[R]]) -> Operation:
-        hints = typing.get_type_hints(run)
-        destructive = mcp is not None and mcp.destructive
-        return Operation(
-            request=hints["request"], response=hints["return"], run=run, destructive=destructive, **options
-        )
+    @property
+    def waits_for(self) -> WaitsFor:
+        return self.steps.waits_for or ("cluster" if self.order == "consensus" else "nothing")
 
-    return declare
+    @property
+    def following(self) -> FollowingStep:
+        return self.steps.following or ("facts" if self.effect == "read" and self.file == "needed" else "none")
+
+    @property
+    def follows_connections(self) -> bool:
+        if self.remote.follows_connections is None:
+            return self.access.confined and self.order != "home"
+        return self.remote.follows_connections
+
+
+operation = Declaration

@@ -21,12 +21,12 @@ def redirect_request(
     reach = caller.grant.reach
     visible = {old: new for old, new in present.items() if reach.includes(new)}
     for name in _list_targets(caller, request):
-        if name in visible and (operation.removes or request.get_new_project_name()):
+        if name in visible and (operation.steps.removes or request.get_new_project_name()):
             raise Conflict(
                 f"nothing was changed: the project {name!r} was renamed to {visible[name]!r}",
                 "if you mean that project, specify its new name; if you connected only the old one, connect it first",
             )
-        if name in present and operation.growing:
+        if name in present and operation.serving.growing:
             refuse_recreating(caller, name, present[name])
     if caller.project in visible:
         caller = replace(caller, project=visible[caller.project], alias=caller.project)

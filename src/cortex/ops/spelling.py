@@ -96,14 +96,14 @@ async def spell_project(ctx: Context, name: str, pending: str | None = None) -> 
 
 async def respell_labels(ctx: Context, operation: Operation, request: Q) -> Q:
     """Give the fact keys, types and tags of a request the spelling of existing ones in the database of `ctx`."""
-    if operation.for_user:  # the requests that it sends are respelled
+    if operation.access.for_user:  # the requests that it sends are respelled
         return request
-    if operation.labels is None and not getattr(request, "types", None):
+    if operation.steps.labels is None and not getattr(request, "types", None):
         return request
-    is_store = operation.labels == "new"
-    facts = getattr(request, "facts", [request]) if is_store or operation.labels == "revised" else []
+    is_store = operation.steps.labels == "new"
+    facts = getattr(request, "facts", [request]) if is_store or operation.steps.labels == "revised" else []
     labels = sum(map(_count_labels, facts))
-    filters_by_key = operation.labels == "filter" and getattr(request, "key", None)
+    filters_by_key = operation.steps.labels == "filter" and getattr(request, "key", None)
     if not (labels or filters_by_key or getattr(request, "types", None)):
         return request
     if not labels:

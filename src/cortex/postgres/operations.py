@@ -1,59 +1,61 @@
 """The operations that PostgreSQL supports, and the parts of a working copy that each one needs."""
 
 from cortex.errors import Invalid
+from cortex.ops.erasure.requests import ForgetFacts
+from cortex.ops.erasure.retention import ExpireMessages, ForgetMessages
+from cortex.ops.facts import learned_messages, pin, read, threads, write
+from cortex.ops.node.api_keys import CreateKey, ListKeys, ReadKeyInfo, RevokeKey
 from cortex.ops.operation import Operation
+from cortex.ops.search.recall import Recall
+from cortex.ops.search.search import SearchFacts
+from cortex.ops.users import requests
+from cortex.ops.users.listing import ListUsers
 from cortex.postgres.loading import ALL_PARTS, Part
 
-_ADDING: tuple[Part, ...] = ("likeness", "forgotten")
-
-# The operations on a working copy. Only the frequent ones go without the history, which no erasure shortens.
-PARTS_BY_OPERATION: dict[str, tuple[Part, ...]] = {
-    "user.add": _ADDING,
-    "user.search": (),
-    "user.recall": (),
-    "user.list": (),
-    "user.messages": (),
-    "user.threads": (),
-    "user.learn_prompt": (),
-    "user.learn_reply": ALL_PARTS,
-    "user.revise": ALL_PARTS,
-    "user.delete": ALL_PARTS,
-    "user.export": ALL_PARTS,
-    "user.erase": ALL_PARTS,
-    "user.erase_messages": ALL_PARTS,
-    # The general requests behind them, and those that Python's view sends directly.
-    "memory.search": (),
-    "memory.recall": (),
-    "fact.list": (),
-    "message.list": (),
-    "message.threads": (),
-    "message.unread": (),
-    "message.learn": ALL_PARTS,
-    "message.forget": ALL_PARTS,
-    "fact.store": ALL_PARTS,
-    "fact.store_batch": ALL_PARTS,
-    "fact.show": ALL_PARTS,
-    "fact.history": ALL_PARTS,
-    "fact.revise": ALL_PARTS,
-    "fact.retract": ALL_PARTS,
-    "fact.forget": ALL_PARTS,
-    "fact.forget_many": ALL_PARTS,
-    "fact.pin": ALL_PARTS,
-    "fact.unpin": ALL_PARTS,
+# The requests that run on a working copy. Only the frequent ones go without the history, which no erasure shortens.
+PARTS_BY_REQUEST: dict[type, tuple[Part, ...]] = {
+    requests.AddUserMessages: ("likeness", "forgotten"),
+    requests.BuildLearningPrompt: (),
+    requests.ApplyLearningReply: ALL_PARTS,
+    requests.ExportUser: ALL_PARTS,
+    requests.EraseUser: ALL_PARTS,
+    # The general requests. A user's other requests are converted to these, and Python's view sends some directly.
+    SearchFacts: (),
+    Recall: (),
+    read.ListFacts: (),
+    threads.ListMessages: (),
+    threads.ListThreads: (),
+    learned_messages.ListUnreadMessages: (),
+    learned_messages.StoreLearned: ALL_PARTS,
+    ForgetMessages: ALL_PARTS,
+    write.StoreFact: ALL_PARTS,
+    write.StoreFacts: ALL_PARTS,
+    read.ShowFact: ALL_PARTS,
+    read.ReadHistory: ALL_PARTS,
+    write.ReviseFact: ALL_PARTS,
+    write.RetractFact: ALL_PARTS,
+    write.ForgetFact: ALL_PARTS,
+    ForgetFacts: ALL_PARTS,
+    pin.PinFact: ALL_PARTS,
+    pin.UnpinFact: ALL_PARTS,
 }
-CHAIN_OPERATIONS = frozenset({"user.checkpoint", "user.verify", "user.ledger"})
-ALL_USERS_OPERATIONS = frozenset({"project.list_users", "message.expire"})
-KEY_OPERATIONS = frozenset({"key.create", "key.list", "key.info", "key.revoke"})
-SUPPORTED_OPERATIONS = frozenset({*PARTS_BY_OPERATION, *CHAIN_OPERATIONS, *ALL_USERS_OPERATIONS, *KEY_OPERATIONS})
+ALL_USERS_REQUESTS = frozenset({ListUsers, ExpireMessages})
+KEY_REQUESTS = frozenset({CreateKey, ListKeys, ReadKeyInfo, RevokeKey})
+
+
+def is_supported(operation: Operation, *, is_user_view: bool = True) -> bool:
+    if operation.access.for_user or operation.request in ALL_USERS_REQUESTS | KEY_REQUESTS:
+        return True
+    return is_user_view and operation.request in PARTS_BY_REQUEST
 
 
 def check_supported(operation: Operation, *, is_user_view: bool) -> None:
-    if operation.name not in SUPPORTED_OPERATIONS:
+    if not is_supported(operation):
         raise Invalid(
             f"`{operation.method}` is not available on PostgreSQL, which holds only an application's users",
             "use `memory.for_user(id)` or the routes under /v1/users, and an SQLite database for everything else",
         )
-    if not (is_user_view or operation.for_user or operation.name in ALL_USERS_OPERATIONS | KEY_OPERATIONS):
+    if not is_supported(operation, is_user_view=is_user_view):
         raise Invalid(
             f"`{operation.method}` needs a user, because PostgreSQL holds only the memory of an application's users",
             "use the methods of `memory.for_user(id)`, or the routes under /v1/users",

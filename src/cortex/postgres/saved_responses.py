@@ -51,11 +51,11 @@ async def write_once(
         kinds = _list_entry_kinds(copy, size)
         if "erase" in kinds:
             clear_responses(connection, copy.project)
-        if claim is not None and "fact" in kinds and operation.growing:
+        if claim is not None and "fact" in kinds and operation.serving.growing:
             _save_response(connection, copy.project, claim, NOT_SAVED)
         raise
     # The slow writes are the erasures. Even if one finds nothing, a response may quote a text that was not stored.
-    if operation.slow or "erase" in _list_entry_kinds(copy, size):
+    if operation.serving.slow or "erase" in _list_entry_kinds(copy, size):
         clear_responses(connection, copy.project)
     if claim is not None:
         _save_response(connection, copy.project, claim, idempotency.encode_response(response))

@@ -113,9 +113,9 @@ class PostgresStore:
             caller = admit_caller(caller, operation)
             with tracing.start_span(operation.name):
                 checked = validate(operation, request, decoded=decoded)
-                if operation.for_user:
+                if operation.access.for_user:
                     caller = _confine(caller, checked.choose_default_project(caller.project))
-                threads = self._key_threads if operation.name in operations.KEY_OPERATIONS else None
+                threads = self._key_threads if operation.request in operations.KEY_REQUESTS else None
                 response = await self.run_blocking(partial(self._run, caller, checked, idempotency_key), threads)
             result = "ok"
             return cast("R", response)
@@ -154,7 +154,7 @@ class PostgresStore:
             case VerifyUser():
                 return await chains.verify_chain(self.transactions, caller.project, request.checkpoint)
         operation = require_operation(request)
-        if operation.name in operations.KEY_OPERATIONS:
+        if operation.request in operations.KEY_REQUESTS:
             return await self._manage_keys(caller, operation, request)
         if operation.effect == "read":
             return await self._read(caller, operation, request)
@@ -180,7 +180,7 @@ class PostgresStore:
 
     async def _read(self, caller: Caller, operation: Operation, request: Request[R]) -> R:
         """Run a read. A search that finds its copy unprepared starts again after the missing steps."""
-        parts = operations.PARTS_BY_OPERATION[operation.name]
+        parts = operations.PARTS_BY_REQUEST[operation.request]
         uses_index = isinstance(request, SearchFacts | Recall | ShowFact)
         run = partial(self._run_on_copy, caller, operation, request)
 
@@ -212,13 +212,13 @@ class PostgresStore:
         claim = None if key is None else build_claim(caller, request, operation.name, key, times.now())
 
         async def run(copy: WorkingCopy) -> R:
-            if operation.growing and copy.measure_bytes() >= USER_BYTES_MAX:
+            if operation.serving.growing and copy.measure_bytes() >= USER_BYTES_MAX:
                 raise TooLarge(
                     f"this user's memory has reached {USER_BYTES_MAX >> 20} MiB", "erase some of their old messages"
                 )
             api_keys.add_key_name(copy.tx, caller.grant)
             response = await self._run_on_copy(caller, operation, request, copy)
-            if operation.slow:  # The slow writes are the erasures.
+            if operation.serving.slow:  # The slow writes are the erasures.
                 assert copy.row is not None, "the copy is loaded"
                 copy.row = structs.replace(copy.row, has_erasure=True)
             return response
@@ -227,8 +227,8 @@ class PostgresStore:
             self.transactions.start_chain(copy, caller.actor)
             return await saved_responses.write_once(copy, operation, claim, partial(run, copy))
 
-        parts = operations.PARTS_BY_OPERATION[operation.name]
-        is_slow = operation.slow or len(json.encode(request, enc_hook=encode_custom)) > _QUICK_WRITE_BYTES_MAX
+        parts = operations.PARTS_BY_REQUEST[operation.request]
+        is_slow = operation.serving.slow or len(json.encode(request, enc_hook=encode_custom)) > _QUICK_WRITE_BYTES_MAX
         return await self.transactions.write(caller.project, run_once, parts, is_slow=is_slow)
 
     async def _run_on_copy(self, caller: Caller, operation: Operation, request: Request[R], copy: WorkingCopy) -> R:

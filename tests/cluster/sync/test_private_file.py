@@ -74,7 +74,9 @@ def test_every_operation_is_routed_or_known_to_be_shared() -> None:
     naming = {one.name for one in OPERATIONS if {"id", "ids", "fact", "project"} & set(one.request.__struct_fields__)}
 
     assert {
-        one.name for one in OPERATIONS if not (one.route or one.reads_sources or one.removes == "erase" or one.for_user)
+        one.name
+        for one in OPERATIONS
+        if not (one.private.route or one.private.reads_sources or one.steps.removes == "erase" or one.access.for_user)
     } == shared_only
     not_facts = {"key.revoke", "cluster.settle", "command.results"}  # their `id` is not a fact's
     refusing_private = {"team.read", "team.update"}  # they refuse `user`, the only private project

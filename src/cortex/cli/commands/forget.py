@@ -213,7 +213,7 @@ def _describe_cutoffs(request: Struct) -> Iterator[str]:
 
 
 def _choose_removal(operation: Operation) -> _Removal:
-    return _RETRACT if operation.removes == "retract" else _ERASE
+    return _RETRACT if operation.steps.removes == "retract" else _ERASE
 
 
 def _can_prompt(options: Globals) -> bool:

@@ -40,7 +40,7 @@ async def route_request(ctx: Context, operation: Operation, request: Request[Str
 
         return await run_everywhere(ctx, connections, operation, request)
     located = await locate_facts(ctx, await find_private(ctx), names) if names else {}
-    if operation.repository == "review_decision":
+    if operation.steps.repository == "review_decision":
         from cortex.client.connected.decisions import decide_in_parts  # only the review needs it
 
         if outcome := await decide_in_parts(ctx, connections, request, located):
@@ -63,7 +63,7 @@ async def _run_at_destination(
     unknown = [name for name in request.list_fact_ids() if name not in located]
     try:
         if destination.connection is None:
-            if operation.removes and not request.list_fact_ids():
+            if operation.steps.removes and not request.list_fact_ids():
                 await _require_local_project(ctx, destination.project)
             return await run_locally(ctx, operation, request)
         if (
@@ -75,7 +75,7 @@ async def _run_at_destination(
 
             await refresh_user_files(OperationCall(LocalBackend(ctx), operation, ()))
         async with open_caller(ctx, destination.connection, destination.project) as server:
-            if operation.effect == "write" and operation.removes is None:
+            if operation.effect == "write" and operation.steps.removes is None:
                 await _require_on_server(server, unknown)
             return await server.call(request)
     except NotFound as error:

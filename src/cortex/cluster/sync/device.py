@@ -221,7 +221,7 @@ class DeviceLoop(SyncLoop):
         if isinstance(request, RenameProject):
             await ctx.database.read(lambda tx: _check_rename(tx, ctx, request))
         is_vote = isinstance(request, CastVote | CastVotes)
-        if is_vote or operation.on_device != "run" or is_linearizable(request):
+        if is_vote or operation.remote.on_device != "run" or is_linearizable(request):
             info = await ctx.database.read(HUB_INFO.read)
             # If two nodes have each other as their hub, one of them must count the votes.
             if info is None or self._identity not in info.route:
@@ -235,7 +235,7 @@ class DeviceLoop(SyncLoop):
             return (await self._cast_votes(ctx, [request], request.key, info))[0]
         if isinstance(request, CastVotes):
             return CountedVotes(votes=await self._cast_votes(ctx, request.votes, None, info))
-        if operation.on_device == "ask_hub":
+        if operation.remote.on_device == "ask_hub":
             return await self._ask_hub(ctx, request)
         usage = operation.cli[0].usage if operation.cli else operation.name
         raise Conflict(

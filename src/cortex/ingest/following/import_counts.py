@@ -12,7 +12,7 @@ from cortex.ledger.mark_entries import FROM_COMMIT
 from cortex.memory import file_parts
 from cortex.ops import fields
 from cortex.ops.context import Context
-from cortex.ops.operation import Request, operation
+from cortex.ops.operation import Access, Private, Request, operation
 
 # SQLite takes the last column from the row with the greatest time.
 _IMPORTS = (
@@ -50,11 +50,10 @@ class CountImports(Request[ImportCounts], frozen=True, kw_only=True):
 @operation(
     "transfer.count_imports",
     effect="read",
-    order="local",
     method="count_imports",
     http=("POST /v1/documents/imports",),
-    confined=True,
-    route="ops.private.routes:route_by_project",
+    access=Access(confined=True),
+    private=Private(route="by_project"),
 )
 async def count_imports(ctx: Context, request: CountImports) -> ImportCounts:
     """Count the revisions that imports wrote to documents. Cortex calls this for followed files."""

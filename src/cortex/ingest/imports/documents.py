@@ -14,7 +14,7 @@ from cortex.ingest.imports.commit_fence import Published, fence_writes
 from cortex.memory.time_view import compute_effective_now
 from cortex.ops import fields
 from cortex.ops.context import Context
-from cortex.ops.operation import Cli, Request, operation
+from cortex.ops.operation import Access, Cli, Private, Remote, Request, Steps, operation
 
 
 class ImportedDocument(Result, frozen=True, kw_only=True):
@@ -65,14 +65,12 @@ class ListDocuments(Request[ImportedDocuments], frozen=True, kw_only=True):
 @operation(
     "transfer.documents",
     effect="read",
-    order="local",
     method="documents",
     cli=(Cli("document list"),),
     http=("GET /v1/documents",),
-    confined=True,
-    route="ingest.imports.private_documents:list_documents",
-    follows_renames=True,
-    following="list_documents",
+    access=Access(confined=True),
+    steps=Steps(follows_renames=True, following="list_documents"),
+    private=Private(route="list_documents"),
 )
 async def list_documents(ctx: Context, request: ListDocuments) -> ImportedDocuments:
     """List the documents imported into a project, and the paths that are followed."""
@@ -151,10 +149,10 @@ def make_unfollowed_error(name: str) -> NotFound:
     positional=(),
     cli=(Cli("document end NAMES..."),),
     http=("POST /v1/documents/end",),
-    confined=True,
-    route="ingest.imports.private_documents:end_documents",
-    following="end_documents",
-    on_client="end_documents",
+    access=Access(confined=True),
+    steps=Steps(following="end_documents"),
+    private=Private(route="end_documents"),
+    remote=Remote(on_client="end_documents"),
 )
 async def end_documents(ctx: Context, request: EndDocuments) -> ImportedDocuments:
     """Mark the facts from imported documents as no longer true, and stop following them.

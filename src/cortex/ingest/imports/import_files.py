@@ -25,7 +25,7 @@ from cortex.memory import first_share, projects
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.facts.write_guard import is_device_owner
-from cortex.ops.operation import Cli, operation
+from cortex.ops.operation import Access, Cli, Private, Remote, Serving, Steps, Terminal, operation
 
 __all__ = ["FileImported", "ImportFiles", "ImportReport", "Skipped", "import_files"]
 
@@ -43,13 +43,12 @@ _IS_KNOWN = (
     method="import_files",
     cli=(Cli("import PATHS...", rename={"columns": "column", "sheets": "sheet"}),),
     http=("POST /v1/import",),
-    confined=True,
-    heavy=True,
-    growing=True,
-    route="ingest.imports.private_documents:import_files",
-    following="import",
-    on_client="import",
-    waits_for="hub",
+    access=Access(confined=True),
+    serving=Serving(heavy=True, growing=True),
+    steps=Steps(waits_for="hub", following="import"),
+    private=Private(route="import"),
+    remote=Remote(on_client="import"),
+    terminal=Terminal(step="import"),
 )
 async def import_files(ctx: Context, request: ImportFiles) -> ImportReport:
     """Import facts from files, folders and zip archives.

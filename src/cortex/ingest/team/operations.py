@@ -27,7 +27,7 @@ from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.facts.write_guard import note_first_shares
 from cortex.ops.journal import Command
-from cortex.ops.operation import Order, operation
+from cortex.ops.operation import Access, Order, Private, Serving, Steps, operation
 from cortex.ops.private.files import BothFiles
 from cortex.settings.project_detection import USER
 
@@ -77,11 +77,10 @@ class TeamFilesRead(Command[None], frozen=True, kw_only=True, tag="team_files_re
 @operation(
     "team.read",
     effect="read",
-    order="local",
     method="team_memory",
     http=("GET /v1/team",),
-    confined=True,
-    following="none",
+    access=Access(confined=True),
+    steps=Steps(following="none"),
 )
 async def read_team_memory(ctx: Context, request: ReadTeamMemory) -> TeamMemory:
     """Show which facts were shared through git, and which commits were read."""
@@ -111,8 +110,8 @@ async def read_team_memory(ctx: Context, request: ReadTeamMemory) -> TeamMemory:
     file="needed",
     method="link_team_files",
     http=("POST /v1/team/links",),
-    confined=True,
-    route="ingest.team.operations:route_links",
+    access=Access(confined=True),
+    private=Private(route="team_links"),
 )
 async def link_team_files(ctx: Context, request: LinkTeamFiles) -> TeamMemory:
     """Record that facts were written to team files, so that they follow those files. `cortex share` calls this."""
@@ -135,10 +134,10 @@ async def link_team_files(ctx: Context, request: LinkTeamFiles) -> TeamMemory:
     order="gossip",
     method="update_team_memory",
     http=("POST /v1/team/update",),
-    confined=True,
-    growing=True,
-    secret=True,  # it lists the files of forgotten facts, whose names contain their first words
-    waits_for="hub",
+    access=Access(confined=True),
+    # It lists the files of forgotten facts, whose names contain their first words.
+    serving=Serving(growing=True, secret=True),
+    steps=Steps(waits_for="hub"),
 )
 async def update_team_memory(ctx: Context, request: UpdateTeamMemory) -> TeamUpdate:
     """Store, revise and end facts to match the team files of a commit. Cortex calls this for a followed clone."""

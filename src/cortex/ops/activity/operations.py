@@ -11,18 +11,18 @@ from cortex.ops.activity.clients import list_clients, sort_clients
 from cortex.ops.activity.model import Activity, ClientActivity, ListActivity
 from cortex.ops.activity.told_facts import look_up_told_facts
 from cortex.ops.context import Context
-from cortex.ops.operation import Cli, Operation, operation
+from cortex.ops.operation import Access, Cli, Operation, Remote, Terminal, operation
 
 
 @operation(
     "activity.list",
     effect="read",
-    order="local",
     method="activity",
     cli=(Cli("activity [SESSION]"),),
     http=("GET /v1/activity",),
-    confined=True,
-    on_client="activity",
+    access=Access(confined=True),
+    remote=Remote(on_client="activity"),
+    terminal=Terminal(step="activity"),
 )
 async def list_activity(ctx: Context, request: ListActivity) -> Activity:
     """Show which facts your agents received.

@@ -10,7 +10,7 @@ from cortex.memory.model import Fact, is_resolved_false
 from cortex.memory.time_view import compute_effective_now
 from cortex.ops.activity.model import FactState, LookUpToldFacts, ToldFact, ToldFacts, ToldRevision
 from cortex.ops.context import Context
-from cortex.ops.operation import operation
+from cortex.ops.operation import Access, Private, operation
 
 TOLD_CHARS_MAX = limits.RECALL_FACT_CHARS
 
@@ -18,12 +18,11 @@ TOLD_CHARS_MAX = limits.RECALL_FACT_CHARS
 @operation(
     "activity.facts",
     effect="read",
-    order="local",
     method="activity_facts",
     positional=("revisions",),
     http=("POST /v1/activity/facts",),
-    confined=True,
-    route="ops.private.routes:look_up_shown_facts",
+    access=Access(confined=True),
+    private=Private(route="shown_facts"),
     example={"revisions": [{"id": "019b7a3c-52e1-7d40-9a6b-1c0e4f3a9c2e", "revision": 1}]},
 )
 async def look_up_told_facts(ctx: Context, request: LookUpToldFacts) -> ToldFacts:

@@ -11,7 +11,7 @@ from cortex.errors import Forbidden
 from cortex.ops.agents import key_rotation, signing
 from cortex.ops.context import Context
 from cortex.ops.journal import EventsOrdered, Proposal
-from cortex.ops.operation import Cli, Request, operation
+from cortex.ops.operation import Access, Cli, Request, Steps, operation
 from cortex.votes import events
 from cortex.votes import log as logs
 from cortex.votes.apply import Applied
@@ -44,12 +44,11 @@ class ShowAdmin(Request[AdminStatus], frozen=True, kw_only=True):
 @operation(
     "admin.show",
     effect="read",
-    order="local",
     method="show_admin",
     cli=(Cli("admin show"),),
     http=("GET /v1/vote-ledger/admin",),
-    scope="admin",
-    following="none",
+    access=Access(scope="admin"),
+    steps=Steps(following="none"),
 )
 async def show(ctx: Context, request: ShowAdmin) -> AdminStatus:
     """Show the admin key's file and status.
@@ -93,7 +92,7 @@ class LockAdmin(Request[AdminStatus], frozen=True, kw_only=True):
     file="needed",
     method="lock_admin",
     cli=(Cli("admin lock"),),
-    scope="admin",
+    access=Access(scope="admin"),
 )
 async def lock(ctx: Context, request: LockAdmin) -> AdminStatus:
     """Lock the admin key with a passphrase.
@@ -115,7 +114,7 @@ class UnlockAdmin(Request[AdminStatus], frozen=True, kw_only=True):
     file="needed",
     method="unlock_admin",
     cli=(Cli("admin unlock"),),
-    scope="admin",
+    access=Access(scope="admin"),
 )
 async def unlock(ctx: Context, request: UnlockAdmin) -> AdminStatus:
     """Remove the passphrase from the admin key.
@@ -162,7 +161,7 @@ class RotateAdmin(Request[AdminChange], frozen=True, kw_only=True):
     file="needed",
     method="rotate_admin",
     cli=(Cli("admin rotate"),),
-    scope="admin",
+    access=Access(scope="admin"),
 )
 async def rotate(ctx: Context, request: RotateAdmin) -> AdminChange:
     """Replace the admin key with a new one.

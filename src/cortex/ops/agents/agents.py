@@ -16,7 +16,7 @@ from cortex.ops.agents import key_creation, key_rotation, registration_notes, tr
 from cortex.ops.agents.trust_level import AgentChange, Globs, Level, Name, ShownKey, list_keys
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
-from cortex.ops.operation import Cli, Request, Tool, operation
+from cortex.ops.operation import Access, Cli, Remote, Request, Steps, Tool, operation
 from cortex.votes import events, policy, standing, verdicts
 from cortex.votes import log as logs
 from cortex.votes.events import AgentRegistered
@@ -56,10 +56,8 @@ class AddAgent(Request[AgentChange], frozen=True, kw_only=True):
     method="add_agent",
     cli=(Cli("agent add NAME"),),
     http=("POST /v1/agents",),
-    scope="admin",
-    on_client="signing",
-    on_device="refuse",
-    allows_tokens=False,
+    access=Access(scope="admin", allows_tokens=False),
+    remote=Remote(on_client="signing", on_device="refuse"),
 )
 async def add(ctx: Context, request: AddAgent) -> AgentChange:
     """Register an agent with its own signing key.
@@ -171,15 +169,13 @@ class ListAgents(Request[AgentList], frozen=True, kw_only=True):
 @operation(
     "agent.list",
     effect="read",
-    order="local",
     method="list_agents",
     cli=(Cli("agent list"),),
     mcp=Tool("trust", title="List the agents that vote"),
     http=("GET /v1/agents",),
-    confined=True,
-    following="none",
-    on_device="ask_hub",
-    follows_connections=False,
+    access=Access(confined=True),
+    steps=Steps(following="none"),
+    remote=Remote(follows_connections=False, on_device="ask_hub"),
 )
 async def list_agents(ctx: Context, request: ListAgents) -> AgentList:
     """List agents with their trust, reputation and vote weight."""
@@ -268,13 +264,12 @@ class ShowAgent(Request[AgentView], frozen=True, kw_only=True):
 @operation(
     "agent.show",
     effect="read",
-    order="local",
     method="show_agent",
     cli=(Cli("agent show NAME"),),
     mcp=Tool("trust", title="Show one agent and its keys"),
     http=("GET /v1/agents/{name}",),
-    following="none",
-    on_device="ask_hub",
+    steps=Steps(following="none"),
+    remote=Remote(on_device="ask_hub"),
 )
 async def show(ctx: Context, request: ShowAgent) -> AgentView:
     """Show an agent's reputation, all its keys, and the log it signs for."""

@@ -5,7 +5,7 @@ from cortex.db.connect import Tx
 from cortex.ops.agents.trust_level import Name
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
-from cortex.ops.operation import Request, operation
+from cortex.ops.operation import Remote, Request, Steps, operation
 from cortex.votes import log as logs
 from cortex.votes import reputation_history, verdicts
 from cortex.votes.reputation_history import Milestone
@@ -28,11 +28,10 @@ class ReadAgentHistory(Request[AgentHistory], frozen=True, kw_only=True):
 @operation(
     "agent.history",
     effect="read",
-    order="local",
     method="agent_history",
     http=("GET /v1/agents/{name}/history",),
-    following="none",
-    on_device="ask_hub",
+    steps=Steps(following="none"),
+    remote=Remote(on_device="ask_hub"),
 )
 async def history(ctx: Context, request: ReadAgentHistory) -> AgentHistory:
     """Show an agent's reputation by day: gains, losses, decay and changes of trust."""

@@ -25,7 +25,7 @@ from cortex.ops.agents.trust_level import (
 )
 from cortex.ops.context import Context
 from cortex.ops.journal import Proposal
-from cortex.ops.operation import Cli, Request, operation
+from cortex.ops.operation import Access, Cli, Remote, Request, operation
 from cortex.votes import events, verdicts
 from cortex.votes import log as logs
 from cortex.votes.events import KeyChanged
@@ -54,10 +54,8 @@ class AddAgentKey(Request[AgentChange], frozen=True, kw_only=True):
     method="add_agent_key",
     cli=(Cli("agent key NAME"),),
     http=("POST /v1/agents/{name}/keys",),
-    scope="admin",
-    on_client="signing",
-    on_device="refuse",
-    allows_tokens=False,
+    access=Access(scope="admin", allows_tokens=False),
+    remote=Remote(on_client="signing", on_device="refuse"),
 )
 async def add_key(ctx: Context, request: AddAgentKey) -> AgentChange:
     """Add another signing key to an agent.
@@ -144,10 +142,8 @@ class RotateAgentKey(Request[AgentChange], frozen=True, kw_only=True):
     method="rotate_agent_key",
     cli=(Cli("agent rotate NAME"),),
     http=("POST /v1/agents/{name}/rotate",),
-    scope="admin",
-    on_client="signing",
-    on_device="refuse",
-    allows_tokens=False,
+    access=Access(scope="admin", allows_tokens=False),
+    remote=Remote(on_client="signing", on_device="refuse"),
 )
 async def rotate(ctx: Context, request: RotateAgentKey) -> AgentChange:
     """Replace an agent's signing key with a new one.

@@ -18,7 +18,7 @@ from cortex.ops import fields
 from cortex.ops.agents import key_rotation
 from cortex.ops.context import Context
 from cortex.ops.journal import EventsOrdered, Proposal
-from cortex.ops.operation import Cli, Request, operation
+from cortex.ops.operation import Access, Cli, Remote, Request, operation
 from cortex.votes import events, verdicts
 from cortex.votes import log as logs
 from cortex.votes.apply import Applied
@@ -199,8 +199,8 @@ class TrustAgent(Request[AgentChange], frozen=True, kw_only=True):
     method="trust_agent",
     cli=(Cli("agent trust NAME LEVEL"),),
     http=("POST /v1/agents/{name}/trust",),
-    scope="admin",
-    on_device="refuse",
+    access=Access(scope="admin"),
+    remote=Remote(on_device="refuse"),
 )
 async def trust(ctx: Context, request: TrustAgent) -> AgentChange:
     """Set an agent's trust level, using the admin key.
@@ -236,8 +236,8 @@ class RevokeAgent(Request[AgentChange], frozen=True, kw_only=True):
     method="revoke_agent",
     cli=(Cli("agent revoke NAME"),),
     http=("POST /v1/agents/{name}/revoke",),
-    scope="admin",
-    on_device="refuse",
+    access=Access(scope="admin"),
+    remote=Remote(on_device="refuse"),
 )
 async def revoke(ctx: Context, request: RevokeAgent) -> AgentChange:
     """Revoke an agent or one of its keys, using the admin key.

@@ -4,7 +4,7 @@ from typing import Literal
 
 from cortex.base.result import Result
 from cortex.ops.context import Context
-from cortex.ops.operation import Cli, Request, operation
+from cortex.ops.operation import Cli, Request, Serving, Steps, operation
 
 
 class PeerCheck(Result, frozen=True, kw_only=True):
@@ -44,12 +44,11 @@ class CheckCluster(Request[ClusterCheck], frozen=True, kw_only=True):
 @operation(
     "cluster.check",
     effect="read",
-    order="local",
     method="check_cluster",
     cli=(Cli("cluster check"),),
     http=("GET /v1/cluster/check",),
-    slow=True,
-    following="none",
+    serving=Serving(slow=True),
+    steps=Steps(following="none"),
 )
 async def check_cluster(ctx: Context, request: CheckCluster) -> ClusterCheck:
     """Sync, then compare all facts with the other members or the hub."""

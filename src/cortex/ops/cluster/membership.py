@@ -9,7 +9,7 @@ from cortex.errors import Conflict, Invalid
 from cortex.ops.context import Context
 from cortex.ops.fields import KeyPath, pattern
 from cortex.ops.node_state.cluster import ClusterStatus, JoinToken, MembershipChange
-from cortex.ops.operation import Cli, Request, operation
+from cortex.ops.operation import Access, Cli, Request, Serving, operation
 from cortex.settings.connections import refuse_replication
 
 TOKEN_SECONDS = 86_400
@@ -125,9 +125,8 @@ def load_commands(ctx: Context) -> MembershipCommands:
     order="local",
     method="cluster_init",
     cli=(Cli("cluster init"),),
-    scope="admin",
-    secret=True,
-    allows_tokens=False,
+    access=Access(scope="admin", allows_tokens=False),
+    serving=Serving(secret=True),
 )
 async def init_cluster(ctx: Context, request: InitCluster) -> JoinToken:
     """Create a cluster and print the token for its first members.
@@ -146,9 +145,8 @@ async def init_cluster(ctx: Context, request: InitCluster) -> JoinToken:
     file="needed",
     cli=(Cli("cluster token"),),
     http=("POST /v1/cluster/token",),
-    scope="admin",
-    secret=True,
-    allows_tokens=False,
+    access=Access(scope="admin", allows_tokens=False),
+    serving=Serving(secret=True),
 )
 async def create_token(ctx: Context, request: CreateJoinToken) -> JoinToken:
     """Create a token that lets one node join the cluster."""
@@ -163,9 +161,8 @@ async def create_token(ctx: Context, request: CreateJoinToken) -> JoinToken:
     method="cluster_join",
     cli=(Cli("cluster join"),),
     http=("POST /v1/cluster/join",),
-    scope="admin",
-    slow=True,
-    allows_tokens=False,
+    access=Access(scope="admin", allows_tokens=False),
+    serving=Serving(slow=True),
 )
 async def join_cluster(ctx: Context, request: JoinCluster) -> MembershipChange:
     """Make this node a member of a cluster.
@@ -192,9 +189,8 @@ async def join_cluster(ctx: Context, request: JoinCluster) -> MembershipChange:
     cli=(Cli("cluster leave [NODE_ID]", also=("node_id",)),),
     http=("POST /v1/cluster/leave",),
     file="needed",
-    scope="admin",
-    slow=True,
-    allows_tokens=False,
+    access=Access(scope="admin", allows_tokens=False),
+    serving=Serving(slow=True),
 )
 async def leave_cluster(ctx: Context, request: LeaveCluster) -> MembershipChange:
     """Remove this node, or another member, from the cluster.

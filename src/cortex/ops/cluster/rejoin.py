@@ -9,7 +9,7 @@ from cortex.base.result import Result
 from cortex.errors import CortexError
 from cortex.ledger import verified_state
 from cortex.ops.context import Context
-from cortex.ops.operation import Cli, Request, operation
+from cortex.ops.operation import Access, Cli, Request, Serving, operation
 
 
 class RejoinedLog(Result, frozen=True, kw_only=True):
@@ -39,9 +39,8 @@ class RejoinCluster(Request[Rejoined], frozen=True, kw_only=True):
     method="rejoin_cluster",
     cli=(Cli("cluster rejoin"),),
     http=("POST /v1/cluster/rejoin",),
-    scope="admin",
-    slow=True,
-    allows_tokens=False,
+    access=Access(scope="admin", allows_tokens=False),
+    serving=Serving(slow=True),
 )
 async def rejoin_cluster(ctx: Context, request: RejoinCluster) -> Rejoined:
     """Repair a forked ledger (SPLIT_VIEW).

@@ -9,7 +9,7 @@ from cortex.ops.cluster.membership import load_commands
 from cortex.ops.context import Context
 from cortex.ops.node_state.cluster import ClusterNode, ClusterNodes, ClusterStatus
 from cortex.ops.node_state.removed_member import MemberRemoved, is_removed
-from cortex.ops.operation import Cli, Request, operation
+from cortex.ops.operation import Cli, Request, Steps, Terminal, operation
 from cortex.votes import log as votes_log
 
 
@@ -24,11 +24,11 @@ class ListClusterNodes(Request[ClusterNodes], frozen=True, kw_only=True):
 @operation(
     "cluster.status",
     effect="read",
-    order="local",
     method="cluster_status",
     cli=(Cli("cluster status"),),
     http=("GET /v1/cluster/status",),
-    following="none",
+    steps=Steps(following="none"),
+    terminal=Terminal(uses_member_secret=True),
 )
 async def show_status(ctx: Context, request: ReadClusterStatus) -> ClusterStatus:
     """Show the cluster's members, leader and lag, and whether votes work."""
@@ -42,11 +42,11 @@ async def show_status(ctx: Context, request: ReadClusterStatus) -> ClusterStatus
 @operation(
     "cluster.nodes",
     effect="read",
-    order="local",
     method="cluster_nodes",
     cli=(Cli("cluster nodes"),),
     http=("GET /v1/cluster/nodes",),
-    following="none",
+    steps=Steps(following="none"),
+    terminal=Terminal(uses_member_secret=True),
 )
 async def list_nodes(ctx: Context, request: ListClusterNodes) -> ClusterNodes:
     """List the cluster's members with role, region and lag."""

@@ -34,7 +34,7 @@ from cortex.ops import fields
 from cortex.ops.code_jobs import run_job
 from cortex.ops.context import Context
 from cortex.ops.facts.anchoring import UnitAddress
-from cortex.ops.operation import Cli, Output, Request, Tool, operation
+from cortex.ops.operation import Access, Cli, Output, Private, Request, Serving, Tool, operation
 from cortex.settings.connections import Connection, find_connection, list_connections
 
 # Facts may use at most 1/FACTS_PART of the token budget of `code show`.
@@ -184,10 +184,10 @@ def _format_anchored(result: AnchoredFacts) -> Iterator[str]:
     cli=(Cli("code facts [AT]", rename={"states": "state"}),),
     mcp=Tool("all", "List the facts about code"),
     http=("GET /v1/code/facts",),
-    confined=True,
-    slow=True,
-    route="ops.private.routes:route_by_project",
     output=Output(text=_format_anchored),
+    access=Access(confined=True),
+    serving=Serving(slow=True),
+    private=Private(route="by_project"),
 )
 async def list_anchored_facts(ctx: Context, request: ListAnchoredFacts) -> AnchoredFacts:
     """List facts anchored to code, and whether that code changed."""

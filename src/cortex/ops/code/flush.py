@@ -1,6 +1,5 @@
 """The operations behind `cortex flush`, `cortex command` and `cortex lock`."""
 
-import dataclasses
 import os
 
 from msgspec.structs import replace
@@ -49,7 +48,7 @@ OPERATIONS = (
         example={"tree": "draft", "path": "src/pay.py", "use": "merge"},
     ),
     # This is not an MCP tool. It would let a model run shell commands even if its client forbids that.
-    dataclasses.replace(
+    replace(
         declare(
             "command.set",
             jobs.SetCommand,

@@ -25,14 +25,20 @@ from cortex.memory.background.embedder_handle import EmbedderHandle
 from cortex.ops.code.embedding import EMBEDDING_PHRASES, embed_later, embed_now, find_space, get_embedder
 from cortex.ops.code_jobs import run_job
 from cortex.ops.context import Context
-from cortex.ops.operation import Cli, Output, Tool, operation
+from cortex.ops.operation import Access, Cli, Output, Serving, Tool, operation
 
 _HIDDEN = ("deadline_ms", "wait")
 _HITS = Output(text=format_hits, shorten=shorten_hits, shortens_text_separately=True)
 _PROSE = re.compile(r"(?<!\S)[^\W\d]+ [^\W\d]+ [^\W\d]")
 
 _search_operation = partial(
-    operation, effect="read", order="home", file="beside", confined=True, slow=True, output=_HITS
+    operation,
+    effect="read",
+    order="home",
+    file="beside",
+    access=Access(confined=True),
+    serving=Serving(slow=True),
+    output=_HITS,
 )
 
 
@@ -59,7 +65,7 @@ async def search_code(ctx: Context, request: SearchCode) -> CodeHits:
     "search.semantic",
     method="search_semantic",
     positional=("query",),
-    mcp=Tool("all", "Semantic code search", hidden=_HIDDEN),
+    mcp=Tool("all", "Semantic code search", hidden=_HIDDEN, is_always_callable=True),
     http=("POST /v1/code/semantic",),
     example={"query": "retry a failed payment"},
 )
@@ -90,7 +96,7 @@ async def find_similar(ctx: Context, request: FindSimilarCode) -> CodeHits:
     method="code_embed",
     cli=(Cli("code embed"),),
     http=("POST /v1/code/embed",),
-    heavy=True,
+    serving=Serving(heavy=True, slow=True),
     output=Output(text=format_embedded),
 )
 async def embed_code(ctx: Context, request: EmbedCode) -> EmbeddedTree:

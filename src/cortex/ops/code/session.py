@@ -8,7 +8,7 @@ from cortex.ops.code import session_output as output
 from cortex.ops.code.session_episodes import end_with_episode
 from cortex.ops.code.session_tool import UseSession, use_session
 from cortex.ops.code_jobs import declare
-from cortex.ops.operation import Cli, Operation, Output, Tool
+from cortex.ops.operation import Cli, Operation, Output, Terminal, Tool
 
 _DETAILS = Output(output.format_details)
 _CHANGES = Output(output.format_changes, shorten=output.shorten_report, raw=output.encode_changes)
@@ -16,6 +16,7 @@ _MERGE = Output(output.format_merge, shorten=output.shorten_report)
 _OPTION_NAMES = {"ttl_seconds": "ttl", "check_with": "check", "lock_tokens": "lock_token", "lessons": "lesson"}
 # Operations that end a work session record an episode, so they need the database.
 _ENDING: dict[str, Any] = {"answer": end_with_episode, "file": "made"}
+_MERGING = _ENDING | {"terminal": Terminal(step="merge")}
 
 
 def _declare(usage: str, job: type[Job[Any]], http: str, title: str, shown: Output, **options: Any) -> Operation:
@@ -64,7 +65,7 @@ OPERATIONS = (
     ),
     _declare("preview [SESSION]", jobs.PreviewMerge, "GET /v1/sessions/{session}/preview", "Preview a merge", _MERGE),
     _declare(
-        "merge [SESSION]", jobs.MergeSession, "POST /v1/sessions/{session}/merge", "Merge a session", _MERGE, **_ENDING
+        "merge [SESSION]", jobs.MergeSession, "POST /v1/sessions/{session}/merge", "Merge a session", _MERGE, **_MERGING
     ),
     _declare(
         "resolve [SESSION] CONFLICT",

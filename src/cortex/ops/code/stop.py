@@ -6,7 +6,7 @@ from cortex.base.result import Result
 from cortex.code.worker.launch import stop_workers
 from cortex.errors import Unavailable
 from cortex.ops.context import Context
-from cortex.ops.operation import Cli, Output, Request, operation
+from cortex.ops.operation import Access, Cli, Output, Request, operation
 
 
 class StoppedWorkers(Result, frozen=True, kw_only=True):
@@ -31,8 +31,8 @@ def _format_stopped(stopped: StoppedWorkers) -> list[str]:
     cli=(Cli("code stop"),),
     http=("POST /v1/code/stop",),
     file="beside",
-    scope="admin",
     output=Output(text=_format_stopped),
+    access=Access(scope="admin"),
 )
 async def stop_worker(ctx: Context, request: StopCodeWorker) -> StoppedWorkers:
     """Stop the background process of code memory.

@@ -26,7 +26,7 @@ from cortex.ops.context import Context
 from cortex.ops.episodes import messages
 from cortex.ops.episodes.drawing import read_evidence, update_patterns
 from cortex.ops.facts import write, write_guard
-from cortex.ops.operation import Cli, Output, Tool, operation
+from cortex.ops.operation import Access, Cli, Output, Private, Remote, Serving, Steps, Tool, operation
 
 
 @operation(
@@ -37,11 +37,11 @@ from cortex.ops.operation import Cli, Output, Tool, operation
     cli=(Cli("episode record TASK", rename={"lessons": "lesson", "patterns": "pattern", "tags": "tag"}),),
     mcp=Tool("all", "Record an episode", hidden=("allow_secret",)),
     http=("POST /v1/episodes",),
-    confined=True,
-    growing=True,
-    route="ops.private.routes:record_episode",
-    labels="new",
     output=Output(text=messages.format_recorded),
+    access=Access(confined=True),
+    serving=Serving(growing=True),
+    steps=Steps(labels="new"),
+    private=Private(route="record_episode"),
 )
 async def record_episode(ctx: Context, request: messages.RecordEpisode) -> messages.RecordedEpisode:
     """Record how a task went: the code touched, outcome and lessons.
@@ -84,16 +84,15 @@ async def store_episode(ctx: Context, request: messages.RecordEpisode, basis: Ou
 @operation(
     "episode.list",
     effect="read",
-    order="local",
     method="list_episodes",
     returns="episodes",
     cli=(Cli("episode list [QUERY]"),),
     mcp=Tool("all", "List episodes"),
     http=("GET /v1/episodes",),
-    confined=True,
-    route="ops.private.listing:list_episodes",
-    outage_flag="incomplete",
     output=Output(text=messages.format_episodes),
+    access=Access(confined=True),
+    private=Private(route="episodes"),
+    remote=Remote(outage_flag="incomplete"),
 )
 async def list_episodes(ctx: Context, request: messages.ListEpisodes) -> messages.EpisodeList:
     """List episodes, the records of past tasks, newest first."""
@@ -110,16 +109,15 @@ async def list_episodes(ctx: Context, request: messages.ListEpisodes) -> message
 @operation(
     "pattern.list",
     effect="read",
-    order="local",
     method="list_patterns",
     returns="patterns",
     cli=(Cli("pattern list [QUERY]"),),
     mcp=Tool("all", "List patterns"),
     http=("GET /v1/patterns",),
-    confined=True,
-    route="ops.private.listing:list_patterns",
-    outage_flag="incomplete",
     output=Output(text=messages.format_patterns),
+    access=Access(confined=True),
+    private=Private(route="patterns"),
+    remote=Remote(outage_flag="incomplete"),
 )
 async def list_patterns(ctx: Context, request: messages.ListPatterns) -> messages.PatternList:
     """List patterns with their evidence and success rate.
@@ -141,10 +139,10 @@ async def list_patterns(ctx: Context, request: messages.ListPatterns) -> message
     cli=(Cli("pattern draw"),),
     mcp=Tool("all", "Derive patterns", idempotent=True),
     http=("POST /v1/patterns/draw",),
-    confined=True,
-    growing=True,
-    route="ops.private.listing:list_patterns",
     output=Output(text=messages.format_patterns),
+    access=Access(confined=True),
+    serving=Serving(growing=True),
+    private=Private(route="patterns"),
 )
 async def draw_patterns(ctx: Context, request: messages.DrawPatterns) -> messages.PatternList:
     """Derive patterns from similar episodes.

@@ -20,7 +20,7 @@ from cortex.ops.context import Context
 from cortex.ops.facts.authors import require_own_text
 from cortex.ops.facts.copying import MoveFact, continue_fact
 from cortex.ops.facts.write import choose_version, resolve_id
-from cortex.ops.operation import operation
+from cortex.ops.operation import Access, Private, Serving, operation
 
 
 @operation(
@@ -31,10 +31,9 @@ from cortex.ops.operation import operation
     method="move_fact",
     positional=("id", "project"),
     http=("POST /v1/facts/{id}/move",),
-    confined=True,
-    growing=True,
-    route="ops.private.writing:move",
-    shared_ids="report",
+    access=Access(confined=True),
+    serving=Serving(growing=True),
+    private=Private(route="move", shared_ids="report"),
     example={"id": "4f3a9c2e", "project": "billing"},
 )
 async def move(ctx: Context, request: MoveFact) -> StoredFact:

@@ -19,7 +19,7 @@ from cortex.ops.erasure.requests import DeleteProject, ErasureRequest, ForgetFac
 from cortex.ops.erasure.stores import Stores, open_stores
 from cortex.ops.facts.selection import SELECTOR_OPTIONS, bulk_removal
 from cortex.ops.facts.write import ForgetFact
-from cortex.ops.operation import Cli, Tool, operation
+from cortex.ops.operation import Access, Cli, Serving, Steps, Tool, operation
 
 
 async def erase(stores: Stores, request: ErasureRequest) -> ForgetReceipt | ForgottenFacts:
@@ -48,13 +48,13 @@ async def _run_steps(stores: Stores, request: ErasureRequest) -> ForgetReceipt |
     effect="write",
     order="gossip",
     file="needed",
-    removes="erase",
     method="forget",
-    cli=(Cli("forget ID"),),
+    cli=(Cli("forget ID", completes="id"),),
     mcp=Tool("all", title="Permanently erase a fact", destructive=True, hidden=("wait",)),
     http=("POST /v1/facts/{id}/forget",),
-    confined=True,
-    slow=True,
+    access=Access(confined=True),
+    serving=Serving(slow=True),
+    steps=Steps(removes="erase"),
 )
 async def forget(ctx: Context, request: ForgetFact) -> ForgetReceipt:
     """Permanently erase a fact and its history.
@@ -67,10 +67,10 @@ async def forget(ctx: Context, request: ForgetFact) -> ForgetReceipt:
 
 @bulk_removal(
     "fact.forget_tagged",
-    removes="erase",
     method="forget_tagged",
     cli=(Cli("forget-tagged TAGS..."),),
     http=("POST /v1/forget-tagged",),
+    steps=Steps(removes="erase"),
 )
 async def forget_tagged(ctx: Context, request: ForgetTagged) -> ForgottenFacts:
     """Permanently erase all facts with these tags.
@@ -82,11 +82,12 @@ async def forget_tagged(ctx: Context, request: ForgetTagged) -> ForgottenFacts:
 
 @bulk_removal(
     "fact.forget_many",
-    removes="erase",
-    user_scope="write",  # an application must be able to erase a user without an admin's key
     method="forget_many",
-    cli=(Cli("forget-many [IDS...]", rename=SELECTOR_OPTIONS),),
+    cli=(Cli("forget-many [IDS...]", rename=SELECTOR_OPTIONS, completes="id"),),
     http=("POST /v1/forget",),
+    # An application must be able to erase a user without an admin's key.
+    access=Access(scope="admin", user_scope="write", confined=True),
+    steps=Steps(removes="erase"),
 )
 async def forget_many(ctx: Context, request: ForgetFacts) -> ForgottenFacts:
     """Permanently erase facts by id, filter or project.
@@ -100,10 +101,10 @@ async def forget_many(ctx: Context, request: ForgetFacts) -> ForgottenFacts:
 
 @bulk_removal(
     "project.delete",
-    removes="erase",
     method="delete_project",
-    cli=(Cli("project delete NAME"),),
+    cli=(Cli("project delete NAME", completes="project"),),
     http=("POST /v1/projects/{name}/delete",),
+    steps=Steps(removes="erase"),
 )
 async def delete_project(ctx: Context, request: DeleteProject) -> ForgottenFacts:
     """Permanently erase a project and all its facts.
@@ -124,7 +125,7 @@ async def erase_for_user(ctx: Context, request: ForgetFacts, more_ids: Sequence[
     selected = {fact_id for part in erasure.parts for fact_id in part.ids}
     records = await ctx.database.read(partial(select_records, fact_ids=selected))
     await places.apply(erasure)
-    if ctx.settings.postgres_url is None:
+    if not erasure.stores.is_postgres:
         await _sweep_user(ctx, request, erasure)
     for peer, result in rounds.items():
         if isinstance(result, CortexError):

@@ -2,7 +2,7 @@
 
 To add a place, write a function and list it in `PLACES`. The function finds the erased ids, text and projects in
 `erasure.done`, and adds any file that it could not clean to `erasure.outcome.files_left`. A new file also needs a row
-with `text="erased"` in `settings/state_files.py`.
+with `text="erased"` in `settings/state_files.py`. It also runs on PostgreSQL, unless `on_postgres` is false.
 """
 
 import asyncio
@@ -40,6 +40,8 @@ class Place(NamedTuple):
     by_id: bool = False
     # True if it may wait for a server. It is skipped once the caller has interrupted the erasure.
     may_wait: bool = False
+    # False if it does not exist on PostgreSQL, which has no files on this machine, private database or connections.
+    on_postgres: bool = True
 
 
 async def apply(erasure: Erasure, places: Iterable[Place] | None = None) -> None:
@@ -48,13 +50,6 @@ async def apply(erasure: Erasure, places: Iterable[Place] | None = None) -> None
     Once a part is erased, neither a failure nor an interruption stops the cleaning of this machine, because a retry
     would lack the text. The error is raised at the end.
     """
-    if erasure.stores.settings.postgres_url is None:
-        await _clean_places(erasure, places or PLACES)
-    else:
-        await _erase_on_postgres(erasure)
-
-
-async def _clean_places(erasure: Erasure, places: Iterable[Place]) -> None:
     failures: list[Exception] = []
     interruptions: list[asyncio.CancelledError] = []
 
@@ -66,28 +61,21 @@ async def _clean_places(erasure: Erasure, places: Iterable[Place]) -> None:
         except Exception as error:  # noqa: BLE001 - it is raised below
             failures.append(error)
 
-    for place in places:
+    applicable = [place for place in places or PLACES if place.on_postgres or not erasure.stores.is_postgres]
+    for place in applicable:
         if not (interruptions and place.may_wait):
             await attempt(place.clean(erasure))
         if (failures or interruptions) and erasure.parts and not erasure.done:
             break
-    for store in _list_changed(erasure):
+    for store in _list_changed_files(erasure):
         await attempt(_scrub_or_defer(erasure, store))
     if interruptions:
         raise interruptions[0]
     if erasure.parts:  # otherwise a sync may be running this
-        for store in _list_changed(erasure):
+        for store in _list_changed_files(erasure):
             await tell_peers(store.ctx, erasure.outcome)
     if failures:
         raise failures[0]
-
-
-async def _erase_on_postgres(erasure: Erasure) -> None:
-    """Erase the rows. This machine has no file with the text, and Cortex cannot scrub the server's."""
-    await _erase_facts(erasure)
-    await _clear_caches(erasure)
-    erasure.outcome.gaps.add("postgres")
-    erasure.outcome.unscrubbed = len(erasure.outcome.erased)
 
 
 async def _scrub_or_defer(erasure: Erasure, store: LocalStore) -> None:
@@ -288,27 +276,35 @@ async def _name_backups(erasure: Erasure) -> None:
         await _find_backups(stores, erasure.outcome, min(stored_at))
 
 
+async def _name_postgres_files(erasure: Erasure) -> None:
+    """Report that the files of a PostgreSQL server may still have the text. Cortex cannot scrub them."""
+    if erasure.stores.is_postgres:
+        erasure.outcome.gaps.add("postgres")
+        erasure.outcome.unscrubbed = len(erasure.outcome.erased)
+
+
 # These need the erased text, which a crash would lose. They run at once, and again for the parts that are found later.
 _PLACES_BY_TEXT = (
-    Place(_hold_back_server_text),
-    Place(_clean_save_queue, files=("save queue",)),
+    Place(_hold_back_server_text, on_postgres=False),
+    Place(_clean_save_queue, files=("save queue",), on_postgres=False),
 )
 # In order. The places that erase further facts come before those that clean up after all of them.
 PLACES = (
     Place(_erase_facts, files=("database", "private database")),
     *_PLACES_BY_TEXT,
-    Place(_erase_linked, may_wait=True),
-    Place(_erase_uploads, may_wait=True),
-    Place(_erase_local_copies),
-    Place(_remove_lesson_quotes, may_wait=True),
-    Place(_remove_learned_quotes, may_wait=True),
+    Place(_erase_linked, may_wait=True, on_postgres=False),
+    Place(_erase_uploads, may_wait=True, on_postgres=False),
+    Place(_erase_local_copies, on_postgres=False),
+    Place(_remove_lesson_quotes, may_wait=True, on_postgres=False),
+    Place(_remove_learned_quotes, may_wait=True, on_postgres=False),
     *_PLACES_BY_TEXT,
-    Place(_clean_followed_state, files=("followed state",), by_id=True),
-    Place(_clean_vote_receipts, files=("vote receipts",), by_id=True),
+    Place(_clean_followed_state, files=("followed state",), by_id=True, on_postgres=False),
+    Place(_clean_vote_receipts, files=("vote receipts",), by_id=True, on_postgres=False),
     Place(_clear_caches, by_id=True),
-    Place(_clean_activity, files=("activity record",), by_id=True),
-    Place(_clean_client_activity, may_wait=True),
-    Place(_name_backups),
+    Place(_clean_activity, files=("activity record",), by_id=True, on_postgres=False),
+    Place(_clean_client_activity, may_wait=True, on_postgres=False),
+    Place(_name_backups, on_postgres=False),
+    Place(_name_postgres_files, by_id=True),
 )
 
 
@@ -322,6 +318,11 @@ async def check_earlier_erasure(ctx: Context, erasure: Erasure) -> None:
 
 def _list_changed(erasure: Erasure) -> list[LocalStore]:
     return [store for store in erasure.stores.local if store.is_changed]
+
+
+def _list_changed_files(erasure: Erasure) -> list[LocalStore]:
+    """List the changed SQLite databases. PostgreSQL's working copy has no file to scrub, and no peers."""
+    return [] if erasure.stores.is_postgres else _list_changed(erasure)
 
 
 async def _find_backups(stores: Stores, outcome: ErasureOutcome, since: str, until: str | None = None) -> None:

@@ -308,6 +308,10 @@ class Stores(Struct):
         return [store for store in (self.shared, self.private, self.copies) if isinstance(store, LocalStore)]
 
     @property
+    def is_postgres(self) -> bool:
+        return self.settings.postgres_url is not None
+
+    @property
     def is_owner(self) -> bool:
         """Whether the caller owns this machine's files. A caller with an API key may not learn their paths."""
         return all(store.ctx.caller.grant.is_owner for store in self.local)

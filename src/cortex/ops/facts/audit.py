@@ -14,6 +14,7 @@ from msgspec.structs import asdict, replace
 
 from cortex.base import limits
 from cortex.base.ids import shorten_id
+from cortex.base.request_base import FileUse, Request
 from cortex.base.result import Result
 from cortex.base.sensitive import credentials
 from cortex.errors import Invalid, NotFound
@@ -29,7 +30,7 @@ from cortex.ops.facts import audit_samples
 from cortex.ops.facts.audit_samples import AuditSample
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.server_facts import Server, fetch_facts, find_server
-from cortex.ops.operation import Cli, FileUse, Request, Tool, operation
+from cortex.ops.operation import Access, Cli, Private, Remote, Serving, Steps, Terminal, Tool, operation
 from cortex.ops.sources import Sources, open_sources
 from cortex.settings.project_detection import USER
 
@@ -155,17 +156,16 @@ class AuditFacts(Request[AuditReport], frozen=True, kw_only=True):
 @operation(
     "memory.audit",
     effect="read",
-    order="local",
     method="audit",
     cli=(Cli("audit [PATHS...]", rename={"kinds": "kind"}),),
     mcp=Tool("all", title="Audit the memory", hidden=("paths", "format", "sample")),
     http=("POST /v1/audit",),
-    confined=True,
-    heavy=True,
-    reads_sources=True,
-    outage_flag="incomplete",
-    repository="audit",
-    following="audit",
+    access=Access(confined=True),
+    serving=Serving(heavy=True),
+    steps=Steps(repository="audit", following="audit"),
+    private=Private(reads_sources=True),
+    remote=Remote(outage_flag="incomplete"),
+    terminal=Terminal(local_server="audit"),
 )
 async def audit(ctx: Context, request: AuditFacts) -> AuditReport:
     """Find secrets, contradictions, duplicates and other clutter.

@@ -27,7 +27,7 @@ from cortex.ops.anchors.reading import attach_to_all
 from cortex.ops.context import Context
 from cortex.ops.facts.read import FactPage, ListFacts, list_facts
 from cortex.ops.facts.stale import find_stale
-from cortex.ops.operation import Operation
+from cortex.ops.operation import Operation, Private
 from cortex.ops.sources import open_sources
 from cortex.retrieval.index import full_text
 
@@ -63,7 +63,8 @@ class FactsByDay(Struct, frozen=True):
 
 def declare_listing(run: Callable[[Context, Any], Awaitable[Struct]]) -> Operation:
     hints = get_type_hints(run)
-    return replace(list_facts, request=hints["request"], response=hints["return"], run=run, reads_sources=True)
+    private = Private(reads_sources=True)
+    return structs.replace(list_facts, request=hints["request"], response=hints["return"], run=run, private=private)
 
 
 @declare_listing

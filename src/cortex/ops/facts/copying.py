@@ -38,7 +38,7 @@ from cortex.ops.facts import write_guard
 from cortex.ops.facts.commands import FactsStored
 from cortex.ops.facts.write import choose_version, refuse_user_facts, resolve_id
 from cortex.ops.journal import Command
-from cortex.ops.operation import Order, Request, operation
+from cortex.ops.operation import Access, Order, Private, Request, Serving, operation
 
 
 class RetractionUndone(FactsStored, frozen=True, kw_only=True, tag="retraction_undone"):
@@ -160,10 +160,9 @@ class UnretractFact(Request[StoredFact], frozen=True, kw_only=True):
     method="unretract",
     positional=("id",),
     http=("POST /v1/facts/{id}/unretract",),
-    confined=True,
-    growing=True,
-    route="ops.private.writing:unretract",
-    shared_ids="report",
+    access=Access(confined=True),
+    serving=Serving(growing=True),
+    private=Private(route="unretract", shared_ids="report"),
 )
 async def unretract(ctx: Context, request: UnretractFact) -> StoredFact:
     """Bring back a retracted fact.

@@ -8,7 +8,7 @@ from cortex.base.result import Result
 from cortex.db.connect import Tx, query_integer
 from cortex.ops import fields
 from cortex.ops.context import Context
-from cortex.ops.operation import Request, operation
+from cortex.ops.operation import Access, Private, Request, operation
 
 DAYS_FACTS_MAX = 10_000
 DAYS_MAX = 10_000
@@ -40,11 +40,10 @@ class CountDays(Request[DayCounts], frozen=True, kw_only=True):
 @operation(
     "memory.days",
     effect="read",
-    order="local",
     method="days",
     http=("GET /v1/days",),
-    confined=True,
-    route="ops.private.routes:route_by_project",
+    access=Access(confined=True),
+    private=Private(route="by_project"),
 )
 async def count_days(ctx: Context, request: CountDays) -> DayCounts:
     """Count facts by the day on which they became valid.

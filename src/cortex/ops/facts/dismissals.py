@@ -10,7 +10,7 @@ from cortex.memory import dismissals
 from cortex.memory.dismissals import DismissalList
 from cortex.ops import fields
 from cortex.ops.context import Context
-from cortex.ops.operation import Request, operation
+from cortex.ops.operation import Access, Request, operation
 
 
 class ListDismissals(Request[DismissalList], frozen=True, kw_only=True):
@@ -23,10 +23,9 @@ class ListDismissals(Request[DismissalList], frozen=True, kw_only=True):
 @operation(
     "fact.dismissals",
     effect="read",
-    order="local",
     method="list_dismissals",
     http=("GET /v1/dismissals",),
-    confined=True,
+    access=Access(confined=True),
     example={"project": "billing", "since": "30d"},
 )
 async def list_dismissals(ctx: Context, request: ListDismissals) -> DismissalList:

@@ -32,7 +32,7 @@ from cortex.ops.facts.commands import FactsStored
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.server_facts import fetch_facts, find_server
 from cortex.ops.facts.write import NewFact, decide
-from cortex.ops.operation import Cli, Request, Tool, operation
+from cortex.ops.operation import Access, Cli, Private, Remote, Request, Steps, Tool, operation
 from cortex.ops.sources import open_sources
 
 GRAPH_NODES_DEFAULT = 25
@@ -93,15 +93,14 @@ class ListEntities(Request[EntityList], frozen=True, kw_only=True):
 @operation(
     "graph.entities",
     effect="read",
-    order="local",
     method="entities",
     returns="entities",
     cli=(Cli("entities"),),
     mcp=Tool("all", title="List entities"),
     http=("GET /v1/entities",),
-    reads_sources=True,
-    outage_flag="partial",
-    confined=True,
+    access=Access(confined=True),
+    private=Private(reads_sources=True),
+    remote=Remote(outage_flag="partial"),
 )
 async def entities(ctx: Context, request: ListEntities) -> EntityList:
     """List the entities that a project's facts mention.
@@ -156,14 +155,13 @@ class ShowGraph(Request[Neighbourhood], frozen=True, kw_only=True):
 @operation(
     "graph.show",
     effect="read",
-    order="local",
     method="graph",
     cli=(Cli("graph ENTITY"),),
     mcp=Tool("all", title="Show the graph around an entity"),
     http=("GET /v1/graph",),
-    reads_sources=True,
-    outage_flag="partial",
-    confined=True,
+    access=Access(confined=True),
+    private=Private(reads_sources=True),
+    remote=Remote(outage_flag="partial"),
     example={"entity": "billing"},
 )
 async def show(ctx: Context, request: ShowGraph) -> Neighbourhood:
@@ -224,14 +222,13 @@ class FindPath(Request[EntityPath], frozen=True, kw_only=True):
 @operation(
     "graph.path",
     effect="read",
-    order="local",
     method="path",
     cli=(Cli("path FROM TO", rename={"start": "from", "end": "to"}),),
     mcp=Tool("all", title="Find a path between entities"),
     http=("GET /v1/graph/path",),
-    reads_sources=True,
-    outage_flag="partial",
-    confined=True,
+    access=Access(confined=True),
+    private=Private(reads_sources=True),
+    remote=Remote(outage_flag="partial"),
 )
 async def path(ctx: Context, request: FindPath) -> EntityPath:
     """Find a shortest path between two entities, with the facts behind each step."""
@@ -287,9 +284,9 @@ class RelateEntities(Request[StoredFact], frozen=True, kw_only=True):
     cli=(Cli("relate SUBJECT PREDICATE OBJECT", rename={"tags": "tag"}),),
     mcp=Tool("all", title="Relate two entities", idempotent=True, hidden=("allow_secret",)),
     http=("POST /v1/graph/relations",),
-    confined=True,
-    route="ops.private.routes:route_by_project",
-    labels="new",
+    access=Access(confined=True),
+    steps=Steps(labels="new"),
+    private=Private(route="by_project"),
     example={"subject": "billing", "predicate": "uses", "object": "Postgres"},
 )
 async def relate(ctx: Context, request: RelateEntities) -> StoredFact:

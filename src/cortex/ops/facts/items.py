@@ -16,7 +16,7 @@ from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
 from cortex.memory.time_view import compute_effective_now
 from cortex.ops.context import Context
-from cortex.ops.operation import Request, operation
+from cortex.ops.operation import Access, Request, operation
 from cortex.ops.search import search
 from cortex.ops.search.fact_query import OpenQuery, SearchWords
 from cortex.ops.sources import Sources
@@ -88,10 +88,9 @@ class SearchItems(Request[ItemPage], frozen=True, kw_only=True):
 @operation(
     "item.search",
     effect="read",
-    order="local",
     method="search_items",
     http=("POST /v1/items/search",),
-    confined=True,
+    access=Access(confined=True),
     example={"namespace": "users/ana", "query": "food"},
 )
 async def search_items(ctx: Context, request: SearchItems) -> ItemPage:
@@ -168,10 +167,9 @@ class ListItemNamespaces(Request[ItemNamespaces], frozen=True, kw_only=True):
 @operation(
     "item.namespaces",
     effect="read",
-    order="local",
     method="list_item_namespaces",
     http=("POST /v1/items/namespaces",),
-    confined=True,
+    access=Access(confined=True),
     example={"namespace": "users"},
 )
 async def list_namespaces(ctx: Context, request: ListItemNamespaces) -> ItemNamespaces:

@@ -25,7 +25,7 @@ from cortex.ops.facts.commands import FactsStored
 from cortex.ops.facts.threads import require_user
 from cortex.ops.facts.write import NewFact, StoredFacts
 from cortex.ops.journal import Command
-from cortex.ops.operation import Order, Request, operation
+from cortex.ops.operation import Access, Order, Request, Serving, operation
 
 # One request to a model has at most this many of the user's messages.
 LEARN_MESSAGES_MAX = 50
@@ -65,10 +65,9 @@ class ListUnreadMessages(Request[UnreadMessages], frozen=True, kw_only=True):
 @operation(
     "message.unread",
     effect="read",
-    order="local",
     method="list_unread_messages",
     http=("GET /v1/messages/unread",),
-    confined=True,
+    access=Access(confined=True),
 )
 async def list_unread(ctx: Context, request: ListUnreadMessages) -> UnreadMessages:
     """List the messages that a user view's `learn` has not read."""
@@ -152,8 +151,8 @@ class MessagesLearned(Command[list[StoredFact]], frozen=True, kw_only=True, tag=
     file="needed",
     method="store_learned",
     http=("POST /v1/messages/learned",),
-    confined=True,
-    growing=True,
+    access=Access(confined=True),
+    serving=Serving(growing=True),
     example={"read": ["01a0c4f2-7b3e-7c11-9d52-6e8a4f3a9c2e"]},
 )
 async def store_learned(ctx: Context, request: StoreLearned) -> StoredFacts:

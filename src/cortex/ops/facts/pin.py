@@ -17,7 +17,7 @@ from cortex.ops.context import Context
 from cortex.ops.facts import write_guard
 from cortex.ops.facts.write import choose_version
 from cortex.ops.journal import Command
-from cortex.ops.operation import Cli, Order, Request, Tool, operation
+from cortex.ops.operation import Access, Cli, Order, Private, Request, Tool, operation
 
 
 class PinResult(ChangedFact, frozen=True, kw_only=True):
@@ -85,12 +85,11 @@ class PinFact(Request[PinResult], frozen=True, kw_only=True):
     order="gossip",
     file="needed",
     method="pin",
-    cli=(Cli("pin ID"),),
+    cli=(Cli("pin ID", completes="id"),),
     mcp=Tool("all", title="Pin a fact", idempotent=True),
     http=("POST /v1/facts/{id}/pin",),
-    confined=True,
-    route="ops.private.routes:route_by_id",
-    shared_ids="follow",
+    access=Access(confined=True),
+    private=Private(route="by_id", shared_ids="follow"),
 )
 async def pin(ctx: Context, request: PinFact) -> PinResult:
     """Pin a fact so that it comes first in its project's briefings.
@@ -112,12 +111,11 @@ class UnpinFact(Request[PinResult], frozen=True, kw_only=True):
     order="gossip",
     file="needed",
     method="unpin",
-    cli=(Cli("unpin ID"),),
+    cli=(Cli("unpin ID", completes="id"),),
     mcp=Tool("all", title="Unpin a fact", idempotent=True),
     http=("POST /v1/facts/{id}/unpin",),
-    confined=True,
-    route="ops.private.routes:route_by_id",
-    shared_ids="follow",
+    access=Access(confined=True),
+    private=Private(route="by_id", shared_ids="follow"),
 )
 async def unpin(ctx: Context, request: UnpinFact) -> PinResult:
     """Remove a fact's pin."""

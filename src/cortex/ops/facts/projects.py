@@ -20,7 +20,7 @@ from cortex.ops import fields, refuse_secrets, spelling
 from cortex.ops.context import Context
 from cortex.ops.facts.commands import ProjectRenamed
 from cortex.ops.node_state import code_files
-from cortex.ops.operation import Cli, Request, Tool, operation
+from cortex.ops.operation import Access, Cli, Private, Remote, Request, Steps, Terminal, Tool, operation
 from cortex.settings import project_detection
 
 
@@ -70,16 +70,16 @@ class ListProjects(Request[Projects], frozen=True, kw_only=True):
 @operation(
     "project.list",
     effect="read",
-    order="local",
     method="projects",
     returns="projects",
     cli=(Cli("projects"),),
     mcp=Tool("all", title="List projects", hidden=("renamed",)),
     http=("GET /v1/projects",),
-    confined=True,
-    route="ops.private.listing:list_projects",
-    outage_flag="incomplete",
-    follows_renames=True,
+    access=Access(confined=True),
+    steps=Steps(follows_renames=True),
+    private=Private(route="projects"),
+    remote=Remote(outage_flag="incomplete"),
+    terminal=Terminal(uses_project=True, empty=lambda project: Projects(projects=[], current=project)),
 )
 async def list_projects(ctx: Context, request: ListProjects) -> Projects:
     """List the projects and their number of current facts."""
@@ -134,13 +134,12 @@ class RenameProject(Request[ProjectSummary], frozen=True, kw_only=True):
     order="gossip",
     file="needed",
     method="rename_project",
-    cli=(Cli("project rename OLD NEW"),),
+    cli=(Cli("project rename OLD NEW", completes="project"),),
     mcp=Tool("all", title="Rename a project", hidden=("join",)),
     http=("POST /v1/projects/{old}/rename",),
-    scope="admin",
-    confined=True,
-    route="ops.private.writing:rename_project",
-    following="rename_project",
+    access=Access(scope="admin", confined=True),
+    steps=Steps(following="rename_project"),
+    private=Private(route="rename_project"),
 )
 async def rename(ctx: Context, request: RenameProject) -> ProjectSummary:
     """Rename a project.

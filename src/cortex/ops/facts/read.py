@@ -40,7 +40,7 @@ from cortex.ops.anchors.reading import attach_anchors, attach_to_all
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
 from cortex.ops.facts.authors import FactChange, find_person, list_changes
-from cortex.ops.operation import Cli, Request, Tool, operation
+from cortex.ops.operation import Access, Cli, Private, Remote, Request, Steps, Terminal, Tool, operation
 from cortex.ops.search import later_facts
 from cortex.ops.votes.fact_votes import ShownVote, to_shown_vote
 from cortex.ops.votes.last_resolution import AdminResolution, find_last_resolution
@@ -106,15 +106,13 @@ class ShowFact(Request[FactView], frozen=True, kw_only=True):
 @operation(
     "fact.show",
     effect="read",
-    order="local",
     method="show",
-    cli=(Cli("show ID"),),
+    cli=(Cli("show ID", completes="id"),),
     mcp=Tool("memory", title="Show a fact", hidden=("by_prefix",)),
     http=("GET /v1/facts/{id}",),
-    confined=True,
-    route="ops.private.showing:show",
-    shared_ids="report",
-    repository="facts",
+    access=Access(confined=True),
+    steps=Steps(repository="facts"),
+    private=Private(route="show", shared_ids="report"),
     example={"id": "4f3a9c2e"},
 )
 async def show(ctx: Context, request: ShowFact) -> FactView:
@@ -212,14 +210,12 @@ class ReadHistory(Request[FactHistory], frozen=True, kw_only=True):
 @operation(
     "fact.history",
     effect="read",
-    order="local",
     method="history",
-    cli=(Cli("history ID"),),
+    cli=(Cli("history ID", completes="id"),),
     mcp=Tool("all", title="Read a fact's history"),
     http=("GET /v1/facts/{id}/history",),
-    confined=True,
-    route="ops.private.replacing:show",
-    shared_ids="report",
+    access=Access(confined=True),
+    private=Private(route="history", shared_ids="report"),
 )
 async def history(ctx: Context, request: ReadHistory) -> FactHistory:
     """Show every revision of a fact.
@@ -329,7 +325,6 @@ class _CursorState(Struct, frozen=True, array_like=True, omit_defaults=True):
 @operation(
     "fact.list",
     effect="read",
-    order="local",
     method="list_facts",
     returns="facts",
     cli=(Cli("list", rename={"types": "type", "tags": "tag", "verdicts": "verdict"}),),
@@ -339,12 +334,11 @@ class _CursorState(Struct, frozen=True, array_like=True, omit_defaults=True):
         "GET /v1/projects/{project}/facts",
         "POST /v1/list",
     ),
-    confined=True,
-    route="ops.private.listing:list_facts",
-    outage_flag="incomplete",
-    follows_renames=True,
-    repository="listing",
-    labels="filter",
+    access=Access(confined=True),
+    steps=Steps(follows_renames=True, repository="listing", labels="filter"),
+    private=Private(route="facts"),
+    remote=Remote(outage_flag="incomplete"),
+    terminal=Terminal(lists="facts", empty=lambda _project: FactPage(facts=[], next=None)),
     example={"project": "billing", "limit": 20},
 )
 async def list_facts(ctx: Context, request: ListFacts) -> FactPage:

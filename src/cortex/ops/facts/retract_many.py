@@ -12,7 +12,7 @@ from cortex.ops.context import Context
 from cortex.ops.facts.commands import withdraw_learned
 from cortex.ops.facts.selection import SELECTOR_OPTIONS, FactSelector, bulk_removal, confirm_selection, select_ids
 from cortex.ops.journal import Command
-from cortex.ops.operation import Cli, Order, Request
+from cortex.ops.operation import Cli, Order, Private, Request, Steps
 
 # Facts retracted per transaction. Other writers can run between batches.
 RETRACT_BATCH_FACTS = 250
@@ -54,11 +54,10 @@ class RetractFacts(FactSelector, Request[RetractedFacts], frozen=True, kw_only=T
 @bulk_removal(
     "fact.retract_many",
     method="retract_many",
-    cli=(Cli("retract-many [IDS...]", rename=SELECTOR_OPTIONS),),
+    cli=(Cli("retract-many [IDS...]", rename=SELECTOR_OPTIONS, completes="id"),),
     http=("POST /v1/retract",),
-    removes="retract",
-    route="ops.private.retracting:retract_many",
-    shared_ids="follow",
+    steps=Steps(removes="retract"),
+    private=Private(route="retract_many", shared_ids="follow"),
 )
 async def retract_many(ctx: Context, request: RetractFacts) -> RetractedFacts:
     """Retract facts by id, filter or project.

@@ -22,7 +22,7 @@ from cortex.ops.context import Context
 from cortex.ops.facts.private_ids import resolve_private
 from cortex.ops.facts.write import resolve_id
 from cortex.ops.node_state import hub_state
-from cortex.ops.operation import operation
+from cortex.ops.operation import Access, Serving, operation
 from cortex.settings.project_detection import USER
 
 PREVIEW_FACTS = 10
@@ -31,7 +31,12 @@ SELECTOR_OPTIONS = {"tags": "tag", "types": "type", "whole_project": "all"}
 
 # Declares an operation that retracts or erases a selection.
 bulk_removal = partial(
-    operation, effect="write", order="gossip", file="needed", scope="admin", confined=True, slow=True
+    operation,
+    effect="write",
+    order="gossip",
+    file="needed",
+    access=Access(scope="admin", confined=True),
+    serving=Serving(slow=True),
 )
 
 Yes = Annotated[bool, Meta(description="Apply the change. Without this, only a preview is returned.")]

@@ -16,7 +16,7 @@ from cortex.memory.model import Fact
 from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops import fields
 from cortex.ops.context import Context
-from cortex.ops.operation import Request, operation
+from cortex.ops.operation import Access, Request, operation
 
 LastMessages = Annotated[
     int, Meta(description="List this many from the end. `next` then leads to earlier ones.", ge=1, le=limits.PAGE_MAX)
@@ -64,10 +64,9 @@ class ListMessages(Request[MessagePage], frozen=True, kw_only=True):
 @operation(
     "message.list",
     effect="read",
-    order="local",
     method="list_messages",
     http=("POST /v1/messages/list",),
-    confined=True,
+    access=Access(confined=True),
     example={"thread": "chat", "last": 6},
 )
 async def list_messages(ctx: Context, request: ListMessages) -> MessagePage:
@@ -122,10 +121,9 @@ class ListThreads(Request[ThreadPage], frozen=True, kw_only=True):
 @operation(
     "message.threads",
     effect="read",
-    order="local",
     method="list_threads",
     http=("GET /v1/messages/threads",),
-    confined=True,
+    access=Access(confined=True),
 )
 async def list_threads(ctx: Context, request: ListThreads) -> ThreadPage:
     """List the conversations in a user's view, latest first."""

@@ -46,7 +46,7 @@ from cortex.ops.facts.commands import (
     add_position,
     name_position,
 )
-from cortex.ops.operation import Cli, Request, Tool, operation
+from cortex.ops.operation import Access, Cli, Private, Request, Serving, Steps, Terminal, Tool, operation
 from cortex.settings.project_detection import USER
 
 _REVISE_ATTEMPTS_MAX = 8
@@ -123,10 +123,11 @@ class StoreFact(NewFact, Request[StoredFact], frozen=True, kw_only=True, forbid_
         hidden=("allow_secret", "compare", "detect_preference", "private"),
     ),
     http=("POST /v1/facts",),
-    confined=True,
-    growing=True,
-    route="ops.private.writing:store",
-    labels="new",
+    access=Access(confined=True),
+    serving=Serving(growing=True),
+    steps=Steps(labels="new"),
+    private=Private(route="store"),
+    terminal=Terminal(is_store=True, local_server="store"),
     example={"content": "Invoices are sent on the 3rd", "project": "billing", "tags": ["dates"]},
 )
 async def store(ctx: Context, request: StoreFact) -> StoredFact:
@@ -227,10 +228,11 @@ class StoredFacts(Result, frozen=True, kw_only=True):
         "all", title="Store several facts", idempotent=True, hidden=("allow_secret", "mask_secrets", "skip_retries")
     ),
     http=("POST /v1/facts/batch",),
-    confined=True,
-    growing=True,
-    route="ops.private.writing:store_batch",
-    labels="new",
+    access=Access(confined=True),
+    serving=Serving(growing=True),
+    steps=Steps(labels="new"),
+    private=Private(route="store_batch"),
+    terminal=Terminal(local_server="store"),
     example={"facts": [{"content": "Invoices are sent on the 3rd"}, {"content": "Reminders on the 20th"}]},
 )
 async def store_batch(ctx: Context, request: StoreFacts) -> StoredFacts:
@@ -330,15 +332,13 @@ class ReviseFact(Request[WrittenFact], frozen=True, kw_only=True):
     file="needed",
     method="revise",
     positional=("id",),
-    cli=(Cli("revise ID [CONTENT]", rename={"tags": "tag"}, stdin="content", also=("content",)),),
+    cli=(Cli("revise ID [CONTENT]", rename={"tags": "tag"}, stdin="content", also=("content",), completes="id"),),
     mcp=Tool("memory", title="Revise a fact", hidden=("allow_secret", "cited")),
     http=("PATCH /v1/facts/{id}",),
-    confined=True,
-    growing=True,
-    route="ops.private.replacing:revise",
-    shared_ids="report",
-    repository="revision",
-    labels="revised",
+    access=Access(confined=True),
+    serving=Serving(growing=True),
+    steps=Steps(repository="revision", labels="revised"),
+    private=Private(route="revise", shared_ids="report"),
     example={"id": "4f3a9c2e", "content": "Invoices are sent on the 5th"},
 )
 async def revise(ctx: Context, request: ReviseFact) -> WrittenFact:
@@ -417,13 +417,12 @@ class RetractFact(Request[ChangedFact], frozen=True, kw_only=True):
     order="gossip",
     file="needed",
     method="retract",
-    cli=(Cli("retract ID"),),
+    cli=(Cli("retract ID", completes="id"),),
     mcp=Tool("memory", title="Retract a fact"),
     http=("DELETE /v1/facts/{id}",),
-    confined=True,
-    removes="retract",
-    route="ops.private.routes:route_by_id",
-    shared_ids="follow",
+    access=Access(confined=True),
+    steps=Steps(removes="retract"),
+    private=Private(route="by_id", shared_ids="follow"),
 )
 async def retract(ctx: Context, request: RetractFact) -> ChangedFact:
     """Withdraw a fact that turned out to be wrong.

@@ -9,7 +9,7 @@ from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.ops import fields
 from cortex.ops.context import Context
-from cortex.ops.operation import Request, operation
+from cortex.ops.operation import Request, Steps, operation
 from cortex.ops.verification.witnesses import LogName
 
 
@@ -45,10 +45,9 @@ class ListCheckpoints(Request[CheckpointList], frozen=True, kw_only=True):
 @operation(
     "ledger.checkpoints",
     effect="read",
-    order="local",
     method="checkpoints",
     http=("GET /v1/ledger/checkpoints",),
-    following="none",
+    steps=Steps(following="none"),
 )
 async def list_checkpoints(ctx: Context, request: ListCheckpoints) -> CheckpointList:
     """List a log's signed checkpoints, newest first.

@@ -18,7 +18,7 @@ from cortex.memory import lookup
 from cortex.ops import fields, write_json
 from cortex.ops.context import Context
 from cortex.ops.facts.authors import AuthorKey, find_author_key
-from cortex.ops.operation import Cli, Request, Tool, operation
+from cortex.ops.operation import Access, Cli, Private, Request, Serving, Steps, Tool, operation
 from cortex.ops.verification import offline_verifier, run, witnesses
 from cortex.ops.verification.facts_log import VerificationTask
 from cortex.ops.verification.witnesses import StampedNote, StoredCheckpoint, WitnessResult
@@ -91,15 +91,13 @@ class VerifyLedger(Request[Verification], frozen=True, kw_only=True):
 @operation(
     "ledger.verify",
     effect="read",
-    order="local",
     method="verify",
     cli=(Cli("ledger verify"),),
     mcp=Tool("trust", title="Verify the ledger"),
     http=("GET /v1/ledger/verify",),
-    heavy=True,
-    slow=True,
-    route="ops.private.routes:verify",
-    following="none",
+    serving=Serving(heavy=True, slow=True),
+    steps=Steps(following="none"),
+    private=Private(route="verify"),
 )
 async def verify(ctx: Context, request: VerifyLedger) -> Verification:
     """Check the ledger and the facts for tampering.
@@ -119,11 +117,10 @@ class AcceptLedger(Request[Verification], frozen=True, kw_only=True):
 @operation(
     "ledger.accept",
     effect="read",
-    order="local",
     method="accept_ledger",
     cli=(Cli("ledger accept"),),
-    scope="admin",
-    following="none",
+    access=Access(scope="admin"),
+    steps=Steps(following="none"),
 )
 async def accept(ctx: Context, request: AcceptLedger) -> Verification:
     """Accept the ledger after you replaced the database.
@@ -168,8 +165,8 @@ class ProveFact(Request[ProofOfFact], frozen=True, kw_only=True):
     method="prove",
     cli=(Cli("ledger prove ID"),),
     http=("GET /v1/ledger/proof/{id}",),
-    confined=True,
-    route="ops.private.routes:route_by_id",
+    access=Access(confined=True),
+    private=Private(route="by_id"),
 )
 async def prove(ctx: Context, request: ProveFact) -> ProofOfFact:
     """Prove to a third party that a fact was recorded.
@@ -275,8 +272,8 @@ class ExportLedger(Request[ExportedLedger], frozen=True, kw_only=True):
     method="export_ledger",
     cli=(Cli("ledger export PATH", rename={"path": "output"}, also=("path",)),),
     http=("POST /v1/ledger/export",),
-    scope="admin",
-    heavy=True,
+    access=Access(scope="admin"),
+    serving=Serving(heavy=True),
 )
 async def export_ledger(ctx: Context, request: ExportLedger) -> ExportedLedger:
     """Export the ledger for a third party to verify.
@@ -347,14 +344,13 @@ class ReadLedgerHistory(Request[LedgerHistory], frozen=True, kw_only=True):
 @operation(
     "ledger.history",
     effect="read",
-    order="local",
     method="ledger_history",
     cli=(Cli("ledger history FACT"),),
     mcp=Tool("trust", title="Read a fact's ledger entries"),
     http=("GET /v1/ledger/history/{fact}",),
-    confined=True,
-    route="ops.private.routes:route_by_id",
-    following="none",
+    access=Access(confined=True),
+    steps=Steps(following="none"),
+    private=Private(route="by_id"),
 )
 async def ledger_history(ctx: Context, request: ReadLedgerHistory) -> LedgerHistory:
     """Show who changed a fact and when, even if it was forgotten."""

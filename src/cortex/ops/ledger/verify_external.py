@@ -11,7 +11,7 @@ from cortex.base.result import Result
 from cortex.errors import Invalid
 from cortex.ops import fields
 from cortex.ops.context import Context
-from cortex.ops.operation import Cli, Request, operation
+from cortex.ops.operation import Cli, Request, Serving, operation
 from cortex.ops.verification import offline_verifier
 
 VERIFY_JOBS_MAX = 4
@@ -51,11 +51,10 @@ class VerifyExternal(Request[ExternalReport], frozen=True, kw_only=True):
 @operation(
     "ledger.verify_external",
     effect="read",
-    order="local",
     file="unused",
     method="verify_external",
     cli=(Cli("ledger verify-external PATH"), Cli("vote-ledger verify-external PATH")),
-    heavy=True,
+    serving=Serving(heavy=True),
 )
 async def verify_external(ctx: Context, request: VerifyExternal) -> ExternalReport:
     """Verify an exported ledger, votes log or proof.

@@ -20,7 +20,7 @@ from cortex.ops.node import disk_reserve
 from cortex.ops.node_state import grants
 from cortex.ops.node_state.api_key_expiry import has_expired, parse_expiry
 from cortex.ops.node_state.api_key_records import IS_API_KEY, ApiKeyRecord, KeysChanged, read_records
-from cortex.ops.operation import Cli, Request, operation
+from cortex.ops.operation import Access, Cli, Remote, Request, Serving, Steps, Terminal, operation
 from cortex.ops.permissions import SCOPES, Permissions, Scope
 
 KEYS_MAX = 10_000
@@ -120,10 +120,10 @@ class CreateKey(Request[NewApiKey], frozen=True, kw_only=True):
     method="create_key",
     cli=(Cli("key create"),),
     http=("POST /v1/keys",),
-    scope="admin",
-    secret=True,
     example={"name": "ci", "scopes": ["read"], "projects": ["billing*"]},
-    allows_tokens=False,
+    access=Access(scope="admin", allows_tokens=False),
+    serving=Serving(secret=True),
+    terminal=Terminal(accepts_postgres=True),
 )
 async def create(ctx: Context, request: CreateKey) -> NewApiKey:
     """Create an API key and show it once.
@@ -220,12 +220,12 @@ class ListKeys(Request[ApiKeys], frozen=True, kw_only=True):
 @operation(
     "key.list",
     effect="read",
-    order="local",
     method="keys",
     cli=(Cli("key list"),),
     http=("GET /v1/keys",),
-    scope="admin",
-    following="none",
+    access=Access(scope="admin"),
+    steps=Steps(following="none"),
+    terminal=Terminal(accepts_postgres=True),
 )
 async def list_keys(ctx: Context, request: ListKeys) -> ApiKeys:
     """List API keys with their permissions, expiry and last use."""
@@ -255,12 +255,11 @@ class ReadKeyInfo(Request[KeyInfo], frozen=True, kw_only=True):
 @operation(
     "key.info",
     effect="read",
-    order="local",
     method="key_info",
     http=("GET /v1/key",),
-    confined=True,
-    following="none",
-    follows_connections=False,
+    access=Access(confined=True),
+    steps=Steps(following="none"),
+    remote=Remote(follows_connections=False),
 )
 async def read_key_info(ctx: Context, request: ReadKeyInfo) -> KeyInfo:
     """Show the permissions and expiry of your own API key."""
@@ -290,8 +289,9 @@ class RevokeKey(Request[ApiKey], frozen=True, kw_only=True):
     positional=(),
     cli=(Cli("key revoke ID"),),
     http=("DELETE /v1/keys/{id}",),
-    scope="admin",
-    changes_access=True,
+    access=Access(scope="admin"),
+    serving=Serving(changes_access=True),
+    terminal=Terminal(accepts_postgres=True),
 )
 async def revoke(ctx: Context, request: RevokeKey) -> ApiKey:
     """Revoke an API key.

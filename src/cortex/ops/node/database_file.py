@@ -30,7 +30,7 @@ from cortex.ops.context import Context
 from cortex.ops.node import model_advice
 from cortex.ops.node.backup_status import BackupStatus, read_backup_status
 from cortex.ops.node_state import code_files
-from cortex.ops.operation import Cli, Request, Tool, operation
+from cortex.ops.operation import Access, Cli, Private, Remote, Request, Serving, Steps, Tool, operation
 from cortex.ops.review.files import count_waiting
 from cortex.ops.sync.hub_status import HubStatus, read_device_status
 from cortex.ops.verification import run_history
@@ -75,9 +75,8 @@ class InitNode(Request[Initialized], frozen=True, kw_only=True):
     method="init",
     cli=(Cli("init"),),
     http=("POST /v1/init",),
-    scope="admin",
-    secret=True,
-    allows_tokens=False,
+    access=Access(scope="admin", allows_tokens=False),
+    serving=Serving(secret=True),
 )
 async def init(ctx: Context, request: InitNode) -> Initialized:
     """Create the database and its keys (safe to run again).
@@ -188,13 +187,12 @@ class ReadStatus(Request[Status], frozen=True, kw_only=True):
 @operation(
     "node.status",
     effect="read",
-    order="local",
     method="status",
     cli=(Cli("status"),),
     mcp=Tool("all", title="Show the memory's status"),
     http=("GET /v1/status",),
-    route="ops.node.private_routes:read_status",
-    on_client="status",
+    private=Private(route="status"),
+    remote=Remote(on_client="status"),
 )
 async def status(ctx: Context, request: ReadStatus) -> Status:
     """Show the clients, the facts and the last activity.
@@ -308,15 +306,13 @@ class Backup(Request[BackedUp], frozen=True, kw_only=True):
 @operation(
     "node.backup",
     effect="read",
-    order="local",
     method="backup",
     cli=(Cli("backup [TARGET]"),),
     http=("POST /v1/backup",),
-    scope="admin",
-    heavy=True,
-    following="none",
-    on_client="backup",
-    allows_tokens=False,
+    access=Access(scope="admin", allows_tokens=False),
+    serving=Serving(heavy=True),
+    steps=Steps(following="none"),
+    remote=Remote(on_client="backup"),
 )
 async def make_backup(ctx: Context, request: Backup) -> BackedUp:
     """Back up the database and verify the copy.
@@ -367,10 +363,9 @@ class Reindex(Request[Reindexed], frozen=True, kw_only=True):
     method="reindex",
     cli=(Cli("reindex"),),
     http=("POST /v1/reindex",),
-    scope="admin",
-    heavy=True,
-    slow=True,
-    route="ops.private.routes:run_on_both",
+    access=Access(scope="admin"),
+    serving=Serving(heavy=True, slow=True),
+    private=Private(route="both"),
 )
 async def reindex(ctx: Context, request: Reindex) -> Reindexed:
     """Rebuild the search indexes and the entity graph.

@@ -33,7 +33,7 @@ from cortex.ops.node.forgotten_copies import diagnose_copies
 from cortex.ops.node_state import code_files
 from cortex.ops.node_state.api_key_expiry import diagnose_expiry
 from cortex.ops.node_state.devices import diagnose_devices, diagnose_unseen_erasures
-from cortex.ops.operation import Cli, Request, operation
+from cortex.ops.operation import Access, Cli, Private, Remote, Request, Serving, Steps, operation
 from cortex.ops.sync.hub import diagnose_hub
 from cortex.ops.verification import run_history
 from cortex.retrieval.index import full_text, hnsw, vector_store
@@ -84,15 +84,14 @@ class Diagnose(Request[Diagnosis], frozen=True, kw_only=True):
 @operation(
     "node.doctor",
     effect="read",
-    order="local",
     method="doctor",
     cli=(Cli("doctor"),),
     http=("GET /v1/doctor",),
-    scope="admin",
-    slow=True,
-    route="ops.node.private_routes:diagnose",
-    following="doctor",
-    on_client="doctor",
+    access=Access(scope="admin"),
+    serving=Serving(slow=True),
+    steps=Steps(following="doctor"),
+    private=Private(route="doctor"),
+    remote=Remote(on_client="doctor"),
 )
 async def doctor(ctx: Context, request: Diagnose) -> Diagnosis:
     """Check for problems and suggest how to fix them.

@@ -9,7 +9,7 @@ from cortex.base.result import Result
 from cortex.base.system.circuit_breaker import Breaker, State
 from cortex.base.system.process_memory import measure_resident_mb
 from cortex.ops.context import Context
-from cortex.ops.operation import Cli, Request, operation
+from cortex.ops.operation import Access, Cli, Request, Steps, operation
 
 
 class BreakerState(Result, frozen=True, kw_only=True):
@@ -44,11 +44,10 @@ class ReadEdgeHealth(Request[EdgeHealth], frozen=True, kw_only=True):
 @operation(
     "edge.health",
     effect="read",
-    order="local",
     method="edge_health",
     cli=(Cli("edge health"),),
     http=("GET /v1/edge/health",),
-    following="none",
+    steps=Steps(following="none"),
 )
 async def health(ctx: Context, request: ReadEdgeHealth) -> EdgeHealth:
     """Show resource usage and circuit breakers.
@@ -109,11 +108,10 @@ class ReadEdgeMetrics(Request[EdgeMetrics], frozen=True, kw_only=True):
 @operation(
     "edge.metrics",
     effect="read",
-    order="local",
     method="edge_metrics",
     cli=(Cli("edge metrics"),),
     http=("GET /v1/edge/metrics",),
-    following="none",
+    steps=Steps(following="none"),
 )
 async def metrics(ctx: Context, request: ReadEdgeMetrics) -> EdgeMetrics:
     """Show cache hits, queue lengths and request latencies."""
@@ -164,7 +162,7 @@ class InvalidateCache(Request[Invalidated], frozen=True, kw_only=True):
     method="invalidate_cache",
     cli=(Cli("edge invalidate"),),
     http=("POST /v1/edge/cache/invalidate",),
-    scope="admin",
+    access=Access(scope="admin"),
 )
 async def invalidate(ctx: Context, request: InvalidateCache) -> Invalidated:
     """Clear the query cache in every process that shares it.

@@ -12,7 +12,7 @@ from cortex.ops.context import Context
 from cortex.ops.node import disk_reserve
 from cortex.ops.node.api_keys import VALID
 from cortex.ops.node_state import grants
-from cortex.ops.operation import Cli, Request, operation
+from cortex.ops.operation import Access, Cli, Remote, Request, Serving, Steps, operation
 from cortex.ops.permissions import HOLDER_ID_CHARS, Scope
 
 PEOPLE_LISTED_MAX = 10_000
@@ -61,13 +61,12 @@ class ListPeople(Request[People], frozen=True, kw_only=True):
 @operation(
     "people.list",
     effect="read",
-    order="local",
     method="people",
     cli=(Cli("people list [PERSON]"),),
     http=("GET /v1/people",),
-    scope="admin",
-    follows_connections=True,
-    following="none",
+    access=Access(scope="admin"),
+    steps=Steps(following="none"),
+    remote=Remote(follows_connections=True),
 )
 async def list_people(ctx: Context, request: ListPeople) -> People:
     """List the people who signed in, and their grants.
@@ -110,9 +109,9 @@ class RemovePerson(Request[RemovedPerson], frozen=True, kw_only=True):
     method="remove_person",
     cli=(Cli("people remove PERSON"),),
     http=("POST /v1/people/remove",),
-    scope="admin",
-    follows_connections=True,
-    changes_access=True,
+    access=Access(scope="admin"),
+    serving=Serving(changes_access=True),
+    remote=Remote(follows_connections=True),
     example={"person": "ana@example.com"},
 )
 async def remove_person(ctx: Context, request: RemovePerson) -> RemovedPerson:
@@ -149,9 +148,9 @@ class AllowPerson(Request[Person], frozen=True, kw_only=True):
     method="allow_person",
     cli=(Cli("people allow PERSON"),),
     http=("POST /v1/people/allow",),
-    scope="admin",
-    follows_connections=True,
-    changes_access=True,
+    access=Access(scope="admin"),
+    serving=Serving(changes_access=True),
+    remote=Remote(follows_connections=True),
     example={"person": "ana@example.com"},
 )
 async def allow_person(ctx: Context, request: AllowPerson) -> Person:

@@ -40,7 +40,7 @@ from cortex.ops.facts.read import ListFacts, ShowFact
 from cortex.ops.facts.share_request import SharedFact, SharedFacts, SharePrivate
 from cortex.ops.facts.write import ReviseFact, StoreFact
 from cortex.ops.journal import Command
-from cortex.ops.operation import Cli, Order, operation
+from cortex.ops.operation import Access, Cli, Order, Private, Remote, Serving, operation
 from cortex.ops.private.files import BothFiles
 from cortex.ops.review.carrying import DecidedFact, PlacedFact, carry_decisions
 
@@ -64,12 +64,11 @@ _PRIVATE_META = (
     file="needed",
     method="share_private",
     positional=("ids",),
-    cli=(Cli("private share IDS..."),),
-    scope="admin",
-    slow=True,
-    route="ops.private.sharing:share_facts",
-    on_client="share",
-    follows_connections=True,
+    cli=(Cli("private share IDS...", completes="id"),),
+    access=Access(scope="admin"),
+    serving=Serving(slow=True),
+    private=Private(route="share"),
+    remote=Remote(follows_connections=True, on_client="share"),
 )
 async def share_private(ctx: Context, request: SharePrivate) -> SharedFacts:
     """Move private facts to the shared database.

@@ -11,7 +11,7 @@ from cortex.memory.review import undo_log
 from cortex.memory.review.cases import ReviewCase
 from cortex.memory.review.rows import FactRow
 from cortex.ops.context import Context
-from cortex.ops.operation import Tool, operation
+from cortex.ops.operation import Access, Private, Remote, Serving, Steps, Tool, operation
 from cortex.ops.review import listing
 from cortex.ops.review.actions import ACTION_NAMES, allows_bulk, list_actions
 from cortex.ops.review.changes import REVISING, CaseChanges, list_endorsed
@@ -37,11 +37,11 @@ from cortex.ops.votes.person import cast_person_votes, check_passphrase, is_pers
     method="review_decide",
     positional=("items", "action"),
     http=("POST /v1/review/decisions",),
-    confined=True,
-    slow=True,
-    route="ops.private.reviewing:route_review",
-    repository="review_decision",
-    on_client="review",
+    access=Access(confined=True),
+    serving=Serving(slow=True),
+    steps=Steps(repository="review_decision"),
+    private=Private(route="review"),
+    remote=Remote(on_client="review"),
     example={"items": ["new-8c1d4f3a9c2e-5b07e1"], "action": "keep"},
 )
 async def decide(ctx: Context, request: DecideReview) -> ReviewOutcome:
@@ -110,11 +110,11 @@ async def _decide(ctx: Context, request: DecideReview) -> ReviewOutcome:
     positional=("items", "action"),
     mcp=Tool("all", title="Propose a review decision", idempotent=True, hidden=("gone",)),
     http=("POST /v1/review/proposals",),
-    confined=True,
-    growing=True,
-    route="ops.private.reviewing:route_review",
-    repository="review_decision",
-    on_client="review",
+    access=Access(confined=True),
+    serving=Serving(growing=True),
+    steps=Steps(repository="review_decision"),
+    private=Private(route="review"),
+    remote=Remote(on_client="review"),
     example={"items": ["junk-8c1d4f3a9c2e-5b07e1"], "action": "retract"},
 )
 async def propose(ctx: Context, request: ProposeReview) -> ReviewOutcome:

@@ -19,7 +19,7 @@ from cortex.memory.review.rows import FactRow, RowReader
 from cortex.ops import fields
 from cortex.ops.anchors.reading import check_facts
 from cortex.ops.context import Context
-from cortex.ops.operation import Tool, operation
+from cortex.ops.operation import Access, Private, Remote, Steps, Tool, operation
 from cortex.ops.review.actions import ACTION_NAMES, TITLES, list_actions
 from cortex.ops.review.files import ReviewFiles, open_files
 from cortex.ops.review.model import (
@@ -39,15 +39,14 @@ from cortex.settings.project_detection import USER
 @operation(
     "review.list",
     effect="read",
-    order="local",
     method="review",
     positional=(),
     mcp=Tool("all", title="List the review queue", hidden=("gone",)),
     http=("GET /v1/review", "POST /v1/review"),
-    confined=True,
-    route="ops.private.reviewing:route_review",
-    repository="review_queue",
-    on_client="review",
+    access=Access(confined=True),
+    steps=Steps(repository="review_queue"),
+    private=Private(route="review"),
+    remote=Remote(on_client="review"),
 )
 async def list_queue(ctx: Context, request: ListReview) -> ReviewQueue:
     """List the facts that a person should review, most harmful first.

@@ -25,7 +25,7 @@ from cortex.ops.facts.copying import RetractionUndone, UnretractFact, copy_revis
 from cortex.ops.facts.pin import PinFact, UnpinFact
 from cortex.ops.facts.read import ShowFact
 from cortex.ops.facts.write import ReviseFact, StoreFact
-from cortex.ops.operation import operation
+from cortex.ops.operation import Access, Private, Serving, operation
 from cortex.ops.review import listing
 from cortex.ops.review.changes import STAMP_BITS, compute_server_stamp, read_stamp, read_text_stamp, read_truth
 from cortex.ops.review.commands import NewMark, ReviewRecorded, RevisionRepeated
@@ -48,10 +48,9 @@ _NAME = re.compile(rf"[0-9a-f]{{{DECISION_DIGITS}}}|[0-9a-f]{{{ITEM_DIGITS}}}")
     method="review_undo",
     positional=("decisions",),
     http=("POST /v1/review/undo",),
-    scope="admin",
-    confined=True,
-    slow=True,
-    route="ops.private.reviewing:route_review",
+    access=Access(scope="admin", confined=True),
+    serving=Serving(slow=True),
+    private=Private(route="review"),
 )
 async def undo(ctx: Context, request: UndoReview) -> ReviewOutcome:
     """Undo review decisions, by default your latest one.

@@ -11,7 +11,7 @@ from cortex.memory.search import collecting
 from cortex.memory.search.candidates import Candidates, renumber
 from cortex.memory.sources import FactSource
 from cortex.ops.context import Context, PrivateHandle
-from cortex.ops.operation import operation
+from cortex.ops.operation import Access, operation
 from cortex.ops.search.fact_query import FactQuery, OpenQuery, get_query_fields, open_query
 from cortex.ops.search.search_plan import check_embedder, plan_search, resolve_period
 
@@ -27,11 +27,10 @@ class ReadCandidates(FactQuery[Candidates], frozen=True, kw_only=True):
 @operation(
     "memory.candidates",
     effect="read",
-    order="local",
     method="search_candidates",
     positional=("query",),
     http=("POST /v1/search/candidates",),
-    confined=True,
+    access=Access(confined=True),
     example={"query": "when do invoices go out"},
 )
 async def read_candidates(ctx: Context, request: ReadCandidates) -> Candidates:

@@ -11,7 +11,7 @@ from cortex.base.result import Result
 from cortex.db.connect import Tx, query_integer
 from cortex.errors import Unavailable
 from cortex.ops.context import Context
-from cortex.ops.operation import Cli, Request, operation
+from cortex.ops.operation import Access, Cli, Private, Request, Serving, Terminal, operation
 
 # Limits on pauses that an embedding server requests: their length, and how many in a row without progress.
 PAUSE_SECONDS_MAX = 120
@@ -48,10 +48,10 @@ class EmbedFacts(Request[Embedded], frozen=True, kw_only=True):
     method="embed",
     cli=(Cli("embed"),),
     http=("POST /v1/embed",),
-    scope="admin",
-    heavy=True,
-    slow=True,
-    route="ops.private.routes:run_on_both",
+    access=Access(scope="admin"),
+    serving=Serving(heavy=True, slow=True),
+    private=Private(route="both"),
+    terminal=Terminal(local_server="unchanged"),
 )
 async def embed(ctx: Context, request: EmbedFacts) -> Embedded:
     """Embed pending facts so that semantic search finds them.

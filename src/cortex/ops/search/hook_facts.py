@@ -20,7 +20,7 @@ from cortex.memory.sources import FactSource
 from cortex.memory.time_view import TimeView
 from cortex.ops import fields
 from cortex.ops.context import Context
-from cortex.ops.operation import Cli, operation
+from cortex.ops.operation import Access, Cli, Private, Steps, operation
 from cortex.ops.search import learned
 from cortex.ops.search.hook_request import SelectHookFacts
 from cortex.ops.search.search_plan import prepare_searches
@@ -35,14 +35,13 @@ _VECTOR_DIGITS = 4
 @operation(
     "memory.hook_facts",
     effect="read",
-    order="local",
     method="hook_facts",
     positional=("prompt",),
     cli=(Cli("hook-facts"),),
     http=("POST /v1/hook-facts",),
-    confined=True,
-    reads_sources=True,
-    repository="hook_facts",
+    access=Access(confined=True),
+    steps=Steps(repository="hook_facts"),
+    private=Private(reads_sources=True),
     example={"prompt": "move the invoice run to Monday"},
 )
 async def select_hook_facts(ctx: Context, request: SelectHookFacts) -> HookFacts:

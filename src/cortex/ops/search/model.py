@@ -11,7 +11,7 @@ from cortex.base import limits
 from cortex.base.result import Result
 from cortex.ops import fields
 from cortex.ops.context import Context
-from cortex.ops.operation import Cli, Request, operation
+from cortex.ops.operation import Access, Cli, Request, operation
 from cortex.retrieval.embed import choose, download, model_files
 from cortex.retrieval.embed.model_files import LocalModel, ModelChoice
 from cortex.settings import Settings
@@ -49,11 +49,10 @@ class PullModel(Request[PulledModel], frozen=True, kw_only=True):
 @operation(
     "model.pull",
     effect="read",
-    order="local",
     file="unused",
     method="pull_model",
     cli=(Cli("model pull [MODEL]", rename={"source": "from"}),),
-    scope="admin",
+    access=Access(scope="admin"),
 )
 async def pull(ctx: Context, request: PullModel) -> PulledModel:
     """Download a local model, unless it is already installed.
@@ -131,7 +130,6 @@ class ReadModelStatus(Request[ModelStatus], frozen=True, kw_only=True):
 @operation(
     "model.status",
     effect="read",
-    order="local",
     file="unused",
     method="model_status",
     cli=(Cli("model status"),),

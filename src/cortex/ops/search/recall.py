@@ -24,7 +24,7 @@ from cortex.ops import fields
 from cortex.ops.anchors.reading import check_facts, load_code_jobs
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
-from cortex.ops.operation import Cli, Tool, operation
+from cortex.ops.operation import Access, Cli, Private, Remote, Steps, Terminal, Tool, operation
 from cortex.ops.search import learned
 from cortex.ops.search.cached_answers import CacheSlot, stamp_result
 from cortex.ops.search.fact_query import FactQuery, Mode, OpenQuery, get_query_fields, open_query
@@ -65,19 +65,16 @@ class Recall(_RecallWords, frozen=True, kw_only=True):
 @operation(
     "memory.recall",
     effect="read",
-    order="local",
     method="recall",
     positional=("query",),
     cli=(Cli("recall [QUERY]", rename={"types": "type", "tags": "tag"}, also=("query",)),),
     mcp=Tool("memory", title="Recall a briefing"),
     http=("POST /v1/recall",),
-    confined=True,
-    reads_sources=True,
-    outage_flag="incomplete",
-    follows_renames=True,
-    repository="briefing",
-    following="briefing",
-    on_client="briefing",
+    access=Access(confined=True),
+    steps=Steps(follows_renames=True, repository="briefing", following="briefing"),
+    private=Private(reads_sources=True),
+    remote=Remote(on_client="briefing", outage_flag="incomplete"),
+    terminal=Terminal(local_server="briefing"),
     example={"query": "change the billing date", "max_tokens": 800},
 )
 async def brief(ctx: Context, request: Recall) -> briefings.Briefing:

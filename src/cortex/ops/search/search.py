@@ -29,7 +29,7 @@ from cortex.ops import fields, spelling
 from cortex.ops.anchors.reading import check_facts
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
-from cortex.ops.operation import Cli, Tool, operation
+from cortex.ops.operation import Access, Cli, Private, Remote, Steps, Terminal, Tool, operation
 from cortex.ops.search import later_facts, learned
 from cortex.ops.search.cached_answers import CacheSlot, stamp_result
 from cortex.ops.search.fact_query import FactQuery, OpenQuery, open_query
@@ -87,10 +87,12 @@ class SearchFacts(FactQuery[SearchResult], frozen=True, kw_only=True):
             raise Invalid(f"invalid min_score {self.min_score}", "pass a finite number")
 
 
+_NO_HITS = SearchResult(hits=[], terms=[], ignored=[], mode="text", pending=0, notes=[], close=False)
+
+
 @operation(
     "memory.search",
     effect="read",
-    order="local",
     method="search",
     returns="hits",
     cli=(Cli("search QUERY", rename={"types": "type", "tags": "tag"}, stdin="query", aliases={"top_k": "limit"}),),
@@ -99,11 +101,11 @@ class SearchFacts(FactQuery[SearchResult], frozen=True, kw_only=True):
         "POST /v1/search",
         "GET /v1/search",
     ),
-    confined=True,
-    reads_sources=True,
-    outage_flag="incomplete",
-    follows_renames=True,
-    repository="facts",
+    access=Access(confined=True),
+    steps=Steps(follows_renames=True, repository="facts"),
+    private=Private(reads_sources=True),
+    remote=Remote(outage_flag="incomplete"),
+    terminal=Terminal(lists="hits", empty=lambda _project: _NO_HITS, local_server="unchanged"),
     example={"query": "when do invoices go out", "top_k": 5},
 )
 async def find(ctx: Context, request: SearchFacts) -> SearchResult:

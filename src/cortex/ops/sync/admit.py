@@ -10,7 +10,7 @@ from cortex.errors import Conflict, NotFound
 from cortex.memory.state_records import DEVICES
 from cortex.ops.context import Context
 from cortex.ops.node_state import devices
-from cortex.ops.operation import Cli, Request, operation
+from cortex.ops.operation import Access, Cli, Request, operation
 
 
 class AdmittedEntries(Result, frozen=True, kw_only=True):
@@ -38,8 +38,7 @@ class AdmitEntries(Request[AdmittedEntries], frozen=True, kw_only=True):
     method="admit_entries",
     cli=(Cli("hub admit DEVICE"),),
     http=("POST /v1/hub/admit",),
-    scope="admin",
-    allows_tokens=False,
+    access=Access(scope="admin", allows_tokens=False),
 )
 async def admit_entries(ctx: Context, request: AdmitEntries) -> AdmittedEntries:
     """Accept a device's refused entries at its next sync.

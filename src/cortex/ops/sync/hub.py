@@ -24,7 +24,7 @@ from cortex.ops.client import http
 from cortex.ops.context import Context
 from cortex.ops.node_state import devices, hub_state
 from cortex.ops.node_state.api_key_expiry import expires_soon
-from cortex.ops.operation import Cli, Operation, Request, operation
+from cortex.ops.operation import Access, Cli, Operation, Remote, Request, Serving, Steps, Terminal, operation
 from cortex.ops.private import enable, moving, sharing
 from cortex.ops.sync import admit, hub_file, leaving, private_changes, repair_clock, verdicts
 from cortex.ops.sync.hub_file import HubAddress
@@ -70,8 +70,8 @@ class SetHub(Request[HubStatus], frozen=True, kw_only=True):
     method="set_hub",
     cli=(Cli("hub set URL", stdin="key"),),
     http=("POST /v1/hub/set",),
-    scope="admin",
-    allows_tokens=False,
+    access=Access(scope="admin", allows_tokens=False),
+    terminal=Terminal(step="hub"),
 )
 async def set_hub(ctx: Context, request: SetHub) -> HubStatus:
     """Sync this machine with a server, called the hub.
@@ -282,8 +282,7 @@ class UnsetHub(Request[HubStatus], frozen=True, kw_only=True):
     method="unset_hub",
     cli=(Cli("hub unset"),),
     http=("POST /v1/hub/unset",),
-    scope="admin",
-    allows_tokens=False,
+    access=Access(scope="admin", allows_tokens=False),
 )
 async def unset_hub(ctx: Context, request: UnsetHub) -> HubStatus:
     """Stop syncing with the hub.
@@ -338,9 +337,9 @@ class SyncHub(Request[HubSynced], frozen=True, kw_only=True):
     method="sync_hub",
     cli=(Cli("hub sync"),),
     http=("POST /v1/hub/sync",),
-    following="sync",
-    slow=True,
-    allows_tokens=False,
+    access=Access(allows_tokens=False),
+    serving=Serving(slow=True),
+    steps=Steps(following="sync"),
 )
 async def sync_hub(ctx: Context, request: SyncHub) -> HubSynced:
     """Sync with the hub now.
@@ -373,11 +372,10 @@ class ReadHubStatus(Request[HubStatus], frozen=True, kw_only=True):
 @operation(
     "hub.status",
     effect="read",
-    order="local",
     method="hub_status",
     cli=(Cli("hub status"),),
     http=("GET /v1/hub/status",),
-    following="none",
+    steps=Steps(following="none"),
 )
 async def read_hub_status(ctx: Context, request: ReadHubStatus) -> HubStatus:
     """Show whether this machine is in sync with its hub.
@@ -410,9 +408,9 @@ async def diagnose_hub(ctx: Context) -> tuple[str, str]:
     order="local",
     method="enable_private",
     cli=(Cli("private enable"),),
-    scope="admin",
-    slow=True,
-    on_client="enable",
+    access=Access(scope="admin"),
+    serving=Serving(slow=True),
+    remote=Remote(on_client="enable"),
 )
 async def enable_private(ctx: Context, request: enable.EnablePrivate) -> enable.PrivateFile:
     """Keep personal facts on this machine.
@@ -463,12 +461,10 @@ class ReadHubInfo(Request[HubInfo], frozen=True, kw_only=True):
 @operation(
     "hub.info",
     effect="read",
-    order="local",
     method="hub_info",
     http=("POST /v1/hub/info",),
-    scope="write",
-    following="none",
-    allows_tokens=False,
+    access=Access(scope="write", allows_tokens=False),
+    steps=Steps(following="none"),
 )
 async def read_hub_info(ctx: Context, request: ReadHubInfo) -> HubInfo:
     """Show this hub's state and the limits of your API key.

@@ -16,7 +16,7 @@ from cortex.ledger.exchange.messages import Probe, SyncMessage
 from cortex.memory.state_records import HUB_INFO
 from cortex.ops.context import Context
 from cortex.ops.node_state import hub_state
-from cortex.ops.operation import Request, operation
+from cortex.ops.operation import Access, Request, Serving, operation
 
 
 class RepairedClock(Result, frozen=True, kw_only=True):
@@ -37,8 +37,8 @@ class RepairClock(Request[RepairedClock], frozen=True, kw_only=True):
     file="needed",
     method="repair_clock",
     http=("POST /v1/doctor/clock",),
-    scope="admin",
-    slow=True,
+    access=Access(scope="admin"),
+    serving=Serving(slow=True),
 )
 async def repair_clock(ctx: Context, request: RepairClock) -> RepairedClock:
     """Repair a ledger that is dated in the future.

@@ -12,7 +12,7 @@ from cortex.memory.state_records import EARLY_OBJECTIONS, VERDICT_CURSOR
 from cortex.memory.unvouched import build_unvouched_sql
 from cortex.ops import fields
 from cortex.ops.context import Context
-from cortex.ops.operation import Request, operation
+from cortex.ops.operation import Access, Remote, Request, Steps, operation
 from cortex.votes.tally import Verdict
 
 PAGE_EVENTS = 2_000
@@ -80,12 +80,11 @@ class ListHubVerdicts(Request[HubVerdicts], frozen=True, kw_only=True):
 @operation(
     "hub.verdicts",
     effect="read",
-    order="local",
     method="hub_verdicts",
     http=("GET /v1/hub/verdicts",),
-    following="none",
-    on_device="ask_hub",
-    allows_tokens=False,
+    access=Access(allows_tokens=False),
+    steps=Steps(following="none"),
+    remote=Remote(on_device="ask_hub"),
 )
 async def list_verdicts(ctx: Context, request: ListHubVerdicts) -> HubVerdicts:
     """List the verdicts that changed since a cursor.

@@ -19,7 +19,7 @@ from cortex.memory.review import exporting
 from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops import fields
 from cortex.ops.context import Context
-from cortex.ops.operation import Cli, Request, operation
+from cortex.ops.operation import Access, Cli, Private, Remote, Request, Serving, Steps, operation
 from cortex.ops.transfer import export_markdown
 from cortex.ops.transfer.export_retired import RetiredRevisions
 
@@ -98,16 +98,15 @@ class ExportFacts(Request[ExportReport], frozen=True, kw_only=True):
 @operation(
     "transfer.export",
     effect="read",
-    order="local",
     method="export_facts",
     positional=("output",),
     cli=(Cli("export [OUTPUT]", rename={"types": "type", "tags": "tag"}, also=("output",)),),
     http=("POST /v1/export",),
-    confined=True,
-    heavy=True,
-    route="ops.private.exporting:export",
-    outage_flag="incomplete",
-    follows_renames=True,
+    access=Access(confined=True),
+    serving=Serving(heavy=True),
+    steps=Steps(follows_renames=True),
+    private=Private(route="export"),
+    remote=Remote(outage_flag="incomplete"),
 )
 async def export_facts(ctx: Context, request: ExportFacts) -> ExportReport:
     """Export facts as JSON lines, CSV or a folder of Markdown.

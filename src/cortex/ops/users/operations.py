@@ -6,7 +6,6 @@ They have no SQL, and only send general requests as that user. So a client runs 
 import importlib
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from dataclasses import replace
 from typing import Any, Protocol, cast
 
 import msgspec
@@ -20,7 +19,7 @@ from cortex.ops.erasure.requests import ForgetFacts, ForgottenFacts
 from cortex.ops.facts.messages import AddedMessages, add_messages
 from cortex.ops.facts.read import FactPage, ListFacts, ReadHistory
 from cortex.ops.facts.threads import MessagePage, ThreadPage
-from cortex.ops.operation import Effect, Operation, operation
+from cortex.ops.operation import Access, Effect, Operation, Remote, Serving, Steps, operation
 from cortex.ops.search.search import SearchResult
 from cortex.ops.users import chains, requests
 from cortex.ops.users.requests import LearningOutcome, LearningPrompt, UserExportPage
@@ -36,21 +35,20 @@ class UserStore(Protocol):
         """Run a general request on these facts."""
 
 
-def _user_operation(name: str, effect: Effect, example: dict[str, Any], **options: Any) -> Callable[..., Operation]:
+def _user_operation(name: str, effect: Effect, example: dict[str, Any], **serving: bool) -> Callable[..., Operation]:
     """Declare an operation. Its route is a POST, which keeps the user's id out of URLs."""
-    declare = operation(
+    return operation(
         f"user.{name}",
         effect=effect,
         order="gossip" if effect == "write" else "local",
         method=f"user_{name}",
         http=(f"POST /v1/users/{name.replace('_', '/')}",),
-        confined=True,
-        following="none",
-        follows_connections=False,
+        access=Access(confined=True, for_user=True),
+        serving=Serving(**serving),
+        steps=Steps(following="none"),
+        remote=Remote(follows_connections=False),
         example={"user": "ana", **example},
-        **options,
     )
-    return lambda run: replace(declare(run), for_user=True)
 
 
 @_user_operation("add", "write", {"messages": [{"id": "m1", "role": "user", "content": "I like tea"}]}, growing=True)

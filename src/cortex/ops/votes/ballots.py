@@ -17,7 +17,7 @@ from cortex.ops.agent_names import qualify_agent
 from cortex.ops.agents import key_rotation, persons, registration_notes
 from cortex.ops.context import Context
 from cortex.ops.journal import EventsOrdered, OutcomeUnknown, Proposal
-from cortex.ops.operation import Cli, Request, Tool, operation
+from cortex.ops.operation import Access, Cli, Private, Remote, Request, Serving, Steps, Tool, operation
 from cortex.ops.sync_handle import Syncing
 from cortex.ops.votes.tally import Tally, to_tally_fields
 from cortex.ops.votes.vote_checker import (
@@ -91,7 +91,7 @@ class CastVote(NewVote, Request[CountedVote], frozen=True, kw_only=True, forbid_
     order="consensus",
     file="needed",
     method="vote",
-    cli=(Cli("vote ID VOTE"),),
+    cli=(Cli("vote ID VOTE", completes="id"),),
     mcp=Tool(
         "memory", title="Vote on a fact", hidden=("agent", "key", "ballot", "sig", "salt", "revision", "allow_secret")
     ),
@@ -99,11 +99,11 @@ class CastVote(NewVote, Request[CountedVote], frozen=True, kw_only=True, forbid_
         "POST /v1/facts/{id}/votes",
         "POST /v1/facts/{id}/vote",
     ),
-    confined=True,
-    growing=True,
-    route="ops.private.routes:route_vote",
-    on_client="signing",
-    waits_for="nothing",  # a vote is validated when it is applied
+    access=Access(confined=True),
+    serving=Serving(growing=True),
+    steps=Steps(waits_for="nothing"),  # a vote is validated when it is applied
+    private=Private(route="vote"),
+    remote=Remote(on_client="signing"),
     example={"id": "4f3a9c2e", "vote": 1, "reason": "The accountant confirmed it"},
 )
 async def cast(ctx: Context, request: CastVote) -> CountedVote:
@@ -153,11 +153,11 @@ class CountedVotes(Result, frozen=True, kw_only=True):
     method="vote_batch",
     cli=(Cli("vote-batch VOTES", stdin="votes"),),
     http=("POST /v1/votes/batch",),
-    confined=True,
-    growing=True,
-    route="ops.private.routes:route_votes",
-    on_client="signing",
-    waits_for="nothing",  # a vote is validated when it is applied
+    access=Access(confined=True),
+    serving=Serving(growing=True),
+    steps=Steps(waits_for="nothing"),  # a vote is validated when it is applied
+    private=Private(route="votes"),
+    remote=Remote(on_client="signing"),
 )
 async def cast_batch(ctx: Context, request: CastVotes) -> CountedVotes:
     """Vote on several facts in one transaction.

@@ -16,7 +16,7 @@ from cortex.ledger import export as bundles
 from cortex.ledger.checkpoint import Checkpoint
 from cortex.ops import fields
 from cortex.ops.context import Context
-from cortex.ops.operation import Cli, Request, operation
+from cortex.ops.operation import Access, Cli, Request, Serving, Steps, operation
 from cortex.ops.verification import offline_verifier
 from cortex.votes import checkpoint_signing, export
 from cortex.votes import log as logs
@@ -68,8 +68,8 @@ class ExportVotes(Request[ExportedVotes], frozen=True, kw_only=True):
     positional=("path",),
     cli=(Cli("vote-ledger export [PATH]", rename={"path": "output"}, also=("path",)),),
     http=("POST /v1/vote-ledger/export",),
-    scope="admin",
-    heavy=True,
+    access=Access(scope="admin"),
+    serving=Serving(heavy=True),
 )
 async def export_votes(ctx: Context, request: ExportVotes) -> ExportedVotes:
     """Export the votes log for a third party to verify.
@@ -174,12 +174,11 @@ class ListVoteExports(Request[VoteExports], frozen=True, kw_only=True):
 @operation(
     "vote_ledger.exports",
     effect="read",
-    order="local",
     method="vote_exports",
     cli=(Cli("vote-ledger exports"),),
     http=("GET /v1/vote-ledger/exports",),
-    scope="admin",
-    following="none",
+    access=Access(scope="admin"),
+    steps=Steps(following="none"),
 )
 async def list_exports(ctx: Context, request: ListVoteExports) -> VoteExports:
     """List past exports of the votes log, with their digests."""

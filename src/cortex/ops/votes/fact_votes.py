@@ -11,7 +11,7 @@ from cortex.memory import vote_target
 from cortex.ops import fields
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
-from cortex.ops.operation import Cli, Request, Tool, operation
+from cortex.ops.operation import Access, Cli, Private, Remote, Request, Tool, operation
 from cortex.ops.votes.last_resolution import AdminResolution, find_last_resolution
 from cortex.ops.votes.tally import Tally, read_tally_fields
 from cortex.votes import log as logs
@@ -54,14 +54,13 @@ class ReadVotes(Request[FactVotes], frozen=True, kw_only=True):
 @operation(
     "vote.read",
     effect="read",
-    order="local",
     method="votes",
-    cli=(Cli("votes ID"),),
+    cli=(Cli("votes ID", completes="id"),),
     mcp=Tool("trust", title="Read the votes on a fact"),
     http=("GET /v1/facts/{id}/votes",),
-    confined=True,
-    route="ops.private.routes:route_vote",
-    on_device="ask_hub",
+    access=Access(confined=True),
+    private=Private(route="vote"),
+    remote=Remote(on_device="ask_hub"),
 )
 async def read(ctx: Context, request: ReadVotes) -> FactVotes:
     """Show a fact's score, verdict and votes.

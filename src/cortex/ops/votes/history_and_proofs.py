@@ -17,7 +17,7 @@ from cortex.memory.project_access import ProjectAccess
 from cortex.ops import fields, write_json
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
-from cortex.ops.operation import Cli, Request, Tool, operation
+from cortex.ops.operation import Access, Cli, Private, Remote, Request, Steps, Tool, operation
 from cortex.ops.votes.vote_checker import read_reason
 from cortex.votes import checkpoint_signing
 from cortex.votes import log as logs
@@ -81,15 +81,14 @@ def _parse_cursor(cursor: str | None) -> int:
 @operation(
     "vote_ledger.history",
     effect="read",
-    order="local",
     method="vote_history",
     cli=(Cli("vote-ledger history FACT"),),
     mcp=Tool("trust", title="Read a fact's entries in the votes log"),
     http=("GET /v1/vote-ledger/history/{fact}",),
-    confined=True,
-    route="ops.private.routes:route_vote",
-    following="none",
-    on_device="ask_hub",
+    access=Access(confined=True),
+    steps=Steps(following="none"),
+    private=Private(route="vote"),
+    remote=Remote(on_device="ask_hub"),
 )
 async def history(ctx: Context, request: ReadVoteHistory) -> VoteHistory:
     """List all votes and resolutions on a fact, oldest first.
@@ -174,7 +173,7 @@ class ProveVote(Request[ProofOfVote], frozen=True, kw_only=True):
     method="prove_vote",
     cli=(Cli("vote-ledger prove VOTE"),),
     http=("GET /v1/vote-ledger/proof/{vote}",),
-    confined=True,
+    access=Access(confined=True),
 )
 async def prove(ctx: Context, request: ProveVote) -> ProofOfVote:
     """Prove to a third party that a vote was counted.

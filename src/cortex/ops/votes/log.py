@@ -15,7 +15,7 @@ from cortex.ops import fields
 from cortex.ops.agents import key_rotation, registration_notes, signing
 from cortex.ops.context import Context
 from cortex.ops.journal import EventsOrdered, Proposal
-from cortex.ops.operation import Cli, Request, Tool, operation
+from cortex.ops.operation import Access, Cli, Request, Serving, Steps, Tool, operation
 from cortex.ops.verification import run, witnesses
 from cortex.ops.verification.run import VotesReport
 from cortex.ops.verification.votes_log import VoteTask
@@ -71,7 +71,7 @@ class InitVoteLog(Request[VoteLogHead], frozen=True, kw_only=True):
     method="init_vote_ledger",
     cli=(Cli("vote-ledger init"),),
     http=("POST /v1/vote-ledger/init",),
-    scope="admin",
+    access=Access(scope="admin"),
 )
 async def init(ctx: Context, request: InitVoteLog) -> VoteLogHead:
     """Create the votes log, or resume it after a restore.
@@ -243,14 +243,12 @@ class VerifyVotes(Request[VotesReport], frozen=True, kw_only=True):
 @operation(
     "vote_ledger.verify",
     effect="read",
-    order="local",
     method="verify_votes",
     cli=(Cli("vote-ledger verify"),),
     mcp=Tool("trust", title="Verify the votes log", hidden=("receipts",)),
     http=("GET /v1/vote-ledger/verify", "POST /v1/vote-ledger/verify"),
-    heavy=True,
-    slow=True,
-    following="none",
+    serving=Serving(heavy=True, slow=True),
+    steps=Steps(following="none"),
 )
 async def verify(ctx: Context, request: VerifyVotes) -> VotesReport:
     """Check the votes log for tampering.
@@ -279,11 +277,10 @@ class AcceptVotes(Request[VotesReport], frozen=True, kw_only=True):
 @operation(
     "vote_ledger.accept",
     effect="read",
-    order="local",
     method="accept_votes",
     cli=(Cli("vote-ledger accept"),),
-    scope="admin",
-    following="none",
+    access=Access(scope="admin"),
+    steps=Steps(following="none"),
 )
 async def accept(ctx: Context, request: AcceptVotes) -> VotesReport:
     """Accept the votes log after you replaced the database.

@@ -14,7 +14,7 @@ from cortex.ops import clock_check
 from cortex.ops.agents import key_rotation, registration_notes, signing
 from cortex.ops.context import Context
 from cortex.ops.journal import EventsOrdered, Proposal
-from cortex.ops.operation import Cli, Request, operation
+from cortex.ops.operation import Access, Cli, Remote, Request, operation
 from cortex.votes import events, policy
 from cortex.votes import log as logs
 from cortex.votes.apply import Applied
@@ -60,8 +60,8 @@ class SetPolicy(Request[PolicyView], frozen=True, kw_only=True):
     positional=(),
     cli=(Cli("vote-ledger policy [RULE]", rename={"parameters": "set"}),),
     http=("POST /v1/vote-ledger/policy",),
-    scope="admin",
-    on_device="refuse",
+    access=Access(scope="admin"),
+    remote=Remote(on_device="refuse"),
 )
 async def set_policy(ctx: Context, request: SetPolicy) -> PolicyView:
     """Show the voting policy, or change it with the admin key.
@@ -210,8 +210,8 @@ class ConfirmClock(Request[ClockConfirmed], frozen=True, kw_only=True):
     method="confirm_clock",
     cli=(Cli("vote-ledger confirm-clock"),),
     http=("POST /v1/vote-ledger/clock",),
-    scope="admin",
-    on_device="refuse",
+    access=Access(scope="admin"),
+    remote=Remote(on_device="refuse"),
 )
 async def confirm_clock(ctx: Context, request: ConfirmClock) -> ClockConfirmed:
     """Confirm the clock after a long gap in the votes log.

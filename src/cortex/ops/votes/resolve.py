@@ -10,7 +10,7 @@ from cortex.ops import fields, refuse_secrets
 from cortex.ops.agents import key_rotation, registration_notes
 from cortex.ops.context import Context
 from cortex.ops.journal import EventsOrdered, Proposal
-from cortex.ops.operation import Cli, Request, operation
+from cortex.ops.operation import Access, Cli, Private, Remote, Request, operation
 from cortex.ops.votes.last_resolution import NUMBERS, Truth
 from cortex.ops.votes.tally import Tally, read_tally_fields
 from cortex.ops.votes.vote_checker import Reason, store_reason
@@ -56,12 +56,11 @@ _WORDS: dict[bool, Literal["true", "false"]] = {True: "true", False: "false"}
     order="consensus",
     file="needed",
     method="resolve",
-    cli=(Cli("resolve ID TRUTH"),),
+    cli=(Cli("resolve ID TRUTH", completes="id"),),
     http=("POST /v1/facts/{id}/resolve",),
-    scope="admin",
-    route="ops.private.routes:route_vote",
-    on_device="refuse",
-    follows_connections=True,
+    access=Access(scope="admin"),
+    private=Private(route="vote"),
+    remote=Remote(follows_connections=True, on_device="refuse"),
 )
 async def resolve(ctx: Context, request: ResolveFact) -> Resolution:
     """Declare a fact true or false, or reopen it for voting.

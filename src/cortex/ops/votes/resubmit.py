@@ -22,7 +22,7 @@ from cortex.errors import (
 )
 from cortex.ops import fields
 from cortex.ops.context import Context
-from cortex.ops.operation import Cli, Request, operation
+from cortex.ops.operation import Access, Cli, Remote, Request, Serving, operation
 from cortex.ops.votes import ballots
 from cortex.ops.votes.ballots import CastVote, CountedVote
 from cortex.votes import events
@@ -79,9 +79,9 @@ class ResubmitVotes(Request[Resubmitted], frozen=True, kw_only=True):
     method="resubmit_votes",
     cli=(Cli("vote-ledger resubmit"),),
     http=("POST /v1/vote-ledger/resubmit",),
-    scope="admin",
-    slow=True,
-    on_client="signing",
+    access=Access(scope="admin"),
+    serving=Serving(slow=True),
+    remote=Remote(on_client="signing"),
 )
 async def resubmit(ctx: Context, request: ResubmitVotes) -> Resubmitted:
     """Resubmit lost votes from agents' receipts.

@@ -15,7 +15,7 @@ from cortex.ops.agent_names import qualify_agent
 from cortex.ops.agents import trust_level
 from cortex.ops.context import Context
 from cortex.ops.journal import EventsOrdered, Proposal
-from cortex.ops.operation import Cli, Request, operation
+from cortex.ops.operation import Access, Cli, Remote, Request, operation
 from cortex.ops.votes import policies
 from cortex.ops.votes.vote_checker import Reason, store_reason
 from cortex.votes import events, policy
@@ -72,8 +72,8 @@ class SubmitEvent(Request[SubmittedEvent], frozen=True, kw_only=True):
     positional=(),
     cli=(Cli("agent submit KIND EVENT", rename={"sigs": "sig"}, stdin="event"),),
     http=("POST /v1/vote-ledger/events",),
-    on_device="refuse",
-    allows_tokens=False,
+    access=Access(allows_tokens=False),
+    remote=Remote(on_device="refuse"),
 )
 async def submit(ctx: Context, request: SubmitEvent) -> SubmittedEvent:
     """Add an externally signed event to the votes log.

@@ -12,8 +12,9 @@ from starlette.types import Receive, Scope, Send
 from cortex.dispatch.catalog import MEMORY_OPERATIONS
 from cortex.errors import NotFound
 from cortex.ops.context import Caller
+from cortex.ops.node.health import health
 from cortex.ops.operation import Request
-from cortex.postgres.operations import ALL_USERS_OPERATIONS, KEY_OPERATIONS, SUPPORTED_OPERATIONS
+from cortex.postgres.operations import ALL_USERS_REQUESTS, KEY_REQUESTS, is_supported
 from cortex.postgres.store import PostgresStore, admit_caller
 from cortex.server import problems
 from cortex.server.authentication import create_caller
@@ -28,7 +29,7 @@ from cortex.server.rest.responses import EncodedResponse
 from cortex.server.rest.routes import BY_QUERY, HttpRoute, RouteTable, build_routes
 
 SERVED_OPERATIONS = tuple(
-    operation for operation in MEMORY_OPERATIONS if operation.name in {*SUPPORTED_OPERATIONS, "node.health"}
+    operation for operation in MEMORY_OPERATIONS if is_supported(operation) or operation is health
 )
 
 
@@ -111,11 +112,11 @@ async def refuse_path(scope: Scope, receive: Receive, send: Send) -> None:
 
 def _skips_queue(route: HttpRoute) -> bool:
     """Check whether the route manages API keys. An admin must be able to revoke the one that causes an overload."""
-    return route.operation.name in KEY_OPERATIONS and route.operation.scope == "admin"
+    return route.operation.request in KEY_REQUESTS and route.operation.scope == "admin"
 
 
 def _name_queue(route: HttpRoute, request: Request[Any], caller: Caller) -> str:
-    if route.operation.name in ALL_USERS_OPERATIONS:
+    if route.operation.request in ALL_USERS_REQUESTS:
         return route.operation.name
     return request.choose_default_project(caller.project)
 

@@ -163,7 +163,7 @@ class Rest(RestBase):
             return False  # its own error needs no database
         request_info(scope).route = route.path
         operation = route.operation
-        if operation.changes_access or operation.request in _NEVER_REFUSED:
+        if operation.serving.changes_access or operation.request in _NEVER_REFUSED:
             return False
         return self._overload.should_refuse(
             scope, may_write=operation.effect == "write", may_embed=operation.request in _EMBEDDING

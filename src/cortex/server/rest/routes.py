@@ -34,7 +34,7 @@ class HttpRoute:
     @property
     def has_deadline(self) -> bool:
         """Whether the request deadline applies. File transfers are exempt, as they depend on the client's link."""
-        return not self.carries and not self.operation.slow
+        return not self.carries and not self.operation.serving.slow
 
     @property
     def fields(self) -> tuple[str, ...]:
