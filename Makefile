@@ -1,5 +1,5 @@
 # `make test` writes only to this checkout, the user's caches and a temporary folder. CONTRIBUTING.md describes each target.
-.PHONY: test test-system test-lowest coverage check audit soak format methods lists lock
+.PHONY: test test-all test-groups durations test-lowest coverage check audit soak format methods lists lock
 .PHONY: programs environment test-environment model large-models browser redis etcd clients
 
 PYTHON ?= $(shell for p in python3 python3.13 python3.12 python3.11; do \
@@ -7,16 +7,21 @@ PYTHON ?= $(shell for p in python3 python3.13 python3.12 python3.11; do \
 BIN := .venv/bin
 MADE := src/cortex/methods.py src/cortex/requests.py src/cortex/mcp/reading_tools.py
 TYPE_CHECKS := mypy-linux mypy-win32 mypy-darwin
-.PHONY: $(TYPE_CHECKS)
+CHECKS := check-style $(TYPE_CHECKS) check-imports check-security check-generated
+.PHONY: $(CHECKS)
 # Tests start hundreds of processes, and each would otherwise recompile all of Cortex.
 export PYTHONDONTWRITEBYTECODE =
 # Find the programs that the targets below unpack.
 export PATH := $(PATH):$(CURDIR)/$(BIN)
 # Use one worker more than there are cores, because tests also wait. More than four slow each other down.
 WORKERS = $(shell $(BIN)/python -c 'import os; print(min(4, (os.cpu_count() or 1) + 1))')
-PYTEST_OPTIONS = -q -n $(WORKERS) --dist loadgroup -p tests.temporary_files -o tmp_path_retention_policy=failed
+PYTEST_OPTIONS = -q -n $(WORKERS) -p tests.tiers.plugin -p tests.temporary_files -o tmp_path_retention_policy=failed
 PYTEST = $(BIN)/python -m pytest $(PYTEST_OPTIONS)
-QUICK_TESTS := --ignore-slow-files -m "not (system or slow or soak)"
+# Each worker collects and runs its own share of the files, so pytest cannot show a percentage.
+QUICK_TESTS := --tier quick --dist each --max-worker-restart 0 -o console_output_style=classic --durations 5
+# Slow tests vary more, so each goes to the next idle worker.
+ALL_TESTS := --dist loadgroup --no-loadscope-reorder --durations 25
+TIERS := $(BIN)/python -m tests.tiers
 LOCKED := --constraint constraints.txt
 INSTALL := $(BIN)/python -m pip install --quiet $(LOCKED)
 LINTED := src tests scripts setup.py
@@ -24,41 +29,56 @@ LINTED := src tests scripts setup.py
 test: test-environment model
 	$(PYTEST) $(QUICK_TESTS) $(TESTS)
 
-# The same tests with the lowest version of each direct dependency that pyproject.toml allows.
+# The checks and all tests but the soak, or only the tests of some groups: make test-all GROUP="code cluster"
+test-all:
+	$(if $(GROUP),$(MAKE) --no-print-directory test-groups,.ci/run --all)
+
+# The tests of the groups in GROUP, with the programs that they need. In CI, a missing program fails its test.
+test-groups: programs
+	$(PYTEST) $(ALL_TESTS) --groups "$(GROUP)" $(TESTS)
+
+# Move tests between the quick and the slow tier, by the time that they took in the last runs.
+durations: test-environment
+	$(TIERS) record
+
+# The quick tests with the lowest version of each direct dependency that pyproject.toml allows.
 test-lowest: $(BIN)/uv model
 	$(BIN)/uv venv --quiet --clear --python $(BIN)/python .venv/lowest
 	$(BIN)/uv pip install --quiet --python .venv/lowest --resolution lowest-direct --only-binary :all: \
 		--no-binary cortex-memory-ledger --requirements pyproject.toml --group test --editable .
 	.venv/lowest/bin/python -m pytest $(PYTEST_OPTIONS) $(QUICK_TESTS) $(TESTS)
 
-# The models and programs that the system tests need. The files in make/ add to this list.
-programs: environment model large-models browser redis etcd clients
+# The models and programs that the groups in GROUP need, or all groups. tests/tiers/groups.toml lists them.
+programs: environment
+	@targets=$$($(TIERS) programs $(GROUP)) && $(MAKE) --no-print-directory model $$targets
 
-# Slow tests and tests that need other programs. In CI, a missing program fails its test.
-# `make check` runs the tidiness tests.
-test-system: programs
-	$(PYTEST) -m "(system or slow) and not soak" --ignore tests/test_tidy.py $(TESTS)
-
-# The tests of `test` and `test-system`, with line coverage. TESTS selects tests, and APPEND=1 adds to the last run.
+# All tests but the soak, with line coverage. TESTS selects tests, and APPEND=1 adds to the last run.
 coverage: programs
-	$(BIN)/python scripts/checks/line_coverage.py $(if $(APPEND),--append) $(PYTEST) -m "not soak" $(TESTS)
+	$(BIN)/python scripts/checks/line_coverage.py $(if $(APPEND),--append) $(PYTEST) $(ALL_TESTS) $(TESTS)
 
-# Lint, types, the import contract, unused and missing dependencies, spelling, tidiness.
+# Lint, spelling, types, the import contract, unused and missing dependencies, generated files.
 check: environment
-	$(BIN)/python scripts/generate/lock_dependencies.py --check
+	@$(MAKE) --no-print-directory --jobs $(WORKERS) --output-sync $(CHECKS)
+
+check-style: environment
 	$(BIN)/ruff check $(LINTED)
 	$(BIN)/ruff format --check $(LINTED)
-	@$(MAKE) --no-print-directory --jobs --output-sync $(TYPE_CHECKS)
+	$(BIN)/codespell src tests docs scripts README.md CHANGELOG.md ARCHITECTURE.md CONTRIBUTING.md SECURITY.md
+
+check-imports: environment
 	$(BIN)/lint-imports
 	$(BIN)/deptry src
+
+check-security: environment
 	$(BIN)/bandit -q -r src -c pyproject.toml
-	$(BIN)/codespell src tests docs scripts README.md CHANGELOG.md ARCHITECTURE.md CONTRIBUTING.md SECURITY.md
+
+check-generated: environment
+	$(BIN)/python scripts/generate/lock_dependencies.py --check
 	$(BIN)/python scripts/generate/generate_methods.py --check
 	$(BIN)/python scripts/generate/generate_lists.py --check
 	$(BIN)/python scripts/generate/generate_commands.py --check
 	$(BIN)/python scripts/generate/generate_reference.py --check
 	$(BIN)/python scripts/generate/generate_python_reference.py --check
-	$(BIN)/python -m pytest -q -p no:randomly tests/test_tidy.py
 
 # Each platform needs its own cache, or it would invalidate the others'.
 $(TYPE_CHECKS): mypy-%: environment

@@ -18,7 +18,7 @@ from memory_harness import Clock, Memory
 from nodes import Node, run_server
 from repositories import CodeHome, Repository
 from sampling import PROFILE
-from suites import Suites, add_options, skip_for_privilege
+from suites import Suites, skip_for_privilege
 from user_stores import contract_url, on_postgres, postgres  # noqa: F401 - fixtures
 
 # Deadlines are off because a busy machine can be slow. A failure prints the blob that reproduces it.
@@ -31,10 +31,6 @@ settings.load_profile(PROFILE)
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
 MemoryFactory = Callable[..., Memory]
-
-
-def pytest_addoption(parser: pytest.Parser) -> None:
-    add_options(parser)
 
 
 def pytest_configure(config: pytest.Config) -> None:

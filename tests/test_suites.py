@@ -1,4 +1,4 @@
-"""`make test` says what it left out, and CI notices a system test that did not run."""
+"""CI notices a system test that did not run, and `make test` leaves nothing behind."""
 
 import os
 import re
@@ -10,8 +10,7 @@ import pytest
 
 ROOT = Path(__file__).parent.parent
 CONFTEST = """
-from suites import Suites, add_options
-def pytest_addoption(parser): add_options(parser)
+from suites import Suites
 def pytest_configure(config): config.pluginmanager.register(Suites())
 """
 SAMPLE = """
@@ -29,21 +28,12 @@ def test_privileged(): skip_for_privilege("needs root")
 
 
 def run_sample(folder, *options, ci="", sample=SAMPLE):
-    (folder / "pytest.ini").write_text("[pytest]\nmarkers =\n  soak\n  slow\n  system\n")
+    (folder / "pytest.ini").write_text("[pytest]\nmarkers =\n  soak\n  system\n")
     (folder / "conftest.py").write_text(CONFTEST)
     (folder / "test_sample.py").write_text(sample)
     environ = os.environ | {"CI": ci, "PYTHONPATH": str(ROOT / "tests"), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
-    command = [sys.executable, "-m", "pytest", "-q", "-p", "xdist.plugin", f"--basetemp={folder}/temporary", *options]
+    command = [sys.executable, "-m", "pytest", "-q", f"--basetemp={folder}/temporary", *options]
     return subprocess.run(command, cwd=folder, env=environ, capture_output=True, text=True, check=False)
-
-
-def test_last_line_names_the_tests_left_out(tmp_path):
-    done = run_sample(tmp_path, "-n", "2", "-m", "not soak and not system")
-
-    assert done.returncode == 0
-    assert done.stdout.splitlines()[-1] == (
-        "Tests left out: 2 that need containers, no-such-program (make test-system); 1 long (make soak)."
-    )
 
 
 @pytest.mark.parametrize(
@@ -62,28 +52,6 @@ def test_missing_package_fails_under_ci(tmp_path, prefix):
 
     assert done.returncode != 0
     assert "must not be skipped under CI" in done.stdout
-
-
-@pytest.mark.parametrize("marks", ["pytest.mark.slow", "[\n  pytest.mark.system('Redis'),\n  pytest.mark.slow,\n]"])
-def test_ignored_file_is_reported_and_runs_with_the_slow_tests(tmp_path, marks):
-    source = f"import pytest\npytestmark = {marks}\nprint('imported')\ndef test_large(): pass"
-    (tmp_path / "test_large.py").write_text(source)
-
-    quick = run_sample(tmp_path, "-s", "--ignore-slow-files").stdout
-    slow = run_sample(tmp_path, "-s", "-m", "slow").stdout
-
-    assert "imported" not in quick
-    assert "1 slow files" in quick
-    assert "imported" in slow
-    assert "1 passed" in slow
-
-
-def test_one_slow_test_does_not_hide_its_file(tmp_path):
-    sample = "import pytest\ndef test_quick(): pass\n@pytest.mark.slow\ndef test_slow(): pass"
-
-    done = run_sample(tmp_path, "--ignore-slow-files", "-m", "not slow", sample=sample)
-
-    assert "1 passed, 1 deselected" in done.stdout
 
 
 def test_temporary_folders_are_deleted_at_once_and_never_reused(tmp_path):
