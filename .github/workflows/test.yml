@@ -1,26 +1,28 @@
-# The checks of .ci/run, for every pull request. The release workflow calls them too.
+# A pull request or a push runs the tests that it can affect. Every night, and before a release, all tests run.
 name: Test
 
 on:
   pull_request:
   push:
     branches: [main]
+  schedule:
+    - cron: "17 2 * * *"
   workflow_call:
+    inputs:
+      all:
+        description: Run every group of tests
+        type: boolean
+        default: true
 
 permissions:
   contents: read
 
 concurrency:
-  group: test-${{ github.ref }}
+  group: test-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  test:
-    name: make ${{ matrix.target }}
-    strategy:
-      fail-fast: false
-      matrix:
-        target: [check, test, test-lowest]
+  test-lowest:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
@@ -31,15 +33,15 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: "3.11"
-      - run: make ${{ matrix.target }}
+      - run: make test-lowest
 
-  # These tests unpack Debian's packages, and run containers as root.
-  test-system:
+  # Some groups unpack Debian's packages, and run containers as root.
+  test:
     runs-on: ubuntu-24.04
     container:
       image: python:3.11-bookworm
       options: --privileged --init
-    timeout-minutes: 60
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v6
         with:
@@ -51,7 +53,12 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
       - run: apt-get update && apt-get install -y --no-install-recommends systemd procps python3
       - run: git config --system --add safe.directory "$PWD"
-      - run: make test-system
+      - if: inputs.all || github.event_name == 'schedule'
+        run: make test-all
+      - if: ${{ !inputs.all && github.event_name != 'schedule' }}
+        run: .ci/run
+        env:
+          CI_BASE_COMMIT: ${{ github.event.pull_request.base.sha || github.event.before }}
 
   # The smoke test, and the tests that assume nothing about Linux.
   test-portable:

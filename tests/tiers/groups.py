@@ -77,6 +77,9 @@ class Groups:
     def find_dependents(self, path: str) -> set[str]:
         """Return the groups whose inputs include the path. An empty set means that no group claims it."""
         declared = {group.name for group in self.by_name.values() if matches(path, group.inputs)}
+        if path.startswith("docs/"):
+            # Some tests run the examples of a page.
+            return declared | {name for name, text in self._sources.items() if PurePosixPath(path).name in text}
         if not path.startswith("tests/"):
             return declared
         users = {name for name, modules in self._used_modules.items() if path in modules}
@@ -95,6 +98,14 @@ class Groups:
             for file in self.list_files(group):
                 groups.setdefault(PurePosixPath(file).parent, set()).add(group.name)
         return groups
+
+    @cached_property
+    def _sources(self) -> dict[str, str]:
+        """For each group, the text of its test files and their helpers."""
+        return {
+            name: "\n".join((self.root / module).read_text(encoding="utf-8") for module in modules)
+            for name, modules in self._used_modules.items()
+        }
 
     @cached_property
     def _used_modules(self) -> dict[str, set[str]]:

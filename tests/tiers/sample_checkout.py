@@ -49,7 +49,7 @@ FILES = {
     "tests/memory/test_pages_browser.py": "def test_page(): pass\n",
     "tests/cluster/test_cluster.py": "def test_cluster(): pass\n",
     "tests/code/test_code.py": "def test_code(): pass\n",
-    "tests/images/test_images.py": "def test_images(): pass\n",
+    "tests/images/test_images.py": "GUIDE = 'deploy.md'\ndef test_images(): pass\n",
     "tests/postgres/test_postgres.py": "def test_postgres(): pass\n",
     "tests/votes/test_votes.py": "def test_votes(): pass\n",
 }

@@ -21,7 +21,8 @@ def list_needed(checkout):
     ("path", "expected"),
     [
         ("src/memory/facts.py", []),
-        ("docs/guide.md", []),
+        ("docs/facts.md", []),
+        ("docs/deploy.md", ["images"]),
         ("src/cluster/members.py", ["cluster"]),
         ("src/cluster/new file é.py", ["cluster"]),
         ("Dockerfile.edge", ["images"]),
