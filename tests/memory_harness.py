@@ -14,9 +14,10 @@ import apsw
 from msgspec import Struct
 
 from cortex import settings
-from cortex.app import App, open_app
+from cortex.app import App
 from cortex.base import times
 from cortex.base.progress import Progress, ignore_progress
+from cortex.client.opening import open_routed_app
 from cortex.db.connect import create_file
 from cortex.db.database import Database
 from cortex.memory.model import StoredFact
@@ -83,7 +84,7 @@ class Memory:
         environ = {"HOME": str(home), "USERPROFILE": str(home), "CORTEX_HOME": str(home)}
         flags = {"db": path, "project": "work", "agent": "tester", **options}
         config = settings.load(flags=flags, environ=environ, cwd=path.parent)
-        app = open_app(config, face="python", progress=progress, embedder=embedder)
+        app = open_routed_app(config, face="python", progress=progress, embedder=embedder)
         self.app = App(dataclasses.replace(app.context, clock=clock))
         self._runner = asyncio.Runner()
 

@@ -23,7 +23,7 @@ from cortex.memory.project_location import RenameWatcher, locate_project, may_fo
 from cortex.memory.runtime.alerts import Alerts
 from cortex.memory.runtime.answer_cache import AnswerCache
 from cortex.memory.runtime.resource_guard import ResourceGuard
-from cortex.ops.context import Caller, Context, PrivateHandle
+from cortex.ops.context import Caller, ConnectedRouter, Context, PrivateHandle
 from cortex.ops.journal import ClusterOrder, LocalJournal
 from cortex.ops.operation import Request
 from cortex.ops.sync_handle import Syncing
@@ -70,7 +70,14 @@ class App:
         if embedder is None:
             embedder = context.semantic_index.embedder.local_model
         database = _open_database(context.settings, create=False)
-        app = create_app(database, context.settings, context.caller, progress=context.progress, embedder=embedder)
+        app = create_app(
+            database,
+            context.settings,
+            context.caller,
+            progress=context.progress,
+            embedder=embedder,
+            route_connected=context.route_connected,
+        )
         app.renames = self.renames
         return app
 
@@ -96,10 +103,12 @@ def open_app(
     create: bool = True,
     progress: Progress = ignore_progress,
     embedder: "Embedder | None" = None,
+    route_connected: ConnectedRouter | None = None,
 ) -> App:
     """Open the configured database for a caller in the folder `cwd`, creating it if needed.
 
     `project` is that folder's project, if the caller has located it. `embedder` overrides the configured embedder.
+    To run the owner's requests, call `client.opening.open_routed_app`, which passes `route_connected`.
     """
     is_new = create and not os.access(settings.db, os.F_OK)
     if is_new:
@@ -112,20 +121,20 @@ def open_app(
     project = settings.project or project or locate_project(settings, cwd or get_current_folder()).name
     folder = None if face == "node" else cwd or locate_folder()
     caller = Caller(actor=get_default_actor(settings), face=face, project=project, alone=face == "cli", folder=folder)
-    app = create_app(database, settings, caller, progress=progress, embedder=embedder)
+    app = create_app(database, settings, caller, progress=progress, embedder=embedder, route_connected=route_connected)
     if settings.project is None:
         app.renames = RenameWatcher(settings, cwd or get_current_folder())
     return app
 
 
-def _open_database(settings: Settings, *, create: bool) -> Database:
+def _open_database(settings: Settings, *, create: bool, is_small: bool = False) -> Database:
     return Database.open(
         settings.db,
         create=create,
         readers=settings.readers,
         batch_ops=settings.batch_size,
         busy_timeout_ms=settings.busy_timeout_ms,
-        pages_kib=SMALL_PAGES_KIB if settings.edge_mode == "on" else limits.PAGES_KIB,
+        pages_kib=SMALL_PAGES_KIB if is_small or settings.edge_mode == "on" else limits.PAGES_KIB,
     )
 
 
@@ -149,14 +158,7 @@ def _open_private_file(settings: Settings, caller: Caller, shared: SemanticIndex
     """Open the private database next to an open shared one. Both use one embedder, so the model loads once."""
     private_record.prepare_opening(settings)
     private_settings = settings.for_private_file()
-    database = Database.open(
-        private_settings.db,
-        create=True,
-        readers=private_settings.readers,
-        batch_ops=private_settings.batch_size,
-        busy_timeout_ms=private_settings.busy_timeout_ms,
-        pages_kib=SMALL_PAGES_KIB,
-    )
+    database = _open_database(private_settings, create=True, is_small=True)
     app = create_app(database, private_settings, caller, embedder_handle=shared.embedder)
     _record_private_file(settings, app)
     app.context.semantic_index.link_across(shared)
@@ -172,6 +174,7 @@ def create_app(
     progress: Progress = ignore_progress,
     embedder: "Embedder | None" = None,
     embedder_handle: EmbedderHandle | None = None,
+    route_connected: ConnectedRouter | None = None,
 ) -> App:
     """Create an application for an open database. Closing the application closes the database."""
     key = NodeKey(settings.node_key_path)
@@ -211,6 +214,7 @@ def create_app(
         progress=progress,
         caller=caller,
         invoke_request=invoke_request,
+        route_connected=route_connected,
         load_membership=_load_membership,
         private=PrivateHandle(settings, lambda: _open_private_file(settings, caller, semantic_index, answers)),
     )

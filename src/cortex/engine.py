@@ -14,9 +14,10 @@ from anyio.from_thread import BlockingPortal, start_blocking_portal
 from msgspec import Struct, structs
 
 from cortex import settings
-from cortex.app import App, open_app
+from cortex.app import App
 from cortex.base import limits
 from cortex.client import temporary_memory
+from cortex.client.opening import open_routed_app
 from cortex.errors import Invalid, NotFound
 from cortex.importers.cortex4 import facts as cortex4_facts
 from cortex.memory import counts
@@ -280,7 +281,7 @@ class CortexEngine:
         with self._lock:
             if self._running is None:
                 config = self._settings or temporary_memory.make_settings(self._flags, {}, self._resources)
-                app = open_app(config, face="python")
+                app = open_routed_app(config, face="python")
                 self._resources.callback(app.close)
                 self._running = app, self._resources.enter_context(start_blocking_portal())
             return self._running

@@ -193,7 +193,7 @@ def test_internal_error_is_one_line(monkeypatch: pytest.MonkeyPatch) -> None:
     def fails(*_given: Any, **_named: Any) -> None:
         raise ZeroDivisionError("on purpose")
 
-    monkeypatch.setattr("cortex.cli.run.open_app", fails)
+    monkeypatch.setattr("cortex.cli.run.open_routed_app", fails)
 
     code, out, err = drive(["store", "x"])
 

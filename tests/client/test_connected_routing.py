@@ -2,14 +2,17 @@
 
 import asyncio
 import csv
+from contextlib import closing
 
 import pytest
 from tests.client.connected import DIARY, PAY, SHOP, laptop
 
 import cortex
 from cortex import settings
+from cortex.app import open_app
 from cortex.client.client import Client
-from cortex.errors import Forbidden, Invalid
+from cortex.client.opening import open_routed_app
+from cortex.errors import Forbidden, Internal, Invalid
 from cortex.ops.facts.write import NewFact, StoreFact, StoreFacts
 from cortex.settings.connections import bind_settings, locate_connections
 
@@ -189,3 +192,25 @@ def test_import_does_not_name_an_unconnected_repository(laptop):
         assert "--name" in output
     assert laptop.ask(DIARY, "import", "plan.md", "--project", SHOP, "--name", "plan.md")["stored"] == 1
     assert "diary" not in laptop.read_sent(laptop.acme)
+
+
+def test_a_context_without_routing_refuses_to_store(laptop):
+    laptop.enter(SHOP)
+
+    with closing(open_app(settings.load(), face="cli")) as app, pytest.raises(Internal, match="without routing"):
+        asyncio.run(app.call(StoreFact(content=TEAM)))
+
+    assert laptop.acme.texts() == []
+    assert TEAM not in laptop.run(SHOP, "list", "--db", settings.load().db)[1]
+
+
+def test_an_app_reopened_after_a_fork_still_routes(laptop):
+    laptop.enter(SHOP)
+
+    with (
+        closing(open_routed_app(settings.load(), face="cli")) as parent,
+        closing(parent.reopen_after_fork(None)) as app,
+    ):
+        asyncio.run(app.call(StoreFact(content=TEAM)))
+
+    assert laptop.acme.texts() == [TEAM]

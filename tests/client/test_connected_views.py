@@ -13,7 +13,7 @@ from tests.client.connected import DIARY, PAY, SHOP, laptop
 from tests.mcp.client import START, ToolError, connect_client
 
 from cortex import settings
-from cortex.app import open_app
+from cortex.client.opening import open_routed_app
 from cortex.server.dashboard import fact_list_page
 from cortex.server.dashboard.link_login import LinkLogin
 from cortex.server.dashboard.load_samples import LoadSampler
@@ -44,7 +44,7 @@ def ids(laptop):
 def open_dashboard(laptop, folder):
     """Yield a function that returns a page, after it has posted a form if there is one."""
     laptop.enter(folder)
-    with closing(open_app(settings.load(), face="dashboard")) as app, asyncio.Runner() as runner:
+    with closing(open_routed_app(settings.load(), face="dashboard")) as app, asyncio.Runner() as runner:
         login = LinkLogin(app, 80, checks_user=False)
         transport = httpx2.ASGITransport(DashboardRoutes(app, login, LoadSampler(app.context.database)))
         host = login.link.partition(":80/")[0]

@@ -8,10 +8,11 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from cortex import settings
-from cortex.app import App, open_app
+from cortex.app import App
 from cortex.base import limits
 from cortex.bench import probe_process
 from cortex.bench.corpus import Text
+from cortex.client.opening import open_routed_app
 from cortex.ops.facts.write import NewFact, StoreFacts
 from cortex.settings import Settings
 
@@ -23,11 +24,12 @@ def locate_facts_db(folder: Path, count: int) -> Path:
 
 
 def open_throwaway(path: Path, **flags: object) -> closing[App]:
-    return closing(open_app(load_settings(path, {"embedder_kind": "none", **flags}), face="cli", cwd=path.parent))
+    loaded = load_settings(path, {"embedder_kind": "none", **flags})
+    return closing(open_routed_app(loaded, face="cli", cwd=path.parent))
 
 
 def open_with_embedder(path: Path, embedder: Any = None) -> closing[App]:
-    return closing(open_app(load_settings(path, {}), face="cli", cwd=path.parent, embedder=embedder))
+    return closing(open_routed_app(load_settings(path, {}), face="cli", cwd=path.parent, embedder=embedder))
 
 
 def load_settings(path: Path, flags: dict[str, object]) -> Settings:

@@ -2,7 +2,6 @@
 
 import asyncio
 import gc
-import importlib
 import signal
 import socket
 import sys
@@ -14,8 +13,9 @@ from typing import Any, cast
 from starlette.types import ASGIApp
 from uvicorn.middleware.proxy_headers import ProxyHeadersMiddleware
 
-from cortex.app import App, open_app
+from cortex.app import App
 from cortex.base.system import machine
+from cortex.client.opening import open_routed_app, route_connected
 from cortex.db.connect import query_value
 from cortex.errors import Invalid
 from cortex.mcp.transports.lazy_asgi import Mcp
@@ -25,6 +25,7 @@ from cortex.server import cache_warmup, node_file, server, tls
 from cortex.server.authentication import Authenticator
 from cortex.server.dashboard.app import Dashboard
 from cortex.server.host_check import HostCheck
+from cortex.server.http2 import serve as serve_http2
 from cortex.server.node_file import NodeAddress
 from cortex.server.oauth.change_log import log_access_changes
 from cortex.server.oauth.requirements import check_sign_in_settings
@@ -78,7 +79,7 @@ def run(
         if settings.cluster_peers and not mcp_alone:
             from cortex.server.forming_node import become_member  # a single node never imports it
 
-            runner.run(become_member(settings, listening))
+            runner.run(become_member(settings, listening, route_connected))
         reused_socket = runner.run(_serve_database(settings, ready, note, listening, mcp_alone=mcp_alone, http2=http2))
         while reused_socket is not None:
             check_sign_in_settings(settings)
@@ -100,7 +101,7 @@ async def _serve_database(
     http2: bool,
 ) -> socket.socket | None:
     """Serve the database. If it joins or leaves a cluster, return the socket on which to restart the server."""
-    app = await asyncio.to_thread(open_app, settings, face="node")
+    app = await asyncio.to_thread(open_routed_app, settings, face="node")
     url = server.get_socket_url(listening, tls=settings.serve_tls_cert is not None)
     async with AsyncExitStack() as stack:
         stack.push_async_callback(asyncio.to_thread, app.close)
@@ -137,7 +138,7 @@ async def _serve_database(
             watch.stop()
             await close_streams()
 
-        serve = importlib.import_module("cortex.server.http2").serve if http2 else server.serve
+        serve = serve_http2 if http2 else server.serve
         await serve(site, settings, listening, on_ready, on_shutdown, *extra_sockets)
     return watch.kept_socket
 

@@ -11,7 +11,7 @@ import click
 import msgspec
 from msgspec import Struct, structs
 
-from cortex.app import create_context_without_database, open_app
+from cortex.app import create_context_without_database
 from cortex.base import resident
 from cortex.base.system.invocation import get_current_folder, require_own_process
 from cortex.cli import exit_codes, local_node, sandbox, terminal
@@ -20,6 +20,7 @@ from cortex.cli.forwarding import admit_operation, await_interruptibly
 from cortex.cli.load_settings import load
 from cortex.cli.output.renderers import render_result
 from cortex.cli.progress import show_progress
+from cortex.client.opening import open_routed_app
 from cortex.dispatch.catalog import BY_REQUEST, find_output
 from cortex.dispatch.invoke import PartialRead, decode, invoke
 from cortex.errors import CortexError, Locked, TooLarge, Unauthenticated, Unavailable
@@ -358,7 +359,7 @@ def _open_context(use: FileUse, settings: Settings, project: str | None) -> Iter
                 end()
         return
     # Only some commands create the database. For the others, creating it would hide a mistyped --db.
-    app = open_app(settings, face="cli", project=project, create=use == "made" or has_only_code(settings))
+    app = open_routed_app(settings, face="cli", project=project, create=use == "made" or has_only_code(settings))
     try:
         yield app.context
     finally:

@@ -11,10 +11,10 @@ from functools import partial
 
 from msgspec import structs
 
-from cortex.app import open_app
 from cortex.base import metrics
 from cortex.base.system import machine
 from cortex.cli import node
+from cortex.client.opening import open_routed_app
 from cortex.errors import Invalid, Unavailable
 from cortex.ops.sync.hub import apply_hub_settings
 from cortex.server import node_file, server, tls
@@ -83,7 +83,7 @@ def _make_member_error() -> Invalid:
 
 
 async def _prepare_database(settings: Settings, note: Callable[[str], None]) -> None:
-    app = await asyncio.to_thread(open_app, settings, face="node")
+    app = await asyncio.to_thread(open_routed_app, settings, face="node")
     try:
         if await node.is_member(app):
             raise _make_member_error()
@@ -116,7 +116,7 @@ async def _serve(
     ready: Callable[[], None],
 ) -> None:
     totals = metrics.workers = WorkerTotals(memory, number)
-    app = await asyncio.to_thread(open_app, settings, face="node", create=False)
+    app = await asyncio.to_thread(open_routed_app, settings, face="node", create=False)
     async with AsyncExitStack() as stack:
         stack.callback(totals.publish)
         stack.push_async_callback(asyncio.to_thread, app.close)

@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, closing
 from pathlib import Path
 
-from cortex.app import open_app
+from cortex.client.opening import open_routed_app
 from cortex.ingest.imports.memory_access import MemoryAccess
 from cortex.settings import Settings
 
@@ -12,7 +12,7 @@ from cortex.settings import Settings
 @asynccontextmanager
 async def open_access(settings: Settings, folder: Path) -> AsyncIterator[MemoryAccess]:
     if settings.url is None:
-        with closing(open_app(settings, face="cli", cwd=folder, create=False)) as app:
+        with closing(open_routed_app(settings, face="cli", cwd=folder, create=False)) as app:
             yield MemoryAccess(settings, app.context.call, app.context)
         return
     from cortex.client.client import Client  # slow to import, and a hook may be waiting

@@ -8,9 +8,10 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from cortex.app import App, open_app
+from cortex.app import App
 from cortex.base.request_base import Run
 from cortex.client.client import Client
+from cortex.client.opening import open_routed_app
 from cortex.errors import Invalid
 from cortex.learning import planning, runs
 from cortex.learning.messages import learn_from_messages
@@ -33,7 +34,7 @@ async def open_target(settings: Settings, folder: Path) -> AsyncIterator[LearnTa
         async with Client(settings, folder, face="cli") as client:
             yield await make_target(client)
         return
-    app = await asyncio.to_thread(open_app, settings, face="cli", cwd=folder)
+    app = await asyncio.to_thread(open_routed_app, settings, face="cli", cwd=folder)
     try:
         yield await make_target(app)
     finally:

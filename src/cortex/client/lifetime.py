@@ -13,12 +13,13 @@ from typing import TYPE_CHECKING, Any, NoReturn, TypeAlias, TypeVar
 from msgspec import structs
 
 from cortex import settings as settings_module
-from cortex.app import App, open_app
+from cortex.app import App
 from cortex.base.progress import Progress
 from cortex.base.system import forks
 from cortex.base.system.blocking import BlockingLoop
 from cortex.base.system.loop_thread import LoopThread
 from cortex.client import temporary_memory
+from cortex.client.opening import open_routed_app
 from cortex.db import connect
 from cortex.errors import CortexError, Invalid
 from cortex.settings import Settings
@@ -185,7 +186,7 @@ class MemoryLifetime:
         embedder = self._embedder
         if embedder is None and self._is_temporary:
             embedder = temporary_memory.find_model(settings)
-        return open_app(settings, face="python", progress=self._progress, embedder=embedder)
+        return open_routed_app(settings, face="python", progress=self._progress, embedder=embedder)
 
     def _open_client(self, settings: Settings) -> "Client":
         if self._embedder is not None:

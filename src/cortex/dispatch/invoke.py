@@ -1,7 +1,6 @@
 """The entry point of local calls: it checks permission, validates the request, then runs the pipeline."""
 
 import asyncio
-import importlib
 import os
 import typing
 from contextvars import ContextVar
@@ -18,7 +17,7 @@ from cortex.dispatch.catalog import BY_REQUEST
 from cortex.dispatch.confinement import confine
 from cortex.dispatch.local_backend import LocalBackend
 from cortex.dispatch.pipeline import run_pipeline
-from cortex.errors import CortexError, Forbidden, Invalid
+from cortex.errors import CortexError, Forbidden, Internal, Invalid
 from cortex.memory.state_records import HUB_INFO
 from cortex.ops import consistency, spelling
 from cortex.ops.context import Context
@@ -51,12 +50,15 @@ async def invoke(ctx: Context, operation: Operation, request: Struct, *, decoded
             if operation.for_user:
                 ctx = confine(ctx, checked.choose_default_project(ctx.caller.project))
             await consistency.catch_up_if_needed(ctx, operation, checked)
-            if _follows_connections(ctx, operation, checked):
-                # Loaded by name, like the routes, because the client is in a higher layer.
-                connected = importlib.import_module("cortex.client.connected.routing")
-                answer: Struct = await connected.route_request(ctx, operation, checked)
-            else:
+            if not _follows_connections(ctx, operation, checked):
                 answer = await run_locally(ctx, operation, checked)
+            elif ctx.route_connected is None:  # running it here could store a team's facts in the wrong database
+                raise Internal(
+                    f"cannot run {operation.name}: the database was opened without routing for its connections",
+                    "open it with `cortex.open`",
+                )
+            else:
+                answer = await ctx.route_connected(ctx, operation, checked)
         result = "ok"
         return answer
     except CortexError as error:

@@ -14,9 +14,9 @@ from typing import IO, Any, NamedTuple
 import msgspec
 
 from cortex import settings
-from cortex.app import open_app
 from cortex.base import limits
 from cortex.base.system import machine
+from cortex.client.opening import open_routed_app
 from cortex.errors import CortexError, Unavailable
 from cortex.integrations.find_installed import Found, InstalledEntry, SkipReason, TestableCommand
 from cortex.integrations.hooks import error_log
@@ -107,7 +107,7 @@ async def _create_trial(folder: Path) -> _Trial:
         "CORTEX_EMBEDDER_KIND": "none",
     }
     canary = f"Canary {secrets.token_hex(4)} sings"
-    app = open_app(settings.load(environ=environment, cwd=work), face="cli", cwd=work)
+    app = open_routed_app(settings.load(environ=environment, cwd=work), face="cli", cwd=work)
     try:
         await app.call(StoreFact(content=canary))
     finally:

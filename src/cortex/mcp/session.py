@@ -11,8 +11,9 @@ from mcp.shared.exceptions import MCPError
 from mcp.types import INTERNAL_ERROR, INVALID_PARAMS
 from msgspec import Struct, structs
 
-from cortex.app import App, open_app, sanitize_actor_name
+from cortex.app import App, sanitize_actor_name
 from cortex.base import limits
+from cortex.client.opening import open_routed_app
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.errors import CortexError, Invalid, Unavailable
 from cortex.mcp import hosts
@@ -190,7 +191,7 @@ class LazyApp:
 
     def _open(self) -> App:
         if self._settings.url is None:
-            return open_app(self._settings, face="mcp")
+            return open_routed_app(self._settings, face="mcp")
         from cortex.client.private_app import NodeApp  # the HTTP client is needed only if a remote server is configured
 
         return NodeApp(self._settings)

@@ -36,6 +36,8 @@ if TYPE_CHECKING:
     from cortex.ops.node_state.cluster import RunningMember
 
 R = TypeVar("R", bound=Struct)
+# Takes a context, an operation and its request.
+ConnectedRouter = Callable[["Context", Any, Request[Struct]], Awaitable[Struct]]
 
 
 @dataclass(frozen=True)
@@ -200,6 +202,8 @@ class Context:
     caller: Caller
     # Set to `invoke.invoke_request`. Operations cannot import that module, because it imports them. See `call`.
     invoke_request: Callable[..., Awaitable[Any]]
+    # Runs the owner's request where its project's facts are. If None, a request that needs routing is refused.
+    route_connected: ConnectedRouter | None = None
     # Monitors free memory and disk space. None if they are not monitored.
     resource_guard: ResourceGuard | None = None
     # Receives findings. Without a webhook, they are only logged.

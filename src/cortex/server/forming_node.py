@@ -19,7 +19,7 @@ from cortex.cluster.membership.messages import PATH_PREFIX
 from cortex.cluster.membership.roster import RosterEntry
 from cortex.cluster.membership.tokens import ParsedToken
 from cortex.errors import Conflict, CortexError, Unavailable
-from cortex.ops.context import Context
+from cortex.ops.context import ConnectedRouter, Context
 from cortex.server import problems, server, tls
 from cortex.server.member_port import JOIN_BYTES_MAX, serve_in_background
 from cortex.settings import Settings
@@ -31,13 +31,13 @@ RETRY_SECONDS = 2
 logger = logging.getLogger("cortex.cluster")
 
 
-async def become_member(settings: Settings, listening: socket.socket) -> None:
+async def become_member(settings: Settings, listening: socket.socket, route_connected: ConnectedRouter) -> None:
     """Wait, without a time limit, until this database belongs to the cluster. `listening` is the client socket."""
     peers = discovery.read_peer_list(settings)
     if MemberFolder(settings).roster.exists():
         return
     gc.enable()  # garbage collection was disabled for a fast start-up, but this wait is unbounded
-    with closing(await asyncio.to_thread(open_app, settings, face="cli", create=True)) as app:
+    with closing(await asyncio.to_thread(open_app, settings, face="cli", route_connected=route_connected)) as app:
         async with serve_in_background(_refuse_client, listening.dup(), tls.load_ssl_context(settings)):
             await _FormingNode(app.context, peers).run()
 

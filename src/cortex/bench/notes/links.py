@@ -12,7 +12,7 @@ from pathlib import Path
 
 import cortex
 from cortex import settings
-from cortex.app import App, open_app
+from cortex.app import App
 from cortex.base.ids import shorten_id
 from cortex.bench import figures
 from cortex.bench.figures import Figure, at_least, at_most, make_share
@@ -22,6 +22,7 @@ from cortex.bench.notes.processes import CortexShell
 from cortex.bench.notes.suite import load_history
 from cortex.bench.task import Task
 from cortex.client.api import SyncCortex
+from cortex.client.opening import open_routed_app
 from cortex.errors import Unavailable
 from cortex.integrations.hooks import error_log
 from cortex.ops.review.model import REVIEW_ITEMS_MAX, ReviewItem
@@ -40,7 +41,7 @@ def probe(task: Task) -> list[Figure]:
     history = load_history(task)
     _enter_home(task.path / "links")
     numbers = _store_notes(history)
-    with closing(open_app(settings.load(), face="cli", cwd=Path.cwd())) as app:
+    with closing(open_routed_app(settings.load(), face="cli", cwd=Path.cwd())) as app:
         has_model = asyncio.run(_link_notes(app))
     remark = "" if has_model else "linked without an embedding model; `cortex model pull` installs one"
     results = [figures.make_figure("notes", "facts", [len(history.notes)], note=remark)]

@@ -9,7 +9,7 @@ import click
 from msgspec import structs
 
 from cortex import settings
-from cortex.app import App, open_app
+from cortex.app import App
 from cortex.base.system.invocation import get_current_folder
 from cortex.base.version import DISTRIBUTION
 from cortex.cli import sandbox, terminal, url_setup
@@ -30,6 +30,7 @@ from cortex.cli.commands.install_results import (
 from cortex.cli.commands.stop import stop_background
 from cortex.cli.load_settings import load
 from cortex.cli.run import call_operation
+from cortex.client.opening import open_routed_app
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound, Unavailable
 from cortex.integrations import (
     clients,
@@ -464,7 +465,7 @@ def _register_agent(client_settings: Settings, agent: str) -> str | None:
 
     Errors from opening the database propagate, so that a client is never pointed at an unusable database.
     """
-    with closing(open_app(client_settings, face="cli")) as app:
+    with closing(open_routed_app(client_settings, face="cli")) as app:
         return asyncio.run(_add_and_vouch(app, agent))
 
 

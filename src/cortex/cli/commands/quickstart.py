@@ -20,7 +20,7 @@ from msgspec import Struct, structs
 
 from cortex import settings as settings_module
 from cortex import verify as offline
-from cortex.app import App, open_app
+from cortex.app import App
 from cortex.base.ids import shorten_id
 from cortex.base.plurals import format_count
 from cortex.base.system.python_command import build_python_command
@@ -29,6 +29,7 @@ from cortex.cli.click_classes import CommandLine, read_globals
 from cortex.cli.load_settings import load
 from cortex.cli.progress import show_progress
 from cortex.cli.run import print_result
+from cortex.client.opening import open_routed_app
 from cortex.errors import Corrupt, CortexError, Invalid, NotFound
 from cortex.ingest.imports.import_files import ImportFiles
 from cortex.memory.model import Fact, StoredFact
@@ -109,7 +110,7 @@ def quickstart(ctx: click.Context, document: Path | None) -> int:
     sandbox.check_event_loop()
     with tempfile.TemporaryDirectory(prefix="cortex-quickstart-") as folder:
         settings = _build_settings(Path(folder), user_settings)
-        app = open_app(settings, face="cli")
+        app = open_routed_app(settings, face="cli")
         try:
             result = asyncio.run(_Story(app, settings, is_quiet=options.json).run(document))
         finally:

@@ -2,6 +2,7 @@
 
 import sys
 import threading
+from contextlib import closing
 
 import click
 import msgspec
@@ -43,8 +44,10 @@ def ui(ctx: click.Context, *, no_open: bool) -> int:
         return 0
 
     # Imported here, so that the help starts fast.
+    from cortex.client.opening import open_routed_app
     from cortex.server.dashboard.link_login import IDLE_MINUTES, LINK_MINUTES
     from cortex.server.dashboard.local_server import serve_dashboard
+    from cortex.server.observe import node_log
 
     checks_user = socket_owner.can_identify_browser()
 
@@ -64,7 +67,9 @@ def ui(ctx: click.Context, *, no_open: bool) -> int:
         "idle": f"it was not used for {IDLE_MINUTES} minutes",
         "signed out": "you signed out",
     }
-    if ending := serve_dashboard(settings, on_ready, checks_user=checks_user, share_with_team=share_with_team):
+    with node_log.log_to(settings), closing(open_routed_app(settings, face="dashboard")) as app:
+        ending = serve_dashboard(app, on_ready, checks_user=checks_user, share_with_team=share_with_team)
+    if ending:
         terminal.note([f"The dashboard stopped because {reasons[ending]}. Run `cortex ui` to open it again."])
     return 0
 

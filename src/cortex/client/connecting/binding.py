@@ -7,11 +7,11 @@ from functools import partial
 
 from msgspec import structs
 
-from cortex.app import open_app
 from cortex.base.progress import Progress
 from cortex.base.system import file_lock
 from cortex.client.connecting import checks, handover
 from cortex.client.connecting.upload import ProjectReport, ProjectUpload
+from cortex.client.opening import open_routed_app
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound
 from cortex.importers.following import sources
 from cortex.ingest import renames
@@ -27,7 +27,7 @@ async def preview_connection(settings: Settings, connection: Connection, *, uplo
     if not settings.db.exists():
         return []
     async with AsyncExitStack() as stack:
-        ctx = stack.enter_context(closing(open_app(settings, face="cli"))).context
+        ctx = stack.enter_context(closing(open_routed_app(settings, face="cli"))).context
         opened = await _open_uploads(stack, ctx, connection, read_uploads(settings))
         return [await upload.preview(uploads=uploads) for upload in opened]
 
@@ -37,7 +37,7 @@ async def connect_projects(
 ) -> list[ProjectReport]:
     """Upload, and then bind. `approved` has the `recorded_at` of the facts that the user saw, or is None for all."""
     async with AsyncExitStack() as stack:
-        ctx = stack.enter_context(closing(open_app(settings, face="cli", progress=progress))).context
+        ctx = stack.enter_context(closing(open_routed_app(settings, face="cli", progress=progress))).context
         stack.enter_context(_lock_connecting(settings))
         checks.check_machine(settings)
         checks.check_projects(settings, connection.url, connection.projects)
@@ -144,7 +144,7 @@ async def _restore_former_names(settings: Settings, remote: Settings, connection
     for name in sorted(filter(connection.binds, used)):
         present = project_aliases.resolve_alias(aliases, name)
         if present not in used and connection.binds(present):
-            with closing(open_app(settings, face="cli")) as app:
+            with closing(open_routed_app(settings, face="cli")) as app:
                 private = await app.context.private.open() if app.context.private.exists() else None
                 rename = projects.ProjectRename(old=present, new=name, at=app.context.now(), is_alias=True)
                 await renames.follow_renames(remote, private, [rename])

@@ -7,7 +7,8 @@ from dataclasses import replace
 import msgspec
 from msgspec import structs
 
-from cortex.app import App, open_app
+from cortex.app import App
+from cortex.client.opening import open_routed_app
 from cortex.dispatch.invoke import invoke
 from cortex.integrations.hooks.recall_from_file import HOOK_BUSY_MS
 from cortex.memory.background import backlog
@@ -25,7 +26,7 @@ EMBED_BACKLOG_MS = 50
 def select_facts(settings: Settings, query: HookQuery) -> HookFacts:
     """Select facts from the shared and private databases, as a server does. Fail quickly if either is locked."""
     hook_settings = structs.replace(settings, busy_timeout_ms=HOOK_BUSY_MS, project=query.project)
-    with closing(open_app(hook_settings, face="cli", create=False)) as app:
+    with closing(open_routed_app(hook_settings, face="cli", create=False)) as app:
         request = msgspec.convert(msgspec.to_builtins(structs.replace(query, folder="")), SelectHookFacts)
         return asyncio.run(_select(app, request, query.folder))
 

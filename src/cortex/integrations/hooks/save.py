@@ -10,8 +10,9 @@ from typing import Any, TypeAlias
 from msgspec import structs, to_builtins
 
 from cortex import settings
-from cortex.app import App, open_app, open_private_app
+from cortex.app import App, open_private_app
 from cortex.client.client import Client
+from cortex.client.opening import open_routed_app
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound, TooLarge, Unavailable
 from cortex.integrations import clients
 from cortex.integrations.hooks import (
@@ -97,7 +98,7 @@ async def index_new_facts(config: Settings, *, for_ms: int) -> None:
     """
     has_private = private_record.has_content(config.private_db)
     if config.url is None and (has_private or config.db.exists()):
-        app = open_app(config, face="cli", cwd=config.home)
+        app = open_routed_app(config, face="cli", cwd=config.home)
     elif has_private:
         app = open_private_app(config, face="cli", cwd=config.home)
     else:
@@ -262,7 +263,7 @@ async def _open_memory(config: Settings, folder: Path) -> AsyncIterator[_Memory]
         async with Client(await _choose_permitted_agent(config, folder), folder) as node:
             yield node
         return
-    app = open_app(config, face="cli", cwd=folder)
+    app = open_routed_app(config, face="cli", cwd=folder)
     try:
         yield app
     finally:

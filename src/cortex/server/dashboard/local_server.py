@@ -9,7 +9,7 @@ from contextlib import ExitStack
 
 from msgspec import structs
 
-from cortex.app import App, open_app
+from cortex.app import App
 from cortex.base.system.invocation import get_current_folder
 from cortex.errors import Unavailable
 from cortex.server import server
@@ -17,24 +17,20 @@ from cortex.server.dashboard.link_login import Ending, LinkLogin
 from cortex.server.dashboard.load_samples import LoadSampler
 from cortex.server.dashboard.request import TeamSharer
 from cortex.server.dashboard.routes import DashboardRoutes
-from cortex.server.observe import node_log
 from cortex.server.router import PathRouter
-from cortex.settings import Settings, known_folders
+from cortex.settings import known_folders
 
 ENDING_POLL_SECONDS = 0.5
 
 
 def serve_dashboard(
-    settings: Settings, ready: Callable[[str], None], *, checks_user: bool, share_with_team: TeamSharer | None = None
+    app: App, ready: Callable[[str], None], *, checks_user: bool, share_with_team: TeamSharer | None = None
 ) -> Ending | None:
     """Serve until the link or session ends, and return why. Return None after a signal. `ready` receives the link."""
     with ExitStack() as stack:
         sockets = [stack.enter_context(server.listen("127.0.0.1", 0))]
         if not checks_user:
             sockets += map(stack.enter_context, _listen_on_ipv6(sockets[0].getsockname()[1]))
-        stack.enter_context(node_log.log_to(settings))
-        app = open_app(settings, face="dashboard")
-        stack.callback(app.close)
         return asyncio.run(_serve(app, sockets, ready, checks_user=checks_user, share_with_team=share_with_team))
 
 
