@@ -18,10 +18,11 @@ from cortex import requests
 from cortex.base import limits
 from cortex.base.user_projects import make_user_project
 from cortex.client.api import SyncCortex
-from cortex.ops.users.operations import OPERATIONS
+from cortex.dispatch import catalog
 from nodes import Node, run_server
 from user_stores import has_projects
 
+OPERATIONS = [operation for operation in catalog.OPERATIONS if operation.for_user]
 SURROGATES = ("\ud800", "\udc00")
 
 

@@ -3,7 +3,7 @@
 import importlib
 import pkgutil
 
-from cortex import ingest, ops
+from cortex import ingest, learning, ops
 from cortex.dispatch.catalog import OPERATIONS
 from cortex.ops.operation import Operation
 
@@ -11,7 +11,7 @@ from cortex.ops.operation import Operation
 def test_every_operation_that_is_declared_is_in_the_catalog() -> None:
     modules = [
         importlib.import_module(found.name)
-        for package in (ops, ingest)
+        for package in (ops, ingest, learning)
         for found in pkgutil.walk_packages(package.__path__, f"{package.__name__}.")
     ]
 

@@ -3,6 +3,7 @@
 from cortex.ingest.following import import_counts
 from cortex.ingest.imports import documents, import_files
 from cortex.ingest.team import operations as team
+from cortex.learning import operations as learning
 from cortex.ops.activity import operations as activity
 from cortex.ops.agents import operations as agents
 from cortex.ops.cluster import check, conflicts, membership, rejoin, status
@@ -67,6 +68,9 @@ OPERATIONS: tuple[Operation, ...] = (
     learned_messages.list_unread,
     learned_messages.store_learned,
     *users.OPERATIONS,
+    learning.build_prompt,
+    learning.apply_reply,
+    *users.CHAIN_OPERATIONS,
     list_users,
     write.revise,
     pin.pin,

@@ -3,11 +3,10 @@
 They have no SQL, and only send general requests as that user. So a client runs them itself if its server is older.
 """
 
-import importlib
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any, Protocol, cast
+from typing import Any, Protocol
 
 import msgspec
 
@@ -23,10 +22,7 @@ from cortex.ops.facts.threads import MessagePage, ThreadPage
 from cortex.ops.operation import Effect, Operation, operation
 from cortex.ops.search.search import SearchResult
 from cortex.ops.users import chains, requests
-from cortex.ops.users.requests import LearningOutcome, LearningPrompt, UserExportPage
-
-# Loaded by name, like the routes, because it is in a higher layer and slow to import.
-_LEARNING = "cortex.learning.message_prompts"
+from cortex.ops.users.requests import UserExportPage
 
 
 class UserStore(Protocol):
@@ -36,7 +32,7 @@ class UserStore(Protocol):
         """Run a general request on these facts."""
 
 
-def _user_operation(name: str, effect: Effect, example: dict[str, Any], **options: Any) -> Callable[..., Operation]:
+def user_operation(name: str, effect: Effect, example: dict[str, Any], **options: Any) -> Callable[..., Operation]:
     """Declare an operation. Its route is a POST, which keeps the user's id out of URLs."""
     declare = operation(
         f"user.{name}",
@@ -53,7 +49,7 @@ def _user_operation(name: str, effect: Effect, example: dict[str, Any], **option
     return lambda run: replace(declare(run), for_user=True)
 
 
-@_user_operation("add", "write", {"messages": [{"id": "m1", "role": "user", "content": "I like tea"}]}, growing=True)
+@user_operation("add", "write", {"messages": [{"id": "m1", "role": "user", "content": "I like tea"}]}, growing=True)
 async def add(store: UserStore, request: requests.AddUserMessages) -> AddedMessages:
     """Append messages to a user's conversation.
 
@@ -69,13 +65,13 @@ async def add(store: UserStore, request: requests.AddUserMessages) -> AddedMessa
     )
 
 
-@_user_operation("search", "read", {"query": "tea"})
+@user_operation("search", "read", {"query": "tea"})
 async def search(store: UserStore, request: requests.SearchUser) -> SearchResult:
     """Search a user's messages and facts."""
     return await store.call(request.to_general())
 
 
-@_user_operation("recall", "read", {"query": "What should I drink?", "max_tokens": 800})
+@user_operation("recall", "read", {"query": "What should I drink?", "max_tokens": 800})
 async def recall(store: UserStore, request: requests.RecallUser) -> Briefing:
     """Recall a user's profile and the best matches.
 
@@ -84,25 +80,25 @@ async def recall(store: UserStore, request: requests.RecallUser) -> Briefing:
     return await store.call(request.to_general())
 
 
-@_user_operation("list", "read", {"limit": 20})
+@user_operation("list", "read", {"limit": 20})
 async def list_facts(store: UserStore, request: requests.ListUserFacts) -> FactPage:
     """List a user's messages and facts, most recently changed first."""
     return await store.call(request.to_general())
 
 
-@_user_operation("messages", "read", {"thread": "chat", "last": 6})
+@user_operation("messages", "read", {"thread": "chat", "last": 6})
 async def list_messages(store: UserStore, request: requests.ListUserMessages) -> MessagePage:
     """List the messages of a user's conversation, in order."""
     return await store.call(request.to_general())
 
 
-@_user_operation("threads", "read", {})
+@user_operation("threads", "read", {})
 async def list_threads(store: UserStore, request: requests.ListUserThreads) -> ThreadPage:
     """List a user's conversations, latest first."""
     return await store.call(request.to_general())
 
 
-@_user_operation("revise", "write", {"id": "4f3a9c2e", "content": "I like coffee"}, growing=True)
+@user_operation("revise", "write", {"id": "4f3a9c2e", "content": "I like coffee"}, growing=True)
 async def revise(store: UserStore, request: requests.ReviseUserFact) -> WrittenFact:
     """Change a user's message or fact.
 
@@ -111,13 +107,13 @@ async def revise(store: UserStore, request: requests.ReviseUserFact) -> WrittenF
     return await store.call(request.to_general())
 
 
-@_user_operation("delete", "write", {"id": "4f3a9c2e"}, slow=True)
+@user_operation("delete", "write", {"id": "4f3a9c2e"}, slow=True)
 async def delete(store: UserStore, request: requests.DeleteUserFact) -> ForgetReceipt:
     """Permanently erase one message or fact of a user."""
     return await store.call(request.to_general())
 
 
-@_user_operation("export", "read", {})
+@user_operation("export", "read", {})
 async def export(store: UserStore, request: requests.ExportUser) -> UserExportPage:
     """Export a page of a user's messages and facts.
 
@@ -158,7 +154,7 @@ async def _add_revisions(store: UserStore, facts: list[Fact]) -> list[Fact] | No
     return revisions
 
 
-@_user_operation("erase", "write", {}, slow=True)
+@user_operation("erase", "write", {}, slow=True)
 async def erase(store: UserStore, request: requests.EraseUser) -> ForgottenFacts:
     """Permanently erase a user.
 
@@ -168,7 +164,7 @@ async def erase(store: UserStore, request: requests.EraseUser) -> ForgottenFacts
     return await store.call(ForgetFacts(whole_project=True, yes=True, wait=request.wait))
 
 
-@_user_operation("erase_messages", "write", {"thread": "dinner-plans"}, slow=True)
+@user_operation("erase_messages", "write", {"thread": "dinner-plans"}, slow=True)
 async def erase_messages(store: UserStore, request: requests.EraseUserMessages) -> ForgottenFacts:
     """Permanently erase a user's conversation or old messages.
 
@@ -177,27 +173,7 @@ async def erase_messages(store: UserStore, request: requests.EraseUserMessages) 
     return await store.call(request.to_general())
 
 
-@_user_operation("learn_prompt", "read", {})
-async def build_prompt(store: UserStore, request: requests.BuildLearningPrompt) -> LearningPrompt:
-    """Build the prompt for learning from a user's unread messages.
-
-    Pass the prompt to your language model, and send its reply to `/v1/users/learn/reply`. Repeat until the prompt is
-    empty. The server keeps nothing between the two calls.
-    """
-    return cast("LearningPrompt", await importlib.import_module(_LEARNING).build_prompt(store.call, request))
-
-
-@_user_operation("learn_reply", "write", {"ticket": "…", "reply": '{"facts": []}'}, growing=True)
-async def apply_reply(store: UserStore, request: requests.ApplyLearningReply) -> LearningOutcome:
-    """Check a model's reply, store its facts, and mark the messages as read.
-
-    If a message or fact of the prompt has changed or was read meanwhile, nothing is stored: ask for a new prompt. To
-    pass over a message that your model refuses, get a prompt for `only` that one, and reply `{"facts": []}`.
-    """
-    return cast("LearningOutcome", await importlib.import_module(_LEARNING).apply_reply(store.call, request))
-
-
-@_user_operation("checkpoint", "read", {})
+@user_operation("checkpoint", "read", {})
 async def get_checkpoint(store: UserStore, request: chains.GetUserCheckpoint) -> chains.UserCheckpoint:
     """Get the latest checkpoint of a user's chain, on PostgreSQL.
 
@@ -206,7 +182,7 @@ async def get_checkpoint(store: UserStore, request: chains.GetUserCheckpoint) ->
     raise _make_shared_ledger_error("checkpoint")
 
 
-@_user_operation("verify", "read", {}, slow=True)
+@user_operation("verify", "read", {}, slow=True)
 async def verify(store: UserStore, request: chains.VerifyUser) -> chains.UserVerification:
     """Verify a user's chain and every stored text, on PostgreSQL.
 
@@ -215,7 +191,7 @@ async def verify(store: UserStore, request: chains.VerifyUser) -> chains.UserVer
     raise _make_shared_ledger_error("verify")
 
 
-@_user_operation("ledger", "read", {}, slow=True)
+@user_operation("ledger", "read", {}, slow=True)
 async def export_ledger(store: UserStore, request: chains.ExportUserLedger) -> chains.UserLedger:
     """Export a user's chain for the offline verifier, on PostgreSQL."""
     raise _make_shared_ledger_error("export")
@@ -241,9 +217,5 @@ OPERATIONS = (
     export,
     erase,
     erase_messages,
-    build_prompt,
-    apply_reply,
-    get_checkpoint,
-    verify,
-    export_ledger,
 )
+CHAIN_OPERATIONS = (get_checkpoint, verify, export_ledger)
