@@ -10,7 +10,7 @@ from typing import Any
 
 from cortex.base.version import DISTRIBUTION, __version__
 from cortex.integrations import clients, hooks_entry, learn_skill, mcp_entry
-from cortex.integrations.hooks.options import PLUGIN
+from cortex.integrations.hook_options import PLUGIN
 from cortex.mcp.initialize import TITLE
 from cortex.mcp.learn_text import compose_learn_text
 

@@ -20,8 +20,7 @@ from cortex import errors
 from cortex.base import limits, metrics
 from cortex.cli import exit_codes, help_texts
 from cortex.cli.click_classes import list_global_options
-from cortex.cli.command_tree import find
-from cortex.cli.help import list_area_commands
+from cortex.cli.command_tree import find, list_area_commands
 from cortex.cli.operation_command import OperationCommand
 from cortex.cli.usage import parse_usage
 from cortex.dispatch.catalog import OPERATIONS
@@ -132,7 +131,7 @@ def render_global_options() -> Blocks:
 def render_areas() -> Blocks:
     rows = []
     for name, area in help_texts.AREAS.items():
-        first_words = dict.fromkeys(spec.words[0] for spec in list_area_commands(name))
+        first_words = dict.fromkeys(spec.words[0] for spec in list_area_commands(area))
         rows.append((f"[{name.capitalize()}](#{name})", area.summary, ", ".join(map(link_command, first_words))))
     yield format_table(["Area", "Purpose", "Commands"], rows)
 
@@ -141,7 +140,7 @@ def render_commands() -> Blocks:
     for name, area in help_texts.AREAS.items():
         yield f"## {name.capitalize()}"
         yield f"{area.summary}."
-        for word, specs in groupby(list_area_commands(name), lambda spec: spec.words[0]):
+        for word, specs in groupby(list_area_commands(area), lambda spec: spec.words[0]):
             commands = [" ".join(spec.words) for spec in specs]
             if word in help_texts.GROUPS:
                 yield f"### cortex {word}"

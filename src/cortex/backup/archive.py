@@ -21,7 +21,7 @@ from nacl import bindings as sodium
 from nacl.exceptions import CryptoError
 from nacl.pwhash import argon2id
 
-from cortex.backup.storage.chunk_reader import ChunkReader
+from cortex.backup.chunk_reader import ChunkReader
 from cortex.base import limits
 from cortex.base.progress import Progress
 from cortex.base.system.files import read_start

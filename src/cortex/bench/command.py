@@ -1,6 +1,5 @@
 """The `cortex benchmark` command."""
 
-import importlib
 import signal
 from typing import Any
 
@@ -88,20 +87,22 @@ def benchmark(ctx: click.Context, /, named_suite: str | None, **flags: Any) -> i
         if ctx.get_parameter_source("suite") != ParameterSource.DEFAULT and flags["suite"] != named_suite:
             raise click.UsageError(f"cannot run both {named_suite!r} and --suite {flags['suite']!r}", ctx)
         flags["suite"] = named_suite
-    bench = importlib.import_module("cortex.bench.suites")
-    table = importlib.import_module("cortex.bench.table")
+    from cortex.bench import figures, steps, suites, table  # slow to import, and the help does not need them
+    from cortex.bench.month.suite import MonthResult
+    from cortex.bench.sessions.suite import SessionsResult
+
     names = tuple(name.strip() for name in flags.pop("against").split(",") if name.strip())
-    options = bench.Options(against=names, **flags)
+    options = steps.Options(against=names, **flags)
     if options.postgres or options.questions:  # Drop temporary databases and stop processes, as after Ctrl-C.
         signal.signal(signal.SIGTERM, signal.default_int_handler)
     with show_progress() as progress:
-        result = bench.run(options, progress)
+        result = suites.run(options, progress)
     if read_globals(ctx).json:
         terminal.say_json(msgspec.json.encode(result).decode())
     else:
         terminal.say(table.lines(result))
-    if isinstance(result, bench.Benchmark):
+    if isinstance(result, figures.Benchmark):
         return int(any(figure.failed for figure in result.figures))
-    if isinstance(result, bench.SessionsResult):
+    if isinstance(result, SessionsResult):
         return int(bool(result.problems))
-    return int(isinstance(result, bench.MonthResult) and any(run.problems for run in result.runs))
+    return int(isinstance(result, MonthResult) and any(run.problems for run in result.runs))

@@ -9,6 +9,8 @@ import click
 from cortex.cli import terminal
 from cortex.errors import Invalid
 
+# The completion script sets this variable. The leading underscore keeps it from being read as a setting.
+COMPLETION_VARIABLE = "_CORTEX_COMPLETE"
 _GLOBALS_META_KEY = "cortex.globals"
 
 _GLOBAL_OPTIONS = {

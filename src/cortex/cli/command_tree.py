@@ -1,4 +1,4 @@
-"""The command tree, built from the operation catalog and the standalone commands."""
+"""The command tree, built from the operation catalog and the standalone commands, and `cortex help`, which lists it."""
 
 import importlib
 from collections.abc import Callable, Iterable
@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING
 import click
 
 from cortex.base.version import describe_version
-from cortex.cli.click_classes import add_global_options, warn_of_repeated_options, write_options
+from cortex.cli import terminal
+from cortex.cli.click_classes import CommandLine, add_global_options, warn_of_repeated_options, write_options
 from cortex.cli.command_aliases import expand_alias
 from cortex.cli.command_table import OPERATION_COMMANDS
 from cortex.cli.extra_commands import EXTRAS, ExtraCommand
@@ -17,6 +18,7 @@ from cortex.cli.usage import parse_usage
 from cortex.errors import Invalid
 
 if TYPE_CHECKING:
+    from cortex.cli.help_texts import Area
     from cortex.ops.operation import Cli, Operation
 
 # Hidden aliases within a group. One runs if the group has exactly one of its commands.
@@ -66,25 +68,25 @@ USAGES = {
 }
 # The commands with steps that run on the user's machine, even if the operation runs on a server.
 _COMMAND_CLASSES = {
-    "fact.store": "commands.facts:StoreCommand",
-    "fact.list": "commands.facts:ListCommand",
-    "fact.show": "commands.facts:ShowCommand",
-    "fact.history": "commands.facts:ShowCommand",
-    "memory.search": "commands.facts:SearchCommand",
-    "memory.recall": "commands.facts:QueryCommand",
-    "fact.revise": "commands.revise:ReviseCommand",
-    "fact.retract": "commands.forget:RetractCommand",
-    "fact.forget": "commands.forget:RemoveCommand",
-    "fact.retract_many": "commands.forget:RemoveManyCommand",
-    "fact.forget_many": "commands.forget:RemoveManyCommand",
-    "fact.forget_tagged": "commands.forget:RemoveManyCommand",
-    "project.delete": "commands.forget:RemoveManyCommand",
-    "project.rename": "commands.rename_project:RenameCommand",
-    "transfer.import": "commands.import_files:ImportCommand",
-    "transfer.export": "commands.export:ExportCommand",
-    "node.status": "status:StatusCommand",
-    "node.doctor": "commands.doctor:DoctorCommand",
-    "node.backup": "commands.backup:BackupCommand",
+    "fact.store": "cortex.cli.commands.facts:StoreCommand",
+    "fact.list": "cortex.cli.commands.facts:ListCommand",
+    "fact.show": "cortex.cli.commands.facts:ShowCommand",
+    "fact.history": "cortex.cli.commands.facts:ShowCommand",
+    "memory.search": "cortex.cli.commands.facts:SearchCommand",
+    "memory.recall": "cortex.cli.commands.facts:QueryCommand",
+    "fact.revise": "cortex.cli.commands.revise:ReviseCommand",
+    "fact.retract": "cortex.cli.commands.forget:RetractCommand",
+    "fact.forget": "cortex.cli.commands.forget:RemoveCommand",
+    "fact.retract_many": "cortex.cli.commands.forget:RemoveManyCommand",
+    "fact.forget_many": "cortex.cli.commands.forget:RemoveManyCommand",
+    "fact.forget_tagged": "cortex.cli.commands.forget:RemoveManyCommand",
+    "project.delete": "cortex.cli.commands.forget:RemoveManyCommand",
+    "project.rename": "cortex.cli.commands.rename_project:RenameCommand",
+    "transfer.import": "cortex.cli.commands.import_files:ImportCommand",
+    "transfer.export": "cortex.cli.commands.export:ExportCommand",
+    "node.status": "cortex.cli.status:StatusCommand",
+    "node.doctor": "cortex.cli.commands.doctor:DoctorCommand",
+    "node.backup": "cortex.cli.commands.backup:BackupCommand",
 }
 # A mistyped command gets a suggestion only if the two names are at least this similar.
 _SIMILARITY_MIN = 0.7
@@ -103,7 +105,8 @@ class CommandSpec:
 def list_command_specs() -> tuple[CommandSpec, ...]:
     """Return every command, the hidden ones included, without importing any."""
     generated = [_make_operation_spec(tuple(words.split()), module) for words, module in OPERATION_COMMANDS.items()]
-    specs = (*generated, *map(_make_extra_spec, EXTRAS))
+    help_spec = CommandSpec(("help",), lambda: show_help, lambda: _summarize(show_help.help or ""))
+    specs = (*generated, *map(_make_extra_spec, EXTRAS), help_spec)
     assert len({spec.words for spec in specs}) == len(specs), "two commands have the same name"
     return specs
 
@@ -255,6 +258,40 @@ def _write_overview(ctx: click.Context, formatter: click.HelpFormatter) -> None:
     formatter.write_text(help_texts.FOOTER)
 
 
+@click.command(cls=CommandLine)
+@click.argument("words", nargs=-1, metavar="[COMMAND... | AREA]")
+@click.option("--all", "show_all", is_flag=True, help="List the commands of every area.")
+def show_help(words: tuple[str, ...], *, show_all: bool) -> int:
+    """Show the help of a command, or list the commands of an area."""
+    from cortex.cli.help_texts import AREAS, GROUPS  # only the help needs it
+
+    if len(words) == 1 and words[0] in AREAS and words[0] not in GROUPS:
+        text = _format_areas({words[0]: AREAS[words[0]]})
+    elif show_all and not words:
+        text = _format_areas(AREAS)
+    else:
+        context, command = find(words)
+        text = command.get_help(context)
+    terminal.say([text])
+    return 0
+
+
+def list_area_commands(area: "Area") -> list[CommandSpec]:
+    return [spec for word in area.commands.split() for spec in list_visible_commands((word,))]
+
+
+def _format_areas(areas: "dict[str, Area]") -> str:
+    formatter = click.HelpFormatter()
+    for name, area in areas.items():
+        formatter.write_paragraph()
+        formatter.write_text(f"{name}: {area.summary}")
+        with formatter.indentation():
+            formatter.write_dl([(" ".join(spec.words), spec.about()) for spec in list_area_commands(area)])
+    formatter.write_paragraph()
+    formatter.write_text("Run `cortex help COMMAND` for options and examples.")
+    return formatter.getvalue().rstrip("\n")
+
+
 def _find_usages(group: tuple[str, ...], word: str) -> str:
     guesses = USAGES.get(" ".join(group), {})
     return " or ".join(f"`cortex {usage}`" for usage, words in guesses.items() if word in words.split())
@@ -279,8 +316,9 @@ def _make_operation_spec(words: tuple[str, ...], module: str) -> CommandSpec:
     def load() -> click.Command:
         operation, line = _load_operation(words, module)
         # Each command class is imported only when its command is used, to keep start-up short.
-        place, _, name = _COMMAND_CLASSES.get(operation.name, "operation_command:OperationCommand").partition(":")
-        command: click.Command = getattr(importlib.import_module(f"cortex.cli.{place}"), name)(operation, line)
+        place = _COMMAND_CLASSES.get(operation.name, "cortex.cli.operation_command:OperationCommand")
+        module_name, _, name = place.partition(":")
+        command: click.Command = getattr(importlib.import_module(module_name), name)(operation, line)
         return command
 
     return CommandSpec(words, load, lambda: _summarize(_load_operation(words, module)[0].about))

@@ -4,10 +4,7 @@ import click
 from click.shell_completion import ShellComplete, get_completion_class
 
 from cortex.cli import terminal
-from cortex.cli.click_classes import CommandLine
-
-# The completion script sets this variable. The leading underscore keeps it from being read as a setting.
-VARIABLE = "_CORTEX_COMPLETE"
+from cortex.cli.click_classes import COMPLETION_VARIABLE, CommandLine
 
 
 @click.command(cls=CommandLine)
@@ -18,10 +15,8 @@ def completion(shell: str) -> int:
     For bash, add `source <(cortex completion bash)` to ~/.bashrc. For zsh, add `source <(cortex completion zsh)` to
     ~/.zshrc. For fish, run `cortex completion fish > ~/.config/fish/completions/cortex.fish`.
     """
-    from cortex.cli.command_tree import build_root
-
     completion_class = get_completion_class(shell)
     assert completion_class is not None, "click supports all three shells"
-    # Call the base class, because the bash subclass would start bash only to check its version.
-    terminal.say([ShellComplete.source(completion_class(build_root(), {}, "cortex", VARIABLE))])
+    # The script is the same for any command. Call the base class, since bash's would start bash to check its version.
+    terminal.say([ShellComplete.source(completion_class(completion, {}, "cortex", COMPLETION_VARIABLE))])
     return 0

@@ -57,7 +57,6 @@ EXTRAS: tuple[ExtraCommand, ...] = (
     ExtraCommand("config set", "cortex.cli.commands.config:set_setting"),
     ExtraCommand("config allow", "cortex.cli.commands.config:allow"),
     ExtraCommand("completion", "cortex.cli.completion:completion"),
-    ExtraCommand("help", "cortex.cli.help:show"),
 )
 
 

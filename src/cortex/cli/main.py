@@ -9,8 +9,8 @@ from click.shell_completion import CompletionItem, shell_complete
 
 from cortex.base.system.invocation import get_stream
 from cortex.cli import exit_codes, terminal
+from cortex.cli.click_classes import COMPLETION_VARIABLE
 from cortex.cli.command_aliases import expand_alias
-from cortex.cli.completion import VARIABLE
 from cortex.cli.extra_commands import match_extra_command
 from cortex.errors import CortexError
 
@@ -46,14 +46,14 @@ def _run_and_report_errors(argv: list[str]) -> int:
 
 def _run(argv: list[str]) -> int:
     # Extra commands skip importing the operations, because `mcp start` must respond within a fraction of a second.
-    match = None if VARIABLE in os.environ else match_extra_command(argv)
+    match = None if COMPLETION_VARIABLE in os.environ else match_extra_command(argv)
     if match is not None:
         extra, rest = match
         return _invoke(extra.load(), f"cortex {extra.words}", rest)
     from cortex.cli.command_tree import build_root
 
-    if instruction := os.environ.get(VARIABLE):
-        return shell_complete(build_root(), {"obj": _complete_value}, "cortex", VARIABLE, instruction)
+    if instruction := os.environ.get(COMPLETION_VARIABLE):
+        return shell_complete(build_root(), {"obj": _complete_value}, "cortex", COMPLETION_VARIABLE, instruction)
     return _invoke(build_root(), "cortex", argv or ["--help"])
 
 

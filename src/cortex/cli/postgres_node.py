@@ -1,7 +1,6 @@
 """Assembly and lifecycle of a server on PostgreSQL."""
 
 import asyncio
-import importlib
 import logging
 import socket
 from collections.abc import Callable
@@ -15,6 +14,7 @@ from cortex.errors import CortexError, Invalid
 from cortex.postgres import api_keys, saved_responses
 from cortex.postgres.store import PostgresStore
 from cortex.server import server, tls
+from cortex.server.http2 import serve as serve_http2
 from cortex.server.observe import node_log, traces
 from cortex.server.observe.access_log import AccessLog
 from cortex.server.postgres.admission import Lookups, RequestQueue
@@ -88,7 +88,7 @@ async def _serve(
         sweep.cancel()
 
     access = AccessLog()
-    serve = importlib.import_module("cortex.server.http2").serve if http2 else server.serve
+    serve = serve_http2 if http2 else server.serve
     with traces.enable_tracing() as traced:
         site = node.add_middleware(_build_router(store, lookups), settings, access, traced)
         await serve(site, settings, listening, on_ready, on_shutdown)

@@ -15,40 +15,34 @@ from cortex.importers.detect import detect
 from cortex.importers.items import DETECT_ALL, Entry, Notice, ReadOptions
 from cortex.importers.records import columns, csv_notes
 
+_READ_NOTE = "cortex.importers.notes.markdown:read"
 # Readers are listed by name so that each one, with its dependencies, is imported only when needed.
 _READERS = {
-    "jsonl": "records.jsonl:read",
-    "json": "records.jsonl:read",
-    "yaml": "records.yaml_notes:read",
-    "csv": "records.csv_notes:read",
-    "tsv": "records.csv_notes:read",
-    "xlsx": "records.xlsx_notes:read",
-    "markdown": "notes.markdown:read",
-    "decisions": "notes.markdown:read_decisions",
-    "obsidian": "notes.markdown:read",
-    "org": "notes.markdown:read",
-    "rst": "notes.markdown:read",
-    "asciidoc": "notes.markdown:read",
-    "html": "notes.markdown:read",
-    "html-full": "notes.markdown:read",
-    "logseq": "notes.markdown:read",
-    "notion": "notes.markdown:read",
-    "cortex-markdown": "notes.exported:read",
-    "text": "text:read",
-    "dialogue": "chats.dialogue:read",
-    "sharegpt": "chats.dialogue:read",
-    "chatgpt": "chats.chatgpt:read",
-    "claude": "chats.claude:read",
-    "slack": "chats.slack:read",
-    "claude-code": "chats.agent_sessions:read",
-    "codex": "chats.agent_sessions:read",
-    "gemini-cli": "chats.agent_sessions:read",
-    "mcp-memory": "memories.mcp_memory:read",
-    "mem0": "memories.mem0:read",
-    "openmemory": "memories.openmemory:read",
-    "mcp-memory-service": "memories.memory_service:read",
-    "claude-mem": "memories.claude_mem:read",
-    "cortex": "memories.cortex_file:read",
+    "jsonl": "cortex.importers.records.jsonl:read",
+    "json": "cortex.importers.records.jsonl:read",
+    "yaml": "cortex.importers.records.yaml_notes:read",
+    "csv": "cortex.importers.records.csv_notes:read",
+    "tsv": "cortex.importers.records.csv_notes:read",
+    "xlsx": "cortex.importers.records.xlsx_notes:read",
+    "markdown": _READ_NOTE,
+    "decisions": "cortex.importers.notes.markdown:read_decisions",
+    **dict.fromkeys(("obsidian", "org", "rst", "asciidoc", "html", "html-full", "logseq", "notion"), _READ_NOTE),
+    "cortex-markdown": "cortex.importers.notes.exported:read",
+    "text": "cortex.importers.text:read",
+    "dialogue": "cortex.importers.chats.dialogue:read",
+    "sharegpt": "cortex.importers.chats.dialogue:read",
+    "chatgpt": "cortex.importers.chats.chatgpt:read",
+    "claude": "cortex.importers.chats.claude:read",
+    "slack": "cortex.importers.chats.slack:read",
+    "claude-code": "cortex.importers.chats.agent_sessions:read",
+    "codex": "cortex.importers.chats.agent_sessions:read",
+    "gemini-cli": "cortex.importers.chats.agent_sessions:read",
+    "mcp-memory": "cortex.importers.memories.mcp_memory:read",
+    "mem0": "cortex.importers.memories.mem0:read",
+    "openmemory": "cortex.importers.memories.openmemory:read",
+    "mcp-memory-service": "cortex.importers.memories.memory_service:read",
+    "claude-mem": "cortex.importers.memories.claude_mem:read",
+    "cortex": "cortex.importers.memories.cortex_file:read",
 }
 FORMATS = (*_READERS, "cortex4")
 
@@ -93,10 +87,10 @@ def _read_entries(path: Path, form: str, name: str, options: ReadOptions) -> Ite
             options = structs.replace(options, encoding=codec)
             if remark:
                 yield Notice(remark)
-            if not _READERS[form].startswith("notes.markdown"):  # documents are checked when they are parsed
+            if _READERS[form] != _READ_NOTE and form != "decisions":  # documents are checked when they are parsed
                 _refuse_conflict(path, codec, is_table=form in {"csv", "tsv"})
-        reader = pkgutil.resolve_name(f"cortex.importers.{_READERS[form]}")
-        yield from reader(path, name, options, *([form] if _READERS[form] == "notes.markdown:read" else []))
+        reader = pkgutil.resolve_name(_READERS[form])
+        yield from reader(path, name, options, *([form] if _READERS[form] == _READ_NOTE else []))
     except OSError as error:
         raise Unavailable(f"cannot read {str(path)!r}: {error}", "check the file and try again") from None
 

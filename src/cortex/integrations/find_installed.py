@@ -22,8 +22,8 @@ from cortex.integrations import (
 )
 from cortex.integrations.clients import HOSTS, ClientProgram, Files
 from cortex.integrations.config_paths import MachinePaths, Scope
+from cortex.integrations.hook_options import CODE, NO_KEEP, split_options
 from cortex.integrations.hooks import events
-from cortex.integrations.hooks.options import CODE, NO_KEEP, split_options
 from cortex.integrations.json_edit import get_elements, get_members
 from cortex.integrations.tool_access import ToolAccess
 from cortex.settings import project_detection

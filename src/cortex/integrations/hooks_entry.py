@@ -12,8 +12,8 @@ from cortex.base import limits
 from cortex.errors import Conflict
 from cortex.integrations import json_edit, rules_text
 from cortex.integrations.clients import ClientProgram, Form, Hooks
+from cortex.integrations.hook_options import CODE, FOLLOW_MEMORY, NO_KEEP
 from cortex.integrations.hooks import events
-from cortex.integrations.hooks.options import CODE, FOLLOW_MEMORY, NO_KEEP
 from cortex.integrations.json_edit import Json, Step, get_elements, get_members
 from cortex.integrations.mcp_entry import LaunchCommand
 from cortex.integrations.reversible_edit import FileEdit

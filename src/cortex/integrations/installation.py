@@ -24,7 +24,7 @@ from cortex.integrations import (
 )
 from cortex.integrations.clients import ClientProgram, Files
 from cortex.integrations.config_paths import MachinePaths, Scope, choose_files_to_write, list_files
-from cortex.integrations.hooks.options import CODE, FOLLOW_MEMORY, NO_KEEP
+from cortex.integrations.hook_options import CODE, FOLLOW_MEMORY, NO_KEEP
 from cortex.integrations.json_edit import get_elements, get_members
 from cortex.integrations.mcp_entry import LaunchCommand
 from cortex.integrations.reversible_edit import FileEdit

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from cortex.errors import Conflict
 from cortex.integrations import config_syntax, json_edit, toml_edit
 from cortex.integrations.clients import HOSTS, ClientProgram, Servers
-from cortex.integrations.hooks.options import split_options
+from cortex.integrations.hook_options import split_options
 from cortex.integrations.json_edit import Json, get_elements, get_members
 from cortex.integrations.reversible_edit import FileEdit
 

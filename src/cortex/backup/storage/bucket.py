@@ -14,7 +14,7 @@ from minio import Minio
 from minio.credentials.providers import EnvAWSProvider, IamAwsProvider, Provider, StaticProvider
 from minio.error import MinioException, S3Error
 
-from cortex.backup.storage.chunk_reader import ChunkReader
+from cortex.backup.chunk_reader import ChunkReader
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound, Unauthenticated, Unavailable
 from cortex.settings import Settings
 

@@ -179,7 +179,9 @@ def open_product(stack: ExitStack, name: str, path: Path, embedder: Embedder) ->
     memory = stack.enter_context(cortex.open(path, embedder=embedder))
     if name == FOR_USER:
         return ViewProduct(memory)
-    return StoreProduct(importlib.import_module("cortex.integrations.langgraph").CortexStore(memory))
+    from cortex.integrations.langgraph import CortexStore  # it needs the optional LangGraph
+
+    return StoreProduct(CortexStore(memory))
 
 
 def open_postgres(stack: ExitStack, database: ScratchDatabase, embedder: Embedder) -> SyncCortex:

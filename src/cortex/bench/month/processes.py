@@ -29,13 +29,20 @@ _PRELOADED_MODULES = (
     "cortex.retrieval.embed.local",
     "cortex.dispatch.catalog",
 )
-_PRELOADED_PACKAGES = ("importers.transcripts", "integrations", "mcp", "memory", "ops.private", "retrieval.index")
+_PRELOADED_PACKAGES = (
+    "cortex.importers.transcripts",
+    "cortex.integrations",
+    "cortex.mcp",
+    "cortex.memory",
+    "cortex.ops.private",
+    "cortex.retrieval.index",
+)
 
 
 def preload_modules() -> None:
     """Import the modules that hooks and servers need, so that forked processes do not import them again."""
     names = list(_PRELOADED_MODULES)
-    for package in (importlib.import_module(f"cortex.{name}") for name in _PRELOADED_PACKAGES):
+    for package in map(importlib.import_module, _PRELOADED_PACKAGES):
         names += [module.name for module in pkgutil.walk_packages(package.__path__, f"{package.__name__}.")]
     for name in names:
         with suppress(ImportError):  # The module needs an optional dependency.

@@ -1,7 +1,6 @@
 """The `cortex serve` command, which runs a long-lived server."""
 
 import gc
-import importlib
 
 import click
 
@@ -62,8 +61,10 @@ def serve(
     if settings.db == NO_FILE:
         require_file(loaded)  # with `url`, the settings drop a PostgreSQL URL
         with explain_missing_extra():
-            run = importlib.import_module("cortex.cli.postgres_node").run
+            from cortex.cli.postgres_node import run  # each kind of server is slow to import
+    elif settings.serve_workers == 1:
+        from cortex.cli.node import run
     else:
-        run = importlib.import_module("cortex.cli.node" if settings.serve_workers == 1 else "cortex.cli.workers").run
+        from cortex.cli.workers import run
     run(settings, lambda url: terminal.say([url]), note=lambda text: terminal.note([text]), http2=http2)
     return 0

@@ -11,7 +11,6 @@ from msgspec import structs
 from cortex.base import limits, times
 from cortex.base.ids import shorten_id
 from cortex.base.plurals import format_count
-from cortex.cli.output.later_facts import format_later_facts
 from cortex.cli.output.plain import format_pairs
 from cortex.cli.terminal import (
     Screen,
@@ -33,6 +32,7 @@ from cortex.memory.captured import is_candidate
 from cortex.memory.learned.records import QUOTE_KEY, Quote
 from cortex.memory.model import (
     ENDED,
+    LATER_LABEL,
     NAMED_FIELDS,
     ChainFact,
     ChangedFact,
@@ -62,6 +62,7 @@ if TYPE_CHECKING:  # a command imports only the operation that it runs
     from cortex.ops.transfer.export import ExportReport
 
 _QUOTED = "  | "
+_LATER_CHARS_MAX = 400
 _CHANGES_INDENT = " " * 6
 _CONTENT_CELLS_MIN = 20
 _BEGINNING_CHARS = 100
@@ -292,7 +293,7 @@ def render_fact_details(fact: "FactView", screen: Screen) -> Iterator[str]:
     yield from format_pairs(_list_details(fact, screen))
     yield from format_anchors(fact.anchors)
     yield from _format_replacement_chain(fact, fact, screen)
-    yield from format_later_facts(fact.later, screen)
+    yield from _format_later_facts(fact.later, screen)
     yield from _format_votes(fact, screen)
     if fact.revisions:
         yield "revisions:"
@@ -572,7 +573,7 @@ def _is_snippet_at_start(hit: "Hit") -> bool:
 
 
 def _format_hit_details(hit: "Hit", screen: Screen) -> Iterator[str]:
-    yield from format_later_facts(hit.later, screen, "    ")
+    yield from _format_later_facts(hit.later, screen, "    ")
     yield from _format_similar(hit.similar_to, "    ")
     for reason in hit.explain:
         yield f"    {one_line(reason.list)}: rank {reason.rank}, score {reason.score:g}"
@@ -593,3 +594,18 @@ def _highlight_snippet(hit: "Hit", position: int = 0) -> Spans:
         spans += [(mark_breaks(hit.snippet[position:start]), False), (printable(hit.snippet[start:end]), True)]
         position = end
     return [*spans, (mark_breaks(hit.snippet[position:]), False)]
+
+
+def _format_later_facts(later: list[Fact], screen: Screen, indent: str = "") -> Iterator[str]:
+    """Yield a line for each later, related fact. On a terminal the label gets its own line, to leave them room."""
+    label = f"{indent}{LATER_LABEL}:"
+    if later and screen.width is not None:
+        yield label
+        label = f"{indent} "
+    for fact in later:
+        from cortex.memory.shortening import shorten_fact  # few facts have a later one
+
+        text = join_lines(shorten_fact(fact, _LATER_CHARS_MAX))
+        disputed = ", objected to" if fact.objection else ""
+        about = f"({one_line(fact.actor)}, {format_age(fact.valid_from, screen.now)}{disputed})"
+        yield screen.line([(f"{label} {shorten_id(fact.id)}  {text}  {about}", False)])

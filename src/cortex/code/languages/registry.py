@@ -1,9 +1,8 @@
 """The languages that code memory supports, and the entry point for parsing a file."""
 
-import importlib
+import pkgutil
 from collections.abc import Callable
 from functools import cache, partial
-from typing import NamedTuple, cast
 
 from msgspec.structs import replace
 from tree_sitter import Tree
@@ -31,44 +30,42 @@ _PREPROCESSED = ("c", "cpp")
 # In these languages, any syntax error may be caused by an unclosed string much earlier in the file.
 _MULTILINE_STRINGS = ("java", "rust", "ruby", "php")
 
+_JAVASCRIPT = ("javascript", "typescript", "tsx", *COMPONENT_LANGUAGES)
 
-class LanguageSupport(NamedTuple):
-    """A language with call analysis. `parse` may patch the source first, but must preserve all offsets.
-
-    Classes are given as `module:Class` within this package, so that a process imports only the languages it needs.
-    """
-
-    lowering_name: str
-    rules_name: str
-    parse: Callable[[bytes, str], Tree] = parse_with_workarounds
-
-    @property
-    def lowering(self) -> type[Lowering]:
-        return cast("type[Lowering]", _load_class(self.lowering_name))
-
-    @property
-    def rules(self) -> type[LanguageRules]:
-        return cast("type[LanguageRules]", _load_class(self.rules_name))
-
-
-_JAVASCRIPT = LanguageSupport(
-    "javascript.lowering:JavaScriptLowering", "javascript.rules:JavaScriptRules", parse_javascript
-)
-WITH_EDGES: dict[str, LanguageSupport] = {
-    "python": LanguageSupport("python.lowering:PythonLowering", "python.rules:PythonRules"),
-    "javascript": _JAVASCRIPT,
-    "typescript": _JAVASCRIPT,
-    "tsx": _JAVASCRIPT,
-    **dict.fromkeys(COMPONENT_LANGUAGES, _JAVASCRIPT),
-    "go": LanguageSupport("go.lowering:GoLowering", "go.rules:GoRules"),
-    "ruby": LanguageSupport("ruby.lowering:RubyLowering", "ruby.rules:RubyRules"),
-    "php": LanguageSupport("php.lowering:PhpLowering", "php.rules:PhpRules"),
-    "java": LanguageSupport("typed.java:JavaLowering", "typed.rules:JvmRules"),
-    "kotlin": LanguageSupport("typed.kotlin:KotlinLowering", "typed.rules:KotlinRules", parse_kotlin),
-    "csharp": LanguageSupport("typed.csharp:CSharpLowering", "typed.rules:CSharpRules", parse_csharp),
-    "rust": LanguageSupport("typed.rust:RustLowering", "typed.rust_rules:RustRules"),
-    "c": LanguageSupport("typed.c:CLowering", "typed.rules:CRules", parse_c),
-    "cpp": LanguageSupport("typed.cpp:CppLowering", "typed.rules:CppRules", parse_c),
+# The languages with call analysis. Their classes are named, so that a process imports only the languages it needs.
+WITH_EDGES = {
+    "python": "cortex.code.languages.python.lowering:PythonLowering",
+    **dict.fromkeys(_JAVASCRIPT, "cortex.code.languages.javascript.lowering:JavaScriptLowering"),
+    "go": "cortex.code.languages.go.lowering:GoLowering",
+    "ruby": "cortex.code.languages.ruby.lowering:RubyLowering",
+    "php": "cortex.code.languages.php.lowering:PhpLowering",
+    "java": "cortex.code.languages.typed.java:JavaLowering",
+    "kotlin": "cortex.code.languages.typed.kotlin:KotlinLowering",
+    "csharp": "cortex.code.languages.typed.csharp:CSharpLowering",
+    "rust": "cortex.code.languages.typed.rust:RustLowering",
+    "c": "cortex.code.languages.typed.c:CLowering",
+    "cpp": "cortex.code.languages.typed.cpp:CppLowering",
+}
+_RULES = {
+    "python": "cortex.code.languages.python.rules:PythonRules",
+    **dict.fromkeys(_JAVASCRIPT, "cortex.code.languages.javascript.rules:JavaScriptRules"),
+    "go": "cortex.code.languages.go.rules:GoRules",
+    "ruby": "cortex.code.languages.ruby.rules:RubyRules",
+    "php": "cortex.code.languages.php.rules:PhpRules",
+    "java": "cortex.code.languages.typed.rules:JvmRules",
+    "kotlin": "cortex.code.languages.typed.rules:KotlinRules",
+    "csharp": "cortex.code.languages.typed.rules:CSharpRules",
+    "rust": "cortex.code.languages.typed.rust_rules:RustRules",
+    "c": "cortex.code.languages.typed.rules:CRules",
+    "cpp": "cortex.code.languages.typed.rules:CppRules",
+}
+# A parser may patch the source first, but must preserve all offsets.
+_PARSERS: dict[str, Callable[[bytes, str], Tree]] = {
+    **dict.fromkeys(_JAVASCRIPT, parse_javascript),
+    "kotlin": parse_kotlin,
+    "csharp": parse_csharp,
+    "c": parse_c,
+    "cpp": parse_c,
 }
 
 UNITS_ONLY = {
@@ -81,6 +78,8 @@ UNITS_ONLY = {
     "yaml": OutlineFormat(partial(read_keys, "yaml"), DATA_BYTES_MAX, DATA_UNITS_MAX),
     "toml": OutlineFormat(partial(read_keys, "toml"), DATA_BYTES_MAX, DATA_UNITS_MAX),
 }
+
+_load_class = cache(pkgutil.resolve_name)
 
 
 def lower_file(data: bytes, language: str, component: str = "") -> ParsedFile:
@@ -96,18 +95,19 @@ def lower_file(data: bytes, language: str, component: str = "") -> ParsedFile:
         return lower_component(source, language, component or "Component")
     if language in UNITS_ONLY:
         return outline_file(source, UNITS_ONLY[language])
-    support = WITH_EDGES.get(language)
-    if support is None:
+    if language not in WITH_EDGES:
         raise ParseError(f"code memory does not support {language}")
-    tree = support.parse(source, language)
-    parsed = support.lowering(source).run(tree.root_node)
+    parse = _PARSERS.get(language, parse_with_workarounds)
+    lowering: type[Lowering] = _load_class(WITH_EDGES[language])
+    tree = parse(source, language)
+    parsed = lowering(source).run(tree.root_node)
     may_hide_units = tree.root_node.has_error if language in _MULTILINE_STRINGS else has_broken_nesting(tree)
     if not may_hide_units or (language in _PREPROCESSED and not has_unmatched_brackets(source)):
         return parsed
-    recovered = recover_tree(source, lambda text: support.parse(text, language))
+    recovered = recover_tree(source, lambda text: parse(text, language))
     if recovered is None:
         return parsed
-    repaired = replace(support.lowering(source).run(recovered.tree.root_node), error_lines=recovered.error_lines)
+    repaired = replace(lowering(source).run(recovered.tree.root_node), error_lines=recovered.error_lines)
     # Use the recovered tree only if it reveals a new symbol or top-level statement. It must also keep at least half of
     # the symbols, because the removed statement may have been a whole class.
     before, after = ({unit.qualified_name for unit in file.units} for file in (parsed, repaired))
@@ -120,11 +120,5 @@ def find_language_rules(path: str, head: bytes = b"") -> type[LanguageRules] | N
 
     For a script without a suffix, pass its first bytes as `head`.
     """
-    support = WITH_EDGES.get(detect_indexed_language(path, head) or "")
-    return support.rules if support else None
-
-
-@cache
-def _load_class(name: str) -> object:
-    module, _, attribute = name.partition(":")
-    return getattr(importlib.import_module(f"cortex.code.languages.{module}"), attribute)
+    language = detect_indexed_language(path, head)
+    return _load_class(_RULES[language]) if language in WITH_EDGES else None

@@ -40,9 +40,14 @@ from cortex.ledger.fact_fields import RECORD_META_KEY
 
 # The module in `markup` that reads each format other than Markdown. It is imported only when needed.
 _MARKUP_MODULES = {
-    "org": "org", "rst": "rst", "asciidoc": "asciidoc", "html": "web_articles", "html-full": "html_pages",
-    "logseq": "logseq", "notion": "notion",
-}  # fmt: skip
+    "org": "cortex.importers.markup.org",
+    "rst": "cortex.importers.markup.rst",
+    "asciidoc": "cortex.importers.markup.asciidoc",
+    "html": "cortex.importers.markup.web_articles",
+    "html-full": "cortex.importers.markup.html_pages",
+    "logseq": "cortex.importers.markup.logseq",
+    "notion": "cortex.importers.markup.notion",
+}
 # The formats whose facts are sections of a document.
 FORMATS = frozenset({"markdown", "obsidian", "decisions", *_MARKUP_MODULES})
 
@@ -125,8 +130,7 @@ def read_outline(path: Path, name: str, options: ReadOptions, form: str | None =
     form = form or file_kinds.find_document_format(path.name)
     if form not in _MARKUP_MODULES:
         return read_markdown(path, options, vault=form == "obsidian")
-    module = importlib.import_module(f"cortex.importers.markup.{_MARKUP_MODULES[form]}")
-    outline: NoteOutline = module.read_outline(path, name, options)
+    outline: NoteOutline = importlib.import_module(_MARKUP_MODULES[form]).read_outline(path, name, options)
     return outline
 
 

@@ -1,7 +1,6 @@
 """Resolution of the paths that a user passes into the plain files to read."""
 
 import hashlib
-import importlib
 import os
 import re
 import sys
@@ -212,9 +211,9 @@ class SourceFiles(ExitStack):
 
     @cached_property
     def _unpacker(self) -> "Unpacker":
-        # Imported lazily for start-up time: every command imports this module, but only archives need zipfile.
-        unpacker: Unpacker = importlib.import_module("cortex.importers.sources.archives").Unpacker()
-        return unpacker
+        from cortex.importers.sources.archives import Unpacker  # only archives need zipfile, which is slow to import
+
+        return Unpacker()
 
     def make_temporary_folder(self) -> Path:
         return Path(self.enter_context(tempfile.TemporaryDirectory(prefix="cortex-import-")))

@@ -1,26 +1,30 @@
 """Keeps each followed document in one database, also when git begins or ceases to track its file."""
 
-from collections.abc import Collection, Sequence
+import os
+from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from msgspec import structs
+
 from cortex.importers.discovery import NOTES_KIND, REPOSITORY_NOTE, UNTRACKED, Discovered
 from cortex.importers.following import checkouts, sources
+from cortex.importers.following.sources import FollowedSource, SourceState
 from cortex.importers.following.stamps import UNSETTLED
 from cortex.importers.sources import ignore_rules
 from cortex.importers.sources.collect import SourceFile
 from cortex.importers.sources.folders import SkippedFile
 from cortex.ingest import privacy
-from cortex.ingest.following import document_copies, exposed
+from cortex.ingest.following import document_copies
 from cortex.ingest.following.source_run import SourceRun, build_naming
 from cortex.ingest.imports.commit_fence import Published
 from cortex.ingest.imports.documents import EndDocuments, ImportedDocument, list_all
 from cortex.ingest.imports.import_request import FileImported, ImportFiles
 from cortex.ingest.imports.memory_access import MemoryAccess
 from cortex.memory import private_record
-from cortex.settings import Settings
+from cortex.settings import Settings, document_naming
 from cortex.settings.document_naming import NamingContext, escape_name, name_document
-from cortex.settings.project_detection import USER
+from cortex.settings.project_detection import USER, resolve_path
 
 if TYPE_CHECKING:
     from cortex.ingest.following.publication import Publication
@@ -79,7 +83,7 @@ async def select_importable(
     run: SourceRun, discovered: list[Discovered], skipped: list[SkippedFile]
 ) -> list[Discovered]:
     """Return the discovered files to import, and add the others to `skipped`."""
-    exposed.judge_earlier_imports(run.access.settings, run.source, run.state)
+    judge_earlier_imports(run.access.settings, run.source, run.state)
     _stamp_index(run, discovered, skipped)
     held = hold_back(run.access.settings, discovered)
     naming = build_naming(run.source, shared=False)
@@ -108,7 +112,7 @@ async def leave_other_database(
     Return False if they must stay, because the import failed or the clone is behind.
     """
     # On a server, the shared name of a file in a home folder begins with its owner.
-    names = (file.name, exposed.add_owner(file.name)) if request.private and run.access.local is None else (file.name,)
+    names = (file.name, add_owner(file.name)) if request.private and run.access.local is None else (file.name,)
     known = run.state.files
     old_name = next((name for name in names if name in known and bool(known[name].is_private) != request.private), None)
     if old_name is None or run.is_preview:
@@ -130,11 +134,11 @@ async def leave_other_database(
         last = document_copies.LastImport(old_name, known[old_name].version, is_unchanged)
         project = run.source.project
         if await document_copies.carry_decisions(run.access, project, last, file.name, to_private=request.private):
-            exposed.record_held_back(run.access.settings, run.source, known[old_name].path)
+            record_held_back(run.access.settings, run.source, known[old_name].path)
     await end_documents(run, [old_name], publication.fence if publication else None)
     del known[old_name]
     if not request.private:
-        exposed.drop_names(run.access.settings, run.source.project, [old_name])
+        drop_names(run.access.settings, run.source.project, [old_name])
     return True
 
 
@@ -153,3 +157,66 @@ async def end_documents(run: SourceRun, names: Sequence[str], fence: Published |
             )
             ended += (await run.access.call(request)).documents
     return ended
+
+
+def add_owner(name: str) -> str:
+    """Return the name that a file outside of repositories has on a server."""
+    return document_naming.build_naming_context(Path(os.sep), USER, shared=True).whose + name
+
+
+def judge_earlier_imports(settings: Settings, source: FollowedSource, state: SourceState) -> bool:
+    """Record which of a source's unjudged files are personal, and update `state`. Return whether there were any."""
+    paths = {name: Path(file.path) for name, file in state.files.items() if file.is_private is None}
+    if not paths or (personal := _find_personal(source, paths)) is None:
+        return False
+    if "root" in source.options:  # a memory folder, whose deleted notes were shared too
+        personal = {f"{name.rpartition('/')[0]}/" for name in personal}
+
+    def add_names(each: FollowedSource) -> FollowedSource:
+        if each.id != source.id:
+            return each
+        return structs.replace(each, exposed=tuple(sorted({*each.exposed, *personal})))
+
+    sources.change_sources(settings, add_names)
+    state.files.update({name: structs.replace(state.files[name], is_private=False) for name in paths})
+    return True
+
+
+def _find_personal(source: FollowedSource, paths: Mapping[str, Path]) -> set[str] | None:
+    """Return the names of the files that git never had, or None if that is unknown."""
+    root = Path(source.path)
+    if source.project == USER or "root" in source.options or not (source.repository or (root / ".git").exists()):
+        return set(paths)
+    tracked = privacy.find_tracked(root, [resolve_path(path) for path in paths.values()])
+    if tracked is None:
+        return None
+    personal = set()
+    for name, path in paths.items():
+        if resolve_path(path) in tracked:
+            continue
+        # A missing file may be on another branch. A file of a linked worktree is known here by its name.
+        is_here = path.is_relative_to(root) and path.exists()
+        history = ("--literal-pathspecs", "rev-list", "-1", "--all", "--", name.rpartition(":")[2])
+        if is_here or not checkouts.run_git(root, *history):
+            personal.add(name)
+    return personal
+
+
+def drop_names(settings: Settings, project: str, names: Collection[str]) -> None:
+    """Stop reporting documents that have no shared copy, or that the user has chosen to share."""
+
+    def drop(source: FollowedSource) -> FollowedSource:
+        if source.project != project:
+            return source
+        return structs.replace(source, exposed=tuple(name for name in source.exposed if name not in names))
+
+    sources.change_sources(settings, drop)
+
+
+def record_held_back(settings: Settings, source: FollowedSource, path: str) -> None:
+    def add(each: FollowedSource) -> FollowedSource:
+        if each.id != source.id:
+            return each
+        return structs.replace(each, held_back=tuple(sorted({*each.held_back, path})))
+
+    sources.change_sources(settings, add)

@@ -1,14 +1,12 @@
 """The personal files that an earlier release imported as shared: finding, reporting and erasing them."""
 
 import asyncio
-import os
 import shlex
 from collections import defaultdict
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from functools import partial
 from itertools import pairwise
-from pathlib import Path
 from typing import Any
 
 from msgspec import structs
@@ -18,10 +16,9 @@ from cortex.base.plurals import format_count
 from cortex.base.request_base import Run
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, CortexError, Invalid, NotFound, Unavailable
-from cortex.importers.following import checkouts, sources
-from cortex.importers.following.sources import FollowedSource, SourceState
-from cortex.ingest import privacy
-from cortex.ingest.following import document_copies, refresh, sharing
+from cortex.importers.following import sources
+from cortex.importers.following.sources import FollowedSource
+from cortex.ingest.following import destinations, document_copies, refresh, sharing
 from cortex.ingest.following.document_copies import History
 from cortex.ingest.imports.documents import EndDocuments, ImportedDocument, ImportedDocuments, list_all
 from cortex.ingest.imports.memory_access import MemoryAccess
@@ -35,54 +32,10 @@ from cortex.ops.facts import authors, holding_back
 from cortex.ops.facts.write import ForgetFact
 from cortex.ops.node.doctor import Check
 from cortex.ops.private import moving
-from cortex.settings import Settings, document_naming
-from cortex.settings.project_detection import USER, resolve_path
+from cortex.settings.project_detection import USER
 
 _CHECK = "personal files"
 _SECTION = "SELECT fact_id, content FROM revision WHERE project_id = ? AND key = ? ORDER BY id"
-
-
-def add_owner(name: str) -> str:
-    """Return the name that a file outside of repositories has on a server."""
-    return document_naming.build_naming_context(Path(os.sep), USER, shared=True).whose + name
-
-
-def judge_earlier_imports(settings: Settings, source: FollowedSource, state: SourceState) -> bool:
-    """Record which of a source's unjudged files are personal, and update `state`. Return whether there were any."""
-    paths = {name: Path(file.path) for name, file in state.files.items() if file.is_private is None}
-    if not paths or (personal := _find_personal(source, paths)) is None:
-        return False
-    if "root" in source.options:  # a memory folder, whose deleted notes were shared too
-        personal = {f"{name.rpartition('/')[0]}/" for name in personal}
-
-    def add_names(each: FollowedSource) -> FollowedSource:
-        if each.id != source.id:
-            return each
-        return structs.replace(each, exposed=tuple(sorted({*each.exposed, *personal})))
-
-    sources.change_sources(settings, add_names)
-    state.files.update({name: structs.replace(state.files[name], is_private=False) for name in paths})
-    return True
-
-
-def _find_personal(source: FollowedSource, paths: Mapping[str, Path]) -> set[str] | None:
-    """Return the names of the files that git never had, or None if that is unknown."""
-    root = Path(source.path)
-    if source.project == USER or "root" in source.options or not (source.repository or (root / ".git").exists()):
-        return set(paths)
-    tracked = privacy.find_tracked(root, [resolve_path(path) for path in paths.values()])
-    if tracked is None:
-        return None
-    personal = set()
-    for name, path in paths.items():
-        if resolve_path(path) in tracked:
-            continue
-        # A missing file may be on another branch. A file of a linked worktree is known here by its name.
-        is_here = path.is_relative_to(root) and path.exists()
-        history = ("--literal-pathspecs", "rev-list", "-1", "--all", "--", name.rpartition(":")[2])
-        if is_here or not checkouts.run_git(root, *history):
-            personal.add(name)
-    return personal
 
 
 async def _list_exposed(access: MemoryAccess, *, may_sync: bool = True) -> dict[str, set[str]]:
@@ -95,7 +48,9 @@ async def _list_exposed(access: MemoryAccess, *, may_sync: bool = True) -> dict[
     for source in listed:
         if source.kind != "rules":
             continue
-        if await asyncio.to_thread(judge_earlier_imports, settings, source, sources.read_state(settings, source)):
+        if await asyncio.to_thread(
+            destinations.judge_earlier_imports, settings, source, sources.read_state(settings, source)
+        ):
             sources.expire_source(settings, source)
             await refresh.refresh_sources(access, [source], may_sync=may_sync)
     names: dict[str, set[str]] = defaultdict(set)
@@ -103,26 +58,6 @@ async def _list_exposed(access: MemoryAccess, *, may_sync: bool = True) -> dict[
         if source.exposed:
             names[source.project].update(source.exposed)
     return names
-
-
-def drop_names(settings: Settings, project: str, names: Collection[str]) -> None:
-    """Stop reporting documents that have no shared copy, or that the user has chosen to share."""
-
-    def drop(source: FollowedSource) -> FollowedSource:
-        if source.project != project:
-            return source
-        return structs.replace(source, exposed=tuple(name for name in source.exposed if name not in names))
-
-    sources.change_sources(settings, drop)
-
-
-def record_held_back(settings: Settings, source: FollowedSource, path: str) -> None:
-    def add(each: FollowedSource) -> FollowedSource:
-        if each.id != source.id:
-            return each
-        return structs.replace(each, held_back=tuple(sorted({*each.held_back, path})))
-
-    sources.change_sources(settings, add)
 
 
 def _describe_held_back(source: FollowedSource) -> Check:
@@ -136,7 +71,7 @@ async def _read_copies(access: MemoryAccess, project: str, names: set[str]) -> d
     with suspend_following():
         copies = await document_copies.read_histories(access, project, names, private=False)
     if not copies:
-        drop_names(access.settings, project, names)
+        destinations.drop_names(access.settings, project, names)
     return copies
 
 
@@ -187,7 +122,7 @@ async def forget_shared(access: MemoryAccess, request: EndDocuments, project: st
         if access.local is None:
             result = await _erase_on_server(on_server, structs.replace(request, project=project), copies)
             if not request.dry_run:
-                drop_names(access.settings, project, request.names)  # whatever remains is a teammate's
+                destinations.drop_names(access.settings, project, request.names)  # whatever remains is a teammate's
             return result
         if not request.dry_run:
             await _erase_locally(access.local, [history for facts in copies.values() for history in facts])
@@ -253,7 +188,7 @@ async def _erase_on_server(
 
 async def _erase_on_older_server(on_server: Run, request: EndDocuments, copies: Mapping[str, list[History]]) -> None:
     for name, facts in copies.items():
-        if len({history[0].actor for history in facts}) > 1 and not name.startswith(add_owner("")):
+        if len({history[0].actor for history in facts}) > 1 and not name.startswith(destinations.add_owner("")):
             raise Conflict(
                 f"cannot erase {name}: several people sent a file of this name, and the server cannot select yours",
                 f"upgrade the server, or {_advise_forgetting(facts)}",

@@ -35,8 +35,7 @@ from cortex.ingest import privacy
 from cortex.ingest.following import destinations, moves, shared_versions
 from cortex.ingest.following.file_views import BranchView, DiskView, open_view
 from cortex.ingest.following.import_counts import ImportCount
-from cortex.ingest.following.refresh import RETRY_SECONDS
-from cortex.ingest.following.source_run import SourceRun, build_naming
+from cortex.ingest.following.source_run import RETRY_SECONDS, SourceRun, build_naming
 from cortex.ingest.imports.import_request import FileImported, ImportFiles, ImportReport, Skipped, report_unread
 from cortex.ingest.imports.import_sources import ImportTarget, sum_reports
 from cortex.ingest.imports.memory_access import IMPORT_ADAPTER

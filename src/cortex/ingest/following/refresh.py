@@ -19,7 +19,7 @@ from cortex.importers.following import check, sources
 from cortex.importers.following.sources import FollowedSource
 from cortex.importers.following.stamps import Stamps
 from cortex.ingest.following import sharing
-from cortex.ingest.following.source_run import SourceRun
+from cortex.ingest.following.source_run import RETRY_SECONDS, SourceRun
 from cortex.ingest.imports.memory_access import MemoryAccess
 from cortex.memory.team import TEAM_FOLDER
 from cortex.ops.consistency import suspend_following, sync_after_restore
@@ -28,8 +28,6 @@ from cortex.ops.permissions import EVERYTHING
 from cortex.settings import Settings, holds_projects
 from cortex.settings.document_naming import escape_name
 
-# A failure may have a passing cause, such as a full disk, so unchanged files are tried again after this time.
-RETRY_SECONDS = 300
 _POLL_SECONDS = 0.02
 
 # The functions that import each kind of source. They are listed by name, so that each is loaded only when needed.

@@ -14,6 +14,9 @@ from cortex.ingest.imports.memory_access import MemoryAccess
 from cortex.settings import document_naming
 from cortex.settings.document_naming import NamingContext
 
+# A failure may have a passing cause, such as a full disk, so unchanged files are tried again after this time.
+RETRY_SECONDS = 300
+
 
 @dataclass
 class SourceRun:

@@ -22,9 +22,9 @@ from cortex.base.system import invocation
 from cortex.errors import CortexError, Forbidden, Invalid
 from cortex.importers.transcripts import cues
 from cortex.integrations import clients
+from cortex.integrations.hook_options import CODE, FOLLOW_MEMORY, NO_KEEP, PLUGIN, split_options
 from cortex.integrations.hooks import error_log, events, hub_sync, late_briefing, save_queue, sessions
 from cortex.integrations.hooks.events import Event, get_action
-from cortex.integrations.hooks.options import CODE, FOLLOW_MEMORY, NO_KEEP, PLUGIN, split_options
 from cortex.settings.settings import LEARN_CONSENTS_FILE, PAUSE_FILE
 
 # The maximum size of the input from the client.

@@ -33,6 +33,7 @@ class Mcp:
 
     async def _load(self) -> "McpHttpApp":
         # Import in a thread, so that other requests are served meanwhile.
-        build = await asyncio.to_thread(importlib.import_module, "cortex.mcp.transports.build")
-        built: McpHttpApp = build.build_http_app(self._app, self._authenticator)
-        return built
+        await asyncio.to_thread(lambda: importlib.import_module("cortex.mcp.transports.build"))
+        from cortex.mcp.transports.build import build_http_app
+
+        return build_http_app(self._app, self._authenticator)

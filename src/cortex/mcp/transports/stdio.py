@@ -1,6 +1,5 @@
 """The MCP server on standard input and output. It is fast to import, and loads the SDK after the first response."""
 
-import importlib
 import os
 from contextlib import ExitStack, suppress
 
@@ -78,7 +77,8 @@ def _serve(settings: Settings, lines: Lines, outgoing: int, first: bytes, *, ans
         return private_record.find_loss(settings) is not None
 
     while not must_route_locally() and (node := _find_node(settings)) is not None:
-        proxy = importlib.import_module("cortex.mcp.transports.stdio_proxy")
+        from cortex.mcp.transports import stdio_proxy as proxy  # most sessions have no server
+
         connection = proxy.connect_to_node(node, settings, os.environ, source, initialize.read_client_name(first) or "")
         if connection is None:
             break
@@ -97,9 +97,9 @@ def _serve(settings: Settings, lines: Lines, outgoing: int, first: bytes, *, ans
         and not _handle_list_requests(settings, lines, outgoing, initialize.read_client_name(first))
     ):
         return
-    importlib.import_module("cortex.mcp.transports.stdio_local").serve(
-        settings, source, outgoing, first, answered=answered
-    )
+    from cortex.mcp.transports import stdio_local  # slow to import, and the proxy does not need it
+
+    stdio_local.serve(settings, source, outgoing, first, answered=answered)
 
 
 def _handle_list_requests(settings: Settings, lines: Lines, outgoing: int, client_name: str | None) -> bool:

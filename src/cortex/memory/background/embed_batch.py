@@ -1,6 +1,5 @@
 """Embedding of a batch of pending tasks, outside any transaction."""
 
-import importlib
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
@@ -76,6 +75,8 @@ def embed_tasks(units: Sequence[EmbedTask], embedder: EmbedderHandle, stopped: C
 def _quantise(vectors: dict[str, "Vectors"]) -> dict[str, tuple[float, bytes]]:
     if not vectors:
         return {}
-    quantise = importlib.import_module("cortex.retrieval.index.vector_segments").quantise
-    stacked = importlib.import_module("numpy").stack(list(vectors.values()))
-    return dict(zip(vectors, quantise(stacked), strict=True))
+    import numpy as np  # slow to import
+
+    from cortex.retrieval.index.vector_segments import quantise
+
+    return dict(zip(vectors, quantise(np.stack(list(vectors.values()))), strict=True))

@@ -1,6 +1,5 @@
 """The process's embedder. It is opened on first use and paused after a failure."""
 
-import importlib
 import threading
 import time
 from collections import OrderedDict
@@ -33,7 +32,7 @@ class EmbedderHandle:
         self._settings = settings
         self._embedder = embedder
         self._in_process = embedder is not None or settings.embedder_kind == "local"
-        self._name = None if embedder is None else str(_import_protocol().check_name(embedder))
+        self._name = None if embedder is None else _check_name(embedder)
         self.prefixes = choose.get_prefixes(settings) if embedder is None else choose.TextPrefixes()
         self._open_lock = threading.Lock()
         self.last_error: CortexError | None = None
@@ -131,9 +130,11 @@ class EmbedderHandle:
         # A child would inherit a half-loaded model, or the locks that the model holds.
         with forks.GATE.delay_fork() if self._in_process else nullcontext():
             embedder = self._open_embedder()
+            from cortex.retrieval.embed.embedder import embed_texts  # it loads NumPy
+
             started = time.perf_counter()
             with tracing.start_span("embedder.embed", texts=len(texts)):
-                embeddings: Vectors = _import_protocol().embed_texts(embedder, texts)
+                embeddings = embed_texts(embedder, texts)
         metrics.EMBEDDING_SECONDS.labels().observe(time.perf_counter() - started)
         self._check_dimension(embeddings.shape[1])
         self.last_error = None
@@ -210,10 +211,11 @@ class EmbedderHandle:
         with self._open_lock:
             if self._embedder is None:
                 self._embedder = choose.open_embedder(self._settings)
-                self._name = str(_import_protocol().check_name(self._embedder))
+                self._name = _check_name(self._embedder)
             return self._embedder
 
 
-def _import_protocol() -> Any:
-    """Import the embedder protocol lazily. It loads NumPy, which not every process needs."""
-    return importlib.import_module("cortex.retrieval.embed.embedder")
+def _check_name(embedder: "Embedder") -> str:
+    from cortex.retrieval.embed.embedder import check_name  # it loads NumPy
+
+    return check_name(embedder)

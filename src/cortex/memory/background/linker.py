@@ -4,7 +4,6 @@
 """
 
 import asyncio
-import importlib
 import math
 import time
 from collections.abc import Callable
@@ -128,7 +127,9 @@ class Linker:
             size = method.round_facts // BRIEF_ROUND_DIVISOR if is_brief else method.round_facts
             rows = progress.choose_rows(tx, task, min(limit, size), embedded=method.embeds)
             if rows:
-                judged = _import_linking().judge_rows(self.open_reader(tx, 0, method.model), rows, method.model)
+                from cortex.memory.updates import linking
+
+                judged = linking.judge_rows(self.open_reader(tx, 0, method.model), rows, method.model)
                 self._release_pages(tx, len(rows))
                 return partial(self.database.write, partial(self._write_judgements, judged, rows))
             if progress.has_stray_rows(tx, task):
@@ -136,7 +137,9 @@ class Linker:
         return None
 
     def _write_judgements(self, judged: list[Any], rows: list[int], tx: Tx) -> None:
-        _import_linking().write_judgements(tx, judged, rows)
+        from cortex.memory.updates import linking
+
+        linking.write_judgements(tx, judged, rows)
         self._release_pages(tx, len(rows))
 
     def _release_pages(self, tx: Tx, fact_count: int) -> None:
@@ -149,17 +152,15 @@ class Linker:
         rows = progress.choose_rows(tx, tables.FRESH, PROVISIONAL_FACTS, embedded=False)
         if not rows:
             return None
+        from cortex.memory.updates import linking
+
         # If the facts will never be embedded, the links found by word comparison are final.
         is_final = self.choose_method(tx).model == WORDS
-        judged = _import_linking().judge_rows(self.open_reader(tx, 0, WORDS), rows if is_final else rows[:count], WORDS)
+        judged = linking.judge_rows(self.open_reader(tx, 0, WORDS), rows if is_final else rows[:count], WORDS)
         if is_final:
             return partial(self.database.write, partial(self._write_judgements, judged, rows))
         findings = [one for one in judged if one.repeats or one.links or one.text.trait]
-        return (
-            partial(self.database.write, lambda tx: _import_linking().add_judgements(tx, findings))
-            if findings
-            else None
-        )
+        return partial(self.database.write, lambda tx: linking.add_judgements(tx, findings)) if findings else None
 
     def _plan_crossing(self, private: Tx, shared: Tx, *, provisional: bool) -> Callable[[], Any] | None:
         assert self.shared is not None
@@ -175,7 +176,8 @@ class Linker:
             )
         if not (positions or any(rows)):
             return None
-        linking = _import_linking()
+        from cortex.memory.updates import linking
+
         readers = [
             self.shared.open_reader(shared, linking.SHARED, method.model),
             self.open_reader(private, linking.PRIVATE, method.model),
@@ -191,15 +193,13 @@ class Linker:
         return partial(self.database.write, write)
 
     def open_reader(self, tx: Tx, file: int, model: str) -> Any:
+        from cortex.memory.updates.neighbours import FileReader
 
         def open_index() -> "VectorIndex":
             if model == self._embedder.name:
                 return self._open_index()
-            # The stored vectors come from a model that this process does not use.
-            return importlib.import_module("cortex.retrieval.index.vector_index").VectorIndex(model)  # type: ignore[no-any-return]
+            from cortex.retrieval.index.vector_index import VectorIndex  # it loads NumPy
 
-        return _import_linking().FileReader(tx, file, model, open_index)
+            return VectorIndex(model)  # the stored vectors come from a model that this process does not use
 
-
-def _import_linking() -> Any:
-    return importlib.import_module("cortex.memory.updates.linking")
+        return FileReader(tx, file, model, open_index)

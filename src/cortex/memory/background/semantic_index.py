@@ -1,7 +1,6 @@
 """Semantic search for an open database: the embedder, the vectors in memory, and the indexing thread."""
 
 import asyncio
-import importlib
 import math
 import threading
 import time
@@ -388,8 +387,10 @@ class SemanticIndex:
             name = self.embedder.name
             assert name is not None, "a working embedder has a name"
             if self._index is None:
+                from cortex.retrieval.index.vector_index import VectorIndex  # it loads NumPy
+
                 graphs = hnsw.Sidecars(self._database.path, self._sidecar_from)
-                self._index = importlib.import_module("cortex.retrieval.index.vector_index").VectorIndex(name, graphs)
+                self._index = VectorIndex(name, graphs)
             return self._index
 
     def _wake_threads(self) -> None:
@@ -508,8 +509,9 @@ class SemanticIndex:
         self._may_have_gaps = bool(due)
         if not due:
             return 0
-        pack_segment = importlib.import_module("cortex.retrieval.index.vector_segments").pack_segment
-        packed: int = await self._database.write(lambda tx: pack_segment(tx, name, damaged))
+        from cortex.retrieval.index.vector_segments import pack_segment  # it loads NumPy
+
+        packed = await self._database.write(lambda tx: pack_segment(tx, name, damaged))
         if self._index is not None:
             del self._index.damaged[: len(damaged)]
         return packed

@@ -12,7 +12,6 @@ from cortex.errors import Invalid
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, operation
-from cortex.ops.verification import offline_verifier
 
 VERIFY_JOBS_MAX = 4
 EARLIER_FINDINGS_MAX = 100
@@ -64,10 +63,12 @@ async def verify_external(ctx: Context, request: VerifyExternal) -> ExternalRepo
     """
     if (earlier := await asyncio.to_thread(_verify_earlier_log, request)) is not None:
         return earlier
+    from cortex.verify import verify_path  # imported late for fast start-up
+
     # A CLI command may use several cores. A server uses one, so that other requests are not delayed.
     jobs = min(VERIFY_JOBS_MAX, os.cpu_count() or 1) if ctx.caller.face == "cli" else 1
     report = await asyncio.to_thread(
-        offline_verifier.verify_offline,
+        verify_path,
         fields.parse_path(request.path),
         fields.parse_path(request.trust) if request.trust is not None else None,
         [fields.parse_path(name) for name in request.checkpoint],

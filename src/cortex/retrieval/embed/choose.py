@@ -1,11 +1,10 @@
 """Selection of the configured embedder, and availability checks. Heavy imports happen only when it is opened."""
 
-import importlib
 import zlib
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
@@ -78,15 +77,17 @@ def open_embedder(settings: Settings) -> "Embedder":
     if (why := explain_unavailable(settings)) is not None:
         raise Unavailable(why, "see docs/concepts/search.md")
     require_own_process()  # the resident process must not use the network
-    http = importlib.import_module("cortex.retrieval.embed.http")
-    opened = http.EndpointEmbedder(
+    from cortex.retrieval.embed.http import EndpointEmbedder  # slow to import
+
+    assert settings.embedder_url is not None, "checked above"
+    assert settings.embedder_model is not None, "checked above"
+    return EndpointEmbedder(
         settings.embedder_url,
         settings.embedder_model,
         settings.embedder_key,
         name=get_embedder_name(settings),
         timeout_ms=settings.embedder_timeout_ms,
     )
-    return cast("Embedder", opened)
 
 
 def open_reranker(settings: Settings) -> "Reranker":
@@ -95,8 +96,9 @@ def open_reranker(settings: Settings) -> "Reranker":
         raise Unavailable(why)
     require_own_process()  # a second model would stay loaded in the resident process
     with _explain_load_errors():
-        reranker = importlib.import_module("cortex.retrieval.embed.reranker")
-        return cast("Reranker", reranker.Reranker(model_files.locate_model(settings, RERANKER)))
+        from cortex.retrieval.embed.reranker import Reranker  # it loads onnxruntime
+
+        return Reranker(model_files.locate_model(settings, RERANKER))
 
 
 def explain_too_big(settings: Settings, model: LocalModel) -> str | None:
@@ -122,7 +124,9 @@ def _open_local(settings: Settings) -> "Embedder":
 def load_model(folder: Path, model: LocalModel) -> "Embedder":
     """Load a local model into this process. Raises NotFound, Corrupt or Unavailable."""
     with _explain_load_errors():
-        return cast("Embedder", importlib.import_module("cortex.retrieval.embed.local").LocalEmbedder(folder, model))
+        from cortex.retrieval.embed.local import LocalEmbedder  # it loads onnxruntime
+
+        return LocalEmbedder(folder, model)
 
 
 def load_models_with(source: ModelSource) -> None:
@@ -166,8 +170,10 @@ def try_embedder(settings: Settings) -> str | None:
     """Load the embedder and embed a test text. Return the reason if that fails, or None."""
     if (why := explain_unavailable(settings)) is not None:
         return why
+    from cortex.retrieval.embed.embedder import embed_texts  # it loads NumPy
+
     try:
-        importlib.import_module("cortex.retrieval.embed.embedder").embed_texts(open_embedder(settings), [_TRIAL])
+        embed_texts(open_embedder(settings), [_TRIAL])
     except CortexError as error:
         return str(error)
     return None

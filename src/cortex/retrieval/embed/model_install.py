@@ -1,6 +1,5 @@
 """Installation of a downloaded model. It is verified and converted, then each file is moved into place atomically."""
 
-import importlib
 import os
 import shutil
 import stat
@@ -48,12 +47,12 @@ def install(downloaded: DownloadedModel, work: Path, target: Path, model: LocalM
 
     Raises OSError if `target` cannot be written.
     """
+    from cortex.retrieval.embed.quantize import convert  # it loads NumPy
+
     weights = work / model.weights.name
     if downloaded.converted:
         shutil.copyfile(downloaded.weights, weights)
-    elif (
-        digest := importlib.import_module("cortex.retrieval.embed.quantize").convert(downloaded.weights, weights, model)
-    ) != (model.weights.sha256):
+    elif (digest := convert(downloaded.weights, weights, model)) != model.weights.sha256:
         raise Internal(
             f"converting the model gave an unexpected hash on this machine ({digest})", "report this as a bug in Cortex"
         )

@@ -3,7 +3,6 @@
 A background thread writes the lines, so that a slow log reader never blocks a request.
 """
 
-import importlib
 import logging
 import queue
 import sys
@@ -88,5 +87,7 @@ class _LazyFormatter(logging.Formatter):
 
     def format(self, record: logging.LogRecord) -> str:
         if self._formatter is None:
-            self._formatter = importlib.import_module("cortex.server.observe.log_format").LineFormatter(self._form)
+            from cortex.server.observe.log_format import LineFormatter  # structlog is slow to import
+
+            self._formatter = LineFormatter(self._form)
         return self._formatter.format(record)

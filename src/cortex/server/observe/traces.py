@@ -43,7 +43,8 @@ def enable_tracing(environ: Mapping[str, str] = os.environ) -> Iterator[Wrap]:
 
 @contextmanager
 def use_tracer_provider(provider: Any) -> Iterator[Wrap]:
-    spans = importlib.import_module("cortex.server.observe.spans")
+    from cortex.server.observe import spans  # it needs the optional OpenTelemetry
+
     tracer = provider.get_tracer("cortex", __version__)
     tracing.set_tracer(spans.TracerSpans(tracer))
     try:
