@@ -7,11 +7,13 @@ import subprocess
 from collections.abc import Callable, Generator, Iterator
 from contextlib import ExitStack
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 from hypothesis import settings
 
+import forked
 from cortex import verify
 from cortex.votes import events
 from memory_harness import Clock, Memory
@@ -77,6 +79,14 @@ def own_node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
     """A server without other tests' facts."""
     with run_server(tmp_path_factory.mktemp("own")) as node:
         yield node
+
+
+@pytest.fixture
+def forked_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make the nodes of a local cluster, and the commands on them, start as forks."""
+    from cortex.bench.cluster import local_node  # only the cluster tests need the benchmarks
+
+    monkeypatch.setattr(local_node, "subprocess", SimpleNamespace(**vars(subprocess) | {"Popen": forked.Popen}))
 
 
 @pytest.fixture

@@ -150,7 +150,7 @@ def prepare_fork(task: dict[str, Any], folder: int, descriptors: list[int]) -> N
 
 def reopen_stream(stream: io.TextIOWrapper, mode: str, *, is_buffered: bool) -> None:
     """Set up a standard stream for its new file as Python does. Keep the object, since libraries refer to it."""
-    buffer = open(stream.fileno(), f"{mode}b", -1 if is_buffered else 0, closefd=False)  # noqa: PTH123, SIM115
+    buffer = open(stream.fileno(), f"{mode}b", -1 if is_buffered else 0, closefd=False)  # noqa: SIM115
     getattr(buffer, "raw", buffer).name = stream.name
     is_interactive = buffer.isatty() or stream is sys.stderr
     stream.__init__(

@@ -6,9 +6,11 @@ A fork has its own process id, folder, environment and streams, and takes a frac
 commands `python [-P] -m MODULE` and `python [-P] -c CODE` are forked. `subprocess` starts all others, and every command
 that needs something which a fork cannot provide (see `can_fork`).
 
-Use `subprocess` itself in these cases:
+Use `subprocess` itself, or pass `fresh=True`, in these cases:
 
 - The subject is start-up, the imported modules, memory use, the command line or the resident process.
+- The subject is the last step of Python's shutdown. A fork joins its threads, runs `atexit` and flushes its files, but
+  does not free its modules.
 - The program changes a constant or a function before another module copies it at import.
 - The test needs a child of its own process, or different hash seeds. All forks have the same parent and seed.
 """
@@ -16,6 +18,7 @@ Use `subprocess` itself in these cases:
 import atexit
 import os
 import re
+import signal
 import socket
 import subprocess
 import sys
@@ -31,7 +34,7 @@ START_VARIABLES = re.compile(r"PYTHON|LANG$|LC_|LD_|MALLOC_|OPENBLAS_|OMP_")
 # The fork applies these itself.
 FORK_VARIABLES = {"PYTHONDONTWRITEBYTECODE", "PYTHONUNBUFFERED"}
 # With these, Cortex measures its own memory, which in a fork includes all the preloaded modules.
-MEMORY_SETTINGS = {"CORTEX_EDGE_MODE", "CORTEX_MAX_MEMORY_MB", "--edge-mode", "--max-memory-mb"}
+MEMORY_SETTINGS = {"CORTEX_EDGE_MODE", "CORTEX_MAX_MEMORY_MB", "--edge-mode"}
 # The options of `Popen` that a fork supports.
 FORK_OPTIONS = {
     "bufsize", "cwd", "encoding", "env", "errors", "start_new_session", "stderr", "stdin", "stdout", "text",
@@ -47,9 +50,9 @@ def select_start_variables(environ: Mapping[str, str]) -> dict[str, str]:
 
 
 def identify_context() -> tuple[object, ...]:
-    """Return the user, group and namespaces that a child of this thread would have."""
+    """Return what a child of this thread would inherit: the user, the group, `nohup` and the namespaces."""
     namespaces = [Path("/proc/thread-self/ns", kind).readlink() for kind in ("mnt", "net")]
-    return os.geteuid(), os.getegid(), *namespaces
+    return os.geteuid(), os.getegid(), signal.getsignal(signal.SIGHUP) == signal.SIG_IGN, *namespaces
 
 
 # Forking a process with this many libraries is safe only on Linux.
@@ -57,6 +60,8 @@ HAS_FORKS = sys.platform == "linux"
 # Recorded at import, before any test changes them.
 _PYTHON = sys.executable
 _ENVIRON = dict(os.environ)
+# A test that builds an environment from nothing must include these to get a fork.
+START_ENVIRON = select_start_variables(_ENVIRON)
 _CONTEXT = identify_context() if HAS_FORKS else None
 _server_lock = threading.Lock()
 
@@ -73,7 +78,7 @@ def can_fork(command: Command, options: Mapping[str, Any]) -> bool:
     environ = os.environ if options.get("env") is None else options["env"]
     if not MEMORY_SETTINGS.isdisjoint([*environ, *words]):
         return False
-    return select_start_variables(environ) == select_start_variables(_ENVIRON) and identify_context() == _CONTEXT
+    return select_start_variables(environ) == START_ENVIRON and identify_context() == _CONTEXT
 
 
 @cache
@@ -115,8 +120,8 @@ def read_limits() -> dict[int, tuple[int, int]]:
 class Popen(subprocess.Popen):
     """`subprocess.Popen`, which still provides the pipes. For a fork, the server starts and reaps the process."""
 
-    def __init__(self, command: Command, **options: Any) -> None:
-        self.is_fork = can_fork(command, options)
+    def __init__(self, command: Command, *, fresh: bool = False, **options: Any) -> None:
+        self.is_fork = not fresh and can_fork(command, options)
         self._options = options
         super().__init__(command, **options)
 
@@ -201,6 +206,11 @@ def run(
     if check:
         result.check_returncode()
     return result
+
+
+def call(command: Command, **options: Any) -> int:
+    """Run a command like `subprocess.call`."""
+    return run(command, **options).returncode
 
 
 def check_output(command: Command, **options: Any) -> Any:

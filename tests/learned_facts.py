@@ -2,7 +2,6 @@
 
 import json
 import os
-import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
@@ -14,6 +13,7 @@ from uuid import uuid4
 import apsw
 
 import cortex
+import forked
 from cortex.memory.state_records import (
     ASSESSMENTS,
     FACT_ORIGINS,
@@ -81,7 +81,7 @@ class LearnedMemory:
 
     def run(self, *arguments: str, **event: str) -> str:
         inherited = {name: value for name, value in os.environ.items() if not name.startswith("CORTEX_")}
-        return subprocess.run(
+        return forked.run(
             [sys.executable, "-m", "cortex", *arguments],
             input=json.dumps({"cwd": str(self.home), "session_id": uuid4().hex, **event}),
             env=inherited | self.variables,

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import cortex
+import forked
 from cortex.ops.node.database_file import InitNode
 
 
@@ -24,8 +25,8 @@ class Node:
 
 
 @contextmanager
-def run_server(folder: Path, *options: str, **variables: str) -> Iterator[Node]:
-    """Run a server for the duration of the block, with a new home inside `folder`."""
+def run_server(folder: Path, *options: str, fresh: bool = False, **variables: str) -> Iterator[Node]:
+    """Run a server for the duration of the block, with a new home inside `folder`. It is a fork unless `fresh`."""
     home = folder / "node"
     home.mkdir()
     inherited = {name: value for name, value in os.environ.items() if not name.startswith("CORTEX_")}
@@ -40,11 +41,12 @@ def run_server(folder: Path, *options: str, **variables: str) -> Iterator[Node]:
     with cortex.open(db, home=db.parent, project="here", agent="tester", embedder_kind="none") as memory:
         key = memory.call(InitNode()).api_key
     assert key is not None
-    with subprocess.Popen(
+    with forked.Popen(
         [sys.executable, "-m", "cortex", "serve", *([] if "--port" in options else ["--port", "0"]), *options],
         env={**inherited, **defaults, **variables},
         cwd=home,
         stdout=subprocess.PIPE,
+        fresh=fresh,
     ) as process:
         assert process.stdout is not None
         try:

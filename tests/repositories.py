@@ -11,6 +11,7 @@ from typing import Any, Self, TypeVar
 
 from msgspec import Struct
 
+import forked
 from cortex import settings
 from cortex.app import App, create_context_without_database
 from cortex.code.worker.launch import stop_workers
@@ -103,6 +104,6 @@ class Repository:
     def run_cli(self, *words: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
         """Run `cortex` in a subprocess in this folder."""
         command = [sys.executable, "-P", "-m", "cortex", *words]
-        return subprocess.run(
+        return forked.run(
             command, cwd=self.root, env=self.home.environ, input=stdin, capture_output=True, text=True, check=False
         )

@@ -13,6 +13,7 @@ import apsw
 import pytest
 
 import cortex
+import forked
 from cortex import backup as maintenance
 from cortex import settings
 from cortex.base.progress import ignore_progress
@@ -165,7 +166,7 @@ def test_running_process_can_read_and_write_after_a_restore(home: Path) -> None:
         "    print(sorted(f.content for f in memory.list_facts(all_projects=True)), flush=True)\n"
         "    memory.store('three')\n"
     )
-    with subprocess.Popen(
+    with forked.Popen(
         [sys.executable, "-c", code, str(home / "a.db")], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
     ) as other:
         assert other.stdin is not None
@@ -296,7 +297,7 @@ def test_commits_during_a_restore_are_not_lost(home: Path) -> None:
         "        memory.store(f'{sys.argv[2]} {number}'); print(f'{sys.argv[2]} {number}', flush=True)\n"
     )
     writers = [
-        subprocess.Popen([sys.executable, "-c", code, str(home / "a.db"), name], stdout=subprocess.PIPE, text=True)
+        forked.Popen([sys.executable, "-c", code, str(home / "a.db"), name], stdout=subprocess.PIPE, text=True)
         for name in ("one", "two")
     ]
     for writer in writers:
@@ -445,7 +446,7 @@ def test_database_with_uri_characters_in_its_name_is_compared(home: Path) -> Non
 
 def run_restore_command(home: Path, *words: str) -> str:
     argv = [sys.executable, "-m", "cortex", "--db", str(home / "a.db"), "restore", str(home / "b.bak"), *words]
-    return subprocess.run(argv, capture_output=True, text=True, check=True, cwd=home).stdout
+    return forked.run(argv, capture_output=True, text=True, check=True, cwd=home).stdout
 
 
 def test_command_lists_undone_changes_and_how_to_redo_them(home: Path) -> None:

@@ -9,6 +9,7 @@ from typing import Any
 import msgspec
 import pytest
 
+import forked
 from cortex.base import times
 from cortex.bench import suites
 from cortex.bench.month import suite
@@ -235,7 +236,7 @@ def test_days_pass_for_every_process(tmp_path: Path, monkeypatch: pytest.MonkeyP
     assert score.right == 1
     database = tmp_path / "month" / "home" / ".cortex" / "cortex.db"
     command = [sys.executable, "-m", "cortex", "list", "--json", "--all-projects", f"--db={database}"]
-    facts = json.loads(subprocess.run(command, capture_output=True, check=True).stdout)["facts"]
+    facts = json.loads(forked.run(command, capture_output=True, check=True).stdout)["facts"]
     days = {(fact["type"], times.parse(fact["recorded_at"]).date().isoformat()) for fact in facts}
     assert {(kind, day) for kind in ("decision", "episode") for day in ("2025-09-01", "2025-09-21")} <= days
     assert " 29d" in question.at_start or " 30d" in question.at_start

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+import forked
 from hook_timeouts import PATIENT_CORTEX
 
 # Environment variables that relocate the configuration of AI clients.
@@ -44,13 +45,13 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 @pytest.fixture
 def process() -> Process:
-    """A function that runs `cortex` in a subprocess."""
+    """A function that runs `cortex` in a subprocess. `options` are those of `forked.run`."""
 
     def run(*argv: str, **options: Any) -> "subprocess.CompletedProcess[bytes]":
         streams: dict[str, Any] = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
         if "input" in options:
             del streams["stdin"]
         program = PATIENT_CORTEX if argv[:1] == ("hook",) else (sys.executable, "-m", "cortex")
-        return subprocess.run([*program, *argv], timeout=60, **{**streams, **options})  # noqa: PLW1510
+        return forked.run([*program, *argv], timeout=60, **{**streams, **options})
 
     return run

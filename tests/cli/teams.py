@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 from tests.cli.argv import drive
 
+import forked
 from hook_timeouts import PATIENT_CORTEX
 
 FOLDER = ".cortex/team"
@@ -104,7 +105,7 @@ class Teammate:
         with self.at_work():
             command = [*PATIENT_CORTEX, "hook", "claude-code", "SessionStart"]
             env = os.environ | variables
-            done = subprocess.run(command, input=json.dumps(event).encode(), capture_output=True, check=True, env=env)
+            done = forked.run(command, input=json.dumps(event).encode(), capture_output=True, check=True, env=env)
         return json.loads(done.stdout or "{}")
 
 

@@ -3,7 +3,6 @@
 import asyncio
 import hashlib
 import json
-import subprocess
 import sys
 from contextlib import closing
 from pathlib import Path
@@ -14,6 +13,7 @@ import pytest
 from tests.cli.argv import drive, run
 from tests.cli.conftest import Process
 
+import forked
 from cortex import verify
 from cortex.engine import CortexEngine
 
@@ -115,7 +115,7 @@ def test_database_open_in_cortex4_is_not_migrated(old_file: Path, monkeypatch: p
 
 
 def test_interrupted_migration_can_be_rerun(old_file: Path) -> None:
-    assert subprocess.run([sys.executable, "-c", DIES_WHILE_REPLACING], check=False).returncode == 9
+    assert forked.run([sys.executable, "-c", DIES_WHILE_REPLACING], check=False).returncode == 9
 
     assert b"cortex migrate" in drive(["status"])[2]
     assert drive(["migrate"])[0] == 0

@@ -12,6 +12,7 @@ from typing import IO
 import pytest
 from argv import drive, run
 
+import forked
 from cortex.base import limits
 from cortex.cli import terminal
 from nodes import run_server
@@ -346,7 +347,7 @@ def test_watch_reimports_until_stopped(home: Path, stop: signal.Signals) -> None
     rules = home / "work" / "AGENTS.md"
     rules.write_text("Be kind.\n")
     line = [sys.executable, "-m", "cortex", "import", "--discover", "--yes", "--watch"]
-    with subprocess.Popen(line, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as watching:
+    with forked.Popen(line, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as watching:
         try:
             assert watching.stdout is not None
             until(watching.stdout, "watching 1 file")
@@ -370,7 +371,7 @@ def test_watch_reimports_until_stopped(home: Path, stop: signal.Signals) -> None
 def test_emptying_a_watched_file_ends_its_facts(home: Path) -> None:
     write(home / "work", AGENTS="Be kind.\n", sub__CLAUDE="Be brief.\n", docs__adr__one="# One\n\nUse SQLite.\n")
     line = [sys.executable, "-m", "cortex", "import", "--discover", "--yes", "--watch"]
-    with subprocess.Popen(line, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as watching:
+    with forked.Popen(line, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as watching:
         try:
             assert watching.stdout is not None
             until(watching.stdout, "watching 3 files")

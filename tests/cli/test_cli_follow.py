@@ -14,6 +14,7 @@ import pytest
 from argv import drive, run
 
 import cortex
+import forked
 from cortex.base import limits
 from cortex.base.system import file_lock
 from cortex.importers.following import check, sources
@@ -339,7 +340,7 @@ def test_long_import_continues_with_the_next_search(notes: Path, monkeypatch: py
 
 def test_concurrent_searches_import_once(notes: Path) -> None:
     write(notes / "a.md", "Use Node 22.\n")
-    searches = [subprocess.Popen([*PATIENT_CORTEX, "search", "Node"], stdout=subprocess.PIPE) for _ in range(3)]
+    searches = [forked.Popen([*PATIENT_CORTEX, "search", "Node"], stdout=subprocess.PIPE) for _ in range(3)]
     assert all(b"Node 22" in each.communicate()[0] for each in searches)
     assert len(drive(["export", "--history"])[1].splitlines()) == 3  # the old text, its end, and the new text
 

@@ -10,6 +10,7 @@ import httpx2
 import pytest
 from argv import drive, run
 
+import forked
 from cortex.cli import terminal
 from cortex.cli.commands import import_folders
 from cortex.client import imports
@@ -96,7 +97,7 @@ def test_server_imports_folders_edits_and_uploaded_archives(
 @pytest.mark.skipif(sys.platform == "win32", reason="signals to one process of a console")
 def test_watched_folder_stays_in_sync(vault: Path) -> None:
     line = [sys.executable, "-m", "cortex", "import", "vault", "--watch"]
-    with subprocess.Popen(line, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as watching:
+    with forked.Popen(line, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as watching:
         try:
             assert any("watching 3 files" in said for said in watching.stdout)
             (vault / "D.md").write_text("new\n")
@@ -114,7 +115,7 @@ def test_an_unrelated_edit_under_watch_undoes_no_decision(vault: Path) -> None:
     text = "# One\nPort 8080.\n# Two\nHost alpha.\n# Three\nAnn is ill.\n"
     Path("s.md").write_text(text)
     line = [sys.executable, "-m", "cortex", "import", "s.md", "--watch"]
-    with subprocess.Popen(line, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as watching:
+    with forked.Popen(line, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as watching:
         try:
             assert any("watching" in said for said in watching.stdout)
             ids = {fact["content"].partition(":")[0]: fact["id"] for fact in run(["list", "--json"]).body["facts"]}

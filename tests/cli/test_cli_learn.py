@@ -29,6 +29,7 @@ from tests.cli.learners import (
 from tests.learning.mock_model import CutOff, RawResponse
 from tests.learning.scripted_model import cite, is_tidy_request, propose, write_reply
 
+import forked
 from cortex.cli import thin_client
 
 # The fixture empties PATH.
@@ -106,7 +107,7 @@ def test_killed_run_loses_and_doubles_nothing(model, name):
     say(PNPM)
     say(TABS, client="codex")
     command = [sys.executable, "-m", "cortex", "learn", "--yes"]
-    with hold_request(model, 2) as arrived, subprocess.Popen(command, stderr=subprocess.PIPE) as running:
+    with hold_request(model, 2) as arrived, forked.Popen(command, stderr=subprocess.PIPE) as running:
         assert arrived.wait(WAIT_SECONDS)
         assert read_learning()["last_run"]["state"] == "running"
         running.send_signal(getattr(signal, name))
@@ -148,7 +149,7 @@ def test_reply_is_refused_after_a_rename(model, options):
     say(PNPM)
     command = [sys.executable, "-m", "cortex", "learn", "--yes"]
     with hold_request(model, 1) as arrived:
-        running = subprocess.Popen(command, stderr=subprocess.PIPE)
+        running = forked.Popen(command, stderr=subprocess.PIPE)
         assert arrived.wait(WAIT_SECONDS)
         read_json("project", "rename", "here", "there")
 

@@ -2,13 +2,13 @@
 
 import os
 import pty
-import subprocess
 import sys
 
 import pytest
 from nacl.pwhash import argon2id
 from tests.cli.argv import drive
 
+import forked
 from cortex.votes.keys import admin_key
 
 pytestmark = pytest.mark.skipif(os.name == "nt", reason="needs a pseudo-terminal")
@@ -19,7 +19,7 @@ EASY = admin_key.KdfCost(argon2id.OPSLIMIT_MIN, argon2id.MEMLIMIT_MIN)
 
 def _at_terminal(answer: str, *words: str) -> tuple[int, str]:
     mine, theirs = pty.openpty()
-    child = subprocess.Popen(
+    child = forked.Popen(
         [sys.executable, "-m", "cortex", *words], stdin=theirs, stdout=theirs, stderr=theirs, start_new_session=True
     )
     os.close(theirs)

@@ -11,6 +11,8 @@ import pytest
 from tests.cli.argv import drive
 from tests.cli.conftest import Process
 
+import forked
+
 pytestmark = pytest.mark.slow
 
 
@@ -28,8 +30,8 @@ def test_version_is_printed_without_heavy_imports() -> None:
 
 
 def test_store_search_and_exit_code(process: Process) -> None:
-    stored = process("store", "Invoices are sent on the 3rd", "--project", "billing")
-    found = process("search", "invoices", "--project", "billing")
+    stored = process("store", "Invoices are sent on the 3rd", "--project", "billing", fresh=True)
+    found = process("search", "invoices", "--project", "billing", fresh=True)
     missing = process("show", "ffffffff")
 
     assert stored.returncode == 0
@@ -40,14 +42,14 @@ def test_store_search_and_exit_code(process: Process) -> None:
 
 
 def test_standard_input_of_a_process(process: Process) -> None:
-    done = process("store", "-", "--json", input="- ü\n".encode())
+    done = process("store", "-", "--json", input="- ü\n".encode(), fresh=True)
 
     assert b'"content":"- \xc3\xbc"' in done.stdout
 
 
 @posix
 def test_non_utf8_argument_is_refused(process: Process) -> None:
-    done = process("store", os.fsdecode(b"a\xff"), "--json")
+    done = process("store", os.fsdecode(b"a\xff"), "--json", fresh=True)
 
     assert done.returncode == 2
     assert b'"kind":"invalid"' in done.stdout
@@ -76,7 +78,7 @@ def test_broken_pipe_exits_quietly(process: Process, line: str) -> None:
     reading, writing = os.pipe()
     os.close(reading)
 
-    done = process(*line.split(), stdout=writing)
+    done = process(*line.split(), stdout=writing, fresh=True)
 
     os.close(writing)
     assert done.returncode == 141
@@ -88,7 +90,7 @@ def test_broken_pipe_exits_quietly(process: Process, line: str) -> None:
 def test_write_error_on_stdout_is_reported(process: Process, flags: list[str]) -> None:
     drive(["init"])
     with Path("/dev/full").open("wb") as full:
-        done = process("list", *flags, stdout=full)
+        done = process("list", *flags, stdout=full, fresh=True)
 
     assert done.returncode == 3
     assert (
@@ -114,7 +116,7 @@ def on_terminal(*argv: str, **environment: str) -> str:
 
     ours, theirs = pty.openpty()
     fcntl.ioctl(theirs, termios.TIOCSWINSZ, struct.pack("HHHH", 24, 60, 0, 0))
-    child = subprocess.Popen(
+    child = forked.Popen(
         [sys.executable, "-m", "cortex", *argv],
         stdin=theirs,
         stdout=theirs,

@@ -10,12 +10,13 @@ from pathlib import Path
 
 import pytest
 from tests.cli.argv import drive
-from tests.mcp.forked_server import is_ready
 
 import cortex
+import forked
 from cortex.base import times
 from cortex.bench.month.reviewer import plan_keys
 from nodes import run_server
+from readiness import is_ready
 from repositories import Repository
 
 OLD = "The nightly backup runs on Tuesday from the Frankfurt host"
@@ -69,7 +70,7 @@ def start_review(columns: int = 80, lines: int = 24, words: tuple[str, ...] = ("
     command = [sys.executable, "-m", "cortex", *words]
     # In a session of its own, a passphrase is read from this terminal and not from the one that runs the tests.
     streams = dict.fromkeys(("stdin", "stdout", "stderr"), theirs)
-    with subprocess.Popen(command, **streams, env=env, start_new_session=True) as process:
+    with forked.Popen(command, **streams, env=env, start_new_session=True) as process:
         try:
             yield ReviewTerminal(ours, process)
         finally:

@@ -188,7 +188,7 @@ def test_witness_reports_a_missing_log_list(tmp_path: Path) -> None:
 
 
 def test_witness_prints_json_on_request(tmp_path: Path) -> None:
-    with run_witness(tmp_path / "witness", options=("--json", "--name", "w.example")) as told:
+    with run_witness(tmp_path / "witness", options=("--json", "--name", "w.example"), fresh=True) as told:
         found = json.loads(told)
 
     assert found["vkey"].startswith("w.example+")

@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-import subprocess
 import sys
 from contextlib import closing
 
@@ -12,6 +11,7 @@ from tests.client.joining import RULES, SHOP, find_files
 from tests.cluster.sync.sites import Site
 
 import cortex
+import forked
 from cortex import settings
 from cortex.cli import terminal
 from cortex.client.client import Client
@@ -182,7 +182,7 @@ def test_a_killed_connect_can_be_repeated(ana, server, step):
     ana.ask("import", "--discover", "--yes")
     before = ana.texts()
     command = [sys.executable, "-c", KILLED_PROGRAM, str(step), "connect", server.url, "--key", ana.key, "--yes"]
-    if subprocess.run(command, check=False, timeout=120).returncode == 0:
+    if forked.run(command, check=False, timeout=120).returncode == 0:
         pytest.skip("the command has fewer steps")
     assert set(ana.texts()) == set(before)
 

@@ -1,6 +1,5 @@
 """With `wait=False`, text is unreadable at once, and one later sweep removes it from the files."""
 
-import subprocess
 import sys
 import threading
 from contextlib import closing
@@ -11,6 +10,7 @@ import pytest
 from test_user_erasure import MARK, find_files
 
 import cortex
+import forked
 from cortex.client.api import SyncCortex
 from cortex.db import backup, separators
 from cortex.memory.background import index_merge
@@ -82,7 +82,7 @@ def test_a_backup_before_the_sweep_has_no_traces(pending_memory: SyncCortex, tmp
 def test_the_next_process_sweeps_after_a_crash(
     pending_memory: SyncCortex, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    assert subprocess.call([sys.executable, "-c", CRASHING_SWEEP, tmp_path]) == 9
+    assert forked.call([sys.executable, "-c", CRASHING_SWEEP, tmp_path]) == 9
     assert pending_memory.status().unscrubbed == 2
     swept = threading.Event()
     sweep = scrub.sweep_unless_running

@@ -14,6 +14,7 @@ import apsw
 import pytest
 
 import cortex
+import forked
 from cortex.client.api import SyncCortex
 from cortex.client.user_memory import SyncUserMemory
 from cortex.memory.messages.rules import compute_local_date
@@ -103,7 +104,7 @@ def test_two_processes_store_each_message_once(local: SyncCortex, tmp_path: Path
     )
     local.store("The database exists")
     command = [sys.executable, "-c", program]
-    writers = [subprocess.Popen(command, cwd=tmp_path, stdin=subprocess.PIPE, stdout=subprocess.PIPE) for _ in range(2)]
+    writers = [forked.Popen(command, cwd=tmp_path, stdin=subprocess.PIPE, stdout=subprocess.PIPE) for _ in range(2)]
     for writer in writers:
         writer.stdout.readline()
     for writer in writers:
@@ -147,7 +148,7 @@ def test_a_restore_keeps_learned_facts_in_step_with_their_messages(tmp_path: Pat
         ana.call(ForgetMessages(thread="chat", keep_learned=True))
 
     command = [sys.executable, "-m", "cortex", "--db", database, "restore", tmp_path / "copy.db"]
-    subprocess.run(command, check=True)
+    forked.run(command, check=True)
 
     with cortex.open(database, embedder_kind="none") as memory:
         ana = memory.for_user("ana")

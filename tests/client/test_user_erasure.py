@@ -9,6 +9,7 @@ import apsw
 import pytest
 
 import cortex
+import forked
 from cortex.client.api import SyncCortex
 from cortex.client.user_memory import SyncUserMemory
 from cortex.db import database
@@ -69,8 +70,7 @@ def test_erasure_while_other_processes_write(local: SyncCortex, tmp_path: Path) 
     command = [sys.executable, "-c", WRITER, tmp_path / "memory.db", tmp_path]
     with ExitStack() as stack:
         writers = [
-            stack.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE))
-            for _ in range(2)
+            stack.enter_context(forked.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)) for _ in range(2)
         ]
         for writer in writers:
             writer.stdout.readline()

@@ -5,7 +5,6 @@ import inspect
 import json
 import random
 import re
-import subprocess
 from pathlib import Path
 from urllib.parse import unquote
 
@@ -13,6 +12,7 @@ import pytest
 from awkward_ids import AWKWARD_IDS
 
 import cortex
+import forked
 from cortex.base import limits
 from cortex.client.api import SyncCortex
 from cortex.client.headers import build_project_header
@@ -252,7 +252,7 @@ def test_hook_in_a_user_project_recalls_only_that_user(local: SyncCortex, tmp_pa
     options = [f"--home={tmp_path}", f"--db={tmp_path / 'memory.db'}", f"--project={project}", "--no-keep"]
     event = json.dumps({"session_id": "one", "cwd": str(tmp_path)})
 
-    reply = subprocess.check_output(
+    reply = forked.check_output(
         [*PATIENT_CORTEX, "hook", "claude-code", "SessionStart", *options], input=event, text=True
     )
 

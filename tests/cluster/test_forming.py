@@ -31,7 +31,7 @@ runpy.run_module("cortex", run_name="__main__")
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
+def cluster(tmp_path: Path, forked_nodes: None) -> Iterator[LocalCluster]:
     with ExitStack() as stack:
         cluster = LocalCluster(tmp_path, stack)
         cluster.nodes = [cluster.create_node() for _ in range(3)]

@@ -17,6 +17,7 @@ import httpx2
 import pytest
 from tests.cli import argv
 
+import forked
 from cortex.bench.cluster.local_cluster import LocalCluster, start_cluster
 from cortex.bench.cluster.local_node import LocalNode, reserve_port, wait_for
 from cortex.cluster.membership import tokens
@@ -47,7 +48,7 @@ def run(line: str) -> Any:
 
 def serve(stack: ExitStack, db: str) -> tuple["subprocess.Popen[str]", str]:
     command = [sys.executable, "-m", "cortex", "--db", db, "serve", "--port", "0"]
-    process = stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE, text=True))
+    process = stack.enter_context(forked.Popen(command, stdout=subprocess.PIPE, text=True))
     stack.callback(process.kill)
     return process, process.stdout.readline().strip()
 

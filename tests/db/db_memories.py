@@ -130,12 +130,14 @@ def kinds(results: list[Any]) -> list[str]:
 @contextmanager
 def child(code: str, *argv: object) -> Iterator["subprocess.Popen[str]"]:
     """Run `code` in a Python subprocess with piped input and output. Kill it if it outlives the block."""
-    process = subprocess.Popen(
+    import forked  # the subprocesses import this module too, with only its own folder on their path
+
+    process = forked.Popen(
         [sys.executable, "-c", code, *map(str, argv)],
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         text=True,
-        env={"PATH": os.environ.get("PATH", ""), "PYTHONDONTWRITEBYTECODE": "1"},
+        env={"PATH": os.environ.get("PATH", ""), "PYTHONDONTWRITEBYTECODE": "1", **forked.START_ENVIRON},
     )
     try:
         yield process

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+import forked
 from cortex.db.connect import connect
 from cortex.db.database import Database
 from cortex.memory.erasure import Sample, scan
@@ -66,13 +67,13 @@ def test_killed_sweeps_among_writers(tmp_path: Path) -> None:
         tx.execute("INSERT INTO note (note, rank) VALUES ('secure-delete', 1)")
         tx.pragma("secure_delete", 0)
         writers = [
-            stack.enter_context(subprocess.Popen([sys.executable, "-c", WRITER, path, number], stdin=subprocess.PIPE))
+            stack.enter_context(forked.Popen([sys.executable, "-c", WRITER, path, number], stdin=subprocess.PIPE))
             for number in "123"
         ]
         deadline = time.monotonic() + SOAK_SECONDS
         while time.monotonic() < deadline:
             tx.execute("INSERT INTO hub_unvouched VALUES ('a moved row qzxjvk'); DELETE FROM hub_unvouched")
-            assert subprocess.call([sys.executable, "-c", SWEEPER, path, str(source.randrange(2_000))]) == -9
+            assert forked.call([sys.executable, "-c", SWEEPER, path, str(source.randrange(2_000))]) == -9
             assert database.clear_unused_space(30)
             assert scan(path, [Sample(b"qzxjvk", "text")]) == ()
             database.check_structure()

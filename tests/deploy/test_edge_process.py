@@ -1,7 +1,6 @@
 """`cortex serve` features for the edge image: a separate MCP port, and a hub configured in the settings."""
 
 import asyncio
-import subprocess
 import sys
 from contextlib import ExitStack
 from pathlib import Path
@@ -10,6 +9,7 @@ import httpx2
 import pytest
 
 import cortex
+import forked
 from cortex.base.system.process_memory import measure_container_free_mb
 from cortex.bench import corpus, fixture
 from cortex.bench.cluster.local_node import reserve_port
@@ -45,7 +45,7 @@ def test_the_second_port_needs_a_key_and_has_no_rest(tmp_path: Path) -> None:
 def test_http2_refuses_a_second_port() -> None:
     command = [sys.executable, "-m", "cortex", "serve", "--port", "0", "--mcp-port", "0", "--http2"]
 
-    done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
+    done = forked.run(command, capture_output=True, text=True, timeout=120, check=False)
 
     assert done.returncode == 2
     assert "cannot be served with a second port" in done.stderr

@@ -2,7 +2,6 @@
 
 import logging
 import os
-import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import closing
@@ -16,6 +15,7 @@ from tests.deploy.mirrors import Mirror, wait_until
 from tests.deploy.surreal_server import PASSWORD, SurrealServer
 
 import cortex
+import forked
 from cortex.backup.mirror.schema import WRITE_BATCH
 from cortex.ops.facts.write import ForgetFact, NewFact, StoreFacts
 from embedders import MemoryFactory
@@ -153,7 +153,7 @@ def test_killed_sync_resumes(memory: Memory, server: SurrealServer) -> None:
     memory.call(StoreFacts(facts=[NewFact(content=f"note {number}") for number in range(260)]))
     mirror = connect(memory.path, server, surreal_timeout_ms=600_000)
     fail_batches(server, None, "hang")
-    with subprocess.Popen([*COMMAND, "sync"], env=os.environ | mirror.variables) as process:
+    with forked.Popen([*COMMAND, "sync"], env=os.environ | mirror.variables) as process:
         try:
             wait_until(lambda: count_batches(server) == 2)
         finally:
@@ -172,7 +172,7 @@ def test_the_embedded_engine_survives_being_killed(memory: Memory) -> None:
     for turn in range(4):
         memory.call(StoreFacts(facts=[NewFact(content=f"PayService{turn}x{n} uses Redis") for n in range(300)]))
         goal = measure_log() + 20_000
-        with subprocess.Popen([*COMMAND, "follow"], env=os.environ | mirror.variables) as process:
+        with forked.Popen([*COMMAND, "follow"], env=os.environ | mirror.variables) as process:
             try:
                 wait_until(lambda goal=goal: measure_log() > goal)
             finally:
@@ -184,7 +184,7 @@ def test_the_embedded_engine_survives_being_killed(memory: Memory) -> None:
 def test_a_follower_lets_queries_use_the_embedded_engine(memory: Memory) -> None:
     mirror = Mirror(memory.path)
     mirror.run("sync")
-    with subprocess.Popen([*COMMAND, "follow"], env=os.environ | mirror.variables) as process:
+    with forked.Popen([*COMMAND, "follow"], env=os.environ | mirror.variables) as process:
         try:
             memory.store("one")
             wait_until(lambda: mirror.list_contents() == ["one"])

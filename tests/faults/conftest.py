@@ -10,6 +10,11 @@ from cortex.bench.cluster.local_cluster import LocalCluster, start_cluster
 pytest.register_assert_rewrite("scenario")
 
 
+@pytest.fixture(autouse=True)
+def _fork_nodes(forked_nodes: None) -> None:
+    """Fork the nodes in every test, also in those that start a cluster themselves."""
+
+
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
     with start_cluster(tmp_path) as started:

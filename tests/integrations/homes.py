@@ -9,6 +9,7 @@ from typing import Any
 from unittest import mock
 
 import cortex
+import forked
 from cortex.integrations.hooks import background, command, error_log
 from cortex.memory.model import Fact
 from cortex.settings import load
@@ -28,6 +29,8 @@ class Home:
         self.cortex_home = folder / ".cortex"
         # Tests of a hook's time limit turn this off.
         self.is_patient = True
+        # Tests of a process's start turn this on. Otherwise commands run in forks.
+        self.is_fresh = False
         inherited = {name: value for name, value in os.environ.items() if not name.startswith(("CORTEX_", "CURSOR_"))}
         self.environ = inherited | {"HOME": str(folder), "USERPROFILE": str(folder), "CORTEX_EMBEDDER_KIND": "none"}
         self.environ["CORTEX_RESIDENT"] = "off"
@@ -40,7 +43,9 @@ class Home:
         program = (
             PATIENT_CORTEX if self.is_patient and words[:1] == ("hook",) else (sys.executable, "-P", "-m", "cortex")
         )
-        return subprocess.Popen([*program, *words], cwd=self.work, env=self.environ | environ, **streams)
+        return forked.Popen(
+            [*program, *words], cwd=self.work, env=self.environ | environ, fresh=self.is_fresh, **streams
+        )
 
     def run(self, *words: str, stdin: bytes = b"", **environ: str) -> str:
         """Run Cortex and return its output. It must exit with 0 and write nothing to standard error."""

@@ -1,13 +1,13 @@
 """Following the memory folders of Claude Code and Codex."""
 
 import json
-import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 from homes import Home
 
+import forked
 from cortex.base.system.client_folders import locate_claude_notes
 from cortex.ingest.notes import splitting
 from cortex.requests import ListFacts
@@ -171,7 +171,7 @@ def test_discovery_does_not_double_a_note(home: Home, notes: Path, *, hooks_firs
         follow(home)
     command = [sys.executable, "-m", "cortex", "import", "--discover", "--yes"]
     for _ in range(2):
-        subprocess.run(command, cwd=home.work, env=home.environ, check=True, capture_output=True)
+        forked.run(command, cwd=home.work, env=home.environ, check=True, capture_output=True)
         assert len(follow(home)) == 1
 
 

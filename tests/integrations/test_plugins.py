@@ -14,6 +14,7 @@ from tests.integrations import test_real_clients as real
 from tests.integrations.model_apis import ScriptedModel, serve_model
 from tests.integrations.test_real_clients import STORE, ask, cortex, list_facts, needs_client
 
+import forked
 from cortex.mcp import learn_text
 from cortex.mcp.initialize import INSTRUCTIONS
 from hook_timeouts import PATIENT_CORTEX
@@ -120,7 +121,7 @@ def test_plugin_hooks_run_only_without_installed_hooks(home: Path, client: str, 
     def brief(session: str) -> bool:
         event = json.dumps({"session_id": session, "cwd": str(home / "shop"), "source": "startup"})
         command = [*PATIENT_CORTEX, "hook", client, "SessionStart", "--plugin"]
-        return FACT in subprocess.run(command, input=event, capture_output=True, text=True, check=True).stdout
+        return FACT in forked.run(command, input=event, capture_output=True, text=True, check=True).stdout
 
     cortex("store", FACT)
     cortex("install", "--client", client, "--yes", *options)
@@ -168,7 +169,7 @@ def test_the_plugin_serves_tools_if_the_projects_server_was_declined(
     ]
     command = [*PATIENT_CORTEX, "mcp", "start", "--plugin", "claude-code"]
 
-    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as server:
+    with forked.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as server:
         server.stdin.writelines(json.dumps({"jsonrpc": "2.0", **message}) + "\n" for message in messages)
         server.stdin.flush()
         _, listed = (json.loads(server.stdout.readline()) for _ in range(2))

@@ -17,9 +17,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from tests.mcp.forked_server import ForkedProcess
 from tests.mcp.message_streams import message_streams
 
+import forked
 from cortex.base import limits
 from mcp import ClientSession, StdioServerParameters, stdio_client
 
@@ -53,7 +53,7 @@ def environment(folder: Path, **variables: str) -> dict[str, str]:
 class Client:
     """A client that exchanges JSON-RPC lines with a server process."""
 
-    process: subprocess.Popen[bytes] | ForkedProcess
+    process: subprocess.Popen[bytes]
     last_id: int = 0
 
     def send(self, method: str, params: dict[str, Any] | None = None, *, notify: bool = False) -> int:
@@ -135,17 +135,15 @@ def run_with(
 
 def start_process(
     folder: Path, code: str, variables: dict[str, str], *, errors: int = 2, fresh: bool = False
-) -> "subprocess.Popen[bytes] | ForkedProcess":
-    environ = environment(folder, **variables)
-    if not fresh and sys.platform == "linux":
-        return ForkedProcess(code, environ, folder, errors)
-    return subprocess.Popen(
+) -> subprocess.Popen[bytes]:
+    return forked.Popen(
         [sys.executable, "-c", code],
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=errors,
-        env=environ,
+        env=environment(folder, **variables),
         cwd=folder,
+        fresh=fresh,
     )
 
 

@@ -11,6 +11,7 @@ import httpx2
 import pytest
 from network_clients import ACCEPT_HEADER, INITIALIZE, begin_session, events, headers, message
 
+import forked
 from client import environment
 
 pytestmark = pytest.mark.slow
@@ -40,7 +41,7 @@ class Slow:
 @pytest.fixture(scope="module")
 def slow(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Slow]:
     own = environment(tmp_path_factory.mktemp("slow"), CORTEX_SERVE_PORT="0", CORTEX_EMBEDDER_KIND="none")
-    made = subprocess.run([sys.executable, "-m", "cortex", "init", "--json"], env=own, capture_output=True, check=True)
+    made = forked.run([sys.executable, "-m", "cortex", "init", "--json"], env=own, capture_output=True, check=True)
     with subprocess.Popen(
         [sys.executable, str(SLOW), "node"], env=own, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
     ) as process:

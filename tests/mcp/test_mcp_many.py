@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 from test_mcp_stdio_proxy import MEMORY_KB, memory_kb, serve_node
 from tests.local_model import MODELS, needs_model
-from tests.mcp.forked_server import is_ready
 
 from client import INITIALIZE, connect_client, environment
 from nodes import run_server
+from readiness import is_ready
 
 pytestmark = [
     pytest.mark.soak,

@@ -10,11 +10,12 @@ from pathlib import Path
 
 import pytest
 from mcp_types import jsonrpc_message_adapter
-from tests.mcp.forked_server import is_ready
 
+import forked
 from client import INITIALIZE, START, Client, ToolError, connect_client, environment, message, run_with
 from cortex.base import limits
 from cortex.mcp.transports import sdk_stream
+from readiness import is_ready
 
 pytestmark = pytest.mark.slow
 
@@ -225,7 +226,7 @@ def test_progress_is_opt_in_and_monotonic(tmp_path: Path) -> None:
 
 
 def test_cancelling_interrupts_only_that_call(tmp_path: Path) -> None:
-    process = subprocess.Popen(
+    process = forked.Popen(
         [sys.executable, "-c", SLOW], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
         env=environment(tmp_path), cwd=tmp_path,
     )  # fmt: skip

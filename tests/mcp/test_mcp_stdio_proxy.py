@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 
+import forked
 from client import Client, connect_client, environment
 from cortex.server import node_file
 from nodes import Node, run_server
@@ -28,7 +29,7 @@ def serve_node(folder: Path) -> Iterator[subprocess.Popen[bytes]]:
     """A node of the file that clients in `folder` use."""
     environment = {**os.environ, "HOME": str(folder), "CORTEX_DB": str(folder / "memory.db")}
     environment |= {"CORTEX_EMBEDDER_KIND": "none", "CORTEX_PROJECT": "of-the-node"}
-    with subprocess.Popen(
+    with forked.Popen(
         [sys.executable, "-m", "cortex", "serve", "--port", "0"], stdout=subprocess.PIPE, env=environment, cwd=folder
     ) as node:
         assert node.stdout is not None
@@ -105,7 +106,7 @@ def test_private_facts_are_found_if_their_file_appears_later(tmp_path: Path) -> 
         named = {"CORTEX_URL": node.url, "CORTEX_KEY": node.key, "CORTEX_PROJECT": "from-afar"}
         with connect_client(home, **named) as client:
             client.call("cortex_store", {"content": "The office has tea"})
-            subprocess.run(store, env=environment(home, **named), cwd=home, check=True)
+            forked.run(store, env=environment(home, **named), cwd=home, check=True)
 
             found = client.text("cortex_search", {"query": "tea"})
 
@@ -117,7 +118,7 @@ def test_private_facts_are_found_if_their_file_appears_later(tmp_path: Path) -> 
 def restart_node(node: Node, port: str) -> Iterator[None]:
     """Another process for a node that was killed."""
     own = {**os.environ, "HOME": str(node.db.parent), "CORTEX_DB": str(node.db), "CORTEX_EMBEDDER_KIND": "none"}
-    with subprocess.Popen([sys.executable, "-m", "cortex", "serve", "--port", port], env=own) as process:
+    with forked.Popen([sys.executable, "-m", "cortex", "serve", "--port", port], env=own) as process:
         try:
             yield
         finally:
@@ -127,7 +128,7 @@ def restart_node(node: Node, port: str) -> Iterator[None]:
 def test_missing_certificate_file_is_reported(tmp_path: Path) -> None:
     command = [sys.executable, "-m", "cortex", "mcp", "start", "--url", "https://127.0.0.1:1"]
     given = environment(tmp_path, CORTEX_KEY="ctx_unused", CORTEX_URL_CA=str(tmp_path / "nothing.pem"))
-    done = subprocess.run(command, input=b"{}\n", capture_output=True, env=given, timeout=60, check=False)
+    done = forked.run(command, input=b"{}\n", capture_output=True, env=given, timeout=60, check=False)
 
     assert done.returncode == 3
     assert b"cannot load certificates" in done.stderr

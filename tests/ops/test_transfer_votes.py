@@ -5,9 +5,7 @@ import dataclasses
 import hashlib
 import itertools
 import json
-import os
 import signal
-import subprocess
 import sys
 import threading
 from collections.abc import Callable
@@ -17,6 +15,7 @@ from typing import Any
 import apsw
 import pytest
 
+import forked
 from cortex.app import App
 from cortex.base import limits
 from cortex.base.ids import uuid8
@@ -415,9 +414,9 @@ LocalJournal.commit_events = killed
 memory = Memory(Path(sys.argv[1]), Path(sys.argv[2]), Clock())
 memory.call(ImportFiles(paths=[sys.argv[3]]))
 """
-    told = subprocess.run(
+    told = forked.run(
         [sys.executable, "-c", script, str(tmp_path / "memory.db"), str(tmp_path / "home"), str(path)],
-        env={**os.environ, "PYTHONPATH": str(Path(__file__).parent.parent)},
+        cwd=Path(__file__).parent.parent,
         capture_output=True,
         timeout=60,
         check=False,

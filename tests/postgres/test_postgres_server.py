@@ -16,6 +16,7 @@ import psycopg
 import pytest
 
 import cortex
+import forked
 from cortex.cli.main import main
 from cortex.errors import Conflict, Invalid
 from cortex.server.postgres.admission import POSTGRES_REQUESTS_MAX, USER_REQUESTS_MAX
@@ -89,7 +90,7 @@ def run_site(url, folder, servers, **variables):
         command = [sys.executable, "-m", "cortex", "serve"]
         processes = []
         for _ in range(servers):
-            processes.append(stack.enter_context(subprocess.Popen(command, env=environment, cwd=home, **streams)))
+            processes.append(stack.enter_context(forked.Popen(command, env=environment, cwd=home, **streams)))
             stack.callback(processes[-1].terminate)
         addresses = [process.stdout.readline().decode().strip() for process in processes]
         assert all(addresses), (folder / "log").read_text()

@@ -3,7 +3,6 @@
 import json
 import os
 import random
-import subprocess
 from contextlib import closing
 from pathlib import Path
 from typing import Any
@@ -13,6 +12,7 @@ import pytest
 from tests.cli.argv import run
 from tests.hook_timeouts import PATIENT_CORTEX
 
+import forked
 from cortex.backup import archive
 
 PAGE_BYTES = 4096
@@ -60,7 +60,7 @@ def find_id(word: str) -> str:
 
 def run_hook(name: str, **fields: str) -> str:
     event = {"hook_event_name": name, "session_id": "one", "cwd": str(Path.cwd()), "source": "startup", **fields}
-    return subprocess.check_output([*PATIENT_CORTEX, "hook", "claude-code", name], input=json.dumps(event), text=True)
+    return forked.check_output([*PATIENT_CORTEX, "hook", "claude-code", name], input=json.dumps(event), text=True)
 
 
 def write_note(name: str, text: str) -> Path:

@@ -8,6 +8,7 @@ import pytest
 from tests.cli.argv import run
 
 import cortex
+import forked
 from hook_timeouts import PATIENT_CORTEX
 
 pytestmark = pytest.mark.slow
@@ -33,7 +34,7 @@ def ballast(small_disk, monkeypatch):
 
 def run_hook(event, **fields):
     payload = json.dumps({"session_id": "one", "transcript_path": "one.jsonl", **fields})
-    return subprocess.check_output([*PATIENT_CORTEX, "hook", "claude-code", event], input=payload, text=True)
+    return forked.check_output([*PATIENT_CORTEX, "hook", "claude-code", event], input=payload, text=True)
 
 
 def test_searches_work_and_writes_resume(ballast):

@@ -5,7 +5,6 @@ import json
 import re
 import shlex
 import shutil
-import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
@@ -21,6 +20,7 @@ from tests.cli.conftest import home as home  # noqa: PLC0414 - a fixture
 from tests.cli.teams import Teammate
 
 import cortex
+import forked
 from cortex import settings
 from cortex.app import open_app
 from cortex.base import times
@@ -483,7 +483,7 @@ def test_running_program_notices_the_loss(ana: Teammate) -> None:
         with pytest.raises(cortex.errors.Unavailable, match="is missing"):
             memory.store("I like tabs", project="user")
         command = [sys.executable, "-m", "cortex", "private", "enable"]
-        subprocess.run(command, check=True, capture_output=True)
+        forked.run(command, check=True, capture_output=True)
         memory.store("I like spaces", project="user")
     assert "I like spaces" in ana.run("list", "--project", "user")
 

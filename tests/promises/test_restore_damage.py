@@ -24,6 +24,7 @@ from tests.promises.restoring import (
 )
 
 import cortex
+import forked
 from cortex.base.system import files
 
 pytestmark = pytest.mark.slow
@@ -151,7 +152,7 @@ def test_open_process_continues_after_a_damaged_table_is_restored(home: Path) ->
 def kill_restore(step: int = -1, renaming: str = "?") -> bool:
     """Return False if the restore ended before the kill."""
     command = [sys.executable, "-c", KILLED_RESTORE, str(step), renaming]
-    done = subprocess.run(command, capture_output=True, check=False, timeout=120)
+    done = forked.run(command, capture_output=True, check=False, timeout=120)
     assert done.stderr == b""
     return done.returncode not in (0, 1)
 

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+import forked
 import local_model
 from cortex import settings
 from cortex.base import resident, times
@@ -67,7 +68,7 @@ class Outcome:
     code: int
     out: bytes
     err: bytes
-    modules: frozenset[str] = field(compare=False, repr=False)
+    modules: frozenset[str] | None = field(compare=False, repr=False)
 
     @property
     def was_forwarded(self) -> bool:
@@ -106,17 +107,22 @@ class Machine:
             yield memory
 
     @contextmanager
-    def start(self, *words: str, cwd: Path | None = None, env: Any = None, **streams: Any) -> Iterator[Any]:
-        """Start a command, and yield its process. `process.finish(data)` sends the input and returns the outcome."""
+    def start(
+        self, *words: str, cwd: Path | None = None, env: Any = None, fresh: bool = True, **streams: Any
+    ) -> Iterator[Any]:
+        """Start a command, and yield its process. `process.finish(data)` sends the input and returns the outcome.
+
+        Without `fresh` the command runs in a fork, whose outcome has no `modules`.
+        """
         with tempfile.NamedTemporaryFile() as record:
             command = [sys.executable, "-P", "-c", CORTEX, record.name, *words]
             streams = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE) | streams
             environ = {name: value for name, value in (self.environ | (env or {})).items() if value is not None}
-            with subprocess.Popen(command, cwd=cwd or self.work, env=environ, **streams) as process:
+            with forked.Popen(command, cwd=cwd or self.work, env=environ, fresh=fresh, **streams) as process:
 
                 def finish(data: bytes | None = None) -> Outcome:
                     out, err = process.communicate(data, SECONDS)
-                    modules = frozenset(Path(record.name).read_text().split())
+                    modules = frozenset(Path(record.name).read_text().split()) if fresh else None
                     return Outcome(process.returncode, out or b"", err or b"", modules)
 
                 process.finish = finish
@@ -129,8 +135,8 @@ class Machine:
         with self.start(*words, **options) as process:
             return process.finish(data)
 
-    def run_alone(self, *words: str, env: Any = None, **options: Any) -> Outcome:
-        return self.run(*words, env={**(env or {}), "CORTEX_RESIDENT": "off"}, **options)
+    def run_alone(self, *words: str, env: Any = None, fresh: bool = False, **options: Any) -> Outcome:
+        return self.run(*words, env={**(env or {}), "CORTEX_RESIDENT": "off"}, fresh=fresh, **options)
 
     def run_at_terminal(self, *words: str, columns: int = 80, typed: bytes = b"", **options: Any) -> Outcome:
         """Run a command with all three streams on one pseudo-terminal. `out` is the terminal's output."""

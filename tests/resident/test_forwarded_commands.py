@@ -145,7 +145,7 @@ def test_forwarded_json_and_narrow_terminal_text_match_local(resident_machine: M
     words = shlex.split(line.format(id=resident_machine.fact_id))
 
     forwarded = resident_machine.run(*words, "--json")
-    assert_same(forwarded, resident_machine.run_alone(*words, "--json"))
+    assert_same(forwarded, resident_machine.run_alone(*words, "--json", fresh=True))
     assert forwarded.code == 0
     assert_same(
         *(resident_machine.run_at_terminal(*words, columns=42, env={"CORTEX_RESIDENT": on}) for on in ("on", "off"))
@@ -163,7 +163,7 @@ def test_piped_text_is_forwarded(resident_machine: Machine) -> None:
 def test_errors_and_warnings_are_the_same(resident_machine: Machine, line: str) -> None:
     forwarded = resident_machine.run(*shlex.split(line))
 
-    assert_same(forwarded, resident_machine.run_alone(*shlex.split(line)))
+    assert_same(forwarded, resident_machine.run_alone(*shlex.split(line), fresh=True))
     assert forwarded.code or forwarded.err
 
 
@@ -200,7 +200,7 @@ def test_clients_folder_and_database_are_used(resident_machine: Machine, tmp_pat
         (["code", "outline", "../pay.py"], resident_machine.work / "below"),
     ):
         forwarded = resident_machine.run(*words, cwd=cwd)
-        assert_same(forwarded, resident_machine.run_alone(*words, cwd=cwd))
+        assert_same(forwarded, resident_machine.run_alone(*words, cwd=cwd, fresh=True))
         assert re.search(b"other database|charge", forwarded.out)
 
 
@@ -211,7 +211,7 @@ def test_an_output_that_cannot_be_written_fails_the_same(resident_machine: Machi
     with Path("/dev/full").open("wb") as full, os.fdopen(closed_pipe, "wb") as pipe:
         for stdout, code in ((full, 3), (pipe, 141)):
             forwarded = resident_machine.run("list", stdout=stdout)
-            alone = resident_machine.run_alone("list", stdout=stdout)
+            alone = resident_machine.run_alone("list", stdout=stdout, fresh=True)
             assert forwarded.code == code
             assert forwarded == alone
             assert "cortex.app" not in forwarded.modules

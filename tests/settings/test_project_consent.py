@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 import cortex
+import forked
 from cortex.cli.main import main
 from cortex.errors import Forbidden
 from hook_timeouts import PATIENT_CORTEX
@@ -51,7 +52,7 @@ def test_hook_and_mcp_server_explain_how_to_consent(tmp_path: Path) -> None:
 
     for words in (["hook", "claude-code", "SessionStart"], ["mcp", "start"]):
         command = [*PATIENT_CORTEX, *words]
-        done = subprocess.run(command, cwd=stranger, input=event, capture_output=True, text=True, check=False)
+        done = forked.run(command, cwd=stranger, input=event, capture_output=True, text=True, check=False)
         assert "cortex config allow" in (done.stdout if words[0] == "hook" else done.stderr)
         assert "Mondays" not in done.stdout
 

@@ -13,6 +13,7 @@ import httpx2
 import pytest
 from tests.cli.argv import drive
 
+import forked
 from cortex.cli import browser_sign_in
 from cortex.client import sign_in
 from cortex.db.connect import connect
@@ -74,7 +75,7 @@ class Workstation:
     @contextmanager
     def start(self, *words: str, **streams: Any) -> Iterator[subprocess.Popen[str]]:
         streams = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE} | streams
-        with subprocess.Popen([*_CORTEX, *words], text=True, start_new_session=True, **streams) as process:
+        with forked.Popen([*_CORTEX, *words], text=True, start_new_session=True, **streams) as process:
             try:
                 yield process
             finally:

@@ -9,6 +9,7 @@ from contextlib import ExitStack, contextmanager
 import pytest
 from tests.sign_in.oauth_flows import PUBLIC_URL, RULES, OAuthFlow
 
+import forked
 from cortex.bench.cluster.local_node import reserve_port
 
 pytestmark = pytest.mark.slow
@@ -35,13 +36,13 @@ class Operator:
         }
 
     def run(self, *arguments):
-        subprocess.run([*CORTEX, *arguments], env=self.environment, cwd=self.home, check=True, timeout=120)
+        forked.run([*CORTEX, *arguments], env=self.environment, cwd=self.home, check=True, timeout=120)
 
     @contextmanager
     def serve(self, *options):
         with (
             self.log.open("ab") as log,
-            subprocess.Popen(
+            forked.Popen(
                 [*CORTEX, "serve", *options], env=self.environment, cwd=self.home, stdout=subprocess.PIPE, stderr=log
             ) as process,
         ):
@@ -112,6 +113,6 @@ def test_workers_restart_removal_and_restore(operator, provider):
 def test_a_server_that_cannot_offer_oauth_does_not_start(tmp_path, variables, reason):
     environment = {**os.environ, "HOME": str(tmp_path), "CORTEX_SERVE_PUBLIC_URL": PUBLIC_URL, **variables}
     command = [*CORTEX, "serve", "--port", "0"]
-    result = subprocess.run(command, env=environment, capture_output=True, text=True, check=False, timeout=120)
+    result = forked.run(command, env=environment, capture_output=True, text=True, check=False, timeout=120)
     assert result.returncode != 0
     assert reason in " ".join(result.stderr.split())

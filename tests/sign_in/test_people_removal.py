@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-import subprocess
 import sys
 from contextlib import closing
 from pathlib import Path
@@ -13,6 +12,7 @@ import pytest
 from tests.sign_in.people_tokens import PUBLIC_URL, issue_token
 
 import cortex
+import forked
 from cortex.app import open_app
 from cortex.errors import Conflict, Forbidden, NotFound, Unauthenticated
 from cortex.ops.erasure import scrub
@@ -38,7 +38,7 @@ def owner(db):
 
 def run_command(db, *arguments):
     command = [sys.executable, "-m", "cortex", "--db", str(db), *map(str, arguments)]
-    return subprocess.run(command, capture_output=True, text=True, check=False)
+    return forked.run(command, capture_output=True, text=True, check=False)
 
 
 def search(node, token):

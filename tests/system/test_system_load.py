@@ -73,7 +73,7 @@ def has_closed_connections(node: Node, before: tuple[int, int]) -> bool:
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
     """A node with a few facts and room for few connections."""
-    with run_server(tmp_path_factory.mktemp("load"), CORTEX_SERVE_CONNECTIONS=str(CONNECTIONS)) as found:
+    with run_server(tmp_path_factory.mktemp("load"), fresh=True, CORTEX_SERVE_CONNECTIONS=str(CONNECTIONS)) as found:
         facts = [{"content": f"Service {number} listens on port {number}."} for number in range(100)]
         assert send_request(found, encode_request(found, "POST", "/v1/facts/batch", facts=facts)).status == 200
         yield found

@@ -21,6 +21,7 @@ from cryptography.x509.oid import NameOID
 from tests.cli.argv import drive
 
 import cortex
+import forked
 from cortex.base import limits
 from cortex.ops.facts.read import ListFacts
 from nodes import run_server
@@ -139,7 +140,7 @@ def test_certificate_errors_are_reported_before_listening(tmp_path: Path, monkey
 def test_server_without_api_keys_explains_how_to_create_one(tmp_path: Path) -> None:
     environment = {**os.environ, "HOME": str(tmp_path), "CORTEX_EMBEDDER_KIND": "none"}
     command = [*CORTEX, "serve", "--port", "0"]
-    with subprocess.Popen(
+    with forked.Popen(
         command, env=environment, cwd=tmp_path, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
     ) as process:
         assert process.stdout is not None
@@ -156,7 +157,7 @@ def test_port_in_use_is_reported(tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as other:
         address = f"127.0.0.1:{other.getsockname()[1]}"
         command = [*CORTEX, "serve", "--port", address.partition(":")[2]]
-        done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=60, check=False)
+        done = forked.run(command, env=environment, capture_output=True, text=True, timeout=60, check=False)
 
     assert f"cannot listen on {address}: the port is already in use" in done.stderr
     assert done.returncode == 3

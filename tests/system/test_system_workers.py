@@ -31,6 +31,7 @@ from websockets.sync.client import connect
 
 import cortex
 import embedding_server
+import forked
 from cortex.server import node_file
 from cortex.server.dashboard.sessions import LOGINS_FAILED_MAX
 from mcp import Client, ClientSession
@@ -370,7 +371,7 @@ def test_named_project_decides_the_anchors(node: Node, tmp_path: Path) -> None:
         subprocess.run(["git", "init", "-q"], cwd=folder, check=True)
         variables = {"HOME": str(node.db.parent.parent), "CORTEX_PROJECT": project, "CORTEX_RESIDENT": "off"}
         environment = {"PATH": os.environ["PATH"], "CORTEX_EMBEDDER_KIND": "none", **variables}
-        subprocess.run([sys.executable, "-m", "cortex", "code", "index"], cwd=folder, env=environment, check=True)
+        forked.run([sys.executable, "-m", "cortex", "code", "index"], cwd=folder, env=environment, check=True)
 
     async def run() -> None:
         async with open_mcp(node, "?tools=all", list_roots_callback=offer_root(tmp_path / "mine")) as session:

@@ -3,7 +3,6 @@
 import base64
 import os
 import stat
-import subprocess
 import sys
 import threading
 from pathlib import Path
@@ -12,6 +11,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+import forked
 from cortex.base import limits
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound, Unavailable
 from cortex.votes.keys import agent_keys
@@ -279,7 +279,7 @@ def test_concurrent_creation_yields_one_key(admin: AdminKeyFile) -> None:
 def test_a_full_disk_leaves_the_key_as_it_was(admin: AdminKeyFile) -> None:
     made = admin.make()
 
-    told = subprocess.run(
+    told = forked.run(
         [sys.executable, "-c", FULL_DISK, str(admin.path), ORIGIN], capture_output=True, text=True, check=True
     ).stdout
 

@@ -12,6 +12,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from nacl.signing import VerifyKey
 
+import forked
 from cortex.base.system import private_files
 from cortex.errors import Conflict, Corrupt, CortexError, Invalid, NotFound, Unavailable
 from cortex.votes.keys import agent_keys
@@ -65,7 +66,7 @@ posix = pytest.mark.skipif(os.name == "nt", reason="needs POSIX modes")
 
 
 def start(code: str, *argv: object) -> "subprocess.Popen[str]":
-    return subprocess.Popen(
+    return forked.Popen(
         [sys.executable, "-c", code, *map(str, argv)], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
     )
 
@@ -485,7 +486,7 @@ def test_processes_that_rotate_at_once_lose_no_key(key_path: Path) -> None:
 @posix
 def test_a_full_disk_leaves_no_key_and_no_change(key_path: Path) -> None:
     def run(*argv: object) -> str:
-        return subprocess.run(
+        return forked.run(
             [sys.executable, "-c", FULL_DISK, *map(str, argv)], capture_output=True, text=True, check=True
         ).stdout
 

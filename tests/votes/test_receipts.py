@@ -14,6 +14,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec import structs
 
+import forked
 from cortex.base import limits
 from cortex.errors import Corrupt, Invalid, TooLarge, Unavailable
 from cortex.ledger.verified_state import ReceiptsPosition
@@ -74,7 +75,7 @@ def ids(path: Path) -> list[str]:
 
 
 def start(path: Path, who: str, count: int) -> "subprocess.Popen[str]":
-    process = subprocess.Popen(
+    process = forked.Popen(
         [sys.executable, "-c", APPENDS, str(path), who, str(count)],
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
@@ -596,7 +597,7 @@ def test_a_full_disk_leaves_the_receipts_as_they_were(path: Path, room: int) -> 
     receipt_file.append(path, receipt("a"))
     before = path.read_bytes()
 
-    told = subprocess.run(
+    told = forked.run(
         [sys.executable, "-c", FULL_DISK, str(path), str(len(before) + room)],
         capture_output=True,
         text=True,

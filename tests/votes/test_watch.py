@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 from scheduled_checks import list_runs, run_checks_once, webhook
 
+import forked
 from cortex.base import metrics
 from cortex.ledger import chain, checkpoint
 from cortex.ledger.checkpoint import Checkpoint
@@ -128,7 +129,7 @@ def test_only_one_process_verifies_at_a_time(voted_memory: Memory) -> None:
         "import sys\nfrom pathlib import Path\nfrom cortex.ops.verification.schedule import claim\n"
         "with claim(Path(sys.argv[1])) as mine:\n    print(mine, flush=True); sys.stdin.readline()\n"
     )
-    with subprocess.Popen(
+    with forked.Popen(
         [sys.executable, "-c", code, str(place / "claim")], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
     ) as other:
         assert other.stdout is not None

@@ -9,6 +9,7 @@ import pytest
 from sites import Site, Sites
 
 import cortex
+import forked
 from cortex import requests as ask
 from cortex.backup import back_up_all
 from cortex.backup.full_restore import restore_all
@@ -344,11 +345,9 @@ def test_a_client_of_a_node(hub: Site, tmp_path: Path) -> None:
     hub.store(SHARED)
     environ = {"HOME": str(tmp_path), "CORTEX_URL": hub.url, "CORTEX_KEY": hub.make_key(), "CORTEX_PROJECT": "work"}
     command = [sys.executable, "-m", "cortex"]
-    subprocess.run([*command, "private", "enable"], env=environ, cwd=tmp_path, check=True)
+    forked.run([*command, "private", "enable"], env=environ, cwd=tmp_path, check=True)
     (tmp_path / "all.jsonl").write_text(json.dumps({"content": MINE, "project": "user"}))
-    imported = subprocess.run(
-        [*command, "import", "all.jsonl", "--all-projects"], env=environ, cwd=tmp_path, check=False
-    )
+    imported = forked.run([*command, "import", "all.jsonl", "--all-projects"], env=environ, cwd=tmp_path, check=False)
     assert imported.returncode == 2
 
     hello = {"protocolVersion": "2025-06-18", "capabilities": {}, "clientInfo": {"name": "t", "version": "1"}}
@@ -358,7 +357,7 @@ def test_a_client_of_a_node(hub: Site, tmp_path: Path) -> None:
         ("tools/call", {"name": "cortex_search", "arguments": {"query": "tea"}}),
     ]
     pipe = subprocess.PIPE
-    with subprocess.Popen([*command, "mcp", "start"], env=environ, cwd=tmp_path, stdin=pipe, stdout=pipe) as server:
+    with forked.Popen([*command, "mcp", "start"], env=environ, cwd=tmp_path, stdin=pipe, stdout=pipe) as server:
         assert server.stdin is not None
         assert server.stdout is not None
         for number, (method, params) in enumerate(calls):

@@ -9,6 +9,7 @@ import pytest
 from tests.client.connected import DIARY, PAY, SHOP, laptop
 
 import cortex
+import forked
 from cortex import settings
 from cortex.errors import Conflict, Forbidden
 from cortex.requests import ListProjects, RenameProject
@@ -37,7 +38,7 @@ def set_remote(laptop, folder, name):
 def read_briefing(laptop, folder, session="first"):
     event = {"session_id": session, "cwd": str(laptop.home / folder), "source": "startup"}
     command = [sys.executable, "-m", "cortex", "hook", "claude-code", "SessionStart"]
-    return subprocess.run(command, input=json.dumps(event), capture_output=True, text=True, check=True).stdout
+    return forked.run(command, input=json.dumps(event), capture_output=True, text=True, check=True).stdout
 
 
 def list_sources(laptop):

@@ -3,7 +3,6 @@
 import itertools
 import os
 import shutil
-import subprocess
 import sys
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
@@ -27,6 +26,7 @@ from tests.nodes import run_server
 from tests.repositories import CodeHome, Repository
 
 import cortex
+import forked
 from cortex.code.flush.jobs import SetCommand
 from cortex.code.sessions.jobs import ListSessions, MergeSession, UpdateSession
 from cortex.code.vfs.jobs import WriteFile
@@ -212,7 +212,7 @@ def test_warnings_are_printed_before_anything_is_written(shop: Repository, tmp_p
     shop.ask(SetCommand(name="look", command=f"cp {output} {output}.before"))  # a check runs before the write
     with output.open("wb") as file:
         words = [sys.executable, "-P", "-m", "cortex", "session", "merge", "task", "--check", "look"]
-        subprocess.run(words, cwd=shop.root, env=shop.home.environ, stdout=file, check=True)
+        forked.run(words, cwd=shop.root, env=shop.home.environ, stdout=file, check=True)
     assert output.with_suffix(".before").read_text() == f"Warning: {stopped.warnings[0]}\n"
     assert output.read_text().count("Warning") == 1
     assert "Merged" in output.read_text()

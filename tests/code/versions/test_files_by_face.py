@@ -1,7 +1,6 @@
 """Files over MCP with the earlier design's names, in pipes, and in Python."""
 
 import re
-import subprocess
 import sys
 from functools import partial
 
@@ -10,6 +9,7 @@ from tests.code.test_code_access_by_face import call_over_http
 from tests.mcp.client import connect_client
 
 import cortex
+import forked
 from cortex.code.vfs.jobs import CreateFile
 from cortex.errors import Forbidden
 from cortex.requests import CreateWorkspace
@@ -62,9 +62,9 @@ def test_pipes_carry_exact_bytes(repository):
     command = [sys.executable, "-P", "-m", "cortex", "vfs"]
     place = {"cwd": repository.root, "env": repository.home.environ}
 
-    subprocess.check_output([*command, "write", "a", "-"], input=content, **place)
+    forked.check_output([*command, "write", "a", "-"], input=content, **place)
 
-    assert content == subprocess.check_output([*command, "read", "a"], **place)
+    assert content == forked.check_output([*command, "read", "a"], **place)
 
 
 def test_python_writes_and_restores(repository, tmp_path, monkeypatch):

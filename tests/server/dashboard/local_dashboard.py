@@ -8,6 +8,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+import forked
+
 _BROWSER_VARIABLES = ("BROWSER", "DISPLAY", "WAYLAND_DISPLAY")
 # Simulates a system that cannot identify the user who opened a connection.
 WITHOUT_USER_CHECK = "from cortex.base.system import socket_owner; socket_owner.can_identify_browser = lambda: False"
@@ -51,13 +53,14 @@ def start_dashboard(home: Path, *options: str, before: str = "", **variables: st
     folder = home / "shop"
     folder.mkdir(exist_ok=True)
     program = f"{before}\nimport runpy; runpy.run_module('cortex', run_name='__main__')"
-    with subprocess.Popen(
+    with forked.Popen(
         [sys.executable, "-c", program, "ui", *options],
         env={**_make_environment(home), **variables},
         cwd=folder,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         text=True,
+        fresh=bool(before),  # the code must run before Cortex is imported
     ) as process:
         assert process.stdout is not None
         try:
