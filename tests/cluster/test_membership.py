@@ -154,6 +154,7 @@ def test_documented_commands_form_a_cluster_in_a_deep_folder(
 
 
 @pytest.mark.soak
+@pytest.mark.usefixtures("forked_nodes")
 def test_members_are_repaired_replaced_and_leave_one_by_one(tmp_path: Path) -> None:
     with start_cluster(tmp_path) as cluster:
         one, two, three = cluster.nodes
@@ -197,6 +198,7 @@ def test_members_are_repaired_replaced_and_leave_one_by_one(tmp_path: Path) -> N
 
 
 @pytest.mark.soak
+@pytest.mark.usefixtures("forked_nodes")
 def test_cluster_is_rebuilt_after_losing_etcd_data_or_two_members(tmp_path: Path) -> None:
     with start_cluster(tmp_path) as cluster:
         one, two, three = cluster.nodes
@@ -225,6 +227,7 @@ def test_cluster_is_rebuilt_after_losing_etcd_data_or_two_members(tmp_path: Path
 
 
 @pytest.mark.soak
+@pytest.mark.usefixtures("forked_nodes")
 def test_members_use_an_external_etcd_and_join_over_rest(tmp_path: Path, stack: ExitStack) -> None:
     client, peer = (f"http://127.0.0.1:{reserve_port(stack)}" for _ in range(2))
     flags = [f"--listen-client-urls={client}", f"--advertise-client-urls={client}", f"--listen-peer-urls={peer}"]
@@ -250,6 +253,7 @@ def test_members_use_an_external_etcd_and_join_over_rest(tmp_path: Path, stack: 
 
 
 @pytest.mark.soak
+@pytest.mark.usefixtures("forked_nodes")
 def test_request_retried_at_other_members_is_applied_once(tmp_path: Path) -> None:
     def post(path: str, body: object, node: LocalNode) -> Any:
         headers = {"authorization": f"Bearer {node.key}", "idempotency-key": path}

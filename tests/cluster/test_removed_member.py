@@ -40,6 +40,7 @@ def test_every_process_on_the_file_refuses_until_it_leaves(memory: Memory) -> No
 
 @pytest.mark.system
 @needs_program("etcd")
+@pytest.mark.usefixtures("forked_nodes")
 def test_members_share_keys_until_one_is_removed(tmp_path: Path) -> None:
     with start_cluster(tmp_path) as cluster:
         one, two, three = cluster.nodes

@@ -21,6 +21,26 @@ def context(answer: str) -> str:
     return str(output["additionalContext"])
 
 
+@pytest.mark.parametrize("event", ["SubagentStart", "PreToolUse", "PostToolUse", "PreCompact", "Stop", "SessionEnd"])
+def test_hook_runs_in_a_new_interpreter(home: Home, event: str) -> None:
+    """Other tests fork their hooks from a process that has loaded Cortex, which would hide a circular import."""
+    home.is_fresh = True
+    home.environ["CORTEX_CODE_WORKER"] = "off"
+    home.store(FACT)
+    subprocess.run(["git", "init", "-q", home.work], check=True)
+    source = home.work / "pay.py"
+    source.write_text("def pay(): pass\n")
+    tools = {
+        "PreToolUse": {"tool_name": "Bash", "tool_input": {"command": "rm pay.py"}},
+        "PostToolUse": {"tool_name": "Edit", "tool_input": {"file_path": str(source)}},
+    }
+
+    home.hook("claude-code", event, session_id="1", transcript_path=home.transcript(), **tools.get(event, {}))
+    home.save()
+
+    assert home.read_error_log() == ""
+
+
 @pytest.mark.parametrize("event", ["SessionStart", "UserPromptSubmit"])
 def test_hook_avoids_slow_imports(home: Home, event: str) -> None:
     home.store(FACT)

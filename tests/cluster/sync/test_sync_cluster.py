@@ -16,6 +16,7 @@ pytestmark = pytest.mark.slow
 
 @pytest.mark.soak
 @needs_program("etcd")
+@pytest.mark.usefixtures("forked_nodes")
 def test_device_syncs_with_any_member(sites: Sites, tmp_path: Path) -> None:
     laptop = sites("laptop")
 
