@@ -20,6 +20,7 @@ import sys
 import tempfile
 import threading
 import time
+from contextlib import suppress
 from multiprocessing.connection import Connection
 from types import ModuleType
 from typing import Any, NoReturn
@@ -55,7 +56,7 @@ def preload_modules() -> None:
     blocked = (*LATE_MODULES, "cortex.__main__")
     gc.disable()
     sys.modules.update(dict.fromkeys(blocked))  # importing a name that maps to None raises ModuleNotFoundError
-    import_package(cortex, blocked)
+    import_package(cortex)
     for name in PRELOADED_LIBRARIES:
         importlib.import_module(name)
     for name in blocked:
@@ -64,18 +65,16 @@ def preload_modules() -> None:
     gc.enable()
 
 
-def import_package(package: ModuleType, blocked: tuple[str, ...]) -> None:
+def import_package(package: ModuleType) -> None:
     for entry in pkgutil.iter_modules(package.__path__, f"{package.__name__}."):
         if entry.name.endswith(".__main__"):
             continue
         try:
             module = importlib.import_module(entry.name)
-        except ModuleNotFoundError as error:
-            if not error.name.startswith(blocked):
-                raise
-            continue
+        except ModuleNotFoundError:
+            continue  # it needs a late module, or an extra that is not installed
         if entry.ispkg:
-            import_package(module, blocked)
+            import_package(module)
 
 
 def serve(control: socket.socket) -> list[int]:
@@ -116,11 +115,9 @@ def report_exits(connections: dict[int, Connection]) -> None:
         pid, status = os.waitpid(-1, os.WNOHANG)
         if pid == 0:
             return
-        with connections.pop(pid) as connection:
-            try:
-                connection.send({"status": status})
-            except ConnectionError:
-                pass  # the test has dropped this process without waiting for it
+        # The connection is closed if the test has dropped this process without waiting for it.
+        with connections.pop(pid) as connection, suppress(ConnectionError):
+            connection.send({"status": status})
 
 
 def prepare_fork(task: dict[str, Any], folder: int, descriptors: list[int]) -> None:

@@ -88,7 +88,8 @@ def lose_disk(node: LocalNode) -> None:
 
 
 def start_doomed(node: LocalNode, function: str) -> None:
-    node.launcher = (sys.executable, "-c", KILL_AT, function)
+    # An interpreter option gives a real start. In a fork, other modules would already have imported the function.
+    node.launcher = (sys.executable, "-u", "-c", KILL_AT, function)
     node.start()
     node.launcher = ()
 
