@@ -31,7 +31,7 @@ runpy.run_module("cortex", run_name="__main__")
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
+def cluster(tmp_path: Path, forked_nodes: None) -> Iterator[LocalCluster]:
     with ExitStack() as stack:
         cluster = LocalCluster(tmp_path, stack)
         cluster.nodes = [cluster.create_node() for _ in range(3)]
@@ -88,7 +88,8 @@ def lose_disk(node: LocalNode) -> None:
 
 
 def start_doomed(node: LocalNode, function: str) -> None:
-    node.launcher = (sys.executable, "-c", KILL_AT, function)
+    # An interpreter option gives a real start. In a fork, other modules would already have imported the function.
+    node.launcher = (sys.executable, "-u", "-c", KILL_AT, function)
     node.start()
     node.launcher = ()
 
