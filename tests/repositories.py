@@ -13,9 +13,9 @@ from msgspec import Struct
 
 from cortex import settings
 from cortex.app import App, create_context_without_database
+from cortex.code.ops.running import run_job
 from cortex.code.worker.launch import stop_workers
 from cortex.dispatch.catalog import BY_REQUEST
-from cortex.ops.code_jobs import run_job
 from cortex.ops.operation import Request
 
 R = TypeVar("R", bound=Struct)

@@ -1,4 +1,4 @@
-"""Write src/cortex/mcp/lists.json: the MCP server's tools, prompts and resources, as the SDK lists them.
+"""Write mcp/lists.json and code/tools.json: the MCP server's tools, prompts and resources, as the SDK lists them.
 
 Run `make lists` after changing an operation, a prompt or a resource. With `--check`, only compare.
 """
@@ -6,19 +6,22 @@ Run `make lists` after changing an operation, a prompt or a resource. With `--ch
 import asyncio
 import json
 import sys
+from collections.abc import Sequence
 from typing import Any
 
 from mcp.shared.message import SessionMessage
 from msgspec import structs
 
 from cortex import settings
-from cortex.dispatch.catalog import OPERATIONS
+from cortex.dispatch.catalog import CODE_OPERATIONS, OPERATIONS
 from cortex.mcp import initialize, jsonrpc, lists
 from cortex.mcp.connection import identify_stdio
 from cortex.mcp.project import ProjectResolver
 from cortex.mcp.server import build
 from cortex.mcp.session import ClientSession
 from cortex.mcp.transports.sdk_stream import Channel
+from cortex.ops.operation import Operation
+from cortex.parts import TOOL_LIST
 
 HELLO = {
     "protocolVersion": initialize.VERSIONS[-1],
@@ -28,12 +31,20 @@ HELLO = {
 
 
 def main() -> int:
-    text = render(asyncio.run(fetch_lists()))
-    if "--check" in sys.argv[1:]:
-        current = lists.LISTS.exists() and lists.LISTS.read_text() == text
-        print("lists.json is current" if current else "lists.json is out of date: run `make lists`")
-        return 0 if current else 1
-    lists.LISTS.write_text(text)
+    results = asyncio.run(fetch_lists())
+    code = CODE_OPERATIONS.require("generate the lists")
+    core = [operation for operation in OPERATIONS if operation not in code]
+    files = {
+        lists.LISTS: f"{{{render_tools(results, core)}{render_other_lists(results)}}}\n",
+        TOOL_LIST.require("generate the lists"): f"{{{render_tools(results, code)}}}\n",
+    }
+    for path, text in files.items():
+        if "--check" not in sys.argv[1:]:
+            path.write_text(text, encoding="utf-8")
+        elif not path.exists() or path.read_text(encoding="utf-8") != text:
+            print(f"{path.name} is out of date: run `make lists`")
+            return 1
+    print("lists.json and tools.json are current")
     return 0
 
 
@@ -61,17 +72,20 @@ async def fetch_lists() -> dict[str, Any]:
     return {method: results[method] for method in lists.METHODS}
 
 
-def render(results: dict[str, Any]) -> str:
-    """Return the text of lists.json, with one tool and its preset per line."""
-    presets = {operation.tool_name: operation.mcp.preset for operation in OPERATIONS if operation.mcp is not None}
-    tools = [{"preset": presets[tool["name"]], "tool": tool} for tool in results[lists.TOOLS]["tools"]]
-    lines = ",\n".join(encode_compactly(tool) for tool in tools)
-    rest = "".join(
-        f",\n{encode_compactly(name)}:{encode_compactly(results[name])}"
-        for name in lists.METHODS
-        if name != lists.TOOLS
+def render_tools(results: dict[str, Any], operations: Sequence[Operation]) -> str:
+    """Return the list of these operations' tools, with one tool and its preset per line."""
+    tools = {tool["name"]: tool for tool in results[lists.TOOLS]["tools"]}
+    lines = ",\n".join(
+        encode_compactly({"preset": operation.mcp.preset, "tool": tools[operation.tool_name]})
+        for operation in operations
+        if operation.mcp is not None
     )
-    return f"{{{encode_compactly(lists.TOOLS)}:[\n{lines}\n]{rest}}}\n"
+    return f"{encode_compactly(lists.TOOLS)}:[\n{lines}\n]"
+
+
+def render_other_lists(results: dict[str, Any]) -> str:
+    names = [name for name in lists.METHODS if name != lists.TOOLS]
+    return "".join(f",\n{encode_compactly(name)}:{encode_compactly(results[name])}" for name in names)
 
 
 def encode_compactly(value: object) -> str:

@@ -27,7 +27,7 @@ from cortex.cli.usage import parse_usage
 from cortex.dispatch.catalog import OPERATIONS
 from cortex.importers.following.sources import FollowedFile, FollowedSource, SourceState
 from cortex.ledger import findings, mark_entries
-from cortex.mcp.lists import LISTS
+from cortex.mcp.lists import LISTS, read_tool_entries
 from cortex.memory.state_records import RECORD_KINDS, KeyedRecords
 from cortex.ops.operation import Operation
 from cortex.server.problems import STATUSES
@@ -180,8 +180,9 @@ def read_mcp_list(method: str) -> Any:
 
 
 def render_tools() -> Blocks:
+    entries = read_tool_entries(TOOL_PRESETS)
     for preset in TOOL_PRESETS:
-        tools = [entry["tool"] for entry in read_mcp_list("tools/list") if entry["preset"] == preset]
+        tools = [entry["tool"] for entry in entries if entry["preset"] == preset]
         yield f"## Tools added by `{preset}`"
         yield ", ".join(f"[`{tool['name']}`](#{tool['name']})" for tool in tools)
         for tool in tools:

@@ -18,7 +18,6 @@ import cortex
 from cortex.client.api import SyncCortex
 from cortex.code.jobs import CodeSettings
 from cortex.code.storage import measure_database
-from cortex.code.trees.blobs import hash_blob
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.versions import recording
 from cortex.code.versions.watcher import DELAY_SECONDS
@@ -26,6 +25,7 @@ from cortex.code.worker.launch import stop_workers
 from cortex.code.workspaces import locating, registry
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import NotFound
+from cortex.git.blobs import hash_blob
 
 AGENTS = 3
 EDITS_PER_AGENT = 1_000

@@ -7,7 +7,7 @@
 `cortex.open(...)` is the synchronous equivalent. Names are imported on first use, so importing the package is fast.
 """
 
-from cortex.base import aliases
+from cortex.base import PART_LOADERS, aliases
 
 TYPE_CHECKING = False  # Importing this from `typing` would add half of Python's start-up time.
 if TYPE_CHECKING:
@@ -52,6 +52,20 @@ __all__ = [
     "open",
 ]
 
+
+def _load_code() -> object:
+    from cortex.code.part import register
+
+    return register
+
+
+def _load_bench() -> object:
+    from cortex.bench.part import register
+
+    return register
+
+
+PART_LOADERS.update(code=_load_code, bench=_load_bench)
 aliases.install_finder()
 
 

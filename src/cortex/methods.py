@@ -135,6 +135,8 @@ if TYPE_CHECKING:  # code memory is imported when one of its methods is called
     from cortex.code.flush.model import FlushReport, ResolvedFlush
     from cortex.code.locks.jobs import LockList, ReleasedLocks, TakenLock
     from cortex.code.model import IndexStatus, WorkspaceDeleted, WorkspaceDetails, WorkspaceList, WorkspaceVerification
+    from cortex.code.ops.anchored_facts import AnchoredFacts
+    from cortex.code.ops.stop import StoppedWorkers
     from cortex.code.search.jobs import CodeHits, EmbeddedTree
     from cortex.code.sessions.results import (
         SessionChanges,
@@ -159,8 +161,6 @@ if TYPE_CHECKING:  # code memory is imported when one of its methods is called
         WrittenFile,
     )
     from cortex.memory.episodes.model import Episode, WorkPattern
-    from cortex.ops.code.anchored_facts import AnchoredFacts
-    from cortex.ops.code.stop import StoppedWorkers
     from cortex.ops.episodes.messages import EpisodeList, PatternList, RecordedEpisode
 
 R = TypeVar("R", bound=Struct)
@@ -1603,6 +1603,66 @@ class Methods:
         """
         return await self.call(ListHubVerdicts(**_drop_unset(locals())))
 
+    async def record_episode(
+        self,
+        task: str,
+        *,
+        outcome: Literal["success", "partial", "failure", "unknown"] | None = None,
+        lessons: list[str] | None = None,
+        at: list[str] | None = None,
+        since: str | None = None,
+        patterns: list[str] | None = None,
+        key: str | None = None,
+        tags: list[str] | None = None,
+        valid_from: Time | None = None,
+        project: str | None = None,
+        allow_secret: bool | None = None,
+    ) -> "RecordedEpisode":
+        """Record how a task went: the code touched, outcome and lessons.
+
+        Similar episodes are grouped into a pattern. A later episode with the same `key` replaces the earlier one.
+        """
+        return await self.call(_make_request("episode.record", locals()))
+
+    async def list_episodes(
+        self,
+        query: str | None = None,
+        *,
+        at: str | None = None,
+        outcome: Literal["success", "partial", "failure", "unknown"] | None = None,
+        project: str | None = None,
+        all_projects: bool | None = None,
+        limit: int | None = None,
+    ) -> "list[Episode]":
+        """List episodes, the records of past tasks, newest first."""
+        response: EpisodeList = await self.call(_make_request("episode.list", locals()))
+        return response.episodes
+
+    async def list_patterns(
+        self,
+        query: str | None = None,
+        *,
+        at: str | None = None,
+        project: str | None = None,
+        all_projects: bool | None = None,
+        limit: int | None = None,
+    ) -> "list[WorkPattern]":
+        """List patterns with their evidence and success rate.
+
+        A pattern summarizes similar episodes. Successful, recently used patterns come first. Unused ones lose rank but
+        are kept.
+        """
+        response: PatternList = await self.call(_make_request("pattern.list", locals()))
+        return response.patterns
+
+    async def draw_patterns(self, *, project: str | None = None) -> "list[WorkPattern]":
+        """Derive patterns from similar episodes.
+
+        Recording an episode does this too. Run it after importing, retracting or forgetting episodes.
+        """
+        response: PatternList = await self.call(_make_request("pattern.draw", locals()))
+        return response.patterns
+
     async def code_search(
         self,
         query: str,
@@ -1909,66 +1969,6 @@ class Methods:
     ) -> "AnchoredFacts":
         """List facts anchored to code, and whether that code changed."""
         return await self.call(_make_request("code.facts", locals()))
-
-    async def record_episode(
-        self,
-        task: str,
-        *,
-        outcome: Literal["success", "partial", "failure", "unknown"] | None = None,
-        lessons: list[str] | None = None,
-        at: list[str] | None = None,
-        since: str | None = None,
-        patterns: list[str] | None = None,
-        key: str | None = None,
-        tags: list[str] | None = None,
-        valid_from: Time | None = None,
-        project: str | None = None,
-        allow_secret: bool | None = None,
-    ) -> "RecordedEpisode":
-        """Record how a task went: the code touched, outcome and lessons.
-
-        Similar episodes are grouped into a pattern. A later episode with the same `key` replaces the earlier one.
-        """
-        return await self.call(_make_request("episode.record", locals()))
-
-    async def list_episodes(
-        self,
-        query: str | None = None,
-        *,
-        at: str | None = None,
-        outcome: Literal["success", "partial", "failure", "unknown"] | None = None,
-        project: str | None = None,
-        all_projects: bool | None = None,
-        limit: int | None = None,
-    ) -> "list[Episode]":
-        """List episodes, the records of past tasks, newest first."""
-        response: EpisodeList = await self.call(_make_request("episode.list", locals()))
-        return response.episodes
-
-    async def list_patterns(
-        self,
-        query: str | None = None,
-        *,
-        at: str | None = None,
-        project: str | None = None,
-        all_projects: bool | None = None,
-        limit: int | None = None,
-    ) -> "list[WorkPattern]":
-        """List patterns with their evidence and success rate.
-
-        A pattern summarizes similar episodes. Successful, recently used patterns come first. Unused ones lose rank but
-        are kept.
-        """
-        response: PatternList = await self.call(_make_request("pattern.list", locals()))
-        return response.patterns
-
-    async def draw_patterns(self, *, project: str | None = None) -> "list[WorkPattern]":
-        """Derive patterns from similar episodes.
-
-        Recording an episode does this too. Run it after importing, retracting or forgetting episodes.
-        """
-        response: PatternList = await self.call(_make_request("pattern.draw", locals()))
-        return response.patterns
 
     async def code_index(
         self,
@@ -2673,6 +2673,10 @@ class SyncMethods:
     admit_entries = make_blocking(Methods.admit_entries)
     repair_clock = make_blocking(Methods.repair_clock)
     hub_verdicts = make_blocking(Methods.hub_verdicts)
+    record_episode = make_blocking(Methods.record_episode)
+    list_episodes = make_blocking(Methods.list_episodes)
+    list_patterns = make_blocking(Methods.list_patterns)
+    draw_patterns = make_blocking(Methods.draw_patterns)
     code_search = make_blocking(Methods.code_search)
     search_semantic = make_blocking(Methods.search_semantic)
     code_similar = make_blocking(Methods.code_similar)
@@ -2693,10 +2697,6 @@ class SyncMethods:
     code_graph = make_blocking(Methods.code_graph)
     code_list_units = make_blocking(Methods.code_list_units)
     code_facts = make_blocking(Methods.code_facts)
-    record_episode = make_blocking(Methods.record_episode)
-    list_episodes = make_blocking(Methods.list_episodes)
-    list_patterns = make_blocking(Methods.list_patterns)
-    draw_patterns = make_blocking(Methods.draw_patterns)
     code_index = make_blocking(Methods.code_index)
     code_status = make_blocking(Methods.code_status)
     workspace_create = make_blocking(Methods.workspace_create)

@@ -5,8 +5,8 @@ import os
 import pytest
 
 from cortex.base.system.git_runner import run_git
+from cortex.code.hooks import git_driver
 from cortex.errors import Unavailable
-from cortex.integrations import git_driver
 from cortex.ledger.witnesses import git_witness
 
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from tests.cli.argv import drive, run
 
-from cortex.integrations import git_driver
+from cortex.code.hooks import git_driver
 
 FILES = ["current", "base", "other"]
 IMPORTS = ("import a\n", "import a\nimport b\n", "import a\nimport c\n")

@@ -30,7 +30,7 @@ SLOW_MODULES = {
     "cortex.cli.output.report_renderers",
     "cortex.importers",
     "cortex.memory.graph.extract",
-    "cortex.ops.code.operations",
+    "cortex.code.ops.operations",
     "cortex.ops.erasure",
     "cortex.dispatch.memory_operations",
     "cortex.ops.verification.schedule",

@@ -15,7 +15,8 @@ import cortex
 from cortex.base import token_count
 from cortex.client.api import SyncCortex
 from cortex.code.anchors import reader
-from cortex.integrations.hooks import anchored_facts, command
+from cortex.code.hooks import anchored_facts
+from cortex.integrations.hooks import command
 from cortex.ledger.encoding import compute_fact_digest
 from cortex.memory.project_access import ProjectAccess
 from cortex.memory.prompts import selection
@@ -165,7 +166,7 @@ def test_a_store_outside_every_workspace_runs_no_job(
     memory: SyncCortex, fact: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    monkeypatch.delattr("cortex.ops.anchors.code_jobs.run_job")
+    monkeypatch.delattr("cortex.code.ops.anchor_jobs.run_job")
 
     assert memory.store("add_tax() doubles").anchors == []
 
@@ -237,7 +238,7 @@ def test_a_store_builds_no_index(memory: SyncCortex, monkeypatch: pytest.MonkeyP
 def test_a_store_says_when_code_memory_was_too_slow(memory: SyncCortex, monkeypatch: pytest.MonkeyPatch) -> None:
     memory.store("Retried", at=["billing.py:charge"])
     with monkeypatch.context() as patch:
-        patch.setattr("cortex.ops.anchors.code_jobs.run_job", AsyncMock(side_effect=TimeoutError))
+        patch.setattr("cortex.code.ops.anchor_jobs.run_job", AsyncMock(side_effect=TimeoutError))
         late = memory.store("cart.py:add_tax doubles")
         batch = memory.store_batch([{"content": "Plain words"}, {"content": "cart.py:add_tax rounds"}])
 

@@ -14,13 +14,13 @@ from tests.repositories import CodeHome
 from cortex import backup as maintenance
 from cortex.app import open_app
 from cortex.backup import backup_schedule
-from cortex.backup.workspace_restore import restore_workspace
 from cortex.base.progress import ignore_progress
 from cortex.code import work_file
+from cortex.code.backup.workspace_restore import restore_workspace
 from cortex.code.flush.jobs import ListCommands, SetCommand, UnsetCommand
-from cortex.code.trees.blobs import hash_blob
 from cortex.code.workspaces.jobs import IndexCode, ListWorkspaces
 from cortex.errors import Corrupt
+from cortex.git.blobs import hash_blob
 from cortex.ops.node.database_file import Backup
 from cortex.ops.node.doctor import Diagnose
 

@@ -55,7 +55,7 @@ def test_episode_lists_the_changed_symbols(
 def test_saved_session_lists_the_symbols_of_its_commits(
     repository: Repository, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(session_episode, "TOUCHED_SECONDS", 120)
+    monkeypatch.setattr("cortex.code.hooks.code_questions.TOUCHED_SECONDS", 120)
     repository.write({"a.py": SOURCE}).commit().write({"a.py": SOURCE.replace("2", "3")}).commit()
     repository.write({"by_another.py": SOURCE}).ask(ListUnits(path="a.py"))
     log = SessionLog(files={"a.py": None}, commits={repository.git("rev-parse", "--short", "HEAD"): "Count to three"})

@@ -8,12 +8,12 @@ from contextlib import nullcontext, suppress
 import msgspec
 import pytest
 
+from cortex.code.ops.operations import OPERATIONS
 from cortex.code.vfs import jobs
 from cortex.code.workspaces.jobs import CreateWorkspace
 from cortex.dispatch.catalog import BY_NAME
 from cortex.errors import Conflict, CortexError, Forbidden, MergeFailed, NotFound
 from cortex.memory.project_access import ProjectAccess
-from cortex.ops.code.operations import OPERATIONS
 from cortex.ops.permissions import Permissions
 from repositories import CodeHome, Repository
 

@@ -8,8 +8,8 @@ from tests.deploy.mirrors import Mirror
 from tests.server.dashboard.dashboard_client import Elements, Visitor
 
 from cortex import requests as r
+from cortex.code.dashboard import pages
 from cortex.integrations.hooks import command
-from cortex.server.dashboard.code import pages
 from repositories import CodeHome, Repository
 
 pytestmark = pytest.mark.slow
@@ -55,7 +55,7 @@ def shop(memory, tmp_path, monkeypatch):
 
 def read_hooks(shop, memory, monkeypatch):
     monkeypatch.setattr(command, "CODE_SECONDS", 120)
-    monkeypatch.setattr("cortex.integrations.hooks.anchored_facts.CHECK_SECONDS", 120)
+    monkeypatch.setattr("cortex.code.hooks.anchored_facts.CHECK_SECONDS", 120)
     monkeypatch.setattr("cortex.integrations.hooks.gone_names._start_update", lambda *_, **__: None)
     monkeypatch.setenv("CORTEX_CODE_WORKER", "on")
     edits = [{"tool_name": "Edit", "tool_input": {"file_path": str(shop.root / path)}} for path in (*HIDDEN, "app.py")]

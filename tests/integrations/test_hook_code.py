@@ -8,7 +8,8 @@ from typing import Any
 import pytest
 
 from cortex.base import token_count
-from cortex.integrations.hooks import background, code_questions, command, edits, error_log, events
+from cortex.code.hooks import code_questions
+from cortex.integrations.hooks import background, command, edits, error_log, events
 from repositories import CodeHome, Repository
 
 pytestmark = pytest.mark.slow

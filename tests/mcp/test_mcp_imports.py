@@ -13,7 +13,7 @@ import atexit, pathlib, sys
 atexit.register(lambda: pathlib.Path("modules").write_text(" ".join(sys.modules)))
 {START}
 """
-UNUSED = ("cortex.importers", "cortex.dispatch.memory_operations", "cortex.ops.code", "cortex.ops.cluster")
+UNUSED = ("cortex.importers", "cortex.dispatch.memory_operations", "cortex.code.ops", "cortex.ops.cluster")
 
 
 @pytest.mark.parametrize("presets", ["memory", "memory,code"])

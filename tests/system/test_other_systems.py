@@ -14,12 +14,13 @@ from tests.repositories import Repository
 from cortex.base.system import limited_process, process_memory, syncing
 from cortex.code import work_file
 from cortex.code.index.parsers import ParserPool
-from cortex.code.trees import blobs, inotify
-from cortex.code.trees.git import Git
+from cortex.code.trees import inotify
 from cortex.code.trees.open_trees import OpenTrees
 from cortex.code.versions.store import TreeStore
 from cortex.code.versions.watcher import WorktreeWatcher
 from cortex.db.connect import connect, create_file
+from cortex.git import blobs
+from cortex.git.program import Git
 from cortex.mcp.transports import descriptors
 from cortex.requests import ReadFile, ShowFileHistory
 

@@ -17,8 +17,7 @@ from cortex.backup.later_changes import LaterChanges
 from cortex.backup.salvage import Salvaged, salvage_database
 from cortex.backup.sides import Side
 from cortex.backup.sign_ins import end_sign_ins
-from cortex.backup.staged_workspaces import stage_workspaces, unpack_workspaces
-from cortex.backup.staging import LockedDatabase, Staging, open_staging
+from cortex.backup.staging import STAGE_WORKSPACES, UNPACK_WORKSPACES, LockedDatabase, Staging, open_staging
 from cortex.base import times
 from cortex.base.plurals import format_count
 from cortex.base.progress import Progress
@@ -181,7 +180,10 @@ def stage_restore(
                 (private if is_private else shared).copy = copy
             notes = _choose_parts(shared, private, options)
             state_files = private_backups.read_state_files(tx) if options.only is None else None
-            workspaces = unpack_workspaces(staging, tx, progress) if shared.is_restored and not options.only else []
+            workspaces = []
+            if shared.is_restored and not options.only and tx.table_exists("main", "packed_work_file"):
+                unpack = UNPACK_WORKSPACES.require("restore the backup's workspaces, which `--only shared` leaves out")
+                workspaces = unpack(staging, tx, progress, None)
             for table in _PACKED_TABLES:
                 tx.execute(f"DROP TABLE IF EXISTS {table}")
         for database in (shared, private):
@@ -201,7 +203,8 @@ def stage_restore(
             warnings += sign_in_warnings
             notes += staged_following.stage_following(staging, settings, state_files, later)
             reports, erased = _carry_over(staging, later, shared, private, options, progress)
-    staged, errors = stage_workspaces(staging, settings, workspaces, restore_forgotten=options.restore_forgotten)
+    stage = STAGE_WORKSPACES.find() if workspaces else None
+    staged, errors = stage(staging, settings, workspaces, options.restore_forgotten) if stage else ([], [])
     restored = structs.replace(
         reports[0],
         private=reports[1] if len(reports) > 1 else None,

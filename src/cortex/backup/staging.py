@@ -4,15 +4,17 @@ import filecmp
 import itertools
 import os
 import shutil
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
 import apsw
+from msgspec import Struct
 
 from cortex.backup.work_folder import make_work_folder
 from cortex.base import times
+from cortex.base.progress import Progress
 from cortex.base.system import files
 from cortex.base.system.syncing import sync_handle
 from cortex.db import backup, restore_journal
@@ -20,7 +22,16 @@ from cortex.db.connect import Tx, connect, is_writable
 from cortex.db.restore_journal import DatabaseStep, FileStep, Overwrite, RestorePlan
 from cortex.db.sqlite_errors import translate
 from cortex.errors import Conflict, Corrupt, Invalid, Unavailable
+from cortex.parts import Slot
 from cortex.settings import Settings
+
+
+class StagedWorkspace(NamedTuple):
+    """The path at which the replaced workspace will be saved, and the result of comparing with it."""
+
+    before: str | None
+    note: str | None
+    is_complete: bool
 
 
 class LockedDatabase(NamedTuple):
@@ -192,3 +203,10 @@ def _is_related(name: str, key: Path) -> bool:
     """Check whether a file is the key itself, one that a rotation replaced, or a key that cluster members share."""
     stem, _, suffix = name.rpartition(".")
     return name == key.name or (stem == key.name and (suffix.isdigit() or suffix in {"votes", "cluster"}))
+
+
+UNPACK_WORKSPACES = Slot[Callable[[Staging, Tx, Progress, str | None], list[Path]]]("restore")
+STAGE_WORKSPACES = Slot[Callable[[Staging, Settings, list[Path], bool], tuple[list[StagedWorkspace], list[str]]]](
+    "restore"
+)
+RESTORE_WORKSPACE = Slot[Callable[[Settings, str, str, str | None, Progress], Struct]]("restore")

@@ -84,6 +84,24 @@ def format_address(path: str, name: str) -> str:
     return f"{path}:{name}" if name else path
 
 
+class CheckedAnchor(Struct, frozen=True):
+    """The state of a record. If renewal was requested and the symbol was found, `renewed` cites its current code."""
+
+    record: AnchorRecord
+    anchor: Anchor
+    renewed: AnchorRecord | None = None
+
+
+class CheckedAnchors(Struct, frozen=True):
+    """The result of a check, in no particular order."""
+
+    checked: list[CheckedAnchor]
+
+    @property
+    def by_record(self) -> dict[AnchorRecord, Anchor]:
+        return {one.record: one.anchor for one in self.checked}
+
+
 def make_unchecked_anchor(record: AnchorRecord, reason: str) -> Anchor:
     return Anchor(path=record.path, name=record.name, state="unchecked", reason=reason)
 

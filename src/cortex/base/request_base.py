@@ -2,9 +2,9 @@
 
 from collections.abc import Awaitable, Mapping
 from datetime import date
-from typing import Generic, Literal, Protocol, TypeVar
+from typing import Annotated, Generic, Literal, Protocol, TypeVar
 
-from msgspec import Struct, structs
+from msgspec import Meta, Struct, structs
 
 from cortex.base import times
 from cortex.errors import Invalid
@@ -18,6 +18,10 @@ FileUse = Literal["made", "needed", "unused", "beside"]
 # The ordering that a request needs in a cluster. "local": this machine only. "gossip": facts, in any order.
 # "consensus": one order for all nodes. "home": the node that holds the workspace.
 Order = Literal["local", "gossip", "consensus", "home"]
+# The name or folder of a workspace or a tree.
+PlaceName = Annotated[
+    str, Meta(min_length=1, max_length=4096, pattern=r"\A[^\x00]*\Z", extra={"form": "text without NUL"})
+]
 
 
 class Request(Struct, Generic[R_co], frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -12,9 +12,10 @@ from cortex.base.version import describe_version
 from cortex.cli.click_classes import add_global_options, warn_of_repeated_options, write_options
 from cortex.cli.command_aliases import expand_alias
 from cortex.cli.command_table import OPERATION_COMMANDS
-from cortex.cli.extra_commands import EXTRAS, ExtraCommand
+from cortex.cli.extra_commands import EXTRAS, ExtraCommand, list_part_extras
 from cortex.cli.usage import parse_usage
 from cortex.errors import Invalid
+from cortex.parts import COMMAND_TABLE
 
 if TYPE_CHECKING:
     from cortex.ops.operation import Cli, Operation
@@ -100,16 +101,25 @@ class CommandSpec:
 
 
 @cache
+def _list_core_specs() -> tuple[CommandSpec, ...]:
+    return _make_specs(OPERATION_COMMANDS, EXTRAS)
+
+
+@cache
 def list_command_specs() -> tuple[CommandSpec, ...]:
-    """Return every command, the hidden ones included, without importing any."""
-    generated = [_make_operation_spec(tuple(words.split()), module) for words, module in OPERATION_COMMANDS.items()]
-    specs = (*generated, *map(_make_extra_spec, EXTRAS))
+    """Return every command, those of the optional parts and the hidden ones included, without importing any."""
+    specs = _list_core_specs() + _make_specs(COMMAND_TABLE.find() or {}, list_part_extras())
     assert len({spec.words for spec in specs}) == len(specs), "two commands have the same name"
     return specs
 
 
+def _make_specs(table: dict[str, str], extras: Iterable[ExtraCommand]) -> tuple[CommandSpec, ...]:
+    generated = [_make_operation_spec(tuple(words.split()), module) for words, module in table.items()]
+    return (*generated, *map(_make_extra_spec, extras))
+
+
 def build_root() -> "Group":
-    group = Group("cortex", (), list_command_specs())
+    group = Group("cortex", ())
     version = click.option(
         "--version",
         is_flag=True,
@@ -143,11 +153,10 @@ def find(words: Iterable[str]) -> tuple[click.Context, click.Command]:
 class Group(click.Group):
     """A group of subcommands, which are imported only when they are needed."""
 
-    def __init__(self, name: str, prefix: tuple[str, ...], specs: tuple[CommandSpec, ...]) -> None:
+    def __init__(self, name: str, prefix: tuple[str, ...]) -> None:
         super().__init__(name, no_args_is_help=False, context_settings={"help_option_names": ["-h", "--help"]})
         add_global_options(self)
         self._prefix = prefix
-        self._specs = specs
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         warn_of_repeated_options(self, ctx, args)
@@ -158,14 +167,15 @@ class Group(click.Group):
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         words = (*self._prefix, cmd_name)
-        matches = _filter_by_prefix(words, self._specs)
+        # A part adds no command to a group of the core, so the core's commands need not load the parts.
+        matches = _filter_by_prefix(words, _list_core_specs()) or _filter_by_prefix(words, list_command_specs())
         if not matches:
             meanings = self._find_synonyms(cmd_name, _GROUP_ALIASES)
             return self.get_command(ctx, meanings[0]) if self._prefix and len(meanings) == 1 else None
         if matches[0].words == words:
             assert len(matches) == 1, f"{' '.join(words)!r} is both a command and a group"
             return add_global_options(matches[0].load())
-        return Group(cmd_name, words, matches)
+        return Group(cmd_name, words)
 
     def find(self, ctx: click.Context, word: str) -> click.Command:
         """Return the named subcommand. Raise Invalid with a suggestion if it does not exist."""
@@ -192,7 +202,8 @@ class Group(click.Group):
         return command
 
     def _find_synonyms(self, word: str, table: dict[str, tuple[str, ...]]) -> list[str]:
-        available = {" ".join(line.words[len(self._prefix) :]) for line in self._specs}
+        specs = _filter_by_prefix(self._prefix, list_command_specs())
+        available = {" ".join(spec.words[len(self._prefix) :]) for spec in specs}
         synonyms = [command for words, commands in table.items() if word in words.split() for command in commands]
         return [command for command in synonyms if command in available]
 

@@ -1,9 +1,12 @@
 """The commands that are not operations, and the module that defines each one."""
 
 import importlib
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 import click
+
+from cortex.parts import Slot
 
 
 @dataclass(frozen=True)
@@ -40,7 +43,6 @@ EXTRAS: tuple[ExtraCommand, ...] = (
     ExtraCommand("share", "cortex.cli.commands.share:share"),
     ExtraCommand("uninstall", "cortex.cli.commands.install:uninstall"),
     ExtraCommand("hook", "cortex.cli.commands.hook:hook"),
-    ExtraCommand("merge-file", "cortex.cli.commands.merge_file:merge_files", error_code=255),
     ExtraCommand("pause", "cortex.cli.commands.pause:pause"),
     ExtraCommand("stop", "cortex.cli.commands.stop:stop"),
     ExtraCommand("restore", "cortex.cli.commands.maintenance:restore"),
@@ -52,18 +54,23 @@ EXTRAS: tuple[ExtraCommand, ...] = (
     ExtraCommand("mirror query", "cortex.cli.commands.mirror:query"),
     ExtraCommand("mirror rebuild", "cortex.cli.commands.mirror:rebuild"),
     ExtraCommand("witness serve", "cortex.cli.commands.witness:serve"),
-    ExtraCommand("benchmark", "cortex.bench.command:benchmark"),
     ExtraCommand("config show", "cortex.cli.commands.config:show"),
     ExtraCommand("config set", "cortex.cli.commands.config:set_setting"),
     ExtraCommand("config allow", "cortex.cli.commands.config:allow"),
     ExtraCommand("completion", "cortex.cli.completion:completion"),
     ExtraCommand("help", "cortex.cli.help:show"),
 )
+CODE_EXTRAS = Slot[list[ExtraCommand]]("commands")
+BENCH_EXTRAS = Slot[list[ExtraCommand]]("commands", part="bench")
 
 
-def match_extra_command(argv: list[str]) -> tuple[ExtraCommand, list[str]] | None:
+def list_part_extras() -> list[ExtraCommand]:
+    return [extra for slot in (CODE_EXTRAS, BENCH_EXTRAS) for extra in slot.find() or ()]
+
+
+def match_extra_command(argv: list[str], extras: Iterable[ExtraCommand]) -> tuple[ExtraCommand, list[str]] | None:
     """Return the extra command at the start of `argv`, and the remaining arguments. Import no operations."""
-    for extra in EXTRAS:
+    for extra in extras:
         words = extra.words.split()
         if argv[: len(words)] == words:
             return extra, argv[len(words) :]

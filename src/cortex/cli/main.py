@@ -11,7 +11,7 @@ from cortex.base.system.invocation import get_stream
 from cortex.cli import exit_codes, terminal
 from cortex.cli.command_aliases import expand_alias
 from cortex.cli.completion import VARIABLE
-from cortex.cli.extra_commands import match_extra_command
+from cortex.cli.extra_commands import EXTRAS, list_part_extras, match_extra_command
 from cortex.errors import CortexError
 
 
@@ -40,13 +40,13 @@ def _run_and_report_errors(argv: list[str]) -> int:
             traceback.print_exc()
         error_text = exit_codes.describe_internal_error(error)
     code = _report_error(error_text, as_json=_wants_json(argv) and get_stream("stdout") is not None)
-    match = match_extra_command([word for word in argv if word != "--json"])
+    match = match_extra_command([word for word in argv if word != "--json"], [*EXTRAS, *list_part_extras()])
     return (match[0].error_code if match else None) or code
 
 
 def _run(argv: list[str]) -> int:
     # Extra commands skip importing the operations, because `mcp start` must respond within a fraction of a second.
-    match = None if VARIABLE in os.environ else match_extra_command(argv)
+    match = None if VARIABLE in os.environ else match_extra_command(argv, EXTRAS)
     if match is not None:
         extra, rest = match
         return _invoke(extra.load(), f"cortex {extra.words}", rest)

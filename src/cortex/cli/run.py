@@ -1,7 +1,7 @@
 """Execution of operations from the command line: dispatching a request, printing its result, and the exit code."""
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -28,6 +28,7 @@ from cortex.memory.project_location import ProjectLocation, locate_project
 from cortex.ops.context import Context
 from cortex.ops.node_state.code_files import has_only_code
 from cortex.ops.operation import FileUse, Operation, Request
+from cortex.parts import Slot
 from cortex.settings import Settings, holds_projects, known_folders
 from cortex.settings.project_detection import USER
 from cortex.settings.value_types import Secret
@@ -38,6 +39,8 @@ if TYPE_CHECKING:
     from cortex.ops.sync.hub import SetHub
 
 R = TypeVar("R", bound=Struct)
+
+MERGE_SESSION = Slot[Callable[[Callable[[Request[Any]], Struct], Request[Any], Globals], Struct]]("session merge")
 
 _POSTGRES_COMMANDS = frozenset({"key.create", "key.list", "key.revoke"})
 _EMPTY_RESULTS: dict[str, dict[str, object]] = {
@@ -87,10 +90,8 @@ def run_operation(operation: Operation, data: dict[str, object], options: Global
         return _print_empty(settings, operation, options)
     reading = PartialRead(operation)
     if operation.name == "session.merge":
-        from cortex.cli.session_merge import merge_after_warnings  # no other command needs it
-
         send = partial(_dispatch, settings, operation, stream=stream)
-        result = merge_after_warnings(send, request, as_json=options.json)
+        result = MERGE_SESSION.require("merge")(send, request, options)
     else:
         with reading:
             result = reading.mark(request, _dispatch(settings, operation, request, stream, project))

@@ -17,8 +17,8 @@ from cortex.base.system.invocation import get_current_folder
 from cortex.cli import exit_codes, terminal
 from cortex.cli.run import call_operation, follow_project, print_result
 from cortex.client.following import open_access
-from cortex.code.trees.git import Git
 from cortex.errors import CortexError, Forbidden, NotFound, TooLarge
+from cortex.git.program import Git
 from cortex.importers.following import sources
 from cortex.importers.following.sources import FollowedSource
 from cortex.ingest.following import sharing as shared_memory

@@ -11,15 +11,13 @@ from typing import Annotated, Any, ClassVar, TypeVar
 from msgspec import Meta, Struct
 
 from cortex.base.project_patterns import match_globs, to_glob
-from cortex.base.request_base import Request
+from cortex.base.request_base import PlaceName, Request
 
 R = TypeVar("R", bound=Struct)
 
-_NAME = Meta(min_length=1, max_length=4096, pattern=r"\A[^\x00]*\Z", extra={"form": "text without NUL"})
-WorkspaceField = Annotated[str, _NAME, Meta(description="Workspace (default: that of the current folder).")]
+WorkspaceField = Annotated[PlaceName, Meta(description="Workspace (default: that of the current folder).")]
 TreeField = Annotated[
-    str,
-    _NAME,
+    PlaceName,
     Meta(description="A worktree's folder or name, or a revision. Pass the folder after moving to another worktree."),
 ]
 

@@ -11,10 +11,10 @@ import msgspec
 from cortex.code.compression import compress, decompress
 from cortex.code.model import WorkspaceRecord
 from cortex.code.storage import BUSY_TIMEOUT_MS, transaction
-from cortex.code.trees.blobs import hash_blob
 from cortex.db.connect import Tx, connect, enable_wal, query_integer
 from cortex.db.sqlite_errors import translate
 from cortex.errors import Corrupt, Unavailable
+from cortex.git.blobs import hash_blob
 
 WORK_FILE_NAME = "work.db"
 APPLICATION_ID = 0x43747857  # "CtxW"

@@ -1,7 +1,7 @@
 """The catalog of all operations, imported lazily.
 
 A lookup loads more operations until it finds a match: first the request's own module, then the everyday operations,
-then all memory operations, then code memory. Imports take most of the time of a command such as `cortex store`.
+then all memory operations, then episodes and code memory. Imports take most of the time of `cortex store`.
 """
 
 import functools
@@ -12,11 +12,14 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from msgspec import Struct
 
 from cortex.ops.operation import Operation, Output
+from cortex.parts import Slot
 
 if TYPE_CHECKING:
     from cortex.ops.journal import Command
 
 K = TypeVar("K")
+
+CODE_OPERATIONS = Slot[tuple[Operation, ...]]("operations")
 
 # Requests whose operation is in another module. A hook may be waiting for it, so the other operations are not loaded.
 _DECLARED_IN = {
@@ -69,9 +72,9 @@ def load_memory_operations() -> tuple[Operation, ...]:
 
 @functools.cache
 def load_operations() -> tuple[Operation, ...]:
-    from cortex.ops.code import operations as code  # imported late: many processes never use code memory
+    from cortex.ops.episodes import operations as episodes  # imported late: many processes never use episodes
 
-    operations = (*load_memory_operations(), *code.OPERATIONS)
+    operations = (*load_memory_operations(), *episodes.OPERATIONS, *(CODE_OPERATIONS.find() or ()))
     assert len({operation.request for operation in operations}) == len(operations), "a request belongs to one operation"
     assert len({operation.method for operation in operations}) == len(operations), "a method belongs to one operation"
     _record_outputs(operations)
@@ -105,7 +108,7 @@ class OperationIndex(Mapping[K, Operation]):
 
     def _find_in_own_module(self, key: K) -> Operation | None:
         """Look for the operation in its request's module, which usually declares it and is already imported."""
-        if not isinstance(key, type) or not key.__module__.startswith(("cortex.ops.", "cortex.ingest.")):
+        if not isinstance(key, type) or not key.__module__.startswith("cortex."):
             return None
         return self.add(load_module_operations(_DECLARED_IN.get(key.__module__, key.__module__))).get(key)
 

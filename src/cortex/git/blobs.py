@@ -9,7 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import BinaryIO
 
-from cortex.code.trees.model import EXECUTABLE, LINK, REGULAR, FileEntry
+from cortex.git.model import EXECUTABLE, LINK, REGULAR, FileEntry
 
 # Larger files are listed, but their content is never loaded.
 CONTENT_BYTES_MAX = 16 << 20

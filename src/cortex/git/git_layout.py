@@ -8,8 +8,8 @@ from typing import NamedTuple
 
 from cortex.base.system.files import read_start
 from cortex.base.system.name_folding import resolve_spelling
-from cortex.code.trees import paths
-from cortex.code.trees.blobs import stamp_file
+from cortex.git import paths
+from cortex.git.blobs import stamp_file
 
 MAIN_TREE_ID = "main"
 PARTIAL_CLONE_HINT = "Cortex never contacts a remote: complete the partial clone with `git fetch --refetch --no-filter`"

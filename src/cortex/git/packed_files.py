@@ -13,7 +13,7 @@ from itertools import chain, filterfalse, groupby, pairwise
 from typing import Any, TypeAlias, TypeVar
 from weakref import WeakValueDictionary
 
-from cortex.code.trees.model import ComparableFiles, FileEntry
+from cortex.git.model import ComparableFiles, FileEntry
 
 T = TypeVar("T", bound=Hashable)
 

@@ -16,9 +16,10 @@ from typing import NamedTuple
 from cortex.base.system.git_program import read_neutral_environment
 from cortex.base.system.git_runner import describe_failure, run_git, start_git
 from cortex.base.system.name_folding import find_fold
-from cortex.code.trees import paths
-from cortex.code.trees.blobs import CONTENT_BYTES_MAX, stamp_file
-from cortex.code.trees.git_layout import (
+from cortex.errors import TooLarge, Unavailable
+from cortex.git import paths
+from cortex.git.blobs import CONTENT_BYTES_MAX, stamp_file
+from cortex.git.git_layout import (
     PARTIAL_CLONE_HINT,
     GitFolders,
     find_git_folders,
@@ -26,9 +27,8 @@ from cortex.code.trees.git_layout import (
     is_partial_clone,
     read_text,
 )
-from cortex.code.trees.model import SUBMODULE, FileEntry
-from cortex.code.trees.packed_files import TreeFiles, collect_files, collect_paths
-from cortex.errors import TooLarge, Unavailable
+from cortex.git.model import SUBMODULE, FileEntry
+from cortex.git.packed_files import TreeFiles, collect_files, collect_paths
 
 _STREAM_BYTES = 512 << 10
 _VARIABLES = {"GIT_OPTIONAL_LOCKS": "0", "GIT_NO_LAZY_FETCH": "1", "GIT_ALLOW_PROTOCOL": "", "LC_ALL": "C"}

@@ -9,7 +9,7 @@ from cortex.importers.items import sanitize_label
 
 def read_cut_off(common: Path) -> set[str]:
     """Return the first commits of a shallow clone. They seem to add every file, so they are the origin of none."""
-    from cortex.code.trees import git_layout  # the memory starts without code memory
+    from cortex.git import git_layout  # the memory starts without code memory
 
     return set(git_layout.read_text(common / "shallow").split())
 

@@ -4,7 +4,7 @@ from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 from functools import reduce
 from pathlib import Path
-from typing import Literal, NamedTuple, TypeAlias
+from typing import Literal, NamedTuple, Protocol, TypeAlias
 
 from msgspec import structs
 
@@ -29,9 +29,23 @@ from cortex.integrations.json_edit import get_elements, get_members
 from cortex.integrations.mcp_entry import LaunchCommand
 from cortex.integrations.reversible_edit import FileEdit
 from cortex.integrations.tool_permissions import Grant
+from cortex.parts import Slot
 from cortex.settings import project_detection
 
 _Action: TypeAlias = Literal["put", "keep", "withdraw"]
+
+
+class MergeDriver(Protocol):
+    """Code memory's merge driver, in git's configuration."""
+
+    def plan_driver(self, scope: Scope) -> Path: ...
+    def list_driver_settings(self, program: tuple[str, ...]) -> dict[str, str]: ...
+    def install_driver(self, config: Path, program: tuple[str, ...], home: Path) -> bool: ...
+    def uninstall_driver(self, scope: Scope | None, home: Path, *, dry_run: bool) -> list[Path]: ...
+    def find_outdated_scopes(self) -> list[Scope]: ...
+
+
+MERGE_DRIVER = Slot[MergeDriver]("merge driver")
 
 
 def list_install_edits(

@@ -5,6 +5,7 @@ from typing import Annotated, Any
 
 import msgspec
 
+from cortex.base.request_base import PlaceName
 from cortex.dispatch.earlier_arguments import TEXT_VALUES_MAX, parse_json_text, rename_argument, translate_arguments
 from cortex.dispatch.invoke import decode
 from cortex.errors import Invalid, TooLarge
@@ -75,10 +76,8 @@ def take_tree(operation: Operation, arguments: dict[str, Any]) -> str | None:
         return None
     if (tree := arguments.pop("tree", None)) in (None, ""):
         return None
-    from cortex.code.jobs import TreeField  # imported late: most calls name no tree
-
     try:
-        return str(msgspec.convert(tree, TreeField))
+        return str(msgspec.convert(tree, PlaceName))
     except msgspec.ValidationError:
         raise Invalid("tree is not a folder or a name", "pass the folder of a worktree") from None
 

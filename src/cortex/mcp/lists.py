@@ -10,6 +10,7 @@ from typing import Any
 
 from cortex.mcp.hosts import gets_structured
 from cortex.mcp.initialize import STATELESS_FIELDS, encode_reply, is_id, read_request, read_stateless_client_name
+from cortex.parts import TOOL_LIST
 from cortex.settings import Settings
 from cortex.settings.value_types import TOOL_PRESETS
 
@@ -46,13 +47,20 @@ def answer_stateless_list(line: bytes, settings: Settings) -> bytes | None:
 
 def _make_list(method: str, settings: Settings, client_name: str) -> dict[str, Any]:
     if method == TOOLS:
-        entries = _read_lines(*(f'{{"preset":"{name}"' for name in list_offered_presets(settings)))
-        tools = [_adapt_tool(entry["tool"], settings) for entry in entries]
+        tools = [_adapt_tool(entry["tool"], settings) for entry in read_tool_entries(list_offered_presets(settings))]
         if not gets_structured(settings, client_name):
             for tool in tools:
                 del tool["outputSchema"]
         return {"tools": tools}
-    return dict(_read_lines(f'"{method}":')[0])
+    return dict(_read_lines(LISTS, f'"{method}":')[0])
+
+
+def read_tool_entries(presets: tuple[str, ...]) -> list[Any]:
+    beginnings = [f'{{"preset":"{name}"' for name in presets]
+    entries = _read_lines(LISTS, *beginnings)
+    if "code" in presets and (code_tools := TOOL_LIST.find()):
+        entries += _read_lines(code_tools, *beginnings)
+    return entries
 
 
 def list_offered_presets(settings: Settings) -> tuple[str, ...]:
@@ -86,9 +94,9 @@ def _is_progress(rest: dict[str, Any]) -> bool:
     return False
 
 
-def _read_lines(*beginnings: str) -> list[Any]:
+def _read_lines(path: Path, *beginnings: str) -> list[Any]:
     """Parse only the lines with these prefixes. The file has one line for each tool and one for each other list."""
-    with LISTS.open(encoding="utf-8") as lines:
+    with path.open(encoding="utf-8") as lines:
         return [
             json.JSONDecoder().raw_decode(line, line.index("{"))[0] for line in lines if line.startswith(beginnings)
         ]

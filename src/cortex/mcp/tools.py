@@ -15,6 +15,7 @@ from cortex.mcp.tool_table import TOOL_MODULES
 from cortex.mcp.tool_texts import META_FILTER, TOOL_TEXTS, ToolText
 from cortex.ops.operation import Operation
 from cortex.ops.permissions import Permissions
+from cortex.parts import TOOL_TABLE
 from cortex.settings import Settings
 
 MCP_TEXT_CHARS_MAX = 2_047
@@ -35,7 +36,8 @@ class ToolList(Mapping[str, Operation]):
         self._settings = settings
         self._grant = grant
         presets = list_offered_presets(settings)
-        self._names = dict.fromkeys(name for name, (preset, _) in TOOL_MODULES.items() if preset in presets)
+        table = _read_whole_table() if "code" in presets else TOOL_MODULES
+        self._names = dict.fromkeys(name for name, (preset, _) in table.items() if preset in presets)
 
     def __getitem__(self, tool_name: str) -> Operation:
         if tool_name in self._names and is_permitted(self._grant, operation := _load_tool(tool_name)):
@@ -70,15 +72,19 @@ class ToolCatalog:
         return tool_list
 
 
+def _read_whole_table() -> dict[str, tuple[str, str]]:
+    return TOOL_MODULES | (TOOL_TABLE.find() or {})
+
+
 @cache
 def _load_tool(tool_name: str) -> Operation:
-    _, module = TOOL_MODULES[tool_name]
+    _, module = TOOL_MODULES.get(tool_name) or _read_whole_table()[tool_name]
     return next(each for each in catalog.load_module_operations(module) if each.mcp and each.tool_name == tool_name)
 
 
 def find_unlisted(tool_name: str) -> Operation | None:
     """Find a tool that can be called even if it is not listed. Permission is checked when it runs."""
-    return _load_tool(tool_name) if tool_name in EARLIER_TOOLS else None
+    return _load_tool(tool_name) if tool_name in EARLIER_TOOLS and TOOL_TABLE.find() else None
 
 
 def normalize_tool_name(name: str) -> str:

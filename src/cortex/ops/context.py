@@ -31,7 +31,6 @@ from cortex.settings import Settings, project_detection
 from cortex.votes.keys.keyring import Keyring
 
 if TYPE_CHECKING:
-    from cortex.code.worker.client import CodeClient
     from cortex.ops.journal import Journal
     from cortex.ops.node_state.cluster import RunningMember
 
@@ -88,7 +87,7 @@ class Caller:
 class CodeHandle:
     """The lazily created code memory client, shared by all contexts of an application."""
 
-    client: "CodeClient | None" = None
+    client: object = None
     _folder: str | None = None
     _is_in_use = False
 

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from cortex.base.system import files
-from cortex.code.trees.git import Git
+from cortex.git.program import Git
 from cortex.importers.following import checkouts
 from cortex.repository.removals import stamp_path
 

@@ -8,9 +8,9 @@ from pathlib import Path
 import msgspec
 
 from cortex.base.system import files
-from cortex.code.trees.git import Git
-from cortex.code.trees.git_layout import GitFolders, is_partial_clone
 from cortex.errors import CortexError, Unavailable
+from cortex.git.git_layout import GitFolders, is_partial_clone
+from cortex.git.program import Git
 from cortex.repository import branch, documents, removals
 from cortex.repository.history import CommitChanges, HistoryReader
 from cortex.repository.removals import Removals

@@ -13,9 +13,9 @@ from tests.repositories import Repository
 from cortex.code.answers.questions import DescribeEdit
 from cortex.code.jobs import JobCaller
 from cortex.code.locks import leases
+from cortex.code.ops.running import describe_caller, open_client
 from cortex.code.worker.client import CodeClient
 from cortex.errors import Forbidden, Invalid, LockConflict, NotFound, TimedOut
-from cortex.ops.code_jobs import describe_caller, open_client
 from cortex.requests import DropTree, ListLocks, MoveFiles, PreviewFlush, ReleaseLock, RunFlush, TakeLock
 
 pytestmark = pytest.mark.slow

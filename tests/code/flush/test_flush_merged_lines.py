@@ -5,7 +5,7 @@ from tests.code.flush.drafts import edit
 from tests.repositories import Repository
 
 from cortex.code.merge.results import AutoResolution, LineSpan
-from cortex.ops.code.flush_output import format_flush
+from cortex.code.ops.flush_output import format_flush
 from cortex.requests import PreviewFlush, ResolveFlush, RunFlush, SetCommand
 
 pytestmark = pytest.mark.slow

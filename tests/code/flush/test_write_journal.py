@@ -12,11 +12,11 @@ from tests.code.trees.observer import Observer
 from tests.kills import describe_folder, run_until_step
 
 from cortex.code.journal import recovery, targets
-from cortex.code.trees.blobs import hash_blob
-from cortex.code.trees.model import EXECUTABLE, LINK, REGULAR, FileEntry, PathChange
 from cortex.code.work_file import keep_content
 from cortex.code.writing.disk import write_files
 from cortex.errors import Invalid, OutOfScope, SyncConflict, Unavailable
+from cortex.git.blobs import hash_blob
+from cortex.git.model import EXECUTABLE, LINK, REGULAR, FileEntry, PathChange
 
 pytestmark = pytest.mark.slow
 

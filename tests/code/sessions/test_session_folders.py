@@ -11,7 +11,7 @@ from cortex import errors
 from cortex.code.flush.jobs import SetCommand
 from cortex.code.locks.jobs import ListLocks, TakeLock
 from cortex.code.sessions import jobs
-from cortex.code.trees.blobs import CONTENT_BYTES_MAX
+from cortex.git.blobs import CONTENT_BYTES_MAX
 
 pytestmark = pytest.mark.slow
 

@@ -13,10 +13,10 @@ from tests.repositories import CodeHome, Repository
 
 from cortex.base.system.temporary_folders import make_temporary_folder
 from cortex.code.flush.jobs import SetCommand
+from cortex.code.ops.session_output import format_details, format_merge
 from cortex.code.sessions.jobs import ListSessions, MergeSession, PreviewMerge, StartSession, UpdateSession
-from cortex.code.trees.blobs import CONTENT_BYTES_MAX
 from cortex.errors import Conflict
-from cortex.ops.code.session_output import format_details, format_merge
+from cortex.git.blobs import CONTENT_BYTES_MAX
 
 pytestmark = pytest.mark.slow
 

@@ -8,8 +8,8 @@ from tests.repositories import Repository
 from cortex.code.flush.jobs import RunFlush, SetCommand
 from cortex.code.merge.results import AutoResolution, LineSpan
 from cortex.code.sessions.jobs import ListSessions, ResolveConflict, StartSession, UpdateSession
-from cortex.code.trees.blobs import CONTENT_BYTES_MAX
 from cortex.errors import Conflict
+from cortex.git.blobs import CONTENT_BYTES_MAX
 
 pytestmark = pytest.mark.slow
 

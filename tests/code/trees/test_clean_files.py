@@ -14,13 +14,14 @@ from tests.code.trees.observer import Observer, define
 from tests.repositories import Repository
 
 from cortex.code import work_file
-from cortex.code.trees import blobs, clean_files
-from cortex.code.trees.git import Git
+from cortex.code.trees import clean_files
 from cortex.code.trees.open_trees import OpenTrees
 from cortex.code.versions.store import TreeStore
 from cortex.code.versions.watcher import WorktreeWatcher
 from cortex.code.vfs import jobs
 from cortex.code.workspaces.jobs import VerifyWorkspace
+from cortex.git import blobs
+from cortex.git.program import Git
 
 pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="git for Windows records no inode numbers")
 

@@ -14,15 +14,16 @@ from cortex.code.compression import compress, decompress
 from cortex.code.index.folders import FolderIndex
 from cortex.code.resolve.cache import ResolverCache
 from cortex.code.resolve.resolver import Resolver
-from cortex.code.trees import git, packed_files
-from cortex.code.trees.git_layout import find_git_folders
-from cortex.code.trees.model import EXECUTABLE, LINK, REGULAR, FileEntry, compare_files
-from cortex.code.trees.packed_files import collect_files, repack_files
-from cortex.code.trees.paths import list_folders, parent
 from cortex.code.trees.tree import Tree
 from cortex.code.units import UnitId
 from cortex.code.versions import listings
 from cortex.errors import Corrupt, Unavailable
+from cortex.git import packed_files
+from cortex.git import program as git
+from cortex.git.git_layout import find_git_folders
+from cortex.git.model import EXECUTABLE, LINK, REGULAR, FileEntry, compare_files
+from cortex.git.packed_files import collect_files, repack_files
+from cortex.git.paths import list_folders, parent
 
 CALLERS = {
     "pay.py": "def charge(): pass\n",

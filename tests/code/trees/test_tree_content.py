@@ -11,10 +11,10 @@ import pytest
 from tests.code.trees.observer import Observer, define
 from tests.repositories import Repository
 
-from cortex.code.trees import blobs
-from cortex.code.trees.git import Git
 from cortex.code.units import UnitId
 from cortex.errors import Invalid, NotFound, TooLarge
+from cortex.git import blobs
+from cortex.git.program import Git
 
 linux_only = pytest.mark.skipif(sys.platform != "linux", reason="needs the file names and file types of Linux")
 

@@ -11,9 +11,10 @@ from tests.code.trees.observer import Observer, define
 from tests.repositories import Repository
 
 from cortex.code.index.view import IndexedTree
-from cortex.code.trees import blobs, inotify
+from cortex.code.trees import inotify
 from cortex.code.trees.walker import FolderWalker
 from cortex.code.units import UnitId
+from cortex.git import blobs
 
 pytestmark = pytest.mark.slow
 

@@ -10,8 +10,6 @@ from tests.repositories import Repository
 
 from cortex.code import work_file
 from cortex.code.compression import compress
-from cortex.code.trees import blobs
-from cortex.code.trees.blobs import hash_blob
 from cortex.code.trees.open_trees import OpenTrees
 from cortex.code.workspaces.jobs import (
     CreateWorkspace,
@@ -23,6 +21,8 @@ from cortex.code.workspaces.jobs import (
     VerifyWorkspace,
 )
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound, Unavailable
+from cortex.git import blobs
+from cortex.git.blobs import hash_blob
 from cortex.memory.project_access import ProjectAccess
 from cortex.ops.permissions import Permissions
 

@@ -9,8 +9,8 @@ from tests.repositories import Repository
 
 from cortex import errors
 from cortex.code.answers.questions import ListUnits
-from cortex.code.trees.blobs import CONTENT_BYTES_MAX
 from cortex.code.vfs import jobs
+from cortex.git.blobs import CONTENT_BYTES_MAX
 
 pytestmark = pytest.mark.slow
 

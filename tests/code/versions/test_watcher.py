@@ -13,7 +13,6 @@ from tests.repositories import CodeHome, Repository
 
 from cortex.code import work_file
 from cortex.code.storage import hold_lock
-from cortex.code.trees.blobs import hash_blob
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.inotify import _LOCAL_FILE_SYSTEMS, find_file_system
 from cortex.code.trees.open_trees import OpenTrees
@@ -24,6 +23,7 @@ from cortex.code.vfs import jobs
 from cortex.code.worker import keeper
 from cortex.code.worker.files import WorkerFiles
 from cortex.code.workspaces.jobs import ListWorkspaces
+from cortex.git.blobs import hash_blob
 
 pytestmark = pytest.mark.slow
 

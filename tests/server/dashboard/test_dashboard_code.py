@@ -10,8 +10,8 @@ import pytest
 from dashboard_client import Elements, Visitor
 
 from cortex import requests as r
-from cortex.server.dashboard.code.colouring import colour_source
-from cortex.server.dashboard.code.picture import PictureNode, lay_out_picture
+from cortex.code.dashboard.colouring import colour_source
+from cortex.code.dashboard.picture import PictureNode, lay_out_picture
 from memory_harness import Memory
 from repositories import CodeHome, Repository
 

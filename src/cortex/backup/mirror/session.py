@@ -1,13 +1,13 @@
 """A mirror session, which bundles the database, the workspaces, the manifest and the SurrealDB connection."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, field
+from typing import Protocol
 
 import apsw
 
 from cortex.backup.mirror import fact_changes, fact_sync, schema
-from cortex.backup.mirror.code_sync import CodeSource
 from cortex.backup.mirror.embedded import EmbeddedSurreal
 from cortex.backup.mirror.lock import hold_mirror
 from cortex.backup.mirror.manifest import MANIFEST_NAME, MirrorManifest
@@ -19,12 +19,24 @@ from cortex.db.backup import read_memory_id
 from cortex.db.connect import Tx, connect
 from cortex.db.sqlite_errors import translate
 from cortex.errors import CortexError, Unavailable
+from cortex.parts import Slot
 from cortex.settings import Settings
 
 LAST_ERROR = "last error"
 SYNCED_AT = "synced at"
 
 _PAGES_KIB = 2_000
+
+
+class MirrorSource(Protocol):
+    """Records that a part adds to the mirror."""
+
+    def describe_backlog(self) -> tuple[list[str], list[str], list[str]]: ...
+    def sync(self, writer: MirrorWriter, notes: list[str]) -> Iterator[str]: ...
+    def close(self) -> None: ...
+
+
+CODE_SOURCE = Slot[Callable[[Settings, MirrorManifest], MirrorSource]]("mirror")
 
 
 @dataclass
@@ -36,7 +48,7 @@ class MirrorSession:
 
     settings: Settings
     memory: Tx
-    code: CodeSource
+    code: MirrorSource | None
     manifest: MirrorManifest
     connection: SurrealConnection
     writer: MirrorWriter
@@ -58,10 +70,8 @@ class MirrorSession:
 
     def sync_code(self) -> Iterator[str]:
         """Send the changes in the workspaces. Call `sync_facts` first."""
-        backlog = self.code.find_backlog()
-        self.notes += backlog.hints
-        yield from self.code.send_backlog(backlog, self.writer)
-        self.notes += backlog.errors
+        if self.code:
+            yield from self.code.sync(self.writer, self.notes)
 
     def empty(self) -> None:
         """Empty the mirror, even if it was filled from another database."""
@@ -97,7 +107,8 @@ def open_session(settings: Settings) -> Iterator[MirrorSession]:
             stack.callback(memory.close)
             memory.execute("PRAGMA query_only = ON")
             manifest = stack.enter_context(closing(MirrorManifest(settings.mirror_folder)))
-            code = stack.enter_context(closing(CodeSource(settings, manifest)))
+            open_code = CODE_SOURCE.find()
+            code = stack.enter_context(closing(open_code(settings, manifest))) if open_code else None
             connection = stack.enter_context(closing(make_connection(settings)))
             writer = MirrorWriter(connection, manifest, read_memory_id(memory))
             yield MirrorSession(settings, memory, code, manifest, connection, writer)

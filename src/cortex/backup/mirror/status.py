@@ -49,11 +49,10 @@ def read_status(settings: Settings) -> MirrorStatus:
         following = not is_free
     with open_session(settings) as session:
         manifest = session.manifest
-        backlog = session.code.find_backlog()
+        code, errors, hints = session.code.describe_backlog() if session.code else ([], [], [])
         synced_at = manifest.read_state(SYNCED_AT, str)
         facts = _count_waiting_facts(session)
         entities = len(manifest.list_queued(ENTITIES))
-        code = [*backlog.removed, *(part.scope for part in backlog.outdated)]
         age = round((times.parse(times.now()) - times.parse(synced_at)).total_seconds()) if synced_at else None
         if is_embedded(settings):  # Do not open the engine, because that requires the lock.
             folder = settings.mirror_folder / ENGINE_FOLDER
@@ -61,14 +60,14 @@ def read_status(settings: Settings) -> MirrorStatus:
         else:
             endpoints = {url: _check_endpoint(session, url) for url in settings.surreal_url}
         return MirrorStatus(
-            up_to_date=_OK in endpoints.values() and not (facts or entities or code or backlog.errors),
+            up_to_date=_OK in endpoints.values() and not (facts or entities or code or errors),
             following=following,
             synced_at=synced_at,
             last_error=manifest.read_state(LAST_ERROR, str),
             lag=MirrorLag(facts, entities, code, age if facts or entities else 0),
             endpoints=endpoints,
             records={table: manifest.count_records(table) for table in (*NODE_TABLES, *EDGE_TABLES)},
-            notes=backlog.errors + backlog.hints,
+            notes=errors + hints,
         )
 
 

@@ -14,12 +14,12 @@ from cortex.bench import corpus, figures, fixture
 from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure
 from cortex.bench.task import Task
+from cortex.code.ops.stop import StopCodeWorker
 from cortex.db.connect import Tx, query_integer
 from cortex.errors import Unavailable
 from cortex.memory.review.rows import REVIEW_REVISIONS_MAX
 from cortex.memory.updates.tables import BACKLOG, FRESH
 from cortex.ops.agents.agents import AddAgent
-from cortex.ops.code.stop import StopCodeWorker
 from cortex.ops.facts.write import NewFact, StoreFacts
 from cortex.ops.review.model import (
     REVIEW_ITEMS_MAX,

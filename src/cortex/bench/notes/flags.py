@@ -9,9 +9,9 @@ from cortex.bench.figures import Figure, make_share
 from cortex.bench.notes.history import NoteBullet
 from cortex.bench.notes.suite import load_history
 from cortex.bench.task import Task
-from cortex.code.trees.git import Git
-from cortex.code.trees.git_layout import find_git_folders
 from cortex.errors import Invalid
+from cortex.git.git_layout import find_git_folders
+from cortex.git.program import Git
 from cortex.repository import checking, may_have_mentions, removals
 from cortex.repository.history import HistoryReader
 

@@ -22,8 +22,9 @@ from cortex.client.server_checks import check_server
 from cortex.dispatch.missing_private import describe_loss
 from cortex.errors import CortexError
 from cortex.ingest.following.listing import diagnose_followed
-from cortex.integrations import config_paths, find_installed, git_driver, self_test
+from cortex.integrations import config_paths, find_installed, self_test
 from cortex.integrations.hooks import activity, error_log, recall_from_file, save_queue
+from cortex.integrations.installation import MERGE_DRIVER
 from cortex.memory import private_record
 from cortex.memory.learned.status import read_daily_learning
 from cortex.memory.project_location import locate_project
@@ -172,8 +173,11 @@ def _check_former_distribution() -> list[Check]:
 
 def _check_merge_driver() -> list[Check]:
     """Suggest upgrading an outdated git merge driver. It still works, so the check passes."""
+    git_driver = MERGE_DRIVER.find()
+    if git_driver is None or project_detection.find_user_home() is None:
+        return []
     try:
-        scopes = [] if project_detection.find_user_home() is None else git_driver.find_outdated_scopes()
+        scopes = git_driver.find_outdated_scopes()
     except CortexError as error:
         return [Check(name="merge driver", ok=True, found=f"not checked: {error.message}", hint=error.hint)]
     return [

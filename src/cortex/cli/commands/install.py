@@ -35,7 +35,6 @@ from cortex.integrations import (
     clients,
     config_paths,
     file_backup,
-    git_driver,
     installation,
     launcher,
     reversible_edit,
@@ -124,7 +123,7 @@ def install(
     if print_only:
         _check_printable(choices, git_merge=git_merge)
         return print_entries(client, scope, loaded.settings, _collect_overrides(loaded), choices, as_json=options.json)
-    git_config = git_driver.plan_driver(scope) if git_merge else None
+    git_config = installation.MERGE_DRIVER.require("install the merge driver").plan_driver(scope) if git_merge else None
     if git_merge and not client and choices == _NO_CHOICES:
         return print_installed(_install_only_driver(git_config, loaded, dry_run=dry_run), options)
     hosts = [clients.BY_NAME[name] for name in dict.fromkeys(client)] or _find_hosts(scope)
@@ -190,6 +189,7 @@ def _install_only_driver(config: Path | None, loaded: Loaded, *, dry_run: bool) 
 def _install_driver(config: Path | None, loaded: Loaded, *, dry_run: bool) -> list[InstallResult]:
     if config is None:
         return []
+    git_driver = installation.MERGE_DRIVER.require("install the merge driver")
     command = launcher.find_command(loaded.settings.home)
     if dry_run:
         text = "\n".join(f"{key} = {value}" for key, value in git_driver.list_driver_settings(command).items())
@@ -322,6 +322,9 @@ def uninstall(
     options = read_globals(ctx)
     settings = load(options).settings
     home = settings.home
+    git_driver = None if client else installation.MERGE_DRIVER.find()
+    if git_merge:
+        git_driver = installation.MERGE_DRIVER.require("remove the merge driver")
     if not dry_run and (client or not git_merge):
         end_daily_learning(settings, client, is_project_only=scope == "project")
     hosts = dict[str, None]()
@@ -336,7 +339,7 @@ def uninstall(
             done = "removed" if change.after is None else "taken out of"
             files.append(ChangedFile(path=str(change.path), done=f"to be {done}" if dry_run else done))
     _release_files(home, staying, dry_run=dry_run)
-    for config in git_driver.uninstall_driver(scope, home, dry_run=dry_run) if git_merge or not client else ():
+    for config in git_driver.uninstall_driver(scope, home, dry_run=dry_run) if git_driver else ():
         hosts[GIT] = None
         files.append(ChangedFile(path=str(config), done="to be taken out of" if dry_run else "taken out of"))
     if options.json or files:

@@ -78,6 +78,7 @@ def restore(
     # Imported here, so that help does not wait for the database and the operations.
     from cortex import backup as maintenance
     from cortex.backup.archive import is_archive
+    from cortex.backup.staging import RESTORE_WORKSPACE
     from cortex.cli.load_settings import load
     from cortex.cli.progress import show_progress
     from cortex.cli.run import print_result
@@ -97,8 +98,7 @@ def restore(
     passphrase = read_passphrase(settings, passphrase_file, confirm=False) if is_encrypted else None
     with show_progress() as progress:
         if workspace is not None:
-            from cortex.backup.workspace_restore import restore_workspace  # loads code memory
-
+            restore_workspace = RESTORE_WORKSPACE.require("restore a workspace")
             if restore_forgotten or only:
                 option = "--only" if only else "--restore-forgotten"
                 raise Invalid(f"{option} cannot be combined with --workspace", "pass only one of them")

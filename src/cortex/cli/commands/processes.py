@@ -14,6 +14,7 @@ from cortex.base import resident
 from cortex.cli import exit_codes, terminal
 from cortex.cli.command_aliases import expand_alias
 from cortex.errors import Unavailable
+from cortex.parts import PROCESS_ROLES
 
 _PS_SECONDS_MAX = 20
 # Python with one of our modules or scripts, then the first word of the command. Later words may be a fact's text.
@@ -23,7 +24,6 @@ _COMMAND_LINE = re.compile(
 )
 _ROLES = {
     "cortex.cli.resident": ("resident process", "`cortex stop`"),
-    "cortex.code.worker": ("code worker", "`cortex stop`"),
     "cortex mcp": ("MCP server", "its client"),
     "cortex serve": ("server", "Ctrl-C or `kill`"),
     "cortex ui": ("dashboard", "Ctrl-C or `kill`"),
@@ -39,13 +39,14 @@ class RunningProcess(msgspec.Struct, frozen=True):
 
 
 def print_processes(home: Path, *, as_json: bool) -> int:
+    roles = _ROLES | (PROCESS_ROLES.find() or {})
     processes = []
     for pid, line in sorted(_read_command_lines(home)):
         if pid != os.getpid() and (match := _COMMAND_LINE.match(line)):
             name = match[1] or "cortex"
             if name == "cortex" and match[2]:
                 name += f" {expand_alias([match[2]])[0]}"
-            processes.append(RunningProcess(pid, *_ROLES.get(name, (name, "its task"))))
+            processes.append(RunningProcess(pid, *roles.get(name, (name, "its task"))))
     if as_json:
         terminal.say_json(msgspec.json.encode({"processes": processes}).decode())
     else:

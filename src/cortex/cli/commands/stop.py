@@ -12,8 +12,8 @@ from cortex.base import resident
 from cortex.cli import terminal
 from cortex.cli.click_classes import CommandLine, read_globals
 from cortex.cli.load_settings import load
-from cortex.code.worker.launch import stop_workers
 from cortex.errors import TimedOut, Unavailable
+from cortex.parts import STOP_WORKERS
 from cortex.settings import Settings
 
 
@@ -58,7 +58,8 @@ def stop_background(settings: Settings) -> StoppedProcesses:
         try:
             residents = _stop_resident(settings.home)
         finally:
-            workers = stop_workers(settings.code_folder)
+            stop_workers = STOP_WORKERS.find()
+            workers = stop_workers(settings.code_folder) if stop_workers else []
         return StoppedProcesses(resident=residents, code_worker=workers)
     except OSError as error:
         reason = f"cannot reach the background processes: {error.strerror}"

@@ -5,7 +5,7 @@ import time
 
 from msgspec.structs import replace
 
-from cortex.base.anchors import Anchor, AnchorRecord, make_unchecked_anchor
+from cortex.base.anchors import Anchor, AnchorRecord, CheckedAnchor, make_unchecked_anchor
 from cortex.base.progress import ignore_progress
 from cortex.base.quoting import abridge
 from cortex.base.sensitive import credentials
@@ -13,7 +13,6 @@ from cortex.base.sensitive.match import redact
 from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.code.anchors.comparing import CodeComparer
 from cortex.code.anchors.history import trace_unit
-from cortex.code.anchors.jobs import CheckedAnchor
 from cortex.code.anchors.reader import PlacedUnit, UnitReader
 from cortex.code.anchors.successors import SCORE_AFTER_DELETION, SuccessorSearch, measure_similarity, pair_tokens
 from cortex.code.context import JobContext

@@ -4,13 +4,12 @@ from collections.abc import Iterable, Mapping
 from functools import cached_property
 from weakref import WeakKeyDictionary
 
-from cortex.base.anchors import Anchor, AnchorRecord, format_address
+from cortex.base.anchors import Anchor, AnchorRecord, CheckedAnchor, format_address
 from cortex.code.anchors.checking import AnchorChecker
 from cortex.code.anchors.comparing import CodeComparer, UnitVersion
-from cortex.code.anchors.jobs import CheckedAnchor
 from cortex.code.anchors.reader import PlacedUnit, UnitReader
-from cortex.code.trees.model import FileEntry
 from cortex.code.trees.tree import Tree
+from cortex.git.model import FileEntry
 
 # The number of recently changed files to check after a shell command.
 RECENT_FILES_MAX = 200

@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
-from cortex.base.anchors import AnchorRecord, make_unchecked_anchor
+from cortex.base.anchors import AnchorRecord, CheckedAnchor, CheckedAnchors, make_unchecked_anchor
 from cortex.code.anchors import citing, edits, jobs
 from cortex.code.anchors.checking import AnchorChecker
 from cortex.code.anchors.comparing import CodeComparer
@@ -18,12 +18,12 @@ from cortex.code.answers.changes import compare_units
 from cortex.code.context import JobContext
 from cortex.code.jobs import TreeJob
 from cortex.code.model import WorkspaceRecord
-from cortex.code.trees.git import Git
-from cortex.code.trees.git_layout import find_git_folders, real_path
 from cortex.code.workspaces import registry
 from cortex.code.workspaces.access import JobTarget, find_target, use_workspace
 from cortex.code.workspaces.locating import locate_folder
 from cortex.errors import Invalid, NotFound
+from cortex.git.git_layout import find_git_folders, real_path
+from cortex.git.program import Git
 
 T = TypeVar("T")
 
@@ -51,11 +51,11 @@ def cite_mentions(ctx: JobContext, job: jobs.CiteMentions) -> jobs.Citations:
     return jobs.Citations(_read_tree(ctx, target, cite) if target else {})
 
 
-def check_anchors(ctx: JobContext, job: jobs.CheckAnchors) -> jobs.CheckedAnchors:
+def check_anchors(ctx: JobContext, job: jobs.CheckAnchors) -> CheckedAnchors:
     remaining = dict.fromkeys(job.records)
     checked = []
 
-    def check(reader: UnitReader) -> list[jobs.CheckedAnchor]:
+    def check(reader: UnitReader) -> list[CheckedAnchor]:
         checker = AnchorChecker(ctx, reader, wait=job.wait)
         return [checker.check(record, renew=job.renew) for record in remaining if checker.is_about_tree(record)]
 
@@ -65,12 +65,12 @@ def check_anchors(ctx: JobContext, job: jobs.CheckAnchors) -> jobs.CheckedAnchor
             del remaining[checked_anchor.record]
         if not remaining:
             break
-    checked += [jobs.CheckedAnchor(record, make_unchecked_anchor(record, _NO_WORKSPACE)) for record in remaining]
-    return jobs.CheckedAnchors(checked)
+    checked += [CheckedAnchor(record, make_unchecked_anchor(record, _NO_WORKSPACE)) for record in remaining]
+    return CheckedAnchors(checked)
 
 
-def select_anchors(ctx: JobContext, job: jobs.SelectAnchors) -> jobs.CheckedAnchors:
-    def select(reader: UnitReader) -> list[jobs.CheckedAnchor]:
+def select_anchors(ctx: JobContext, job: jobs.SelectAnchors) -> CheckedAnchors:
+    def select(reader: UnitReader) -> list[CheckedAnchor]:
         paths = _locate_paths(reader, job.paths) if job.paths else _list_working_paths(reader)
         if not paths:
             return []
@@ -83,16 +83,16 @@ def select_anchors(ctx: JobContext, job: jobs.SelectAnchors) -> jobs.CheckedAnch
         return [one for one in checked if one.anchor.path in paths]
 
     target = _find_own_target(ctx, job)
-    return jobs.CheckedAnchors(_read_tree(ctx, target, select) if target else [])
+    return CheckedAnchors(_read_tree(ctx, target, select) if target else [])
 
 
-def select_edited_anchors(ctx: JobContext, job: jobs.SelectEditedAnchors) -> jobs.CheckedAnchors:
-    def select(reader: UnitReader) -> list[jobs.CheckedAnchor]:
+def select_edited_anchors(ctx: JobContext, job: jobs.SelectEditedAnchors) -> CheckedAnchors:
+    def select(reader: UnitReader) -> list[CheckedAnchor]:
         paths = _locate_paths(reader, job.paths) if job.paths else None
         return edits.select_changed(reader, AnchorChecker(ctx, reader), job.records, paths)
 
     target = _find_own_target(ctx, job)
-    return jobs.CheckedAnchors(_read_tree(ctx, target, select) if target else [])
+    return CheckedAnchors(_read_tree(ctx, target, select) if target else [])
 
 
 def list_touched_units(ctx: JobContext, job: jobs.ListTouchedUnits) -> jobs.TouchedUnits:

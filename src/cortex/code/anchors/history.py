@@ -12,8 +12,8 @@ from msgspec.structs import replace
 from cortex.base.anchors import AnchorRecord
 from cortex.code.anchors.reader import UnitReader
 from cortex.code.anchors.successors import SuccessorSearch
-from cortex.code.trees.git import Git
 from cortex.code.workspaces.workspace import Workspace
+from cortex.git.program import Git
 
 MOVES_MAX = 8
 # Tracing parses every file that a commit changed. It stops at a commit with more changed files than this.

@@ -2,7 +2,7 @@
 
 from msgspec import Struct
 
-from cortex.base.anchors import Anchor, AnchorRecord
+from cortex.base.anchors import AnchorRecord, CheckedAnchors
 from cortex.code.jobs import TreeJob
 
 
@@ -25,24 +25,6 @@ class CiteMentions(TreeJob[Citations], frozen=True, kw_only=True):
     """
 
     names: list[str]
-
-
-class CheckedAnchor(Struct, frozen=True):
-    """The state of a record. If renewal was requested and the symbol was found, `renewed` cites its current code."""
-
-    record: AnchorRecord
-    anchor: Anchor
-    renewed: AnchorRecord | None = None
-
-
-class CheckedAnchors(Struct, frozen=True):
-    """The result of a check, in no particular order."""
-
-    checked: list[CheckedAnchor]
-
-    @property
-    def by_record(self) -> dict[AnchorRecord, Anchor]:
-        return {one.record: one.anchor for one in self.checked}
 
 
 class CheckAnchors(TreeJob[CheckedAnchors], frozen=True, kw_only=True):

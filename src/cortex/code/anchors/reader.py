@@ -12,14 +12,14 @@ from cortex.base.progress import Progress, ignore_progress
 from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.code.index.view import IndexedTree
 from cortex.code.syntax.decoding import normalize_source
-from cortex.code.trees.git import GitHead
-from cortex.code.trees.model import FileEntry
 from cortex.code.trees.tree import Tree
 from cortex.code.units import Unit
 from cortex.code.versions import rows
 from cortex.code.workspaces.access import JobTarget, OpenedTree
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import TooLarge, Unavailable
+from cortex.git.model import FileEntry
+from cortex.git.program import GitHead
 
 # Up to this many edited files are indexed immediately, even by jobs that never build an index.
 EDITED_FILES_MAX = 30

@@ -15,9 +15,9 @@ from cortex.code.languages.component_names import name_component
 from cortex.code.resolve.edges import CodeEdge
 from cortex.code.resolve.resolver import Resolver
 from cortex.code.syntax.decoding import decode_source
-from cortex.code.trees import paths
 from cortex.code.trees.tree import Tree
 from cortex.code.units import CALLABLE_KINDS, MODULE_UNIT, TYPE_KINDS, VARIABLE_KINDS, Unit, UnitId
+from cortex.git import paths
 
 _COMMENT = re.compile(r"\s*(//|/\*|\*/|[#*]( |$))")
 # An import is one line, or several if it opens a bracket.

@@ -25,9 +25,9 @@ from cortex.code.answers.text import escape_closing_tags, escape_line
 from cortex.code.answers.unindexed import warn_of_unindexed_languages
 from cortex.code.form import keys
 from cortex.code.storage import transaction
-from cortex.code.trees import paths
 from cortex.code.units import MODULE_UNIT, TYPE_KINDS, Unit
 from cortex.db.connect import Tx
+from cortex.git import paths
 
 # The maximum number of files to read. In a larger tree, files that define often mentioned names are preferred.
 _READ_FILES_MAX = 120

@@ -10,8 +10,8 @@ from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.index.terms import list_terms
 from cortex.code.syntax.decoding import decode_source, is_binary
-from cortex.code.trees.model import LINK
 from cortex.code.units import TYPE_KINDS, Unit, UnitId
+from cortex.git.model import LINK
 
 # If more symbols than this share a name, their uses are not resolved, so every mention of the name is reported.
 _SAME_NAME_UNITS_MAX = 12

@@ -7,6 +7,7 @@ from msgspec import Struct
 
 from cortex.backup.mirror.manifest import MirrorManifest
 from cortex.backup.mirror.records import MirrorRecord, RecordKey, make_edge
+from cortex.backup.mirror.session import CODE_SOURCE
 from cortex.backup.mirror.writer import BATCH_RECORDS, MirrorWriter
 from cortex.base import times
 from cortex.code.export.jobs import (
@@ -61,6 +62,7 @@ class CodeBacklog(NamedTuple):
     hints: list[str]
 
 
+@CODE_SOURCE.fill
 class CodeSource:
     """A database's workspaces, read through the code worker."""
 
@@ -93,8 +95,15 @@ class CodeSource:
         outdated.sort(key=lambda part: part.name != "files")  # Files come first, because they sync quickly.
         return CodeBacklog(outdated, sorted(removed), errors, hints)
 
-    def send_backlog(self, backlog: CodeBacklog, writer: MirrorWriter) -> Iterator[str]:
+    def describe_backlog(self) -> tuple[list[str], list[str], list[str]]:
+        """Return the outdated scopes, the errors and the hints."""
+        backlog = self.find_backlog()
+        return [*backlog.removed, *(part.scope for part in backlog.outdated)], backlog.errors, backlog.hints
+
+    def sync(self, writer: MirrorWriter, notes: list[str]) -> Iterator[str]:
         """Send the pending work, yielding the scope after each page. The caller may stop at any yield."""
+        backlog = self.find_backlog()
+        notes += backlog.hints
         for scope in backlog.removed:
             self._manifest.write_state(scope, SweepState(None, None))
             while keys := self._manifest.list_keys_between(scope, "", None, BATCH_RECORDS):
@@ -107,6 +116,7 @@ class CodeSource:
             # edit.
             if self._manifest.read_state(part.scope, SweepState) == SweepState(None, None):
                 yield from self._sweep(part, writer, backlog.errors)
+        notes += backlog.errors
 
     def close(self) -> None:
         self._client.close()

@@ -1,35 +1,29 @@
-"""The workspaces of a restore. Code memory is imported late, because only backups with workspaces need it."""
+"""The workspaces of a restore."""
 
 from collections.abc import Sequence
 from pathlib import Path
-from typing import NamedTuple
 
-from cortex.backup.staging import Staging
+from cortex.backup.staging import STAGE_WORKSPACES, UNPACK_WORKSPACES, StagedWorkspace, Staging
 from cortex.base.progress import Progress
 from cortex.base.system import private_files
+from cortex.code.work_file import WORK_FILE_NAME
+from cortex.code.workspaces.backup import carry_over_versions, unpack_work_files
+from cortex.code.workspaces.registry import change_registry
 from cortex.db.connect import Tx
 from cortex.errors import CortexError
 from cortex.settings import Settings
 
 
-class StagedWorkspace(NamedTuple):
-    """The path at which the replaced workspace will be saved, and the result of comparing with it."""
-
-    before: str | None
-    note: str | None
-    is_complete: bool
-
-
-def unpack_workspaces(staging: Staging, tx: Tx, progress: Progress, only: str | None = None) -> list[Path]:
+@UNPACK_WORKSPACES.fill
+def unpack_workspaces(staging: Staging, tx: Tx, progress: Progress, only: str | None) -> list[Path]:
     if not tx.table_exists("main", "packed_work_file"):
         return []
-    from cortex.code.workspaces.backup import unpack_work_files
-
     return unpack_work_files(tx, staging.make_path("code"), progress, only)
 
 
+@STAGE_WORKSPACES.fill
 def stage_workspaces(
-    staging: Staging, settings: Settings, unpacked: Sequence[Path], *, restore_forgotten: bool
+    staging: Staging, settings: Settings, unpacked: Sequence[Path], restore_forgotten: bool
 ) -> tuple[list[StagedWorkspace], list[str]]:
     """Stage the workspaces, and return an error for each that is left out. The facts are restored anyway."""
     staged = []
@@ -47,17 +41,12 @@ def stage_workspaces(
 
 
 def lock_registry(staging: Staging, settings: Settings) -> None:
-    from cortex.code.workspaces.registry import change_registry
-
     private_files.make_folder(settings.code_folder)
     staging.stack.enter_context(change_registry(settings.code_folder))
 
 
 def stage_workspace(staging: Staging, settings: Settings, path: Path, *, restore_forgotten: bool) -> StagedWorkspace:
     """Stage one unpacked workspace. Call `lock_registry` first."""
-    from cortex.code.work_file import WORK_FILE_NAME
-    from cortex.code.workspaces.backup import carry_over_versions
-
     folder = settings.code_folder / path.name
     private_files.make_folder(folder)
     locked = staging.lock_database(folder / WORK_FILE_NAME, path)

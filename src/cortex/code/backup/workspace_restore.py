@@ -8,12 +8,12 @@ from msgspec import Struct
 from cortex.backup import full_backup
 from cortex.backup.full_restore import unpack_archive
 from cortex.backup.restore_database import check_source
-from cortex.backup.staged_workspaces import lock_registry, stage_workspace, unpack_workspaces
-from cortex.backup.staging import open_staging
+from cortex.backup.staging import RESTORE_WORKSPACE, open_staging
 from cortex.backup.storage import series
 from cortex.backup.storage.locations import open_location
 from cortex.backup.work_folder import make_work_folder
 from cortex.base.progress import Progress
+from cortex.code.backup.staged_workspaces import lock_registry, stage_workspace, unpack_workspaces
 from cortex.db.sqlite_errors import translate
 from cortex.errors import NotFound, Unavailable
 from cortex.settings import Settings
@@ -34,6 +34,7 @@ class RestoredWorkspace(Struct, frozen=True, kw_only=True):
         return 0 if self.complete else 1
 
 
+@RESTORE_WORKSPACE.fill
 def restore_workspace(
     settings: Settings, source: str, workspace: str, passphrase: str | None, progress: Progress
 ) -> RestoredWorkspace:
@@ -74,7 +75,7 @@ def _install_workspace(
 ) -> RestoredWorkspace | None:
     with open_staging(settings) as staging:
         with staging.connect(database) as tx:
-            unpacked = unpack_workspaces(staging, tx, progress, only=workspace)
+            unpacked = unpack_workspaces(staging, tx, progress, workspace)
         if not unpacked:
             return None
         lock_registry(staging, settings)

@@ -10,6 +10,7 @@ import msgspec
 from cortex.base.system.files import read_up_to, replace_file
 from cortex.cli import terminal
 from cortex.cli.click_classes import CommandLine, read_globals
+from cortex.code.hooks import git_driver
 from cortex.code.merge.lock_files import advise_on_lock_file
 from cortex.code.merge.resolution import (
     MarkerStyle,
@@ -22,7 +23,6 @@ from cortex.code.merge.results import AutoResolution, FileMerge, MergeConflict, 
 from cortex.code.syntax.decoding import detect_encoding, is_binary
 from cortex.code.syntax.detection import detect_language
 from cortex.errors import Invalid, NotFound, TooLarge, Unavailable
-from cortex.integrations import git_driver
 
 _CONFLICTS_IN_EXIT_CODE_MAX = 127
 _CONFLICTS_SHOWN_MAX = 20

@@ -11,8 +11,8 @@ from pathlib import Path
 from urllib.parse import unquote
 
 from cortex.base.system.files import try_symlink
-from cortex.code.trees.git_layout import has_no_links, read_text, real_path
 from cortex.errors import Unavailable
+from cortex.git.git_layout import has_no_links, read_text, real_path
 
 # Cache folders inside an environment. They are not copied, because each worktree builds its own.
 ENVIRONMENT_CACHES = {".cache", ".vite", ".vite-temp", ".tmp"}

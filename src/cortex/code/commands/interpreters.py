@@ -13,8 +13,8 @@ from pathlib import Path
 
 from cortex.code.commands import environments
 from cortex.code.commands.shell import run_shell
-from cortex.code.trees.git_layout import real_path
 from cortex.errors import Unavailable
+from cortex.git.git_layout import real_path
 
 _PROBE_SECONDS_MAX = 60
 _PROBE = "import site; print(*site.getsitepackages(), site.getusersitepackages(), sep=chr(10))"

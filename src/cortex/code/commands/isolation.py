@@ -12,7 +12,7 @@ from string import Template
 
 from cortex.code.commands import environments, import_redirect, interpreters
 from cortex.code.commands.environments import PathMap
-from cortex.code.trees.git_layout import real_path
+from cortex.git.git_layout import real_path
 
 # Each of these would make a package manager install into an environment outside the folder.
 _ENVIRONMENT_VARIABLES = ("VIRTUAL_ENV", "UV_PROJECT_ENVIRONMENT")

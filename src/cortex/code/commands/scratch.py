@@ -7,9 +7,9 @@ from pathlib import Path
 from cortex.base.system.files import write_link
 from cortex.base.system.temporary_folders import make_temporary_folder
 from cortex.code.journal import targets
-from cortex.code.trees.git_layout import real_path
-from cortex.code.trees.model import EXECUTABLE, LINK, FileEntry
 from cortex.errors import TooLarge, Unavailable
+from cortex.git.git_layout import real_path
+from cortex.git.model import EXECUTABLE, LINK, FileEntry
 
 
 @contextmanager

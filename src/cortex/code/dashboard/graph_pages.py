@@ -9,9 +9,9 @@ from starlette.responses import Response
 
 from cortex.code.answers import questions
 from cortex.code.answers.results import RelatedUnit, UnitLocation
-from cortex.server.dashboard.code.colouring import colour_source
-from cortex.server.dashboard.code.picture import PictureNode, lay_out_picture
-from cortex.server.dashboard.code.visit import WorkspaceVisit
+from cortex.code.dashboard.colouring import colour_source
+from cortex.code.dashboard.picture import PictureNode, lay_out_picture
+from cortex.code.dashboard.visit import WorkspaceVisit
 
 _SOURCE_TOKENS = 8_000
 _EDGES_MAX = 1_000

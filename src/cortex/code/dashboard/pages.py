@@ -2,12 +2,15 @@
 
 from collections.abc import Awaitable, Callable
 
+from jinja2 import PackageLoader
 from starlette.responses import Response
 
+from cortex.code.dashboard import graph_pages, session_pages, source_pages, version_pages, workspace_pages
+from cortex.code.dashboard.visit import WorkspaceVisit
 from cortex.errors import NotFound
-from cortex.server.dashboard.code import graph_pages, session_pages, source_pages, version_pages, workspace_pages
-from cortex.server.dashboard.code.visit import WorkspaceVisit
+from cortex.server.dashboard.rendering import TEMPLATE_LOADERS
 from cortex.server.dashboard.request import PageRequest
+from cortex.server.dashboard.routes import CODE_PAGES
 
 _PAGES: dict[tuple[str, str], Callable[[WorkspaceVisit], Awaitable[Response]]] = {
     ("GET", ""): workspace_pages.show_workspace,
@@ -30,8 +33,10 @@ _PAGES: dict[tuple[str, str], Callable[[WorkspaceVisit], Awaitable[Response]]] =
     ("POST", "resolve"): session_pages.resolve_conflict,
     ("POST", "unlock"): session_pages.release_lock,
 }
+TEMPLATE_LOADERS.append(PackageLoader("cortex.code.dashboard"))
 
 
+@CODE_PAGES.fill
 async def answer_request(method: str, request: PageRequest) -> Response:
     if "workspace" not in request.path:
         return await workspace_pages.show_workspaces(request)

@@ -4,14 +4,14 @@ from typing import cast
 
 from starlette.responses import Response
 
+from cortex.code.dashboard.colouring import split_change
+from cortex.code.dashboard.visit import WorkspaceVisit
 from cortex.code.locks.jobs import ListLocks, ReleaseLock
 from cortex.code.merge.worktree.model import TreeConflict
 from cortex.code.model import CodeSession, MergeStrategy, ResolutionChoice
 from cortex.code.sessions import jobs
 from cortex.code.sessions.results import SessionChanges, SessionMerge
 from cortex.errors import Conflict, CortexError, Invalid, NotFound
-from cortex.server.dashboard.code.colouring import split_change
-from cortex.server.dashboard.code.visit import WorkspaceVisit
 from cortex.server.dashboard.invisible import reveal_invisible
 from cortex.server.problems import get_http_status
 

@@ -5,12 +5,12 @@ from typing import cast, get_args
 from starlette.responses import Response
 
 from cortex.code.answers.questions import ShowCode
+from cortex.code.dashboard.colouring import colour_source
+from cortex.code.dashboard.visit import WorkspaceVisit
 from cortex.code.search.jobs import SearchCode, SearchMode
 from cortex.code.search.text import list_other_symbols
 from cortex.code.vfs.jobs import ListFiles, ReadFile
 from cortex.errors import Invalid, NotFound
-from cortex.server.dashboard.code.colouring import colour_source
-from cortex.server.dashboard.code.visit import WorkspaceVisit
 
 _HITS_SHOWN = 30
 _ITEMS_PER_PAGE = 500

@@ -2,9 +2,9 @@
 
 from starlette.responses import Response
 
+from cortex.code.dashboard.visit import WorkspaceVisit
 from cortex.code.vfs.jobs import DiffFiles, RestoreFiles, ShowFileHistory, ShowVersionsStatus
 from cortex.errors import Conflict, NotFound
-from cortex.server.dashboard.code.visit import WorkspaceVisit
 
 _VERSIONS_SHOWN = 100
 

@@ -2,10 +2,10 @@
 
 from starlette.responses import Response
 
+from cortex.code.dashboard.visit import WorkspaceVisit
 from cortex.code.vfs.jobs import ShowVersionsStatus
 from cortex.code.workspaces.jobs import IndexCode, ListWorkspaces, ShowIndexStatus, ShowWorkspace
 from cortex.server.dashboard import rendering
-from cortex.server.dashboard.code.visit import WorkspaceVisit
 from cortex.server.dashboard.request import PageRequest
 
 

@@ -9,12 +9,13 @@ from cortex.base.system import machine
 from cortex.code.commands.scratch import make_scratch_folder
 from cortex.code.journal import targets
 from cortex.code.journal.staging import read_new_content
-from cortex.code.trees import paths
-from cortex.code.trees.git import Git, make_config_arguments
-from cortex.code.trees.git_layout import read_text
-from cortex.code.trees.model import SUBMODULE, PathChange, name_some
+from cortex.code.trees.model import name_some
 from cortex.code.trees.tree import ReadBlob
 from cortex.errors import Conflict, Invalid, OutOfScope, SyncConflict, Unavailable
+from cortex.git import paths
+from cortex.git.git_layout import read_text
+from cortex.git.model import SUBMODULE, PathChange
+from cortex.git.program import Git, make_config_arguments
 
 _OPTIONS = {
     "core.hooksPath": os.devnull,

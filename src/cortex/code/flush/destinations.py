@@ -17,10 +17,7 @@ from cortex.code.journal.staging import make_sync_conflict
 from cortex.code.sessions.flush_marks import FlushMark, FlushMarks
 from cortex.code.sessions.tracking import track_ignored
 from cortex.code.storage import transaction
-from cortex.code.trees import paths
 from cortex.code.trees.disk_tree import DiskTree
-from cortex.code.trees.git_layout import real_path
-from cortex.code.trees.model import FileEntry, PathChange, compare_files
 from cortex.code.trees.tree import ReadBlob, Tree
 from cortex.code.versions import rows
 from cortex.code.versions.model import OMISSION_TEXTS
@@ -34,6 +31,9 @@ from cortex.code.writing.fencing import check_locks
 from cortex.code.writing.files import check_write, write_files
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound, OutOfScope, TooLarge
+from cortex.git import paths
+from cortex.git.git_layout import real_path
+from cortex.git.model import FileEntry, PathChange, compare_files
 
 
 class FlushOrder(NamedTuple):

@@ -17,11 +17,11 @@ from cortex.code.merge.results import AutoResolution
 from cortex.code.merge.versions import Three
 from cortex.code.merge.worktree.migrations import find_rival_migrations
 from cortex.code.sessions.merged_lines import add_updated_lines, locate_merged_lines
-from cortex.code.trees import paths
-from cortex.code.trees.model import FileEntry, PathChange, compare_files
 from cortex.code.trees.spelling import FoldedPaths
 from cortex.code.workspaces.access import JobTarget, use_workspace
 from cortex.errors import Unavailable
+from cortex.git import paths
+from cortex.git.model import FileEntry, PathChange, compare_files
 
 
 class FlushPlan:

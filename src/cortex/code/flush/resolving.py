@@ -15,14 +15,14 @@ from cortex.code.merge.worktree.merge_orders import MergeOrder
 from cortex.code.sessions.flush_marks import FlushMark, MergedLines, ResolvedEntry
 from cortex.code.sessions.merged_lines import join_spans, locate_merged_lines
 from cortex.code.storage import transaction
-from cortex.code.trees.blobs import hash_blob
-from cortex.code.trees.model import LINK, FileEntry, PathChange
-from cortex.code.trees.paths import is_at_or_below
 from cortex.code.workspaces.access import find_target
 from cortex.code.writing.batch import FileWrite, WriteBatch
 from cortex.code.writing.files import write_files
 from cortex.db.connect import Tx
 from cortex.errors import Forbidden, MergeFailed, NotFound, TooLarge
+from cortex.git.blobs import hash_blob
+from cortex.git.model import LINK, FileEntry, PathChange
+from cortex.git.paths import is_at_or_below
 
 _CHOOSE_HINT = "choose `tree` (edit the file there first if needed) or `target` for this file"
 

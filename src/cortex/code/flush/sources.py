@@ -14,7 +14,7 @@ from cortex.code.sessions.selection import select_changes
 from cortex.code.sessions.submodules import find_changed_submodules
 from cortex.code.sessions.tracking import list_untracked
 from cortex.code.sessions.unfinished import check_markers, require_finished
-from cortex.code.trees.model import FileEntry, PathChange, compare_files, name_some
+from cortex.code.trees.model import name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.versions import rows
 from cortex.code.versions.model import StoredTree
@@ -26,6 +26,7 @@ from cortex.code.workspaces.workspace import Workspace
 from cortex.code.writing.batch import FOLLOW_CAUSE
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Invalid, OutOfScope, VersionConflict
+from cortex.git.model import FileEntry, PathChange, compare_files
 
 
 class FlushSource(NamedTuple):

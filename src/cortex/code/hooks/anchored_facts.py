@@ -6,8 +6,9 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from cortex.base import limits, times
-from cortex.integrations.hooks.code_questions import HookQuestions
+from cortex.code.hooks.code_questions import HookQuestions
 from cortex.integrations.hooks.events import Event
+from cortex.integrations.hooks.recall import ARRANGE_ANCHORS
 from cortex.memory.anchors import stored
 from cortex.memory.anchors.briefing import BriefingAnchors, choose_nearby
 from cortex.memory.anchors.with_later import FactLine, group_lines
@@ -21,6 +22,7 @@ CHECK_SECONDS = 0.5 * limits.HOOK_SECONDS
 _SHOWN_CHARS_MAX = 300
 
 
+@ARRANGE_ANCHORS.fill
 def arrange_briefing(settings: Settings, event: Event, found: HookFacts, anchored: Sequence[Fact]) -> list[Fact]:
     """Add anchor states to the selected facts, and add the `anchored` facts about the folder's current work."""
     anchors = BriefingAnchors()

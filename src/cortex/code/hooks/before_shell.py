@@ -6,12 +6,14 @@ It does not use the code worker, because a command must not wait for the worker 
 from pathlib import Path
 
 from cortex import settings
-from cortex.code.trees.git_layout import real_path
 from cortex.code.versions.dirty_files import keep_dirty_files
 from cortex.code.workspaces import registry
 from cortex.code.workspaces.locating import locate_folder
+from cortex.git.git_layout import real_path
+from cortex.integrations.hooks.command import KEEP_WORK
 
 
+@KEEP_WORK.fill
 def keep_work(folders: list[Path], flags: dict[str, str], deadline: float) -> None:
     """Save the uncommitted files in these folders. Only the first, the working directory, may become a workspace."""
     config = settings.load(flags=flags, cwd=folders[0])

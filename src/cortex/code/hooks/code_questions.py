@@ -17,12 +17,14 @@ from cortex.code.worker.client import CodeClient
 from cortex.errors import CortexError, Forbidden, Invalid, NotFound
 from cortex.integrations import clients
 from cortex.integrations.hooks import background, error_log
+from cortex.parts import LIST_TOUCHED
 from cortex.settings import Settings, get_default_project
 
 R = TypeVar("R", bound=Struct)
 
 # If more files than this remain to be indexed, a hook gives up at once instead of waiting for its deadline.
 AWAITED_FILES_MAX = 150
+TOUCHED_SECONDS = 20
 
 
 class _SlowIndexing(TimeoutError):
@@ -124,3 +126,9 @@ class HookQuestions:
         if isinstance(outcome, BaseException):
             raise outcome
         return outcome
+
+
+@LIST_TOUCHED.fill
+def list_touched(settings: Settings, host: str, folder: Path, paths: list[Path], since: str | None) -> list[str]:
+    questions = HookQuestions(settings, host, folder, time.monotonic() + TOUCHED_SECONDS, may_register=False)
+    return questions.list_touched(paths, since)

@@ -9,8 +9,8 @@ from cortex.code.index.blob_data import PLAIN_TEXT, BlobSummary, DerivedBlob, sk
 from cortex.code.index.documents import make_documents
 from cortex.code.languages.registry import WITH_EDGES, lower_file
 from cortex.code.syntax.decoding import is_binary, normalize_source
-from cortex.code.trees.blobs import LFS_HEADER
 from cortex.code.units import Unit
+from cortex.git.blobs import LFS_HEADER
 
 _MINIFIED_LANGUAGES = {"javascript", "css", "html", "json"}
 _MINIFIED_BYTES_MIN = 4_096

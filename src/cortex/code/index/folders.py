@@ -3,7 +3,7 @@
 from bisect import bisect_left
 from collections.abc import Iterable
 
-from cortex.code.trees import paths
+from cortex.git import paths
 
 # Paths are grouped by a hash of their last name, because a list for each name would take 200 bytes a path.
 _NAME_BUCKETS = 2_048

@@ -17,10 +17,10 @@ from cortex.code.index.parsers import LARGE_FILE_BYTES, MEDIUM_FILE_BYTES, PARSE
 from cortex.code.languages.component_names import name_component
 from cortex.code.storage import LockBusy, hold_lock, transaction
 from cortex.code.syntax.detection import COMPONENT_LANGUAGES, detect_indexed_language, needs_head
-from cortex.code.trees.blobs import CONTENT_BYTES_MAX
 from cortex.code.trees.disk_tree import ChangedMeanwhile
-from cortex.code.trees.model import LINK, FileEntry
 from cortex.errors import NotFound, TooLarge
+from cortex.git.blobs import CONTENT_BYTES_MAX
+from cortex.git.model import LINK, FileEntry
 
 _COMMIT_SECONDS = 0.25
 _QUEUED_FILES_MAX = 128

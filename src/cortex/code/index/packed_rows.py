@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping, MutableMapping
 from itertools import chain, compress
 from operator import not_
 
-from cortex.code.trees.packed_files import PackedFiles, SortedListing, TreeFiles
+from cortex.git.packed_files import PackedFiles, SortedListing, TreeFiles
 
 
 class PackedRows(MutableMapping[str, int]):

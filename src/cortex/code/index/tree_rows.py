@@ -9,8 +9,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from cortex.code.trees.model import FileEntry, PathChange
 from cortex.db.connect import Tx
+from cortex.git.model import FileEntry, PathChange
 
 
 class TreeRow(NamedTuple):

@@ -19,11 +19,12 @@ from cortex.code.languages.rules import LanguageRules
 from cortex.code.resolve.cache import PROCESS_CACHE
 from cortex.code.resolve.resolver import Resolver
 from cortex.code.syntax.detection import detect_indexed_language
-from cortex.code.trees.model import LINK, FileEntry, SkippedPath, TreeInfo, compare_files, name_some
-from cortex.code.trees.packed_files import PackedFiles
+from cortex.code.trees.model import SkippedPath, TreeInfo, name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.units import Unit
 from cortex.errors import Invalid, NotFound, TooLarge
+from cortex.git.model import LINK, FileEntry, compare_files
+from cortex.git.packed_files import PackedFiles
 
 _CACHED_UNITS_MAX = 8_000
 _UNITS_SHARE_MIN = 0.4

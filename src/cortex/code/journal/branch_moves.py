@@ -23,11 +23,11 @@ from cortex.base.system.private_files import open_private
 from cortex.code.journal.large_files import LargeFile
 from cortex.code.journal.targets import list_missing_folders
 from cortex.code.storage import LOCK_SECONDS_MAX
-from cortex.code.trees.git import Git, make_config_arguments
-from cortex.code.trees.git_layout import find_git_folders, read_text
-from cortex.code.trees.model import SUBMODULE, FileEntry, PathChange
 from cortex.db.connect import Tx
 from cortex.errors import Unavailable, VersionConflict
+from cortex.git.git_layout import find_git_folders, read_text
+from cortex.git.model import SUBMODULE, FileEntry, PathChange
+from cortex.git.program import Git, make_config_arguments
 
 logger = logging.getLogger("cortex.code.flush")
 

@@ -7,13 +7,14 @@ from pathlib import Path
 
 from cortex.base.system.name_folding import Fold
 from cortex.code.journal.branch_moves import format_index_entries, read_index
-from cortex.code.trees import paths
 from cortex.code.trees.disk_tree import DiskTree
-from cortex.code.trees.git import Git
-from cortex.code.trees.git_layout import find_git_folders
-from cortex.code.trees.model import FileEntry, PathChange, name_some
+from cortex.code.trees.model import name_some
 from cortex.code.trees.spelling import Spellings, pair_spellings
 from cortex.errors import Unavailable
+from cortex.git import paths
+from cortex.git.git_layout import find_git_folders
+from cortex.git.model import FileEntry, PathChange
+from cortex.git.program import Git
 
 
 def plan_respellings(tree: DiskTree, changes: Sequence[PathChange]) -> dict[str, str]:

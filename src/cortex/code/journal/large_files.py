@@ -10,8 +10,8 @@ from msgspec import Struct
 
 from cortex.base.system.files import move_file, sync_folder
 from cortex.code.journal import targets
-from cortex.code.trees import paths
-from cortex.code.trees.blobs import stamp_status
+from cortex.git import paths
+from cortex.git.blobs import stamp_status
 
 logger = logging.getLogger("cortex.code.flush")
 

@@ -17,11 +17,12 @@ from cortex.base.system.name_folding import find_fold, is_same_file
 from cortex.code.journal import targets
 from cortex.code.journal.index_spelling import respell_tracked
 from cortex.code.journal.targets import is_folder, list_missing_folders, read_status
-from cortex.code.trees import paths
-from cortex.code.trees.model import EXECUTABLE, LINK, PathChange, name_some, quote_path
+from cortex.code.trees.model import name_some, quote_path
 from cortex.code.trees.spelling import pair_folders
 from cortex.code.trees.tree import ReadBlob
 from cortex.errors import Invalid, NotFound, SyncConflict
+from cortex.git import paths
+from cortex.git.model import EXECUTABLE, LINK, PathChange
 
 logger = logging.getLogger("cortex.code.flush")
 

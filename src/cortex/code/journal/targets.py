@@ -8,10 +8,11 @@ from collections.abc import Collection, Container, Iterator, Sequence
 from pathlib import Path
 
 from cortex.base.system.name_folding import find_fold
-from cortex.code.trees import blobs, paths
-from cortex.code.trees.model import FileEntry, PathChange, quote_path
+from cortex.code.trees.model import quote_path
 from cortex.code.trees.spelling import FoldedPaths
 from cortex.errors import Invalid, OutOfScope
+from cortex.git import blobs, paths
+from cortex.git.model import FileEntry, PathChange
 
 NAME_BYTES_MAX = 255
 

@@ -1,4 +1,4 @@
-"""The jobs that fact operations send to code memory. Import this only through `reading.load_code_jobs`."""
+"""The jobs that fact operations send to code memory."""
 
 import asyncio
 from dataclasses import replace
@@ -7,15 +7,16 @@ from typing import TypeVar
 
 from msgspec import Struct
 
-from cortex.base.anchors import Anchor, AnchorRecord, make_unchecked_anchor
+from cortex.base.anchors import Anchor, AnchorRecord, CheckedAnchors
 from cortex.base.letter_case import fold_case
 from cortex.code.anchors import jobs
 from cortex.code.jobs import Job
-from cortex.code.trees.git_layout import real_path
+from cortex.code.ops.running import describe_caller, run_job
 from cortex.code.workspaces import registry
 from cortex.code.workspaces.locating import locate_folder
 from cortex.errors import CortexError, TimedOut
-from cortex.ops.code_jobs import describe_caller, run_job
+from cortex.git.git_layout import real_path
+from cortex.ops.anchors.reading import ANCHOR_JOBS, AnchorJobs, mark_unchecked
 from cortex.ops.context import Context
 
 R = TypeVar("R", bound=Struct)
@@ -24,7 +25,8 @@ R = TypeVar("R", bound=Struct)
 STARTING_SECONDS = 3
 
 
-class AnchorJobs:
+@ANCHOR_JOBS.fill
+class WorkerAnchorJobs(AnchorJobs):
     """Runs anchor jobs for one caller.
 
     `check` and `select_nearby` never fail, so facts stay readable when code memory is unavailable.
@@ -49,17 +51,13 @@ class AnchorJobs:
         cited = await (run_job(self._ctx, job) if wait else self._run_with_deadline(job))
         return list(dict.fromkeys(record for records in cited.records.values() for record in records))
 
-    async def check(
-        self, records: list[AnchorRecord], *, wait: bool = False, renew: bool = False
-    ) -> jobs.CheckedAnchors:
+    async def check(self, records: list[AnchorRecord], *, wait: bool = False, renew: bool = False) -> CheckedAnchors:
         """Return each anchor's state. If code memory fails, mark all as unchecked, with the error as the reason."""
         job = jobs.CheckAnchors(tree=self._tree, records=records, wait=wait, renew=renew)
         try:
             return await (run_job(self._ctx, job) if wait else self._run_with_deadline(job))
         except CortexError as error:
-            return jobs.CheckedAnchors(
-                [jobs.CheckedAnchor(one, make_unchecked_anchor(one, error.message)) for one in records]
-            )
+            return mark_unchecked(records, error.message)
 
     async def select_nearby(self, records: list[AnchorRecord]) -> dict[AnchorRecord, Anchor]:
         try:

@@ -1,7 +1,6 @@
 """Operations of code memory that show facts: `code show`, and the list of anchored facts."""
 
 import asyncio
-import importlib
 from collections.abc import Iterator, Sequence
 from contextlib import closing
 from typing import Annotated
@@ -18,6 +17,7 @@ from cortex.code.answers.budget import fit_listing
 from cortex.code.answers.questions import ShowCode
 from cortex.code.answers.results import UnitDetails, UnitListing
 from cortex.code.jobs import TreeField, WorkspaceField
+from cortex.code.ops.running import run_job
 from cortex.db.connect import Tx, connect, query_value
 from cortex.db.sqlite_errors import translate
 from cortex.errors import CortexError
@@ -31,7 +31,6 @@ from cortex.memory.recall.arranging import Arrangement
 from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.memory.updates import reading
 from cortex.ops import fields
-from cortex.ops.code_jobs import run_job
 from cortex.ops.context import Context
 from cortex.ops.facts.anchoring import UnitAddress
 from cortex.ops.operation import Cli, Output, Request, Tool, operation
@@ -95,8 +94,9 @@ async def _read_workspace_facts(ctx: Context, workspace: str) -> Arrangement:
     records = await asyncio.to_thread(registry.recall_records, ctx.settings.code_folder)
     project = next((record.project for record in records if record.name == workspace), ctx.caller.project)
     if connection := find_connection(ctx.settings, project):
-        # `ctx.call` would need an open database. The client is loaded by name, because it is in a higher layer.
-        calling = importlib.import_module("cortex.client.connected.calling")
+        from cortex.client.connected import calling  # only a connected project needs the client
+
+        # `ctx.call` would need an open database.
         async with calling.open_caller(ctx, connection, project) as server:
             selected: Arrangement = await server.call(SelectHookFacts(project=project, anchored=True))
         return selected

@@ -5,8 +5,8 @@ from typing import Any, Literal
 from cortex.code.answers import questions
 from cortex.code.answers.budget import shorten_answer
 from cortex.code.answers.text import format_answer, format_footer, format_graph, select_graph_json
-from cortex.ops.code.anchored_facts import show_with_facts
-from cortex.ops.code_jobs import declare
+from cortex.code.ops.anchored_facts import show_with_facts
+from cortex.code.ops.running import declare
 from cortex.ops.operation import Operation, Output, Tool
 
 _TEXT = Output(text=format_answer, shorten=shorten_answer, shortens_text_separately=True)

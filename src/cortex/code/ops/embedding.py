@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, TypeVar
 from msgspec.structs import replace
 
 from cortex.code.jobs import JobCaller
+from cortex.code.ops.running import describe_caller, open_client, run_jobs
 from cortex.code.search.jobs import ExchangeVectors, TextBatch, VectorSpace
 from cortex.code.worker import embedding
 from cortex.code.worker.embedding import TreeEmbedder
@@ -15,7 +16,6 @@ from cortex.code.worker.embedding_queue import EmbeddingState, EmbeddingTicket
 from cortex.code.worker.files import WorkerFiles
 from cortex.errors import CortexError, Unavailable
 from cortex.memory.background.embedder_handle import EmbedderHandle
-from cortex.ops.code_jobs import describe_caller, open_client, run_jobs
 from cortex.ops.context import Context
 
 if TYPE_CHECKING:

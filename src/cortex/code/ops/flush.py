@@ -8,8 +8,8 @@ from msgspec.structs import replace
 from cortex.code.commands.model import WorkspaceCommands
 from cortex.code.flush import jobs
 from cortex.code.locks.jobs import ListLocks, ReleaseLock, TakeLock
-from cortex.ops.code import flush_output as output
-from cortex.ops.code_jobs import declare, run_job
+from cortex.code.ops import flush_output as output
+from cortex.code.ops.running import declare, run_job
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Output, Tool
 

@@ -87,7 +87,7 @@ async def run_jobs(ctx: Context, work: Callable[[Callable[[Job[Any]], Any]], T])
 def open_client(ctx: Context) -> CodeClient:
     """Return the application's code client, creating it on first use. It is closed with the application."""
     with _opening:
-        if ctx.code.client is None:
+        if not isinstance(ctx.code.client, CodeClient):
             ctx.code.client = CodeClient(ctx.settings)
             ctx.ending.append(ctx.code.client.close)
             ctx.code.client.keep_worker_alive()

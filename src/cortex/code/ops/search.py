@@ -6,6 +6,8 @@ from functools import partial
 from msgspec.structs import asdict, replace
 
 from cortex.base.plurals import format_count
+from cortex.code.ops.embedding import EMBEDDING_PHRASES, embed_later, embed_now, find_space, get_embedder
+from cortex.code.ops.running import run_job
 from cortex.code.search.jobs import (
     QUERY_CHARS_MAX,
     SYNTAX_MODES,
@@ -22,8 +24,6 @@ from cortex.code.search.text import format_embedded, format_hits, shorten_hits
 from cortex.code.worker.embedding import quantize_vector
 from cortex.errors import CortexError, Invalid, Unavailable
 from cortex.memory.background.embedder_handle import EmbedderHandle
-from cortex.ops.code.embedding import EMBEDDING_PHRASES, embed_later, embed_now, find_space, get_embedder
-from cortex.ops.code_jobs import run_job
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Output, Tool, operation
 

@@ -3,11 +3,11 @@
 from typing import Any
 
 from cortex.code.jobs import Job
+from cortex.code.ops import session_output as output
+from cortex.code.ops.running import declare
+from cortex.code.ops.session_episodes import end_with_episode
+from cortex.code.ops.session_tool import UseSession, use_session
 from cortex.code.sessions import jobs
-from cortex.ops.code import session_output as output
-from cortex.ops.code.session_episodes import end_with_episode
-from cortex.ops.code.session_tool import UseSession, use_session
-from cortex.ops.code_jobs import declare
 from cortex.ops.operation import Cli, Operation, Output, Tool
 
 _DETAILS = Output(output.format_details)

@@ -5,11 +5,11 @@ from typing import Any, cast
 from msgspec.structs import replace
 
 from cortex.code.jobs import Job
+from cortex.code.ops.running import run_job
 from cortex.code.sessions.jobs import AbandonSession, MergeSession, ShowSessionStatus
 from cortex.code.sessions.results import SessionDetails, SessionMerge
 from cortex.errors import CortexError
 from cortex.memory.episodes.model import EPISODE_UNITS_MAX
-from cortex.ops.code_jobs import run_job
 from cortex.ops.context import Context
 from cortex.ops.episodes.messages import RecordEpisode
 from cortex.ops.episodes.operations import store_episode

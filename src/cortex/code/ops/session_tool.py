@@ -8,10 +8,10 @@ import msgspec
 from msgspec import Meta
 
 from cortex.code.jobs import Job, TreeJob
+from cortex.code.ops.running import run_job
+from cortex.code.ops.session_episodes import end_with_episode
 from cortex.code.sessions import jobs, results
 from cortex.errors import Invalid
-from cortex.ops.code.session_episodes import end_with_episode
-from cortex.ops.code_jobs import run_job
 from cortex.ops.context import Context
 
 SessionAction = Literal["start", "list", "status", "diff", "update", "preview", "merge", "resolve", "extend", "abandon"]

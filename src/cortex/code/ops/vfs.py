@@ -1,8 +1,8 @@
 """The operations behind `cortex vfs`, `cortex workspace fork` and `cortex workspace import`."""
 
+from cortex.code.ops import vfs_output as output
+from cortex.code.ops.running import declare
 from cortex.code.vfs import jobs
-from cortex.ops.code import vfs_output as output
-from cortex.ops.code_jobs import declare
 from cortex.ops.operation import Cli, Tool
 
 OPERATIONS = (

@@ -1,8 +1,8 @@
 """The operations behind `cortex code index`, `cortex code status` and `cortex workspace`."""
 
+from cortex.code.ops import workspace_output as output
+from cortex.code.ops.running import declare
 from cortex.code.workspaces import jobs
-from cortex.ops.code import workspace_output as output
-from cortex.ops.code_jobs import declare
 from cortex.ops.operation import Cli, Output, Tool
 
 OPERATIONS = (

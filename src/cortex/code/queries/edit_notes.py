@@ -18,10 +18,10 @@ from cortex.code.locks.leases import LockHolder, LockTarget, list_leases
 from cortex.code.merge.worktree.moved_symbols import SymbolMove, pair_moves
 from cortex.code.sessions.collisions import CHANGE_VERBS, CollisionSearch, quote_name
 from cortex.code.sessions.peers import list_peers
-from cortex.code.trees.model import FileEntry
 from cortex.code.trees.tree import Tree
 from cortex.code.units import MODULE_UNIT, UnitId
 from cortex.errors import Invalid
+from cortex.git.model import FileEntry
 
 CHANGED_UNITS_MAX = 40
 # Only the most recently active worktrees and sessions are compared: some repositories have hundreds.

@@ -12,8 +12,8 @@ from cortex.code.index import commit_rows
 from cortex.code.index.commit_rows import IndexedCommit
 from cortex.code.search.unit_table import measure_rarity, pick_best, saturate_counts
 from cortex.code.storage import transaction
-from cortex.code.trees.git import Git
 from cortex.errors import Unavailable
+from cortex.git.program import Git
 
 COMMITS_MAX = 3_000
 # A larger commit, such as a reformatting, says little about any one of its files.

@@ -38,9 +38,9 @@ from cortex.code.search.tree_vectors import TreeVectors
 from cortex.code.search.unit_table import Mask, Positions, Scores, UnitTable, pick_best
 from cortex.code.storage import transaction
 from cortex.code.syntax.decoding import normalize_source
-from cortex.code.trees.blobs import stamp_file
 from cortex.code.units import UnitId
 from cortex.db.connect import Tx
+from cortex.git.blobs import stamp_file
 
 NEWEST_FILES = 5
 

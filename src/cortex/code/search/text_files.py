@@ -10,7 +10,7 @@ from cortex.code.answers.text_search import is_data_file
 from cortex.code.answers.unindexed import is_unindexed_code
 from cortex.code.index.blob_data import PLAIN_TEXT, BlobKey
 from cortex.code.index.view import IndexedTree
-from cortex.code.trees.model import LINK
+from cortex.git.model import LINK
 
 TEXT_FILES_MAX = 10_000
 STYLE_ENDINGS = (".css", ".scss", ".sass", ".less")

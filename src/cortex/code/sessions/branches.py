@@ -8,12 +8,12 @@ from pathlib import Path
 from cortex.code.model import CodeSession
 from cortex.code.sessions import finished, folders, sides
 from cortex.code.sessions.history import find_shared_commit
-from cortex.code.trees.git import Git
-from cortex.code.trees.git_layout import find_git_folders
 from cortex.code.versions import rows as tree_rows
 from cortex.code.workspaces import session_rows
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Unavailable
+from cortex.git.git_layout import find_git_folders
+from cortex.git.program import Git
 
 
 def release_branch(workspace: Workspace, session: CodeSession) -> list[str]:

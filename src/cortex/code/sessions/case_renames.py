@@ -2,8 +2,8 @@
 
 from cortex.base.system.name_folding import fold_form
 from cortex.code.journal.index_spelling import rename_entries
-from cortex.code.trees import paths
 from cortex.code.trees.disk_tree import DiskTree
+from cortex.git import paths
 
 
 def stage_case_renames(tree: DiskTree) -> bool:

@@ -13,9 +13,9 @@ from cortex.code.merge.worktree.drafts import read_available
 from cortex.code.merge.worktree.moved_symbols import SymbolMove, list_changed_units
 from cortex.code.sessions.peers import PeerTree
 from cortex.code.sessions.results import CollisionRelation, SessionCollision
-from cortex.code.trees.model import PathChange
 from cortex.code.units import CALLABLE_KINDS, TYPE_KINDS, UnitId
 from cortex.code.workspaces.access import OpenedTree
+from cortex.git.model import PathChange
 
 # The most urgent kind comes first.
 CHANGE_VERBS = {"removed": "removed", "signature": "changed the signature of", "body": "changed", "added": "added"}

@@ -28,7 +28,6 @@ from cortex.code.sessions.results import MergeCheck, SessionCollision, SessionMe
 from cortex.code.sessions.tracking import track_ignored
 from cortex.code.storage import transaction
 from cortex.code.trees.disk_tree import ChangedMeanwhile
-from cortex.code.trees.git import GitHead
 from cortex.code.trees.model import name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.workspaces import session_guards, session_rows
@@ -39,6 +38,7 @@ from cortex.code.writing.fencing import check_locks
 from cortex.code.writing.files import write_files
 from cortex.db.connect import Tx
 from cortex.errors import LockConflict, SyncConflict, Unavailable, VersionConflict
+from cortex.git.program import GitHead
 
 # The maximum number of times to plan and check a merge while the two sides keep changing.
 ATTEMPTS_MAX = 4

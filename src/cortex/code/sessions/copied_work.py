@@ -15,10 +15,10 @@ from cortex.code.sessions import history, sides
 from cortex.code.sessions.landing import read_commit_changes
 from cortex.code.sessions.line_merges import try_merge_lines
 from cortex.code.sessions.undone_work import has_edit
-from cortex.code.trees.model import SUBMODULE, FileEntry, compare_files
 from cortex.code.trees.tree import Tree
 from cortex.code.workspaces import session_rows
 from cortex.code.workspaces.workspace import Workspace
+from cortex.git.model import SUBMODULE, FileEntry, compare_files
 
 
 class CleanVersion(NamedTuple):

@@ -13,10 +13,11 @@ from cortex.code.sessions.local_files import LocalFiles, find_local_files
 from cortex.code.sessions.manifests import InstallRoot
 from cortex.code.sessions.undeclared import CheckedChange, require_declared
 from cortex.code.trees.disk_tree import DiskTree
-from cortex.code.trees.model import compare_files, name_some
+from cortex.code.trees.model import name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Conflict
+from cortex.git.model import compare_files
 
 _NODE_INSTALL = re.compile(r"\b(p?npm|yarn|bun) (ci|i|install)\b")
 _PYTHON_INSTALL = re.compile(r"\b((pip3?|poetry|pdm|pipenv|uv)[ -](install|sync)|uv run(?!.*--no-sync)|[nt]ox(?!\S))\b")

@@ -16,12 +16,13 @@ from cortex.code.model import CodeSession
 from cortex.code.sessions import own_commits, sides
 from cortex.code.sessions.line_merges import try_merge_lines
 from cortex.code.sessions.undone_work import SharedEdits, apply_edit, has_edit
-from cortex.code.trees.model import PathChange, compare_files, name_some
+from cortex.code.trees.model import name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.versions import rows as tree_rows
 from cortex.code.workspaces import session_rows
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Conflict
+from cortex.git.model import PathChange, compare_files
 
 _WORD = re.compile(rb"[\w\x80-\xff]+")
 

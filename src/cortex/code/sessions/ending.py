@@ -22,7 +22,6 @@ from cortex.code.sessions.results import SessionCleanup, SessionDetails
 from cortex.code.sessions.scripts import run_folder_script
 from cortex.code.storage import LockBusy, hold_lock, transaction
 from cortex.code.trees.disk_tree import DiskTree
-from cortex.code.trees.git_layout import real_path
 from cortex.code.trees.model import name_some
 from cortex.code.versions.rows import delete_tree
 from cortex.code.workspaces import session_guards, session_rows
@@ -30,6 +29,7 @@ from cortex.code.workspaces.access import find_target, use_workspace
 from cortex.code.workspaces.workspace import Workspace
 from cortex.db.connect import Tx
 from cortex.errors import Unavailable
+from cortex.git.git_layout import real_path
 
 _ENDINGS_NAME = "endings"
 

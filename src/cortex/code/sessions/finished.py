@@ -10,10 +10,10 @@ from cortex.code.sessions.selection import is_copy_of_target
 from cortex.code.sessions.submodules import find_changed_submodules
 from cortex.code.sessions.undone_work import find_shared_edits
 from cortex.code.sessions.unfinished import find_unfinished_command
-from cortex.code.trees.git import Git, GitHead
-from cortex.code.trees.git_layout import find_git_folders
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Conflict, NotFound, Unavailable
+from cortex.git.git_layout import find_git_folders
+from cortex.git.program import Git, GitHead
 
 DONE_NOTE = "It is done: its commits were merged elsewhere, and it has no later work. `cortex session clean` ends it."
 

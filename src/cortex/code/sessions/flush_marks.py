@@ -9,10 +9,10 @@ from cortex.code.merge.results import LineSpan
 from cortex.code.merge.worktree.drafts import make_tree
 from cortex.code.model import CodeSession
 from cortex.code.sessions import sides
-from cortex.code.trees.model import FileEntry, PathChange
 from cortex.code.trees.tree import Tree
 from cortex.code.workspaces.workspace import Workspace
 from cortex.db.connect import Tx
+from cortex.git.model import FileEntry, PathChange
 
 
 class MergedLines(msgspec.Struct, frozen=True):

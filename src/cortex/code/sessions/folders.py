@@ -15,15 +15,16 @@ from cortex.code.journal.index_spelling import pair_renamed, rename_entries
 from cortex.code.model import CodeSession
 from cortex.code.sessions import sides
 from cortex.code.sessions.unfinished import find_unfinished_command, list_unmerged
-from cortex.code.trees import paths
 from cortex.code.trees.disk_tree import DiskTree
-from cortex.code.trees.git import Git
-from cortex.code.trees.git_layout import find_git_folders
-from cortex.code.trees.model import compare_files, name_some
+from cortex.code.trees.model import name_some
 from cortex.code.trees.spelling import FoldedPaths
 from cortex.code.trees.tree import Tree
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Unavailable
+from cortex.git import paths
+from cortex.git.git_layout import find_git_folders
+from cortex.git.model import compare_files
+from cortex.git.program import Git
 
 _CACHE_FOLDERS = {"__pycache__", ".pytest_cache", ".mypy_cache", ".ruff_cache"}
 _UNSAVED_FILES_MAX = 3

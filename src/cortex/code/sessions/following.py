@@ -30,7 +30,7 @@ from cortex.code.sessions.undone_work import find_shared_edits, has_edit
 from cortex.code.storage import transaction
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.filtered_files import select_checked_out
-from cortex.code.trees.model import PathChange, compare_files, name_some
+from cortex.code.trees.model import name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.workspaces import session_rows
 from cortex.code.workspaces.workspace import Workspace
@@ -38,6 +38,7 @@ from cortex.code.writing.batch import FOLLOW_CAUSE, WriteBatch
 from cortex.code.writing.files import write_files
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, CortexError, Unavailable
+from cortex.git.model import PathChange, compare_files
 
 # For each open tree that follows a target: the revisions of the tree and the target after the last update.
 _followed: WeakKeyDictionary[Tree, tuple[str, str]] = WeakKeyDictionary()

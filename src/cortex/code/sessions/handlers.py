@@ -20,11 +20,12 @@ from cortex.code.sessions.planning import MergePlan
 from cortex.code.sessions.selection import is_copy_of_target
 from cortex.code.sessions.submodules import find_changed_submodules
 from cortex.code.sessions.tracking import list_untracked
-from cortex.code.trees.model import PathChange, compare_files, name_some
+from cortex.code.trees.model import name_some
 from cortex.code.workspaces import session_guards, session_rows
 from cortex.code.workspaces.access import find_target, use_workspace
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Conflict, Invalid, NotFound
+from cortex.git.model import PathChange, compare_files
 
 _CONFLICT_MARKER = re.compile(r"^(<{7}|>{7})( |$)", re.MULTILINE)
 

@@ -22,11 +22,12 @@ from cortex.code.sessions.selection import is_copy_of_target
 from cortex.code.sessions.undone_work import has_edit
 from cortex.code.sessions.unfinished import find_unfinished_command, list_unmerged
 from cortex.code.trees.disk_tree import DiskTree
-from cortex.code.trees.git import Git
-from cortex.code.trees.model import PathChange, name_some
+from cortex.code.trees.model import name_some
 from cortex.code.trees.remotes import read_remotes
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Conflict, Unavailable
+from cortex.git.model import PathChange
+from cortex.git.program import Git
 
 _OPTIONS = ("-c", f"core.hooksPath={os.devnull}")
 

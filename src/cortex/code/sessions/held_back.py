@@ -12,9 +12,9 @@ from cortex.code.merge.worktree.renames import find_renames
 from cortex.code.model import SessionMergeRecord
 from cortex.code.sessions.history import find_shared_commit
 from cortex.code.sessions.line_merges import includes_lines
-from cortex.code.trees.model import compare_files
 from cortex.code.trees.tree import Tree
 from cortex.code.workspaces.workspace import Workspace
+from cortex.git.model import compare_files
 
 
 def rebuild_delivered(workspace: Workspace, merge: SessionMergeRecord) -> Tree:

@@ -6,9 +6,9 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from cortex.code.sessions.landing import LANDED_COMMITS_MAX, OWN_COMMITS_MAX, find_landed_commit
-from cortex.code.trees.git import Git, GitHead
 from cortex.code.trees.remotes import RemoteBranch, read_remotes
 from cortex.errors import Unavailable
+from cortex.git.program import Git, GitHead
 
 _CACHED_ANSWERS = 512
 _CACHED_OUTLINES = 64

@@ -8,9 +8,9 @@ from typing import NamedTuple, TypeAlias
 
 from cortex.code.merge.versions import Three
 from cortex.code.sessions.line_merges import includes_lines
-from cortex.code.trees.git import Git
-from cortex.code.trees.model import EXECUTABLE, REGULAR, FileEntry, PathChange
 from cortex.errors import TooLarge
+from cortex.git.model import EXECUTABLE, REGULAR, FileEntry, PathChange
+from cortex.git.program import Git
 
 # Beyond these limits a commit is not recognised, so it still counts as the session's work.
 OWN_COMMITS_MAX = 200

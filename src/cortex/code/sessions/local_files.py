@@ -12,10 +12,10 @@ from typing import NamedTuple
 from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.code.commands import environments
 from cortex.code.model import CodeSession
-from cortex.code.trees.git import Git
-from cortex.code.trees.git_layout import find_git_folders, has_no_links
 from cortex.code.trees.model import name_some
 from cortex.errors import Unavailable
+from cortex.git.git_layout import find_git_folders, has_no_links
+from cortex.git.program import Git
 
 INCLUDE_FILE_NAME = ".worktreeinclude"
 

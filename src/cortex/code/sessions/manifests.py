@@ -18,8 +18,8 @@ from typing import Any, NamedTuple
 from cortex.base.system import files
 from cortex.code.commands import environments
 from cortex.code.merge.lock_files import advise_on_lock_file
-from cortex.code.trees.blobs import CONTENT_BYTES_MAX
-from cortex.code.trees.git_layout import find_git_folders, real_path
+from cortex.git.blobs import CONTENT_BYTES_MAX
+from cortex.git.git_layout import find_git_folders, real_path
 
 # The first group is the project's folder.
 _NODE_MANIFEST = re.compile(

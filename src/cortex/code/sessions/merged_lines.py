@@ -9,9 +9,9 @@ from cortex.code.merge.worktree.renames import find_renames
 from cortex.code.model import CodeSession
 from cortex.code.sessions import sides
 from cortex.code.sessions.flush_marks import FlushMark, FlushMarks, MergedLines, ResolvedEntry
-from cortex.code.trees.model import FileEntry, compare_files
 from cortex.code.trees.tree import Tree
 from cortex.code.workspaces.workspace import Workspace
+from cortex.git.model import FileEntry, compare_files
 
 # The marks of updates belong to the session's base snapshot, so they are deleted when a merge replaces it.
 _UPDATE_TARGET = "update"

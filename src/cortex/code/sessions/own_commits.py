@@ -19,13 +19,13 @@ from cortex.code.sessions.history import (
     read_reflog,
 )
 from cortex.code.sessions.landing import read_commit_changes
-from cortex.code.trees.git import Git, GitHead
-from cortex.code.trees.git_layout import find_git_folders, read_text
-from cortex.code.trees.model import PathChange
 from cortex.code.trees.remotes import read_remotes
 from cortex.code.trees.tree import Tree
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import TooLarge
+from cortex.git.git_layout import find_git_folders, read_text
+from cortex.git.model import PathChange
+from cortex.git.program import Git, GitHead
 
 COMMITS_MAX = 1_000
 

@@ -12,10 +12,10 @@ from cortex.code.model import CodeSession
 from cortex.code.sessions import sides
 from cortex.code.sessions.bases import skip_pulled_commits
 from cortex.code.sessions.history import find_shared_commit
-from cortex.code.trees.model import PathChange, compare_files
 from cortex.code.trees.tree import Tree
 from cortex.code.workspaces import session_rows
 from cortex.code.workspaces.workspace import Workspace
+from cortex.git.model import PathChange, compare_files
 
 
 class PeerTree(NamedTuple):

@@ -22,12 +22,13 @@ from cortex.code.sessions.submodules import find_changed_submodules
 from cortex.code.sessions.tracking import find_ignored_clashes, list_untracked
 from cortex.code.sessions.undone_work import find_shared_edits, has_edit
 from cortex.code.sessions.unfinished import check_markers, require_finished
-from cortex.code.trees.model import PathChange, compare_files, name_some
+from cortex.code.trees.model import name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.workspaces import session_guards, session_rows
 from cortex.code.workspaces.workspace import Workspace
 from cortex.code.writing.batch import FileWrite
 from cortex.errors import Conflict, Invalid, NotFound
+from cortex.git.model import PathChange, compare_files
 
 
 class MergePlan(NamedTuple):

@@ -4,8 +4,8 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
-from cortex.code.trees.git import Git
-from cortex.code.trees.git_layout import read_linked_root, read_text, real_path
+from cortex.git.git_layout import read_linked_root, read_text, real_path
+from cortex.git.program import Git
 
 
 def relink_worktree(git: Git, folder: Path) -> Path | None:

@@ -4,13 +4,13 @@ from typing import NamedTuple
 
 from cortex.base import times
 from cortex.code.model import CodeSession
-from cortex.code.trees import git_layout
-from cortex.code.trees.git import Git, GitHead
-from cortex.code.trees.model import PathChange, compare_files
 from cortex.code.trees.tree import Tree
 from cortex.code.versions import coverage, rows
 from cortex.code.versions.model import StoredTree
 from cortex.code.workspaces.workspace import Workspace
+from cortex.git import git_layout
+from cortex.git.model import PathChange, compare_files
+from cortex.git.program import Git, GitHead
 
 
 class LastFiles(NamedTuple):

@@ -19,11 +19,12 @@ from cortex.code.merge.worktree.merge_orders import MergeOrder
 from cortex.code.sessions.commits.hooks import select_environment
 from cortex.code.sessions.commits.picking import CherryPicker, open_picker
 from cortex.code.sessions.copied_work import CleanVersion
-from cortex.code.trees import paths
-from cortex.code.trees.git import Git, make_config_arguments
-from cortex.code.trees.model import EXECUTABLE, REGULAR, FileEntry, name_some
+from cortex.code.trees.model import name_some
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Conflict, TooLarge, Unavailable
+from cortex.git import paths
+from cortex.git.model import EXECUTABLE, REGULAR, FileEntry
+from cortex.git.program import Git, make_config_arguments
 
 _OPTIONS = make_config_arguments(
     {

@@ -16,14 +16,14 @@ from cortex.code.sessions.collisions import CollisionSearch, UnitCollision, quot
 from cortex.code.sessions.merged_lines import add_updated_lines
 from cortex.code.sessions.planning import MergePlan
 from cortex.code.sessions.results import SessionCollision, SessionFile, SessionMerge
-from cortex.code.trees.blobs import decode_text
-from cortex.code.trees.model import PathChange
-from cortex.code.trees.paths import is_at_or_below
 from cortex.code.trees.tree import Tree
 from cortex.code.versions.patches import DIFF_CHARACTERS_MAX, PatchSide, format_patch
 from cortex.code.workspaces.access import OpenedTree
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import NotFound
+from cortex.git.blobs import decode_text
+from cortex.git.model import PathChange
+from cortex.git.paths import is_at_or_below
 
 # A status compares with at most this many worktrees, and this many virtual sessions.
 PEERS_MAX = 50

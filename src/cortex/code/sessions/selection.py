@@ -8,8 +8,8 @@ from cortex.code.merge.worktree.drafts import read_available
 from cortex.code.sessions.folders import have_same_content
 from cortex.code.sessions.sides import SessionSides, is_listed_file
 from cortex.code.sessions.tracking import is_tracked
-from cortex.code.trees.model import PathChange
 from cortex.code.workspaces.workspace import Workspace
+from cortex.git.model import PathChange
 
 
 class SelectedChanges(NamedTuple):

@@ -19,8 +19,7 @@ from cortex.code.sessions.relinking import relink_worktree
 from cortex.code.sessions.removed_folders import LastFiles, rebuild_last_files
 from cortex.code.storage import transaction
 from cortex.code.trees.disk_tree import DiskTree
-from cortex.code.trees.git_layout import find_git_folders, has_no_links
-from cortex.code.trees.model import PathChange, compare_files, name_some
+from cortex.code.trees.model import name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.versions import rows as tree_rows
 from cortex.code.versions.listings import store_listing
@@ -29,6 +28,8 @@ from cortex.code.versions.store import MAIN_TREE_NAME, VirtualTree
 from cortex.code.workspaces import session_rows
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Conflict, NotFound, TooLarge
+from cortex.git.git_layout import find_git_folders, has_no_links
+from cortex.git.model import PathChange, compare_files
 
 UNCONFIRMED_REASON = "this uncommitted change may be outdated, since Cortex did not see the removed folder's last state"
 

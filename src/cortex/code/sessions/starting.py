@@ -26,8 +26,6 @@ from cortex.code.sessions.undone_work import continue_base
 from cortex.code.storage import transaction, unsynced_transaction
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.filtered_files import select_checked_out
-from cortex.code.trees.git import Git
-from cortex.code.trees.git_layout import real_path
 from cortex.code.trees.model import name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.versions import rows as tree_rows
@@ -35,6 +33,8 @@ from cortex.code.workspaces import session_guards, session_rows
 from cortex.code.workspaces.access import expand_folder, find_target, use_workspace
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Conflict, Forbidden, Invalid, Unavailable
+from cortex.git.git_layout import real_path
+from cortex.git.program import Git
 
 BRANCH_PREFIX = "cortex-"
 # This folder is next to the workspace folders, so that deleting a workspace does not delete any worktree.

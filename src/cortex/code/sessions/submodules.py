@@ -4,13 +4,13 @@ import os
 from collections.abc import Iterable
 
 from cortex.code.sessions.sides import SessionSides
-from cortex.code.trees import paths
 from cortex.code.trees.disk_tree import DiskTree
-from cortex.code.trees.git import Git
-from cortex.code.trees.git_layout import find_git_folders
-from cortex.code.trees.model import SUBMODULE, FileEntry
 from cortex.code.trees.tree import Tree
 from cortex.errors import Conflict
+from cortex.git import paths
+from cortex.git.git_layout import find_git_folders
+from cortex.git.model import SUBMODULE, FileEntry
+from cortex.git.program import Git
 
 _KEPT_REFERENCES = "refs/cortex/delivered"
 _FETCH = (

@@ -6,10 +6,11 @@ from collections.abc import Iterable
 from cortex.code.journal import targets
 from cortex.code.sessions.sides import SessionSides, is_listed_file
 from cortex.code.trees.disk_tree import DiskTree
-from cortex.code.trees.model import FileEntry, PathChange, name_some
+from cortex.code.trees.model import name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Unavailable
+from cortex.git.model import FileEntry, PathChange
 
 
 def is_tracked(workspace: Workspace, tree: Tree, path: str) -> bool:

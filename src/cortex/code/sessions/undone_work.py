@@ -17,12 +17,13 @@ from cortex.code.sessions.history import WorkLine, find_shared_commit, is_ancest
 from cortex.code.sessions.line_merges import includes_lines, try_merge_lines
 from cortex.code.sessions.own_commits import OwnCommit
 from cortex.code.sessions.submodules import has_submodule
-from cortex.code.trees import paths
-from cortex.code.trees.model import FileEntry, PathChange, compare_files, name_some
+from cortex.code.trees.model import name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.versions import rows as tree_rows
 from cortex.code.workspaces import session_rows
 from cortex.code.workspaces.workspace import Workspace
+from cortex.git import paths
+from cortex.git.model import FileEntry, PathChange, compare_files
 
 
 class SharedEdits(NamedTuple):

@@ -9,9 +9,10 @@ from cortex.code.merge.worktree.drafts import read_available
 from cortex.code.merge.worktree.renames import find_renames
 from cortex.code.sessions.sides import SessionSides
 from cortex.code.trees.disk_tree import DiskTree
-from cortex.code.trees.model import PathChange, name_some
+from cortex.code.trees.model import name_some
 from cortex.code.trees.tree import Tree
 from cortex.errors import Conflict
+from cortex.git.model import PathChange
 
 # The files and folders that git has while a command waits for the user.
 _COMMANDS_BY_STATE_FILE = {

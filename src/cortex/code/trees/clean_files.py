@@ -12,11 +12,11 @@ from contextlib import suppress
 from functools import lru_cache
 from pathlib import Path
 
-from cortex.code.trees import blobs
-from cortex.code.trees.git import Git
-from cortex.code.trees.git_layout import GitFolders
 from cortex.code.trees.ignore import GitRules
 from cortex.errors import Unavailable
+from cortex.git import blobs
+from cortex.git.git_layout import GitFolders
+from cortex.git.program import Git
 
 # Reading fewer files than this is quicker than starting git twice.
 TRACKED_FILES_MIN = 200

@@ -7,12 +7,12 @@ different id than in its commit, so such differences are filtered out here.
 from collections import defaultdict
 from contextlib import suppress
 
-from cortex.code.trees import blobs
 from cortex.code.trees.disk_tree import ChangedMeanwhile, DiskTree
 from cortex.code.trees.ignore import GitRules
-from cortex.code.trees.model import LINK, FileEntry, PathChange, compare_files
 from cortex.code.trees.tree import Tree
 from cortex.errors import Unavailable
+from cortex.git import blobs
+from cortex.git.model import LINK, FileEntry, PathChange, compare_files
 
 
 def compare_trees(old: Tree, new: Tree) -> list[PathChange]:

@@ -11,16 +11,17 @@ from pathlib import Path
 from cortex.base.plurals import format_count
 from cortex.base.progress import Progress
 from cortex.base.system.git_program import find_git
-from cortex.code.trees import blobs, paths
 from cortex.code.trees.clean_files import read_clean_fingerprints
-from cortex.code.trees.git import Git, GitHead
-from cortex.code.trees.git_layout import MAIN_TREE_ID, find_git_folders, name_worktree
 from cortex.code.trees.ignore import GitRules
-from cortex.code.trees.model import FileEntry, SeenChange, SkippedPath
-from cortex.code.trees.packed_files import repack_files
+from cortex.code.trees.model import SeenChange, SkippedPath
 from cortex.code.trees.tree import ReadBlob, Tree
 from cortex.code.trees.walker import FolderWalker
 from cortex.errors import TooLarge, Unavailable
+from cortex.git import blobs, paths
+from cortex.git.git_layout import MAIN_TREE_ID, find_git_folders, name_worktree
+from cortex.git.model import FileEntry
+from cortex.git.packed_files import repack_files
+from cortex.git.program import Git, GitHead
 
 TREE_FILES_MAX = 500_000
 

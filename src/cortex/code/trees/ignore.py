@@ -8,13 +8,13 @@ from pathlib import Path
 
 from cortex.base.system.invocation import ENVIRON
 from cortex.base.system.name_folding import Fold, is_same_file
-from cortex.code.trees import paths
-from cortex.code.trees.blobs import stamp_file
-from cortex.code.trees.git import Git
-from cortex.code.trees.git_layout import read_text
-from cortex.code.trees.packed_files import share
 from cortex.code.trees.spelling import Spellings
 from cortex.errors import CortexError
+from cortex.git import paths
+from cortex.git.blobs import stamp_file
+from cortex.git.git_layout import read_text
+from cortex.git.packed_files import share
+from cortex.git.program import Git
 
 _CACHED_QUERIES_MAX = 32
 _CACHED_QUERY_PATHS_MAX = 1_000

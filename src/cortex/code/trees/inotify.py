@@ -13,7 +13,7 @@ import sys
 from functools import cache
 from pathlib import Path
 
-from cortex.code.trees import paths
+from cortex.git import paths
 
 # From inotify(7): IN_MODIFY, IN_ATTRIB, IN_CLOSE_WRITE, IN_MOVED_FROM, IN_MOVED_TO, IN_CREATE and IN_DELETE.
 _CHANGES = 0x2 | 0x4 | 0x8 | 0x40 | 0x80 | 0x100 | 0x200

@@ -8,15 +8,15 @@ from pathlib import Path
 from typing import NamedTuple
 
 from cortex.base.system.name_folding import find_fold
-from cortex.code.trees import git_layout, paths
-from cortex.code.trees.blobs import stamp_file
 from cortex.code.trees.disk_tree import DiskTree
-from cortex.code.trees.git import Git, GitHead
-from cortex.code.trees.git_layout import MAIN_TREE_ID, GitFolders, find_git_folders
 from cortex.code.trees.model import Worktree
 from cortex.code.trees.tree import ReadBlob, Tree
 from cortex.code.trees.walker import FolderWalker
 from cortex.errors import Invalid, NotFound, Unavailable
+from cortex.git import git_layout, paths
+from cortex.git.blobs import stamp_file
+from cortex.git.git_layout import MAIN_TREE_ID, GitFolders, find_git_folders
+from cortex.git.program import Git, GitHead
 
 OPEN_TREES_MAX = 24
 OPEN_FILES_MAX = 100_000

@@ -5,8 +5,8 @@ from functools import lru_cache
 from pathlib import Path
 from typing import NamedTuple
 
-from cortex.code.trees.blobs import stamp_file
-from cortex.code.trees.git import Git
+from cortex.git.blobs import stamp_file
+from cortex.git.program import Git
 
 _PREFIX = "refs/remotes/"
 _DEFAULT_BRANCHES = ("HEAD", "main", "master")

@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable
 
 from cortex.base.system.name_folding import Fold
-from cortex.code.trees import paths
+from cortex.git import paths
 
 
 class Spellings:

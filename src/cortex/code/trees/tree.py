@@ -8,13 +8,14 @@ from pathlib import Path
 from typing import TypeAlias
 
 from cortex.base.system.name_folding import Fold
-from cortex.code.trees import paths
-from cortex.code.trees.git import GitHead
-from cortex.code.trees.git_layout import real_path
-from cortex.code.trees.model import LINK, FileEntry, PathChange, SkippedPath, TreeKind, compare_files
-from cortex.code.trees.packed_files import PackedFiles, TreeFiles
+from cortex.code.trees.model import SkippedPath, TreeKind
 from cortex.code.trees.spelling import Spellings
 from cortex.errors import Invalid, NotFound
+from cortex.git import paths
+from cortex.git.git_layout import real_path
+from cortex.git.model import LINK, FileEntry, PathChange, compare_files
+from cortex.git.packed_files import PackedFiles, TreeFiles
+from cortex.git.program import GitHead
 
 # Returns the content of a blob, or None if neither git nor the workspace database has it.
 ReadBlob: TypeAlias = Callable[[str], bytes | None]

@@ -10,13 +10,13 @@ from pathlib import Path
 from typing import TypeAlias
 
 from cortex.base.system.name_folding import find_fold, find_stored_path
-from cortex.code.trees import paths
-from cortex.code.trees.git import Git
-from cortex.code.trees.git_layout import find_git_folders, is_linked_worktree
 from cortex.code.trees.ignore import FolderRules, GitRules
 from cortex.code.trees.inotify import ChangeFeed
 from cortex.code.trees.model import SkippedPath
 from cortex.errors import Unavailable
+from cortex.git import paths
+from cortex.git.git_layout import find_git_folders, is_linked_worktree
+from cortex.git.program import Git
 
 _Rules: TypeAlias = GitRules | FolderRules
 

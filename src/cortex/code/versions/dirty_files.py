@@ -9,16 +9,16 @@ from pathlib import Path
 from cortex.base import times
 from cortex.base.system.files import stat_or_none
 from cortex.code import work_file
-from cortex.code.trees import paths
 from cortex.code.trees.disk_tree import DiskTree
-from cortex.code.trees.git import Git
-from cortex.code.trees.git_layout import real_path
 from cortex.code.trees.open_trees import OpenTrees
 from cortex.code.trees.walker import FolderWalker, is_in_tool_folder
 from cortex.code.versions import coverage, recording
 from cortex.code.versions.model import StoredTree
 from cortex.code.versions.store import TreeStore
 from cortex.errors import TimedOut
+from cortex.git import paths
+from cortex.git.git_layout import real_path
+from cortex.git.program import Git
 
 _BATCH_FILES = 50
 # A file is not read again if it last changed at least this long before its latest version was recorded.

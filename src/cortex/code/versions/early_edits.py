@@ -2,10 +2,10 @@
 
 import time
 
-from cortex.code.trees import paths
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.versions import recording
 from cortex.code.versions.store import TreeStore
+from cortex.git import paths
 
 # Deletions are not recorded until the first scan, so that scan cannot be postponed for long.
 _POSTPONE_SECONDS_MAX = 2.0

@@ -5,8 +5,8 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
-from cortex.code.trees import paths
 from cortex.code.trees.inotify import ChangeFeed
+from cortex.git import paths
 
 WATCHED_FOLDERS_MAX = 20_000
 # Other programs need watches too, so idle worktrees use at most the user's limit divided by this number.

@@ -8,11 +8,11 @@ from io import BufferedIOBase
 from msgspec import msgpack
 
 from cortex.code.compression import STREAM_ERRORS, compress, open_compressed
-from cortex.code.trees.model import FileEntry, compare_files
-from cortex.code.trees.packed_files import TreeFiles, collect_files
 from cortex.code.trees.tree import Tree
 from cortex.db.connect import Tx
 from cortex.errors import Corrupt
+from cortex.git.model import FileEntry, compare_files
+from cortex.git.packed_files import TreeFiles, collect_files
 
 # Store a full listing instead of a delta if more than this fraction of its files differ from the last full one.
 _DIFFERING_SHARE_MAX = 0.25

@@ -3,7 +3,7 @@
 from typing import Literal, TypeAlias
 
 from cortex.base.result import Result
-from cortex.code.trees.model import REGULAR, FileEntry
+from cortex.git.model import REGULAR, FileEntry
 
 StoredKind: TypeAlias = Literal["disk", "virtual", "snapshot", "source"]
 Omission: TypeAlias = Literal["secret", "too_large", "budget", "forgotten"]

@@ -6,9 +6,10 @@ from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
 from cortex.base.sensitive.secret_files import is_secret_file
-from cortex.code.trees.model import FileEntry, quote_path
+from cortex.code.trees.model import quote_path
 from cortex.code.versions.model import OMISSION_TEXTS
 from cortex.errors import NotFound, TooLarge
+from cortex.git.model import FileEntry
 
 DIFF_CHARACTERS_MAX = 8 << 20
 _CONTEXT_LINES = 3

@@ -16,13 +16,13 @@ from cortex.base import times
 from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.code import work_file
 from cortex.code.storage import transaction, unsynced_transaction
-from cortex.code.trees import blobs
 from cortex.code.trees.disk_tree import DiskTree
-from cortex.code.trees.git_layout import find_git_folders, has_no_links
-from cortex.code.trees.model import LINK, compare_files
 from cortex.code.versions import listings, rows
 from cortex.code.versions.model import FileVersion, StoredTree
 from cortex.code.versions.store import TreeStore
+from cortex.git import blobs
+from cortex.git.git_layout import find_git_folders, has_no_links
+from cortex.git.model import LINK, compare_files
 
 # A hook can claim authorship of changes that were detected at most this long before it ran.
 CLAIM_SECONDS = 60

@@ -10,17 +10,17 @@ from cortex.base import times
 from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.code import work_file
 from cortex.code.storage import transaction, unsynced_transaction
-from cortex.code.trees.blobs import hash_blob
-from cortex.code.trees.git import GitHead
-from cortex.code.trees.model import PathChange, compare_files
 from cortex.code.trees.open_trees import OpenTrees
-from cortex.code.trees.packed_files import TreeFiles
 from cortex.code.trees.tree import Tree, advance_revision
 from cortex.code.versions import listings, rows
 from cortex.code.versions.budget import VersionBudget
 from cortex.code.versions.model import FileVersion, StoredKind, StoredTree
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, NotFound, TooLarge, Unavailable
+from cortex.git.blobs import hash_blob
+from cortex.git.model import PathChange, compare_files
+from cortex.git.packed_files import TreeFiles
+from cortex.git.program import GitHead
 
 MAIN_TREE_NAME = "."
 

@@ -15,11 +15,11 @@ from cortex.base.system.files import replace_atomically
 from cortex.code import work_file
 from cortex.code.journal import recovery
 from cortex.code.storage import identify_file
-from cortex.code.trees.git_layout import find_git_folders, real_path
 from cortex.code.trees.open_trees import OpenTrees
 from cortex.code.versions import coverage
 from cortex.code.versions.store import TreeStore
 from cortex.code.versions.watcher import POLL_SECONDS, WorktreeWatcher
+from cortex.git.git_layout import find_git_folders, real_path
 
 # A workspace is in use for this long after its last job or change.
 IN_USE_SECONDS = 24 * 3_600

@@ -8,9 +8,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from cortex.base.progress import ignore_progress
-from cortex.code.trees.blobs import stamp_file, stamp_status
 from cortex.code.trees.disk_tree import DiskTree
-from cortex.code.trees.git_layout import find_git_folders
 from cortex.code.trees.model import SeenChange
 from cortex.code.trees.walker import FolderWalker
 from cortex.code.versions import recording
@@ -19,6 +17,8 @@ from cortex.code.versions.idle_feed import IdleFeed
 from cortex.code.versions.store import TreeStore
 from cortex.db.connect import query_integer
 from cortex.errors import CortexError
+from cortex.git.blobs import stamp_file, stamp_status
+from cortex.git.git_layout import find_git_folders
 
 POLL_SECONDS = 0.1
 # The promised recording delay for a worktree with a change feed. It covers a poll, the wait for deletions, and the work

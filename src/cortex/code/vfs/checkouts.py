@@ -10,13 +10,13 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from cortex.base import times
-from cortex.code.trees.blobs import LFS_HEADER, hash_blob
 from cortex.code.trees.disk_tree import DiskTree
-from cortex.code.trees.git import Git
-from cortex.code.trees.model import FileEntry
 from cortex.code.versions.model import FileVersion
 from cortex.code.vfs.opening import VersionedTree
 from cortex.errors import Unavailable
+from cortex.git.blobs import LFS_HEADER, hash_blob
+from cortex.git.model import FileEntry
+from cortex.git.program import Git
 
 COMMITS_MAX = 200
 BRANCHES_MAX = 50

@@ -11,11 +11,7 @@ from cortex.code.locks.leases import release_tree
 from cortex.code.sessions import owners
 from cortex.code.sessions.flush_marks import select_unflushed
 from cortex.code.storage import transaction
-from cortex.code.trees.blobs import CONTENT_BYTES_MAX
 from cortex.code.trees.disk_tree import DiskTree
-from cortex.code.trees.git import GitHead
-from cortex.code.trees.git_layout import real_path
-from cortex.code.trees.model import compare_files
 from cortex.code.trees.tree import Tree
 from cortex.code.trees.walker import FolderWalker
 from cortex.code.versions import rows
@@ -26,6 +22,10 @@ from cortex.code.workspaces import access, locating
 from cortex.code.workspaces.session_rows import find_by_tree
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound, TooLarge
+from cortex.git.blobs import CONTENT_BYTES_MAX
+from cortex.git.git_layout import real_path
+from cortex.git.model import compare_files
+from cortex.git.program import GitHead
 
 SOURCE_BYTES_MAX = 1 << 30
 

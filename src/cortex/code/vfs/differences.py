@@ -3,13 +3,13 @@
 from functools import partial
 
 from cortex.code.context import JobContext
-from cortex.code.trees.blobs import decode_text
 from cortex.code.versions.model import OMISSION_TEXTS, FileVersion
 from cortex.code.versions.patches import DIFF_CHARACTERS_MAX, PatchSide, format_patch
 from cortex.code.versions.store import VirtualTree
 from cortex.code.vfs import jobs, results
 from cortex.code.vfs.opening import VersionedTree, open_versions
 from cortex.errors import NotFound
+from cortex.git.blobs import decode_text
 
 
 def diff_files(ctx: JobContext, job: jobs.DiffFiles) -> results.FileDifferences:

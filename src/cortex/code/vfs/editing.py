@@ -11,16 +11,16 @@ from msgspec.structs import asdict
 from cortex.base.plurals import format_count
 from cortex.code.context import JobContext
 from cortex.code.syntax.detection import detect_language
-from cortex.code.trees import paths
-from cortex.code.trees.git_layout import real_path
-from cortex.code.trees.model import EXECUTABLE, REGULAR
-from cortex.code.trees.paths import is_at_or_below
 from cortex.code.versions.model import FileVersion
 from cortex.code.vfs import jobs, results
 from cortex.code.vfs.opening import VersionedTree, open_versions, rebase_path
 from cortex.code.writing.batch import FileWrite, WriteBatch
 from cortex.code.writing.files import write_files
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound, TooLarge, VersionConflict
+from cortex.git import paths
+from cortex.git.git_layout import real_path
+from cortex.git.model import EXECUTABLE, REGULAR
+from cortex.git.paths import is_at_or_below
 from cortex.settings.project_detection import find_user_home
 
 BATCH_BYTES_MAX = 256 << 20

@@ -7,12 +7,12 @@ import apsw
 from cortex.code import work_file
 from cortex.code.context import JobContext
 from cortex.code.storage import transaction
-from cortex.code.trees.paths import is_at_or_below
 from cortex.code.versions import rows
 from cortex.code.vfs import jobs, results
 from cortex.code.vfs.opening import VersionedTree, open_versions
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Invalid, NotFound
+from cortex.git.paths import is_at_or_below
 
 
 def forget_versions(ctx: JobContext, job: jobs.ForgetVersions) -> results.ForgottenVersions:

@@ -7,13 +7,13 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from cortex.base import times
-from cortex.code.trees.model import FileEntry
-from cortex.code.trees.paths import is_at_or_below
 from cortex.code.versions import rows
 from cortex.code.versions.model import FileVersion
 from cortex.code.vfs.checkouts import CheckoutHistory
 from cortex.code.vfs.opening import VersionedTree
 from cortex.errors import Unavailable
+from cortex.git.model import FileEntry
+from cortex.git.paths import is_at_or_below
 
 # Losses this close to a folder's last loss count as the same event, as with `git reset --hard; git clean -fd`.
 SAME_ACT_SECONDS = 10

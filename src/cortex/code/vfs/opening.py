@@ -15,11 +15,8 @@ from cortex.code import work_file
 from cortex.code.context import JobContext
 from cortex.code.jobs import TreeJob
 from cortex.code.sessions.following import follow_target
-from cortex.code.trees import paths
 from cortex.code.trees.disk_tree import DiskTree
-from cortex.code.trees.git_layout import PARTIAL_CLONE_HINT, real_path
 from cortex.code.trees.model import TreeInfo
-from cortex.code.trees.paths import is_at_or_below
 from cortex.code.trees.tree import Tree
 from cortex.code.versions import recording, rows
 from cortex.code.versions.model import OMISSION_TEXTS, FileVersion
@@ -29,6 +26,9 @@ from cortex.code.workspaces import access, registry
 from cortex.code.workspaces.session_guards import guard_read
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Forbidden, Forgotten, Invalid, NotFound, TooLarge
+from cortex.git import paths
+from cortex.git.git_layout import PARTIAL_CLONE_HINT, real_path
+from cortex.git.paths import is_at_or_below
 
 # The causes of versions that were read from disk, not written through Cortex.
 _OBSERVED_CAUSES = {"found", "seen", "hook", "shell"}

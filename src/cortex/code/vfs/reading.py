@@ -12,9 +12,6 @@ from cortex.base.sensitive.secret_files import is_secret_file, mask_hash
 from cortex.code import work_file
 from cortex.code.context import JobContext
 from cortex.code.syntax.detection import detect_language
-from cortex.code.trees import blobs, paths
-from cortex.code.trees.blobs import decode_text
-from cortex.code.trees.model import LINK
 from cortex.code.versions import rows
 from cortex.code.versions.model import FileVersion, StoredTree
 from cortex.code.versions.moments import parse_moment
@@ -22,6 +19,9 @@ from cortex.code.versions.store import MAIN_TREE_NAME
 from cortex.code.vfs import jobs, results
 from cortex.code.vfs.opening import VersionedTree, open_versions, rebase_path
 from cortex.errors import NotFound, TooLarge, Unavailable
+from cortex.git import blobs, paths
+from cortex.git.blobs import decode_text
+from cortex.git.model import LINK
 
 REMOVED_WORKTREES_MAX = 10
 

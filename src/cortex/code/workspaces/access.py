@@ -10,14 +10,14 @@ from cortex.code.context import JobContext
 from cortex.code.index.view import IndexedTree
 from cortex.code.jobs import TreeJob, WorkspaceJob
 from cortex.code.model import WorkspaceRecord
-from cortex.code.trees import paths
-from cortex.code.trees.git_layout import real_path
 from cortex.code.versions.watch_threads import WATCHERS
 from cortex.code.work_file import translate_errors
 from cortex.code.workspaces import registry
 from cortex.code.workspaces.locating import TreeLocation, is_too_wide, locate_folder, may_hold_source
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Invalid, NotFound
+from cortex.git import paths
+from cortex.git.git_layout import real_path
 from cortex.settings import project_detection
 
 T = TypeVar("T")

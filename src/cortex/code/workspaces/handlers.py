@@ -20,12 +20,12 @@ from cortex.code.model import (
 )
 from cortex.code.storage import measure_database, transaction
 from cortex.code.trees.disk_tree import DiskTree
-from cortex.code.trees.git_layout import real_path
 from cortex.code.versions.watch_threads import WATCHERS
 from cortex.code.workspaces import access, background, jobs, locating, registry, verification
 from cortex.code.workspaces.session_rows import count_sessions
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Conflict, Forbidden, Invalid
+from cortex.git.git_layout import real_path
 
 LISTED_FILES_MAX = 200
 # `status` parses for at most this long, and reports the rest as pending.

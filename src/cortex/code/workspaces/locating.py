@@ -10,7 +10,7 @@ from typing import NamedTuple
 from cortex.base.system.name_folding import fold_name, is_same_file
 from cortex.code.model import WorkspaceRecord, WorkspaceType
 from cortex.code.syntax.detection import detect_language
-from cortex.code.trees.git_layout import find_git_folders, find_repository_root, real_path
+from cortex.git.git_layout import find_git_folders, find_repository_root, real_path
 from cortex.settings.project_detection import find_user_home
 
 _MANIFESTS: dict[str, WorkspaceType] = {

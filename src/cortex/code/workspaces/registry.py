@@ -19,12 +19,12 @@ from cortex.base.times import now
 from cortex.code import work_file
 from cortex.code.model import WorkspaceList, WorkspaceRecord, WorkspaceType
 from cortex.code.storage import hold_lock
-from cortex.code.trees import paths
-from cortex.code.trees.blobs import stamp_file
 from cortex.code.work_file import WORK_FILE_NAME
 from cortex.code.workspaces.locating import TreeLocation, detect_type
 from cortex.db.connect import create_file
 from cortex.errors import Conflict, CortexError, Invalid, Unavailable
+from cortex.git import paths
+from cortex.git.blobs import stamp_file
 
 # A workspace is built and removed under this name, so that it appears and disappears in one step.
 _SCRATCH_NAME = ".unfinished"

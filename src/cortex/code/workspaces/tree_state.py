@@ -9,11 +9,12 @@ from cortex.code.index.index_file import IndexFile
 from cortex.code.index.tree_rows import TreeRow
 from cortex.code.storage import transaction
 from cortex.code.trees.disk_tree import DiskTree
-from cortex.code.trees.model import SeenChange, compare_files
+from cortex.code.trees.model import SeenChange
 from cortex.code.trees.open_trees import OpenTrees
 from cortex.code.trees.tree import Tree
 from cortex.db.connect import Tx
 from cortex.errors import Unavailable
+from cortex.git.model import compare_files
 
 # If HEAD has moved and more files than this have changed, the tree is stored relative to the new HEAD.
 _DIFFERENCES_MAX = 500

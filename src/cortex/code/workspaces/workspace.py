@@ -24,8 +24,7 @@ from cortex.code.resolve.cache import PROCESS_CACHE
 from cortex.code.storage import identify_file, unsynced_transaction
 from cortex.code.trees.comparison import compare_trees
 from cortex.code.trees.disk_tree import ChangedMeanwhile, DiskTree
-from cortex.code.trees.git_layout import find_git_folders
-from cortex.code.trees.model import FileEntry, PathChange, SeenChange, Worktree
+from cortex.code.trees.model import SeenChange, Worktree
 from cortex.code.trees.open_trees import OpenTrees
 from cortex.code.trees.tree import Tree
 from cortex.code.units import Unit
@@ -35,6 +34,8 @@ from cortex.code.workspaces import background
 from cortex.code.workspaces.session_rows import find_session
 from cortex.code.workspaces.tree_state import refresh_tree
 from cortex.errors import NotFound
+from cortex.git.git_layout import find_git_folders
+from cortex.git.model import FileEntry, PathChange
 
 T = TypeVar("T")
 

@@ -10,14 +10,14 @@ from cortex.base.system.name_folding import find_fold
 from cortex.code.journal import recovery, targets
 from cortex.code.journal.staging import StagedWrite
 from cortex.code.storage import transaction
-from cortex.code.trees import paths
 from cortex.code.trees.disk_tree import DiskTree
-from cortex.code.trees.git_layout import is_linked_worktree, real_path
-from cortex.code.trees.model import PathChange
 from cortex.code.trees.tree import ReadBlob
 from cortex.code.workspaces.workspace import Workspace
 from cortex.db.connect import Tx
 from cortex.errors import OutOfScope, Unavailable
+from cortex.git import paths
+from cortex.git.git_layout import is_linked_worktree, real_path
+from cortex.git.model import PathChange
 
 
 def write_files(

@@ -4,10 +4,10 @@ import os
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from cortex.code.trees import paths
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.walker import is_in_tool_folder
 from cortex.errors import Forbidden
+from cortex.git import paths
 
 _RULES_NAME = ".gitignore"
 

@@ -2,12 +2,12 @@
 
 from cortex.code.locks import leases
 from cortex.code.locks.leases import LockHolder, LockTarget
-from cortex.code.trees import paths
-from cortex.code.trees.blobs import hash_blob
 from cortex.code.trees.tree import Tree
 from cortex.code.units import Unit
 from cortex.code.workspaces.workspace import Workspace
 from cortex.code.writing.batch import FOLLOW_CAUSE, FileWrite, WriteBatch
+from cortex.git import paths
+from cortex.git.blobs import hash_blob
 
 
 def check_locks(workspace: Workspace, tree: Tree, batch: WriteBatch) -> None:

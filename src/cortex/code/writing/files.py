@@ -12,10 +12,7 @@ from cortex.code import work_file
 from cortex.code.journal import targets
 from cortex.code.journal.index_spelling import plan_respellings
 from cortex.code.storage import hold_lock, transaction
-from cortex.code.trees import paths
-from cortex.code.trees.blobs import CONTENT_BYTES_MAX, hash_blob
 from cortex.code.trees.disk_tree import DiskTree
-from cortex.code.trees.model import LINK, REGULAR, PathChange
 from cortex.code.trees.spelling import FoldedPaths, Spellings
 from cortex.code.trees.tree import Tree
 from cortex.code.versions import recording
@@ -31,6 +28,9 @@ from cortex.code.writing.fencing import check_locks
 from cortex.code.writing.lock_moves import move_locks
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Forbidden, OutOfScope, Sensitive, TooLarge, Unavailable, VersionConflict
+from cortex.git import paths
+from cortex.git.blobs import CONTENT_BYTES_MAX, hash_blob
+from cortex.git.model import LINK, REGULAR, PathChange
 
 # For these causes, a secrets file that git tracks is merged like any other, and conflicts if both sides changed it.
 _MERGING_CAUSES = {"merge", "flush", "follow"}

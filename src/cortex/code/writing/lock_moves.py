@@ -5,12 +5,12 @@ from functools import partial
 from cortex.code.locks import leases
 from cortex.code.merge.worktree.drafts import DraftTree
 from cortex.code.merge.worktree.renames import find_folder_moves, find_renames
-from cortex.code.trees import paths
-from cortex.code.trees.blobs import hash_blob
-from cortex.code.trees.model import FileEntry, compare_files
 from cortex.code.trees.tree import Tree
 from cortex.code.workspaces.workspace import Workspace
 from cortex.code.writing.batch import WriteBatch
+from cortex.git import paths
+from cortex.git.blobs import hash_blob
+from cortex.git.model import FileEntry, compare_files
 
 
 def move_locks(workspace: Workspace, tree: Tree, batch: WriteBatch) -> None:

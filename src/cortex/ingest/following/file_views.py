@@ -28,7 +28,7 @@ from cortex.settings.document_naming import NamingContext, escape_name
 from cortex.settings.project_detection import resolve_path
 
 if TYPE_CHECKING:
-    from cortex.code.trees.git import Git
+    from cortex.git.program import Git
     from cortex.ingest.following.publication import Publication
 
 _LINK = "120000"

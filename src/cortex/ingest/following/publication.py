@@ -8,8 +8,8 @@ from pathlib import Path
 
 from cortex.base import ids
 from cortex.base.plurals import format_count
-from cortex.code.trees.git import Git
 from cortex.errors import Invalid, NotFound, RevisionConflict, Unavailable
+from cortex.git.program import Git
 from cortex.importers import discovery, note_paths
 from cortex.importers.following.sources import FollowedFile, FollowedSource, SourceState
 from cortex.importers.items import sanitize_label

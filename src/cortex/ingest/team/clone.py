@@ -5,9 +5,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from cortex.code.trees import git_layout
-from cortex.code.trees.git import Git
 from cortex.errors import CortexError, Invalid, NotFound, TooLarge, Unavailable
+from cortex.git import git_layout
+from cortex.git.program import Git
 from cortex.importers import conflict_copies
 from cortex.importers.following import checkouts
 from cortex.importers.items import sanitize_label

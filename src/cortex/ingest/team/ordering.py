@@ -2,7 +2,7 @@
 
 from typing import NamedTuple
 
-from cortex.code.trees.git import Git
+from cortex.git.program import Git
 from cortex.importers.following.sources import SourceState
 from cortex.ingest import git_origins
 from cortex.ingest.team import clone

@@ -12,8 +12,8 @@ from functools import cache, partial
 
 from msgspec import structs
 
-from cortex.code.trees.git import Git
 from cortex.errors import CortexError, Unavailable
+from cortex.git.program import Git
 from cortex.ingest import git_origins
 from cortex.ingest.team import clone, files
 from cortex.ingest.team.files import TeamFile

@@ -8,8 +8,8 @@ from typing import Any, Literal, TypeVar
 
 from msgspec import structs
 
-from cortex.code.trees.git import Git
 from cortex.errors import Conflict, RevisionConflict, Unavailable
+from cortex.git.program import Git
 from cortex.importers.following import checkouts
 from cortex.importers.following.sources import FollowedSource, SourceState
 from cortex.ingest.team import clone, ordering, origins

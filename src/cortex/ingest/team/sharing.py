@@ -12,9 +12,9 @@ from cortex.base import times
 from cortex.base.ids import shorten_id
 from cortex.base.sensitive import personal
 from cortex.base.system import files as disk
-from cortex.code.trees.git import Git
 from cortex.db.connect import connect
 from cortex.errors import Conflict, CortexError, Forbidden, NotFound, Unavailable
+from cortex.git.program import Git
 from cortex.importers import conflict_copies
 from cortex.ingest.team import files
 from cortex.ingest.team.files import TEAM_FILE_BYTES_MAX, TEAM_FILES_MAX, TeamFile

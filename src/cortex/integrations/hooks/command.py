@@ -25,6 +25,7 @@ from cortex.integrations import clients
 from cortex.integrations.hooks import error_log, events, hub_sync, late_briefing, save_queue, sessions
 from cortex.integrations.hooks.events import Event, get_action
 from cortex.integrations.hooks.options import CODE, FOLLOW_MEMORY, NO_KEEP, PLUGIN, split_options
+from cortex.parts import NOTE_MISSED_HOOK, Slot
 from cortex.settings.settings import LEARN_CONSENTS_FILE, PAUSE_FILE
 
 # The maximum size of the input from the client.
@@ -52,6 +53,9 @@ _NO_CONSENT = (
 
 # The clients that show a hook's notice to the user.
 NOTICE_HOSTS = frozenset({"claude-code", "gemini", "vscode"})
+
+CODE_NOTES = Slot[Callable[[Event, dict[str, str], float], list[str]]]("hook notes")
+KEEP_WORK = Slot[Callable[[list[Path], dict[str, str], float], None]]("shell hook")
 
 
 def run(words: list[str]) -> NoReturn:
@@ -230,9 +234,7 @@ def _handle_event(words: list[str], *, may_hand_back: bool = False) -> list[str]
     if action == "prompt" and NO_KEEP not in words and not event.subagent:
         _run_logging_errors(words, lambda: _capture_rules(event, flags, texts, notices))
     if action == "edit" or (CODE in words and action != "subagent"):
-        from cortex.integrations.hooks import code_notes  # imported only if code memory is in use
-
-        _run_logging_errors(words, lambda: texts.extend(code_notes.answer_event(event, flags, deadline)))
+        _run_logging_errors(words, lambda: texts.extend(_ask_code_memory(event, flags, deadline)))
     _run_logging_errors(words, lambda: _mention_outage(event, texts, notices))
     # Do this last, so that the new process does not slow down the reply.
     _run_logging_errors(
@@ -252,19 +254,22 @@ def _read_event(arguments: list[str], read_input: Callable[[], bytes]) -> events
     return events.read(host, name, read_input(), invocation.ENVIRON)
 
 
-def _note_miss(flags: dict[str, str]) -> None:
-    from cortex.code.versions import coverage  # only a failed hook needs it
+def _ask_code_memory(event: Event, flags: dict[str, str], deadline: float) -> list[str]:
+    answer_event = CODE_NOTES.find()
+    return answer_event(event, flags, deadline) if answer_event else []
 
-    coverage.note_missed_hook(settings.load(flags=flags).code_folder)
+
+def _note_miss(flags: dict[str, str]) -> None:
+    if note_missed_hook := NOTE_MISSED_HOOK.find():
+        note_missed_hook(settings.load(flags=flags).code_folder)
 
 
 def _keep_work(event: events.Event, flags: dict[str, str], deadline: float) -> None:
     from cortex.integrations.hooks import edits  # only tool hooks need it
 
-    if folders := edits.list_shell_folders(event):
-        from cortex.integrations.hooks import before_shell  # some clients run the hook before every tool
-
-        before_shell.keep_work(folders, flags, deadline)
+    # Some clients run the hook before every tool, and only a shell command needs code memory.
+    if (folders := edits.list_shell_folders(event)) and (keep_work := KEEP_WORK.find()):
+        keep_work(folders, flags, deadline)
 
 
 def _run_action(

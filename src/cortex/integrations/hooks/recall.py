@@ -3,7 +3,7 @@
 import os
 import time
 import zlib
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import closing
 from pathlib import Path
 
@@ -29,11 +29,14 @@ from cortex.memory.project_location import ProjectLocation, locate_project, may_
 from cortex.memory.prompts.hook_query import HookFacts, HookQuery
 from cortex.memory.recall import arranging, briefings, fact_lines, line_writer, ranks
 from cortex.memory.recall.arranging import Arrangement
+from cortex.parts import Slot
 from cortex.repository import is_checkable
 from cortex.settings import Settings, document_naming
 from cortex.settings.project_detection import find_subfolder
 
 SUBAGENT_TOKENS_MAX = 600
+
+ARRANGE_ANCHORS = Slot[Callable[[Settings, Event, HookFacts, list[Fact]], list[Fact]]]("hook anchors")
 
 
 def answer_start(
@@ -354,9 +357,9 @@ def read_anchored(config: Settings, folder: Path) -> HookFacts:
 def _attach_anchors(config: Settings, event: Event, found: HookFacts, anchored: list[Fact]) -> HookFacts:
     if not (anchored or stored.collect_records(found.facts)):
         return found
-    from cortex.integrations.hooks import anchored_facts  # without anchors, code memory is not imported
-
-    return structs.replace(found, facts=anchored_facts.arrange_briefing(config, event, found, anchored))
+    if arrange := ARRANGE_ANCHORS.find():
+        return structs.replace(found, facts=arrange(config, event, found, anchored))
+    return structs.replace(found, facts=[stored.attach_states(fact, {}) for fact in found.facts])
 
 
 def _mark_gone(

@@ -1,6 +1,5 @@
 """The episode data of a session that a hook saves: its task, outcome, lessons and symbols."""
 
-import time
 from pathlib import Path
 
 from cortex.base.sensitive import credentials, personal
@@ -13,9 +12,9 @@ from cortex.memory.episodes.model import (
     parse_session,
     read_commit_subjects,
 )
+from cortex.parts import LIST_TOUCHED
 from cortex.settings import Settings
 
-TOUCHED_SECONDS = 20
 _ADDRESS_BYTES_MAX = 300
 
 
@@ -29,12 +28,9 @@ def describe_episode(
         return None
     units: list[str] = []
     # A symbol's name may quote private text.
-    if has_code and summary.files and not log.private:
-        from cortex.integrations.hooks.code_questions import HookQuestions  # only if code memory is in use
-
-        questions = HookQuestions(settings, host, folder, time.monotonic() + TOUCHED_SECONDS, may_register=False)
+    if has_code and summary.files and not log.private and (list_touched := LIST_TOUCHED.find()):
         since = f"{next(iter(log.commits))}^" if log.commits else None
-        units = questions.list_touched([folder / path for path in summary.files], since)
+        units = list_touched(settings, host, folder, [folder / path for path in summary.files], since)
     subjects = read_commit_subjects(summary.content)
     outcome = _judge_outcome(log, has_commits=bool(subjects))
     return EpisodeData(

@@ -13,6 +13,7 @@ from cortex.errors import CortexError
 from cortex.importers.following.checkouts import run_git
 from cortex.memory.activity.events import digest_session
 from cortex.memory.activity.record import ActivityRecord
+from cortex.ops.node_state.code_files import LIST_SESSION_PARENTS
 from cortex.settings import Settings, known_folders, project_detection, toml_file
 from cortex.settings.project_detection import GIT_POINTER_BYTES_MAX, resolve_path
 from cortex.settings.settings import REPOSITORY_FILE, REPOSITORY_SETTINGS_BYTES_MAX, get_default_project
@@ -152,12 +153,7 @@ class ProjectFolders:
 
     @cached_property
     def _work_session_parents(self) -> list[Path]:
-        if not self._settings.code_folder.is_dir():
-            return []
-        # Code memory is slow to import.
-        from cortex.code.sessions.starting import FOLDERS_NAME
-        from cortex.code.workspaces.registry import list_workspaces
-
-        code = resolve_path(self._settings.code_folder)
-        records = list_workspaces(code).workspaces
-        return [code / FOLDERS_NAME / record.id for record in records if Path(record.root) in self.roots]
+        if self._settings.code_folder.is_dir() and (list_parents := LIST_SESSION_PARENTS.find()):
+            parents = list_parents(resolve_path(self._settings.code_folder))
+            return [parent for root, parent in parents if root in self.roots]
+        return []

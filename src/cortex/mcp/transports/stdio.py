@@ -15,6 +15,7 @@ from cortex.mcp.transports.descriptors import (
     end_without_reader,
     write_all,
 )
+from cortex.parts import KEEP_WORKER
 from cortex.server import node_file
 from cortex.server.node_file import NodeAddress
 from cortex.settings import Settings
@@ -50,11 +51,9 @@ def _keep_code_worker(settings: Settings) -> ExitStack:
     """Keep the code worker running during an agent session, even if only hooks use it."""
     lease = ExitStack()
     if "code" in settings.mcp_tools and settings.code_enabled == settings.code_worker == "on":
-        from cortex.code.worker.files import WorkerFiles  # servers without code tools do not import code memory
-        from cortex.code.worker.keeper import keep_worker
-
         with suppress(OSError, Unavailable):  # a read-only folder cannot have a worker
-            lease.enter_context(keep_worker(WorkerFiles(settings.code_folder)))
+            if keep_worker := KEEP_WORKER.find():
+                lease.enter_context(keep_worker(settings.code_folder))
     return lease
 
 

@@ -1,23 +1,46 @@
 """Adds anchor states to the facts in a response. This runs after the cache lookup, so the states are never cached."""
 
-from collections.abc import Iterable, Sequence
-from typing import TYPE_CHECKING, TypeVar
+from collections.abc import Callable, Iterable, Sequence
+from typing import TypeVar
 
+from cortex.base.anchors import Anchor, AnchorRecord, CheckedAnchor, CheckedAnchors, make_unchecked_anchor
 from cortex.memory.anchors import stored
 from cortex.memory.model import Fact
 from cortex.ops.context import Context
-
-if TYPE_CHECKING:
-    from cortex.ops.anchors.code_jobs import AnchorJobs
+from cortex.parts import Slot, make_missing_error
 
 F = TypeVar("F", bound=Fact)
 
 
-def load_code_jobs(ctx: Context) -> "AnchorJobs":
-    """Load the adapter through which fact operations call code memory."""
-    from cortex.ops.anchors.code_jobs import AnchorJobs  # imported late: needed only if a fact has anchors
+class AnchorJobs:
+    """The jobs that fact operations send to code memory. These methods respond if it is not installed."""
 
-    return AnchorJobs(ctx)
+    async def cite_units(self, names: list[str]) -> list[AnchorRecord]:
+        raise make_missing_error("anchor a fact")
+
+    async def cite_mentions(self, names: list[str], *, wait: bool = False) -> list[AnchorRecord]:
+        return []
+
+    async def check(self, records: list[AnchorRecord], *, wait: bool = False, renew: bool = False) -> CheckedAnchors:
+        return mark_unchecked(records, "code memory is not installed")
+
+    async def select_nearby(self, records: list[AnchorRecord]) -> dict[AnchorRecord, Anchor]:
+        return {}
+
+    async def list_touched(self, since: str | None) -> list[str]:
+        raise make_missing_error("list the changed symbols")
+
+
+ANCHOR_JOBS = Slot[Callable[[Context], AnchorJobs]]("anchors")
+
+
+def load_code_jobs(ctx: Context) -> AnchorJobs:
+    make_jobs = ANCHOR_JOBS.find()
+    return make_jobs(ctx) if make_jobs else AnchorJobs()
+
+
+def mark_unchecked(records: list[AnchorRecord], reason: str) -> CheckedAnchors:
+    return CheckedAnchors([CheckedAnchor(record, make_unchecked_anchor(record, reason)) for record in records])
 
 
 async def check_facts(ctx: Context, facts: Iterable[Fact], *, wait: bool = False) -> stored.AnchorStates:

@@ -432,7 +432,8 @@ async def _check_cluster(ctx: Context, name: str) -> Check:
 
 
 async def _check_code(ctx: Context, name: str) -> Check:
-    return _report_ok(name, await asyncio.to_thread(code_files.check_workspaces, ctx.settings, ctx.progress))
+    check = code_files.CHECK_WORKSPACES.require("check the workspaces")
+    return _report_ok(name, await asyncio.to_thread(check, ctx.settings, ctx.progress))
 
 
 _CHECKS = {

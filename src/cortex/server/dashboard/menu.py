@@ -11,6 +11,7 @@ from cortex.ops.node import api_keys, health, people
 from cortex.ops.node_state import hub_state
 from cortex.ops.operation import Operation
 from cortex.ops.search import search
+from cortex.parts import load_part
 from cortex.server.dashboard.connected import list_connected_projects
 from cortex.server.dashboard.rendering import build_link
 from cortex.server.dashboard.request import Menu, PageRequest
@@ -25,7 +26,7 @@ _RESET_BY_SWITCH = frozenset({"project", "project_prefix", "cursor", "after", "b
 
 
 async def _has_code(request: PageRequest) -> bool:
-    return request.context.settings.code_enabled != "off"
+    return request.context.settings.code_enabled != "off" and load_part("code") is not None
 
 
 async def _has_other_nodes(request: PageRequest) -> bool:
@@ -57,7 +58,7 @@ _PAGES: tuple[tuple[str, str, Operation, Callable[[PageRequest], Awaitable[bool]
     ("/review", "Review", read.list_facts, None),
     ("/activity", "Activity", read.list_facts, None),
     ("/graph", "Graph", graph.show, None),
-    # Code operations need the same permission as this one. Naming them here would import code memory.
+    # Code operations need the same permission as this one. The core cannot name them.
     ("/code", "Code", read.list_facts, _has_code),
     ("/agents", "Agents", agents.list_agents, None),
     ("/ledger", "Ledger", ledger.verify, None),

@@ -9,7 +9,7 @@ from pathlib import PurePath
 from urllib.parse import quote, urlencode
 
 import msgspec
-from jinja2 import Environment, PackageLoader, StrictUndefined
+from jinja2 import ChoiceLoader, Environment, PackageLoader, StrictUndefined
 from markupsafe import Markup, escape
 from starlette.responses import HTMLResponse
 
@@ -28,6 +28,8 @@ _DIFF_CLASSES = {"+": "inserted", "-": "removed", "@": "hunk"}
 _DIFF_LINES_MAX = 1_000
 
 KINDS = {".css": "text/css", ".js": "text/javascript", ".svg": "image/svg+xml"}
+# A part that has pages appends its own loader.
+TEMPLATE_LOADERS = [PackageLoader("cortex.server.dashboard")]
 
 
 def format_time(stored: str | None) -> str:
@@ -100,7 +102,7 @@ def build_asset_link(name: str) -> str:
 def create_environment() -> Environment:
     """Create the Jinja environment, which reveals invisible characters in every value and then escapes it."""
     env = Environment(
-        loader=PackageLoader("cortex.server.dashboard"),
+        loader=ChoiceLoader(TEMPLATE_LOADERS),
         autoescape=True,
         finalize=reveal_invisible,
         undefined=StrictUndefined,

@@ -19,6 +19,7 @@ from cortex.app import App
 from cortex.base.system import server_state
 from cortex.dispatch.catalog import load_operations
 from cortex.errors import CortexError, Internal, Invalid, NotFound, TooLarge
+from cortex.parts import Slot
 from cortex.server.dashboard import (
     activity_page,
     agent_pages,
@@ -56,6 +57,7 @@ from cortex.server.request_info import request_info
 logger = logging.getLogger("cortex.dashboard.site_map")
 
 PageHandler = Callable[[PageRequest], Awaitable[Response]]
+CODE_PAGES = Slot[Callable[[str, PageRequest], Awaitable[Response]]]("pages")
 
 _POLICY = (
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self';"
@@ -218,9 +220,7 @@ async def _ask_to_sign_in(request: HttpRequest, *, takes_text: bool) -> Response
 
 async def _serve_code_page(method: str, request: PageRequest) -> Response:
     await asyncio.to_thread(load_operations)  # does most of the importing, off the event loop
-    from cortex.server.dashboard.code import pages  # imported late so that code memory loads only when needed
-
-    return await pages.answer_request(method, request)
+    return await CODE_PAGES.require("show this page")(method, request)
 
 
 async def _serve_asset(request: HttpRequest) -> Response:

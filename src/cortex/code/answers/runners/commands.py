@@ -19,8 +19,8 @@ from cortex.code.answers.runners.project import (
 )
 from cortex.code.answers.testing import is_script, is_test_case, is_test_code, is_test_file
 from cortex.code.trees.model import name_some
-from cortex.code.trees.paths import ancestors
 from cortex.code.units import MODULE_UNIT, TYPE_KINDS, Unit, UnitId
+from cortex.git.paths import ancestors
 
 _Planner = Callable[[ProjectFiles, Sequence[SelectedTest]], Iterator[Plan]]
 

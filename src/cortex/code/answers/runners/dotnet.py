@@ -14,7 +14,7 @@ from cortex.code.answers.runners.project import (
     make_relative,
     protect_path,
 )
-from cortex.code.trees import paths
+from cortex.git import paths
 
 
 def plan_commands(files: ProjectFiles, tests: Sequence[SelectedTest]) -> Iterator[Plan]:

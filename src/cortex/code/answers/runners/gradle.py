@@ -16,7 +16,7 @@ from cortex.code.answers.runners.project import (
     make_relative,
     protect_path,
 )
-from cortex.code.trees import paths
+from cortex.git import paths
 
 BUILD_FILES = ("build.gradle", "build.gradle.kts")
 SETTINGS_FILES = ("settings.gradle", "settings.gradle.kts")

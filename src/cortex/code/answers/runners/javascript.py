@@ -25,7 +25,7 @@ from cortex.code.answers.runners.project import (
     make_relative,
 )
 from cortex.code.languages.javascript.configuration import JsonObject
-from cortex.code.trees import paths
+from cortex.git import paths
 
 _MANIFEST = "package.json"
 _IMPORTED_RUNNERS = {

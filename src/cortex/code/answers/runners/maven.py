@@ -16,7 +16,7 @@ from cortex.code.answers.runners.project import (
     limit_names,
     make_relative,
 )
-from cortex.code.trees import paths
+from cortex.git import paths
 
 MANIFEST = "pom.xml"
 

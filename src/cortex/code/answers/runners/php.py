@@ -16,7 +16,7 @@ from cortex.code.answers.runners.project import (
     make_relative,
     protect_path,
 )
-from cortex.code.trees import paths
+from cortex.git import paths
 
 _MANIFEST = "composer.json"
 _CONFIGURATIONS = ("phpunit.xml", "phpunit.xml.dist", "phpunit.dist.xml")

@@ -13,8 +13,8 @@ from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.code.index.view import IndexedTree
 from cortex.code.languages.javascript.configuration import JsonObject, as_object, parse_configuration
 from cortex.code.syntax.decoding import decode_source
-from cortex.code.trees import paths
 from cortex.code.units import TYPE_KINDS, Unit
+from cortex.git import paths
 
 K = TypeVar("K", bound=Hashable)
 V = TypeVar("V")

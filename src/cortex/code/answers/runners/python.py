@@ -25,8 +25,8 @@ from cortex.code.answers.runners.project import (
 )
 from cortex.code.answers.testing import is_test_case
 from cortex.code.languages.javascript.configuration import list_strings
-from cortex.code.trees import paths
 from cortex.code.units import MODULE_UNIT, Unit
+from cortex.git import paths
 
 _PYPROJECT = "pyproject.toml"
 _MANIFESTS = (_PYPROJECT, "setup.py", "setup.cfg", "pytest.ini", "tox.ini", "Pipfile")

@@ -12,7 +12,7 @@ from cortex.code.answers.runners.project import (
     limit_names,
     list_files,
 )
-from cortex.code.trees import paths
+from cortex.git import paths
 
 _MINITEST = re.compile(r"""^\s*require\s*\(?["']minitest/""", re.MULTILINE)
 # `ruby` runs only its first argument. Minitest and Test::Unit run the loaded tests at exit.

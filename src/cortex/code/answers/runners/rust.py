@@ -19,7 +19,7 @@ from cortex.code.answers.runners.project import (
     make_relative,
 )
 from cortex.code.languages.javascript.configuration import JsonObject, as_object, list_strings
-from cortex.code.trees import paths
+from cortex.git import paths
 
 _MANIFEST = "Cargo.toml"
 _TARGET_FOLDERS = {"test": "tests", "bin": "src/bin", "example": "examples", "bench": "benches"}

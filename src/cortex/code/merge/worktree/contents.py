@@ -17,12 +17,12 @@ from cortex.code.merge.worktree.drafts import read_available, read_shareable
 from cortex.code.merge.worktree.file_merger import FileMerger
 from cortex.code.merge.worktree.merge_orders import MergeOrder
 from cortex.code.merge.worktree.moved_symbols import MovedSymbols
-from cortex.code.trees import paths
-from cortex.code.trees.blobs import hash_blob
-from cortex.code.trees.model import LINK, FileEntry
 from cortex.code.trees.tree import Tree
 from cortex.code.units import MODULE_UNIT
 from cortex.code.workspaces.workspace import Workspace
+from cortex.git import paths
+from cortex.git.blobs import hash_blob
+from cortex.git.model import LINK, FileEntry
 
 # In these languages the files of a folder see each other's names without imports.
 _PACKAGE_SUFFIXES = (".go", ".java", ".kt", ".cs")

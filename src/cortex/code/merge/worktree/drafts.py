@@ -4,10 +4,10 @@ from collections.abc import Callable, Iterable
 from functools import partial
 
 from cortex.base.sensitive.secret_files import is_secret_file
-from cortex.code.trees.blobs import hash_blob
-from cortex.code.trees.model import FileEntry, PathChange
 from cortex.code.trees.tree import Tree
 from cortex.errors import NotFound, TooLarge
+from cortex.git.blobs import hash_blob
+from cortex.git.model import FileEntry, PathChange
 
 
 class DraftTree(Tree):

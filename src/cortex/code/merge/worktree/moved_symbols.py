@@ -7,9 +7,9 @@ from typing import NamedTuple
 
 from cortex.base.quoting import format_label
 from cortex.code.answers.changes import UnitChange, compare_units
-from cortex.code.trees.model import PathChange, compare_files
 from cortex.code.trees.tree import Tree
 from cortex.code.workspaces.workspace import Workspace
+from cortex.git.model import PathChange, compare_files
 
 # The maximum number of changed files to parse. An old branch can have many more.
 _SEARCHED_FILES_MAX = 200

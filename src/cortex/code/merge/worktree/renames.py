@@ -6,10 +6,10 @@ from collections.abc import Mapping, Sequence
 
 from cortex.base.system.name_folding import fold_name
 from cortex.code.merge.worktree.drafts import read_available
-from cortex.code.trees import paths
-from cortex.code.trees.model import PathChange
 from cortex.code.trees.spelling import pair_spellings
 from cortex.code.trees.tree import Tree
+from cortex.git import paths
+from cortex.git.model import PathChange
 
 # The fraction of text that two files must share to count as a rename. This is git's default.
 SIMILARITY_MIN = 0.5

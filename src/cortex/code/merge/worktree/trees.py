@@ -10,10 +10,10 @@ from cortex.code.merge.versions import Three
 from cortex.code.merge.worktree.contents import ContentMerger, MergedContent
 from cortex.code.merge.worktree.drafts import DraftTree
 from cortex.code.merge.worktree.renames import find_folder_moves, find_renames, follow_folder_moves
-from cortex.code.trees import paths
-from cortex.code.trees.model import compare_files
 from cortex.code.trees.spelling import FoldedPaths
 from cortex.code.trees.tree import Tree
+from cortex.git import paths
+from cortex.git.model import compare_files
 
 OTHER_SIDE: dict[Side, Side] = {"ours": "theirs", "theirs": "ours"}
 

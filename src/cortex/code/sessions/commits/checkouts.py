@@ -19,15 +19,16 @@ from cortex.code.sessions.passed_paths import select_uncommitted
 from cortex.code.sessions.planning import MergePlan
 from cortex.code.sessions.sides import list_sparse_files
 from cortex.code.sessions.submodules import has_submodule
-from cortex.code.trees import paths
-from cortex.code.trees.blobs import hash_blob
 from cortex.code.trees.disk_tree import DiskTree
-from cortex.code.trees.git import GitHead
-from cortex.code.trees.model import SUBMODULE, FileEntry, PathChange, compare_files, name_some
+from cortex.code.trees.model import name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.workspaces.workspace import Workspace
 from cortex.code.writing.disk import check_destinations
 from cortex.errors import Conflict, TooLarge
+from cortex.git import paths
+from cortex.git.blobs import hash_blob
+from cortex.git.model import SUBMODULE, FileEntry, PathChange, compare_files
+from cortex.git.program import GitHead
 
 REFRESH_INDEX = ("-c", f"core.hooksPath={os.devnull}", "update-index", "-q", "--unmerged", "--refresh")
 

@@ -24,11 +24,12 @@ from cortex.code.sessions.planning import MergePlan, require_target
 from cortex.code.sessions.results import SessionMerge
 from cortex.code.sessions.unfinished import require_finished
 from cortex.code.trees.disk_tree import DiskTree
-from cortex.code.trees.git import Git
-from cortex.code.trees.model import SUBMODULE, PathChange, compare_files, name_some
+from cortex.code.trees.model import name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Conflict, Forbidden, Invalid, Unavailable
+from cortex.git.model import SUBMODULE, PathChange, compare_files
+from cortex.git.program import Git
 
 _REVISION_CHARS = 16
 

@@ -12,7 +12,7 @@ from cortex.code.sessions.commits.final_files import CommitTrees, StoredSides
 from cortex.code.sessions.commits.scratch_repository import Entries
 from cortex.code.sessions.commits.versions import VersionMerger
 from cortex.code.sessions.own_commits import OwnCommit
-from cortex.code.trees.model import FileEntry
+from cortex.git.model import FileEntry
 
 
 class DraftCommit(NamedTuple):

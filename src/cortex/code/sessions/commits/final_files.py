@@ -10,9 +10,10 @@ from cortex.code.sessions.commits.versions import VersionMerger
 from cortex.code.sessions.planning import MergePlan
 from cortex.code.sessions.selection import is_copy_of_target
 from cortex.code.trees.disk_tree import DiskTree
-from cortex.code.trees.model import LINK, FileEntry, PathChange, compare_files, name_some
+from cortex.code.trees.model import name_some
 from cortex.code.trees.tree import Tree
 from cortex.errors import Conflict
+from cortex.git.model import LINK, FileEntry, PathChange, compare_files
 
 
 class CommitTrees(NamedTuple):

@@ -21,11 +21,11 @@ from cortex.code.sessions.dependencies import EnvironmentChoice, choose_environm
 from cortex.code.sessions.local_files import fill_scratch_folder, find_local_files
 from cortex.code.sessions.manifests import is_manifest
 from cortex.code.sessions.results import SessionCommit
-from cortex.code.trees.git import Git
-from cortex.code.trees.git_layout import has_no_links
 from cortex.code.trees.model import name_some
 from cortex.code.trees.tree import Tree
 from cortex.errors import Invalid, Unavailable
+from cortex.git.git_layout import has_no_links
+from cortex.git.program import Git
 
 COMMIT_SECONDS_MAX = 600
 

@@ -14,10 +14,10 @@ from cortex.code.journal.branch_moves import format_index_entries
 from cortex.code.merge.versions import Three
 from cortex.code.sessions.commits.scratch_repository import Entries, format_option
 from cortex.code.sessions.landing import read_tree_changes
-from cortex.code.trees.git import Git
-from cortex.code.trees.git_layout import GitFolders
-from cortex.code.trees.model import FileEntry, PathChange
 from cortex.errors import Unavailable
+from cortex.git.git_layout import GitFolders
+from cortex.git.model import FileEntry, PathChange
+from cortex.git.program import Git
 
 _OPTIONS = {
     "core.repositoryformatversion": "1",

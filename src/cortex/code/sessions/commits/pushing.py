@@ -5,8 +5,8 @@ import shlex
 from cortex.base.plurals import format_count
 from cortex.code.sessions.history import find_shared_commit, list_commits
 from cortex.code.sessions.planning import MergePlan
-from cortex.code.trees.git import Git
 from cortex.code.trees.remotes import read_remotes
+from cortex.git.program import Git
 
 
 def advise_on_push(git: Git, plan: MergePlan, name: str, tip: str) -> list[str]:

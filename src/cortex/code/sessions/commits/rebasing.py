@@ -12,8 +12,9 @@ from cortex.code.sessions.commits.final_files import StoredSides
 from cortex.code.sessions.commits.picking import CherryPicker
 from cortex.code.sessions.commits.scratch_repository import Entries
 from cortex.code.sessions.own_commits import OwnCommit
-from cortex.code.trees.model import FileEntry, PathChange, name_some
+from cortex.code.trees.model import name_some
 from cortex.errors import Conflict
+from cortex.git.model import FileEntry, PathChange
 
 
 class Replay(NamedTuple):

@@ -15,12 +15,12 @@ from cortex.code.commands.scratch import export_files
 from cortex.code.journal import targets
 from cortex.code.journal.branch_moves import format_index_entries, read_index
 from cortex.code.sessions.landing import read_tree_changes
-from cortex.code.trees import blobs
-from cortex.code.trees.git import Git
-from cortex.code.trees.git_layout import GitFolders
-from cortex.code.trees.model import LINK, SUBMODULE, FileEntry, PathChange
 from cortex.code.trees.tree import Tree
 from cortex.errors import Unavailable
+from cortex.git import blobs
+from cortex.git.git_layout import GitFolders
+from cortex.git.model import LINK, SUBMODULE, FileEntry, PathChange
+from cortex.git.program import Git
 
 # Files as git stores them: after filters and line-ending conversion. None is a missing file.
 Entries: TypeAlias = Mapping[str, FileEntry | None]

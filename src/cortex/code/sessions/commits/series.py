@@ -21,13 +21,14 @@ from cortex.code.sessions.history import is_ancestor
 from cortex.code.sessions.own_commits import OwnCommit
 from cortex.code.sessions.planning import MergePlan
 from cortex.code.sessions.submodules import has_submodule
-from cortex.code.trees import paths
 from cortex.code.trees.disk_tree import DiskTree
-from cortex.code.trees.model import SUBMODULE, FileEntry, compare_files, name_some
+from cortex.code.trees.model import name_some
 from cortex.code.workspaces import session_guards, session_rows
 from cortex.code.workspaces.workspace import Workspace
 from cortex.code.writing.batch import FOLLOW_CAUSE
 from cortex.errors import Conflict
+from cortex.git import paths
+from cortex.git.model import SUBMODULE, FileEntry, compare_files
 
 _SUBJECT_CHARS_MAX = 60
 

@@ -9,8 +9,8 @@ from cortex.code.merge.worktree.drafts import read_available
 from cortex.code.merge.worktree.file_merger import FileMerger
 from cortex.code.merge.worktree.merge_orders import MergeOrder
 from cortex.code.sessions.commits.scratch_repository import Entries, ScratchRepository
-from cortex.code.trees.model import FileEntry
 from cortex.code.trees.tree import Tree
+from cortex.git.model import FileEntry
 
 
 class MergedVersion(NamedTuple):

@@ -1,0 +1,1 @@
+"""Workspaces in a restore and in the SurrealDB mirror."""

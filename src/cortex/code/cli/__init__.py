@@ -1,0 +1,1 @@
+"""The commands of code memory that need more than an operation."""

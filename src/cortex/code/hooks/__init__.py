@@ -1,0 +1,1 @@
+"""Code memory in the hooks of AI tools, and as git's merge driver."""

@@ -1,0 +1,1 @@
+"""Reading git repositories: their folders, commits, index and blobs."""

@@ -1,0 +1,72 @@
+"""The slots through which the core uses its optional parts, code memory and the benchmarks.
+
+The core declares a slot and a part fills it, so the core never imports a part. A slot whose type belongs to a higher
+layer is declared there.
+"""
+
+from collections.abc import Callable
+from contextlib import AbstractContextManager
+from functools import cache
+from pathlib import Path
+from typing import Generic, TypeVar, cast
+
+from cortex.base import PART_LOADERS
+from cortex.errors import Unavailable
+from cortex.settings import Settings
+
+T = TypeVar("T")
+_Register = Callable[[str], None]
+
+
+@cache
+def load_part(part: str) -> _Register | None:
+    """Return the function that fills a group of the part's slots, or None if the part is not installed."""
+    try:
+        return cast("Callable[[], _Register]", PART_LOADERS[part])()
+    except ModuleNotFoundError as error:
+        if error.name != f"cortex.{part}":
+            raise
+        return None
+
+
+def make_missing_error(action: str) -> Unavailable:
+    return Unavailable(f"cannot {action}: code memory is not installed", "reinstall Cortex")
+
+
+class Slot(Generic[T]):
+    """A value that a part provides. The first use imports only the modules that fill the slot's `group`."""
+
+    def __init__(self, group: str, part: str = "code") -> None:
+        self._group = group
+        self._part = part
+        self._value: T | None = None
+
+    def fill(self, value: T) -> T:
+        self._value = value
+        return value
+
+    def find(self) -> T | None:
+        """Return the value, or None if the part is not installed."""
+        if self._value is None and (register := load_part(self._part)):
+            register(self._group)
+            assert self._value is not None, f"{self._part} left a slot of {self._group!r} empty"
+        return self._value
+
+    def require(self, action: str) -> T:
+        """Return the value. Raise Unavailable, which names the `action`, if the part is not installed."""
+        if (value := self.find()) is None:
+            raise make_missing_error(action)
+        return value
+
+
+# Code memory's share of `cli/command_table.py`, `mcp/tool_table.py`, `mcp/lists.json` and `cortex ps`.
+COMMAND_TABLE = Slot[dict[str, str]]("tables")
+TOOL_TABLE = Slot[dict[str, tuple[str, str]]]("tables")
+TOOL_LIST = Slot[Path]("tables")
+PROCESS_ROLES = Slot[dict[str, tuple[str, str]]]("tables")
+# Takes the client's name, its folder, the edited files and a revision. Returns the symbols that changed.
+LIST_TOUCHED = Slot[Callable[[Settings, str, Path, list[Path], str | None], list[str]]]("hook queries")
+# These functions take code memory's folder.
+KEEP_WORKER = Slot[Callable[[Path], AbstractContextManager[None]]]("keeping the worker")
+STOP_WORKERS = Slot[Callable[[Path], list[int]]]("stopping the worker")
+NOTE_MISSED_HOOK = Slot[Callable[[Path], None]]("missed hook")
