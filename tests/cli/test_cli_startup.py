@@ -112,7 +112,7 @@ def test_the_command_table_and_the_help_are_current() -> None:
 
 
 def test_modules_hold_only_operations_of_the_catalog() -> None:
-    modules = [name for name in sys.modules if name.startswith(("cortex.ops.", "cortex.ingest."))]
+    modules = [name for name in sys.modules if name.startswith(("cortex.ops.", "cortex.ingest.", "cortex.code.ops."))]
     # The dashboard's listings are copies of `fact.list`, with its permissions, that no other interface offers.
     listings = (browse.browse_facts, browse.count_by_day, download.download_facts)
 

@@ -37,7 +37,7 @@ from cortex.ops.permissions import EVERYTHING
 with cortex.open() as memory:
     memory.search("orders")
 assert ToolCatalog().offer(cortex.settings.load(flags={"mcp_tools": "trust"}), EVERYTHING).listed
-print([name for name in sys.modules if name.startswith(("cortex.code", "cortex.code.ops", "tree_sitter"))])
+print([name for name in sys.modules if name.startswith(("cortex.code", "cortex.bench", "tree_sitter"))])
 """
 
 
