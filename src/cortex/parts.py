@@ -33,7 +33,7 @@ def make_missing_error(action: str) -> Unavailable:
     return Unavailable(f"cannot {action}: code memory is not installed", "reinstall Cortex")
 
 
-class Slot(Generic[T]):
+class PartSlot(Generic[T]):
     """A value that a part provides. The first use imports only the modules that fill the slot's `group`."""
 
     def __init__(self, group: str, part: str = "code") -> None:
@@ -60,13 +60,13 @@ class Slot(Generic[T]):
 
 
 # Code memory's share of `cli/command_table.py`, `mcp/tool_table.py`, `mcp/lists.json` and `cortex ps`.
-COMMAND_TABLE = Slot[dict[str, str]]("tables")
-TOOL_TABLE = Slot[dict[str, tuple[str, str]]]("tables")
-TOOL_LIST = Slot[Path]("tables")
-PROCESS_ROLES = Slot[dict[str, tuple[str, str]]]("tables")
+COMMAND_TABLE = PartSlot[dict[str, str]]("tables")
+TOOL_TABLE = PartSlot[dict[str, tuple[str, str]]]("tables")
+TOOL_LIST = PartSlot[Path]("tables")
+PROCESS_ROLES = PartSlot[dict[str, tuple[str, str]]]("tables")
 # Takes the client's name, its folder, the edited files and a revision. Returns the symbols that changed.
-LIST_TOUCHED = Slot[Callable[[Settings, str, Path, list[Path], str | None], list[str]]]("hook queries")
+LIST_TOUCHED = PartSlot[Callable[[Settings, str, Path, list[Path], str | None], list[str]]]("hook queries")
 # These functions take code memory's folder.
-KEEP_WORKER = Slot[Callable[[Path], AbstractContextManager[None]]]("keeping the worker")
-STOP_WORKERS = Slot[Callable[[Path], list[int]]]("stopping the worker")
-NOTE_MISSED_HOOK = Slot[Callable[[Path], None]]("missed hook")
+KEEP_WORKER = PartSlot[Callable[[Path], AbstractContextManager[None]]]("keeping the worker")
+STOP_WORKERS = PartSlot[Callable[[Path], list[int]]]("stopping the worker")
+NOTE_MISSED_HOOK = PartSlot[Callable[[Path], None]]("missed hook")

@@ -23,6 +23,8 @@ import cortex
 
 assert importlib.util.find_spec("cortex.code") is None
 assert importlib.util.find_spec("cortex.bench") is None
+# The agent frameworks take longer to import than all of Cortex, so their adapters are left to the import contract.
+sys.modules.update(dict.fromkeys(["agents", "anthropic", "langchain_core", "langgraph", "openai"]))
 package = pathlib.Path(cortex.__file__).parent
 for path in sorted(package.rglob("*.py")):
     if path.stem == "__main__":

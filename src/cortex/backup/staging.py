@@ -22,7 +22,7 @@ from cortex.db.connect import Tx, connect, is_writable
 from cortex.db.restore_journal import DatabaseStep, FileStep, Overwrite, RestorePlan
 from cortex.db.sqlite_errors import translate
 from cortex.errors import Conflict, Corrupt, Invalid, Unavailable
-from cortex.parts import Slot
+from cortex.parts import PartSlot
 from cortex.settings import Settings
 
 
@@ -205,8 +205,8 @@ def _is_related(name: str, key: Path) -> bool:
     return name == key.name or (stem == key.name and (suffix.isdigit() or suffix in {"votes", "cluster"}))
 
 
-UNPACK_WORKSPACES = Slot[Callable[[Staging, Tx, Progress, str | None], list[Path]]]("restore")
-STAGE_WORKSPACES = Slot[Callable[[Staging, Settings, list[Path], bool], tuple[list[StagedWorkspace], list[str]]]](
+UNPACK_WORKSPACES = PartSlot[Callable[[Staging, Tx, Progress, str | None], list[Path]]]("restore")
+STAGE_WORKSPACES = PartSlot[Callable[[Staging, Settings, list[Path], bool], tuple[list[StagedWorkspace], list[str]]]](
     "restore"
 )
-RESTORE_WORKSPACE = Slot[Callable[[Settings, str, str, str | None, Progress], Struct]]("restore")
+RESTORE_WORKSPACE = PartSlot[Callable[[Settings, str, str, str | None, Progress], Struct]]("restore")

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 import click
 
-from cortex.parts import Slot
+from cortex.parts import PartSlot
 
 
 @dataclass(frozen=True)
@@ -60,8 +60,8 @@ EXTRAS: tuple[ExtraCommand, ...] = (
     ExtraCommand("completion", "cortex.cli.completion:completion"),
     ExtraCommand("help", "cortex.cli.help:show"),
 )
-CODE_EXTRAS = Slot[list[ExtraCommand]]("commands")
-BENCH_EXTRAS = Slot[list[ExtraCommand]]("commands", part="bench")
+CODE_EXTRAS = PartSlot[list[ExtraCommand]]("commands")
+BENCH_EXTRAS = PartSlot[list[ExtraCommand]]("commands", part="bench")
 
 
 def list_part_extras() -> list[ExtraCommand]:

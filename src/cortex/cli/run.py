@@ -28,7 +28,7 @@ from cortex.memory.project_location import ProjectLocation, locate_project
 from cortex.ops.context import Context
 from cortex.ops.node_state.code_files import has_only_code
 from cortex.ops.operation import FileUse, Operation, Request
-from cortex.parts import Slot
+from cortex.parts import PartSlot
 from cortex.settings import Settings, holds_projects, known_folders
 from cortex.settings.project_detection import USER
 from cortex.settings.value_types import Secret
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
 R = TypeVar("R", bound=Struct)
 
-MERGE_SESSION = Slot[Callable[[Callable[[Request[Any]], Struct], Request[Any], Globals], Struct]]("session merge")
+MERGE_SESSION = PartSlot[Callable[[Callable[[Request[Any]], Struct], Request[Any], Globals], Struct]]("session merge")
 
 _POSTGRES_COMMANDS = frozenset({"key.create", "key.list", "key.revoke"})
 _EMPTY_RESULTS: dict[str, dict[str, object]] = {

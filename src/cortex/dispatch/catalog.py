@@ -12,14 +12,14 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from msgspec import Struct
 
 from cortex.ops.operation import Operation, Output
-from cortex.parts import Slot
+from cortex.parts import PartSlot
 
 if TYPE_CHECKING:
     from cortex.ops.journal import Command
 
 K = TypeVar("K")
 
-CODE_OPERATIONS = Slot[tuple[Operation, ...]]("operations")
+CODE_OPERATIONS = PartSlot[tuple[Operation, ...]]("operations")
 
 # Requests whose operation is in another module. A hook may be waiting for it, so the other operations are not loaded.
 _DECLARED_IN = {

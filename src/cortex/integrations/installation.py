@@ -29,7 +29,7 @@ from cortex.integrations.json_edit import get_elements, get_members
 from cortex.integrations.mcp_entry import LaunchCommand
 from cortex.integrations.reversible_edit import FileEdit
 from cortex.integrations.tool_permissions import Grant
-from cortex.parts import Slot
+from cortex.parts import PartSlot
 from cortex.settings import project_detection
 
 _Action: TypeAlias = Literal["put", "keep", "withdraw"]
@@ -45,7 +45,7 @@ class MergeDriver(Protocol):
     def find_outdated_scopes(self) -> list[Scope]: ...
 
 
-MERGE_DRIVER = Slot[MergeDriver]("merge driver")
+MERGE_DRIVER = PartSlot[MergeDriver]("merge driver")
 
 
 def list_install_edits(

@@ -41,6 +41,7 @@ Salt = Annotated[
     pattern(events.SALT, "32 to 128 lowercase hex digits", "The salt of reason_digest, in hex."),
 ]
 
+UnitAddress = Annotated[str, Meta(min_length=1, max_length=1_000)]
 Content = Annotated[str, Meta(description="The fact: one self-contained statement, in plain text.")]
 Project = Annotated[
     str, Meta(description="Project name. Default: the current project.", max_length=limits.NAME_CHARS_MAX)

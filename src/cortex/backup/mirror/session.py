@@ -19,7 +19,7 @@ from cortex.db.backup import read_memory_id
 from cortex.db.connect import Tx, connect
 from cortex.db.sqlite_errors import translate
 from cortex.errors import CortexError, Unavailable
-from cortex.parts import Slot
+from cortex.parts import PartSlot
 from cortex.settings import Settings
 
 LAST_ERROR = "last error"
@@ -36,7 +36,7 @@ class MirrorSource(Protocol):
     def close(self) -> None: ...
 
 
-CODE_SOURCE = Slot[Callable[[Settings, MirrorManifest], MirrorSource]]("mirror")
+CODE_SOURCE = PartSlot[Callable[[Settings, MirrorManifest], MirrorSource]]("mirror")
 
 
 @dataclass

@@ -12,7 +12,7 @@ from cortex.errors import Conflict, Invalid, NotFound, Unavailable
 from cortex.memory.anchors import stored
 from cortex.memory.model import Fact, RevisionContent, WrittenFact
 from cortex.memory.recall.briefings import Briefing
-from cortex.ops.anchors.reading import attach_to_all, check_facts
+from cortex.ops.anchor_states import attach_to_all, check_facts
 from cortex.ops.calls import add_notes
 from cortex.ops.client import older_errors
 from cortex.ops.context import Context

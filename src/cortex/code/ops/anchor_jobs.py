@@ -16,7 +16,7 @@ from cortex.code.workspaces import registry
 from cortex.code.workspaces.locating import locate_folder
 from cortex.errors import CortexError, TimedOut
 from cortex.git.git_layout import real_path
-from cortex.ops.anchors.reading import ANCHOR_JOBS, AnchorJobs, mark_unchecked
+from cortex.ops.anchor_states import ANCHOR_JOBS, AnchorJobs, mark_unchecked
 from cortex.ops.context import Context
 
 R = TypeVar("R", bound=Struct)

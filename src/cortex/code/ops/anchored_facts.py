@@ -32,7 +32,7 @@ from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.memory.updates import reading
 from cortex.ops import fields
 from cortex.ops.context import Context
-from cortex.ops.facts.anchoring import UnitAddress
+from cortex.ops.fields import UnitAddress
 from cortex.ops.operation import Cli, Output, Request, Tool, operation
 from cortex.settings.connections import Connection, find_connection, list_connections
 

@@ -25,7 +25,7 @@ from cortex.integrations import clients
 from cortex.integrations.hooks import error_log, events, hub_sync, late_briefing, save_queue, sessions
 from cortex.integrations.hooks.events import Event, get_action
 from cortex.integrations.hooks.options import CODE, FOLLOW_MEMORY, NO_KEEP, PLUGIN, split_options
-from cortex.parts import NOTE_MISSED_HOOK, Slot
+from cortex.parts import NOTE_MISSED_HOOK, PartSlot
 from cortex.settings.settings import LEARN_CONSENTS_FILE, PAUSE_FILE
 
 # The maximum size of the input from the client.
@@ -54,8 +54,8 @@ _NO_CONSENT = (
 # The clients that show a hook's notice to the user.
 NOTICE_HOSTS = frozenset({"claude-code", "gemini", "vscode"})
 
-CODE_NOTES = Slot[Callable[[Event, dict[str, str], float], list[str]]]("hook notes")
-KEEP_WORK = Slot[Callable[[list[Path], dict[str, str], float], None]]("shell hook")
+CODE_NOTES = PartSlot[Callable[[Event, dict[str, str], float], list[str]]]("hook notes")
+KEEP_WORK = PartSlot[Callable[[list[Path], dict[str, str], float], None]]("shell hook")
 
 
 def run(words: list[str]) -> NoReturn:

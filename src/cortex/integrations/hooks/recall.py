@@ -29,14 +29,14 @@ from cortex.memory.project_location import ProjectLocation, locate_project, may_
 from cortex.memory.prompts.hook_query import HookFacts, HookQuery
 from cortex.memory.recall import arranging, briefings, fact_lines, line_writer, ranks
 from cortex.memory.recall.arranging import Arrangement
-from cortex.parts import Slot
+from cortex.parts import PartSlot
 from cortex.repository import is_checkable
 from cortex.settings import Settings, document_naming
 from cortex.settings.project_detection import find_subfolder
 
 SUBAGENT_TOKENS_MAX = 600
 
-ARRANGE_ANCHORS = Slot[Callable[[Settings, Event, HookFacts, list[Fact]], list[Fact]]]("hook anchors")
+ARRANGE_ANCHORS = PartSlot[Callable[[Settings, Event, HookFacts, list[Fact]], list[Fact]]]("hook anchors")
 
 
 def answer_start(

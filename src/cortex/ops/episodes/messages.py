@@ -12,7 +12,7 @@ from cortex.base.result import Incomplete, Result
 from cortex.errors import Invalid
 from cortex.memory.episodes.model import EPISODE_UNITS_MAX, Episode, EpisodeOutcome, WorkPattern, format_units
 from cortex.ops import fields, refuse_secrets
-from cortex.ops.facts.anchoring import UnitAddress
+from cortex.ops.fields import UnitAddress
 from cortex.ops.operation import Request
 
 LESSONS_MAX = 10

@@ -21,7 +21,7 @@ from cortex.memory.episodes.patterns import rank_pattern, recount_pattern
 from cortex.memory.model import Fact
 from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops import fields, refuse_secrets
-from cortex.ops.anchors.reading import load_code_jobs
+from cortex.ops.anchor_states import load_code_jobs
 from cortex.ops.context import Context
 from cortex.ops.episodes import messages
 from cortex.ops.episodes.drawing import read_evidence, update_patterns

@@ -18,13 +18,13 @@ from cortex.memory.anchors import stored
 from cortex.memory.anchors.mentions import find_mentions
 from cortex.memory.model import Fact, RevisionContent, StoredFact
 from cortex.ops import fields, refuse_secrets
-from cortex.ops.anchors.reading import attach_anchors, load_code_jobs
+from cortex.ops.anchor_states import attach_anchors, load_code_jobs
 from cortex.ops.context import Context
 from cortex.ops.facts.commands import STORED_COMPARED_MAX, FactsStored
+from cortex.ops.fields import UnitAddress
 
 _NOTED_CHARS_MAX = 200
 
-UnitAddress = Annotated[str, Meta(min_length=1, max_length=1_000)]
 At = Annotated[
     list[UnitAddress],
     Meta(

@@ -26,7 +26,7 @@ from cortex.memory.scopes import read_scopes
 from cortex.memory.statements.related_pairs import StoredVector
 from cortex.memory.time_view import TimeView
 from cortex.ops import refuse_secrets
-from cortex.ops.anchors.reading import attach_to_all
+from cortex.ops.anchor_states import attach_to_all
 from cortex.ops.context import Context
 from cortex.retrieval.embed import model_files
 from cortex.retrieval.index import vector_store

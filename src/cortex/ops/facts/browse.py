@@ -23,7 +23,7 @@ from cortex.memory.search.snippets import Matcher
 from cortex.memory.sources import FactSource, hide_user
 from cortex.memory.time_view import TimeView
 from cortex.ops import fields, spelling
-from cortex.ops.anchors.reading import attach_to_all
+from cortex.ops.anchor_states import attach_to_all
 from cortex.ops.context import Context
 from cortex.ops.facts.read import FactPage, ListFacts, list_facts
 from cortex.ops.facts.stale import find_stale

@@ -32,7 +32,7 @@ from cortex.memory.file_parts import FilePart
 from cortex.memory.model import Fact, RevisionContent, StoredFact, is_resolved_false
 from cortex.memory.project_access import EVERYWHERE, ProjectAccess
 from cortex.ops import fields, refuse_secrets
-from cortex.ops.anchors.reading import attach_anchors
+from cortex.ops.anchor_states import attach_anchors
 from cortex.ops.context import Context
 from cortex.ops.facts import write_guard
 from cortex.ops.facts.commands import FactsStored

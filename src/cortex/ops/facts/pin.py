@@ -12,7 +12,7 @@ from cortex.memory import lookup, marks, pins, slots, unvouched
 from cortex.memory.model import ChangedFact, Fact, is_resolved_false
 from cortex.memory.project_access import EVERYWHERE
 from cortex.ops import fields
-from cortex.ops.anchors.reading import attach_anchors
+from cortex.ops.anchor_states import attach_anchors
 from cortex.ops.context import Context
 from cortex.ops.facts import write_guard
 from cortex.ops.facts.write import choose_version

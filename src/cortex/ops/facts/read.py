@@ -36,7 +36,7 @@ from cortex.memory.tally_sql import select_tally
 from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.memory.updates.reading import Source
 from cortex.ops import fields
-from cortex.ops.anchors.reading import attach_anchors, attach_to_all
+from cortex.ops.anchor_states import attach_anchors, attach_to_all
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
 from cortex.ops.facts.authors import FactChange, find_person, list_changes

@@ -13,7 +13,7 @@ from cortex.memory.model import Fact
 from cortex.memory.staleness import Staleness
 from cortex.memory.time_view import TimeView
 from cortex.ops import refuse_secrets
-from cortex.ops.anchors.reading import attach_to_all
+from cortex.ops.anchor_states import attach_to_all
 from cortex.ops.context import Context
 
 _DAY_SECONDS = 86_400

@@ -35,7 +35,7 @@ from cortex.memory.model import (
 )
 from cortex.memory.personal_preferences import is_about_person
 from cortex.ops import fields, refuse_secrets
-from cortex.ops.anchors.reading import attach_anchors, attach_to_all
+from cortex.ops.anchor_states import attach_anchors, attach_to_all
 from cortex.ops.context import Context
 from cortex.ops.facts import anchoring, nearest, preferences, replacing, write_guard
 from cortex.ops.facts.commands import (

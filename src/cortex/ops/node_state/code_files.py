@@ -9,7 +9,7 @@ from pathlib import Path
 from cortex.base.progress import Progress
 from cortex.base.result import Result
 from cortex.db.connect import Tx
-from cortex.parts import Slot
+from cortex.parts import PartSlot
 from cortex.settings import Settings
 
 
@@ -22,12 +22,12 @@ class WorkspaceFigures(Result, frozen=True, kw_only=True):
     work_bytes: int
 
 
-MEASURE_WORKSPACES = Slot[Callable[[Settings], list[WorkspaceFigures]]]("workspaces")
-LIST_WORKSPACES = Slot[Callable[[Settings, str], list[str]]]("workspaces")
-MOVE_WORKSPACES = Slot[Callable[[Path, str, str], None]]("workspaces")
-CHECK_WORKSPACES = Slot[Callable[[Settings, Progress], str]]("workspaces")
-PACK_WORKSPACES = Slot[Callable[[Path, Tx], list[str]]]("workspaces")
-LIST_SESSION_PARENTS = Slot[Callable[[Path], list[tuple[Path, Path]]]]("workspaces")
+MEASURE_WORKSPACES = PartSlot[Callable[[Settings], list[WorkspaceFigures]]]("workspaces")
+LIST_WORKSPACES = PartSlot[Callable[[Settings, str], list[str]]]("workspaces")
+MOVE_WORKSPACES = PartSlot[Callable[[Path, str, str], None]]("workspaces")
+CHECK_WORKSPACES = PartSlot[Callable[[Settings, Progress], str]]("workspaces")
+PACK_WORKSPACES = PartSlot[Callable[[Path, Tx], list[str]]]("workspaces")
+LIST_SESSION_PARENTS = PartSlot[Callable[[Path], list[tuple[Path, Path]]]]("workspaces")
 
 
 def count_workspaces(settings: Settings) -> int:

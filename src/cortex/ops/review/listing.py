@@ -17,7 +17,7 @@ from cortex.memory.review import decisions, undo_log, updates, waiting
 from cortex.memory.review.cases import KINDS, ReviewCase, make_case
 from cortex.memory.review.rows import FactRow, RowReader
 from cortex.ops import fields
-from cortex.ops.anchors.reading import check_facts
+from cortex.ops.anchor_states import check_facts
 from cortex.ops.context import Context
 from cortex.ops.operation import Tool, operation
 from cortex.ops.review.actions import ACTION_NAMES, TITLES, list_actions

@@ -26,7 +26,7 @@ from cortex.memory.search.ranking import find_recency_expiry
 from cortex.memory.sources import FactSource
 from cortex.memory.time_view import Period, TimeView, compute_effective_now
 from cortex.ops import fields, spelling
-from cortex.ops.anchors.reading import check_facts
+from cortex.ops.anchor_states import check_facts
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Tool, operation

@@ -19,7 +19,7 @@ from cortex.memory.prompts.hook_query import HookFacts
 from cortex.memory.recall.arranging import Arrangement
 from cortex.memory.recall.briefings import Briefing, build_briefing
 from cortex.ops.activity.model import ListActivity
-from cortex.ops.anchors.reading import check_facts, load_code_jobs
+from cortex.ops.anchor_states import check_facts, load_code_jobs
 from cortex.ops.facts.browse import BrowseFacts, count_by_day
 from cortex.ops.facts.day_counts import CountDays
 from cortex.ops.facts.projects import ListProjects, ProjectSummary

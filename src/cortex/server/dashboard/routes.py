@@ -19,7 +19,7 @@ from cortex.app import App
 from cortex.base.system import server_state
 from cortex.dispatch.catalog import load_operations
 from cortex.errors import CortexError, Internal, Invalid, NotFound, TooLarge
-from cortex.parts import Slot
+from cortex.parts import PartSlot
 from cortex.server.dashboard import (
     activity_page,
     agent_pages,
@@ -57,7 +57,7 @@ from cortex.server.request_info import request_info
 logger = logging.getLogger("cortex.dashboard.site_map")
 
 PageHandler = Callable[[PageRequest], Awaitable[Response]]
-CODE_PAGES = Slot[Callable[[str, PageRequest], Awaitable[Response]]]("pages")
+CODE_PAGES = PartSlot[Callable[[str, PageRequest], Awaitable[Response]]]("pages")
 
 _POLICY = (
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self';"

@@ -7,7 +7,7 @@ from cortex.base.anchors import Anchor, AnchorRecord, CheckedAnchor, CheckedAnch
 from cortex.memory.anchors import stored
 from cortex.memory.model import Fact
 from cortex.ops.context import Context
-from cortex.parts import Slot, make_missing_error
+from cortex.parts import PartSlot, make_missing_error
 
 F = TypeVar("F", bound=Fact)
 
@@ -31,7 +31,7 @@ class AnchorJobs:
         raise make_missing_error("list the changed symbols")
 
 
-ANCHOR_JOBS = Slot[Callable[[Context], AnchorJobs]]("anchors")
+ANCHOR_JOBS = PartSlot[Callable[[Context], AnchorJobs]]("anchors")
 
 
 def load_code_jobs(ctx: Context) -> AnchorJobs:

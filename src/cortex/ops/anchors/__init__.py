@@ -1,1 +1,0 @@
-"""Anchors, which link a fact to code and are checked whenever the fact is read."""
