@@ -92,6 +92,7 @@ def test_commands_and_hooks_run(core: Core, tmp_path: Path) -> None:
 
     assert "Friday" in core.run("hook", "claude-code", "SessionStart", "--code", stdin=event)
     assert "error" not in core.run("doctor")
+    assert "not installed" in core.run("help", "--all")
     assert "no such command" in core.run("code", "callers", "pay", exit_code=2)
 
 

@@ -33,8 +33,9 @@ def _format_areas(names: tuple[str, ...]) -> str:
     for name in names:
         formatter.write_paragraph()
         formatter.write_text(f"{name}: {AREAS[name].summary}")
+        rows = [(" ".join(spec.words), spec.about()) for spec in list_area_commands(name)]
         with formatter.indentation():
-            formatter.write_dl([(" ".join(spec.words), spec.about()) for spec in list_area_commands(name)])
+            formatter.write_dl(rows or [("none", "This part of Cortex is not installed")])
     formatter.write_paragraph()
     formatter.write_text("Run `cortex help COMMAND` for options and examples.")
     return formatter.getvalue().rstrip("\n")
