@@ -33,7 +33,7 @@ PRELOADED_LIBRARIES = ("anyio._backends._asyncio", "uvicorn.lifespan.on", "uvloo
 # A fork imports these modules itself, and also every module of Cortex that needs one of them.
 LATE_MODULES = (
     # These derive constants from `limits.HOOK_SECONDS`, which `hook_timeouts.py` changes.
-    "cortex.integrations.hooks.anchored_facts",
+    "cortex.code.hooks.anchored_facts",
     "cortex.integrations.hooks.command",
     # These are large and rarely used. onnxruntime also reads the environment when it is imported.
     "cortex.bench",

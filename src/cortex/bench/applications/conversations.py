@@ -11,7 +11,6 @@ from pathlib import Path
 
 import msgspec
 
-import cortex
 from cortex.bench import figures, fixture
 from cortex.bench.applications import evidence, products
 from cortex.bench.applications.products import FOR_USER, MEM0, POSTGRES, BenchTurn, ChatProduct
@@ -22,6 +21,7 @@ from cortex.bench.process_tree import ServerLap
 from cortex.bench.retrieval import probes, scores
 from cortex.bench.retrieval.collection import Collection, Question
 from cortex.bench.task import Task
+from cortex.client import api
 from cortex.errors import Unavailable
 from cortex.memory.messages.rules import ROLES
 from cortex.retrieval.embed import choose
@@ -69,7 +69,7 @@ def probe_text(task: Task) -> list[Figure]:
     collection = read_plan(task).conversations
     assert collection is not None, "this probe runs only with --data"
     add_ms = []
-    with cortex.open(task.path / "text.db", embedder=open_embedder(task)) as memory:
+    with api.open(task.path / "text.db", embedder=open_embedder(task)) as memory:
         product = products.ViewProduct(memory)
         for user, chat in _split_exchanges(collection).items():
             with products.time_writes(FOR_USER, quick=task.quick) as lap:

@@ -13,10 +13,10 @@ from typing import Any, Protocol
 
 from msgspec import Struct
 
-import cortex
 from cortex.bench.clock import Lap
 from cortex.bench.memory.peers import find_version
 from cortex.bench.process_tree import ServerLap
+from cortex.client import api
 from cortex.client.api import SyncCortex
 from cortex.errors import Unavailable
 from cortex.retrieval.embed.embedder import Embedder, embed_texts
@@ -176,7 +176,7 @@ def open_product(stack: ExitStack, name: str, path: Path, embedder: Embedder) ->
     """Open one of the products that have all users in one file. `stack` closes it."""
     if name == SQLITE_STORE:
         return StoreProduct(_open_sqlite_store(stack, path, embedder))
-    memory = stack.enter_context(cortex.open(path, embedder=embedder))
+    memory = stack.enter_context(api.open(path, embedder=embedder))
     if name == FOR_USER:
         return ViewProduct(memory)
     from cortex.integrations.langgraph import CortexStore  # it needs the optional LangGraph
@@ -185,7 +185,7 @@ def open_product(stack: ExitStack, name: str, path: Path, embedder: Embedder) ->
 
 
 def open_postgres(stack: ExitStack, database: ScratchDatabase, embedder: Embedder) -> SyncCortex:
-    return stack.enter_context(cortex.open(database.url, embedder=embedder, signing_key=secrets.token_hex()))
+    return stack.enter_context(api.open(database.url, embedder=embedder, signing_key=secrets.token_hex()))
 
 
 @contextmanager

@@ -10,7 +10,6 @@ from itertools import islice, pairwise
 from pathlib import Path
 from typing import Any
 
-import cortex
 from cortex.bench import clock, corpus, figures
 from cortex.bench.applications import products
 from cortex.bench.applications.growth import CachedWordEmbedder
@@ -18,6 +17,7 @@ from cortex.bench.applications.suite import GROWTH_TARGET, MESSAGES_PER_USER, na
 from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure, Target
 from cortex.bench.task import Task
+from cortex.client import api
 from cortex.client.api import SyncCortex
 from cortex.client.user_memory import SyncUserMemory
 from cortex.db.database import Database
@@ -167,6 +167,4 @@ def open_memory(task: Task, size: int, embedder: CachedWordEmbedder | None = Non
     """Open a database without scheduled sweeps, merges and verification, whose time a random call would pay for."""
     sweeper.SWEEP_AFTER_SECONDS = task.seconds
     embedder = embedder or CachedWordEmbedder()
-    return cortex.open(
-        _locate(task, size), embedder=embedder, verify_every_seconds=0, verify_full_seconds=0, **settings
-    )
+    return api.open(_locate(task, size), embedder=embedder, verify_every_seconds=0, verify_full_seconds=0, **settings)

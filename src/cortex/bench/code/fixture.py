@@ -15,12 +15,12 @@ from typing import NamedTuple
 import apsw
 import msgspec
 
-import cortex
 from cortex.base.system import git_runner
 from cortex.base.system.python_command import build_python_command
 from cortex.bench.code.project import SEED, generate_project
 from cortex.bench.figures import Figure
 from cortex.bench.task import Task
+from cortex.client import api
 from cortex.client.api import SyncCortex
 from cortex.code.languages.registry import WITH_EDGES, lower_file
 from cortex.code.storage import BUSY_TIMEOUT_MS
@@ -125,7 +125,7 @@ def open_clone_in(task: Task, folder: Path) -> Iterator[ScratchClone]:
     home = folder / "home"
     if not root.exists():
         run_git(task.path, "clone", "-q", str(origin), str(root))
-    with chdir(root), cortex.open(home=home, embedder_kind="none") as memory:
+    with chdir(root), api.open(home=home, embedder_kind="none") as memory:
         try:
             yield ScratchClone(label, root, home, memory, functions)
         finally:

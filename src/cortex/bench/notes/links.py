@@ -10,7 +10,6 @@ from contextlib import closing
 from datetime import UTC, datetime
 from pathlib import Path
 
-import cortex
 from cortex import settings
 from cortex.app import App
 from cortex.base.ids import shorten_id
@@ -21,6 +20,7 @@ from cortex.bench.notes.history import NoteHistory
 from cortex.bench.notes.processes import CortexShell
 from cortex.bench.notes.suite import load_history
 from cortex.bench.task import Task
+from cortex.client import api
 from cortex.client.api import SyncCortex
 from cortex.client.opening import open_routed_app
 from cortex.errors import Unavailable
@@ -45,7 +45,7 @@ def probe(task: Task) -> list[Figure]:
         has_model = asyncio.run(_link_notes(app))
     remark = "" if has_model else "linked without an embedding model; `cortex model pull` installs one"
     results = [figures.make_figure("notes", "facts", [len(history.notes)], note=remark)]
-    with cortex.open() as memory:
+    with api.open() as memory:
         results += _score_search(memory, history, numbers)
         results += _score_review(memory, history, numbers)
     return results + _score_hook(history, numbers, quick=task.quick)
@@ -63,7 +63,7 @@ def _enter_home(home: Path) -> None:
 def _store_notes(history: NoteHistory) -> dict[str, int]:
     """Store the notes, and map the short id of each fact to the index of its note."""
     numbers = {}
-    with cortex.open() as memory:
+    with api.open() as memory:
         for number, note in enumerate(history.notes):
             date = datetime.fromtimestamp(note.time, UTC)
             stored = memory.store(note.text, valid_from=date, allow_secret=True, compare=False)
