@@ -147,9 +147,11 @@ def test_target_ledger_has_every_event_kind(votes_ledger: BuiltLedger, tmp_path:
 
 @pytest.mark.usefixtures("libsodium")
 def test_matrix_is_deterministic_and_covers_every_saved_state(tmp_path: Path) -> None:
-    one, other = (
-        list(itertools.islice(matrix.run_attacks(tmp_path / name, 3, lambda *_: None), 8)) for name in ("one", "other")
-    )
+    # A run that selects its attacks does not build the large ledger unless they need it.
+    first_runs = [(matrix.ATTACKS[0], level) for level in matrix.ATTACKS[0].levels[:2]]
+
+    one = list(itertools.islice(matrix.run_attacks(tmp_path / "one", 3, lambda *_: None), 8))
+    other = list(matrix.run_attacks(tmp_path / "other", 3, lambda *_: None, first_runs))
 
     assert one == other
     assert [("edit", memory) for memory in ("none", "remembered", "checkpoint", "receipts")] == [
