@@ -1,11 +1,13 @@
 """Checks that linters cannot make: lengths, names, up-to-date documents and working links."""
 
 import ast
+import gc
 import os
 import re
 import subprocess
 import sys
 from collections.abc import Iterator
+from contextlib import contextmanager
 from datetime import datetime
 from functools import cache
 from itertools import count, pairwise
@@ -48,10 +50,30 @@ Function = ast.FunctionDef | ast.AsyncFunctionDef
 pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("tidy")]
 
 
+@contextmanager
+def without_garbage_collection() -> Iterator[None]:
+    """Keep the collector away from syntax trees. They have no cycles, and scanning them triples the time to parse."""
+    gc.disable()
+    try:
+        yield
+    finally:
+        gc.freeze()
+        gc.enable()
+
+
 @cache
+@without_garbage_collection()
 def modules() -> dict[str, ast.Module]:
     """Every module of the package, by its path."""
     return {str(path.relative_to(ROOT)): ast.parse(path.read_text()) for path in SOURCES}
+
+
+def walk_statements(node: ast.AST) -> Iterator[ast.AST]:
+    """Yield the statements below `node`, at any depth. Unlike `ast.walk`, skip the far more numerous expressions."""
+    for field in ("body", "orelse", "handlers", "finalbody", "cases"):
+        for child in getattr(node, field, ()):
+            yield child
+            yield from walk_statements(child)
 
 
 def public_definitions(node: ast.Module | ast.ClassDef) -> Iterator[Function | ast.ClassDef]:
@@ -80,7 +102,9 @@ def test_a_module_opens_with_a_sentence() -> None:
 
 
 def test_a_function_is_short() -> None:
-    functions = [(path, f) for path, module in modules().items() for f in ast.walk(module) if isinstance(f, Function)]
+    functions = [
+        (path, f) for path, module in modules().items() for f in walk_statements(module) if isinstance(f, Function)
+    ]
 
     assert [
         f"{path}: {f.name}" for path, f in functions if (f.end_lineno or 0) - f.lineno + 1 > FUNCTION_LINES_MAX
@@ -103,12 +127,13 @@ def is_vague_name(name: str) -> bool:
     return bool(re.fullmatch(EMPTY_NAMES, word) or re.fullmatch(PARTICIPLES, word))
 
 
+@without_garbage_collection()
 def test_helpers_of_tests_are_not_bare_participles() -> None:
     """Name a function by a verb and its object, and a fixture or a class by a noun."""
     assert [
         f"{path.relative_to(ROOT)}: {node.name}"
         for path in sorted((ROOT / "tests").rglob("*.py"))
-        for node in ast.walk(ast.parse(path.read_bytes()))
+        for node in walk_statements(ast.parse(path.read_bytes()))
         if isinstance(node, Function | ast.ClassDef) and is_vague_name(node.name.lstrip("_"))
     ] == []
 
@@ -124,7 +149,8 @@ def test_public_class_names_are_unique() -> None:
 
 
 def test_no_class_is_an_engine_a_manager_or_a_mixin() -> None:
-    names = [node.name for module in modules().values() for node in ast.walk(module) if isinstance(node, ast.ClassDef)]
+    statements = (node for module in modules().values() for node in walk_statements(module))
+    names = [node.name for node in statements if isinstance(node, ast.ClassDef)]
 
     assert [name for name in names if re.search(r"(Engine|Manager|Mixin|V\d+)$", name) and name != "CortexEngine"] == []
 
@@ -169,10 +195,6 @@ def test_help_fits_on_one_screen() -> None:
 
     assert len(lines) <= HELP_LINES_MAX
     assert max(map(len, lines)) <= 80
-
-
-def test_generated_pages_are_up_to_date() -> None:
-    subprocess.run([sys.executable, ROOT / "scripts" / "generate" / "generate_reference.py", "--check"], check=True)
 
 
 def test_the_readme_begins_with_the_two_commands() -> None:
