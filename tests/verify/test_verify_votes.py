@@ -6,7 +6,8 @@ import shutil
 import subprocess
 import tracemalloc
 import zipfile
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -42,6 +43,22 @@ FOUR = 1_386_294
 THREE_AND_A_HALF = 1_252_762
 ONE_AND_A_HALF = 405_465
 SIX = 1_791_759
+
+check_signature_once = cache(verify.verify_ed25519)
+
+
+@pytest.fixture(autouse=True)
+def _cached_signatures() -> Iterator[None]:
+    """Run the slow pure Python check only once for each key, message and signature. Most tests share their leaves."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(verify, "verify_ed25519", check_signature_once)
+        yield
+
+
+@pytest.fixture
+def uncached_signatures(_cached_signatures: None, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Bypass the cache, for tests of the check's own tables, memory and worker processes."""
+    monkeypatch.setattr(verify, "verify_ed25519", check_signature_once.__wrapped__)
 
 
 def codes(report: verify.Report) -> set[str]:
@@ -1024,6 +1041,7 @@ def long_log(votes: int) -> VotesLog:
     return log
 
 
+@pytest.mark.usefixtures("uncached_signatures")
 def test_worker_processes_give_the_same_findings(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(verify._Signatures, "ENOUGH", 100)
     log = long_log(200)
@@ -1036,6 +1054,7 @@ def test_worker_processes_give_the_same_findings(tmp_path: Path, monkeypatch: py
     assert [(found["code"], found["id"]) for found in report.findings] == [("AGENT_SIG", "7"), ("AGENT_SIG", "190")]
 
 
+@pytest.mark.usefixtures("uncached_signatures")
 def test_memory_use_depends_on_state_not_log_length(tmp_path: Path) -> None:
     assert check(tmp_path, small()).findings == []  # makes the tables that signatures are checked with
     log = VotesLog().genesis()
@@ -1078,6 +1097,7 @@ PRIME = 2**255 - 19
 TABLES: dict[bool, Any] = {}
 
 
+@pytest.mark.usefixtures("uncached_signatures")
 def test_frequently_used_key_is_verified_the_same_way() -> None:
     key = key_of("busy")
     public_key = bytes(key.verify_key)
