@@ -14,6 +14,7 @@ from hypothesis import settings
 
 from cortex import verify
 from cortex.votes import events
+from database_template import database_template, use_database_template  # noqa: F401 - fixtures
 from memory_harness import Clock, Memory
 from nodes import Node, run_server
 from repositories import CodeHome, Repository
