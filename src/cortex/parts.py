@@ -40,6 +40,7 @@ class PartSlot(Generic[T]):
         self._group = group
         self._part = part
         self._value: T | None = None
+        self._is_loaded = False
 
     def fill(self, value: T) -> T:
         self._value = value
@@ -47,9 +48,11 @@ class PartSlot(Generic[T]):
 
     def find(self) -> T | None:
         """Return the value, or None if the part is not installed."""
-        if self._value is None and (register := load_part(self._part)):
+        # A module fills its slots before its import ends. If another thread is importing it, `register` waits.
+        if not self._is_loaded and (register := load_part(self._part)):
             register(self._group)
             assert self._value is not None, f"{self._part} left a slot of {self._group!r} empty"
+            self._is_loaded = True
         return self._value
 
     def require(self, action: str) -> T:
