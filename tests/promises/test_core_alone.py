@@ -120,3 +120,7 @@ def test_workspaces_are_never_left_out_silently(installation: Path, repository: 
     assert MISSING in core.run("backup", str(tmp_path / "partial.db"), exit_code=1)
     assert MISSING in core.run("restore", complete, exit_code=3)
     core.run("restore", complete, "--only", "shared")
+
+    core.run("store", "Orders ship on Friday", "--project", "orders")
+    assert MISSING in core.run("project", "rename", "orders", "billing", exit_code=3)
+    assert "billing" not in core.run("projects")

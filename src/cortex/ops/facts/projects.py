@@ -158,11 +158,13 @@ async def rename(ctx: Context, request: RenameProject) -> ProjectSummary:
     for name in (old, new):
         ctx.caller.grant.check_project(name)
     refuse_secrets.check_identifier("new name", new, "choose another name")
+    move_workspaces = await asyncio.to_thread(code_files.load_workspace_mover, ctx.settings)  # may refuse
     is_deleted = await ctx.database.read(lambda tx: find_number(tx, new) is not None and not has_facts(tx, new))
     facts = await ctx.journal.commit(
         ProjectRenamed(actor=ctx.caller.actor, at=ctx.now(), old=old, new=new, join=request.join or is_deleted)
     )
-    await asyncio.to_thread(code_files.move_workspaces, ctx.settings, old, new)
+    if move_workspaces:
+        await asyncio.to_thread(move_workspaces, ctx.settings.code_folder, old, new)
     filters = lookup.Filters(projects=(new,))
     current = await ctx.database.read(lambda tx: lookup.count(tx, filters, as_of=compute_effective_now(tx, ctx.now())))
     return ProjectSummary(name=new, facts=facts, changed_at=ctx.now(), current_facts=current)

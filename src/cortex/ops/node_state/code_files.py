@@ -52,9 +52,9 @@ def list_workspace_names(settings: Settings, project: str) -> list[str]:
     return LIST_WORKSPACES.require("list the project's workspaces")(settings, project)
 
 
-def move_workspaces(settings: Settings, old: str, new: str) -> None:
-    if count_workspaces(settings):
-        MOVE_WORKSPACES.require("move the workspaces to the renamed project")(settings.code_folder, old, new)
+def load_workspace_mover(settings: Settings) -> Callable[[Path, str, str], None] | None:
+    """Return the function that gives a project's workspaces its new name, or None if there are no workspaces."""
+    return MOVE_WORKSPACES.require("move the workspaces to a renamed project") if count_workspaces(settings) else None
 
 
 def add_work_files(settings: Settings, errors: list[str], target: Tx) -> None:
