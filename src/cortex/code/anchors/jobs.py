@@ -2,7 +2,7 @@
 
 from msgspec import Struct
 
-from cortex.base.anchors import AnchorRecord, CheckedAnchors
+from cortex.base.anchors import AnchorRecord, CheckedAnchor, CheckedAnchors  # noqa: F401 - an old import path
 from cortex.code.jobs import TreeJob
 
 
