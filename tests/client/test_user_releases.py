@@ -21,6 +21,7 @@ from cortex.cluster.sync.loop import SyncLoop
 from cortex.ledger.exchange.messages import SyncMessage
 from cortex.memory.replication import outgoing
 from cortex.requests import CreateKey, ListUserFacts, SetHub, SyncHub
+from earlier_releases import use_release
 from nodes import Node
 
 OLD_COMMIT = "7210cd63"
@@ -31,14 +32,8 @@ pytestmark = pytest.mark.slow
 @pytest.fixture(scope="module")
 def old_environment(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
     folder = tmp_path_factory.mktemp("old")
-    command = ["git", "archive", OLD_COMMIT, "src"]
-    archive = subprocess.run(command, cwd=Path(__file__).parents[2], capture_output=True, check=False)
-    if archive.returncode:
-        pytest.skip(f"needs a clone with the commit {OLD_COMMIT}")
-    subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
     return os.environ | {
-        "PYTHONPATH": str(folder / "src"),
-        "PYTHONDONTWRITEBYTECODE": "",
+        **use_release(OLD_COMMIT),
         "CORTEX_HOME": str(folder / "home"),
         "CORTEX_EMBEDDER_KIND": "none",
         "CORTEX_RESIDENT": "off",

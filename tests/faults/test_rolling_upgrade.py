@@ -9,6 +9,7 @@ from scenario import list_others, needs_etcd, under_load
 
 from cortex.bench.cluster.local_cluster import start_cluster
 from cortex.bench.cluster.local_node import LocalNode
+from earlier_releases import use_release
 
 FIRST_CLUSTER_COMMIT = "e94bcbe24ae4ff804c6245d1ee8bc1b83a230449"
 
@@ -16,16 +17,11 @@ pytestmark = [pytest.mark.slow, needs_etcd, pytest.mark.soak]
 
 
 @pytest.fixture
-def old_environment(tmp_path: Path) -> dict[str, str]:
+def old_environment() -> dict[str, str]:
     """With these variables, Python runs the old version."""
-    command = ["git", "archive", FIRST_CLUSTER_COMMIT, "src"]
-    archive = subprocess.run(command, cwd=Path(__file__).parents[2], capture_output=True, check=False)
-    if archive.returncode:
-        pytest.skip(f"needs a clone with the commit {FIRST_CLUSTER_COMMIT}")
-    subprocess.run(["tar", "-x", "-C", tmp_path], input=archive.stdout, check=True)
-    environment = {"PYTHONPATH": str(tmp_path / "src")}
+    environment = use_release(FIRST_CLUSTER_COMMIT)
     imported = subprocess.check_output([sys.executable, "-c", "import cortex; print(cortex)"], env=environment)
-    assert str(tmp_path) in imported.decode()
+    assert environment["PYTHONPATH"] in imported.decode()
     return environment
 
 

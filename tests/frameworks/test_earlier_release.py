@@ -13,6 +13,7 @@ import pytest
 
 import cortex
 from cortex.integrations.langgraph import CortexStore
+from earlier_releases import use_release
 
 OLD_COMMIT = "c4424911"
 
@@ -29,13 +30,8 @@ class OldRun(NamedTuple):
 @pytest.fixture(scope="module")
 def old(tmp_path_factory: pytest.TempPathFactory) -> OldRun:
     folder = tmp_path_factory.mktemp("old")
-    command: list[Any] = ["git", "archive", OLD_COMMIT, "src"]
-    archive = subprocess.run(command, cwd=Path(__file__).parents[2], capture_output=True, check=False)
-    if archive.returncode:
-        pytest.skip(f"needs a clone with the commit {OLD_COMMIT}")
-    subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
     environment = os.environ | {
-        "PYTHONPATH": str(folder / "src"),
+        **use_release(OLD_COMMIT),
         "CORTEX_HOME": str(folder / "home"),
         "CORTEX_EMBEDDER_KIND": "none",
         "CORTEX_RESIDENT": "off",
@@ -43,7 +39,7 @@ def old(tmp_path_factory: pytest.TempPathFactory) -> OldRun:
     }
     db = folder / "data" / "memory.db"
     output = json.loads(subprocess.check_output([sys.executable, adapter_program.__file__, db], env=environment))
-    assert Path(output["source"]).is_relative_to(folder)
+    assert Path(output["source"]).is_relative_to(environment["PYTHONPATH"])
     shutil.copytree(db.parent, folder / "copy")
     return OldRun(db, environment, output["key"], output["results"])
 

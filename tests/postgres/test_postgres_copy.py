@@ -17,6 +17,7 @@ import cortex
 from cortex.cli.main import main
 from cortex.requests import PinFact, SetHub, SyncHub, UnsetHub
 from cortex.retrieval.embed.stub import WordEmbedder
+from earlier_releases import use_release
 from postgres_servers import PASSWORD, SIGNING_KEY, needs_postgres, run_sql
 
 pytestmark = [pytest.mark.slow, needs_postgres]
@@ -388,11 +389,7 @@ def test_restored_source_keeps_dropped_text_forgotten(source, copy, run_cortex, 
     assert ana.verify().findings == []
 
 
-def test_source_of_an_old_release(source, copy, open_host, tmp_path):
-    archive = subprocess.run(["git", "archive", OLD_COMMIT, "src"], cwd=ROOT, capture_output=True, check=False)
-    if archive.returncode:
-        pytest.skip(f"needs a clone with the commit {OLD_COMMIT}")
-    subprocess.run(["tar", "-x"], input=archive.stdout, check=True)
+def test_source_of_an_old_release(source, copy, open_host):
     program = """
 import cortex
 with cortex.open() as memory:
@@ -402,7 +399,7 @@ with cortex.open() as memory:
     ana.revise(ana.store("Works in Oslo").id, content="Works in Bergen")
     ana.forget(ana.store("Has zebrafever").id)
 """
-    variables = {"PYTHONPATH": str(tmp_path / "src"), "CORTEX_DB": str(source)}
+    variables = use_release(OLD_COMMIT) | {"CORTEX_DB": str(source)}
     subprocess.run([sys.executable, "-c", program], env=os.environ | variables, check=True)
     original = source.read_bytes()
 

@@ -9,6 +9,8 @@ from pathlib import Path
 import pytest
 from tests.promises.restoring import ask, destroy_root_page, list_texts, set_up_machine
 
+from earlier_releases import use_release
+
 pytestmark = pytest.mark.slow
 
 
@@ -35,13 +37,9 @@ with cortex.open() as memory:
 
 @pytest.mark.system
 def test_changes_by_an_earlier_release_stay_whole(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    command = ["git", "archive", OLD_COMMIT, "src"]
-    archive = subprocess.run(command, cwd=Path(__file__).parents[2], capture_output=True, check=False)
-    if archive.returncode:
-        pytest.skip(f"needs a clone with the commit {OLD_COMMIT}")
-    subprocess.run(["tar", "-x", "-C", tmp_path], input=archive.stdout, check=True)
+    variables = use_release(OLD_COMMIT)
     home = set_up_machine(tmp_path, monkeypatch)
-    subprocess.run([sys.executable, "-c", OLD_SESSION], env=os.environ | {"PYTHONPATH": f"{tmp_path}/src"}, check=True)
+    subprocess.run([sys.executable, "-c", OLD_SESSION], env=os.environ | variables, check=True)
     old_home = home.rename(tmp_path / "old home")
 
     for backup, damaged in (("plain", None), ("encrypted", "cortex.db"), ("plain", "cortex.db.private")):

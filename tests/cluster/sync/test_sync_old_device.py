@@ -10,6 +10,7 @@ import pytest
 from sites import Site
 
 from cortex import requests as r
+from earlier_releases import use_release
 
 pytestmark = pytest.mark.slow
 
@@ -19,12 +20,7 @@ OLD_COMMIT = "9555fec8"
 
 @pytest.mark.system
 def test_an_old_device_exchanges_facts_votes_and_erasures(hub: Site, tmp_path: Path) -> None:
-    command = ["git", "archive", OLD_COMMIT, "src"]
-    archive = subprocess.run(command, cwd=Path(__file__).parents[3], capture_output=True, check=False)
-    if archive.returncode:
-        pytest.skip(f"needs a clone with the commit {OLD_COMMIT}")
-    subprocess.run(["tar", "-x", "-C", tmp_path], input=archive.stdout, check=True)
-    environment = {"PYTHONPATH": str(tmp_path / "src"), "HOME": str(tmp_path), "CORTEX_PROJECT": "work"}
+    environment = use_release(OLD_COMMIT) | {"HOME": str(tmp_path), "CORTEX_PROJECT": "work"}
 
     def old(*arguments: str) -> Any:
         command = [sys.executable, "-m", "cortex", "--json", *arguments]
