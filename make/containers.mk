@@ -2,7 +2,7 @@
 .PHONY: containers clean-containers
 
 CONTAINER_TOOLS := $(CURDIR)/.venv/containers
-CONTAINER_PACKAGES := buildah podman conmon runc catatonit debootstrap debian-archive-keyring patchelf
+CONTAINER_PACKAGES := buildah podman conmon runc catatonit mmdebstrap debian-archive-keyring patchelf
 # After Debian 12, podman does not start without netavark, even on the host's network.
 CONTAINER_PACKAGES += $(shell grep -qs '^12\.' /etc/debian_version || echo netavark)
 

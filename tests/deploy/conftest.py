@@ -20,7 +20,7 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 @pytest.fixture(scope="session")
 def podman(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Podman]:
     if not can_mount():
-        skip_for_privilege("debootstrap and podman need root with the right to mount")
+        skip_for_privilege("mmdebstrap and podman need root with the right to mount")
     if obstacle := find_obstacle():
         pytest.skip(obstacle)
     with open_store(tmp_path_factory.mktemp("podman")) as podman:

@@ -4,6 +4,7 @@ import json
 import os
 import secrets
 import subprocess
+import tempfile
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
@@ -12,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 import httpx2
+import pytest
 
 from cortex.bench.cluster.local_node import reserve_port
 
@@ -27,6 +29,8 @@ ERROR_CHARS = 4000
 # A container whose test was killed ends by itself.
 LIFE_SECONDS = 3600
 HARDENING = ("--read-only", "--read-only-tmpfs=false", "--cap-drop=all", "--security-opt=no-new-privileges")
+# One process runs these tests. Others would be idle for minutes while it builds the images.
+SHARES_THE_IMAGES = pytest.mark.xdist_group("images")
 
 _CONFIGURATION = {
     "containers.conf": f"""
@@ -49,7 +53,6 @@ _CONFIGURATION = {
         helper_binaries_dir = ["{TOOLS}/bin", "{TOOLS}/lib/podman"]
         runtimes = {{ runc = ["{TOOLS}/sbin/runc", "{TOOLS}/bin/runc"] }}
     """,
-    "storage.conf": f'[storage]\ndriver = "vfs"\ngraphroot = "{CACHE}/storage"\nrunroot = "{STATE}/storage"',
     "registries.conf": 'unqualified-search-registries = []\n[[registry]]\nlocation = "localhost"\nblocked = true',
     "policy.json": json.dumps(
         {
@@ -58,6 +61,15 @@ _CONFIGURATION = {
         }
     ),
 }
+# With `skip_mount_home`, no mount outlasts the tests, so the store can be deleted like any folder.
+_STORAGE_CONFIGURATION = """
+    [storage]
+    driver = "{driver}"
+    graphroot = "{cache}/{driver}"
+    runroot = "{state}/{driver}"
+    [storage.options.overlay]
+    skip_mount_home = "true"
+"""
 
 
 class CommandFailed(AssertionError):
@@ -75,8 +87,19 @@ def find_obstacle() -> str | None:
     if not (TOOLS.parent / "ready").exists():
         return "podman and buildah are missing: `make containers` unpacks them on Debian"
     if not can_mount():
-        return "debootstrap and podman need root with the right to mount, which most containers lack"
+        return "mmdebstrap and podman need root with the right to mount, which most containers lack"
     return None
+
+
+def choose_storage_driver() -> str:
+    """Prefer overlay, because vfs copies the whole image for each layer and each container.
+
+    Some file systems cannot hold an overlay, such as the root of a container, which is an overlay itself.
+    """
+    script = "mkdir lower upper work root && mount -t overlay -o lowerdir=lower,upperdir=upper,workdir=work none root"
+    with tempfile.TemporaryDirectory(dir=CACHE / "tmp") as folder:
+        trial = subprocess.run(["unshare", "--mount", "sh", "-c", script], cwd=folder, capture_output=True, check=False)
+    return "vfs" if trial.returncode else "overlay"
 
 
 class Podman:
@@ -88,18 +111,19 @@ class Podman:
         (CACHE / "tmp").mkdir(parents=True, exist_ok=True)
         for name, text in _CONFIGURATION.items():
             (folder / name).write_text(text)
+        driver = choose_storage_driver()
+        (folder / "storage.conf").write_text(_STORAGE_CONFIGURATION.format(driver=driver, cache=CACHE, state=STATE))
         self.environment = {
             **os.environ,
             "HOME": str(home),
             "PATH": f"{TOOLS}/bin:{TOOLS}/sbin:{os.environ['PATH']}:/usr/sbin:/sbin",
             "TMPDIR": str(CACHE / "tmp"),
-            "STORAGE_DRIVER": "vfs",
+            "STORAGE_DRIVER": driver,
             "BUILDAH_ISOLATION": "chroot",
             "BUILDAH_FORMAT": "docker",  # the OCI format has no health check
             "CONTAINERS_CONF": str(folder / "containers.conf"),
             "CONTAINERS_STORAGE_CONF": str(folder / "storage.conf"),
             "CONTAINERS_REGISTRIES_CONF": str(folder / "registries.conf"),
-            "DEBOOTSTRAP_DIR": str(TOOLS / "share" / "debootstrap"),
             "DISABLE_HC_SYSTEMD": "true",
             "PODMAN_IGNORE_CGROUPSV1_WARNING": "1",  # `read_log` would return it
         }

@@ -1,6 +1,6 @@
-"""Builds the images on a base made by debootstrap, keeping each stage under a digest of what it is made from.
+"""Builds the images on a base made by mmdebstrap, keeping each stage under a digest of what it is made from.
 
-Buildah's own cache (`--layers`) would copy the whole file system for every instruction, since the store is vfs. So the
+Buildah's own cache (`--layers`) would copy the whole file system for every instruction if the store is vfs. So the
 stages of a Dockerfile are built one by one, unchanged but for the names by which they refer to each other.
 `python tests/deploy/image_builds.py` builds both images ahead of the tests.
 """
@@ -71,7 +71,7 @@ def build_image(podman: Podman, dockerfile: str) -> str:
     for stage in stages:
         name = [dockerfile.partition(".")[2] or "node", *re.findall(r"(?m)^FROM \S+ AS (\w+)", stage)][-1]
         text = re.sub(r"(?m)(^FROM |--from=)(\w+)", lambda match: match[1] + tags.get(match[2], match[2]), stage)
-        if name == "package":  # only its result is kept, since each use copies the whole image
+        if name == "package":  # only its result is kept, since on vfs each use copies the whole image
             text += "FROM scratch\nCOPY --from=package /package /package\n"
         copied = [source for line in re.findall(r"(?m)^COPY (?!--from)(.*) \S+$", text) for source in line.split()]
         inputs = [base, text, *(_digest_source(source, name) for source in copied)]
@@ -106,19 +106,22 @@ def _digest_source(name: str, stage: str) -> str:
 
 def _bootstrap(podman: Podman, bundle: Path, variables: list[str], apt_config: str, tag: str) -> None:
     mirrors = podman.run_tool("apt-get", "indextargets", "--format=$(REPO_URI)", "Label: Debian").split()
-    options = ["--variant=minbase", f"--keyring={TOOLS}/share/keyrings/debian-archive-keyring.gpg"]
+    # The options for apt and dpkg stay in the image.
+    options = [
+        "--variant=minbase",
+        f"--keyring={TOOLS}/share/keyrings/debian-archive-keyring.gpg",
+        f'--aptopt=Acquire::Languages "none"; {apt_config}'.strip(),
+        "--dpkgopt=force-unsafe-io",
+    ]
     container = podman.run_tool("buildah", "from", "scratch")
     try:
         root = Path(podman.run_tool("buildah", "mount", container))
         # In a mount namespace of its own, an interrupted run leaves nothing mounted.
-        podman.run_tool("unshare", "--mount", "env", "-u", "TMPDIR", "debootstrap", *options, SUITE, root, *mirrors[:1])
+        podman.run_tool("unshare", "--mount", "env", "-u", "TMPDIR", "mmdebstrap", *options, SUITE, root, *mirrors[:1])
         # Debian's slim images omit these folders too.
-        for folder in ("usr/share/doc", "usr/share/locale", "usr/share/man", "var/cache/apt", "var/lib/apt/lists"):
+        for folder in ("usr/share/doc", "usr/share/locale", "usr/share/man"):
             shutil.rmtree(root / folder)
             (root / folder).mkdir()
-        (root / "etc/apt/apt.conf.d/no-languages").write_text('Acquire::Languages "none";\n')
-        (root / "etc/apt/apt.conf.d/mirror").write_text(f"{apt_config}\n")
-        (root / "etc/dpkg/dpkg.cfg.d/no-sync").write_text("force-unsafe-io\n")
         shutil.copyfile(bundle, f"{root}{_BUNDLE}")
         settings = ["PATH=/usr/local/bin:/usr/sbin:/usr/bin", *variables]
         podman.run_tool("buildah", "config", *(f"--env={setting}" for setting in settings), container)

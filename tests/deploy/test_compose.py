@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from containers import LIFE_SECONDS, ROOT, CommandFailed, Podman, make_name
+from containers import LIFE_SECONDS, ROOT, SHARES_THE_IMAGES, CommandFailed, Podman, make_name
 from manifests import COMPOSE, needs_clients, read_commands
 from tests.faults.namespaces import private_network
 
@@ -23,7 +23,7 @@ MEMBERS = ("node1", "node2", "node3")
 COMMAND_SECONDS = 600
 HEALTH_SECONDS = 1
 
-pytestmark = [pytest.mark.slow, needs_clients]
+pytestmark = [pytest.mark.slow, needs_clients, SHARES_THE_IMAGES]
 
 
 class ComposeProject:

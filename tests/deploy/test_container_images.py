@@ -5,12 +5,12 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from containers import ROOT, WAIT_SECONDS, CommandFailed, Container, Podman
+from containers import ROOT, SHARES_THE_IMAGES, WAIT_SECONDS, CommandFailed, Container, Podman
 
 from cortex.bench.cluster.local_node import wait_for
 from cortex.cluster.etcd.program import list_version_warnings
 
-pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("images")]
+pytestmark = [pytest.mark.slow, SHARES_THE_IMAGES]
 
 
 @pytest.fixture(scope="module")

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import httpx2
 import pytest
-from containers import CommandFailed, Podman, make_name
+from containers import SHARES_THE_IMAGES, CommandFailed, Podman, make_name
 from manifests import needs_clients, read_commands
 from pods import PodRunner
 from tests.faults.namespaces import private_network
@@ -22,7 +22,7 @@ from cortex.errors import Unavailable
 MEMBERS = ("cortex-0", "cortex-1", "cortex-2")
 ADDRESSES = 12
 
-pytestmark = [pytest.mark.slow, needs_clients]
+pytestmark = [pytest.mark.slow, needs_clients, SHARES_THE_IMAGES]
 
 
 @pytest.fixture
