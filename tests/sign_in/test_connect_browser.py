@@ -1,6 +1,5 @@
 """`cortex connect` signs in through Chromium at a real identity provider."""
 
-import shutil
 import subprocess
 from contextlib import ExitStack
 
@@ -9,14 +8,12 @@ from connecting_people import Workstation
 from tests.identity_providers import needs_real_provider, run_real_provider
 from tests.sign_in.oauth_flows import RULES
 
+from browsers import BROWSER_MARKS, CHROMIUM
 from cortex.bench.cluster.local_node import reserve_port
 from nodes import run_server
-from suites import needs
 
 playwright = pytest.importorskip("playwright.sync_api")
-CHROMIUM = shutil.which("chromium") or shutil.which("google-chrome")
 
-BROWSER_MARKS = [needs("a browser", CHROMIUM), pytest.mark.xdist_group("browser")]
 pytestmark = [pytest.mark.slow, *BROWSER_MARKS]
 
 

@@ -1,7 +1,6 @@
 """The dashboard in a real browser with a real server: mouse, keyboard and phone use."""
 
 import re
-import shutil
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from typing import Any
@@ -10,17 +9,11 @@ import apsw
 import httpx2
 import pytest
 
+from browsers import BROWSER_MARKS, CHROMIUM
 from nodes import Node, run_server
-from suites import needs
 
 playwright = pytest.importorskip("playwright.sync_api")
-CHROMIUM = shutil.which("chromium") or shutil.which("google-chrome")
 
-BROWSER_MARKS = [
-    needs("a browser", CHROMIUM),
-    # One browser is enough for all of these.
-    pytest.mark.xdist_group("browser"),
-]
 pytestmark = [pytest.mark.slow, *BROWSER_MARKS]
 
 

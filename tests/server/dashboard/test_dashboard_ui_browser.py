@@ -1,6 +1,5 @@
 """`cortex ui` in a real browser, while another user serves a page on another port of 127.0.0.1."""
 
-import shutil
 import threading
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -11,14 +10,12 @@ import pytest
 from local_dashboard import WITHOUT_USER_CHECK, LocalDashboard, start_dashboard
 
 import cortex
+from browsers import BROWSER_MARKS, CHROMIUM
 from cortex.requests import ListKeys
-from suites import needs
 
 playwright = pytest.importorskip("playwright.sync_api")
 expect = playwright.expect
-CHROMIUM = shutil.which("chromium") or shutil.which("google-chrome")
 
-BROWSER_MARKS = [needs("a browser", CHROMIUM), pytest.mark.xdist_group("browser")]
 pytestmark = [pytest.mark.slow, *BROWSER_MARKS]
 
 
