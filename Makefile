@@ -122,8 +122,9 @@ large-models: environment
 
 # Chromium is the only program that is installed for the whole system: it has too many dependencies to unpack.
 browser:
-	@command -v chromium >/dev/null || command -v google-chrome >/dev/null || { [ "$$(id -u)" = 0 ] && \
-		echo "Installing chromium for the whole system with apt-get" && apt-get -qq update && apt-get -qq install -y chromium; } || \
+	@command -v chromium-headless-shell || command -v chromium || command -v google-chrome || { [ "$$(id -u)" = 0 ] && \
+		echo "Installing Chromium for the whole system with apt-get" && apt-get -qq update && \
+		apt-get -qq install -y --no-install-recommends chromium-headless-shell fonts-liberation >/dev/null; } || \
 		echo "warning: Chromium is missing: install it to test the dashboard" >&2
 
 redis: environment
@@ -132,10 +133,10 @@ redis: environment
 etcd: environment
 	@$(call unpack_program,etcd,etcd-server,the cluster)
 
-# Real MCP clients, and the MCP Inspector.
-CLIENTS := @anthropic-ai/claude-code@2.1.349 @openai/codex@0.177.3 @google/gemini-cli@0.72.0 \
-	opencode-ai@1.19.5 @github/copilot@1.0.102 cline@3.0.76 @ampcode/cli@0.0.1790142911-g7618fb \
-	@modelcontextprotocol/inspector@2.12.0
+# Real MCP clients, and the MCP Inspector. Cline's standalone program spares the hundreds of packages of its wrapper.
+CLIENTS = @anthropic-ai/claude-code@2.1.349 @openai/codex@0.177.3 @google/gemini-cli@0.72.0 \
+	opencode-ai@1.19.5 @github/copilot@1.0.102 @ampcode/cli@0.0.1790142911-g7618fb \
+	@cline/cli-$(shell node -p 'process.platform + "-" + process.arch')@3.0.76 @modelcontextprotocol/inspector@2.12.0
 # Their dependencies are those of this day. Otherwise a release that is only half published fails the installation.
 CLIENTS_DATE := 2026-12-27
 

@@ -4,8 +4,6 @@
 # Version 9 does not support Node.js 20.
 OIDC_PROVIDER := oidc-provider@8.8.1
 
-programs: oidc-provider
-
 oidc-provider: environment
 	@$(MAKE) --silent .venv/oidc/ready || \
 		echo "warning: oidc-provider is missing: install Node.js 20 and npm to test sign-in" >&2

@@ -1,7 +1,7 @@
 # The prerequisites of the package, ARM and systemd tests. Everything is unpacked into .venv.
 .PHONY: actionlint arm pythons
 
-programs soak: actionlint arm
+soak: actionlint arm
 soak: pythons
 
 actionlint: environment

@@ -4,8 +4,6 @@
 TYPESCRIPT := typescript@5.9.3 openapi-typescript@7.13.0 openapi-fetch@0.17.0 @types/node@20 \
 	hono@4.13.28 @hono/node-server@1.19.20 openai@6.30.1
 
-programs: typescript
-
 typescript: environment
 	@$(MAKE) --silent .venv/typescript/ready || \
 		echo "warning: TypeScript is missing: install Node.js 20 and npm to test the generated client" >&2

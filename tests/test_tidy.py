@@ -47,7 +47,7 @@ Function = ast.FunctionDef | ast.AsyncFunctionDef
 
 
 # One process reads the sources once for all of them.
-pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("tidy")]
+pytestmark = pytest.mark.xdist_group("tidy")
 
 
 @contextmanager

@@ -17,7 +17,7 @@ from attack_kit import LEVELS, ORPHANS, AttackedLedger, codes
 from sampling import mark_cases
 
 # Signatures are of checkpoints alone.
-pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("libsodium")]
+pytestmark = pytest.mark.usefixtures("libsodium")
 
 
 class Edit(NamedTuple):

@@ -19,9 +19,6 @@ from cortex.ops.votes.log import AcceptVotes, MakeVoteCheckpoint, VerifyVotes
 from cortex.ops.votes.vote_checker import NewVote
 from memory_harness import Memory
 
-pytestmark = pytest.mark.slow
-
-
 MemoryFactory = Callable[..., Memory]
 
 

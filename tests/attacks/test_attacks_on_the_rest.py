@@ -17,7 +17,7 @@ from cortex.verify import verify_path
 from sampling import mark_cases
 
 # Signatures are of checkpoints alone.
-pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("libsodium")]
+pytestmark = pytest.mark.usefixtures("libsodium")
 
 SEQ = {"CHECKPOINT_SEQ"}
 SIG = {"CHECKPOINT_SIG"}

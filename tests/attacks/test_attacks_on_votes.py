@@ -58,9 +58,6 @@ from cortex.bench.attacks import forgeries, matrix, on_entries, on_history
 from cortex.bench.attacks.attacker import EDIT, LOG_KEY, OWN_KEY, REHASHED, WITNESS_KEYS
 from cortex.bench.attacks.fixture import BuiltLedger
 
-pytestmark = pytest.mark.slow
-
-
 AGENT = {"AGENT_SIG"}
 EVENT = {"EVENT_SIG"}
 KEY = {"KEY_NOT_VALID"}

@@ -6,8 +6,6 @@ from attack_kit import TRIGGERS, AttackedLedger, build, codes
 
 from cortex.ops.ledger.ledger import AcceptLedger, VerifyLedger
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(scope="module")
 def original_ledger(tmp_path_factory):  # type: ignore[no-untyped-def]

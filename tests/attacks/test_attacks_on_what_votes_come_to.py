@@ -22,9 +22,6 @@ from cortex.bench.attacks.fixture import BuiltLedger
 from cortex.ops.votes.log import VerifyVotes
 from memory_harness import Clock, Memory
 
-pytestmark = pytest.mark.slow
-
-
 SEQUENCE = {"CHECKPOINT_SEQ"}
 BATCH = {"BATCH_ROOT"}
 NODE = {"TREE_NODE"}

@@ -21,9 +21,6 @@ from cortex.ops.verification import votes_log
 from cortex.ops.verification.votes_log import VoteTask, VoteVerification
 from sampling import examples
 
-pytestmark = pytest.mark.slow
-
-
 COLUMNS = {
     "vote_log": "origin vkey admin policy size head range ts votes",
     "vote_ledger": (

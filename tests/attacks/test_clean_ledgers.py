@@ -22,7 +22,7 @@ from memory_harness import Clock, Memory
 from sampling import examples, mark_cases
 
 # Signatures are of checkpoints alone.
-pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("libsodium")]
+pytestmark = pytest.mark.usefixtures("libsodium")
 
 MemoryFactory = Callable[..., Memory]
 

@@ -38,9 +38,6 @@ from cortex.verify import Report
 from memory_harness import Clock, Memory
 from sampling import examples, mark_cases
 
-pytestmark = pytest.mark.slow
-
-
 MemoryFactory = Callable[..., Memory]
 
 AGENTS = 7

@@ -11,9 +11,6 @@ from cortex import requests
 from cortex.base import aliases, metrics
 from cortex.dispatch.catalog import OPERATIONS
 
-pytestmark = pytest.mark.slow
-
-
 # A line is a module of an earlier version, followed by the request and response classes that it offered.
 OLD_PATHS = [line.split() for line in Path(__file__).with_name("old_import_paths.txt").read_text().splitlines()]
 

@@ -17,9 +17,6 @@ from cortex.code.resolve.resolver import Resolver
 from cortex.errors import Invalid
 from repositories import Repository
 
-pytestmark = pytest.mark.slow
-
-
 PAGE = Path(__file__).parents[2] / "docs" / "reference" / "benchmark-results.md"
 
 on_linux = pytest.mark.skipif(sys.platform != "linux", reason="memory is read from /proc")

@@ -18,7 +18,6 @@ from local_model import MODELS, needs_model
 PAGE = Path(__file__).parents[2] / "docs" / "reference" / "benchmark-results.md"
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.skipif(sys.platform != "linux", reason="background processes are read from /proc"),
 ]
 

@@ -7,8 +7,6 @@ import pytest
 
 from cortex.bench import corpus
 
-pytestmark = pytest.mark.slow
-
 
 def words_of(text: str) -> list[str]:
     return text.rstrip(".").lower().split()

@@ -14,8 +14,6 @@ from cortex.bench.retrieval import datasets, docstrings, suite
 from cortex.bench.retrieval.collection import Collection
 from cortex.errors import Invalid, NotFound
 
-pytestmark = pytest.mark.slow
-
 
 def turn(dia_id: str | None, text: str | None, speaker: str = "Ann", **more: Any) -> dict[str, Any]:
     return {"speaker": speaker, **({"dia_id": dia_id} if dia_id else {}), **({"text": text} if text else {}), **more}

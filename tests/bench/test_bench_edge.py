@@ -11,9 +11,6 @@ from cortex.bench.node.rates import LOAD_MEASURES
 from cortex.bench.table import lines
 from local_model import MODELS, needs_model
 
-pytestmark = pytest.mark.slow
-
-
 CLIENTS = ("1 client", "32 clients")
 WHAT = (
     "kept search",

@@ -7,8 +7,6 @@ from cortex.bench import figures
 from cortex.bench.figures import Benchmark, Machine, PeerProduct
 from cortex.bench.table import lines
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.parametrize(
     ("target", "value", "verdict"),

@@ -4,9 +4,6 @@ import pytest
 
 from cortex.bench.node.cache_freshness import Slot, SlotState
 
-pytestmark = pytest.mark.slow
-
-
 # One value from the beginning; another written between 100 and 110; from 200 on it has ended by itself.
 SLOT = Slot("work", "zqa", "The port", [SlotState(0, 0, 0), SlotState(1, 100, 110), SlotState(None, 200, 200)])
 

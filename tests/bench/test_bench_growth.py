@@ -2,12 +2,8 @@
 
 from pathlib import Path
 
-import pytest
-
 from cortex.bench.memory import search, store
 from cortex.bench.task import Task
-
-pytestmark = pytest.mark.slow
 
 
 def test_the_sizes_are_compared_on_copies(tmp_path: Path) -> None:

@@ -14,7 +14,7 @@ from cortex.errors import Invalid
 from cortex.votes import log as logs
 
 # One run, in one of the processes that the tests are shared by.
-pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("bench ledger")]
+pytestmark = pytest.mark.xdist_group("bench ledger")
 NAMES = [
     "vote one by one: CPU per vote",
     "plain insert of the same row: CPU",

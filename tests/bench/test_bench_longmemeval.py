@@ -12,8 +12,6 @@ from cortex.bench.retrieval.collection import Question
 from cortex.bench.suites import Options
 from cortex.errors import Invalid
 
-pytestmark = pytest.mark.slow
-
 
 def make_instance(question_id: str = "q1", **changes: Any) -> dict[str, Any]:
     chatter = [{"role": "user", "content": f"boat boat boat {number}"} for number in range(14)]

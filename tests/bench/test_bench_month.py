@@ -22,9 +22,6 @@ from cortex.bench.table import lines
 from cortex.errors import Invalid
 from local_model import MODELS, needs_model
 
-pytestmark = pytest.mark.slow
-
-
 OLD = "The billing service deploys every Tuesday morning."
 NEW = "The billing service deploys every Thursday, after the standup."
 STORES = {

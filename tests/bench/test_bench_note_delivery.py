@@ -90,7 +90,6 @@ def test_answer_matches_its_escaped_quotation() -> None:
     assert not question.is_answered_by("wrap <Row> in a table")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("content", "fault"),
     [
@@ -108,7 +107,6 @@ def test_unfair_question_is_refused(clone: Path, content: object, fault: str) ->
         suites.run(Options(suite="notes", data=str(clone), questions=str(questions)))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["none", pytest.param("local", marks=needs_model)])
 def test_command_scores_delivery(clone: Path, kind: str) -> None:
     unknown = {"prompt": "Which port does staging use?", "folder": "docs", "answer": "8443"}
@@ -128,7 +126,6 @@ def test_command_scores_delivery(clone: Path, kind: str) -> None:
     assert sorted(clone.rglob("*")) == before
 
 
-@pytest.mark.slow
 def test_missing_model_fails_the_run(clone: Path) -> None:
     code, figures = run_suite(clone, [NEEDED], CORTEX_EMBEDDER_KIND="local", CORTEX_EMBEDDER_FOLDER=str(clone / "none"))
     assert code == 1
@@ -136,7 +133,6 @@ def test_missing_model_fails_the_run(clone: Path) -> None:
     assert not (clone.parent / "results.jsonl").exists()
 
 
-@pytest.mark.slow
 def test_failing_hook_fails_the_run(clone: Path) -> None:
     with closing(Server()) as server:
         server.reply = lambda body: (500, b"") if "How are" in str(body) else vectors(body)
@@ -146,7 +142,6 @@ def test_failing_hook_fails_the_run(clone: Path) -> None:
     assert "a hook failed 5 times" in figures["delivery"]["note"]
 
 
-@pytest.mark.slow
 def test_older_commit_is_measured_without_later_notes(clone: Path) -> None:
     git = ["git", "-C", str(clone), "-c", "user.name=Ana", "-c", "user.email=ana@example.com"]
     (clone / "docs/lessons.md").write_text("The staging server listens on port 8443.\n")

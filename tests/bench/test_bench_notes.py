@@ -13,9 +13,6 @@ from cortex.bench.notes.history import read_history
 from cortex.bench.steps import Options
 from cortex.errors import Invalid
 
-pytestmark = pytest.mark.slow
-
-
 OLD = "The billing service deploys every Tuesday at 9 in the morning"
 NEW = "The billing service deploys every Tuesday at 11 in the morning"
 OTHER = "Screenshots for the handbook are taken in dark mode"

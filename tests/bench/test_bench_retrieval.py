@@ -18,9 +18,6 @@ from cortex.bench.table import lines
 from cortex.errors import Conflict, Invalid
 from local_model import MODELS, needs_model, needs_reranker
 
-pytestmark = pytest.mark.slow
-
-
 COMMAND = "import sys; from cortex.bench.command import benchmark; sys.exit(benchmark.main(standalone_mode=False))"
 MEASURES = {"recall@5", "recall@10", "any@5", "mrr", "ndcg@10"}
 # Of the first 40 questions, which need fewer documents than all: measured once, like what is published.

@@ -10,9 +10,6 @@ from cortex.bench.retrieval import scores
 from cortex.bench.retrieval.collection import Question
 from cortex.bench.retrieval.scores import Answered, Judged
 
-pytestmark = pytest.mark.slow
-
-
 RELEVANT = {"a": 1.0, "b": 1.0}
 
 

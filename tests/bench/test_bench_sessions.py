@@ -15,9 +15,6 @@ from cortex.bench.steps import Options
 from cortex.bench.table import lines
 from cortex.errors import CortexError
 
-pytestmark = pytest.mark.slow
-
-
 ANSWER = "Invoices were a cent short because round_total truncated. It now rounds half up."
 EDIT = [{"type": "tool_use", "id": "1", "name": "Edit", "input": {"file_path": "/src/shop/totals.py"}}]
 

@@ -13,9 +13,6 @@ from cortex.bench.node import capacity, mixes, open_load, steady
 from cortex.bench.node.node_process import ServedNode
 from cortex.bench.node.open_load import ScheduledLoad, TimedReply
 
-pytestmark = pytest.mark.slow
-
-
 REPLY = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}"
 
 

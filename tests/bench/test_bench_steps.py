@@ -5,10 +5,6 @@ import os
 import subprocess
 import sys
 
-import pytest
-
-pytestmark = pytest.mark.slow
-
 
 def run_benchmark(*arguments, **variables):
     command = [sys.executable, "-m", "cortex", "benchmark", "--quick", "--json", *arguments]

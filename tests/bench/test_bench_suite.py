@@ -19,7 +19,7 @@ from cortex.bench.task import Task
 from cortex.errors import Invalid
 
 # One run, in one of the processes that the tests are shared by.
-pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("bench suite")]
+pytestmark = pytest.mark.xdist_group("bench suite")
 COMMAND = "import sys; from cortex.bench.command import benchmark; sys.exit(benchmark.main(standalone_mode=False))"
 QUICK = ["--json", "--quick", "--facts", "60", "--entries", "70", "--against", ",".join(PEERS)]
 TELLING = """

@@ -18,7 +18,7 @@ from cortex.bench.votes.scenarios import Scenario
 from cortex.errors import Conflict, Invalid, Unavailable
 
 # One run, in one of the processes that the tests are shared by.
-pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("bench trust")]
+pytestmark = pytest.mark.xdist_group("bench trust")
 FEW = 60
 QUICK = scenarios.list_scenarios(quick=True)
 FULL = scenarios.list_scenarios(quick=False)

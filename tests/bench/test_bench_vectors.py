@@ -20,9 +20,6 @@ from cortex.retrieval.embed.embedder import Vectors
 from cortex.retrieval.embed.stub import WordEmbedder
 from local_model import MODELS, needs_model, needs_reranker
 
-pytestmark = pytest.mark.slow
-
-
 ALONE = [
     "vectors of 60 facts: insert, wall per vector",
     "vectors of 60 facts: load from segments",

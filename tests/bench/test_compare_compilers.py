@@ -9,9 +9,6 @@ from pathlib import Path
 
 import pytest
 
-pytestmark = pytest.mark.slow
-
-
 SCRIPTS = Path(__file__).parents[2] / "scripts" / "measure"
 
 # Each project has one direct call of `area`, and one through an interface.

@@ -12,9 +12,6 @@ from msgspec import structs
 
 from cortex.bench.figures import Benchmark, Machine, PeerProduct, Target, at_least, at_most, below, make_figure
 
-pytestmark = pytest.mark.slow
-
-
 ROOT = Path(__file__).parents[2]
 
 

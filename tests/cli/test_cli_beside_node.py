@@ -18,7 +18,7 @@ from nodes import run_server
 # The key of each request to the embedder. The node and the commands have different ones.
 ASKED_BY: list[str] = []
 
-pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("beside_node")]
+pytestmark = pytest.mark.xdist_group("beside_node")
 
 
 class Embedder(BaseHTTPRequestHandler):

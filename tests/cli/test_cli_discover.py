@@ -17,8 +17,6 @@ from cortex.base import limits
 from cortex.cli import terminal
 from nodes import run_server
 
-pytestmark = pytest.mark.slow
-
 WITHOUT_GIT = b"notes are found only among the files that git tracks: add yours with `cortex import --follow PATH`\n"
 FILES = {
     "AGENTS.md": "# Rules\n\nBe kind.\n\n## Style\n\nUse tabs.\n",

@@ -12,8 +12,6 @@ from tests.cluster.sync.sites import Site
 
 from cortex.ops.facts.read import ListFacts
 
-pytestmark = pytest.mark.slow
-
 DISCOVER = ("import", "--discover", "--yes")
 TOKEN = f"ghp_{'aB3dE5fG7h' * 4}"[:40]
 LESSON = "# Money\n\nAmounts are stored in cents.\n"

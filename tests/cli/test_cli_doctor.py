@@ -16,9 +16,6 @@ from cortex.integrations import self_test
 from cortex.integrations.clients import HOSTS
 from nodes import Node
 
-pytestmark = pytest.mark.slow
-
-
 posix = pytest.mark.skipif(sys.platform == "win32", reason="a script stands in for a program")
 
 

@@ -15,7 +15,7 @@ from cortex.cli import terminal
 from cortex.cli.command_tree import USAGES, find
 from nodes import Node, run_server
 
-pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("everyday")]
+pytestmark = pytest.mark.xdist_group("everyday")
 anywhere = pytest.mark.usefixtures("place")
 private_too = pytest.mark.parametrize("private", ["", "--private"])
 

@@ -9,8 +9,6 @@ from tests.cli.teams import Team, Teammate, run_git
 from cortex.ingest.following import files
 from nodes import run_server
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 def team(tmp_path: Path) -> Team:

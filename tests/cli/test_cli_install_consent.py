@@ -279,7 +279,6 @@ def test_missing_hooks_are_reported_only_if_once_installed(home: Path) -> None:
     assert list_kinds() == ["server", "hooks"]
 
 
-@pytest.mark.slow
 def test_doctor_suggests_the_command_that_enables_tools(home: Path) -> None:
     def diagnose() -> tuple[int, str]:
         answer = run(["doctor", "--json"])

@@ -16,9 +16,6 @@ from cortex.integrations.clients import BY_NAME
 from cortex.integrations.config_paths import MachinePaths
 from cortex.integrations.find_clients import find_clients
 
-pytestmark = pytest.mark.slow
-
-
 FILES = {
     "opencode": ".config/opencode/opencode.jsonc",
     "copilot": ".copilot/mcp-config.json",

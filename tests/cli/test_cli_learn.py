@@ -36,7 +36,7 @@ from cortex.cli import thin_client
 GIT = shutil.which("git")
 
 model = learners.model
-pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("model")]
+pytestmark = pytest.mark.usefixtures("model")
 
 
 def test_run_shows_size_facts_and_undo(model, process):

@@ -29,7 +29,7 @@ from cortex.integrations.hooks import daily_learning
 from cortex.memory.learned import daily
 
 model = learners.model
-pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("model")]
+pytestmark = pytest.mark.usefixtures("model")
 
 INSTALL = ("install", "--client", "claude-code", "--hooks")
 

@@ -7,7 +7,6 @@ from tests.cli.test_cli_review import start_review
 from tests.learning.scripted_model import is_tidy_request, propose, write_reply
 
 model = learners.model
-pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(autouse=True)

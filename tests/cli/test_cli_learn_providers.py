@@ -11,9 +11,6 @@ from tests.cli.learners import PNPM, TABS, cortex, install_fake_claude, say
 from tests.cli.test_cli_learn_daily import agree, pass_a_day, run_daily
 from tests.learning.transcript_files import write_transcript
 
-pytestmark = pytest.mark.slow
-
-
 model = learners.model
 
 GIT = shutil.which("git")

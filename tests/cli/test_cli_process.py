@@ -13,9 +13,6 @@ from tests.cli.conftest import Process
 
 import forked
 
-pytestmark = pytest.mark.slow
-
-
 posix = pytest.mark.skipif(os.name == "nt", reason="needs POSIX")
 
 

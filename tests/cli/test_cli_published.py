@@ -15,8 +15,6 @@ from tests.cluster.sync.sites import Site
 from cortex.ingest.following import files
 from cortex.ops.facts.read import ListFacts
 
-pytestmark = pytest.mark.slow
-
 OLD = "# Node\n\nUse Node 18.\n\n# Deploys\n\nDeploy on Fridays.\n"
 NEW = "# Node\n\nUse Node 22.\n"
 OLD_TEXTS = ["Deploy on Fridays.", "Use Node 18."]

@@ -17,9 +17,6 @@ import cortex
 from cortex.base.system import folder_identity
 from nodes import Node
 
-pytestmark = pytest.mark.slow
-
-
 FACT = "The build needs Node 22"
 ADD = "remote add origin https://example.org/"
 SET = "remote set-url origin https://example.org/"

@@ -21,9 +21,6 @@ from cortex.ingest.imports import blaming
 from cortex.integrations.hooks import followed_files
 from nodes import run_server
 
-pytestmark = pytest.mark.slow
-
-
 TUESDAY = "We deploy to production on Tuesdays."
 THURSDAY = "We deploy to production on Thursdays."
 OLD = ("2024-02-01", "git:Zoë Old")

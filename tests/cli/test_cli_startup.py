@@ -17,9 +17,6 @@ from cortex.ops.facts import browse
 from cortex.ops.transfer import download
 from repositories import CodeHome, Repository
 
-pytestmark = pytest.mark.slow
-
-
 ROOT = Path(__file__).parents[2]
 HELP_LINES = [[], ["--help"], ["-h"], ["help"]]
 # What `import cortex` loads.

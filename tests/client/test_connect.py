@@ -20,8 +20,6 @@ from cortex.ops.facts.write import ForgetFact, StoreFacts
 from cortex.ops.node.api_keys import ListKeys, RevokeKey
 from cortex.settings.connections import read_connections
 
-pytestmark = pytest.mark.slow
-
 ana = joining.ana
 bo = joining.bo
 server = joining.server

@@ -19,7 +19,6 @@ from cortex.memory.model import USER_REPEATED
 
 __all__ = ["ana", "laptop", "server"]
 
-pytestmark = pytest.mark.slow
 
 TEAM = "Team parcels ship on Monday"
 PERSONAL = "Gift parcels hide in the attic"

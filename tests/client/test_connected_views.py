@@ -21,7 +21,6 @@ from cortex.server.dashboard.routes import DashboardRoutes
 from cortex.settings.connections import locate_connections
 
 __all__ = ["laptop"]
-pytestmark = pytest.mark.slow
 
 TEAM = "Team parcels ship on Monday"
 OTHER_TEAM = "Bank parcels need a signature"

@@ -21,9 +21,6 @@ from cortex.dispatch.catalog import OPERATIONS
 from local_model import MODELS, needs_model
 from nodes import Node
 
-pytestmark = pytest.mark.slow
-
-
 needs_fork = pytest.mark.skipif(not hasattr(os, "fork"), reason="needs fork and POSIX signals")
 
 

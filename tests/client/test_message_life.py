@@ -95,7 +95,6 @@ def test_a_retry_undoes_no_edit_or_removal(ana: SyncUserMemory) -> None:
     assert [fact.content for fact in ana.export()] == ["user: Hello"]
 
 
-@pytest.mark.slow
 def test_two_processes_store_each_message_once(local: SyncCortex, tmp_path: Path) -> None:
     program = (
         "import cortex; ana = cortex.open('memory.db', home='.', embedder_kind='none').for_user('ana')\n"
@@ -129,7 +128,6 @@ def test_an_erased_user_leaves_only_a_hash(local: SyncCortex, tmp_path: Path) ->
     assert local.for_user("ben").add(OSLO, thread="honeymoon").facts
 
 
-@pytest.mark.slow
 def test_a_restore_keeps_learned_facts_in_step_with_their_messages(tmp_path: Path) -> None:
     database = tmp_path / "memory.db"
     with cortex.open(database, embedder_kind="none") as memory:
@@ -294,7 +292,6 @@ def test_old_messages_of_all_users_expire(local: SyncCortex, tmp_path: Path, kee
     assert b"in Graz" not in read_files(tmp_path)
 
 
-@pytest.mark.slow
 def test_expiry_keeps_to_the_projects_of_its_key(shared_node, prefix: str, tmp_path: Path) -> None:
     with cortex.open(shared_node.url, key=shared_node.key, home=tmp_path) as admin:
         users = [admin.for_user(name, prefix) for name in ("ana", "ben")]

@@ -13,8 +13,6 @@ from cortex.cli import terminal
 from cortex.integrations.hooks import command, hub_sync
 from cortex.requests import ExportLedger, RevokeKey
 
-pytestmark = pytest.mark.slow
-
 FIRST_SHARE = "now shares the new project"
 
 

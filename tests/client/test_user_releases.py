@@ -26,8 +26,6 @@ from nodes import Node
 
 OLD_COMMIT = "7210cd63"
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(scope="module")
 def old_environment(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:

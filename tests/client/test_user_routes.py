@@ -124,7 +124,6 @@ def test_api_key_limits_apply_to_every_route(routes: UserRoutes, shared_node: No
     assert [user["project"] for user in listed["users"]] == [project]
 
 
-@pytest.mark.slow
 def test_id_is_in_no_file_log_metric_or_response(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
     with run_server(tmp_path, CORTEX_LOG_LEVEL="debug") as node, connect(node, "admin", "*") as http:
         shown = ""

@@ -26,9 +26,6 @@ from cortex.requests import ListFacts, ShowCode
 from nodes import run_server
 from repositories import Repository
 
-pytestmark = pytest.mark.slow
-
-
 CHARGE = """def charge(card, amount):
     if amount <= 0:
         raise ValueError("nothing to charge")

@@ -21,9 +21,6 @@ from cortex.requests import CreateWorkspace, ListWorkspaces
 from nodes import run_server
 from repositories import CodeHome, Repository
 
-pytestmark = pytest.mark.slow
-
-
 INLINE = {"CORTEX_CODE_WORKER": "off"}
 
 USE_THE_MEMORY = """

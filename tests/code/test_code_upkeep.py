@@ -24,8 +24,6 @@ from cortex.git.blobs import hash_blob
 from cortex.ops.node.database_file import Backup
 from cortex.ops.node.doctor import Diagnose
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 def work_path(repository):

@@ -29,7 +29,7 @@ from repositories import CodeHome
 
 CALLER = JobCaller(actor="tester", project="shop")
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(sys.platform == "win32", reason="uses signals")]
+pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="uses signals")
 
 
 def wait_until(condition: Callable[[], object]) -> None:

@@ -112,7 +112,6 @@ def test_the_facts_after_an_edit_are_in_the_activity_record(agent: Agent, memory
     assert [fact.content for fact in event.shown] == ["Taxes need care"]
 
 
-@pytest.mark.slow
 def test_renamed_and_removed_code_shows_its_facts(agent: Agent) -> None:
     assert agent.edit("add_tax", "with_tax") == ["Taxes"]
     assert "moved to cart.py:with_tax" in agent.reply
@@ -126,7 +125,6 @@ def test_renamed_and_removed_code_shows_its_facts(agent: Agent) -> None:
     assert set(agent.report(tool_name="Bash", tool_input={"command": "rm cart.py"})) == {"Totals", "Clearing"}
 
 
-@pytest.mark.slow
 def test_edit_events_of_every_client_match_by_symbol(agent: Agent) -> None:
     patch = "*** Begin Patch\n*** Update File: cart.py\n*** End Patch"
     events: list[dict[str, Any]] = [

@@ -12,9 +12,6 @@ from cortex.code.dashboard import pages
 from cortex.integrations.hooks import command
 from repositories import CodeHome, Repository
 
-pytestmark = pytest.mark.slow
-
-
 MARK = "marmalade"
 KEY_FILE = "-----BEGIN " + "PRIVATE KEY-----\n"
 CITED = ("secrets.yaml", "deploy", "later_ignored.py")

@@ -14,9 +14,6 @@ from cortex.code.answers.results import CallReport
 from repositories import CodeHome, Repository
 from suites import needs_program
 
-pytestmark = pytest.mark.slow
-
-
 _numbers = count()
 
 

@@ -31,9 +31,6 @@ from cortex.errors import Unavailable
 from cortex.ops.facts.write import NewFact, StoreFact, StoreFacts
 from sampling import mark_cases
 
-pytestmark = pytest.mark.slow
-
-
 # Enough for every write of the batch below.
 WRITES = 72
 

@@ -30,9 +30,6 @@ from cortex.ops.facts.write import NewFact, StoreFact, StoreFacts
 from cortex.ops.search.search import SearchFacts
 from sampling import mark_cases
 
-pytestmark = pytest.mark.slow
-
-
 posix = pytest.mark.skipif(os.name == "nt", reason="needs POSIX")
 
 PAGE_BYTES = 4096

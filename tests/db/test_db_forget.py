@@ -15,9 +15,6 @@ from cortex.ops.node.database_file import ReadStatus
 from cortex.ops.node.doctor import Diagnose
 from cortex.retrieval.index import full_text
 
-pytestmark = pytest.mark.slow
-
-
 # Words that occur nowhere else, so that a token of them in the index would be found as well.
 SECRET = "zqxsecretzqx"
 

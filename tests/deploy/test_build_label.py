@@ -10,7 +10,7 @@ from installations import ROOT, SHARES_THE_BUILD, run, run_installer
 
 from cortex.base.version import __version__
 
-pytestmark = [pytest.mark.slow, *SHARES_THE_BUILD]
+pytestmark = SHARES_THE_BUILD
 
 FILES = (".gitignore", "LICENSE", "README.md", "pyproject.toml", "setup.py")
 MODULES = ("__init__.py", "__main__.py", "errors.py")

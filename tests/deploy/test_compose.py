@@ -23,7 +23,7 @@ MEMBERS = ("node1", "node2", "node3")
 COMMAND_SECONDS = 600
 HEALTH_SECONDS = 1
 
-pytestmark = [pytest.mark.slow, needs_clients, SHARES_THE_IMAGES]
+pytestmark = [needs_clients, SHARES_THE_IMAGES]
 
 
 class ComposeProject:

@@ -13,9 +13,6 @@ from test_compose import ComposeProject, relax_health_check
 
 from cortex.bench.cluster.local_node import wait_for
 
-pytestmark = pytest.mark.slow
-
-
 OVERRIDE = """
 services:
   edge:

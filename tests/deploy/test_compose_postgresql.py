@@ -16,7 +16,7 @@ import cortex
 from cortex.bench.cluster.local_node import reserve_port, wait_for
 from postgres_servers import PASSWORD, SIGNING_KEY, PostgresServer, needs_postgres, run_sql
 
-pytestmark = [pytest.mark.slow, needs_clients]
+pytestmark = needs_clients
 
 FILE = ROOT / "deploy" / "compose" / "postgresql.yml"
 SERVERS = ("server1", "server2")

@@ -10,7 +10,7 @@ from containers import ROOT, SHARES_THE_IMAGES, WAIT_SECONDS, CommandFailed, Con
 from cortex.bench.cluster.local_node import wait_for
 from cortex.cluster.etcd.program import list_version_warnings
 
-pytestmark = [pytest.mark.slow, SHARES_THE_IMAGES]
+pytestmark = SHARES_THE_IMAGES
 
 
 @pytest.fixture(scope="module")

@@ -20,7 +20,7 @@ from large_device import (
 from cortex.bench import corpus
 from cortex.bench.cluster.local_node import wait_for
 
-pytestmark = [pytest.mark.slow, pytest.mark.soak]
+pytestmark = pytest.mark.soak
 
 CLIENTS = 8
 SYNC_SECONDS = 1800

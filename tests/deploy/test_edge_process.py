@@ -21,8 +21,6 @@ from cortex.ops.verification import run, runner
 from cortex.ops.verification.facts_log import VerificationTask
 from nodes import Node, run_server
 
-pytestmark = pytest.mark.slow
-
 
 def start_device(folder: Path, **settings: str) -> hub_file.HubAddress | None:
     with fixture.open_throwaway(folder / "device.db", **settings) as app:

@@ -10,8 +10,6 @@ from manifests import COMPOSE, needs_clients, read_pod_template
 
 from cortex import settings
 
-pytestmark = pytest.mark.slow
-
 
 def check_settings(variables: dict[str, str], megabytes: int) -> None:
     loaded = settings.resolve(environ={"CORTEX_HOME": str(settings.home()), "CORTEX_EDGE_MODE": "on", **variables})

@@ -9,7 +9,7 @@ from image_builds import build_base, run_build
 
 EARLIER = "17265ba"
 
-pytestmark = [pytest.mark.slow, pytest.mark.soak]
+pytestmark = pytest.mark.soak
 
 
 @pytest.fixture(scope="module")

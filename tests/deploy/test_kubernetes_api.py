@@ -25,7 +25,6 @@ CONTROLLERS = "statefulset,deployment,replicaset,job,serviceaccount,disruption,p
 Kubectl = Callable[..., str]
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.soak,
     needs_clients,
     needs("Kubernetes servers", SERVERS.exists() and shutil.which("etcd")),

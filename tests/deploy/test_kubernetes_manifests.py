@@ -8,7 +8,7 @@ import pytest
 import yaml
 from manifests import WORKLOADS, find_objects, needs_clients, read_pod_template, render
 
-pytestmark = [pytest.mark.slow, needs_clients, pytest.mark.xdist_group("manifests")]
+pytestmark = [needs_clients, pytest.mark.xdist_group("manifests")]
 
 
 def test_every_object_passes_strict_validation(tmp_path: Path) -> None:

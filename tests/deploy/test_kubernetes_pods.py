@@ -22,7 +22,7 @@ from cortex.errors import Unavailable
 MEMBERS = ("cortex-0", "cortex-1", "cortex-2")
 ADDRESSES = 12
 
-pytestmark = [pytest.mark.slow, needs_clients, SHARES_THE_IMAGES]
+pytestmark = [needs_clients, SHARES_THE_IMAGES]
 
 
 @pytest.fixture

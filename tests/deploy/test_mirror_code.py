@@ -21,9 +21,6 @@ from cortex.retrieval.embed.stub import WordEmbedder
 from repositories import Repository
 from sampling import mark_cases
 
-pytestmark = pytest.mark.slow
-
-
 SHOP = {
     "pay.py": 'RATE = 2\n\ndef charge(amount):\n    """Bill the card."""\n    return amount * RATE\n',
     "cart.py": (

@@ -21,8 +21,6 @@ from embedders import MemoryFactory, contents, cosine, embed, search_semantic
 from memory_harness import Clock, Memory
 from sampling import mark_cases
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 def mirror(tmp_path: Path) -> Mirror:

@@ -22,9 +22,6 @@ from embedders import MemoryFactory
 from memory_harness import Memory
 from nodes import run_server
 
-pytestmark = pytest.mark.slow
-
-
 COMMAND = (sys.executable, "-m", "cortex", "mirror")
 
 

@@ -11,9 +11,6 @@ from cortex.backup.storage.locations import open_location
 from cortex.cluster.membership.discovery import read_peer_list
 from cortex.errors import Invalid
 
-pytestmark = pytest.mark.slow
-
-
 SECRET = "s" * 32
 SAVED_FORMS = ["{}\n", "{}\r\n", "{}\r", "\ufeff{}\r\n"]
 

@@ -31,7 +31,7 @@ from installations import (
 import local_model
 from cortex.base.version import __version__
 
-pytestmark = [pytest.mark.slow, *SHARES_THE_BUILD]
+pytestmark = SHARES_THE_BUILD
 
 INSTALLERS = ("pip", "uv", "pipx")
 SOURCES = ("wheel", "sdist", "git")

@@ -9,9 +9,6 @@ from installations import PATH, WORKFLOW, read_step, run
 
 from suites import needs
 
-pytestmark = pytest.mark.slow
-
-
 CHANGELOG = "# Changelog\n## 1.3.0, unreleased\n- next\n## 1.2.0, 2026-05-04\n- this\n## 1.1.0, 2026-01-02\n- last\n"
 
 

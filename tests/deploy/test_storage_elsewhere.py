@@ -33,7 +33,7 @@ from cortex.base.system import file_lock
 from cortex.code.workspaces.jobs import IndexCode
 from cortex.errors import Conflict, Unavailable
 
-pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("seaweed")]
+pytestmark = pytest.mark.xdist_group("seaweed")
 IN_S3 = pytest.mark.system("S3")
 PASSPHRASE = "olive tram kettle"
 

@@ -23,7 +23,7 @@ from manifests import read_script
 import local_model
 from suites import skip_for_privilege
 
-pytestmark = [pytest.mark.slow, *SHARES_THE_BUILD]
+pytestmark = SHARES_THE_BUILD
 
 NAMESPACES = ("--pid", "--mount", "--net", "--uts", "--ipc", "--cgroup")
 SERVICE = "http://127.0.0.1:8484"

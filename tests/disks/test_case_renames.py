@@ -16,9 +16,6 @@ from cortex.code.sessions.jobs import MergeSession, PreviewMerge, ResolveConflic
 from cortex.errors import Conflict, Unavailable
 from cortex.requests import ForkTree, MoveFiles, PreviewFlush, RestoreFiles, RunFlush, ShowFileHistory
 
-pytestmark = pytest.mark.slow
-
-
 BEFORE = sorted([COMPOSED, "lib/cart.py", "lib/deep/tax.py", "pay.py"])
 AFTER = sorted([COMPOSED, "Lib/cart.py", "Lib/deep/tax.py", "Pay.py"])
 RENAMES = {"pay.py": "Pay.py", "lib": "Lib"}

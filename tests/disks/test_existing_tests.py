@@ -7,9 +7,6 @@ from pathlib import Path
 import pytest
 from tests.sampling import mark_cases
 
-pytestmark = pytest.mark.slow
-
-
 ROOT = Path(__file__).parents[2]
 # A flush depends most on the names of files. `make soak` runs all.
 QUICK = ("flush/test_flush.py",)

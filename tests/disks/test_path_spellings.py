@@ -22,8 +22,6 @@ from cortex.ops.transfer.export_markdown import _choose_file_stem
 from cortex.requests import CopyFiles, ForkTree, MoveFiles, ReadFile, RestoreFiles, RunFlush, ShowFileHistory, WriteFile
 from cortex.settings.project_detection import USER, detect
 
-pytestmark = pytest.mark.slow
-
 
 def respell(name: str, chance: random.Random) -> str:
     stem, dot, suffix = name.partition(".")

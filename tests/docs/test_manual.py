@@ -53,7 +53,6 @@ BLOCK = re.compile(
 )
 BACKGROUND_SERVER = re.compile(r"^[^#\n]*\bcortex\b(?:.|\\\n)* (?:serve|ui|mcp start)\b(?:.|\\\n)*(?<!&)&(?= *(?:#.*)?$)", re.MULTILINE)  # fmt: skip
 
-pytestmark = pytest.mark.slow
 needs_linux = pytest.mark.skipif(sys.platform != "linux", reason="a page's processes are found in /proc")
 
 

@@ -12,8 +12,6 @@ from cortex.bench.cluster.local_cluster import start_cluster
 from cortex.bench.cluster.steady_load import ScheduledRequest
 from cortex.bench.cluster.workload import store_shared_facts
 
-pytestmark = pytest.mark.slow
-
 
 def test_benchmark_uses_the_documented_balancer_config() -> None:
     assert (Path(__file__).parents[2] / "docs" / "haproxy.cfg").read_text() == balancer.CONFIG.read_text()

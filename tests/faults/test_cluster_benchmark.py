@@ -8,7 +8,7 @@ from scenario import needs_etcd
 from cortex.bench import suites
 from suites import needs_program
 
-pytestmark = [pytest.mark.slow, pytest.mark.soak]
+pytestmark = pytest.mark.soak
 
 
 @needs_etcd

@@ -8,8 +8,6 @@ from cortex.bench.cluster import invariants
 from cortex.bench.cluster.local_cluster import start_cluster
 from cortex.bench.cluster.workload import Workload
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.soak
 def test_a_node_that_never_got_the_votes_and_facts_is_noticed(tmp_path: Path) -> None:

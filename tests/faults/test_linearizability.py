@@ -10,9 +10,6 @@ from msgspec import structs
 
 from cortex.bench.cluster.linearizability import LedgerVote, ReadCall, RecordedCall, VoteCall, find_violations
 
-pytestmark = pytest.mark.slow
-
-
 # A vote is named by its fact, its agent and a number: "xa1".
 
 

@@ -21,7 +21,7 @@ from cortex.bench.cluster.workload import Workload, store_shared_facts
 from mcp import ClientSession
 from suites import needs_program
 
-pytestmark = [pytest.mark.slow, needs_etcd, pytest.mark.soak, needs_program("haproxy")]
+pytestmark = [needs_etcd, pytest.mark.soak, needs_program("haproxy")]
 
 
 @pytest.fixture

@@ -11,7 +11,7 @@ from cortex.bench.cluster.local_node import LocalNode, wait_for
 from cortex.bench.cluster.workload import Workload, read_content
 from cortex.errors import CortexError
 
-pytestmark = [pytest.mark.slow, needs_etcd, pytest.mark.soak]
+pytestmark = [needs_etcd, pytest.mark.soak]
 
 
 def delete_etcd_data(node: LocalNode) -> None:

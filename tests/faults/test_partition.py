@@ -10,7 +10,7 @@ from cortex.bench.cluster.local_cluster import start_cluster
 from cortex.bench.cluster.local_node import wait_for
 from cortex.bench.cluster.workload import read_content, store_shared_facts
 
-pytestmark = [pytest.mark.slow, needs_etcd, pytest.mark.soak]
+pytestmark = [needs_etcd, pytest.mark.soak]
 
 
 def test_facts_of_both_sides_merge_and_only_the_majority_votes(tmp_path: Path) -> None:

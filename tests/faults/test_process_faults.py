@@ -8,7 +8,7 @@ from scenario import assert_only_facts_work, list_others, needs_etcd, under_load
 from cortex.bench.cluster.local_cluster import LocalCluster
 from cortex.bench.cluster.local_node import LocalNode
 
-pytestmark = [pytest.mark.slow, needs_etcd]
+pytestmark = needs_etcd
 
 
 def pick(cluster: LocalCluster, role: str) -> LocalNode:

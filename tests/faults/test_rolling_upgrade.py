@@ -13,7 +13,7 @@ from earlier_releases import use_release
 
 FIRST_CLUSTER_COMMIT = "e94bcbe24ae4ff804c6245d1ee8bc1b83a230449"
 
-pytestmark = [pytest.mark.slow, needs_etcd, pytest.mark.soak]
+pytestmark = [needs_etcd, pytest.mark.soak]
 
 
 @pytest.fixture

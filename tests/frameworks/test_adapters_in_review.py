@@ -2,15 +2,10 @@
 
 from pathlib import Path
 
-import pytest
-
 import cortex
 from cortex.integrations.anthropic import CortexMemoryTool
 from cortex.integrations.langgraph import CortexStore
 from cortex.requests import AuditFacts, ListReview
-
-pytestmark = pytest.mark.slow
-
 
 TEXTS = [
     "I prefer pizza with olives",

@@ -15,9 +15,6 @@ import cortex
 from cortex.client.api import SyncCortex
 from cortex.integrations.anthropic import AsyncCortexMemoryTool, CortexMemoryTool
 
-pytestmark = pytest.mark.slow
-
-
 A = "/memories/a.md"
 B = "/memories/trips/Rome.md"
 LISTING = "Here're the files and directories up to 2 levels deep in /memories, excluding hidden items and node_modules:"

@@ -42,7 +42,7 @@ export async function checkTypes(messages: SdkMessage[]) {
 }
 """
 
-pytestmark = [pytest.mark.slow, needs_model, pytest.mark.skipif(sys.platform == "win32", reason="gunicorn needs fork")]
+pytestmark = [needs_model, pytest.mark.skipif(sys.platform == "win32", reason="gunicorn needs fork")]
 
 
 def build_environment(folder: Path, model_url: str = "") -> dict[str, str]:

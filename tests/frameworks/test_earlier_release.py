@@ -17,8 +17,6 @@ from earlier_releases import use_release
 
 OLD_COMMIT = "c4424911"
 
-pytestmark = pytest.mark.slow
-
 
 class OldRun(NamedTuple):
     db: Path

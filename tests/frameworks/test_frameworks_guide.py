@@ -34,8 +34,6 @@ EXAMPLES: dict[str, tuple[Responder, str, str]] = {
     "Pydantic AI": (partial(respond_as_openai, tool="cortex_store", arguments='{"content": "pizza"}'), "pizza", "shop"),
 }
 
-pytestmark = pytest.mark.slow
-
 
 def run(command: list[str], folder: Path, **variables: str) -> str:
     path = os.pathsep.join([str(Path(sys.executable).parent), os.environ["PATH"]])

@@ -22,9 +22,6 @@ from cortex.requests import SearchFacts, SearchItems
 from cortex.retrieval.embed.stub import WordEmbedder
 from nodes import Node
 
-pytestmark = pytest.mark.slow
-
-
 ANA = ("users", "ana")
 
 

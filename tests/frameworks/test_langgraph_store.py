@@ -31,9 +31,6 @@ from local_model import needs_model
 from nodes import Node
 from sampling import examples
 
-pytestmark = pytest.mark.slow
-
-
 ANA = ("users", "ana")
 LABELS = ["a", "A", "a/b", "b", "*", "é" * 30]
 KEYS = ["k", "K", "", "a/b", "k.1", "ü" * 200]

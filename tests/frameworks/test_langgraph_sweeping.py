@@ -17,9 +17,6 @@ from cortex.integrations import langgraph as adapter
 from cortex.integrations.langgraph import AsyncCortexStore, CortexStore
 from cortex.requests import RetractFact
 
-pytestmark = pytest.mark.slow
-
-
 ANA = ("users", "ana")
 PROJECT = "langgraph/users/ana"
 WAIT_SECONDS = 60

@@ -26,9 +26,6 @@ import cortex
 from cortex.client.api import SyncCortex
 from cortex.integrations.openai_agents import CortexSession
 
-pytestmark = pytest.mark.slow
-
-
 ITEMS: list[Any] = [
     {"role": "user", "content": "yes"},
     {"role": "user", "content": ""},

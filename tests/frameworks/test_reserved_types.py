@@ -6,8 +6,6 @@ from cortex.errors import Invalid
 from cortex.requests import ReviseFact, StoreFact
 from memory_harness import Memory
 
-pytestmark = pytest.mark.slow
-
 
 def test_a_model_cannot_use_an_adapters_type(memory: Memory) -> None:
     fact = memory.store("Deploys run on Fridays")

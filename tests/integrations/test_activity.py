@@ -21,9 +21,6 @@ from cortex.ops.activity.model import AgentSession
 from cortex.ops.facts.write import ForgetFact
 from nodes import Node
 
-pytestmark = pytest.mark.slow
-
-
 INVOICES = "Invoices are sent on the third day of each month"
 QUEUE = "The quokka queue retries five times before it gives up"
 PROMPT = "why does the quokka queue give up, zebrafish?"

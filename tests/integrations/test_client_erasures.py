@@ -9,8 +9,6 @@ import pytest
 import cortex
 from cortex.client.client import Client
 
-pytestmark = pytest.mark.slow
-
 LESSON = "The root cause was a stale lock file in the cache folder."
 
 

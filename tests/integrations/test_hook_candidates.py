@@ -10,9 +10,6 @@ from cortex.importers.transcripts import cues, rules
 from cortex.integrations.hooks import prompt_rules
 from cortex.memory.model import Fact
 
-pytestmark = pytest.mark.slow
-
-
 CANDIDATE = "Always install with Pnpm."
 
 

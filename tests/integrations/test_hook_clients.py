@@ -7,8 +7,6 @@ from homes import Home
 
 from cortex.integrations.hooks import events, transcripts
 
-pytestmark = pytest.mark.slow
-
 
 def test_kiro_gets_plain_text(home: Home) -> None:
     home.store("Orders ship on Friday")

@@ -12,9 +12,6 @@ from cortex.code.hooks import code_questions
 from cortex.integrations.hooks import background, command, edits, error_log, events
 from repositories import CodeHome, Repository
 
-pytestmark = pytest.mark.slow
-
-
 FILES = {
     "billing.py": "def charge(amount):\n    return amount\n",
     "cart.py": "from billing import charge\n\ndef checkout():\n    return charge(1)\n",

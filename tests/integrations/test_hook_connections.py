@@ -117,7 +117,6 @@ def test_outage_leaves_private_rules_and_is_reported_once(
     assert "incomplete" in other["hookSpecificOutput"]["additionalContext"]
 
 
-@pytest.mark.slow
 def test_followed_files_are_refreshed_where_they_belong(
     home: Home, team: Team, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -8,9 +8,6 @@ from homes import Home
 from cortex.base import token_count
 from cortex.integrations.hooks import recall, sessions
 
-pytestmark = pytest.mark.slow
-
-
 PIN = "Invoices need two approvals"
 RULE = "Keep commits small"
 FACT = "The staging gateway needs a VPN"

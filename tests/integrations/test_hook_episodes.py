@@ -14,9 +14,6 @@ from homes import Home
 from cortex.base import token_count
 from cortex.integrations.hooks import session_summary, transcripts
 
-pytestmark = pytest.mark.slow
-
-
 COMMIT = "[main 1a2b3c4] Count blank lines\n 1 file changed"
 ANSWER = "They count now: the parser took them for comments."
 COMMITTING = "git add . && git commit -m 'Count blank lines'"

@@ -10,8 +10,6 @@ from homes import Home
 from cortex.integrations.clients import HOSTS
 from cortex.integrations.hooks import events
 
-pytestmark = pytest.mark.slow
-
 
 def test_every_installed_event_has_an_action() -> None:
     asked = {event for host in HOSTS for event in host.events}

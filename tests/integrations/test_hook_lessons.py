@@ -15,9 +15,6 @@ from cortex.integrations.hooks import session_summary, transcripts
 from cortex.memory.kept_sessions import remove_sentences
 from nodes import Node
 
-pytestmark = pytest.mark.slow
-
-
 CAUSE = "The root cause was a stale lock file in the cache folder."
 GOTCHA = "It turns out the exporter needs the TZ variable."
 

@@ -12,9 +12,6 @@ from cortex.base.system.client_folders import locate_claude_notes
 from cortex.ingest.notes import splitting
 from cortex.requests import ListFacts
 
-pytestmark = pytest.mark.slow
-
-
 FOLLOW = "--follow-memory"
 FACT = "Integration tests need a real database."
 

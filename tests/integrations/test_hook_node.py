@@ -8,9 +8,6 @@ from homes import Home
 import cortex
 from nodes import Node
 
-pytestmark = pytest.mark.slow
-
-
 FOUND = "Blank lines were taken for comments, and count now."
 
 

@@ -12,8 +12,6 @@ import cortex
 from cortex.base import token_count
 from local_model import MODELS, needs_model
 
-pytestmark = pytest.mark.slow
-
 TITLE = "Webhook retries need idempotency keys"
 LESSON = "Stripe delivers an event twice after a timeout, so store its id before you send any mail."
 NOTE = f"""# {TITLE}

@@ -1,10 +1,6 @@
 """A password mentioned in a prompt is not stored, but the session is still saved."""
 
-import pytest
 from homes import Home
-
-pytestmark = pytest.mark.slow
-
 
 PROMPTS = (
     "Log in with user admin and password Tr0ub4dor and fix the parser",

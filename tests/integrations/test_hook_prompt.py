@@ -16,9 +16,6 @@ from cortex.integrations.hooks import command, sessions
 from cortex.server import node_file
 from cortex.settings import project_detection
 
-pytestmark = pytest.mark.slow
-
-
 FACT = "The staging server listens on port 8443"
 PROMPT = "which port does the staging server use?"
 

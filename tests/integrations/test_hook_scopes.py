@@ -19,9 +19,6 @@ from cortex.integrations.hooks import followed_files
 from cortex.memory.recall.briefings import Briefing
 from nodes import run_server
 
-pytestmark = pytest.mark.slow
-
-
 WEB = "Run the unit tests with pnpm vitest."
 LEGACY = "Run the unit tests with npm run jest. Never use pnpm."
 GENERAL = "Invoices need two approvals."

@@ -5,8 +5,6 @@ from homes import Home
 
 from cortex.base.quoting import escape_tags
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.parametrize(
     "tag",

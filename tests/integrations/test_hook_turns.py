@@ -11,9 +11,6 @@ import cortex
 from cortex.memory import session_turns
 from local_model import MODELS, needs_model
 
-pytestmark = pytest.mark.slow
-
-
 ANSWER = (
     "Invoices were **a cent short** because round_total truncated the tax of each line.\n"
     "- The tax is now summed first and rounded half up once per invoice\n"

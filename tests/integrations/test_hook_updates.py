@@ -4,11 +4,7 @@ import json
 from contextlib import closing
 
 import apsw
-import pytest
 from homes import Home
-
-pytestmark = pytest.mark.slow
-
 
 OLD = "The staging server listens on port 8443"
 NEW = "The staging server now listens on port 9443"

@@ -11,9 +11,6 @@ from homes import Home
 from cortex.importers.transcripts import private_text
 from cortex.integrations.hooks import session_summary, transcripts
 
-pytestmark = pytest.mark.slow
-
-
 FOUND = "The test fails at midnight, because the clock of the server is in UTC."
 
 

@@ -12,8 +12,6 @@ from tests.cli.conftest import CLIENT_FOLDER_VARIABLES
 from cortex.integrations.clients import HOSTS, ClientProgram
 from repositories import Repository
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(autouse=True)
 def _in_repository(repository: Repository, monkeypatch: pytest.MonkeyPatch) -> None:

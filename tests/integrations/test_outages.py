@@ -14,8 +14,6 @@ import cortex
 from cortex.client import client
 from cortex.errors import Unauthenticated
 
-pytestmark = pytest.mark.slow
-
 PRIVATE = "My invoices go to the sandbox in `src/sandbox.py`."
 READS = (
     "search invoices",

@@ -5,15 +5,10 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
-
 from cortex import verify
 from cortex.bench.month.client import SimulatedClient
 from cortex.bench.month.processes import SimulatedUser
 from cortex.integrations.clients import get_agent_name
-
-pytestmark = pytest.mark.slow
-
 
 ECHOED = "The staging database is reset every Sunday"
 CONFIRMED = "Invoices are sent on the 3rd of each month"

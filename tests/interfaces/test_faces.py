@@ -89,9 +89,6 @@ from cortex.ops.votes.resubmit import ResubmitVotes
 from cortex.ops.votes.submit_event import SubmitEvent
 from cortex.ops.votes.vote_checker import NewVote
 
-pytestmark = pytest.mark.slow
-
-
 # A face takes a request and gives the answer as plain data, or the kind of its error.
 Face = Callable[[Request[Any]], Any]
 Step = Callable[["Scene"], Request[Any]]

@@ -15,8 +15,6 @@ from cortex.ops.search.search import SearchFacts
 from injections import ATTEMPTS, WORD, find_invisible, strip_quoted
 from memory_harness import Memory
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 def injected_facts(memory: Memory) -> list[StoredFact]:

@@ -26,9 +26,6 @@ from cortex.errors import CortexError
 from cortex.learning.models.choosing import choose_model
 from cortex.memory.learned.daily import ModelRoute
 
-pytestmark = pytest.mark.slow
-
-
 ECHO = {"type": "error", "error": {"message": "zebra"}}
 RULE = "Tests do not start a server."
 QUOTE = "why are you starting a server on $PORT for this @unit test?"

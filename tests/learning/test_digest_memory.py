@@ -10,9 +10,6 @@ from pathlib import Path
 import pytest
 from tests.learning.transcript_files import write_transcript
 
-pytestmark = pytest.mark.slow
-
-
 MEGABYTES = 1_024
 AT = "2026-03-01T09:00:00Z"
 OUTPUT = 'a line of "output" from a tool\n' * 120

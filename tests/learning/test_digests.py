@@ -21,9 +21,6 @@ from cortex.learning.model import Digests, UserTurn
 from cortex.learning.transcripts import digests
 from cortex.learning.transcripts.screening import is_sendable
 
-pytestmark = pytest.mark.slow
-
-
 AT = "2026-03-01T09:00:00Z"
 REMOTE = "https://github.com/acme/shop.git"
 PASSWORD = "Tr0ub4dor-9xQ"

@@ -22,9 +22,6 @@ from cortex.learning.undoing import undo_run
 from cortex.ops.erasure import lesson_quotes
 from cortex.requests import ListDismissals
 
-pytestmark = pytest.mark.slow
-
-
 QUOTE = "why are you starting a zeppelin server for this test"
 TEXT = "Unit tests must not start a server."
 REWORDED = "Run checks in the same process."

@@ -20,9 +20,6 @@ from cortex.retrieval.embed.stub import WordEmbedder
 from learned_facts import QUOTE, SAID_AT, LearnedMemory, open_learned
 from nodes import Node, run_server
 
-pytestmark = pytest.mark.slow
-
-
 OLD = "Invoices are mailed through Postmark"
 NEW = "Billing sends everything with Sendgrid"
 RULE = "Unit tests must not start a server"

@@ -17,9 +17,6 @@ from cortex.learning.model import LanguageModel
 from cortex.learning.models.choosing import choose_model
 from cortex.learning.models.function import FunctionModel
 
-pytestmark = pytest.mark.slow
-
-
 PROMPT = "Why are you starting a zebra for this test? " * 200
 ECHO = {"error": {"message": "zebra"}}
 ANSWER = """printf '%s\\n' '{"type": "result", "result": "{}"}'"""

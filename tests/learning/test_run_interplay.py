@@ -13,9 +13,6 @@ from cortex.learning import planning, printing, runs, undoing
 from cortex.learning.model import Digests
 from cortex.learning.models.function import FunctionModel
 
-pytestmark = pytest.mark.slow
-
-
 SECRET = "hunter2-Xk9!pq"
 INVENTED = propose("Deploy on Fridays.", QUESTION) | {"quote": "invented words"}
 

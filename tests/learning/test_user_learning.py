@@ -13,9 +13,6 @@ from cortex.ops.facts.learned_messages import FactFromMessage, StoreLearned
 from cortex.requests import PinFact
 from user_stores import ON_POSTGRES, has_projects, list_stored
 
-pytestmark = pytest.mark.slow
-
-
 VIENNA = {"text": "The user lives in Vienna.", "turn": "U1", "quote": "live in vienna"}
 GRAZ = {"text": "The user lives in Graz.", "turn": "U1", "quote": "moved to Graz", "replaces": "K1"}
 

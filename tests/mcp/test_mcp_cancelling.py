@@ -14,9 +14,6 @@ from network_clients import ACCEPT_HEADER, INITIALIZE, begin_session, events, he
 import forked
 from client import environment
 
-pytestmark = pytest.mark.slow
-
-
 SLOW = Path(__file__).with_name("slow_server.py")
 READ = {"name": "cortex_wait", "arguments": {}}
 HOLD = {"name": "cortex_hold", "arguments": {}, "_meta": {"progressToken": 1}}

@@ -15,8 +15,6 @@ from cortex.requests import CreateKey
 from nodes import Node
 from repositories import CodeHome, Repository
 
-pytestmark = pytest.mark.slow
-
 CHARGE = "def charge(card):\n    return gateway.submit(card.token, retries=3)\n"
 CHANGED = CHARGE.replace("3", "5")
 REFUND = "\n\ndef refund(order):\n    return order.lines[0].cancel()\n"

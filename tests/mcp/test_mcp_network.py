@@ -27,9 +27,6 @@ from network_clients import (
 from mcp import types
 from nodes import Node, run_server
 
-pytestmark = pytest.mark.slow
-
-
 every_transport = pytest.mark.parametrize("transport", TRANSPORTS)
 
 

@@ -17,9 +17,6 @@ from cortex.base import limits
 from cortex.mcp.transports import sdk_stream
 from readiness import is_ready
 
-pytestmark = pytest.mark.slow
-
-
 SLOW = (Path(__file__).parent / "slow_server.py").read_text()
 # What a server may take beyond the MCP SDK, which is most of it and grows by itself.
 OWN_KB = 34_816

@@ -18,9 +18,6 @@ from client import Client, connect_client, environment
 from cortex.server import node_file
 from nodes import Node, run_server
 
-pytestmark = pytest.mark.slow
-
-
 MEMORY_KB = 60_000
 
 

@@ -16,9 +16,6 @@ from cortex.ops.votes.fact_votes import FactVotes, ReadVotes
 from cortex.ops.votes.last_resolution import AdminResolution
 from cortex.ops.votes.tally import Tally
 
-pytestmark = pytest.mark.slow
-
-
 FACT = "00000000-0000-7000-8000-000000000000"
 AT = "2026-03-02T09:00:00.000000Z"
 

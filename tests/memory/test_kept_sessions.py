@@ -9,9 +9,6 @@ from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
 from memory_harness import Clock, Memory
 
-pytestmark = pytest.mark.slow
-
-
 # A question, the fact that answers it, and a file and a commit of a session about the same thing.
 SUBJECTS = (
     ("When do invoices go out?", "Invoices go out on the 3rd of each month", "billing/invoices.py", "Round totals"),

@@ -21,7 +21,6 @@ def test_seeded_sequence_keeps_the_promises(seed: int) -> None:
     check_seed(seed, MemoryMachine)
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(1800)
 def test_seeded_sequences_cover_every_action(monkeypatch: pytest.MonkeyPatch) -> None:
     counter = mock.Mock()

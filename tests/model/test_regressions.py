@@ -10,8 +10,6 @@ from tests.model.sequences import Sequence, replay
 
 from cortex.client import retries
 
-pytestmark = pytest.mark.slow
-
 SCRIPTS = {
     "an edited note stays replaced after a restore if the hub has its replacement": """
         start(sources=('memory',), has_hub=True); back_up(); edit_entry(); replace(is_private=True); share_private()

@@ -66,7 +66,6 @@ def test_seeded_team_sequence_keeps_the_promises(seed: int) -> None:
     check_seed(seed, ShortTeamMachine)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", SCRIPTS)
 def test_team_script_keeps_the_promises(name: str) -> None:
     replay(SCRIPTS[name], TeamSequence)

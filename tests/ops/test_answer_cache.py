@@ -17,8 +17,6 @@ from embedders import MemoryFactory, contents, forget
 from memory_harness import Clock, Memory
 from sampling import mark_cases
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.parametrize("meaning", [True, False])
 @pytest.mark.parametrize("seed", mark_cases([(0,), (1,), (2,), (3,)], lambda seed: seed == 0))

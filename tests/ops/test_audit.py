@@ -21,8 +21,6 @@ from cortex.ops.operation import Instant
 from cortex.ops.votes.ballots import CastVote
 from memory_harness import Memory
 
-pytestmark = pytest.mark.slow
-
 
 def summarize_findings(report: AuditReport) -> list[tuple[str, list[str], bool]]:
     """Each finding by its kind, what it is about, and whether a person has to choose."""

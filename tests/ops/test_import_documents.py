@@ -15,9 +15,6 @@ from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact
 from memory_harness import Memory
 
-pytestmark = pytest.mark.slow
-
-
 TOKEN = "9f3c1a7e5b2d" + "4086ac19e7f3b5d20c84"
 LINK = f"https://news.example/read?token={TOKEN}&issue=4"
 NOTION_ID = "a1" * 16

@@ -30,7 +30,6 @@ def write_sample(folder: Path, form: str) -> Path:
     return path
 
 
-@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux enforces a limit on the address space")
 @pytest.mark.parametrize("form", readers.FORMATS)
 def test_each_format_imports_within_2_gb(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, form: str) -> None:

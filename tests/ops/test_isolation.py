@@ -67,9 +67,6 @@ from cortex.retrieval.embed.stub import WordEmbedder
 from memory_harness import Clock, Memory
 from sampling import examples
 
-pytestmark = pytest.mark.slow
-
-
 # What may be seen, what may not, and what comes later: ids with the same beginning and the same last 8 digits.
 SEEN, HIDDEN, LATER = (f"019ca000-0000-7000-8000-{node}" for node in ("aaaa", "bbbb", "cccc"))
 OTHERS = ("secret", "user", "bill", "Billing-eu", "a billing")

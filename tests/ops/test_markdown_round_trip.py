@@ -20,9 +20,6 @@ from cortex.ops.transfer.export import ExportFacts
 from memory_harness import Clock, Memory
 from sampling import PROFILE
 
-pytestmark = pytest.mark.slow
-
-
 PIECES = [
     "\n",
     "\r",

@@ -23,9 +23,6 @@ from cortex.retrieval.index.vector_store import PASSAGE
 from embedders import embed, search_semantic
 from nodes import Node
 
-pytestmark = pytest.mark.slow
-
-
 WORDS = [f"{start}{end}" for start in ("bal", "cor", "dus", "fen", "gik", "hol") for end in "akoputxz"]
 QUESTION = "Which database do we use for billing?"
 ANSWER = "Billing runs on PostgreSQL 16"

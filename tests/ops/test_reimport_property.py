@@ -15,9 +15,6 @@ from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import ForgetFact, RetractFact
 from memory_harness import Memory
 
-pytestmark = pytest.mark.slow
-
-
 # Few values, so that edits often repeat an id, a heading or a text.
 VALUES = {
     "id": range(1, 9),

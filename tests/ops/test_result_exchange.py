@@ -94,7 +94,6 @@ def test_large_result_is_not_passed_on(exchange: ResultExchange) -> None:
     assert exchange.get(b"query", SECRET, "") is None
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("semantic", [False, True])
 def test_exchanged_results_equal_fresh_results(
     memory_factory: MemoryFactory, clock: Clock, exchange: ResultExchange, semantic: bool

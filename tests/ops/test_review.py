@@ -43,9 +43,6 @@ from cortex.requests import (
 from embedders import MemoryFactory
 from memory_harness import Memory
 
-pytestmark = pytest.mark.slow
-
-
 OLD = "The nightly backup runs on Tuesday from the Frankfurt host"
 MIDDLE = "The nightly backup moved to Thursday"
 NEW = "The nightly backup moved to Saturday evening"

@@ -37,9 +37,6 @@ from cortex.votes.keys.keyring import sign
 from memory_harness import Memory
 from sampling import mark_cases
 
-pytestmark = pytest.mark.slow
-
-
 MemoryFactory = Callable[..., Memory]
 
 SCHEMA = """

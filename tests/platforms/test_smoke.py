@@ -17,8 +17,6 @@ from cortex.base import resident
 from cortex.base.system import machine_id, process_memory
 from local_model import MODELS, needs_model
 
-pytestmark = pytest.mark.slow
-
 FACT = "Zoë sends the invoices for 東京 on the 3rd"
 # A hook or a forwarded command gives up after two seconds, which a busy machine can exceed.
 TRIES_MAX = 20

@@ -5,12 +5,10 @@ import os
 import subprocess
 import sys
 
-import pytest
-
 from local_model import MODELS, needs_model
 from postgres_servers import PASSWORD, needs_postgres, run_sql
 
-pytestmark = [pytest.mark.slow, needs_postgres]
+pytestmark = needs_postgres
 
 
 def run_benchmark(url, *options):

@@ -20,7 +20,7 @@ from cortex.retrieval.embed.stub import WordEmbedder
 from earlier_releases import use_release
 from postgres_servers import PASSWORD, SIGNING_KEY, needs_postgres, run_sql
 
-pytestmark = [pytest.mark.slow, needs_postgres]
+pytestmark = needs_postgres
 
 ROOT = Path(__file__).parents[2]
 OLD_COMMIT = "7210cd63"

@@ -22,7 +22,7 @@ from cortex.errors import Unavailable
 from cortex.retrieval.embed.stub import WordEmbedder
 from postgres_servers import SIGNING_KEY, make_server, needs_postgres, wait_for_sessions, wait_until
 
-pytestmark = [pytest.mark.slow, pytest.mark.soak, needs_postgres]
+pytestmark = [pytest.mark.soak, needs_postgres]
 
 MESSAGES = 10_000
 HOSTS = 3

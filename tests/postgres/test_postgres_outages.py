@@ -24,7 +24,7 @@ from postgres_servers import (
 )
 from suites import needs_program
 
-pytestmark = [pytest.mark.slow, needs_postgres]
+pytestmark = needs_postgres
 
 
 def list_texts(user):

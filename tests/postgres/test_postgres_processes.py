@@ -14,7 +14,7 @@ import pytest
 from cortex.errors import Invalid
 from postgres_servers import SIGNING_KEY, WAIT_SECONDS, needs_postgres, run_sql, wait_for_sessions, wait_until
 
-pytestmark = [pytest.mark.slow, needs_postgres]
+pytestmark = needs_postgres
 
 OPENING = """
 import asyncio, os, sys, threading, warnings

@@ -31,7 +31,7 @@ from postgres_servers import (
     wait_until,
 )
 
-pytestmark = [pytest.mark.slow, needs_postgres]
+pytestmark = needs_postgres
 
 TEXT = "I am allergic to peanuts"
 MESSAGES = [{"role": "user", "content": TEXT}]

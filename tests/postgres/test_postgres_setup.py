@@ -14,7 +14,7 @@ from cortex.errors import Conflict, Corrupt, Forbidden, Invalid, Unauthenticated
 from cortex.retrieval.embed.stub import WordEmbedder
 from postgres_servers import PASSWORD, needs_postgres, run_sql, wait_for_sessions
 
-pytestmark = [pytest.mark.slow, needs_postgres]
+pytestmark = needs_postgres
 
 
 @pytest.fixture

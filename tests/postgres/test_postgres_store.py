@@ -21,7 +21,7 @@ from cortex.retrieval.embed.stub import WordEmbedder
 from local_model import MODELS, needs_model
 from postgres_servers import SIGNING_KEY, needs_postgres, run_sql
 
-pytestmark = [pytest.mark.slow, needs_postgres]
+pytestmark = needs_postgres
 
 DOCS = Path(__file__).parents[2] / "docs"
 USER_TABLES = (

@@ -19,7 +19,7 @@ from cortex.retrieval.embed.stub import WordEmbedder
 from postgres_servers import SIGNING_KEY
 from user_stores import needs_contract_database
 
-pytestmark = [pytest.mark.slow, needs_contract_database]
+pytestmark = needs_contract_database
 
 WORDS = [
     "tea",

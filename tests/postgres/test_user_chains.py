@@ -11,7 +11,7 @@ from cortex import verify
 from cortex.postgres import images
 from postgres_servers import needs_postgres, run_sql
 
-pytestmark = [pytest.mark.slow, needs_postgres]
+pytestmark = needs_postgres
 
 TABLES = ("chain", "entry", "revision", "vector", "pending")
 

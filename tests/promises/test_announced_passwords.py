@@ -6,9 +6,6 @@ import cortex
 from cortex.base.sensitive import credentials
 from cortex.base.sensitive.match import redact
 
-pytestmark = pytest.mark.slow
-
-
 QUOTED = [
     "CREATE ROLE report LOGIN PASSWORD '@@'",
     "alter user report with encrypted password '@@';",

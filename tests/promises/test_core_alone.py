@@ -12,8 +12,6 @@ import pytest
 import cortex
 from repositories import Repository
 
-pytestmark = pytest.mark.slow
-
 PACKAGE = Path(cortex.__file__).parent
 MISSING = "code memory is not installed"
 

@@ -3,9 +3,6 @@
 import pytest
 from tests.cli.argv import run
 
-pytestmark = pytest.mark.slow
-
-
 BLOCK = "64f1a2b3-0000-4000-8000-000000000001"
 WORDS = "word " * 90
 FILES = {

@@ -12,9 +12,6 @@ from cortex.dispatch.catalog import OPERATIONS
 from cortex.importers.conflict_copies import is_conflict_copy
 from nodes import run_server
 
-pytestmark = pytest.mark.slow
-
-
 OLD = "The build needs Node 18."
 NEW = "The build needs Node 22."
 RULES = "docs/AGENTS.md"

@@ -11,8 +11,6 @@ from tests.cli.teams import Teammate
 
 from nodes import Node
 
-pytestmark = pytest.mark.slow
-
 TEXT = "The quokka service deploys from the amber branch."
 TAGGED = "---\ntags: [old]\n---\n"
 FILES = {

@@ -11,9 +11,6 @@ from tests.promises.restoring import ask, destroy_root_page, list_texts, read_fi
 import cortex
 from cortex.memory.activity.record import ActivityRecord
 
-pytestmark = pytest.mark.slow
-
-
 TEXT = "Always deploy the quokka service from the amber branch"
 
 

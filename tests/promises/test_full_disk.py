@@ -11,9 +11,6 @@ import cortex
 import forked
 from hook_timeouts import PATIENT_CORTEX
 
-pytestmark = pytest.mark.slow
-
-
 SHARED = "Orders ship on Friday"
 PRIVATE = "My orders are tests"
 

@@ -11,9 +11,6 @@ import pytest
 import cortex
 from cortex.ingest.imports import document_updates
 
-pytestmark = pytest.mark.slow
-
-
 ILL = "Orlo is ill today."
 TEXT = f"{ILL} The office opens at 8."
 OTHER = "Invoices leave on the third."

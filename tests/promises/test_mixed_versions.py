@@ -12,8 +12,6 @@ from cortex.client.client import Client
 from cortex.ops.sync import exchange
 from nodes import Node, run_server
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 def ana(tmp_path: Path) -> Teammate:

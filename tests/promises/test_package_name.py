@@ -8,12 +8,7 @@ import sys
 import tomllib
 from pathlib import Path
 
-import pytest
-
 from cortex.base.version import DISTRIBUTION
-
-pytestmark = pytest.mark.slow
-
 
 ROOT = Path(__file__).parents[2]
 BY_NAME = re.compile(r"(?:\binstall|upgrade|uvx|pipx run)(?: -\S+)* ['\"]?cortex[-\[]")

@@ -35,9 +35,6 @@ from cortex.ops.facts.write import StoreFact
 from cortex.ops.sync.hub import apply_hub_settings
 from nodes import Node, run_server
 
-pytestmark = pytest.mark.slow
-
-
 LOCAL = "CLAUDE.local.md"
 on_both = pytest.mark.parametrize("role", ["device", "client"])
 

@@ -23,9 +23,6 @@ from cortex.ops.facts import audit_samples, graph
 from cortex.ops.facts.write import ForgetFact, StoreFact, store
 from nodes import Node, run_server
 
-pytestmark = pytest.mark.slow
-
-
 TEXTS = [
     "Invoices are sent on the 3rd of each month",
     "The API listens on port 8080",

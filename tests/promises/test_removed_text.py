@@ -17,9 +17,6 @@ from cortex.base import times
 from cortex.importers.following import check
 from cortex.memory import file_parts, forgotten_lines
 
-pytestmark = pytest.mark.slow
-
-
 LUNCH = "## Lunch\n\nAt noon\n\n"
 PARKING = "## Parking\n\nFree\n\n"
 also_on_a_client = pytest.mark.parametrize("memory", ["local", "client"], indirect=True)

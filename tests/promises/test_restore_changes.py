@@ -15,9 +15,6 @@ from cortex.backup.restore_database import restore
 from cortex.base.progress import ignore_progress
 from cortex.memory import histories
 
-pytestmark = pytest.mark.slow
-
-
 GRAZ = "The office is in Graz"
 LINZ = "We moved to Linz"
 MINE = "My locker is number 12"

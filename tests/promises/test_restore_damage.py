@@ -27,9 +27,6 @@ import cortex
 import forked
 from cortex.base.system import files
 
-pytestmark = pytest.mark.slow
-
-
 DATABASES = ["cortex.db", "cortex.db.private"]
 KEPT = ["kept private", "kept shared"]
 # The tables without a second source, and what the restore then cannot tell.

@@ -11,9 +11,6 @@ from tests.promises.restoring import ask, destroy_root_page, list_texts, set_up_
 
 from earlier_releases import use_release
 
-pytestmark = pytest.mark.slow
-
-
 OLD_COMMIT = "c4424911"
 OLD_SESSION = """
 import cortex

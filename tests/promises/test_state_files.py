@@ -13,8 +13,6 @@ from tests.promises.restoring import ask, read_files, run_hook, set_up_machine, 
 from cortex import settings
 from cortex.settings import state_files
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(autouse=True)
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:

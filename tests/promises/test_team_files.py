@@ -11,9 +11,6 @@ from tests.cli.teams import Team, Teammate
 
 from nodes import run_server
 
-pytestmark = pytest.mark.slow
-
-
 OLD = "The build needs Node 18"
 NEW = "The build needs Node 22"
 MARK = "differs from the team's file"

@@ -21,9 +21,6 @@ from cortex.mcp.output.review import format_response
 from cortex.ops.facts.read import ListFacts
 from cortex.repository import branch, steps
 
-pytestmark = pytest.mark.slow
-
-
 DEPLOY = "Deploy with scripts/deploy.sh after the tests"
 MARK = "gone from the repository: scripts/deploy.sh"
 UNCHECKED = "not checked against the latest commits"

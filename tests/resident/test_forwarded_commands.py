@@ -28,7 +28,7 @@ from cortex.ops.file_fields import file_fields
 from cortex.settings import load
 from cortex.settings.connections import Connection, update_connections
 
-pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("forwarded")]
+pytestmark = pytest.mark.xdist_group("forwarded")
 
 SOURCE = "class Card:\n    pass\n\n\ndef charge():\n    return Card()\n\n\ndef pay():\n    charge()\n"
 EXAMPLES = [

@@ -29,9 +29,6 @@ from cortex.cli.resident.server import IDLE_SECONDS
 from hook_timeouts import PATIENT_HOOKS
 from suites import skip_for_privilege
 
-pytestmark = pytest.mark.slow
-
-
 # The client records a start, and the test plays the new process.
 NO_SPAWN = "from cortex.base import resident; resident._spawn = lambda *_: None"
 NO_SOCKETS = """

@@ -10,7 +10,7 @@ from tests.resident.machines import Machine, wait_until
 
 import local_model
 
-pytestmark = [pytest.mark.slow, local_model.needs_model]
+pytestmark = local_model.needs_model
 
 
 @pytest.fixture

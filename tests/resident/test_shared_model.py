@@ -20,7 +20,7 @@ from cortex.errors import Corrupt
 from cortex.retrieval.embed import choose, model_files, shared
 from embedding_server import Server
 
-pytestmark = [pytest.mark.slow, local_model.needs_model]
+pytestmark = local_model.needs_model
 
 # A loaded machine must not make the server give up waiting for the resident process.
 PATIENT = "from cortex.retrieval.embed import shared; shared.ANSWER_SECONDS = 100\n"

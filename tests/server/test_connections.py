@@ -21,9 +21,6 @@ from cortex.settings import load
 from memory_harness import Memory
 from web import Web
 
-pytestmark = pytest.mark.slow
-
-
 GET = b"GET / HTTP/1.1\r\nhost: localhost\r\n\r\n"
 HEAD = b"POST / HTTP/1.1\r\nhost: localhost\r\n"
 

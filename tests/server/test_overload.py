@@ -231,7 +231,6 @@ def test_cached_response_is_not_refused(busy: BusyNode) -> None:
     assert busy.send(("GET", path, None), busy.database.read, SLOW_JOBS).status_code == 200
 
 
-@pytest.mark.slow
 def test_tool_call_is_refused_but_the_handshake_is_not(busy: BusyNode) -> None:
     headers = {**busy.key, "accept": "application/json, text/event-stream"}
 
@@ -302,7 +301,6 @@ def test_cancelled_search_passes_its_turn_on(is_granted: bool) -> None:
     asyncio.run(run())
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("is_owner", [False, True])
 def test_websocket_tool_call_is_refused_unless_it_is_the_owners(
     busy: BusyNode, monkeypatch: pytest.MonkeyPatch, is_owner: bool
@@ -344,7 +342,6 @@ def test_refusals_share_one_log_line(busy: BusyNode, capture_log: Callable[..., 
     assert 'route="/v1/search",status="503"' in busy.node.get("/metrics").text
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("is_owner", [False, True])
 def test_sse_tool_call_is_refused_unless_it_is_the_owners(
     busy: BusyNode, monkeypatch: pytest.MonkeyPatch, is_owner: bool

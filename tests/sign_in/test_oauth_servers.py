@@ -12,8 +12,6 @@ from tests.sign_in.oauth_flows import PUBLIC_URL, RULES, OAuthFlow
 import forked
 from cortex.bench.cluster.local_node import reserve_port
 
-pytestmark = pytest.mark.slow
-
 CORTEX = [sys.executable, "-m", "cortex"]
 
 

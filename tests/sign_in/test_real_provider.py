@@ -25,7 +25,7 @@ from nodes import Node, run_server
 
 __all__ = ["home"]
 
-pytestmark = [pytest.mark.slow, needs_real_provider]
+pytestmark = needs_real_provider
 
 
 @dataclass

@@ -24,9 +24,6 @@ from cortex.git.program import Git
 from cortex.mcp.transports import descriptors
 from cortex.requests import ReadFile, ShowFileHistory
 
-pytestmark = pytest.mark.slow
-
-
 needs_posix = pytest.mark.skipif(sys.platform == "win32", reason="Windows has no such call")
 
 

@@ -18,9 +18,6 @@ from cortex.retrieval.index import vector_store
 from embedders import MemoryFactory, contents, embed, search_semantic
 from memory_harness import Memory
 
-pytestmark = pytest.mark.slow
-
-
 MODES = ("text", "semantic", "hybrid")
 
 

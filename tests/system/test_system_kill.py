@@ -14,7 +14,7 @@ from child_process import Child
 from cortex.ingest.imports.import_files import ImportFiles
 from cortex.ops.ledger.ledger import VerifyLedger
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.name == "nt", reason="needs kill -9")]
+pytestmark = pytest.mark.skipif(os.name == "nt", reason="needs kill -9")
 
 LIVES_PER_FILE = 25
 SEED = 20_260_301

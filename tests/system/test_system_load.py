@@ -19,7 +19,6 @@ from cortex.bench.node.http_load import LoadReply, Talk
 from nodes import Node, run_server
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.skipif(not Path("/proc/self/fd").exists(), reason="counts what /proc shows"),
     # One node is enough for all of these.
     pytest.mark.xdist_group("load"),

@@ -26,9 +26,6 @@ from cortex.base import limits
 from cortex.ops.facts.read import ListFacts
 from nodes import run_server
 
-pytestmark = pytest.mark.slow
-
-
 CORTEX = [sys.executable, "-m", "cortex"]
 
 

@@ -18,9 +18,6 @@ from cortex.ops.ledger.ledger import VerifyLedger
 from cortex.ops.node.database_file import ReadStatus
 from cortex.ops.search.search import SearchFacts
 
-pytestmark = pytest.mark.slow
-
-
 PROCESSES = 8
 
 

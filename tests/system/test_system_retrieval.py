@@ -18,9 +18,6 @@ from cortex.ops.node.doctor import Diagnose
 from cortex.ops.search.embed import EmbedFacts
 from cortex.ops.search.search import SearchFacts
 
-pytestmark = pytest.mark.slow
-
-
 SEED = 20_260_301
 
 

@@ -15,7 +15,7 @@ from child_process import Child
 from cortex.ops.facts.write import StoreFact
 from cortex.ops.votes.log import VerifyVotes
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.name == "nt", reason="needs kill -9")]
+pytestmark = pytest.mark.skipif(os.name == "nt", reason="needs kill -9")
 
 
 def _facts(path: Path) -> list[str]:

@@ -23,7 +23,7 @@ from cortex.ledger.witnesses import client, cosignature
 from cortex.ledger.witnesses.client import WitnessTarget
 from growing_log import ORIGIN, GrowingLog
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.name == "nt", reason="needs signals")]
+pytestmark = pytest.mark.skipif(os.name == "nt", reason="needs signals")
 
 LOG = GrowingLog()
 FORK = GrowingLog(forked_at=4)

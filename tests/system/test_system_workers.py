@@ -37,7 +37,7 @@ from cortex.server.dashboard.sessions import LOGINS_FAILED_MAX
 from mcp import Client, ClientSession
 from nodes import Node, run_server
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(sys.platform != "linux", reason="finds the workers in /proc")]
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="finds the workers in /proc")
 
 NO_KEEP_ALIVE = httpx2.Limits(max_keepalive_connections=0)
 KEEP_ALIVE = httpx2.Limits(keepalive_expiry=None)

@@ -29,9 +29,6 @@ from cortex.votes.keys.admin_key import AdminKeyFile, KdfCost
 from cortex.votes.policy import WEIGHTED
 from memory_harness import Memory
 
-pytestmark = pytest.mark.slow
-
-
 MemoryFactory = Callable[..., Memory]
 
 EASY = KdfCost(ops=1, memory_bytes=8192)

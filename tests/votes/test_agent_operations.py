@@ -37,9 +37,6 @@ from cortex.votes.keys import agent_keys
 from cortex.votes.keys.admin_key import AdminKeyFile, KdfCost
 from memory_harness import Memory
 
-pytestmark = pytest.mark.slow
-
-
 MemoryFactory = Callable[..., Memory]
 
 EASY = KdfCost(ops=1, memory_bytes=8192)

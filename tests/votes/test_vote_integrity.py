@@ -16,9 +16,6 @@ from cortex.ledger.node_key import NodeKey
 from cortex.votes import log as logs
 from cortex.votes.verification import entries
 
-pytestmark = pytest.mark.slow
-
-
 # So many votes that a batch of them is complete, and nodes of the tree are stored.
 VOTES = 1_040
 STORED = {"vote_tree", "vote_merkle_roots"}

@@ -17,8 +17,6 @@ from cortex.ops.verification.votes_log import VoteTask
 from cortex.ops.votes.ballots import CastVote
 from memory_harness import Memory
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 def voted_memory(memory: Memory) -> Memory:

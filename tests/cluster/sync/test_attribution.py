@@ -16,8 +16,6 @@ from cortex.errors import NotFound
 from cortex.ledger import checkpoint
 from cortex.requests import ForgetFact, ReadHistory, ReadLedgerHistory, ReviseFact, VerifyLedger
 
-pytestmark = pytest.mark.slow
-
 
 def send(hub: Site, key: str, method: str, path: str, **body: Any) -> Any:
     headers = {"authorization": f"Bearer {key}", "cortex-agent": "alice", "idempotency-key": f"{path} {body}"}

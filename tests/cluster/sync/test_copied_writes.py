@@ -10,8 +10,6 @@ from cortex.cluster.sync import member_loop
 from cortex.cluster.sync.peer import Peer
 from cortex.requests import RetractFact
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 def silent_peer():

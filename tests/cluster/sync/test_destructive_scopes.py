@@ -17,9 +17,6 @@ from cortex.requests import DeleteProject, ForgetFacts, ForgetTagged, RenameProj
 from memory_harness import Memory
 from web import Web
 
-pytestmark = pytest.mark.slow
-
-
 # Removes or rewrites many facts. Each entry makes a confirmed request from the ids of a project's facts.
 BULK: dict[str, Callable[[list[str]], Request[Any]]] = {
     "project.delete": lambda ids: DeleteProject(name="work", yes=True),

@@ -10,8 +10,6 @@ from cortex.db.connect import connect
 from cortex.ledger import chain
 from cortex.ops.sync import hub_file
 
-pytestmark = pytest.mark.slow
-
 
 def sync_again(sites: Sites, text: str) -> str:
     """Open the laptop's database, store and sync. Return the origin of its log."""

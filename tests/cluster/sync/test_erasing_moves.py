@@ -17,7 +17,6 @@ from cortex.requests import (
 )
 
 __all__ = ["laptop"]
-pytestmark = pytest.mark.slow
 
 TEXT = "Bo earns ninety thousand euros a year"
 

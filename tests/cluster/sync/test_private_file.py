@@ -21,9 +21,6 @@ from cortex.integrations.hooks import events, recall
 from cortex.ops.facts.write import NewFact
 from cortex.ops.private import moving
 
-pytestmark = pytest.mark.slow
-
-
 MINE = "I prefer quokka tea in the morning"
 SHARED = "The office orders tea on Mondays"
 SHARED_ONLY = {

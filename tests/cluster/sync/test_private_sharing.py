@@ -13,9 +13,6 @@ from cortex.dispatch.catalog import BY_NAME
 from cortex.errors import Conflict, NotFound
 from cortex.integrations.hooks import events, recall
 
-pytestmark = pytest.mark.slow
-
-
 NOTE = "Quokka tests need a real database"
 
 

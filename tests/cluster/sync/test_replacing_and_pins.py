@@ -8,8 +8,6 @@ from sites import Site, Sites
 from cortex import requests as ask
 from cortex.errors import Conflict, Invalid, NotFound
 
-pytestmark = pytest.mark.slow
-
 
 def list_contents(site: Site, **fields: bool) -> list[str]:
     return sorted(fact.content for fact in site.call(ask.ListFacts(**fields)).facts)

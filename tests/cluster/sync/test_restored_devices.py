@@ -11,9 +11,6 @@ from cortex.ops.node.api_keys import RevokeKey
 from cortex.ops.node.database_file import Backup
 from cortex.ops.sync.hub import UnsetHub
 
-pytestmark = pytest.mark.slow
-
-
 PASSPHRASE = "a long passphrase"
 
 

@@ -15,9 +15,6 @@ from cortex.base.progress import ignore_progress
 from cortex.errors import Invalid
 from cortex.ops.permissions import Permissions
 
-pytestmark = pytest.mark.slow
-
-
 OLD = "The nightly backup runs on Tuesday from the Frankfurt host"
 NEW = "The nightly backup moved to Thursday"
 PLAIN = "Invoices are numbered per customer"

@@ -16,7 +16,6 @@ from cortex.requests import ListProjects, RenameProject
 from cortex.settings.connections import find_connection, update_connections
 
 __all__ = ["laptop"]
-pytestmark = pytest.mark.slow
 
 STORE = "acme/store"
 RULES = "# Deploys\n\nDeploy the shop to production on Monday.\n\n# Style\n\nIndent all source files with tabs.\n"

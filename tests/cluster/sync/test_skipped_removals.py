@@ -12,8 +12,6 @@ from cortex.ops.facts.retract_many import RETRACT_BATCH_FACTS
 from cortex.ops.facts.write import NewFact
 from cortex.ops.sync.bulk_rules import FULL_BATCH_FACTS
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(autouse=True)
 def _no_removal_check(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -7,8 +7,6 @@ from cortex.memory.anchors.stored import summarize_records
 from cortex.requests import CastVote, ListConflicts, ReviseFact, ShowFact
 from repositories import Repository
 
-pytestmark = pytest.mark.slow
-
 
 def test_an_anchor_is_synced_voted_on_and_checked_in_another_clone(
     sites: Sites, repository: Repository, monkeypatch: pytest.MonkeyPatch

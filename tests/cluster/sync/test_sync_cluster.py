@@ -11,8 +11,6 @@ from cortex.errors import Unavailable
 from cortex.requests import CastVote, ReadHubStatus, SetHub, ShowFact
 from suites import needs_program
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.soak
 @needs_program("etcd")

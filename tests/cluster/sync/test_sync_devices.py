@@ -45,8 +45,6 @@ from cortex.requests import (
 from cortex.retrieval.embed.stub import WordEmbedder
 from suites import needs_program
 
-pytestmark = pytest.mark.slow
-
 
 def files_with(word: str, folder: Path) -> list[str]:
     """By another process: closing a descriptor here would drop this one's locks on the file."""

@@ -12,9 +12,6 @@ from sites import Site
 from cortex import requests as r
 from earlier_releases import use_release
 
-pytestmark = pytest.mark.slow
-
-
 OLD_COMMIT = "9555fec8"
 
 

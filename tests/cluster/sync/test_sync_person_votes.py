@@ -18,8 +18,6 @@ from cortex.ops.votes.fact_votes import ReadVotes
 from cortex.ops.votes.person import cast_person_votes
 from cortex.settings.value_types import Secret
 
-pytestmark = pytest.mark.slow
-
 
 def votes(hub: Site, fact_id: str) -> dict[str, int]:
     return {vote.agent: vote.vote for vote in hub.call(ReadVotes(id=fact_id)).votes}

@@ -11,8 +11,6 @@ from cortex import requests as r
 from cortex.base import times
 from cortex.errors import Forbidden
 
-pytestmark = pytest.mark.slow
-
 
 def call_next_year(site: Site, request: Any) -> Any:
     context = replace(site.app.context, clock=lambda: times.add_seconds(times.now(), seconds=365 * 86_400))

@@ -26,8 +26,6 @@ from cortex.ops.sync import exchange
 from cortex.ops.sync.answer import answer_message
 from cortex.requests import Backup, ExpireMessages, ForgetMessages, UnretractFact
 
-pytestmark = pytest.mark.slow
-
 HOME_FACTS = ["The user knows Vienna well.", "The user lives in Vienna."]
 
 OpenView = Callable[[Site], SyncUserMemory]

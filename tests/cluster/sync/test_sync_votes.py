@@ -28,9 +28,6 @@ from cortex.requests import (
 )
 from cortex.votes import checkpoint_signing
 
-pytestmark = pytest.mark.slow
-
-
 VOTES = "SELECT event_id FROM vote_ledger WHERE kind = 'vote' ORDER BY id"
 
 

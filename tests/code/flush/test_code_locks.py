@@ -18,9 +18,6 @@ from cortex.code.worker.client import CodeClient
 from cortex.errors import Forbidden, Invalid, LockConflict, NotFound, TimedOut
 from cortex.requests import DropTree, ListLocks, MoveFiles, PreviewFlush, ReleaseLock, RunFlush, TakeLock
 
-pytestmark = pytest.mark.slow
-
-
 SetClock = Callable[[str, float, float], None]
 
 

@@ -9,8 +9,6 @@ import cortex
 from cortex.errors import LockConflict
 from nodes import run_server
 
-pytestmark = pytest.mark.slow
-
 
 def test_a_remote_agent_locks_edits_and_flushes(tmp_path: Path) -> None:
     root = tmp_path / "shop"

@@ -2,13 +2,10 @@
 
 from pathlib import Path
 
-import pytest
 from tests.repositories import Repository
 
 from cortex.base.system import machine
 from cortex.requests import ForkTree, MergeSession, RunFlush, StartSession, UpdateSession, WriteFile
-
-pytestmark = pytest.mark.slow
 
 
 def test_a_branch_gets_the_users_identity_and_no_unrelated_files(repository: Repository) -> None:

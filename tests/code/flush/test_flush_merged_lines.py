@@ -8,9 +8,6 @@ from cortex.code.merge.results import AutoResolution, LineSpan
 from cortex.code.ops.flush_output import format_flush
 from cortex.requests import PreviewFlush, ResolveFlush, RunFlush, SetCommand
 
-pytestmark = pytest.mark.slow
-
-
 REST = "\nx = 1\ny = 2\n"
 
 

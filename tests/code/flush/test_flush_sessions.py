@@ -18,8 +18,6 @@ from cortex.requests import (
     UpdateSession,
 )
 
-pytestmark = pytest.mark.slow
-
 
 def test_a_session_flushes_its_own_work_within_its_globs(shop: Repository) -> None:
     shop.write({"old.txt": "uncommitted\n"})

@@ -14,9 +14,6 @@ from cortex.code.commands import shell
 from cortex.errors import Forbidden, NotFound, SyncConflict
 from cortex.requests import ListCommandRuns, RunCommand, RunFlush, SetCommand, UnsetCommand
 
-pytestmark = pytest.mark.slow
-
-
 CHECKED_FLUSH = RunFlush(tree="draft", checks=("test",))
 
 

@@ -18,9 +18,6 @@ from cortex.errors import Invalid, OutOfScope, SyncConflict, Unavailable
 from cortex.git.blobs import hash_blob
 from cortex.git.model import EXECUTABLE, LINK, REGULAR, FileEntry, PathChange
 
-pytestmark = pytest.mark.slow
-
-
 BEFORE = ("edited", "script", "gone/deep/file", "to_folder", "to_file/inner", "to_link")
 CHANGES = {
     "edited": REGULAR,

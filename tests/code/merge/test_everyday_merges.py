@@ -10,9 +10,6 @@ from cortex.code.merge.file import merge_file
 from cortex.code.merge.resolution import resolve_all
 from cortex.code.merge.tokens import count_tokens
 
-pytestmark = pytest.mark.slow
-
-
 HARMLESS = [*everyday_cases.HARMLESS.items(), *everyday_variations.HARMLESS.items()]
 CLASHING = [*everyday_cases.CLASHING.items(), *everyday_variations.CLASHING.items()]
 

@@ -10,8 +10,6 @@ from cortex.code.merge.file import merge_file
 from cortex.code.merge.resolution import resolve_all, resolve_by_choice
 from cortex.code.merge.tokens import count_tokens
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.parametrize("name", MERGING)
 def test_independent_changes_merge_in_both_orders_and_only_once(name: str) -> None:

@@ -26,9 +26,6 @@ from cortex.retrieval.embed.stub import WordEmbedder
 from local_model import MODELS, needs_model
 from repositories import CodeHome, Repository
 
-pytestmark = pytest.mark.slow
-
-
 SHOP = {
     "shop/billing.py": '''
 MAX_RETRY_COUNT = 3

@@ -7,15 +7,12 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
-import pytest
 from tests.mcp.client import connect_client
 
 from cortex.code.worker.embedding import URGENT_TEXTS
 from cortex.code.worker.embedding_queue import EMBEDDING_TREES_MAX
 from embedding_server import Server, vectors
 from repositories import CodeHome, Repository
-
-pytestmark = pytest.mark.slow
 
 FUNCTIONS = URGENT_TEXTS + 20
 

@@ -17,8 +17,6 @@ from cortex.code.search.text import format_hits, shorten_hits
 from cortex.code.workspaces.jobs import VerifyWorkspace
 from repositories import CodeHome, Repository
 
-pytestmark = pytest.mark.slow
-
 SHOP = {
     "shop/billing.py": "def charge(card):\n    amount = card.total\n    return gateway.send(amount)\n",
     "shop/clock.py": "OFFSET = 0\n",

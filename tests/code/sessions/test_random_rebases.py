@@ -18,9 +18,6 @@ from tests.repositories import CodeHome, Repository
 from cortex.code.sessions.jobs import StartSession
 from cortex.errors import Conflict
 
-pytestmark = pytest.mark.slow
-
-
 STOPPED_SHARE_MAX = 0.05
 
 

@@ -12,8 +12,6 @@ from cortex import requests
 from cortex.base.anchors import AnchorRecord
 from cortex.errors import Conflict, Invalid, NotFound, describe_invalid
 
-pytestmark = pytest.mark.slow
-
 CHARGE = "def charge(amount):\n    return amount + 1\n\n\n"
 RENAMED = {"billing.py": BILLING.replace("charge", "bill")}
 MOVED = {"billing.py": BILLING.replace(CHARGE, ""), "pay.py": CHARGE}

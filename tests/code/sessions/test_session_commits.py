@@ -32,8 +32,6 @@ from cortex.code.sessions.jobs import (
 )
 from cortex.errors import Conflict, Invalid, Unavailable
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 def shop(shop: Repository) -> Repository:

@@ -15,9 +15,6 @@ from cortex.base.system import folder_identity
 from cortex.code import work_file
 from cortex.code.versions import coverage
 
-pytestmark = pytest.mark.slow
-
-
 MARKERS = "<<<<<<< HEAD\none\n=======\ntwo\n>>>>>>> other\n"
 VARIABLES = 'region = "eu"\n\nsize = 1\n\npassword = "first"\n'
 KEY_FILE = '{"private_key": "-----BEGIN PRIVATE KEY-----"}'

@@ -7,9 +7,6 @@ from tests.repositories import Repository
 from cortex.code.locks.jobs import TakeLock
 from cortex.errors import LockConflict
 
-pytestmark = pytest.mark.slow
-
-
 PAY = """<script setup>
 import { price } from './money'
 

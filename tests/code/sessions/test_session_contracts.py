@@ -5,9 +5,6 @@ from tests.code.merge.merge_cases import expand
 from tests.code.sessions.shop import list_conflicts, merge, start
 from tests.repositories import Repository
 
-pytestmark = pytest.mark.slow
-
-
 # The file that the target changes, and the file that the session adds.
 BROKEN = [
     ("a1.py", "def f(a«¦, b¦»):\n    return a\n", "b1.py", "import a1\n\na1.f(1)\n"),

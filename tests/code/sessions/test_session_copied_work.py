@@ -11,9 +11,6 @@ from tests.repositories import Repository
 from cortex.code.sessions.jobs import AbandonSession, ListSessions, StartSession, UpdateSession
 from cortex.errors import Conflict
 
-pytestmark = pytest.mark.slow
-
-
 MINE = f"{NOTES}hidden\n"
 
 

@@ -13,8 +13,6 @@ from tests.repositories import Repository
 from cortex import requests
 from cortex.errors import Conflict
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 def shop(shop: Repository) -> Repository:

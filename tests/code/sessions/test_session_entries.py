@@ -1,11 +1,7 @@
 """Session merges of entries that both sides added at the same place."""
 
-import pytest
 from tests.code.sessions.shop import merge, read, start
 from tests.repositories import Repository
-
-pytestmark = pytest.mark.slow
-
 
 FILES = {
     "requirements.txt": "{}\n",

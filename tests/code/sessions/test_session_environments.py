@@ -15,9 +15,6 @@ from tests.repositories import Repository
 from cortex import errors, requests
 from cortex.code.commands import environments
 
-pytestmark = pytest.mark.slow
-
-
 FINDER = """import importlib.util, sys
 class Finder:
     def find_spec(name, path=None, target=None):

@@ -13,8 +13,6 @@ from cortex.code.locks.jobs import ListLocks, TakeLock
 from cortex.code.sessions import jobs
 from cortex.git.blobs import CONTENT_BYTES_MAX
 
-pytestmark = pytest.mark.slow
-
 
 def test_dirty_checkout_is_copied_and_merged_without_touching_git(shop: Repository) -> None:
     shop.write({"notes.txt": f"mine\n{NOTES}", "draft.txt": "draft", "billing.py": None, ".env": "KEY=1", "a.pem": "k"})

@@ -14,8 +14,6 @@ from cortex.code.answers.questions import DescribeEdit, ShowCode
 from cortex.code.sessions import jobs
 from cortex.code.vfs.jobs import WriteFile
 
-pytestmark = pytest.mark.slow
-
 
 def test_only_read_committed_sees_the_targets_changes_without_an_update(shop: Repository) -> None:
     start_virtual(shop, "still", {})

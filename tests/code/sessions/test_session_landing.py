@@ -7,8 +7,6 @@ from tests.repositories import Repository
 
 from cortex.code.sessions import jobs
 
-pytestmark = pytest.mark.slow
-
 
 def list_done(shop: Repository) -> list[str]:
     return shop.ask(jobs.ListSessions()).done

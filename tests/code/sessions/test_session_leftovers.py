@@ -7,8 +7,6 @@ from tests.repositories import Repository
 from cortex.errors import NotFound
 from cortex.requests import AbandonSession, CleanSessions, ListSessions, PreviewFlush, ShowSessionStatus, StartSession
 
-pytestmark = pytest.mark.slow
-
 
 def test_a_changed_submodule_is_a_conflict_until_the_target_has_its_commit(shop: Repository) -> None:
     def set_submodule(repository: Repository, digit: str) -> None:

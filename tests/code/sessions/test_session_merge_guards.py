@@ -13,9 +13,6 @@ from cortex.code.flush.jobs import SetCommand
 from cortex.code.sessions.jobs import ResolveConflict
 from cortex.code.vfs.jobs import WriteFile
 
-pytestmark = pytest.mark.slow
-
-
 SECRETS = "FIRST=quokka1\nA=1\nB=1\nC=1\nLAST=quokka2\n"
 
 

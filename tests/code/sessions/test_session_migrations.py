@@ -4,8 +4,6 @@ import pytest
 from tests.code.sessions.shop import merge, start
 from tests.repositories import Repository
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.parametrize(
     ("ours", "theirs", "kinds"),

@@ -10,9 +10,6 @@ from cortex import errors, requests
 from cortex.base import times
 from cortex.ops.permissions import Permissions
 
-pytestmark = pytest.mark.slow
-
-
 PASSWORD = "use postgres://shop:Xk29vLq81mZp@db.internal/shop"
 TOKEN = "ghp_" + "a1B2c3D4e5F6g7H8i9J0k1L2m3N4o5P6q7R8"
 

@@ -7,9 +7,6 @@ from tests.repositories import Repository
 
 from cortex.errors import Conflict
 
-pytestmark = pytest.mark.slow
-
-
 DEARER = BILLING.replace("amount + 1", "amount + 2")
 
 

@@ -18,9 +18,6 @@ from cortex.code.sessions.jobs import ListSessions, MergeSession, PreviewMerge, 
 from cortex.errors import Conflict
 from cortex.git.blobs import CONTENT_BYTES_MAX
 
-pytestmark = pytest.mark.slow
-
-
 DEBUG = {"notes.txt": f"DEBUG=True\n{NOTES}"}
 UNDONE = {"notes.txt": NOTES, "new.txt": "new\n"}
 

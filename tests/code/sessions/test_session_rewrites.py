@@ -11,9 +11,6 @@ from cortex.code.sessions.jobs import ListSessions, ResolveConflict, StartSessio
 from cortex.errors import Conflict
 from cortex.git.blobs import CONTENT_BYTES_MAX
 
-pytestmark = pytest.mark.slow
-
-
 DEBUG = f"DEBUG=True\n{NOTES}"
 
 

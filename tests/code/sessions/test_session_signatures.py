@@ -7,9 +7,6 @@ from tests.repositories import Repository
 
 from cortex.code.sessions.jobs import ResolveConflict
 
-pytestmark = pytest.mark.slow
-
-
 # The suffix, the changed file and the calling file. `N` is replaced by the case's number, and `@` by a call.
 PYTHON = "py", "def fN(%s):\n    return 1\n", "from AN import fN\n\n@\n"
 METHOD = "py", "class CN:\n    def m(self, %s): ...\n", "from AN import CN\n\nc = CN()\n@\n"

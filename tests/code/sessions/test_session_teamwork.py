@@ -18,9 +18,6 @@ from cortex.code.flush.jobs import RunFlush
 from cortex.code.sessions import jobs
 from cortex.errors import Unavailable
 
-pytestmark = pytest.mark.slow
-
-
 DRAFT = {"notes.txt": f"password\n{NOTES}", "diary.txt": "password\n"}
 
 

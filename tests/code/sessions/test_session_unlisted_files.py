@@ -1,12 +1,9 @@
 """New files whose path the target ignores, or leaves out of its sparse checkout."""
 
-import pytest
 from tests.code.sessions.shop import NOTES, list_conflicts, merge, read, start
 from tests.repositories import Repository
 
 from cortex.code.sessions import jobs
-
-pytestmark = pytest.mark.slow
 
 
 def test_an_ignored_file_in_the_way_is_a_conflict(shop: Repository) -> None:

@@ -9,8 +9,6 @@ from tests.repositories import Repository
 from cortex.code.sessions import jobs
 from cortex.errors import Conflict, Unavailable
 
-pytestmark = pytest.mark.slow
-
 
 def update(shop: Repository, **caller: object) -> str:
     return " ".join(shop.ask(jobs.UpdateSession(session="task"), **caller).notes)

@@ -18,9 +18,6 @@ from cortex.code.flush.jobs import SetCommand
 from cortex.code.vfs.jobs import WriteFile
 from cortex.requests import ListEpisodes
 
-pytestmark = pytest.mark.slow
-
-
 SETTINGS = {"CORTEX_EMBEDDER_KIND": "none", "CORTEX_MCP_TOOLS": "code"}
 RULES = 12
 TEST = "import glob, runpy\nfor path in glob.glob('use_*.py'):\n    assert runpy.run_path(path)['use']()\n"

@@ -31,8 +31,6 @@ from cortex.code.flush.jobs import SetCommand
 from cortex.code.sessions.jobs import ListSessions, MergeSession, UpdateSession
 from cortex.code.vfs.jobs import WriteFile
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 def shop(shop: Repository) -> Repository:

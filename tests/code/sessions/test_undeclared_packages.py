@@ -12,8 +12,6 @@ from tests.repositories import Repository
 from cortex import requests
 from cortex.errors import Conflict
 
-pytestmark = pytest.mark.slow
-
 PACKAGES = ".venv/lib/python3/site-packages"
 
 

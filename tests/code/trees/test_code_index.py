@@ -23,9 +23,6 @@ from cortex.code.units import UnitId
 from cortex.code.workspaces import background
 from cortex.code.workspaces.jobs import IndexCode, ShowIndexStatus, VerifyWorkspace
 
-pytestmark = pytest.mark.slow
-
-
 MODULES = {f"m{number}.py": define(f"f{number}") for number in range(30)}
 DENSE_SOURCE = "f(a, [b, c])\n" * 75_000
 KILLED_AFTER_TEN_FILES = """

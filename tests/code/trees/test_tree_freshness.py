@@ -16,9 +16,6 @@ from cortex.code.trees.walker import FolderWalker
 from cortex.code.units import UnitId
 from cortex.git import blobs
 
-pytestmark = pytest.mark.slow
-
-
 FOLDERS = ["one", "two", "one/deep", "two/deep"]
 NAMES = ["alpha", "beta", "gamma", "delta"]
 

@@ -10,9 +10,6 @@ from cortex.integrations.clients import HOSTS
 from cortex.integrations.hooks import command, error_log
 from repositories import CodeHome, Repository
 
-pytestmark = pytest.mark.slow
-
-
 LOOK = jobs.ShowFileHistory()
 WORK = {"a": "edit a", "b": "edit b", "new": "added"}
 

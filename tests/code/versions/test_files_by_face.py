@@ -15,8 +15,6 @@ from cortex.errors import Forbidden
 from cortex.requests import CreateWorkspace
 from nodes import run_server
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.parametrize("separator", [".", "_"])
 def test_legacy_workflow_runs_over_mcp_with_the_default_tools(tmp_path, separator):

@@ -15,9 +15,6 @@ from cortex.code.answers.questions import DescribeEdit
 from cortex.code.vfs import jobs
 from cortex.code.workspaces.jobs import IndexCode, VerifyWorkspace
 
-pytestmark = pytest.mark.slow
-
-
 LOOK = jobs.ShowFileHistory()
 
 

@@ -12,8 +12,6 @@ from cortex.code.answers.questions import ListUnits
 from cortex.code.vfs import jobs
 from cortex.git.blobs import CONTENT_BYTES_MAX
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(params=[None, "draft"])
 def ask(request, repository):

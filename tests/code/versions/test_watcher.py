@@ -25,8 +25,6 @@ from cortex.code.worker.files import WorkerFiles
 from cortex.code.workspaces.jobs import ListWorkspaces
 from cortex.git.blobs import hash_blob
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 def watched_repo(tmp_path):

@@ -10,9 +10,6 @@ import apsw
 import pytest
 from tests.memory.replication.simulation import run_seed
 
-pytestmark = pytest.mark.slow
-
-
 CHUNK = 25
 QUICK_SEEDS = 200
 SOAK_SEEDS = 5_000

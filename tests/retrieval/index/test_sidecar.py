@@ -28,9 +28,6 @@ from embedders import contents, embed, search_semantic
 from memory_harness import Clock, Memory
 from sampling import examples
 
-pytestmark = pytest.mark.slow
-
-
 WORDS = ("red", "green", "blue", "boat", "car", "river", "tree", "house")
 FROM = 200
 

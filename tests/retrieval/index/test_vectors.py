@@ -25,9 +25,6 @@ from embedders import MemoryFactory, contents, cosine, embed, forget, search_sem
 from memory_harness import Clock, Memory
 from sampling import examples
 
-pytestmark = pytest.mark.slow
-
-
 WORDS = ("red", "green", "blue", "boat", "car", "river")
 PROJECTS = ("work", "home", "user")
 TYPES = ("knowledge", "decision")

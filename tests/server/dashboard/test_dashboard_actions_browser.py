@@ -9,7 +9,7 @@ from browser_harness import MARKUP, PHONE, Desk, check_layout, run_node
 from local_dashboard import start_dashboard
 from test_dashboard_browser import BROWSER_MARKS, RestNode, chromium, expect  # noqa: F401
 
-pytestmark = [pytest.mark.slow, *BROWSER_MARKS]
+pytestmark = BROWSER_MARKS
 
 
 @pytest.fixture(scope="module")

@@ -3,7 +3,6 @@
 from pathlib import Path
 from typing import Any
 
-import pytest
 from browser_harness import MARKUP, PHONE, Desk, check_layout, run_node
 from test_dashboard_browser import BROWSER_MARKS, chromium, expect  # noqa: F401
 
@@ -12,7 +11,7 @@ from cortex.base import times
 from cortex.memory.activity.events import FactRef, RecordedEvent
 from cortex.memory.activity.record import ActivityRecord
 
-pytestmark = [pytest.mark.slow, *BROWSER_MARKS]
+pytestmark = BROWSER_MARKS
 
 
 def test_a_reader_follows_a_session_to_its_facts_on_a_phone(chromium: Any, tmp_path: Path) -> None:  # noqa: F811

@@ -14,7 +14,7 @@ from nodes import Node, run_server
 
 playwright = pytest.importorskip("playwright.sync_api")
 
-pytestmark = [pytest.mark.slow, *BROWSER_MARKS]
+pytestmark = BROWSER_MARKS
 
 
 @dataclass(frozen=True)

@@ -15,9 +15,6 @@ from cortex.code.dashboard.picture import PictureNode, lay_out_picture
 from memory_harness import Memory
 from repositories import CodeHome, Repository
 
-pytestmark = pytest.mark.slow
-
-
 PAY = "def charge(amount):\n    return amount + 1\n"
 CART = "from shop.pay import charge\n\n\ndef checkout():\n    return charge(2)\n\n\ndef retry(x):\n    x.charge()\n"
 MARKUP = "</textarea><blink>\u202e"

@@ -3,13 +3,12 @@
 from pathlib import Path
 from typing import Any
 
-import pytest
 from local_dashboard import start_dashboard
 from test_dashboard_ui_browser import BROWSER_MARKS, chromium, expect, page  # noqa: F401
 
 from learned_facts import open_learned
 
-pytestmark = [pytest.mark.slow, *BROWSER_MARKS]
+pytestmark = BROWSER_MARKS
 
 
 QUOTE = "why a server? </q><img src=x onerror=alert(1)><script>alert(2)</script>"

@@ -10,7 +10,7 @@ from test_dashboard_browser import BROWSER_MARKS, RestNode, chromium, expect  # 
 
 from cortex.memory import captured
 
-pytestmark = [pytest.mark.slow, *BROWSER_MARKS]
+pytestmark = BROWSER_MARKS
 
 
 # No two are about the same subject, so each is one item of the kind `new`. The queue shows them in this order.

@@ -16,7 +16,7 @@ from cortex.requests import ListKeys
 playwright = pytest.importorskip("playwright.sync_api")
 expect = playwright.expect
 
-pytestmark = [pytest.mark.slow, *BROWSER_MARKS]
+pytestmark = BROWSER_MARKS
 
 
 @pytest.fixture(scope="module")

@@ -20,9 +20,6 @@ from cortex.server.rest.routes import build_routes
 from nodes import Node, run_server
 from repositories import Repository
 
-pytestmark = pytest.mark.slow
-
-
 CHECKS = [content_type_conformance, response_schema_conformance, status_code_conformance]
 DESCRIBED = [
     found.ok()
