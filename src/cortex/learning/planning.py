@@ -59,10 +59,6 @@ class RunPlan:
     # The most that the run may send beyond `sizes`, as parts of refused requests.
     resend_tokens: int
 
-    @property
-    def is_empty(self) -> bool:
-        return not self.sizes
-
 
 async def read_unread(
     target: LearnTarget, folder: Path, since: str | None = None, clients: Collection[str] = (), is_daily: bool = False

@@ -1,7 +1,5 @@
 """SQL for the `tree`, `version` and `pin` tables of the workspace database."""
 
-from collections.abc import Iterable
-
 from msgspec.structs import astuple
 
 from cortex.base import times
@@ -100,12 +98,3 @@ def set_author(tx: Tx, tree: int, version: FileVersion, author: str, cause: str)
         "UPDATE version SET author = ?, cause = ? WHERE tree = ? AND path = ? AND number = ?",
         (author, cause, tree, version.path, version.version),
     )
-
-
-def pin_contents(tx: Tx, owner: str, blobs: Iterable[str]) -> None:
-    """Exempt stored contents from pruning until `unpin_contents`. Forgetting still erases them."""
-    tx.executemany("INSERT OR IGNORE INTO pin VALUES (?, ?)", [(owner, blob) for blob in blobs])
-
-
-def unpin_contents(tx: Tx, owner: str) -> None:
-    tx.execute("DELETE FROM pin WHERE owner = ?", (owner,))

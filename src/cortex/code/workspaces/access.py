@@ -61,14 +61,6 @@ def ask_tree(ctx: JobContext, job: TreeJob[Any], query: Callable[[OpenedTree], T
 
 
 @contextmanager
-def open_tree(ctx: JobContext, job: TreeJob[Any], deadline: float | None = None) -> Iterator[OpenedTree]:
-    """Open the job's tree, for work that must not be retried."""
-    target = find_target(ctx, job)
-    with use_workspace(ctx, target.record) as workspace:
-        yield workspace.retry(lambda: _open_target(ctx, workspace, target, deadline))
-
-
-@contextmanager
 def open_workspace(ctx: JobContext, job: WorkspaceJob[Any]) -> Iterator[Workspace]:
     with use_workspace(ctx, find_target(ctx, job).record) as workspace:
         yield workspace

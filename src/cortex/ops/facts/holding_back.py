@@ -19,13 +19,8 @@ from cortex.settings.state_files import locate_shared_database
 _ADD_LEARNED = "INSERT OR IGNORE INTO forgotten_part SELECT ?1, ?2 FROM forgotten_part WHERE mark = ?3 AND fact_id = ?2"
 
 
-async def load(ctx: Context) -> ForgottenLines:
-    """Read the hashes, once for a whole import. `ctx` may belong to the shared or the private database."""
-    return await ctx.database.read(lambda tx: read(tx, ctx))
-
-
 def read(tx: Tx, ctx: Context) -> ForgottenLines:
-    """Like `load`, inside a transaction on the database of `ctx`."""
+    """Read the hashes in a transaction on the database of `ctx`, which may be the shared or the private one."""
     forgotten = ForgottenLines(file_parts.derive_secret(ctx.node_key) or b"", ctx.now())
     with open_counterpart(ctx) as other:
         forgotten.read(tx, other)
