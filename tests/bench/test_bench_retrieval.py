@@ -3,6 +3,7 @@
 import json
 import subprocess
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +23,8 @@ pytestmark = pytest.mark.slow
 
 
 COMMAND = "import sys; from cortex.bench.command import benchmark; sys.exit(benchmark.main(standalone_mode=False))"
+# The variation that a different CPU or version of SQLite or onnxruntime can cause.
+TOLERANCE = 0.01
 MEASURES = {"recall@5", "recall@10", "any@5", "mrr", "ndcg@10"}
 # Of the first 40 questions, which need fewer documents than all: measured once, like what is published.
 SCORES_OF_SOME = {
@@ -29,6 +32,16 @@ SCORES_OF_SOME = {
     "semantic": {"recall@5": 0.85, "recall@10": 0.9, "any@5": 0.85, "mrr": 0.6013, "ndcg@10": 0.6749},
     "hybrid": {"recall@5": 0.8375, "recall@10": 0.9, "any@5": 0.85, "mrr": 0.5527, "ndcg@10": 0.6396},
 }
+
+
+def find_regressions(published: published_scores.Published, measured: Measured) -> Iterator[str]:
+    """Yield a message for each score that has dropped below its published value."""
+    now = published_scores.extract_means(measured)
+    for mode, scores in published.get(measured.data, {}).items():
+        for name, value in scores.items():
+            current = now.get(mode, {}).get(name, 0.0)
+            if current < value - TOLERANCE:
+                yield f"{measured.data}: {name} of {mode} dropped from {value} to {current}"
 
 
 @pytest.fixture
@@ -156,7 +169,7 @@ def full_run() -> RetrievalSets:
 @pytest.mark.xdist_group("retrieval")
 def test_scores_of_the_first_questions_do_not_regress(sample_run: RetrievalSets) -> None:
     assert [one.data for one in sample_run.sets] == ["dialogues"]
-    assert list(published_scores.find_regressions({"dialogues": SCORES_OF_SOME}, sample_run.sets[0])) == []
+    assert list(find_regressions({"dialogues": SCORES_OF_SOME}, sample_run.sets[0])) == []
 
 
 @needs_model
@@ -166,7 +179,7 @@ def test_no_published_score_has_fallen(full_run: RetrievalSets) -> None:
     scores = published_scores.read()
 
     assert "dialogues" in scores
-    assert [sentence for one in full_run.sets for sentence in published_scores.find_regressions(scores, one)] == []
+    assert [sentence for one in full_run.sets for sentence in find_regressions(scores, one)] == []
 
 
 @needs_model
@@ -211,12 +224,10 @@ def test_score_regression_is_reported() -> None:
     counts = {"data": "set", "format": "F", "facts": 1, "questions": 1, "left_out": {}, "notes": []}
     one = msgspec.convert({**counts, **nothing, "text": scores}, Measured)
 
-    fallen = list(
-        published_scores.find_regressions({"set": {"text": {"mrr": 0.52, "any@5": 0.505}, "hybrid": {"mrr": 0.1}}}, one)
-    )
+    fallen = list(find_regressions({"set": {"text": {"mrr": 0.52, "any@5": 0.505}, "hybrid": {"mrr": 0.1}}}, one))
 
     assert fallen == ["set: mrr of text dropped from 0.52 to 0.5", "set: mrr of hybrid dropped from 0.1 to 0.0"]
-    assert list(published_scores.find_regressions({"another": {"text": {"mrr": 0.9}}}, one)) == []
+    assert list(find_regressions({"another": {"text": {"mrr": 0.9}}}, one)) == []
 
 
 def test_quick_run_samples_answerable_questions() -> None:

@@ -10,7 +10,7 @@ import pytest
 
 from cortex.base.ids import shorten_id
 from cortex.db import migrate
-from cortex.integrations.hooks.recall_from_file import select_facts
+from cortex.integrations.hooks.recall_from_file import HookFiles
 from cortex.memory.anchors.stored import find_citing
 from cortex.memory.changes import facts
 from cortex.memory.lookup import Filters
@@ -102,7 +102,8 @@ def test_a_hook_follows_a_replacement_in_a_file_that_is_not_migrated(
     downgrade(older.path, schema)
 
     for prompt in (None, "How often does the quokka queue retry failed jobs?"):
-        found = select_facts(older.app.context.settings, HookQuery(project="work", prompt=prompt))
+        with closing(HookFiles(older.app.context.settings)) as files:
+            found = files.select_facts(HookQuery(project="work", prompt=prompt))
         assert [fact.id for fact in found.facts] == [new.id]
     with closing(apsw.Connection(str(older.path))) as tx:
         assert schema == migrate.read_version(tx)

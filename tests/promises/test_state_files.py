@@ -21,6 +21,17 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return set_up_machine(tmp_path, monkeypatch)
 
 
+def find_state_file(loaded: settings.Settings, path: Path) -> state_files.StateFile | None:
+    """Return the row that covers `path`, or None if Cortex does not know the file."""
+    for row in state_files.STATE_FILES:
+        for folder, pattern in state_files._expand_patterns(loaded, row):
+            if path.is_relative_to(folder) and state_files._is_covered(
+                path.relative_to(folder).parts, pattern.split("/")
+            ):
+                return row
+    return None
+
+
 def test_registry_describes_the_files_of_everyday_use(
     home: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -51,7 +62,7 @@ def test_registry_describes_the_files_of_everyday_use(
     ask("backup", "--all", "last")
     loaded = settings.load()
     contents = read_files(home)
-    rows = {path: state_files.find_state_file(loaded, path) for path in contents}
+    rows = {path: find_state_file(loaded, path) for path in contents}
 
     assert [path for path, row in rows.items() if row is None] == []
     has_text = [

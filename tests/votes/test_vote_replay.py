@@ -8,6 +8,7 @@ from typing import Any
 
 import apsw
 import pytest
+import vote_replay
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from vote_kit import VoteLog, build_varied_log, codes, digest_of, fact_id, forge, public, relink
@@ -37,32 +38,33 @@ def list_findings(log: VoteLog, **options: Any) -> list[tuple[str, int | None]]:
 
 
 def test_replay_reproduces_the_tables_byte_for_byte(log: VoteLog) -> None:
-    again = replay.replay(replay.read_events(log.tx, log.origin))
+    again = vote_replay.replay(vote_replay.read_events(log.tx, log.origin))
 
-    assert replay.dump(log.tx) == replay.dump(again)
+    assert vote_replay.dump(log.tx) == vote_replay.dump(again)
 
 
 def test_dump_labels_every_table(log: VoteLog) -> None:
-    before = replay.dump(log.tx)
+    before = vote_replay.dump(log.tx)
 
     log.tx.execute("UPDATE vote_agent SET for_e6 = for_e6 + 1 WHERE name = 'a0'")
 
-    assert before != replay.dump(log.tx)
+    assert before != vote_replay.dump(log.tx)
     for table in ("vote_log", "vote_ledger", "vote_agent", "vote_key", "vote_current", "vote_tally", "vote_judged"):
         assert f'["{table}",'.encode() in before
 
 
 def test_replay_does_not_depend_on_the_hash_seed(log: VoteLog) -> None:
     told = (
-        "import apsw, sys; from cortex.votes.verification import replay; tx = apsw.Connection(sys.argv[1]);"
-        "sys.stdout.buffer.write(replay.dump(replay.replay(replay.read_events(tx, sys.argv[2]))))"
+        "import apsw, sys; sys.path.append(sys.argv[3]); import vote_replay; tx = apsw.Connection(sys.argv[1]);"
+        "sys.stdout.buffer.write(vote_replay.dump(vote_replay.replay(vote_replay.read_events(tx, sys.argv[2]))))"
     )
 
+    folder = str(Path(__file__).parent)
     done = subprocess.run(
-        [sys.executable, "-c", told, str(log.path), log.origin], capture_output=True, check=True, timeout=60
+        [sys.executable, "-c", told, str(log.path), log.origin, folder], capture_output=True, check=True, timeout=60
     )
 
-    assert replay.dump(log.tx) == done.stdout
+    assert vote_replay.dump(log.tx) == done.stdout
 
 
 ACTIONS = st.lists(
@@ -122,7 +124,7 @@ def test_any_history_replays_the_same_in_one_or_two_steps(
     full = log.verify()
 
     assert [] == first.findings == second.findings == full.findings
-    assert replay.dump(log.tx) == replay.dump(replay.replay(replay.read_events(log.tx, log.origin)))
+    assert vote_replay.dump(log.tx) == vote_replay.dump(vote_replay.replay(vote_replay.read_events(log.tx, log.origin)))
     log.close()
 
 

@@ -4,11 +4,11 @@ import hashlib
 import random
 from pathlib import Path
 
+import vote_replay
 from vote_kit import VoteLog
 
 from cortex.ledger.checkpoint import encode_base64
 from cortex.votes.policy import LINEAR, WEIGHTED
-from cortex.votes.verification import replay
 
 SEED = 20_261_121
 EVENTS = 1_500
@@ -47,8 +47,8 @@ def _busy_log(folder: Path) -> VoteLog:
 def test_replay_matches_the_golden_hash(tmp_path: Path) -> None:
     log = _busy_log(tmp_path / "log")
 
-    held = replay.dump(log.tx)
-    again = replay.dump(replay.replay(replay.read_events(log.tx, log.origin)))
+    held = vote_replay.dump(log.tx)
+    again = vote_replay.dump(vote_replay.replay(vote_replay.read_events(log.tx, log.origin)))
 
     assert held == again
     assert hashlib.sha256(held).hexdigest() == EXPECTED

@@ -4,6 +4,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import vote_replay
 from nacl.signing import SigningKey
 from vote_kit import VoteLog, build_varied_log, codes, derive_key, digest_of, forge, public, relink
 
@@ -151,7 +152,7 @@ def test_key_swapped_in_its_registration_event_fails_the_signature(log: VoteLog)
 @pytest.mark.parametrize("incremental", [False, True])
 def test_replayed_vote_or_event_is_found(log: VoteLog, incremental: bool) -> None:
     assert signed_by(log) == []
-    kept = [(signed.event.id, signed) for signed, _ in replay.read_events(log.tx, log.origin)]
+    kept = [(signed.event.id, signed) for signed, _ in vote_replay.read_events(log.tx, log.origin)]
     text = log.value("SELECT sql FROM sqlite_schema WHERE name = 'vote_ledger_event'")
     log.tx.execute("DROP INDEX vote_ledger_event")
     vote = next(signed for _, signed in reversed(kept) if isinstance(signed.event, events.Ballot))

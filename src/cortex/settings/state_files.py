@@ -325,15 +325,6 @@ def get_state_file(name: str) -> StateFile:
     return next(row for row in STATE_FILES if row.name == name)
 
 
-def find_state_file(settings: Settings, path: Path) -> StateFile | None:
-    """Return the row that covers `path`, or None if Cortex does not know the file."""
-    for row in STATE_FILES:
-        for folder, pattern in _expand_patterns(settings, row):
-            if path.is_relative_to(folder) and _is_covered(path.relative_to(folder).parts, pattern.split("/")):
-                return row
-    return None
-
-
 def list_paths(settings: Settings, row: StateFile) -> list[Path]:
     """List the existing files and folders that match a row's patterns."""
     return sorted({path for folder, pattern in _expand_patterns(settings, row) for path in folder.glob(pattern)})

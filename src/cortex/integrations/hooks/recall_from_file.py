@@ -190,8 +190,3 @@ class HookFiles:
 def keeps_user(settings: Settings) -> bool:
     with closing(HookFiles(settings)) as files:
         return files.keeps_user()
-
-
-def select_facts(settings: Settings, query: HookQuery) -> HookFacts:
-    with closing(HookFiles(settings)) as files:
-        return files.select_facts(query)

@@ -8,7 +8,6 @@ from itertools import islice
 from typing import Any
 
 import apsw
-import msgspec
 
 from cortex.base import limits, times
 from cortex.base.progress import Progress
@@ -20,52 +19,14 @@ from cortex.votes import apply, events
 from cortex.votes import log as logs
 from cortex.votes.events import Ballot, Event, Genesis, LogRestored, Signed
 from cortex.votes.log import Appended, Log
-from cortex.votes.verification import replay_copy
 from cortex.votes.verification.replay_copy import ReplayCopy
 
 # The tables that `apply` derives from the leaves, each with the number of leading columns in its primary key.
 _DERIVED_TABLES = {"vote_agent": 1, "vote_key": 1, "vote_current": 3, "vote_tally": 2, "vote_judged": 3}
 _BY_TEXT = ("vote_current", "vote_tally", "vote_judged")
 _BY_NAME = {"vote_agent": "name", "vote_key": "public"}
-_TABLES = {"vote_log": 1, "vote_ledger": 1, "vote_tree": 2, "vote_merkle_roots": 1, **_DERIVED_TABLES}
-# Omit the signature and the timestamp, which a node adds afterwards.
-_APPLIED_COLUMNS = {"vote_merkle_roots": "id, root_hash, vote_start_id, vote_end_id, vote_count, created_at"}
 
 _Row = tuple[Any, ...]
-
-
-def replay(leaves: Iterable[tuple[Signed, str]]) -> Tx:
-    """Apply (event, time) pairs to a new in-memory database, and return it."""
-    tx = replay_copy.open_blank(":memory:")
-    following = iter(leaves)
-    genesis, at = next(following)
-    apply.start(tx, genesis, at)
-    log = logs.require_log(tx)
-    for signed, at in following:
-        apply.apply(tx, log, signed, at)
-    logs.store(tx, log)
-    tx.execute("COMMIT")
-    return tx
-
-
-def read_events(tx: Tx, origin: str) -> Iterator[tuple[Signed, str]]:
-    size = events.SIGNATURE_BYTES
-    for row in tx.execute(f"SELECT {logs.LEAF_COLUMNS} FROM vote_ledger ORDER BY id"):
-        signature: Any = row[14]
-        sigs = tuple(signature[at : at + size] for at in range(0, len(signature), size))
-        yield Signed(events.decode(str(row[1]), logs.encode_row_event(row, origin)), sigs), str(row[13])
-
-
-def dump(tx: Tx) -> bytes:
-    """Serialize the consensus tables in key order. The same log produces the same bytes on every machine."""
-    lines = [
-        msgspec.json.encode([table, *row])
-        for table, key in _TABLES.items()
-        for row in tx.execute(
-            f"SELECT {_APPLIED_COLUMNS.get(table, '*')} FROM {table} ORDER BY {_format_order_by(key)}"
-        )
-    ]
-    return b"\n".join(lines)
 
 
 def check(
