@@ -16,6 +16,7 @@ from msgspec import Struct, structs
 from cortex import settings
 from cortex.app import App
 from cortex.base import limits
+from cortex.base.system.blocking import has_running_loop
 from cortex.client import temporary_memory
 from cortex.client.opening import open_routed_app
 from cortex.errors import Invalid, NotFound
@@ -101,7 +102,7 @@ def _make_sync_or_async(method: Callable[..., Any], *, returns: bool = True) -> 
 
     def call(engine: "CortexEngine", *arguments: Any, **named: Any) -> Any:
         style = engine.call_style
-        if _is_in_event_loop():
+        if has_running_loop():
             return asyncio.to_thread(method, engine, *arguments, **named)
         plain = method(engine, *arguments, **named)
         was_awaited = style.awaited
@@ -115,14 +116,6 @@ def _make_sync_or_async(method: Callable[..., Any], *, returns: bool = True) -> 
 
     call.__doc__, call.__name__ = method.__doc__, method.__name__.removesuffix("_sync")
     return call
-
-
-def _is_in_event_loop() -> bool:
-    try:
-        asyncio.get_running_loop()
-    except RuntimeError:
-        return False
-    return True
 
 
 class CortexEngine:

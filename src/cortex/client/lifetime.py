@@ -16,7 +16,7 @@ from cortex import settings as settings_module
 from cortex.app import App
 from cortex.base.progress import Progress
 from cortex.base.system import forks
-from cortex.base.system.blocking import BlockingLoop
+from cortex.base.system.blocking import BlockingLoop, has_running_loop
 from cortex.base.system.loop_thread import LoopThread
 from cortex.client import temporary_memory
 from cortex.client.opening import open_routed_app
@@ -116,7 +116,7 @@ class MemoryLifetime:
 
     def run(self, work: Callable[[], Awaitable[T]]) -> T:
         """Run `work` and wait for it. For a database it runs on this thread, which saves the thread switches."""
-        if self.open() is self._client or _has_running_loop():
+        if self.open() is self._client or has_running_loop():
             return self._run_in_background(work)
         loop = self._take_idle_loop()
         if loop is None:
@@ -204,14 +204,6 @@ class MemoryLifetime:
     async def _close_client(self) -> None:
         if self._client is not None:
             await self._client.close()
-
-
-def _has_running_loop() -> bool:
-    try:
-        asyncio.get_running_loop()
-    except RuntimeError:
-        return False
-    return True
 
 
 def _make_closed_error() -> CortexError:

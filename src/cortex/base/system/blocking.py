@@ -95,6 +95,14 @@ def make_blocking(method: Callable[Concatenate[Any, P], Awaitable[T]]) -> Callab
     return run
 
 
+def has_running_loop() -> bool:
+    try:
+        asyncio.get_running_loop()
+    except RuntimeError:
+        return False
+    return True
+
+
 def is_blocking_call() -> bool:
     """Check whether the running task may block its thread. After Ctrl-C it must await instead, to be cancelled."""
     loop = _CURRENT.get()

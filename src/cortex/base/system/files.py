@@ -45,6 +45,12 @@ def stat_or_none(path: Path) -> os.stat_result | None:
         raise Invalid(f"invalid path {str(path)!r}", "remove the NUL character") from None
 
 
+def measure_file(path: Path) -> int:
+    """Return the size of a file, or 0 if it is missing."""
+    status = stat_or_none(path)
+    return 0 if status is None else status.st_size
+
+
 def locate_restore_plan(database: Path | str) -> str:
     """Return the path of the file that exists while a restore of a shared or private database is being installed."""
     return f"{str(database).removesuffix('.private')}.restoring"

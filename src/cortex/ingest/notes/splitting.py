@@ -8,13 +8,12 @@ from msgspec import Struct
 
 from cortex.base import fences, ids
 from cortex.base.quoting import abridge
-from cortex.base.sensitive import credentials, personal
-from cortex.base.sensitive.match import redact
 from cortex.base.system import files
 from cortex.errors import TooLarge
 from cortex.importers import decoding
 from cortex.importers.notes import front_matter
 from cortex.importers.transcripts.private_text import list_words
+from cortex.importers.transcripts.secret_text import remove_sensitive
 
 MEMORY_FILE_BYTES_MAX = 1 << 20
 NOTE_CHARS_MAX = 2_000
@@ -58,7 +57,7 @@ def read_notes(client: str, path: Path) -> list[MemoryNote]:
         from cortex.ingest import privacy  # it is slow to import, and few notes have the tag
 
         text = privacy.remove_marked_text(text, gap=" ")
-    lines = _remove_secrets(text).splitlines() or [""]
+    lines = remove_sensitive(text).splitlines() or [""]
     properties = {one.name: one.value for one in front_matter.extract(lines).properties}
     if properties and path.name != "MEMORY.md":
         return _read_whole_file(path, properties, "\n".join(lines).strip())
@@ -141,11 +140,6 @@ def _split_items(lines: list[str]) -> Iterator[tuple[list[str], str]]:
 
 def _tidy(text: str) -> str:
     # Remove secrets after each step, because joining and truncating may create text that looks like a secret.
-    return _remove_secrets(
-        abridge(_remove_secrets(re.sub(r"\n\s*\n", "\n", text.replace("**", "")).strip()), NOTE_CHARS_MAX)
+    return remove_sensitive(
+        abridge(remove_sensitive(re.sub(r"\n\s*\n", "\n", text.replace("**", "")).strip()), NOTE_CHARS_MAX)
     )
-
-
-def _remove_secrets(text: str) -> str:
-    text = redact(text, credentials.find(text))
-    return redact(text, personal.find(text))

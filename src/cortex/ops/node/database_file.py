@@ -10,7 +10,7 @@ from msgspec import Meta, structs
 
 from cortex.base import resident, times
 from cortex.base.result import Result
-from cortex.base.system.files import stat_or_none
+from cortex.base.system.files import measure_file
 from cortex.base.version import __version__
 from cortex.db import backup, migrate
 from cortex.db.connect import Tx, query_integer
@@ -216,8 +216,8 @@ async def read_figures(ctx: Context) -> Status:
             version=__version__,
             sqlite=apsw.sqlite_lib_version(),
             path=str(ctx.database.path),
-            bytes=_measure_file(ctx.database.path),
-            log_bytes=_measure_file(Path(f"{ctx.database.path}-wal")),
+            bytes=measure_file(ctx.database.path),
+            log_bytes=measure_file(Path(f"{ctx.database.path}-wal")),
             schema=migrate.read_version(tx),
             project=ctx.caller.project,
             **structs.asdict(counts.count(tx)),
@@ -275,11 +275,6 @@ def _explain_votes_closed(tx: Tx, ctx: Context, log: Log) -> str | None:
     except ClockAhead as error:
         return f"{error.message}: {error.hint}"
     return None
-
-
-def _measure_file(path: Path) -> int:
-    at = stat_or_none(path)
-    return 0 if at is None else at.st_size
 
 
 class BackedUp(Result, frozen=True, kw_only=True):
@@ -340,7 +335,7 @@ def _write_backup(tx: Tx, target: Path, ctx: Context) -> BackedUp:
     if ctx.caller.grant.key is None:  # A server deletes its copy after sending it.
         kept_copies.record_backup(ctx.settings, str(target.absolute()), began_at)
     return BackedUp(
-        path=str(target.absolute()), bytes=_measure_file(target), workspace_errors=errors, private_error=private_error
+        path=str(target.absolute()), bytes=measure_file(target), workspace_errors=errors, private_error=private_error
     )
 
 

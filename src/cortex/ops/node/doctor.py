@@ -14,7 +14,7 @@ import apsw
 from cortex.base import limits, times
 from cortex.base.plurals import format_count
 from cortex.base.result import Result
-from cortex.base.system.files import stat_or_none
+from cortex.base.system.files import measure_file, stat_or_none
 from cortex.base.version import __version__
 from cortex.db.connect import Tx
 from cortex.errors import Corrupt, CortexError
@@ -158,7 +158,7 @@ async def _check_space(ctx: Context, name: str) -> Check:
 
 
 async def _check_log(ctx: Context, name: str) -> Check:
-    size = _measure_log(Path(f"{ctx.database.path}-wal"))
+    size = measure_file(Path(f"{ctx.database.path}-wal"))
     finding = f"{size >> 20} MiB"
     if size <= _LOG_BYTES_MAX:
         return _report_ok(name, finding)
@@ -167,11 +167,6 @@ async def _check_log(ctx: Context, name: str) -> Check:
         finding,
         "a long-running reader keeps the log growing: find the process that has the database open, and stop it",
     )
-
-
-def _measure_log(path: Path) -> int:
-    at = stat_or_none(path)
-    return 0 if at is None else at.st_size
 
 
 async def _check_structure(ctx: Context, name: str) -> Check:
