@@ -22,6 +22,8 @@ QUICK_TESTS := --tier quick --dist each --max-worker-restart 0 -o console_output
 # Slow tests vary more, so each goes to the next idle worker.
 ALL_TESTS := --dist loadgroup --no-loadscope-reorder --durations 25
 TIERS := $(BIN)/python -m tests.tiers
+# The make of macOS lacks this option.
+OUTPUT_SYNC := $(if $(filter output-sync,$(.FEATURES)),--output-sync)
 LOCKED := --constraint constraints.txt
 INSTALL := $(BIN)/python -m pip install --quiet $(LOCKED)
 LINTED := src tests scripts setup.py
@@ -30,8 +32,12 @@ test: test-environment model
 	$(PYTEST) $(QUICK_TESTS) $(TESTS)
 
 # The checks and all tests but the soak, or only the tests of some groups: make test-all GROUP="code cluster"
+ifeq ($(strip $(GROUP)$(TESTS)),)
 test-all:
-	$(if $(GROUP),$(MAKE) --no-print-directory test-groups,.ci/run --all)
+	.ci/run --all
+else
+test-all: test-groups
+endif
 
 # The tests of the groups in GROUP, with the programs that they need. In CI, a missing program fails its test.
 test-groups: programs
@@ -58,7 +64,7 @@ coverage: programs
 
 # Lint, spelling, types, the import contract, unused and missing dependencies, generated files.
 check: environment
-	@$(MAKE) --no-print-directory --jobs $(WORKERS) --output-sync $(CHECKS)
+	@$(MAKE) --no-print-directory --jobs $(WORKERS) $(OUTPUT_SYNC) $(CHECKS)
 
 check-style: environment
 	$(BIN)/ruff check $(LINTED)

@@ -17,9 +17,10 @@ on:
 permissions:
   contents: read
 
+# Only a pull request's runs replace each other. A push is compared with the push before it, so none may be left out.
 concurrency:
-  group: test-${{ github.event_name }}-${{ github.ref }}
-  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+  group: test-${{ github.event.pull_request.number || github.run_id }}
+  cancel-in-progress: true
 
 jobs:
   test-lowest:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from tests.tiers import durations
 from tests.tiers.groups import Groups
-from tests.tiers.selection import choose_groups
+from tests.tiers.selection import advance_rotation, choose_groups
 
 
 def print_choice(groups: Groups) -> None:
@@ -23,6 +23,7 @@ def main() -> None:
     commands = parser.add_subparsers(dest="command", required=True)
     commands.add_parser("list", help="print the names of all groups")
     commands.add_parser("choose", help="print the groups that this run needs, and the reasons to standard error")
+    commands.add_parser("rotate", help="give the next groups their turn, after a run has passed")
     commands.add_parser("record", help="record the durations that the last runs measured")
     programs = commands.add_parser("programs", help="print the make targets that install what the groups need")
     programs.add_argument("groups", nargs="*", help="by default, all groups")
@@ -33,6 +34,8 @@ def main() -> None:
             print(*groups.by_name)
         case "choose":
             print_choice(groups)
+        case "rotate":
+            advance_rotation(groups.root)
         case "programs":
             try:
                 print(*dict.fromkeys(target for group in groups.select(arguments.groups) for target in group.programs))

@@ -5,6 +5,7 @@ quick, so a new test runs in `make test` until it has been measured.
 """
 
 import json
+import os
 import re
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -65,7 +66,7 @@ def save_measurements(root: Path, latest: Measurements) -> None:
     measurements = read_measurements(root)
     for file, functions in latest.items():
         measurements.setdefault(file, {}).update(functions)
-    _write_json(root / MEASUREMENTS, measurements)
+    write_json(root / MEASUREMENTS, measurements)
 
 
 def update_record(root: Path) -> tuple[int, int]:
@@ -85,7 +86,7 @@ def update_record(root: Path) -> tuple[int, int]:
         entry.slow = {
             name: seconds for name, seconds in entry.slow.items() if name.removesuffix(SYSTEM_CASES) in existing
         }
-    _write_json(root / RECORD, record)
+    write_json(root / RECORD, record)
     return slower, quicker
 
 
@@ -114,6 +115,9 @@ def _read_json(path: Path) -> dict:
     return json.loads(path.read_bytes()) if path.exists() else {}
 
 
-def _write_json(path: Path, value: object) -> None:
-    path.parent.mkdir(exist_ok=True)
-    path.write_text(json.dumps(value, default=vars, indent=1, sort_keys=True) + "\n", encoding="utf-8")
+def write_json(path: Path, value: object) -> None:
+    """Replace the file in one step, because another run may be reading it."""
+    path.parent.mkdir(parents=True, exist_ok=True)
+    draft = path.with_suffix(f".{os.getpid()}")
+    draft.write_text(json.dumps(value, default=vars, indent=1, sort_keys=True) + "\n", encoding="utf-8")
+    draft.replace(path)

@@ -11,6 +11,8 @@ from pathlib import Path, PurePosixPath
 TABLE = "tests/tiers/groups.toml"
 # The group of every test that no other group claims. It always runs.
 CORE = "core"
+# The Makefile loads these into every run.
+PLUGINS = {"tests/temporary_files.py"}
 # Imports by a bare name, and from the `tests` package. It also finds those in scripts that tests keep as strings.
 _IMPORT = re.compile(r"^\s*(?:from (tests\b[\w.]* import (?:\([^)]*\)|.*)|\w+ )|import ([\w., ]+))", re.MULTILINE)
 
@@ -34,7 +36,8 @@ def matches(path: str, patterns: Iterable[str]) -> bool:
 
 
 def is_test_file(path: str) -> bool:
-    return path.startswith("tests/") and fnmatchcase(PurePosixPath(path).name, "test_*.py")
+    """Check for the names that pytest collects."""
+    return path.startswith("tests/") and matches(PurePosixPath(path).name, ["test_*.py", "*_test.py"])
 
 
 class Groups:
@@ -79,17 +82,29 @@ class Groups:
         declared = {group.name for group in self.by_name.values() if matches(path, group.inputs)}
         if path.startswith("docs/"):
             # Some tests run the examples of a page.
-            return declared | {name for name, text in self._sources.items() if PurePosixPath(path).name in text}
+            return declared | self._find_mentions(PurePosixPath(path).name)
         if not path.startswith("tests/"):
             return declared
-        users = {name for name, modules in self._used_modules.items() if path in modules}
+        users = self._find_users(path)
         if is_test_file(path):
             return declared | users | {self.find_group(path).name}
-        # Tests also use data files and scripts without importing them. Those lie in their folder, or below it.
+        # Tests also use the data files in their folder, or below it, without naming them.
         for folder in PurePosixPath(path).parents:
             if folder in self._groups_by_folder:
                 return declared | users | self._groups_by_folder[folder]
         return declared | users
+
+    def _find_users(self, path: str) -> set[str]:
+        """Return the groups that import a file under `tests`, or that name it, as they do to start a script."""
+        file = PurePosixPath(path)
+        importers = {name for name, modules in self._used_modules.items() if path in modules}
+        if file.name == "conftest.py":
+            return importers
+        is_deleted_module = file.suffix == ".py" and path not in self.modules
+        return importers | self._find_mentions(file.stem if is_deleted_module else file.name)
+
+    def _find_mentions(self, word: str) -> set[str]:
+        return {name for name, text in self._sources.items() if word in text}
 
     @cached_property
     def _groups_by_folder(self) -> dict[PurePosixPath, set[str]]:
@@ -122,9 +137,10 @@ class Groups:
         return used
 
     def _find_loaded_modules(self, module: str) -> set[str]:
-        """Return the module's conftest files, and every module under `tests` with a name that it imports."""
+        """Return the module's plugins and conftest files, and every module under `tests` with a name that it imports."""
         loaded = {f"{folder}/conftest.py" for folder in PurePosixPath(module).parents}
         loaded &= self._modules_by_name.get("conftest", set())
+        loaded |= PLUGINS.intersection(self.modules)
         for statement in _IMPORT.findall((self.root / module).read_text(encoding="utf-8")):
             for name in set(re.findall(r"\w+", " ".join(statement))) - {"conftest"}:
                 loaded |= self._modules_by_name.get(name, set())

@@ -4,9 +4,11 @@ import hashlib
 import json
 import os
 import subprocess
+import sys
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from tests.tiers.durations import write_json
 from tests.tiers.groups import Groups
 
 # A commit at which every group had passed. A new clone of the main branch has nothing else to compare with.
@@ -42,16 +44,21 @@ def locate_history() -> Path:
 
 def read_history() -> History:
     path = locate_history()
-    return History(**json.loads(path.read_bytes())) if path.exists() else History()
+    try:
+        return History(**json.loads(path.read_bytes()))
+    except FileNotFoundError:
+        return History()
+    except (OSError, ValueError, TypeError) as error:
+        print(f"warning: cannot read {path}, so earlier runs are ignored: {error}", file=sys.stderr)
+        return History()
 
 
 def save_history(history: History) -> None:
     path = locate_history()
-    path.parent.mkdir(parents=True, exist_ok=True)
-    # Another clone may be reading the file.
-    draft = path.with_suffix(f".{os.getpid()}")
-    draft.write_text(json.dumps(vars(history)), encoding="utf-8")
-    draft.replace(path)
+    try:
+        write_json(path, history)
+    except OSError as error:
+        print(f"warning: cannot write {path}, so this run is not remembered: {error}", file=sys.stderr)
 
 
 def run_git(root: Path, *words: str, stdin: str = "") -> str | None:

@@ -45,7 +45,12 @@ class Filter:
         self._promises = set(groups.promises.values())
         files = {file for group in selected for file in groups.list_files(group)}
         self._quick_files = set(filter(self._has_quick_tests, files))
-        self._files = self._take_share(config, self._quick_files if self._tier == "quick" else files)
+        # A test that is named, as in `file.py::test_name`, runs whatever its tier.
+        named = [config.invocation_params.dir / word.partition("::")[0] for word in config.args if "::" in word]
+        self._named_files = {self._name_file(path.resolve()) for path in named}
+        if self._tier == "quick":
+            files = self._quick_files | self._named_files
+        self._files = self._take_share(config, files)
 
     def _take_share(self, config: pytest.Config, files: set[str]) -> set[str]:
         """Give each worker its own files under `--dist each`, so that every file is collected only once."""
@@ -103,7 +108,8 @@ class Filter:
         is_quick = not marks and file in self._quick_files and self._is_quick(file, item.originalname)
         tier = "quick" if is_quick else "slow"
         item.user_properties += [("group", group.name), ("file", file), ("function", _name_function(item))]
-        is_wanted = file in self._files and group in self._selected and self._tier in (None, tier)
+        is_in_tier = self._tier in (None, tier) or file in self._named_files
+        is_wanted = file in self._files and group in self._selected and is_in_tier
         return is_wanted and not item.get_closest_marker("soak")
 
     def _put_long_first(self, items: list[pytest.Function]) -> list[pytest.Function]:

@@ -46,13 +46,15 @@ def find_turn(root: Path, history: passes.History) -> int:
     return int(number) % TURNS
 
 
-def choose_groups(groups: Groups) -> dict[str, Choice]:
-    """Choose for every group, and move the rotation on."""
+def advance_rotation(root: Path) -> None:
     history = passes.read_history()
-    turn = find_turn(groups.root, history)
-    history.turn = (turn + 1) % TURNS
+    history.turn = (find_turn(root, history) + 1) % TURNS
     passes.save_history(history)
 
+
+def choose_groups(groups: Groups) -> dict[str, Choice]:
+    history = passes.read_history()
+    turn = find_turn(groups.root, history)
     turns = assign_turns(groups)
     choices = {CORE: Choice(runs=True, reason="it always runs")}
     for name, choice in _choose_by_inputs(groups, history).items():

@@ -7,7 +7,7 @@ import pytest
 from tests.tiers import durations, passes
 from tests.tiers.groups import Groups, matches
 from tests.tiers.sample_checkout import HEAVY_GROUPS, ROOT
-from tests.tiers.selection import TURNS, choose_groups
+from tests.tiers.selection import TURNS, advance_rotation, choose_groups
 
 
 def list_needed(checkout):
@@ -30,6 +30,7 @@ def list_needed(checkout):
         ("tests/code/samples/shop.txt", ["code"]),
         ("tests/memory/test_memory.py", ["postgres"]),
         ("tests/conftest.py", list(HEAVY_GROUPS)),
+        ("tests/code/new_test.py", ["code"]),
         ("constraints.txt", list(HEAVY_GROUPS)),
         ("src/new_package/module.py", list(HEAVY_GROUPS)),
     ],
@@ -57,6 +58,32 @@ def test_helper_is_an_input_of_the_groups_that_import_it(checkout, statement):
     checkout.write({"tests/code/inner.py": "x = 1\n"})
 
     assert list_needed(checkout) == ["code", "votes"]
+
+
+@pytest.mark.parametrize(
+    ("path", "source", "expected"),
+    [
+        ("tests/provider.mjs", "SCRIPT = 'provider.mjs'", ["votes"]),
+        ("tests/helper.py", "import helper", ["votes"]),
+        ("tests/temporary_files.py", "", list(HEAVY_GROUPS)),
+    ],
+)
+def test_shared_file_is_an_input_of_its_users(checkout, path, source, expected):
+    checkout.write({"tests/votes/test_votes.py": source, "tests/test_tidy.py": "", path: ""})
+    checkout.git("update-ref", "refs/remotes/origin/main", checkout.commit())
+
+    checkout.write({path: "# changed\n"})
+
+    assert list_needed(checkout) == expected
+
+
+def test_deleted_helper_runs_the_groups_that_still_import_it(checkout):
+    checkout.write({"tests/votes/test_votes.py": "import helper", "tests/test_tidy.py": "", "tests/helper.py": ""})
+    checkout.git("update-ref", "refs/remotes/origin/main", checkout.commit())
+
+    (checkout.root / "tests/helper.py").unlink()
+
+    assert list_needed(checkout) == ["votes"]
 
 
 def test_everything_runs_outside_a_repository(checkout):
@@ -92,10 +119,19 @@ def test_recorded_commit_serves_a_clone_without_a_remote(checkout):
 
 
 def test_rotation_reaches_every_group_once(checkout):
-    runs = [choose_groups(Groups(checkout.root)) for _ in range(TURNS)]
+    runs = []
+    for _ in range(TURNS):
+        runs.append(choose_groups(Groups(checkout.root)))
+        advance_rotation(checkout.root)
 
     assert {name: sum(run[name].runs for run in runs) for name in HEAVY_GROUPS} == dict.fromkeys(HEAVY_GROUPS, 1)
     assert all(run["core"].runs for run in runs)
+
+
+def test_choosing_does_not_use_up_a_turn(checkout):
+    first = choose_groups(Groups(checkout.root))
+
+    assert choose_groups(Groups(checkout.root)) == first
 
 
 def test_group_runs_until_it_has_passed_with_its_new_inputs(checkout):
@@ -131,6 +167,54 @@ def test_failed_group_runs_again_although_its_inputs_are_unchanged(checkout):
 
     assert re.search(r"1 tests  code failed", done.stdout)
     assert list_needed(checkout) == ["code"]
+
+
+@pytest.mark.parametrize(
+    "source", ["import no_such_package\n", "import os\ndef test_code(): os._exit(1)\n"], ids=["import error", "crash"]
+)
+def test_broken_group_runs_again_although_its_inputs_are_unchanged(checkout, source):
+    checkout.write({"tests/code/test_code.py": source})
+    checkout.git("update-ref", "refs/remotes/origin/main", checkout.commit())
+
+    checkout.run_tests("--groups", "code votes", "-n", "1", "--max-worker-restart", "0")
+
+    assert list_needed(checkout) == ["code"]
+
+
+def test_run_whose_input_was_edited_is_no_pass(checkout):
+    source = "from pathlib import Path\ndef test_cluster(): Path('src/cluster/members.py').write_text('fixed')\n"
+    checkout.write({"tests/cluster/test_cluster.py": source, "src/cluster/members.py": "broken"})
+    assert checkout.run_tests("--groups", "cluster").returncode == 0
+
+    checkout.write({"src/cluster/members.py": "broken"})
+
+    assert list_needed(checkout) == ["cluster"]
+
+
+def test_listing_the_fixtures_is_no_pass(checkout):
+    checkout.write({"src/cluster/members.py": "# changed\n"})
+
+    checkout.run_tests("--groups", "cluster", "--fixtures")
+
+    assert list_needed(checkout) == ["cluster"]
+
+
+@pytest.mark.parametrize("text", ["", "[]", '{"unknown": 1}'])
+def test_damaged_history_is_reported_and_ignored(checkout, capsys, text):
+    passes.locate_history().parent.mkdir(parents=True)
+    passes.locate_history().write_text(text)
+    checkout.write({"src/cluster/members.py": "# changed\n"})
+
+    assert list_needed(checkout) == ["cluster"]
+    assert "warning: cannot read" in capsys.readouterr().err
+
+
+def test_unwritable_history_is_reported(checkout, capsys):
+    passes.locate_history().parents[1].write_text("a file in place of the cache folder")
+
+    advance_rotation(checkout.root)
+
+    assert "warning: cannot write" in capsys.readouterr().err
 
 
 def test_command_prints_the_groups_and_explains_each(checkout):

@@ -97,6 +97,45 @@ def test_named_file_runs_in_only_one_worker(checkout):
     assert passed == ["test_code"]
 
 
+def test_run_passes_if_the_last_worker_to_collect_has_no_tests(checkout):
+    conftest = "import time\ndef pytest_collection_modifyitems(items): time.sleep(0 if items else 0.5)\n"
+    checkout.write({"tests/conftest.py": conftest})
+
+    done = checkout.run_tests("--tier", "quick", "-n", "2", "--dist", "each", "tests/code")
+
+    assert done.returncode == 0
+
+
+def test_run_fails_if_a_worker_crashes_while_it_collects(checkout):
+    checkout.write({"tests/code/test_code.py": "import os, time\ntime.sleep(0.5)\nos._exit(1)\ndef test_code(): pass"})
+
+    done = checkout.run_tests("--tier", "quick", "-n", "2", "--dist", "each", "--max-worker-restart", "0")
+
+    assert done.returncode == 1
+
+
+def test_named_test_runs_although_it_is_slow(checkout):
+    record_slow(checkout, "tests/code/test_code.py", "test_code")
+    names = ["tests/code/test_code.py::test_code", "tests/votes"]
+
+    assert checkout.list_passing("--tier", "quick", "-n", "2", "--dist", "each", *names) == ["test_code", "test_votes"]
+
+
+def test_both_of_pytests_file_names_are_collected(checkout):
+    checkout.write({"tests/code/other_test.py": "def test_other(): pass\n"})
+
+    assert checkout.list_passing("--groups", "code") == ["test_code", "test_other"]
+
+
+def test_skipped_and_failed_tests_are_not_measured(checkout):
+    source = "import pytest\ndef test_skips(): pytest.skip()\ndef test_fails(): assert 0\ndef test_passes(): pass\n"
+    checkout.write({"tests/code/test_code.py": source})
+
+    checkout.run_tests("--groups", "code")
+
+    assert list(durations.read_measurements(checkout.root)["tests/code/test_code.py"]) == ["test_passes"]
+
+
 def test_unknown_group_is_refused(checkout):
     done = checkout.run_tests("--groups", "clusters")
 
