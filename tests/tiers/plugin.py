@@ -1,5 +1,6 @@
 """A pytest plugin that runs one tier or some groups, and imports only the files that have such tests."""
 
+import re
 from collections import Counter
 from pathlib import Path
 from typing import Any
@@ -14,6 +15,8 @@ from tests.tiers.selection import divide_evenly
 IMPORT_SECONDS = 0.05
 # Tests that take longer start first, so that no worker is left alone with one at the end.
 LONG_SECONDS = 15
+# A file with such a mark has no quick tests, and may import packages that `make test` does not install.
+_FILE_MARK = re.compile(r"^pytestmark = .*\b(needs\(|needs_program\(|mark\.system|mark\.soak)", re.MULTILINE)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -72,9 +75,10 @@ class Filter:
         return function not in self._get_entry(file).slow or f"{file}::{function}" in self._promises
 
     def _has_quick_tests(self, file: str) -> bool:
-        if not self._groups.find_group(file).quick:
+        path = self._groups.root / file
+        if not self._groups.find_group(file).quick or _FILE_MARK.search(path.read_text(encoding="utf-8")):
             return False
-        return any(self._is_quick(file, name) for name in durations.list_test_functions(self._groups.root / file))
+        return any(self._is_quick(file, name) for name in durations.list_test_functions(path))
 
     def _name_file(self, path: Path) -> str:
         return path.relative_to(self._groups.root).as_posix()

@@ -91,6 +91,14 @@ def test_quick_run_imports_each_needed_file_once(checkout, tmp_path):
     assert sorted(log.read_text().split()) == ["code", "votes"]
 
 
+def test_quick_run_does_not_import_a_file_of_system_tests(checkout):
+    source = "import pytest, no_such_package\npytestmark = pytest.mark.system('Redis')\ndef test_code(): pass\n"
+    checkout.write({"tests/code/test_code.py": source})
+
+    assert checkout.run_tests("--tier", "quick").returncode == 0
+    assert "no_such_package" in checkout.run_tests("--tier", "slow").stdout
+
+
 def test_named_file_runs_in_only_one_worker(checkout):
     passed = checkout.list_passing("--tier", "quick", "-n", "2", "--dist", "each", "tests/code/test_code.py")
 
