@@ -8,11 +8,13 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager
 from functools import cache
 from pathlib import Path
-from typing import Generic, TypeVar, cast
+from typing import TYPE_CHECKING, Generic, TypeVar, cast
 
 from cortex.base import PART_LOADERS
 from cortex.errors import Unavailable
-from cortex.settings import Settings
+
+if TYPE_CHECKING:
+    from cortex.settings import Settings
 
 T = TypeVar("T")
 _Register = Callable[[str], None]
@@ -68,7 +70,7 @@ TOOL_TABLE = PartSlot[dict[str, tuple[str, str]]]("tables")
 TOOL_LIST = PartSlot[Path]("tables")
 PROCESS_ROLES = PartSlot[dict[str, tuple[str, str]]]("tables")
 # Takes the client's name, its folder, the edited files and a revision. Returns the symbols that changed.
-LIST_TOUCHED = PartSlot[Callable[[Settings, str, Path, list[Path], str | None], list[str]]]("hook queries")
+LIST_TOUCHED = PartSlot[Callable[["Settings", str, Path, list[Path], str | None], list[str]]]("hook queries")
 # These functions take code memory's folder.
 KEEP_WORKER = PartSlot[Callable[[Path], AbstractContextManager[None]]]("keeping the worker")
 STOP_WORKERS = PartSlot[Callable[[Path], list[int]]]("stopping the worker")

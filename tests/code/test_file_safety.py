@@ -8,12 +8,13 @@ from contextlib import nullcontext, suppress
 import msgspec
 import pytest
 
-from cortex.code.ops.operations import OPERATIONS
+from cortex.code.ops import operations as code
 from cortex.code.vfs import jobs
 from cortex.code.workspaces.jobs import CreateWorkspace
 from cortex.dispatch.catalog import BY_NAME
 from cortex.errors import Conflict, CortexError, Forbidden, MergeFailed, NotFound
 from cortex.memory.project_access import ProjectAccess
+from cortex.ops.episodes import operations as episodes
 from cortex.ops.permissions import Permissions
 from repositories import CodeHome, Repository
 
@@ -119,8 +120,9 @@ def shop(tmp_path_factory):
 
 
 def test_every_code_operation_is_classified():
-    names = {operation.name for operation in OPERATIONS}
-    reading = {operation.name for operation in OPERATIONS if operation.scope == "read"}
+    operations = (*code.OPERATIONS, *episodes.OPERATIONS)
+    names = {operation.name for operation in operations}
+    reading = {operation.name for operation in operations if operation.scope == "read"}
 
     assert names == {*QUOTING, *f"{INDIRECT} {COMMAND_OUTPUT} {WITHOUT_CONTENT}".split()}
     assert names - reading == {*REPLACING, *MERGING, *f"{COMBINED} {ON_REQUEST} {WITHOUT_REPLACING}".split()}

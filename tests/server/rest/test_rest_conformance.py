@@ -19,6 +19,9 @@ from cortex.server.rest import openapi
 from cortex.server.rest.routes import build_routes
 from nodes import Node, run_server
 from repositories import Repository
+from suites import needs
+
+pytestmark = needs("schemathesis", found=True)
 
 CHECKS = [content_type_conformance, response_schema_conformance, status_code_conformance]
 DESCRIBED = [
