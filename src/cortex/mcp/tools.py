@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Mapping
 from functools import cache, cached_property
+from typing import TYPE_CHECKING
 
 from mcp.types import ListToolsResult, Tool, ToolAnnotations
 
@@ -12,11 +13,13 @@ from cortex.mcp.initialize import NAME
 from cortex.mcp.lists import ALWAYS_LOAD, format_tool_name, list_offered_presets, should_mark_default_tools
 from cortex.mcp.output import json_schema
 from cortex.mcp.tool_table import TOOL_MODULES
-from cortex.mcp.tool_texts import META_FILTER, TOOL_TEXTS, ToolText
 from cortex.ops.operation import Operation
 from cortex.ops.permissions import Permissions
 from cortex.parts import TOOL_TABLE
 from cortex.settings import Settings
+
+if TYPE_CHECKING:
+    from cortex.mcp.tool_texts import ToolText
 
 MCP_TEXT_CHARS_MAX = 2_047
 MCP_NAME_CHARS_MAX = 60
@@ -90,6 +93,8 @@ def normalize_tool_name(name: str) -> str:
 
 
 def describe_tool(operation: Operation, settings: Settings) -> Tool:
+    from cortex.mcp.tool_texts import META_FILTER, TOOL_TEXTS  # it loads operations that a call may not need
+
     assert operation.mcp is not None
     assert len(operation.about) <= MCP_TEXT_CHARS_MAX, f"the description of {operation.name} is too long"
     assert len(f"{NAME}{operation.tool_name}") <= MCP_NAME_CHARS_MAX, f"the name of {operation.name} is too long"
@@ -118,7 +123,7 @@ def describe_tool(operation: Operation, settings: Settings) -> Tool:
     )
 
 
-def _build_input_schema(full_schema: json_schema.Schema, text: ToolText | None) -> json_schema.Schema:
+def _build_input_schema(full_schema: json_schema.Schema, text: "ToolText | None") -> json_schema.Schema:
     schema = json_schema.adapt_for_clients(full_schema)
     if text is not None:
         schema = json_schema.shorten(schema, text.arguments)
