@@ -4,6 +4,7 @@ import importlib
 import pkgutil
 
 from cortex import ingest, learning, ops
+from cortex.code import ops as code_ops
 from cortex.dispatch.catalog import OPERATIONS
 from cortex.ops.operation import Operation
 
@@ -11,7 +12,7 @@ from cortex.ops.operation import Operation
 def test_every_operation_that_is_declared_is_in_the_catalog() -> None:
     modules = [
         importlib.import_module(found.name)
-        for package in (ops, ingest, learning)
+        for package in (ops, ingest, learning, code_ops)
         for found in pkgutil.walk_packages(package.__path__, f"{package.__name__}.")
     ]
 

@@ -13,7 +13,6 @@ from cortex.mcp.output import json_schema
 from cortex.mcp.output.json_schema import Schema
 from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact
 from cortex.ops.operation import Operation, Request
-from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
 
 # Enough for the truncation note and a line or two.
@@ -86,7 +85,7 @@ def take_tree(operation: Operation, arguments: dict[str, Any]) -> str | None:
 
 def take_recall_limit(operation: Operation, arguments: dict[str, Any]) -> int | None:
     """Remove and return the `limit` of a recall, whose operation has only a token budget."""
-    if operation.request is not Recall:
+    if not (operation.mcp and operation.mcp.takes_limit):
         return None
     values = [arguments.pop(name, None) for name in ("limit", *_ALIASES["limit"].split())]
     try:

@@ -26,7 +26,6 @@ from cortex.mcp.session import ClientSession, get_client_name, to_protocol_error
 from cortex.memory.activity.client_names import identify_client
 from cortex.ops.facts.read import list_facts
 from cortex.ops.operation import Request
-from cortex.ops.search.recall import brief
 
 Write = Callable[[ClientSession, Calling, dict[str, str]], Awaitable[str]]
 
@@ -80,6 +79,8 @@ def _map_arguments(spec: _PromptSpec, arguments: dict[str, str]) -> dict[str, st
 
 
 async def _write_briefing(session: ClientSession, calling: Calling, arguments: dict[str, str]) -> str:
+    from cortex.ops.search.recall import brief  # a server imports only the tools that are called
+
     return await call_tool.run_for_text(session, calling, decode(brief, arguments, lax=True))
 
 

@@ -102,6 +102,8 @@ class Tool(Struct, frozen=True):
     hidden: tuple[str, ...] = ()
     # True if it can be called even if it is not listed. Clients written for the earlier design list no tools first.
     is_always_callable: bool = False
+    # True if a model may also pass `limit`, although the request has only a token budget.
+    takes_limit: bool = False
     # Its effect on the workspace that the client's later requests use by default.
     default_workspace: Literal["set", "clear"] | None = None
 

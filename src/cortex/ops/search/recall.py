@@ -68,7 +68,7 @@ class Recall(_RecallWords, frozen=True, kw_only=True):
     method="recall",
     positional=("query",),
     cli=(Cli("recall [QUERY]", rename={"types": "type", "tags": "tag"}, also=("query",)),),
-    mcp=Tool("memory", title="Recall a briefing"),
+    mcp=Tool("memory", title="Recall a briefing", takes_limit=True),
     http=("POST /v1/recall",),
     access=Access(confined=True),
     steps=Steps(follows_renames=True, repository="briefing", following="briefing"),
