@@ -22,6 +22,6 @@ def test_hash_secret_opens_only_with_its_signing_key():
     encrypted = signing.encrypt_hash_secret(b"a" * 32, secret)
 
     assert secret not in encrypted
-    signing.make_user_key(b"a" * 32, encrypted)
+    assert signing.make_user_key(b"a" * 32, encrypted).hash_secret == secret
     with pytest.raises(Corrupt):
         signing.make_user_key(b"b" * 32, encrypted)
