@@ -22,7 +22,7 @@ from cortex.dispatch import catalog
 from nodes import Node, run_server
 from user_stores import has_projects
 
-OPERATIONS = [operation for operation in catalog.OPERATIONS if operation.for_user]
+OPERATIONS = [operation for operation in catalog.OPERATIONS if operation.access.for_user]
 SURROGATES = ("\ud800", "\udc00")
 
 

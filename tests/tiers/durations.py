@@ -14,7 +14,7 @@ RECORD = "tests/tiers/durations.json"
 # The latest measurement of each test function in this checkout.
 MEASUREMENTS = ".pytest_cache/measured-durations.json"
 # A test function is slow if its average case or all its cases together take longer than this.
-CASE_SECONDS_MAX = 0.1
+CASE_SECONDS_MAX = 0.2
 FUNCTION_SECONDS_MAX = 1.0
 # Durations vary from run to run. A recorded one changes only if it is wrong by more than this factor.
 TOLERANCE = 2

@@ -8,8 +8,8 @@ MEMORY_TESTS = """
 import time, pytest
 
 def test_quick(): pass
-def test_slow(): time.sleep(0.3)
-def test_promise(): time.sleep(0.3)
+def test_slow(): time.sleep(0.5)
+def test_promise(): time.sleep(0.5)
 @pytest.mark.soak
 def test_soak(): pass
 @pytest.mark.parametrize("store", ["sqlite", pytest.param("postgres", marks=pytest.mark.system("PostgreSQL"))])
