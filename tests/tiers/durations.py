@@ -20,7 +20,7 @@ FUNCTION_SECONDS_MAX = 1.0
 TOLERANCE = 2
 # Follows the name of a function, for those of its cases that are system tests. These are never quick.
 SYSTEM_CASES = " (system)"
-_TEST_FUNCTION = re.compile(r"^(?:async def |def )?(test_\w+)", re.MULTILINE)
+_TEST_FUNCTION = re.compile(r"^(?:async def |def |class )?((?:test_|Test)\w+)", re.MULTILINE)
 
 
 @dataclass
@@ -47,7 +47,7 @@ Measurements = dict[str, dict[str, Measurement]]
 
 
 def list_test_functions(path: Path) -> set[str]:
-    """List a file's tests without importing it."""
+    """List a file's test functions and classes without importing it."""
     return set(_TEST_FUNCTION.findall(path.read_text(encoding="utf-8")))
 
 

@@ -109,7 +109,7 @@ class Filter:
         file = self._name_file(item.path)
         marks = list(item.iter_markers("system"))
         group = self._groups.find_group(file, [need for mark in marks for need in mark.args])
-        is_quick = not marks and file in self._quick_files and self._is_quick(file, item.originalname)
+        is_quick = not marks and file in self._quick_files and self._is_quick(file, _name_function(item))
         tier = "quick" if is_quick else "slow"
         item.user_properties += [("group", group.name), ("file", file), ("function", _name_function(item))]
         is_in_tier = self._tier in (None, tier) or file in self._named_files
@@ -126,10 +126,12 @@ class Filter:
 
 
 def _name_function(item: pytest.Function) -> str:
-    """Name the test's function as the recorded durations do."""
+    """Name the test's function, or its class, as the recorded durations do."""
+    test_class = item.getparent(pytest.Class)
+    name = test_class.name if test_class else item.originalname
     if item.get_closest_marker("system"):
-        return item.originalname + durations.SYSTEM_CASES
-    return item.originalname
+        return name + durations.SYSTEM_CASES
+    return name
 
 
 def _name_unit(item: pytest.Function) -> str:
