@@ -68,6 +68,12 @@ def modules() -> dict[str, ast.Module]:
     return {str(path.relative_to(ROOT)): ast.parse(path.read_text()) for path in SOURCES}
 
 
+@pytest.fixture(scope="module", autouse=True)
+def _parsed_source() -> None:
+    """Parse in a fixture, so that the recorded durations divide its time among these tests."""
+    modules()
+
+
 def walk_statements(node: ast.AST) -> Iterator[ast.AST]:
     """Yield the statements below `node`, at any depth. Unlike `ast.walk`, skip the far more numerous expressions."""
     for field in ("body", "orelse", "handlers", "finalbody", "cases"):
