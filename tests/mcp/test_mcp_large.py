@@ -8,7 +8,7 @@ from typing import Any
 import httpx2
 import pytest
 import websockets
-from network_clients import ACCEPT_HEADER, INITIALIZE, begin_session, headers, message
+from network_clients import ACCEPT_HEADER, INITIALIZE, begin_session, events, headers, message
 
 from cortex.base import limits
 from cortex.mcp import jsonrpc
@@ -56,8 +56,11 @@ def test_commas_in_strings_do_not_count_as_values(node: Node) -> None:
 
     with httpx2.Client(headers=headers(node.key) | {"content-type": "application/json"}, timeout=60) as http:
         session = ACCEPT_HEADER | {"mcp-session-id": begin_session(http, node.url)}
-        answer = http.post(f"{node.url}/mcp", content=encode_store_call(listed), headers=session).json()
+        response = http.post(f"{node.url}/mcp", content=encode_store_call(listed), headers=session)
 
+    # A slow reply comes as an event stream.
+    is_stream = response.headers["content-type"].startswith("text/event-stream")
+    answer = events(response.text)[-1] if is_stream else response.json()
     assert answer["result"]["content"][0]["text"].startswith("Stored.")
 
 
