@@ -3,6 +3,7 @@
 import logging
 import os
 import re
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar, cast
@@ -13,13 +14,15 @@ from cortex.base import limits
 from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system import machine
 from cortex.base.system.invocation import get_current_folder, locate_folder
+from cortex.db.connect import Tx
 from cortex.db.database import Database
 from cortex.dispatch.invoke import invoke, invoke_request, require_operation
+from cortex.errors import CortexError
 from cortex.ledger.node_key import NodeKey
 from cortex.memory import private_record
 from cortex.memory.background.embedder_handle import EmbedderHandle
 from cortex.memory.background.semantic_index import SemanticIndex
-from cortex.memory.project_location import RenameWatcher, locate_project, may_follow_files
+from cortex.memory.project_location import ProjectLocation, RenameWatcher, locate_project, may_follow_files
 from cortex.memory.runtime.alerts import Alerts
 from cortex.memory.runtime.answer_cache import AnswerCache
 from cortex.memory.runtime.resource_guard import ResourceGuard
@@ -118,13 +121,26 @@ def open_app(
 
         sources.expire_imports(settings)
     database = _open_database(settings, create=create)
-    project = settings.project or project or locate_project(settings, cwd or get_current_folder()).name
+    project = settings.project or project or _locate_project(database, settings, cwd or get_current_folder())
     folder = None if face == "node" else cwd or locate_folder()
     caller = Caller(actor=get_default_actor(settings), face=face, project=project, alone=face == "cli", folder=folder)
     app = create_app(database, settings, caller, progress=progress, embedder=embedder, route_connected=route_connected)
     if settings.project is None:
         app.renames = RenameWatcher(settings, cwd or get_current_folder())
     return app
+
+
+def _locate_project(database: Database, settings: Settings, folder: Path) -> str:
+    """Return the project of a folder. Prefer the open connection, because a new one would parse the schema again."""
+
+    def locate(tx: Tx) -> ProjectLocation:
+        with tx:
+            return locate_project(settings, folder, tx)
+
+    with suppress(CortexError):  # The caller's first request reports a damaged database.
+        if location := database.try_read_now(locate):
+            return location.name
+    return locate_project(settings, folder).name
 
 
 def _open_database(settings: Settings, *, create: bool, is_small: bool = False) -> Database:

@@ -101,7 +101,7 @@ def test_a_child_over_its_limit_is_ended_without_the_kernel(monkeypatch: pytest.
 
 
 def test_versions_are_kept_without_inotify(repository: Repository, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(inotify, "_LOCAL_FILE_SYSTEMS", set())
+    monkeypatch.setattr(inotify, "LOCAL_FILE_SYSTEMS", set())
     monkeypatch.setattr("cortex.code.versions.watcher._REST_FACTOR", 1e-9)
     repository.write({"a": "1", ".gitignore": "*.log\n", "x.log": "ignored"}).commit().ask(ShowFileHistory())
     code = repository.home.settings.code_folder

@@ -10,7 +10,7 @@ from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system.file_lock import try_lock
 from cortex.base.system.files import stat_or_none
 from cortex.base.system.private_files import open_private
-from cortex.db.connect import Tx
+from cortex.db.connect import Tx, refuse_taken_over
 from cortex.errors import Unavailable
 
 BUSY_TIMEOUT_MS = 30_000
@@ -30,10 +30,12 @@ def transaction(db: Tx) -> Iterator[Tx]:
         with db:
             yield db
         return
+    refuse_taken_over(db)
     db.execute("BEGIN IMMEDIATE")
     try:
         yield db
         db.execute("COMMIT")
+        refuse_taken_over(db)
     finally:
         if not db.get_autocommit():
             db.execute("ROLLBACK")

@@ -1,5 +1,6 @@
 """SQLite connections with Cortex's settings, and handling of missing, unrelated or read-only files."""
 
+import errno
 import os
 import stat
 import sys
@@ -15,6 +16,7 @@ import apsw
 from cortex.base import limits, rule_scopes
 from cortex.base.system import forks
 from cortex.base.system.files import stat_or_none
+from cortex.db import mount_lock
 from cortex.db.idle_file import open_if_idle
 from cortex.db.sqlite_errors import is_out_of_space, translate
 from cortex.errors import Invalid, Unavailable
@@ -31,7 +33,7 @@ Tx: TypeAlias = apsw.Connection
 APPLICATION_ID = 0x43747831  # "Ctx1" in the file header, which identifies a Cortex database
 
 _LOG_POLL_SECONDS = 0.005
-_READ_ONLY_RETRIES = 20
+_OPEN_RETRIES = 20
 
 # secure_delete overwrites deleted data. temp_store keeps sorted text out of temporary files. trusted_schema stops the
 # schema of a malicious database from calling functions. fullfsync makes macOS empty the drive's cache too.
@@ -47,11 +49,23 @@ PRAGMA cell_size_check = ON;
 
 
 class _TrackedConnection(apsw.Connection):
-    """A connection that is listed in `_open_connections` until it is closed."""
+    """A connection that is listed in `_open_connections`, and holds its mount lock, until it is closed."""
+
+    lock: mount_lock.MountLock | None = None
 
     def close(self, force: bool = False) -> None:
+        if is_taken_over(self):
+            # The log under this name now belongs to the other side.
+            self.config(apsw.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1)
         super().close(force)
         _open_connections.pop(weakref.ref(self), None)
+        if (lock := self.lock) is not None:
+            self.lock = None
+            lock.release()
+
+    def __del__(self) -> None:
+        if self.lock is not None:
+            self.close(force=True)
 
 
 _open_connections: dict[weakref.ref[apsw.Connection], Path] = {}
@@ -61,6 +75,19 @@ _inherited: dict[apsw.Connection | None, Path] = {}
 
 def is_connected(path: Path) -> bool:
     return path in _open_connections.copy().values()
+
+
+def is_taken_over(connection: apsw.Connection | None) -> bool:
+    """Check whether another system has taken over the connection's database (see mount_lock.py)."""
+    lock = connection.lock if isinstance(connection, _TrackedConnection) else None
+    return lock is not None and lock.is_lost()
+
+
+def refuse_taken_over(connection: apsw.Connection | None) -> None:
+    """Raise Unavailable if another system has taken over. Call this before a write, and again before confirming it."""
+    lock = connection.lock if isinstance(connection, _TrackedConnection) else None
+    if lock is not None:
+        lock.refuse_lost()
 
 
 def record_inherited() -> None:
@@ -95,7 +122,7 @@ def connect(
     if not _database_exists(path):
         raise Unavailable(f"database {path} does not exist", "create it with `cortex init`")
     # Retry, because a read-only open fails while the file's owner creates or removes the write-ahead log.
-    for _ in range(0 if is_writable(path) else _READ_ONLY_RETRIES):
+    for _ in range(0 if is_writable(path) else _OPEN_RETRIES):
         try:
             return _connect_once(path, busy_timeout_ms, vfs, pages_kib)
         except Unavailable as error:
@@ -195,11 +222,39 @@ def _open(path: Path, vfs: str | None) -> apsw.Connection:
     flags = apsw.SQLITE_OPEN_URI | apsw.SQLITE_OPEN_NOMUTEX
     size = STATEMENTS
     if is_writable(path):
-        return _TrackedConnection(str(path), flags=flags | apsw.SQLITE_OPEN_READWRITE, vfs=vfs, statementcachesize=size)
+        return open_locked(path, flags=flags | apsw.SQLITE_OPEN_READWRITE, vfs=vfs, statementcachesize=size)
     if not os.access(path.parent, os.W_OK) and (idle := open_if_idle(path)) is not None:
         return idle
     uri = f"file:{urllib.parse.quote(str(path))}?mode=ro"
     return _TrackedConnection(uri, flags=flags | apsw.SQLITE_OPEN_READONLY, vfs=vfs, statementcachesize=size)
+
+
+def open_locked(path: Path, **options: Any) -> apsw.Connection:
+    """Open an existing database without Cortex's settings. Raises Unavailable if another system has it open."""
+    attempts = 0
+    while True:
+        try:
+            lock = mount_lock.acquire(path)
+            break
+        except OSError as error:
+            attempts += 1
+            # A sandbox can forbid writes although `os.access` allows them. A reader needs no lock.
+            connection = _TrackedConnection(str(path), **options)
+            if connection.readonly("main"):
+                return connection
+            connection.close()
+            # A new lock file gets its mode a moment later, and Windows denies access to one that is being removed.
+            if not isinstance(error, PermissionError) or attempts > _OPEN_RETRIES:
+                kind = apsw.FullError if error.errno in (errno.ENOSPC, errno.EDQUOT) else apsw.CantOpenError
+                raise kind(f"{path}{mount_lock.SUFFIX}: {error.strerror}") from error
+            time.sleep(_LOG_POLL_SECONDS)
+    try:
+        connection = _TrackedConnection(str(path), **options)
+    except BaseException:  # re-raised below
+        lock.release()
+        raise
+    connection.lock = lock
+    return connection
 
 
 def enable_wal(connection: apsw.Connection, wait_ms: int) -> None:

@@ -13,7 +13,7 @@ import apsw
 from cortex.base import limits, tracing
 from cortex.base.system import blocking, forks
 from cortex.base.system.files import stat_or_none
-from cortex.db import migrate
+from cortex.db import migrate, mount_lock
 from cortex.db.backup import check_integrity, copy_to
 from cortex.db.brief_reads import BriefReads
 from cortex.db.connect import (
@@ -23,7 +23,9 @@ from cortex.db.connect import (
     create_file,
     enable_wal,
     is_connected,
+    is_taken_over,
     is_writable,
+    refuse_taken_over,
     set_lock_wait,
 )
 from cortex.db.idle_file import is_outdated
@@ -100,6 +102,7 @@ class Database:
         known = migrations if migrations is not None else migrate.load_migrations()
         if create and stat_or_none(path) is None:
             create_file(path)
+        mount_lock.refuse_file_mount(path)
 
         def open_connection() -> apsw.Connection:
             return connect(path, busy_timeout_ms=busy_timeout_ms, vfs=vfs, pages_kib=pages_kib)
@@ -214,10 +217,11 @@ class Database:
 
     def is_replaced(self) -> bool:
         """Check whether the path now leads to another file, as after the restore of a deleted database."""
-        return self._writer.is_replaced()
+        return self._writer.is_replaced() or is_taken_over(self._watch)
 
     def refuse_replaced(self) -> None:
         """Raise Unavailable if the file was replaced. The open one would never see a later erasure or revocation."""
+        refuse_taken_over(self._watch)
         self._writer.refuse_replaced()
 
     def _end_round(self) -> None:

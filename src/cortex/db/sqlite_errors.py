@@ -28,7 +28,8 @@ def translate(error: apsw.Error, path: str) -> CortexError:
 
 def is_out_of_space(error: CortexError) -> bool:
     """Check whether SQLite failed because it could not grow a file."""
-    return getattr(error.__cause__, "extendedresult", None) in (apsw.SQLITE_FULL, apsw.SQLITE_IOERR_SHMSIZE)
+    cause = error.__cause__
+    return isinstance(cause, apsw.FullError) or getattr(cause, "extendedresult", None) == apsw.SQLITE_IOERR_SHMSIZE
 
 
 def _make_busy_error(_: apsw.Error, path: str) -> CortexError:

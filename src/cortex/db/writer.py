@@ -26,7 +26,7 @@ from cortex.base import limits, metrics, tracing
 from cortex.base.queue_pace import QueuePace
 from cortex.base.system import forks
 from cortex.base.system.files import locate_restore_plan
-from cortex.db.connect import Tx, query_integer, query_value, set_lock_wait
+from cortex.db.connect import Tx, query_integer, query_value, refuse_taken_over, set_lock_wait
 from cortex.db.sqlite_errors import to_caller_error
 from cortex.errors import CortexError, Unavailable
 
@@ -224,6 +224,7 @@ class Writer:
             self._connection.execute("ROLLBACK")
             finish_restore(self._path)
             self._take_write_lock(self._connection)
+        refuse_taken_over(self._connection)
         self.refuse_replaced()
         schema = query_value(self._connection, "PRAGMA user_version")
         if schema != self._schema:
@@ -267,11 +268,13 @@ class Writer:
     def _commit(self, connection: apsw.Connection) -> None:
         token = os.urandom(12)
         connection.execute("UPDATE file_state SET change_seq = change_seq + 1, commit_token = ?", (token,))
+        refuse_taken_over(connection)
         try:
             connection.execute("COMMIT")
         except apsw.Error as error:
             if not self._was_committed(token, error):
                 raise
+        refuse_taken_over(connection)  # If this process was suspended meanwhile, the commit reached only the old file.
 
     def _was_committed(self, token: bytes, error: apsw.Error) -> bool:
         """Find out whether a COMMIT that raised an error took effect, and make that outcome durable.

@@ -11,10 +11,10 @@ from contextlib import closing
 import pytest
 from tests.repositories import CodeHome, Repository
 
+from cortex.base.system.mounts import LOCAL_FILE_SYSTEMS, find_file_system
 from cortex.code import work_file
 from cortex.code.storage import hold_lock
 from cortex.code.trees.disk_tree import DiskTree
-from cortex.code.trees.inotify import _LOCAL_FILE_SYSTEMS, find_file_system
 from cortex.code.trees.open_trees import OpenTrees
 from cortex.code.versions import early_edits, watcher
 from cortex.code.versions.store import TreeStore
@@ -155,7 +155,7 @@ def test_edits_during_the_first_scan_of_a_new_worktree_are_kept(repository, manu
 
 
 def test_a_first_scan_waits_for_a_job_while_edits_are_kept(repository, manual_watcher, monkeypatch):
-    if find_file_system(repository.root) not in _LOCAL_FILE_SYSTEMS:
+    if find_file_system(repository.root) not in LOCAL_FILE_SYSTEMS:
         pytest.skip("needs a change feed")
     monkeypatch.setattr(early_edits, "_POSTPONE_SECONDS_MAX", 3_600)
     task = repository.add_worktree("task")
@@ -176,7 +176,7 @@ def test_a_first_scan_waits_for_a_job_while_edits_are_kept(repository, manual_wa
 
 
 def test_write_in_an_idle_worktree_is_recorded_immediately(repository, manual_watcher, monkeypatch):
-    if find_file_system(repository.root) not in _LOCAL_FILE_SYSTEMS:
+    if find_file_system(repository.root) not in LOCAL_FILE_SYSTEMS:
         pytest.skip("needs a change feed")
     for name, value in {"OPEN_WORKTREES_MAX": 2, "_TURN_SECONDS": 0, "_REST_FACTOR": 1e-9}.items():
         monkeypatch.setattr(watcher, name, value)

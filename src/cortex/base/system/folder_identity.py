@@ -5,10 +5,10 @@ import sys
 from pathlib import Path
 from typing import NamedTuple
 
+from cortex.base.system.mounts import call_statx
+
 # From statx(2). The structure has the same layout on every architecture.
-_AT_FDCWD = -100
 _STATX_BTIME = 0x800
-_STATX_BYTES = 256
 _MASK = slice(0, 4)
 _BIRTH_SECONDS = slice(80, 88)
 _BIRTH_NANOSECONDS = slice(88, 92)
@@ -41,16 +41,10 @@ def _read_creation_time_ns(folder: Path, status: os.stat_result) -> int:
 
 def _ask_statx(folder: Path) -> int:
     """Return the creation time on Linux, where `os.stat` does not report it."""
-    try:
-        import ctypes  # some Python builds lack it
-
-        statx = ctypes.CDLL(None).statx
-    except (ImportError, OSError, AttributeError):
-        return 0
-    result = ctypes.create_string_buffer(_STATX_BYTES)
-    if statx(_AT_FDCWD, os.fsencode(folder), 0, _STATX_BTIME, result) != 0:
+    result = call_statx(folder, 0, _STATX_BTIME)
+    if result is None:
         return 0
     mask, seconds, nanoseconds = (
-        int.from_bytes(result.raw[field], sys.byteorder) for field in (_MASK, _BIRTH_SECONDS, _BIRTH_NANOSECONDS)
+        int.from_bytes(result[field], sys.byteorder) for field in (_MASK, _BIRTH_SECONDS, _BIRTH_NANOSECONDS)
     )
     return seconds * 10**9 + nanoseconds if mask & _STATX_BTIME else 0

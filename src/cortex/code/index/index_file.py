@@ -10,7 +10,7 @@ from pathlib import Path
 import apsw
 
 from cortex.code.storage import BUSY_TIMEOUT_MS, hold_lock, identify_file, transaction
-from cortex.db.connect import create_file, enable_wal, query_integer, set_lock_wait
+from cortex.db.connect import create_file, enable_wal, open_locked, query_integer, set_lock_wait
 from cortex.errors import Corrupt
 
 INDEX_FILE_NAME = "index.db"
@@ -100,7 +100,7 @@ class IndexFile:
             self.generation = query_integer(self.db, "SELECT generation FROM state")
 
     def _connect(self) -> None:
-        self.db = apsw.Connection(str(self.path))
+        self.db = open_locked(self.path)
         set_lock_wait(self.db, BUSY_TIMEOUT_MS)
 
     def _read_generation(self) -> object:

@@ -13,6 +13,7 @@ import sys
 from functools import cache
 from pathlib import Path
 
+from cortex.base.system.mounts import LOCAL_FILE_SYSTEMS, find_file_system
 from cortex.git import paths
 
 # From inotify(7): IN_MODIFY, IN_ATTRIB, IN_CLOSE_WRITE, IN_MOVED_FROM, IN_MOVED_TO, IN_CREATE and IN_DELETE.
@@ -27,9 +28,6 @@ _MASK = _CHANGES | _IN_DELETE_SELF | _IN_MOVE_SELF | _IN_ONLYDIR | _IN_DONT_FOLL
 _EVENT = struct.Struct("iIII")
 _READ_BYTES = 1 << 16
 _READS_MAX = 64
-
-# On any other file system (NFS, SMB, FUSE, the shared folders of virtual machines) files can change without an event.
-_LOCAL_FILE_SYSTEMS = {"ext2", "ext3", "ext4", "xfs", "btrfs", "zfs", "f2fs", "bcachefs", "tmpfs", "overlay"}
 
 
 class ChangeFeed:
@@ -57,7 +55,7 @@ class ChangeFeed:
             return
         if device not in self._local_devices:
             kind = find_file_system(self._root / folder)
-            if kind not in _LOCAL_FILE_SYSTEMS:
+            if kind not in LOCAL_FILE_SYSTEMS:
                 self.fail(f"the file system ({kind}) may not report every change")
                 return
             self._local_devices.add(device)
@@ -113,18 +111,6 @@ class ChangeFeed:
         self._handle = -1
         self._folders.clear()
         self._watches.clear()
-
-
-def find_file_system(folder: Path) -> str:
-    """Return the type of a folder's file system, as named in /proc/self/mounts."""
-    try:
-        mounts = [line.split() for line in Path("/proc/self/mounts").read_bytes().splitlines()]
-    except OSError:
-        return "unknown"
-    # Blanks in a mount point are written as octal escapes.
-    kinds = {point.decode("unicode_escape").encode("latin-1"): kind for _, point, kind, *_ in mounts}
-    enclosing = (kinds.get(os.fsencode(above)) for above in (folder, *folder.parents))
-    return next((kind.decode() for kind in enclosing if kind), "unknown")
 
 
 @cache

@@ -128,9 +128,11 @@ class WitnessState:
         """Open an exclusive write transaction, and roll it back if the block raises."""
         with self._lock:
             try:
+                connect.refuse_taken_over(self._connection)
                 self._connection.execute("BEGIN IMMEDIATE")
                 yield self._connection
                 self._connection.execute("COMMIT")
+                connect.refuse_taken_over(self._connection)
             except apsw.Error as error:
                 raise translate(error, str(self._path)) from None
             finally:

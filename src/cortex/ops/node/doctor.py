@@ -14,6 +14,7 @@ import apsw
 from cortex.base import limits, times
 from cortex.base.plurals import format_count
 from cortex.base.result import Result
+from cortex.base.system import mounts
 from cortex.base.system.files import measure_file, stat_or_none
 from cortex.base.version import __version__
 from cortex.db.connect import Tx
@@ -107,6 +108,7 @@ async def doctor(ctx: Context, request: Diagnose) -> Diagnosis:
             checks.append(await check(ctx, name))
         except CortexError as error:
             checks.append(_report_problem(name, error.message, error.hint))
+    checks += _warn_of_shared_file_system(ctx.database.path)
     with suppress(CortexError):  # The structure check has already reported an unreadable database.
         splits = await ctx.database.read(letter_case_splits.diagnose_splits)
         checks += [Check(name="letter case", ok=True, found=finding, hint=hint) for finding, hint in splits]
@@ -131,6 +133,15 @@ def _report_ok(name: str, finding: str) -> Check:
 
 def _report_problem(name: str, finding: str, hint: str) -> Check:
     return Check(name=name, ok=False, found=finding, hint=hint)
+
+
+def _warn_of_shared_file_system(path: Path) -> list[Check]:
+    file_system = mounts.find_file_system(path.resolve())
+    if file_system in mounts.LOCAL_FILE_SYSTEMS or file_system == mounts.UNKNOWN:
+        return []
+    finding = f"{path.parent} is on {file_system}, so only one system at a time can open the database"
+    hint = "to use it from several, run `cortex serve` on one and `cortex connect` on the others"
+    return [Check(name="file system", ok=True, found=finding, hint=hint, warning=True)]
 
 
 async def _check_file_mode(ctx: Context, name: str) -> Check:

@@ -1,0 +1,375 @@
+"""A lock file that lets only one side at a time open a database.
+
+A side is a group of processes that share SQLite's locks and memory. A host and a container behind a shared folder are
+two sides, and would overwrite each other's commits. DESIGN.md explains the protocol.
+"""
+
+import hashlib
+import os
+import stat
+import sys
+import threading
+import time
+from contextlib import ExitStack, suppress
+from functools import lru_cache
+from pathlib import Path
+from typing import NamedTuple
+
+from cortex.base.system import file_lock, forks, machine, mounts
+from cortex.base.system.files import BINARY, stat_or_none
+from cortex.errors import Unavailable
+
+if sys.platform != "win32":
+    import fcntl
+
+SUFFIX = ".mount-lock"
+# How often a process that has a database open looks for a knock from another side.
+ANSWER_SECONDS = 0.5
+# A side that does not answer a knock within this time has crashed or is suspended.
+SILENCE_SECONDS = 5
+# How long to retry a lock file that other processes keep creating or removing.
+RETRY_SECONDS = 2 * SILENCE_SECONDS
+
+# The side of every process that reaches the file on a local disk, even after a reboot or from a new container.
+_DISK = "disk"
+_RETRY_PAUSE_SECONDS = 0.002
+_KNOCK_PAUSE_SECONDS = 0.02
+_SUSPENDED_WAIT_SECONDS = 2
+_PATHS_CACHED_MAX = 256
+
+# The file has a fixed size, so that a cached size is never wrong: one byte for the knock, the answer, then the owner.
+_KNOCK = b"?"
+_ANSWER = slice(1, 128)
+_OWNER = slice(128, 256)
+
+
+class Side(NamedTuple):
+    """The system and the device through which a process reaches a file."""
+
+    system: str
+    device: str
+
+    def shares_locks(self, other: "Side") -> bool:
+        if self.system == other.system == _DISK:
+            return True
+        is_same_system = self.system == other.system or mounts.UNKNOWN in (self.system, other.system)
+        return is_same_system and self.device == other.device
+
+
+class Record(NamedTuple):
+    """The content of a lock file. `owner` is a side and a random token, and is empty while the file is new."""
+
+    has_knock: bool
+    answer: bytes
+    owner: bytes
+
+    def is_from(self, side: Side) -> bool:
+        words = self.owner.decode(errors="replace").split()
+        return len(words) == 3 and side.shares_locks(Side(words[0], words[1]))
+
+
+class MountLock:
+    """One connection's share of the lock."""
+
+    def __init__(self, database: str, handle: int, owner: bytes, side: Side) -> None:
+        self.database = database
+        self.path = database + SUFFIX
+        self._handle = handle
+        self._owner = owner
+        self._is_on_disk = side.system == _DISK
+        self._pid = os.getpid()
+
+    def is_lost(self) -> bool:
+        """Check whether another side took the database over while this process did not answer."""
+        return self._read_own() is None
+
+    def refuse_lost(self) -> None:
+        if self.is_lost():
+            raise Unavailable(
+                f"another system took over {self.database} while this process did not respond",
+                "restart this process, then check whether its last change was saved",
+            )
+
+    def answer_knock(self) -> None:
+        record = self._read_own()
+        if record is None or not record.has_knock:
+            return
+        # The token makes each answer differ from the one before.
+        answer = f" {os.urandom(4).hex()} process {os.getpid()} on {machine.get_machine_name()}".encode()
+        with suppress(OSError):  # The next round tries again.
+            _write_start(self.path, answer.ljust(_ANSWER.stop)[: _ANSWER.stop])
+
+    def release(self) -> None:
+        """Give up this share, and remove the file if it was the last one. Call this after closing the connection."""
+        if self._pid != os.getpid():
+            return  # A forked child would release its parent's share.
+        _RESPONDER.remove(self)
+        try:
+            with suppress(OSError):  # The file stays, as after a crash.
+                self._remove_if_last()
+        finally:
+            if sys.platform != "win32":
+                _close_locked(self._handle)
+
+    def _remove_if_last(self) -> None:
+        if sys.platform == "win32":
+            os.close(self._handle)  # Windows refuses to remove the file while another process has it open.
+        else:
+            fcntl.flock(self._handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        if read_record(self.path).owner == self._owner:
+            os.unlink(self.path)  # noqa: PTH108 - this runs for every connection
+
+    def _read_own(self) -> Record | None:
+        try:
+            if self._is_on_disk and sys.platform != "win32":
+                # This also works after the folder was renamed. Elsewhere, only opening a file clears its cached pages.
+                record = _parse_record(os.pread(self._handle, _OWNER.stop, 0))
+            else:
+                record = read_record(self.path)
+        except OSError:
+            return None
+        return record if record.owner == self._owner else None
+
+
+class _Responder:
+    """The thread that answers knocks for as long as this process holds any lock."""
+
+    def __init__(self) -> None:
+        self.reset()
+
+    def reset(self) -> None:
+        self.locks: set[MountLock] = set()
+        # The garbage collector can close a connection, and so call `remove`, in the middle of either method.
+        self._changing = threading.RLock()
+        self._running: tuple[threading.Thread, threading.Lock] | None = None
+
+    def add(self, lock: MountLock) -> None:
+        with self._changing:
+            self.locks.add(lock)
+            if self._running is None:
+                keep_running = threading.Lock()
+                keep_running.acquire()
+                thread = threading.Thread(target=self._run, args=(keep_running,), name="cortex-mount-lock", daemon=True)
+                thread.start()
+                self._running = thread, keep_running
+
+    def remove(self, lock: MountLock) -> None:
+        with self._changing:
+            self.locks.discard(lock)
+            if self.locks or self._running is None:
+                return
+            thread, keep_running = self._running
+            self._running = None
+        keep_running.release()
+        if thread is not threading.current_thread() and not sys.is_finalizing():
+            thread.join(ANSWER_SECONDS)
+
+    def _run(self, keep_running: threading.Lock) -> None:
+        while not keep_running.acquire(timeout=ANSWER_SECONDS):
+            for lock in self.locks.copy():
+                lock.answer_knock()
+
+
+_RESPONDER = _Responder()
+forks.call_in_child(_RESPONDER.reset)
+
+
+def acquire(path: Path) -> MountLock:
+    """Take a share of a database's lock, before opening it.
+
+    Raises Unavailable if another side has the database open, and OSError if the lock file cannot be used.
+    """
+    database = os.path.realpath(path) if path.is_symlink() else str(path.absolute())
+    for earlier in _RESPONDER.locks.copy():
+        if earlier.database == database:
+            earlier.refuse_lost()  # SQLite would let the new connection share the old one's memory.
+    lock = _create_or_join(database)
+    _RESPONDER.add(lock)
+    return lock
+
+
+def refuse_file_mount(path: Path) -> None:
+    """Refuse a writable database that is itself a mount point. Each side would have its own log and lock file."""
+    status = stat_or_none(path)
+    if status is None or not stat.S_ISREG(status.st_mode):
+        return
+    if _find_mount(str(path.absolute()), status.st_dev).is_point and os.access(path, os.W_OK):
+        raise Unavailable(
+            f"cannot open {path}: the file is mounted without its folder, so recent changes would be stored elsewhere",
+            "mount the folder that contains it",
+        )
+
+
+def _create_or_join(database: str) -> MountLock:
+    status = os.stat(database)  # noqa: PTH116 - this runs for every connection
+    side = _identify_side(database, status.st_dev)
+    deadline = time.monotonic() + RETRY_SECONDS
+    while time.monotonic() < deadline:
+        with suppress(FileExistsError):
+            return _create(database, side, status)
+        with suppress(FileNotFoundError, BlockingIOError):  # The last holder is removing the file.
+            if lock := _join(database, side):
+                return lock
+        time.sleep(_RETRY_PAUSE_SECONDS)
+    raise make_sharing_error(database)
+
+
+def _create(database: str, side: Side, status: os.stat_result) -> MountLock:
+    path = database + SUFFIX
+    handle = os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL | BINARY, 0o600)
+    try:
+        copy_access(handle, status)
+        if side.system != _DISK:
+            _wait_for_suspended(handle, database)
+            for suffix in ("", "-wal", "-shm"):
+                mounts.refresh_status(database + suffix)
+        _share(handle)
+        owner = write_owner(handle, " ".join(side))
+    except BaseException:  # re-raised below
+        os.close(handle)
+        Path(path).unlink(missing_ok=True)
+        raise
+    return MountLock(database, handle, owner, side)
+
+
+def _wait_for_suspended(handle: int, database: str) -> None:
+    """Refuse while a process that lost the lock is alive. FUSE would share its cached pages with the new files."""
+    try:
+        with suppress(OSError), file_lock.hold_lock(handle, database, seconds=_SUSPENDED_WAIT_SECONDS):
+            pass
+    except Unavailable:
+        raise Unavailable(
+            f"cannot open {database}: another system took it over, and a process here still has the old file open",
+            "end that process, which may be suspended",
+        ) from None
+
+
+def _join(database: str, side: Side) -> MountLock | None:
+    """Join this side's lock. Return None if the file has another owner, as soon as that has changed."""
+    path = database + SUFFIX
+    record = read_record(path)
+    if not record.is_from(side) and _is_silent(database, record):
+        from cortex.db.mount_takeover import take_over  # needed only after a crash
+
+        take_over(database, record, side)
+        record = read_record(path)
+    if not record.is_from(side):
+        return None
+    with ExitStack() as unless_joined:
+        handle = os.open(path, os.O_RDWR | BINARY)
+        unless_joined.callback(_close_locked, handle)
+        _share(handle)
+        if read_record(path).owner != record.owner:
+            return None
+        unless_joined.pop_all()
+    lock = MountLock(database, handle, record.owner, side)
+    lock.answer_knock()  # Brief connections may follow each other without ever reaching a round of the responder.
+    return lock
+
+
+def _is_silent(database: str, before: Record) -> bool:
+    """Knock, and wait. Return False if the owner changes, and raise Unavailable if it answers."""
+    path = database + SUFFIX
+    deadline = time.monotonic() + SILENCE_SECONDS
+    record = before
+    while record.owner == before.owner:
+        if record.answer != before.answer:
+            _, _, holder = record.answer.partition(b" ")
+            raise make_sharing_error(database, holder.decode(errors="replace"))
+        if time.monotonic() > deadline:
+            return True
+        # An empty file is usually about to be written, so do not slow its creator down.
+        time.sleep(_KNOCK_PAUSE_SECONDS if record.owner else _RETRY_PAUSE_SECONDS)
+        if record.owner and not record.has_knock:
+            _write_start(path, _KNOCK)
+        record = read_record(path)
+    return False
+
+
+def make_sharing_error(database: str, holder: str = "another process") -> Unavailable:
+    return Unavailable(
+        f"cannot open {database}: {holder} has it open through another mount, and the two share no file locks",
+        "close it there, or run `cortex serve` on one side and `cortex connect` on the other",
+    )
+
+
+def _identify_side(database: str, device: int) -> Side:
+    is_local = _find_mount(database, device).file_system in mounts.LOCAL_FILE_SYSTEMS
+    return Side(_DISK if is_local else _identify_system(), str(device))
+
+
+@lru_cache(_PATHS_CACHED_MAX)
+def _find_mount(database: str, _device: int) -> mounts.Mount:
+    return mounts.find_mount(Path(database).resolve())
+
+
+def _identify_system() -> str:
+    """Return a name for the running kernel. A container has its host's, unless it runs in a virtual machine."""
+    if sys.platform == "linux":
+        try:
+            return Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
+        except OSError:
+            return mounts.UNKNOWN
+    from cortex.base.system.machine_id import read_machine_id  # not needed on Linux
+
+    return hashlib.sha256(f"mount lock {read_machine_id()}".encode()).hexdigest()[:32]
+
+
+def read_record(path: str) -> Record:
+    handle = os.open(path, os.O_RDONLY | BINARY)
+    try:
+        return _parse_record(os.read(handle, _OWNER.stop))
+    finally:
+        os.close(handle)
+
+
+def _parse_record(content: bytes) -> Record:
+    return Record(content.startswith(_KNOCK), content[_ANSWER].strip(b" \0"), content[_OWNER].strip(b" \0"))
+
+
+def write_owner(handle: int, name: str) -> bytes:
+    """Write a new record, and return its owner."""
+    owner = f"{name} {os.urandom(8).hex()}".encode()
+    os.lseek(handle, 0, os.SEEK_SET)
+    os.write(handle, owner.rjust(_OWNER.stop))
+    return owner
+
+
+def _write_start(path: str, content: bytes) -> None:
+    # Closing the file sends the change to a file server.
+    handle = os.open(path, os.O_WRONLY | BINARY)
+    try:
+        os.write(handle, content)
+    finally:
+        os.close(handle)
+
+
+def copy_access(handle: int, status: os.stat_result) -> None:
+    """Give a new file the mode and owner of a database, as SQLite does, so that all of its users can open it."""
+    if sys.platform == "win32":
+        return
+    with suppress(OSError):  # Many shared folders have fixed modes and owners.
+        if stat.S_IMODE(status.st_mode) != 0o600:
+            os.fchmod(handle, stat.S_IMODE(status.st_mode))
+        if (status.st_uid, status.st_gid) != (os.geteuid(), os.getegid()):
+            os.fchown(handle, status.st_uid if os.geteuid() == 0 else -1, status.st_gid)
+
+
+def _share(handle: int) -> None:
+    """Keep the other processes of this side from removing the file. Raises BlockingIOError if one is doing so."""
+    if sys.platform == "win32":
+        return
+    try:
+        fcntl.flock(handle, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except BlockingIOError:
+        raise
+    except OSError:
+        pass  # The file system has no such locks, so no process can remove the file either.
+
+
+def _close_locked(handle: int) -> None:
+    if sys.platform != "win32":
+        with suppress(OSError):
+            fcntl.flock(handle, fcntl.LOCK_UN)  # A child that is being started has a copy of the descriptor.
+    with suppress(OSError):  # The file server no longer has the file.
+        os.close(handle)
