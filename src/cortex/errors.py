@@ -11,6 +11,7 @@ T = TypeVar("T")
 
 Reason = Literal[
     "forgotten",
+    "other_mount",
     "outage",
     "overloaded",
     "unknown_fact",

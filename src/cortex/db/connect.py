@@ -14,7 +14,7 @@ from typing import Any, TypeAlias
 import apsw
 
 from cortex.base import limits, rule_scopes
-from cortex.base.system import forks
+from cortex.base.system import forks, mounts
 from cortex.base.system.files import stat_or_none
 from cortex.db import mount_lock
 from cortex.db.idle_file import open_if_idle
@@ -210,6 +210,10 @@ def _database_exists(path: Path) -> bool:
             "pass the path of a file",
             reason="unreadable_database",
         )
+    if status.st_nlink > 1:
+        # A shared folder may still count the temporary link through which the file was just created.
+        mounts.refresh_status(str(path))
+        status = stat_or_none(path) or status
     if status.st_nlink > 1:
         # Each hard link would get its own write-ahead log. Two logs would corrupt the database.
         raise Unavailable(

@@ -216,24 +216,30 @@ def _create_or_join(database: str) -> MountLock:
 
 def _create(database: str, side: Side, status: os.stat_result) -> MountLock:
     path = database + SUFFIX
-    handle = os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL | BINARY, 0o600)
-    try:
+    with ExitStack() as unless_created:
+        handle = os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL | BINARY, 0o600)
+        unless_created.callback(_close_locked, handle)
         copy_access(handle, status)
         if side.system != _DISK:
-            _wait_for_suspended(handle, database)
+            refuse_suspended(handle, database)
             for suffix in ("", "-wal", "-shm"):
                 mounts.refresh_status(database + suffix)
         _share(handle)
-        owner = write_owner(handle, " ".join(side))
-    except BaseException:  # re-raised below
-        os.close(handle)
-        Path(path).unlink(missing_ok=True)
-        raise
+        try:
+            owner = write_owner(handle, " ".join(side))
+        except OSError:
+            Path(path).unlink()  # The disk is full, and readers should not wait for an owner.
+            raise
+        unless_created.pop_all()
     return MountLock(database, handle, owner, side)
 
 
-def _wait_for_suspended(handle: int, database: str) -> None:
-    """Refuse while a process that lost the lock is alive. FUSE would share its cached pages with the new files."""
+def refuse_suspended(handle: int, database: str) -> None:
+    """Refuse while a process of this side that lost the lock is alive.
+
+    FUSE knows files by their names. It would share that process's cached pages and locks with the new files, and so
+    also shows its share on a new lock file.
+    """
     try:
         with suppress(OSError), file_lock.hold_lock(handle, database, seconds=_SUSPENDED_WAIT_SECONDS):
             pass
@@ -289,7 +295,9 @@ def _is_silent(database: str, before: Record) -> bool:
 def make_sharing_error(database: str, holder: str = "another process") -> Unavailable:
     return Unavailable(
         f"cannot open {database}: {holder} has it open through another mount, and the two share no file locks",
-        "close it there, or run `cortex serve` on one side and `cortex connect` on the other",
+        "end that process (`cortex stop` ends Cortex's background processes), or use both sides at once with"
+        " `cortex serve` on one and `cortex connect` on the other",
+        reason="other_mount",
     )
 
 

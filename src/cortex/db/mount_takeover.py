@@ -19,16 +19,16 @@ from cortex.errors import Unavailable
 # The time for a process that has just joined the old side to see the change, and for cached file sizes to expire.
 SETTLE_SECONDS = 1.2
 # How long to wait for another process of this side that is copying the database.
-COPY_SECONDS_MAX = 60
+COPY_SECONDS_MAX = 30
 
 
 def take_over(database: str, silent: Record, side: Side) -> None:
     """Give the lock file to `side`, unless it has changed since it was read as `silent`."""
     path = database + mount_lock.SUFFIX
-    with (
-        Path(path).open("r+b", buffering=0) as file,
-        file_lock.hold_lock(file.fileno(), database, seconds=COPY_SECONDS_MAX),
-    ):
+    with Path(path).open("r+b", buffering=0) as file, ExitStack() as stack:
+        if not silent.owner:
+            mount_lock.refuse_suspended(file.fileno(), database)
+        stack.enter_context(file_lock.hold_lock(file.fileno(), database, seconds=COPY_SECONDS_MAX))
         current = mount_lock.read_record(path)
         if (current.owner, current.answer) != (silent.owner, silent.answer):
             return

@@ -155,6 +155,8 @@ def _insert(folder: Path, record: WorkspaceRecord) -> WorkspaceRecord:
         try:
             _read_record(path, object())
         except CortexError as error:
+            if error.reason == "other_mount":
+                raise
             raise type(error)(error.message, f"restore or upgrade, or move {path.parent} away to start over") from None
     create_file(folder / _SCRATCH_NAME / WORK_FILE_NAME)
     _update(folder, replace(record, id=_SCRATCH_NAME))

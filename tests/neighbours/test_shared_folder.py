@@ -1,0 +1,256 @@
+"""Cortex's folder behind a second mount that passes no file locks."""
+
+import json
+import signal
+import subprocess
+import sys
+from contextlib import closing, contextmanager
+
+import pytest
+from tests import forked
+from tests.neighbours.shared_folder import build_command, build_environment, mount_again
+
+import cortex
+from cortex.errors import Unavailable
+from cortex.ledger.witness_server.state import open_witness
+from suites import needs_program
+
+pytestmark = needs_program("bindfs")
+
+UNAVAILABLE = 3
+BOTH_WAYS = pytest.mark.parametrize(("first", "second"), [("disk", "guest"), ("guest", "disk")])
+# Stores each line of its input, and prints the result.
+HOLDER = """
+import sys, cortex
+with cortex.open() as memory:
+    for line in sys.stdin:
+        try:
+            memory.store(line.strip())
+            print("stored", flush=True)
+        except cortex.CortexError as error:
+            print(error.message, flush=True)
+"""
+
+
+class Sides:
+    """The homes of a host and of its guest, which are the same folder."""
+
+    def __init__(self, folder):
+        self.folder = folder
+        self.project = folder / "project"
+
+    def run(self, side, *words):
+        environment = build_environment(self.folder / side)
+        return forked.run(build_command(*words), cwd=self.project, env=environment, capture_output=True, text=True)
+
+    def list_facts(self, side):
+        listed = self.run(side, "--json", "list")
+        assert listed.returncode == 0, listed.stderr
+        return sorted(fact["content"] for fact in json.loads(listed.stdout)["facts"])
+
+    @contextmanager
+    def hold_open(self, side, program=HOLDER):
+        options = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True, "cwd": self.project}
+        with forked.Popen(
+            [sys.executable, "-c", program], env=build_environment(self.folder / side), **options
+        ) as holder:
+            try:
+                yield holder
+            finally:
+                holder.send_signal(signal.SIGCONT)
+
+
+def store(holder, text):
+    print(text, file=holder.stdin, flush=True)
+    return holder.stdout.readline().strip()
+
+
+@pytest.fixture
+def sides(tmp_path):
+    (tmp_path / "disk").mkdir()
+    (tmp_path / "project").mkdir()
+    with mount_again(tmp_path / "disk", tmp_path / "guest"):
+        yield Sides(tmp_path)
+
+
+@BOTH_WAYS
+def test_other_side_is_refused_until_the_database_is_closed(sides, first, second):
+    with sides.hold_open(first) as holder:
+        assert store(holder, "Alpha") == "stored"
+        refused = sides.run(second, "store", "Refused")
+        assert sides.run(first, "store", "Beta").returncode == 0
+        assert store(holder, "Gamma") == "stored"
+
+    assert refused.returncode == UNAVAILABLE
+    assert f"process {holder.pid} on " in refused.stderr
+    assert "`cortex serve`" in refused.stderr
+    assert "`cortex connect`" in refused.stderr
+    assert sides.run(second, "store", "Delta").returncode == 0
+    assert sides.list_facts(first) == ["Alpha", "Beta", "Delta", "Gamma"]
+    assert list(sides.folder.glob("disk/**/*.mount-lock")) == []
+
+
+def test_sides_take_turns_without_a_pause(sides):
+    """The guest's kernel caches file sizes for a second, and each store here makes the file grow."""
+    texts = [f"Fact {number} " + f"word{number} " * 2_000 for number in range(20)]
+    for number, text in enumerate(texts):
+        with cortex.open(sides.folder / ("disk", "guest")[number % 2] / "a.db", embedder_kind="none") as memory:
+            memory.store(text)
+
+    with cortex.open(sides.folder / "disk/a.db", embedder_kind="none") as memory:
+        assert len(memory.list_facts(limit=50)) == len(texts)
+        assert memory.doctor().ok
+
+
+@pytest.mark.parametrize("first", ["disk", "guest"])
+@pytest.mark.parametrize("second", ["disk", "guest"])
+def test_crash_locks_nobody_out(sides, first, second):
+    with sides.hold_open(first) as holder:
+        assert store(holder, "Alpha") == "stored"
+        holder.kill()
+    database = sides.folder / "disk/.cortex/cortex.db"
+    before = database.stat()
+
+    assert sides.run(second, "store", "Beta").returncode == 0
+
+    assert sides.list_facts(first) == ["Alpha", "Beta"]
+    assert database.stat().st_mode == before.st_mode
+    # Only another side has to wait and take over.
+    assert (database.stat().st_ino == before.st_ino) == (first == second)
+
+
+def test_recreated_container_continues(sides):
+    with mount_again(sides.folder / "disk", sides.folder / "old"), sides.hold_open("old") as holder:
+        assert store(holder, "Alpha") == "stored"
+        holder.kill()
+
+    assert sides.run("guest", "store", "Beta").returncode == 0
+    assert sides.list_facts("guest") == ["Alpha", "Beta"]
+
+
+@BOTH_WAYS
+def test_suspended_process_stops_after_a_takeover(sides, first, second):
+    with sides.hold_open(first) as suspended, sides.hold_open(second, "input()" + HOLDER) as taker:
+        assert store(suspended, "Alpha") == "stored"
+        suspended.send_signal(signal.SIGSTOP)
+        assert store(taker, "\nBeta") == "stored"
+        suspended.send_signal(signal.SIGCONT)
+
+        assert "another system took over" in store(suspended, "Refused")
+
+        suspended.communicate()
+        assert store(taker, "Gamma") == "stored"
+        taker.kill()  # The last fact is then only in the log, which the other process must have left alone.
+    assert sides.list_facts(second) == ["Alpha", "Beta", "Gamma"]
+
+
+@BOTH_WAYS
+def test_write_that_was_suspended_cannot_damage_the_database(sides, first, second):
+    """The process stops between its last check and its commit, which then overwrites the end of the log."""
+    stop_in_commit = """
+import os, signal, apsw
+is_armed = []
+def stop():
+    if is_armed:
+        is_armed.clear()
+        print("stopping", flush=True)
+        os.kill(os.getpid(), signal.SIGSTOP)
+    return False
+apsw.connection_hooks.append(lambda connection: connection.set_commit_hook(stop))
+"""
+    program = stop_in_commit + HOLDER.replace("        try:", "        is_armed += line.count('!') * [1]\n        try:")
+    with sides.hold_open(first, program) as suspended, sides.hold_open(second, "input()" + HOLDER) as taker:
+        assert store(suspended, "Alpha") == "stored"
+        assert store(suspended, "Never acknowledged!") == "stopping"
+        assert store(taker, "\nBeta") == "stored"
+        suspended.send_signal(signal.SIGCONT)
+
+        assert "another system took over" in suspended.stdout.readline()
+
+        suspended.communicate()
+        taker.kill()
+    assert sides.list_facts(second) == ["Alpha", "Beta"]
+    assert sides.run(second, "ledger", "verify").returncode == 0
+
+
+def test_guest_is_refused_while_its_suspended_process_has_the_old_files(sides):
+    with sides.hold_open("guest") as suspended:
+        assert store(suspended, "Alpha") == "stored"
+        suspended.send_signal(signal.SIGSTOP)
+        assert sides.run("disk", "store", "Beta").returncode == 0
+        refused = sides.run("guest", "store", "Refused")
+
+    assert "still has the old file open" in refused.stderr
+    assert sides.list_facts("guest") == ["Alpha", "Beta"]
+
+
+@BOTH_WAYS
+def test_restore_from_the_other_side_changes_nothing(sides, first, second):
+    with sides.hold_open(first) as holder:
+        assert store(holder, "Alpha") == "stored"
+        assert sides.run(first, "backup", "old.db").returncode == 0
+        assert store(holder, "Beta") == "stored"
+        refused = sides.run(second, "restore", "old.db")
+
+    assert refused.returncode == UNAVAILABLE
+    assert "through another mount" in refused.stderr
+    assert sides.list_facts(second) == ["Alpha", "Beta"]
+
+
+def test_guest_alone_backs_up_forgets_and_restores(sides):
+    backup = sides.folder / "guest/old.db"
+    assert sides.run("guest", "store", "Alpha").returncode == 0
+    beta = json.loads(sides.run("guest", "--json", "store", "Beta").stdout)["id"]
+    for words in (["backup", backup], ["store", "Gamma"], ["forget", beta, "--yes"], ["restore", backup], ["doctor"]):
+        result = sides.run("guest", *words)
+        assert result.returncode == 0, result.stderr
+
+    assert sides.list_facts("guest") == ["Alpha"]
+
+
+def test_workspace_is_refused_on_the_other_side(sides):
+    subprocess.run(["git", "init", "-q", sides.project], check=True)
+    program = HOLDER.replace("memory.store(line.strip())", "memory.vfs_write('notes.txt', line)")
+    with sides.hold_open("disk", program) as holder:
+        assert store(holder, "Alpha") == "stored"
+        refused = sides.run("guest", "--db", sides.folder / "guest/.cortex/other.db", "vfs", "history", "notes.txt")
+
+    assert refused.returncode == UNAVAILABLE
+    assert "work.db" in refused.stderr
+    assert "`cortex connect`" in refused.stderr
+
+
+def test_witness_state_is_refused_on_the_other_side(sides):
+    state, _ = open_witness(sides.folder / "disk/witness.db", "example.org/witness")
+    with closing(state), pytest.raises(Unavailable, match="through another mount"):
+        open_witness(sides.folder / "guest/witness.db", "example.org/witness")
+
+
+def test_doctor_names_a_shared_file_system(sides):
+    assert sides.run("disk", "store", "Alpha").returncode == 0
+
+    on_guest = sides.run("guest", "doctor")
+
+    assert on_guest.returncode == 0
+    assert "is on fuse, so only one system at a time" in on_guest.stdout
+    assert "one system at a time" not in sides.run("disk", "doctor").stdout
+
+
+def test_database_that_is_mounted_without_its_folder_is_refused(sides):
+    assert sides.run("disk", "store", "Alpha").returncode == 0
+    alone = sides.project / "alone.db"
+    alone.touch()
+    script = 'mount --bind "$0" alone.db && exec "$@"'
+    command = build_command("--db", alone, "store", "Refused")
+    database = sides.folder / "disk/.cortex/cortex.db"
+
+    refused = subprocess.run(
+        ["unshare", "--mount", "sh", "-c", script, database, *command],
+        cwd=sides.project,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+
+    assert refused.returncode == UNAVAILABLE
+    assert "mount the folder that contains it" in refused.stderr
