@@ -64,6 +64,7 @@ class MockProvider(Provider):
         self._codes: dict[str, dict[str, str]] = {}
         self._access_tokens: dict[str, str] = {}
         self._refresh_tokens: dict[str, str] = {}
+        self._session_tokens: set[str] = set()  # the tokens that work without their account
         self.rotate_key()
         self.reset()
 
@@ -75,6 +76,10 @@ class MockProvider(Provider):
         self.is_down = False
         self.client_secret: str | None = CLIENT_SECRET
         self.refresh_tokens: Literal["rotate", "keep", "omit"] = "rotate"
+        # `scope` in a refresh. Some providers send no ID token without it, and Salesforce rejects it.
+        self.refresh_scope: Literal["ignored", "needed", "rejected"] = "ignored"
+        self._is_lemonldap = False
+        self._allows_offline = True
         self.signature: Literal["valid", "none", "wrong_key", "hmac"] = "valid"
         # Overrides of single fields. None removes a field.
         self.id_token_claims: dict[str, Any] = {}
@@ -85,6 +90,18 @@ class MockProvider(Provider):
         self.replies: dict[str, Reply] = {}  # fixed replies, by path
         self.authorizations: list[dict[str, str]] = []  # the queries of /authorize
         self.refreshes = 0  # the successful ones
+        self.refresh_scopes: list[str | None] = []  # of all refreshes
+
+    def act_as_lemonldap(self, *, allows_offline: bool) -> None:
+        """Behave like LemonLDAP::NG 2.16 with refresh tokens turned on.
+
+        It neither lists `offline_access` nor names it among the granted scopes. Unless that scope is requested and
+        allowed, tokens belong to the browser's session, which outlasts the account.
+        """
+        self._is_lemonldap = True
+        self._allows_offline = allows_offline
+        self.refresh_tokens = "keep"
+        self.metadata = {"scopes_supported": ["openid", "profile", "email", "address", "phone"]}
 
     def disable(self, account: str) -> None:
         self.disabled.add(account)
@@ -145,23 +162,41 @@ class MockProvider(Provider):
         if not self._is_client(form, credentials):
             return 401, {"error": "invalid_client"}
         if form["grant_type"] == "refresh_token":
-            return self._refresh(form["refresh_token"])
+            return self._refresh(form["refresh_token"], form.get("scope"))
         request = self._codes.pop(form["code"], None)
         challenge = _encode(hashlib.sha256(form["code_verifier"].encode()).digest())
         if not request or request["code_challenge"] != challenge or request["redirect_uri"] != form["redirect_uri"]:
             return 400, {"error": "invalid_grant", "error_description": f"invalid code {form['code']}"}
-        return self._issue_tokens(request["sub"], request["nonce"], has_refresh_token=self.refresh_tokens != "omit")
+        tokens = self._issue_tokens(request["sub"], request["nonce"], has_refresh_token=self.refresh_tokens != "omit")
+        if self._is_lemonldap:
+            scopes = request["scope"].split()
+            if "offline_access" in scopes:
+                tokens["scope"] = " ".join(scope for scope in scopes if scope != "offline_access")
+            if "offline_access" not in scopes or not self._allows_offline:
+                self._session_tokens.update([tokens["access_token"], tokens["refresh_token"]])
+        return 200, tokens
 
-    def _refresh(self, token: str) -> Reply:
+    def _is_revoked(self, token: str, subject: str) -> bool:
+        return subject in self.disabled and token not in self._session_tokens
+
+    def _refresh(self, token: str, scope: str | None) -> Reply:
+        self.refresh_scopes.append(scope)
+        if scope and self.refresh_scope == "rejected":
+            return 400, {"error": "invalid_request", "error_description": "scope parameter not supported"}
         subject = self._refresh_tokens.get(token)
-        if subject is None or subject in self.disabled:
+        if subject is None or self._is_revoked(token, subject):
             return 400, {"error": "invalid_grant", "error_description": f"invalid token {token}"}
         if self.refresh_tokens == "rotate":
             del self._refresh_tokens[token]
         self.refreshes += 1
-        return self._issue_tokens(subject, None, has_refresh_token=self.refresh_tokens == "rotate")
+        tokens = self._issue_tokens(subject, None, has_refresh_token=self.refresh_tokens == "rotate")
+        if token in self._session_tokens:
+            self._session_tokens.add(tokens["access_token"])
+        if self.refresh_scope == "needed" and "openid" not in (scope or "").split():
+            del tokens["id_token"]
+        return 200, tokens
 
-    def _issue_tokens(self, subject: str, nonce: str | None, *, has_refresh_token: bool) -> Reply:
+    def _issue_tokens(self, subject: str, nonce: str | None, *, has_refresh_token: bool) -> dict[str, Any]:
         now = int(time.time())
         claims = {"iss": self.issuer, "sub": subject, "aud": CLIENT_ID, "iat": now, "exp": now + 600, "nonce": nonce}
         id_token = self._sign(_override(claims | self.accounts[subject], self.id_token_claims))
@@ -170,7 +205,7 @@ class MockProvider(Provider):
         tokens["access_token"] = self._issue(self._access_tokens, subject)
         if has_refresh_token:
             tokens["refresh_token"] = self._issue(self._refresh_tokens, subject)
-        return 200, _override(tokens, self.token_fields)
+        return _override(tokens, self.token_fields)
 
     def _sign(self, claims: dict[str, Any]) -> str:
         header = {"alg": "ES256", "kid": self._key.kid}
@@ -182,7 +217,7 @@ class MockProvider(Provider):
 
     def _read_userinfo(self, token: str) -> Reply:
         subject = self._access_tokens.get(token)
-        if subject is None or subject in self.disabled:
+        if subject is None or self._is_revoked(token, subject):
             return 401, {"error": "invalid_token"}
         return 200, _override({"sub": subject, **self.accounts[subject]}, self.userinfo_claims)
 

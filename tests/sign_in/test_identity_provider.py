@@ -202,7 +202,7 @@ def test_grant_survives_provider_faults(flow, provider):
         ({"id_token_claims": {"sub": "bo"}, "userinfo_claims": {"sub": "bo"}}, "invalid_claim sub"),
         ({"userinfo_claims": {"sub": "bo"}}, "different subject"),
         ({"userinfo_claims": {"groups": []}}, "no access rule"),
-        ({"token_fields": {"id_token": None}, "userinfo_claims": {"groups": None}}, "no access rule"),
+        ({"token_fields": {"id_token": None}, "userinfo_claims": {"groups": None}}, "no new ID token"),
     ],
 )
 def test_refused_refresh_ends_the_grant(flow, provider, behaviour, fault):

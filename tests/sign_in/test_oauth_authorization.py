@@ -68,7 +68,21 @@ def test_the_client_gets_its_state_and_the_issuer(flow):
 
 
 @pytest.mark.parametrize(
-    "uri", ["http://client.example/cb", "javascript:alert(1)", "https://client.example/#x", "https://a@client.example/"]
+    "uri",
+    [
+        "http://client.example/cb",
+        "javascript:alert(1)",
+        "https://client.example/#x",
+        "https://a@client.example/",
+        "javascript://an.app/%0Aalert(1)",
+        "data:text/html,a",
+        "file://an.app/callback",
+        "other://an.app/callback",
+        "vscode://file/home/ana/notes",
+        "vscode:callback",
+        "vscode://an.app/callback#x",
+        "cursor://a@an.app/callback",
+    ],
 )
 def test_an_unsafe_redirect_cannot_be_registered(flow, uri):
     assert flow.register(redirect_uris=[uri]).json()["error"] == "invalid_redirect_uri"

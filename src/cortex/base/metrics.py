@@ -202,6 +202,12 @@ OPERATIONS = counter(
     "cortex_operations_total", "Operations run. `face` is the interface, and `result` is ok or an error kind.",
     "operation", "face", "result",
 )  # fmt: skip
+SIGN_IN_FAILURES = counter(
+    "cortex_sign_in_failures_total",
+    "Failed OAuth requests. `step` is a path under /oauth or dashboard, and `result` is refused or unavailable.",
+    "step",
+    "result",
+)
 IN_FLIGHT = gauge("cortex_requests_in_flight", "Requests in progress.")
 CONNECTIONS = gauge("cortex_connections", "Open connections.")
 MCP_CONVERSATIONS = gauge("cortex_mcp_conversations", "Open MCP sessions, streams and WebSockets.")

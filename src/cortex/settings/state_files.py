@@ -95,6 +95,12 @@ STATE_FILES: tuple[StateFile, ...] = (
         "The key that encrypts the identity provider's tokens and the registrations of OAuth clients.",
         "Clients register again, and everyone signs in again.",
     ),
+    StateFile(
+        "sign-in warning",
+        ("<db>.sign-in-warning",),
+        "The marker that the identity provider has not confirmed offline access.",
+        "`doctor` does not warn until the next sign-in or refresh.",
+    ),
     StateFile("settings", ("<home>/config.toml",), "Your settings.", "The defaults apply.", backup="encrypted"),
     StateFile(
         "vote receipts",

@@ -33,6 +33,7 @@ from cortex.ops.node.forgotten_copies import diagnose_copies
 from cortex.ops.node_state import code_files
 from cortex.ops.node_state.api_key_expiry import diagnose_expiry
 from cortex.ops.node_state.devices import diagnose_devices, diagnose_unseen_erasures
+from cortex.ops.node_state.offline_access import diagnose_offline_access
 from cortex.ops.operation import Access, Cli, Private, Remote, Request, Serving, Steps, operation
 from cortex.ops.sync.hub import diagnose_hub
 from cortex.ops.verification import run_history
@@ -112,6 +113,8 @@ async def doctor(ctx: Context, request: Diagnose) -> Diagnosis:
         checks += [Check(name="letter case", ok=True, found=finding, hint=hint) for finding, hint in splits]
         if expiry := await ctx.database.read(lambda tx: diagnose_expiry(tx, ctx.now())):
             checks.append(Check(name="API keys", ok=not expiry[1], found=expiry[0], hint=expiry[1]))
+        if offline := await ctx.database.read(lambda tx: diagnose_offline_access(tx, ctx.settings, ctx.now())):
+            checks.append(Check(name="sign-in", ok=True, found=offline[0], hint=offline[1], warning=True))
     if stat_or_none(ctx.settings.hub_file) is not None:
         finding, hint = await diagnose_hub(ctx)
         checks.append(Check(name="hub", ok=not hint, found=finding, hint=hint))

@@ -36,10 +36,17 @@ def decide_access(rules: list[AccessRule], person: Identity, scope_limit: Scope,
     A grant has a single scope, so adding the projects of weaker rules would widen those rules. Raises Forbidden.
     """
     matching = [rule for rule in rules if _matches(rule, person)]
+    covering = [rule for rule in matching if project is None or ProjectAccess(tuple(rule.projects)).includes(project)]
+    missing = _describe_missing_claims(rules, person)
+    if missing and not person.has_id_token:
+        cause = f"the provider sent no new ID token, and its userinfo has {missing}"
+        if not covering:
+            raise Forbidden(f"cannot confirm the access of {person.name}: {cause}")
+        logger.warning("some rules cannot be checked", extra={"person": person.name, "reason": cause})
     if not matching:
         logger.warning("no rule matches", extra={"person": person.name, "groups": person.groups[:LOGGED_GROUPS_MAX]})
-        raise _make_no_rule_error(rules, person)
-    covering = [rule for rule in matching if project is None or ProjectAccess(tuple(rule.projects)).includes(project)]
+        cause = f" (the provider sent {missing})" if missing else ""
+        raise Forbidden(f"{person.name} matches no access rule{cause}", "ask the server's admin to check oidc.rules")
     if not covering:
         allowed = ", ".join(_list_projects(matching))
         raise ProjectRefused(f"{person.name} has no access to the project {project!r}", f"choose from {allowed}")
@@ -62,11 +69,10 @@ def _list_projects(rules: Iterable[AccessRule]) -> list[str]:
     return sorted({project for rule in rules for project in rule.projects})
 
 
-def _make_no_rule_error(rules: list[AccessRule], person: Identity) -> Forbidden:
+def _describe_missing_claims(rules: list[AccessRule], person: Identity) -> str:
     missing = []
     if not person.groups and any(rule.kind == "group" for rule in rules):
         missing.append("no groups")
     if person.email is None and any(rule.kind != "group" for rule in rules):
         missing.append("no verified email address")
-    cause = f" (the provider sent {' and '.join(missing)})" if missing else ""
-    return Forbidden(f"{person.name} matches no access rule{cause}", "ask the server's admin to check oidc.rules")
+    return " and ".join(missing)

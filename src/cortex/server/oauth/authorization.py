@@ -1,9 +1,11 @@
-"""Cortex's side of the MCP SDK's authorization server. The SDK parses requests and checks clients and PKCE."""
+"""Cortex's side of the MCP SDK's authorization server. The SDK parses requests, and checks redirects and PKCE."""
 
+import base64
 import re
 import time
-from urllib.parse import parse_qsl, urlsplit
+from urllib.parse import parse_qsl, unquote, urlsplit
 
+from mcp.server.auth.middleware.client_auth import AuthenticationError, ClientAuthenticator
 from mcp.server.auth.provider import (
     AccessToken,
     AuthorizationCode,
@@ -16,6 +18,7 @@ from mcp.server.auth.provider import (
 from mcp.shared.auth import OAuthClientInformationFull, OAuthToken
 from msgspec import Struct
 from pydantic import AnyUrl
+from starlette.requests import Request
 
 from cortex.errors import Forbidden
 from cortex.server.oauth.access import choose_scope, list_included_scopes
@@ -70,17 +73,21 @@ def is_own_resource(public_url: str, resource: str) -> bool:
 
 
 class AuthorizationServer(OAuthAuthorizationServerProvider[GrantCode, GrantRefreshToken, AccessToken]):
-    """The methods that the SDK's handlers call."""
+    """The methods that the SDK's handlers call.
 
-    def __init__(self, grantor: Grantor, clients: ClientDirectory) -> None:
+    `names_method` says whether a registration names its authentication method. The SDK hides that with a default.
+    """
+
+    def __init__(self, grantor: Grantor, clients: ClientDirectory, *, names_method: bool = True) -> None:
         self._grantor = grantor
         self._clients = clients
+        self._names_method = names_method
 
     async def get_client(self, client_id: str) -> OAuthClientInformationFull | None:
         return await self._clients.find(client_id)
 
     async def register_client(self, client_info: OAuthClientInformationFull) -> None:
-        self._clients.register(client_info)
+        self._clients.register(client_info, names_method=self._names_method)
 
     async def authorize(self, client: OAuthClientInformationFull, params: AuthorizationParams) -> str:
         if params.resource and not is_own_resource(self._grantor.url, params.resource):
@@ -151,6 +158,39 @@ class AuthorizationServer(OAuthAuthorizationServerProvider[GrantCode, GrantRefre
         grant = await self._grantor.find("token" if isinstance(token, AccessToken) else "family", token.token)
         if grant is not None:
             await self._grantor.end(grant.id, "its client signed out")
+
+
+class SecretAuthenticator(ClientAuthenticator):
+    """Accepts a client's secret in the form or in the Basic header. Clients do not always use the registered place."""
+
+    def __init__(self, server: AuthorizationServer, clients: ClientDirectory) -> None:
+        super().__init__(server)
+        self._clients = clients
+
+    async def authenticate_request(self, request: Request) -> OAuthClientInformationFull:
+        form = await request.form()
+        header_id, header_secret = _read_basic_credentials(request.headers.get("authorization", ""))
+        client = await self._clients.find(str(form.get("client_id", header_id)))
+        if client is None:
+            raise AuthenticationError("the client_id is missing or not registered")
+        secrets = [str(form.get("client_secret", ""))]
+        if header_id == client.client_id:
+            secrets.append(header_secret)
+        if not client.accepts_secrets([secret for secret in secrets if secret]):
+            raise AuthenticationError("the client's secret is missing or wrong")
+        return client
+
+
+def _read_basic_credentials(header: str) -> tuple[str, str]:
+    """Return the id and the secret (RFC 6749, 2.3.1), or empty strings if the header has none."""
+    scheme, _, encoded = header.partition(" ")
+    if scheme.lower() != "basic":
+        return "", ""
+    try:
+        client_id, secret = base64.b64decode(encoded).decode().split(":", 1)
+    except ValueError:
+        return "", ""
+    return unquote(client_id), unquote(secret)
 
 
 def to_description(message: str) -> str:

@@ -1,6 +1,7 @@
 """OAuth clients: Cortex's own command line, clients that register, and clients that publish a metadata document."""
 
 import asyncio
+import hmac
 import ssl
 import time
 from urllib.parse import urlsplit
@@ -28,6 +29,22 @@ DOCUMENTS_MAX = 100
 
 COMMAND_LINE_ID = "cortex-cli"
 
+# The editors whose own schemes may receive a code (RFC 8252, 7.1). Any other scheme could start any program.
+EDITOR_SCHEMES = {
+    "antigravity": "Antigravity",
+    "code-oss": "Code - OSS",
+    "cursor": "Cursor",
+    "kiro": "Kiro",
+    "positron": "Positron",
+    "vscode": "Visual Studio Code",
+    "vscode-insiders": "Visual Studio Code Insiders",
+    "vscodium": "VSCodium",
+    "windsurf": "Windsurf",
+}
+
+# The method of a client that registered without one. It gets a secret, which it need not send.
+_UNSPECIFIED = "unspecified"
+
 
 class Registration(Struct, frozen=True, array_like=True):
     """A client's details. Sealed, they are its id, so registrations take no storage and outlast a restore."""
@@ -42,6 +59,7 @@ class _MetadataDocument(Struct):
     client_name: str
     redirect_uris: list[str]
     token_endpoint_auth_method: str = "none"  # noqa: S105 (not a password)
+    token_endpoint_auth_methods_supported: list[str] | None = None
 
 
 _COMMAND_LINE = Registration("Cortex CLI", ["http://127.0.0.1/callback"])
@@ -49,6 +67,14 @@ _COMMAND_LINE = Registration("Cortex CLI", ["http://127.0.0.1/callback"])
 
 class OAuthClient(OAuthClientInformationFull):
     """A client as the SDK's handlers need it."""
+
+    def accepts_secrets(self, secrets: list[str]) -> bool:
+        """Check the secrets that a request has in its form and in its header. One correct secret is enough."""
+        if self.client_secret is None:
+            return True
+        if not secrets:
+            return self.token_endpoint_auth_method == _UNSPECIFIED
+        return any(hmac.compare_digest(secret.encode(), self.client_secret.encode()) for secret in secrets)
 
     def validate_scope(self, requested_scope: str | None) -> list[str] | None:
         """Accept any scopes. Unknown ones are ignored, and the token response lists those that were granted."""
@@ -93,17 +119,19 @@ class ClientDirectory:
             token_endpoint_auth_method=registration.auth_method,
         )
 
-    def register(self, client: OAuthClientInformationFull) -> None:
+    def register(self, client: OAuthClientInformationFull, *, names_method: bool) -> None:
         """Replace the id, the secret and unacceptable values in `client`, which the SDK then sends as its response."""
         client.redirect_uris = [uri for uri in client.redirect_uris or () if _is_safe_redirect(str(uri))]
         if not client.redirect_uris:
             raise RegistrationError(
-                "invalid_redirect_uri", "a redirect URI must use HTTPS or loopback, and have no user or fragment"
+                "invalid_redirect_uri",
+                "a redirect URI must have no user or fragment, and must use HTTPS or loopback, or name an editor's"
+                f" extension under one of the schemes {', '.join(EDITOR_SCHEMES)}",
             )
         registration = Registration(
             _clean_name(client.client_name or ""),
             [str(uri) for uri in client.redirect_uris],
-            client.token_endpoint_auth_method or "none",
+            str(client.token_endpoint_auth_method) if names_method else _UNSPECIFIED,
         )
         client.grant_types = ["authorization_code", "refresh_token"]
         client.client_id = self._sealer.seal(registration)
@@ -152,7 +180,8 @@ def _parse_document(url: str, body: bytes) -> Registration:
         raise Invalid(f"the client's metadata document is invalid: {error}") from None
     if document.client_id != url:
         raise Invalid("the client's metadata document names another client_id")
-    if document.token_endpoint_auth_method != "none":  # noqa: S105 (not a password)
+    # The single method is only a preference if the client lists others, as ChatGPT does.
+    if "none" not in {document.token_endpoint_auth_method, *(document.token_endpoint_auth_methods_supported or ())}:
         raise Invalid("the client's metadata document asks for an unsupported token_endpoint_auth_method")
     return Registration(_clean_name(document.client_name), list(filter(_is_safe_redirect, document.redirect_uris)))
 
@@ -168,9 +197,24 @@ def is_normalized(url: str) -> bool:
 def _is_safe_redirect(text: str) -> bool:
     try:
         uri = AnyUrl(text)
-        return is_secure_url(str(uri)) and uri.fragment is None and not (uri.username or uri.password)
+        # An extension's id is `publisher.name`. Other hosts, such as `file`, are commands of the editor itself.
+        is_extension = uri.scheme in EDITOR_SCHEMES and "." in (uri.host or "")
+        return (is_extension or is_secure_url(str(uri))) and uri.fragment is None and not (uri.username or uri.password)
     except ValueError:
         return False
+
+
+def name_destination(redirect_uri: str) -> str:
+    """Return the host that a redirect leads to, or the editor and its extension."""
+    parts = urlsplit(redirect_uri)
+    if editor := EDITOR_SCHEMES.get(parts.scheme):
+        return f"{editor} ({parts.hostname})"
+    return parts.hostname or ""
+
+
+def is_local_redirect(redirect_uri: str) -> bool:
+    parts = urlsplit(redirect_uri)
+    return parts.scheme in EDITOR_SCHEMES or parts.hostname in LOOPBACK_HOSTS
 
 
 def _clean_name(name: str) -> str:

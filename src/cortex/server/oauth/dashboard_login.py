@@ -1,13 +1,12 @@
 """Sign-in to the dashboard through the identity provider. The cookie holds the access token of a grant."""
 
-from contextlib import suppress
 from typing import Literal
 
 from starlette.requests import Request
 from starlette.responses import Response
 
-from cortex.base import limits
-from cortex.errors import Forbidden, Unauthenticated
+from cortex.base import limits, metrics
+from cortex.errors import Forbidden, Unauthenticated, Unavailable
 from cortex.ops.node.api_keys import hash_secret
 from cortex.ops.permissions import Scope
 from cortex.server.authentication import Authenticator
@@ -55,8 +54,13 @@ class PersonLogin(KeyLogin):
         if not token or request.url.path.startswith(_PUBLIC_PATHS):
             return
         if self._authenticator.recheck({"authorization": f"Bearer {token}"}) is None:
-            with suppress(Forbidden):  # `admit` then finds no session
+            try:
                 await self._grantor.extend_session(token)
+            except Forbidden:  # `admit` then finds no session
+                metrics.SIGN_IN_FAILURES.labels("dashboard", "refused").inc()
+            except Unavailable:
+                metrics.SIGN_IN_FAILURES.labels("dashboard", "unavailable").inc()
+                raise
 
     def admit(self, request: Request) -> SignedIn | None:
         token = self._cookie.read(request)

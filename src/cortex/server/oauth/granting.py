@@ -15,7 +15,7 @@ from cortex.db.connect import Tx, query_value
 from cortex.errors import Forbidden, Unavailable
 from cortex.ops.context import Context
 from cortex.ops.node.api_keys import VALID, hash_secret
-from cortex.ops.node_state import grants
+from cortex.ops.node_state import grants, offline_access
 from cortex.ops.node_state.grants import GrantAccess, OAuthGrant
 from cortex.ops.permissions import Permissions, Scope
 from cortex.server.oauth.access import decide_access, limit_scope, list_included_scopes
@@ -72,6 +72,10 @@ class Grantor:
         access = decide_access(self._rules, person, consent.scope, consent.project)
         if person.state is None:
             grants.logger.warning("the provider sent no refresh token, so this sign-in cannot be refreshed")
+        if person.has_offline_access:
+            offline_access.clear_warning(self._context.settings)
+        else:
+            offline_access.warn_unconfirmed(self._context.settings)
         grant = structs.replace(
             self._draft_grant(consent),
             person_id=grants.derive_person_id(self._issuer, person.subject),
@@ -231,7 +235,11 @@ class Grantor:
             sealed = self._seal_state(state)
             await self._change(grant.id, lambda tx, current: grants.update_grant(tx, current, provider_state=sealed))
 
-        return await self.provider.recheck(saved.state, save_state)
+        person = await self.provider.recheck(saved.state, save_state)
+        # A later sign-in may have cleared the warning, although this grant still depends on a session.
+        if not person.has_offline_access and not offline_access.has_warning(self._context.settings):
+            offline_access.warn_unconfirmed(self._context.settings)
+        return person
 
     def _seal_state(self, state: bytes | None) -> bytes | None:
         return None if state is None else self.sealer.seal(ProviderState(state)).encode()

@@ -2,12 +2,13 @@
 
 import secrets
 import time
-from urllib.parse import urlencode, urlsplit
+from urllib.parse import urlencode
 
 from msgspec import Struct, structs
 from starlette.requests import Request
 from starlette.responses import RedirectResponse, Response
 
+from cortex.base import metrics
 from cortex.errors import CortexError, Forbidden, Invalid, NotFound, Unavailable
 from cortex.ops.node_state.grants import OAuthGrant, logger
 from cortex.ops.permissions import Scope
@@ -16,13 +17,12 @@ from cortex.server.dashboard.login import sanitize_redirect
 from cortex.server.dashboard.request import read_form, read_theme
 from cortex.server.oauth.access import ProjectRefused, choose_scope
 from cortex.server.oauth.authorization import SIGN_IN_SECONDS, ClientRequest, IssuedCode, to_description
-from cortex.server.oauth.clients import COMMAND_LINE_ID
+from cortex.server.oauth.clients import COMMAND_LINE_ID, is_local_redirect, name_destination
 from cortex.server.oauth.dashboard_login import HostCookie, PersonLogin
 from cortex.server.oauth.granting import CODE_SECONDS, Grantor
 from cortex.server.oauth.provider import IdentityProvider
 from cortex.server.problems import get_http_status
 from cortex.settings.project_detection import USER, check_name
-from cortex.settings.value_types import LOOPBACK_HOSTS
 
 NEXT_PATH_CHARS_MAX = 2_000
 
@@ -46,19 +46,22 @@ class PendingSignIn(Struct, frozen=True, array_like=True):
     expires_at: float
 
 
-def log_refusal(request: Request, reason: str, client_name: str | None = None) -> None:
+def record_refusal(request: Request, reason: str, status: int, client_name: str | None = None) -> None:
+    """Log and count a failed request. `status` is the HTTP status of its error."""
+    step = request.scope["path"].removeprefix("/oauth/")
+    metrics.SIGN_IN_FAILURES.labels(step, "unavailable" if status >= 500 else "refused").inc()
     address = request.client.host if request.client else None
     logger.warning("sign-in refused", extra={"reason": reason[:500], "client": client_name, "address": address})
 
 
 def render_refusal(request: Request, error: CortexError, client_url: str | None = None) -> Response:
-    log_refusal(request, error.message)
+    record_refusal(request, error.message, get_http_status(error))
     return rendering.render_page(
         "sign_in_refused.html",
         get_http_status(error),
         error=error,
         client_url=client_url,
-        host=urlsplit(client_url or "").hostname,
+        destination=name_destination(client_url or ""),
         theme=read_theme(request),
     )
 
@@ -160,7 +163,7 @@ class SignInPages:
         return render_refusal(request, error, self._build_error_url(target, error))
 
     def _refuse_client(self, request: Request, asked: ClientRequest, error: CortexError) -> Response:
-        log_refusal(request, error.message, asked.consent.client_name)
+        record_refusal(request, error.message, get_http_status(error), asked.consent.client_name)
         return RedirectResponse(self._build_error_url(asked, error), 303)
 
     def _build_error_url(self, asked: ClientRequest, error: CortexError) -> str:
@@ -174,17 +177,16 @@ class SignInPages:
 
     def _render_consent(self, request: Request, asked: ClientRequest, fault: CortexError | None = None) -> Response:
         if fault is not None:
-            log_refusal(request, fault.message, asked.consent.client_name)
-        host = urlsplit(asked.redirect_uri).hostname
+            record_refusal(request, fault.message, get_http_status(fault), asked.consent.client_name)
         return rendering.render_page(
             "consent.html",
             200 if fault is None else get_http_status(fault),
             consent=asked.consent,
             sealed=self._grantor.sealer.seal(asked),
-            host=host,
+            destination=name_destination(asked.redirect_uri),
             redirect_uri=asked.redirect_uri,
             provider_scopes=self._provider_scopes,
-            is_loopback=host in LOOPBACK_HOSTS,
+            is_local=is_local_redirect(asked.redirect_uri),
             asks_for_project=asked.consent.client != COMMAND_LINE_ID,
             asks_for_key=self._grantor.provider is None,
             fault=fault,

@@ -1,7 +1,8 @@
 """The OpenID Connect client, which asks the identity provider who a person is.
 
 `Forbidden` means that the provider refused the person or sent an invalid token. `Unavailable` means that it is down or
-misconfigured, which says nothing about the person. Errors omit the provider's descriptions, which may quote a token.
+misconfigured, which says nothing about the person. Errors keep only the leading code of the provider's description,
+because the rest may quote a token.
 
 Authlib builds the requests and validates the claims. Its HTTP client is not used, because it has no size limit.
 """
@@ -11,6 +12,7 @@ import re
 import ssl
 import time
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
 from functools import cached_property
 from http import HTTPStatus
 from typing import Any, TypeVar
@@ -25,7 +27,7 @@ from joserfc import jwt
 from joserfc.errors import ClaimError, JoseError
 from joserfc.jwk import KeySet
 from joserfc.jws import JWSRegistry
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from cortex.base.system.http_client import open_client, read_body
 from cortex.base.system.http_post import is_loopback_url
@@ -57,6 +59,8 @@ _FAULT_HINTS = {
     "server_error": "try again later",
     "temporarily_unavailable": "try again later",
 }
+# Such as AADSTS50057 from Entra, or MSIS9615 from AD FS.
+_VENDOR_CODE = re.compile(r"[A-Z][A-Z0-9]{1,9}[0-9]{3,8}[A-Z]?\b")
 
 T = TypeVar("T")
 Claims = dict[str, Any]
@@ -70,6 +74,8 @@ class Identity(Struct, frozen=True):
     email: str | None  # in lower case, and only if it is verified
     groups: tuple[str, ...]
     state: bytes | None  # the secret input of `recheck`, or None if the provider issued no refresh token
+    has_offline_access: bool  # the provider confirmed that the refresh token does not depend on a browser's session
+    has_id_token: bool  # if not, the claims are only those of userinfo
 
 
 class _Metadata(Struct, frozen=True):
@@ -89,13 +95,16 @@ class _Tokens(Struct, frozen=True):
     token_type: str = ""
     id_token: str | None = None
     refresh_token: str | None = None
+    scope: object = None
     error: str | None = None
+    error_description: object = None
 
 
 class _State(Struct, frozen=True):
     issuer: str
     refresh_token: str
     original: Claims  # the claims that a refreshed ID token must repeat
+    scopes: tuple[str, ...] = ()  # the granted scopes, if they were saved
 
 
 class IdentityProvider:
@@ -112,11 +121,7 @@ class IdentityProvider:
     async def build_sign_in_url(self, state: str, nonce: str, verifier: str) -> str:
         """Return the URL of the provider's sign-in page."""
         metadata = await self._discover(time.monotonic() + PROVIDER_SECONDS)
-        if self._settings.oidc_scopes:
-            scopes = list(dict.fromkeys(["openid", *self._settings.oidc_scopes.split()]))
-        else:
-            optional = [scope for scope in ("offline_access", "groups") if scope in metadata.scopes_supported]
-            scopes = ["openid", "email", "profile", *optional]
+        scopes = self._choose_scopes(metadata)
         extra = {"code_challenge": create_s256_code_challenge(verifier), "code_challenge_method": "S256"}
         if self._issuer == GOOGLE_ISSUER:
             # Without the prompt, only a person's first client would get a refresh token.
@@ -137,18 +142,20 @@ class IdentityProvider:
         if has_issuer and query.get("iss") != self._issuer:  # RFC 9207
             raise Forbidden("the sign-in response has a wrong or missing issuer")
         if "error" in query:
-            raise _translate_error(query["error"])
+            raise _translate_error(query["error"], query.get("error_description"))
         if not query.get("code"):
             raise Forbidden("the sign-in response has no code")
         form = {"code": query["code"], "redirect_uri": self._redirect_uri, "code_verifier": verifier}
-        tokens = await self._fetch_tokens(metadata, deadline, grant_type="authorization_code", **form)
+        tokens = await self._request_tokens(metadata, deadline, grant_type="authorization_code", **form)
+        if tokens.error:
+            raise _translate_error(tokens.error, tokens.error_description)
         if not tokens.id_token:
             raise Unavailable("the identity provider sent no ID token", _CLIENT_HINT)
         claims = await self._verify_id_token(metadata, deadline, tokens, CodeIDToken, nonce=nonce)
         state = None
         if tokens.refresh_token:
             original = {name: claims[name] for name in ("iss", "sub", "aud", "nonce")}
-            state = msgspec.json.encode(_State(self._issuer, tokens.refresh_token, original))
+            state = _State(self._issuer, tokens.refresh_token, original, self._read_granted_scopes(metadata, tokens))
         return await self._fetch_identity(metadata, deadline, tokens, claims, state)
 
     async def recheck(self, state: bytes, save_state: Callable[[bytes], Awaitable[None]]) -> Identity:
@@ -158,19 +165,35 @@ class IdentityProvider:
         if saved.issuer != self._issuer:
             raise Forbidden("the identity provider has changed since this sign-in")
         metadata = await self._discover(deadline)
-        tokens = await self._fetch_tokens(
-            metadata, deadline, grant_type="refresh_token", refresh_token=saved.refresh_token
-        )
+        if not saved.scopes:
+            saved = structs.replace(saved, scopes=tuple(self._choose_scopes(metadata)))
+        tokens = await self._refresh_tokens(metadata, deadline, saved)
         if tokens.refresh_token and tokens.refresh_token != saved.refresh_token:
-            state = msgspec.json.encode(_State(saved.issuer, tokens.refresh_token, saved.original))
-            await save_state(state)
+            saved = structs.replace(saved, refresh_token=tokens.refresh_token)
+            await save_state(msgspec.json.encode(saved))
         if tokens.id_token:
             claims = await self._verify_id_token(metadata, deadline, tokens, RefreshIDToken, original=saved.original)
         elif metadata.userinfo_endpoint:
             claims = {"sub": saved.original["sub"]}
         else:
             raise Forbidden("the identity provider sent no new ID token and has no userinfo endpoint")
-        return await self._fetch_identity(metadata, deadline, tokens, claims, state)
+        return await self._fetch_identity(metadata, deadline, tokens, claims, saved)
+
+    def _choose_scopes(self, metadata: _Metadata) -> list[str]:
+        if self._settings.oidc_scopes:
+            return list(dict.fromkeys(["openid", *self._settings.oidc_scopes.split()]))
+        # Google and GitLab stop at an error page of their own if they get a scope that they do not list.
+        optional = [scope for scope in ("offline_access", "groups") if scope in metadata.scopes_supported]
+        return ["openid", "email", "profile", *optional]
+
+    def _read_granted_scopes(self, metadata: _Metadata, tokens: _Tokens) -> tuple[str, ...]:
+        """Return the scopes of a sign-in. A response names them only if they differ from the request (RFC 6749)."""
+        if not tokens.scope or not isinstance(tokens.scope, str):
+            return tuple(self._choose_scopes(metadata))
+        granted = ["openid", *tokens.scope.split()]
+        if metadata.cloud_instance_name:
+            granted.append("offline_access")  # Entra may omit it, but issues refresh tokens only for this scope
+        return tuple(dict.fromkeys(granted))
 
     async def _discover(self, deadline: float) -> _Metadata:
         if self._metadata and time.monotonic() < self._metadata_expiry:
@@ -197,7 +220,17 @@ class IdentityProvider:
         except ValueError:
             return False
 
-    async def _fetch_tokens(self, metadata: _Metadata, deadline: float, **form: str) -> _Tokens:
+    async def _refresh_tokens(self, metadata: _Metadata, deadline: float, saved: _State) -> _Tokens:
+        """Repeat the scopes, without which some providers send no ID token. Others, such as Salesforce, reject them."""
+        form = {"grant_type": "refresh_token", "refresh_token": saved.refresh_token}
+        tokens = await self._request_tokens(metadata, deadline, scope=" ".join(saved.scopes), **form)
+        if tokens.error in {"invalid_request", "invalid_scope"}:
+            tokens = await self._request_tokens(metadata, deadline, **form)
+        if tokens.error:
+            raise _translate_error(tokens.error, tokens.error_description)
+        return tokens
+
+    async def _request_tokens(self, metadata: _Metadata, deadline: float, **form: str) -> _Tokens:
         secret = self._settings.oidc_client_secret
         if not secret:
             method = "none"
@@ -208,11 +241,12 @@ class IdentityProvider:
         auth = OAuth2ClientAuth(self._client_id, secret, method)
         response = await self._send("POST", metadata.token_endpoint, deadline, data=form, auth=auth)
         if response.status_code == HTTPStatus.UNAUTHORIZED:
-            raise _translate_error("invalid_client")
+            description = None
+            with suppress(Unavailable):  # the body need not be JSON
+                description = _decode(response, _Tokens, "token", HTTPStatus.UNAUTHORIZED).error_description
+            raise _translate_error("invalid_client", description)
         tokens = _decode(response, _Tokens, "token", HTTPStatus.BAD_REQUEST, HTTPStatus.FORBIDDEN)
-        if tokens.error:
-            raise _translate_error(tokens.error)
-        if not tokens.access_token or tokens.token_type.lower() != "bearer":
+        if not tokens.error and (not tokens.access_token or tokens.token_type.lower() != "bearer"):
             raise Unavailable(f"the identity provider sent no bearer token (HTTP {response.status_code})")
         return tokens
 
@@ -250,7 +284,7 @@ class IdentityProvider:
         return token.claims
 
     async def _fetch_identity(
-        self, metadata: _Metadata, deadline: float, tokens: _Tokens, claims: Claims, state: bytes | None
+        self, metadata: _Metadata, deadline: float, tokens: _Tokens, claims: Claims, state: _State | None
     ) -> Identity:
         """Combine an ID token's claims with those from the userinfo endpoint, which take precedence."""
         userinfo: Claims = {}
@@ -269,7 +303,16 @@ class IdentityProvider:
             # Anyone can open a consumer account with their company address, and keep it after they leave.
             email = None
         name = _clean_name(email) or _clean_name(claims.get("preferred_username")) or claims["sub"][:NAME_CHARS_MAX]
-        return Identity(claims["sub"], name, email, _read_groups(claims, self._settings.oidc_groups_claim, name), state)
+        return Identity(
+            subject=claims["sub"],
+            name=name,
+            email=email,
+            groups=_read_groups(claims, self._settings.oidc_groups_claim, name),
+            state=None if state is None else msgspec.json.encode(state),
+            has_offline_access=state is not None
+            and (self._issuer == GOOGLE_ISSUER or "offline_access" in state.scopes),
+            has_id_token=bool(tokens.id_token),
+        )
 
     @cached_property
     def _tls(self) -> ssl.SSLContext:
@@ -308,12 +351,15 @@ def _decode(response: httpx2.Response, kind: type[T], endpoint: str, *error_stat
         raise Unavailable(f"{fault} with an invalid body") from None
 
 
-def _translate_error(code: str) -> CortexError:
+def _translate_error(code: str, description: object = None) -> CortexError:
     if not re.fullmatch(r"[a-z_]{1,40}", code):
         return Unavailable("the identity provider sent an invalid error code")
+    fault = code
+    if isinstance(description, str) and (vendor_code := _VENDOR_CODE.match(description)):
+        fault += f" ({vendor_code[0]})"
     if code in _FAULT_HINTS:
-        return Unavailable(f"the identity provider rejected the server's request: {code}", _FAULT_HINTS[code])
-    return Forbidden(f"the identity provider refused the sign-in: {code}")
+        return Unavailable(f"the identity provider rejected the server's request: {fault}", _FAULT_HINTS[code])
+    return Forbidden(f"the identity provider refused the sign-in: {fault}")
 
 
 def _read_verified_email(claims: Claims) -> str | None:

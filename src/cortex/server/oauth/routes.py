@@ -9,7 +9,6 @@ from mcp.server.auth.handlers.authorize import AuthorizationHandler
 from mcp.server.auth.handlers.register import RegistrationHandler
 from mcp.server.auth.handlers.revoke import RevocationHandler
 from mcp.server.auth.handlers.token import TokenHandler
-from mcp.server.auth.middleware.client_auth import ClientAuthenticator
 from mcp.server.auth.settings import ClientRegistrationOptions
 from starlette.datastructures import MutableHeaders
 from starlette.requests import ClientDisconnect, Request
@@ -28,13 +27,14 @@ from cortex.server.oauth.authorization import (
     RESOURCE_PATHS,
     AuthorizationServer,
     IssuedCode,
+    SecretAuthenticator,
     is_own_resource,
     to_description,
 )
 from cortex.server.oauth.clients import ClientDirectory, is_normalized
 from cortex.server.oauth.dashboard_login import PersonLogin
 from cortex.server.oauth.granting import Grantor
-from cortex.server.oauth.pages import SignInPages, append_query, log_refusal, render_refusal
+from cortex.server.oauth.pages import SignInPages, append_query, record_refusal, render_refusal
 from cortex.server.problems import get_http_status
 from cortex.server.request_info import CLIENT_LEFT
 
@@ -66,16 +66,16 @@ class OAuthSite:
         self._url = grantor.url
         self._sealer = grantor.sealer
         self._client_hosts = app.context.settings.serve_client_hosts
-        self._server = AuthorizationServer(grantor, ClientDirectory(grantor.sealer, self._client_hosts))
+        directory = ClientDirectory(grantor.sealer, self._client_hosts)
+        self._server = AuthorizationServer(grantor, directory)
         self.login = PersonLogin(authenticator, grantor)
         pages = SignInPages(grantor, self.login, app.context.settings.oidc_scopes)
-        clients = ClientAuthenticator(self._server)
-        registration = RegistrationHandler(self._server, ClientRegistrationOptions(enabled=True))
+        clients = SecretAuthenticator(self._server, directory)
         self.router = Router(
             [
                 Route("/.well-known/oauth-authorization-server", self._describe_server),
                 *(Route(_RESOURCE_METADATA + path, partial(self._describe_resource, path)) for path in RESOURCE_PATHS),
-                _route_endpoint("/oauth/register", registration.handle),
+                _route_endpoint("/oauth/register", partial(_register, grantor, directory)),
                 _route_endpoint("/oauth/token", partial(self._check_form, TokenHandler(self._server, clients).handle)),
                 _route_endpoint(
                     "/oauth/revoke", partial(self._check_form, RevocationHandler(self._server, clients).handle)
@@ -172,6 +172,15 @@ class OAuthSite:
         return await handle(_replace_body(request, urlencode(form).encode()))
 
 
+async def _register(grantor: Grantor, directory: ClientDirectory, request: Request) -> Response:
+    try:
+        metadata = msgspec.json.decode(await request.body(), type=dict)
+    except (msgspec.DecodeError, ValueError, RecursionError):
+        metadata = {}  # the SDK reports the fault
+    server = AuthorizationServer(grantor, directory, names_method=bool(metadata.get("token_endpoint_auth_method")))
+    return await RegistrationHandler(server, ClientRegistrationOptions(enabled=True)).handle(request)
+
+
 def _read_parameters(encoded: bytes) -> dict[str, str]:
     """Decode a query or form. As RFC 6749 requires, an empty parameter counts as omitted and none has two values."""
     try:
@@ -203,7 +212,7 @@ def _route_endpoint(path: str, handle: Handler) -> Route:
             kind, status = ("temporarily_unavailable", 503) if is_temporary else ("invalid_request", 400)
             response = _build_error(kind, error.message, status)
         if response.status_code >= 400:
-            log_refusal(request, _read_fault(response))
+            record_refusal(request, _read_fault(response), response.status_code)
             response = _standardize_error(response)
         response.headers.update(_HEADERS)
         return response
