@@ -19,8 +19,7 @@ from cortex.memory.model import Fact
 from cortex.requests import ListFacts, NewFact, RetractFact
 
 with require_extra("openai-agents"):
-    from agents import TResponseInputItem
-    from agents.memory.session_settings import SessionSettings, coerce_session_settings, resolve_session_limit
+    from agents import SessionSettings, TResponseInputItem
 
 __all__ = ["CortexSession"]
 
@@ -68,13 +67,16 @@ class CortexSession:
         erase: bool = False,
     ) -> None:
         self.session_id = names.check_identifier("session_id", session_id)
-        self.session_settings: SessionSettings | None = coerce_session_settings(session_settings or {})
+        if not isinstance(session_settings, SessionSettings):
+            session_settings = SessionSettings().resolve(session_settings)
+        self.session_settings: SessionSettings | None = session_settings
         self._connection = AdapterConnection(memory, allow_secret=allow_secret, erase=erase)
         self._project = names.make_project_name([names.check_identifier("prefix", prefix), session_id])
 
     async def get_items(self, limit: int | None = None) -> list[TResponseInputItem]:
         """Return the latest `limit` items, oldest first."""
-        limit = resolve_session_limit(limit, self.session_settings)
+        if limit is None:
+            limit = SessionSettings().resolve(self.session_settings).limit
         items = await self._connection.run_async(self._read_latest, None if limit is None or limit < 0 else limit)
         return [item for _, item in items]
 

@@ -4,7 +4,7 @@ import shutil
 from collections.abc import Mapping
 from typing import Any
 
-from surrealdb.connections.blocking_embedded import BlockingEmbeddedSurrealConnection
+from surrealdb import BlockingEmbeddedSurrealConnection
 
 from cortex.backup.mirror.protocol import bind_value, read_results
 from cortex.errors import Invalid, Unavailable

@@ -59,7 +59,6 @@ class Authorization(ThreadingTCPServer):
 
     def __init__(self, wanted: Connection) -> None:
         # Authlib is slow to import, and an API key does not need it.
-        from authlib.oauth2.rfc6749.parameters import prepare_grant_uri
         from authlib.oauth2.rfc7636 import create_s256_code_challenge
 
         try:
@@ -73,17 +72,17 @@ class Authorization(ThreadingTCPServer):
         self._redirect_uri = f"http://127.0.0.1:{self.server_address[1]}/callback"
         # The project selects the scope, if the person has different ones in different projects.
         self._resource = f"{wanted.url}?{urlencode({'project': wanted.projects[0]})}"
-        self.link = prepare_grant_uri(
-            f"{wanted.url}/oauth/authorize",
-            CLIENT_ID,
-            "code",
-            self._redirect_uri,
-            _SCOPE,
-            self._state,
-            code_challenge=create_s256_code_challenge(self._verifier),
-            code_challenge_method="S256",
-            resource=self._resource,
-        )
+        query = {
+            "response_type": "code",
+            "client_id": CLIENT_ID,
+            "redirect_uri": self._redirect_uri,
+            "scope": _SCOPE,
+            "state": self._state,
+            "code_challenge": create_s256_code_challenge(self._verifier),
+            "code_challenge_method": "S256",
+            "resource": self._resource,
+        }
+        self.link = f"{wanted.url}/oauth/authorize?{urlencode(query)}"
 
     def parse_response(self, address: str) -> dict[str, str] | None:
         """Return the parameters of a redirect, or None if it does not belong to this attempt."""

@@ -18,7 +18,6 @@ from typing import Any, TypeVar
 import httpx2
 import msgspec
 from authlib.integrations.httpx_client import OAuth2ClientAuth
-from authlib.oauth2.rfc6749.parameters import prepare_grant_uri
 from authlib.oauth2.rfc7636 import create_s256_code_challenge
 from authlib.oidc.core import CodeIDToken, RefreshIDToken
 from joserfc import jwt
@@ -124,10 +123,9 @@ class IdentityProvider:
         elif "offline_access" in scopes and not metadata.cloud_instance_name:
             # Core, section 11, requires the prompt. In Entra it would block people who may not consent to apps.
             extra.update(prompt="consent")
-        endpoint = metadata.authorization_endpoint
-        return prepare_grant_uri(
-            endpoint, self._client_id, "code", self._redirect_uri, scopes, state, nonce=nonce, **extra
-        )
+        query = {"response_type": "code", "client_id": self._client_id, "redirect_uri": self._redirect_uri}
+        query.update(scope=" ".join(scopes), state=state, nonce=nonce, **extra)
+        return str(httpx2.URL(metadata.authorization_endpoint).copy_merge_params(query))
 
     async def complete_sign_in(self, query: Mapping[str, str], nonce: str, verifier: str) -> Identity:
         """Redeem the code in the callback's query. The caller has already checked `state`."""

@@ -8,9 +8,8 @@ from pathlib import Path
 from typing import Any
 
 import apsw
-from prometheus_client import ProcessCollector
-from prometheus_client.exposition import choose_encoder
-from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
+from prometheus_client import ProcessCollector, make_wsgi_app
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
 from prometheus_client.registry import Collector
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
@@ -106,8 +105,12 @@ def check_request(scope: Scope, admitted: ApiKeyAccess | None) -> None:
 
 
 def encode_metrics(headers: Headers) -> Response:
-    encode, media_type = choose_encoder(headers.get("accept", ""))
-    return Response(encode(_MetricsCollector()), headers={"content-type": media_type})
+    # The library negotiates the format only in its applications. The ASGI one would send no Content-Length.
+    application = make_wsgi_app(_MetricsCollector())
+    request = {"REQUEST_METHOD": "GET", "PATH_INFO": "/metrics", "HTTP_ACCEPT": headers.get("accept", "")}
+    response_headers: dict[str, str] = {}
+    body = application(request, lambda _status, pairs: response_headers.update(pairs))
+    return Response(b"".join(body), headers=response_headers)
 
 
 def _set_backup_metrics(status: BackupStatus | None) -> None:
