@@ -95,6 +95,30 @@ def read_parent_pid() -> int:
     return 0 if sys.platform == "win32" else os.getppid()
 
 
+def read_namespace(kind: str, pid: str = "self") -> str:
+    """Return the id of a process's `mnt` or `pid` namespace, or "" if the system does not show it."""
+    try:
+        return os.readlink(f"/proc/{pid}/ns/{kind}") if sys.platform == "linux" else ""
+    except OSError:
+        return ""
+
+
+def identify_view() -> str:
+    """Return an id for the files that this process sees: its mount namespace, and its root in case of `chroot`."""
+    if sys.platform != "linux":
+        return ""
+    root = os.stat("/")
+    return f"{read_namespace('mnt')} {root.st_dev} {root.st_ino}"
+
+
+def read_mount_table() -> bytes:
+    try:
+        with open("/proc/self/mountinfo", "rb") as table:
+            return table.read()
+    except OSError:
+        return b""
+
+
 def hash_path(path: str) -> str:
     return f"{zlib.crc32(os.fsencode(path)):08x}"
 

@@ -74,11 +74,21 @@ def start(settings: "Settings", *, may_spawn: bool = True) -> bool:
 
 
 def find_pid(home: Path) -> int | None:
-    """Return the pid of this installation's resident process, or None if it is not ready for commands."""
+    """Return the pid of this installation's resident process, or None if it is starting or in another PID namespace."""
     files = locate_files(home)
     with suppress(OSError, ValueError):
-        return int(files.listening_lock.read_bytes()) if files.is_running() else None
+        if files.is_running():
+            pid, _, namespace = files.listening_lock.read_text(encoding="ascii").partition(" ")
+            return int(pid) if namespace == channel.read_namespace("pid") else None
     return None
+
+
+def is_out_of_reach(files: DaemonFiles) -> bool:
+    """Check whether a ready process has its socket in the temporary folder of another container. Raises OSError."""
+    address = channel.read_address(files.address)
+    if sys.platform != "linux" or address is None:
+        return False
+    return files.listening_lock.stat().st_size > 0 and stat_or_none(Path(address)) is None
 
 
 def stop(home: Path, seconds: float = STOP_SECONDS) -> list[int]:
@@ -96,6 +106,8 @@ def await_start(home: Path) -> None:
         while time.monotonic() < deadline and (_is_starting(files, _list_starts(files)) or files.is_running()):
             if (connection := channel.connect(files.address)) is not None:
                 connection.close()
+                return
+            if is_out_of_reach(files):
                 return
             time.sleep(_POLL_SECONDS)
 

@@ -118,6 +118,8 @@ class _Exchange:
             if message[0] == "accept":
                 connection.send_bytes(marshal.dumps([_probe_path(path) for path in message[1]]))
                 self.is_accepted = True
+            elif message[0] == "mounts":
+                connection.send_bytes(marshal.dumps(channel.read_mount_table()))
             elif message[0] == "input":
                 self._send_input(connection, *message[1:])
             elif message[0] == "progress":
@@ -216,6 +218,8 @@ def _describe_invocation() -> "dict[str, Any]":
         "streams": {name: (stream.isatty(), stream.encoding) for name, stream in streams.items()},
         "columns": columns,
         "parent_pid": channel.read_parent_pid(),
+        "pid_namespace": channel.read_namespace("pid"),
+        "view": channel.identify_view(),
     }
 
 

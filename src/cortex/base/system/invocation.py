@@ -31,6 +31,8 @@ class Invocation:
     """A command that runs in a process of its own."""
 
     is_forwarded = False
+    # True for a forwarded command whose client is in another mount namespace.
+    is_from_other_view = False
     # True if the command could have been forwarded, but found no resident process.
     wants_resident = False
     # True if a resident process began this command and did not finish it.

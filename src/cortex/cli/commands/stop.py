@@ -2,13 +2,14 @@
 
 import os
 import signal
+import sys
 from pathlib import Path
 
 import click
 import msgspec
 from msgspec import Struct
 
-from cortex.base import resident
+from cortex.base import channel, resident
 from cortex.cli import terminal
 from cortex.cli.click_classes import CommandLine, read_globals
 from cortex.cli.load_settings import load
@@ -74,7 +75,8 @@ def _stop_resident(home: Path) -> list[int]:
     try:
         return resident.stop(home)
     except TimedOut:
-        if (pid := resident.find_pid(home)) is None:
+        # Without /proc, the pid may be from another container.
+        if (pid := resident.find_pid(home)) is None or (sys.platform == "linux" and not channel.read_namespace("pid")):
             raise
         os.kill(pid, getattr(signal, "SIGKILL", signal.SIGTERM))
         return [pid]

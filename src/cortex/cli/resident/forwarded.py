@@ -10,7 +10,9 @@ from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import Any, TextIO, cast
 
+from cortex.base import channel
 from cortex.base.system.invocation import Invocation, RunLocally, StreamName
+from cortex.base.system.mount_views import sees_same_files
 from cortex.cli.thin_client import identify_path
 
 HEARTBEAT_SECONDS = 1.0
@@ -42,6 +44,8 @@ class ForwardedInvocation(Invocation):
         streams: dict[StreamName, tuple[bool, str]],
         columns: int,
         parent_pid: int,
+        pid_namespace: str,
+        view: str,
     ) -> None:
         super().__init__()
         self.is_accepted = False
@@ -53,7 +57,9 @@ class ForwardedInvocation(Invocation):
         self._folder = Path(folder)
         self._environ = environ
         self._columns = columns
-        self._parent_pid = parent_pid
+        # A pid from another namespace would name an unrelated process here.
+        self._parent_pid = parent_pid if pid_namespace == channel.read_namespace("pid") else 0
+        self.is_from_other_view = view != channel.identify_view()
         self._has_turn = False
         self._streams = {name: _ClientStream(self, name, *described) for name, described in streams.items()}
         self._output: list[tuple[str, bytes]] = []
@@ -93,6 +99,8 @@ class ForwardedInvocation(Invocation):
             os.scandir(self._folder).close()
         except OSError:
             raise RunLocally from None
+        if self.is_from_other_view and not sees_same_files(cast("bytes", self._ask_client("mounts")), names[0]):
+            raise RunLocally
         is_writable = all(os.access(path, os.W_OK) and os.access(path.parent, os.W_OK) for path in paths)
         if not is_writable or self._ask_client("accept", names) != identities:
             raise RunLocally

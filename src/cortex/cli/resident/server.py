@@ -109,7 +109,7 @@ class ResidentServer(DaemonServer):
             with suppress(FileNotFoundError):  # the process was started manually
                 os.truncate(self.files.starting_lock, 0)  # only failed starts count toward the limit
             with self.files.listening_lock.open("r+b") as file:
-                file.write(b"%d" % os.getpid())
+                file.write(f"{os.getpid()} {channel.read_namespace('pid')}".encode())
         except Exception:  # for example during an upgrade; clients then run their commands themselves
             logger.exception("cannot start")
             self.stopping.set()

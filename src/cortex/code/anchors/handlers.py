@@ -154,9 +154,9 @@ def _list_targets(ctx: JobContext, job: jobs.CheckAnchors) -> Iterator[JobTarget
 
 
 def _list_accessible_workspaces(ctx: JobContext) -> list[WorkspaceRecord]:
-    return [
-        one for one in registry.list_workspaces(ctx.settings.folder).workspaces if ctx.caller.can_access(one.project)
-    ]
+    folder = ctx.settings.folder
+    records = registry.list_workspaces(folder).workspaces
+    return [one for one in records if ctx.caller.can_access(one.project) and not registry.is_elsewhere(folder, one)]
 
 
 def _open_git(ctx: JobContext) -> Git | None:

@@ -83,6 +83,9 @@ class CodeSource:
             files = WorkspacePart(workspace, "files")
             dependencies = WorkspacePart(workspace, "dependencies")
             removed -= {files.scope, dependencies.scope}
+            if registry.is_elsewhere(self._settings.code_folder, workspace):
+                hints.append(f"Workspace {workspace.name} is in another container: sync there to update it.")
+                continue
             try:
                 stamps = self._client.run(ReadExportStamps(workspace=workspace.id), _CALLER)
             except CortexError as error:

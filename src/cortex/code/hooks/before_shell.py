@@ -22,7 +22,7 @@ def keep_work(folders: list[Path], flags: dict[str, str], deadline: float) -> No
     records = registry.list_workspaces(config.code_folder).workspaces
     locations = dict.fromkeys(locate_folder(real_path(folder), records) for folder in folders)
     for position, location in enumerate(locations):
-        record = next(filter(location.belongs_to, records), None)
+        record = registry.find_at(config.code_folder, records, location)
         if record is None and position == 0 and location.git_folder:
             project = settings.get_default_project(config, folders[0])
             record = registry.adopt_workspace(config.code_folder, location, project)

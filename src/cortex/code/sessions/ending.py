@@ -23,6 +23,7 @@ from cortex.code.sessions.scripts import run_folder_script
 from cortex.code.storage import LockBusy, hold_lock, transaction
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.model import name_some
+from cortex.code.trees.origins import FolderOrigin
 from cortex.code.versions.rows import delete_tree
 from cortex.code.workspaces import session_guards, session_rows
 from cortex.code.workspaces.access import find_target, use_workspace
@@ -66,6 +67,9 @@ def clean_sessions(ctx: JobContext, job: CleanSessions) -> SessionCleanup:
         with opening.lock_sessions(ctx, record) as workspace:
             session = session_rows.read_again(workspace.work_db, listed)
             if session.state != "expired":
+                continue
+            if FolderOrigin(workspace.folder, session.id).is_elsewhere():
+                notes.append(f"Skipped {session.name}, whose folder is in another container.")
                 continue
             session = _abandon(workspace, session)
         notes += [f"Abandoned {session.name}.", *release_folder(ctx, record, session)]
@@ -224,6 +228,7 @@ def _remove_folder(ctx: JobContext, record: WorkspaceRecord, session: CodeSessio
                 return [f"{folder} was not removed: {reason}. `cortex session clean` tries again."]
             folders.remove_worktree(git, folder)
             session_rows.update_session(workspace.work_db, session, folder=None)
+            FolderOrigin(workspace.folder, session.id).delete()
         except (Unavailable, OSError) as error:
             return [f"{folder} could not be cleaned up: {error}."]
     return []

@@ -20,6 +20,7 @@ from cortex.code.sessions.removed_folders import LastFiles, rebuild_last_files
 from cortex.code.storage import transaction
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.model import name_some
+from cortex.code.trees.origins import FolderOrigin
 from cortex.code.trees.tree import Tree
 from cortex.code.versions import rows as tree_rows
 from cortex.code.versions.listings import store_listing
@@ -256,6 +257,7 @@ def is_listed_file(tree: Tree, path: str) -> bool:
 
 
 def _follow_moved_folder(workspace: Workspace, session: CodeSession) -> Tree | None:
+    FolderOrigin(workspace.folder, session.id).require_here(f"the session {session.name}")
     git = workspace.trees.git
     current = session_rows.read_again(workspace.work_db, session)
     if current.folder and current.folder != session.folder:  # an earlier step of this job recorded the move
@@ -273,6 +275,7 @@ def _follow_moved_folder(workspace: Workspace, session: CodeSession) -> Tree | N
 def _record_move(workspace: Workspace, session: CodeSession, folder: str) -> None:
     with transaction(workspace.work_db) as tx:
         session_rows.update_session(tx, session, folder=folder)
+        FolderOrigin(workspace.folder, session.id).save(Path(folder))
         tx.execute("UPDATE session SET target = ? WHERE target = ?", (folder, session.folder))
 
 

@@ -27,6 +27,7 @@ from cortex.code.storage import transaction, unsynced_transaction
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.filtered_files import select_checked_out
 from cortex.code.trees.model import name_some
+from cortex.code.trees.origins import FolderOrigin
 from cortex.code.trees.tree import Tree
 from cortex.code.versions import rows as tree_rows
 from cortex.code.workspaces import session_guards, session_rows
@@ -297,6 +298,7 @@ def _insert_with_base(
     """
     with (unsynced_transaction if draft.kind == "folder" else transaction)(workspace.work_db) as tx:
         session = session_rows.insert_session(tx, draft)
+        FolderOrigin(workspace.folder, session.id).save(Path(str(session.folder)))
         owners.save_session_owner(tx, ctx.caller, session)
         sides.save_snapshot(workspace, session, "base", base)
         if earlier:

@@ -16,6 +16,7 @@ from cortex.code import work_file
 from cortex.code.journal import recovery
 from cortex.code.storage import identify_file
 from cortex.code.trees.open_trees import OpenTrees
+from cortex.code.trees.origins import FolderOrigin
 from cortex.code.versions import coverage
 from cortex.code.versions.store import TreeStore
 from cortex.code.versions.watcher import POLL_SECONDS, WorktreeWatcher
@@ -128,7 +129,8 @@ class WatchThreads:
         self._threads: dict[Path, WatchThread] = {}
 
     def resume(self, code_folder: Path) -> None:
-        orders = {path.parent: _read_order(path.parent) for path in code_folder.glob(f"[!.]*/{_ORDER_FILE_NAME}")}
+        folders = [path.parent for path in code_folder.glob(f"[!.]*/{_ORDER_FILE_NAME}")]
+        orders = {folder: _read_order(folder) for folder in folders if not FolderOrigin(folder).is_elsewhere()}
         with self._lock:
             for place, folder in enumerate(sorted(orders, key=lambda folder: -orders[folder].used_at)):
                 if place < WATCHED_MAX or orders[folder].always:

@@ -228,7 +228,7 @@ def _find_recorded_target(ctx: JobContext, places: list[str | None]) -> access.J
     """Find the recorded tree that contained one of `places`, for a caller whose worktree has been removed."""
     targets = {}
     for record in registry.list_workspaces(ctx.settings.folder).workspaces:
-        if ctx.caller.can_access(record.project):
+        if ctx.caller.can_access(record.project) and not registry.is_elsewhere(ctx.settings.folder, record):
             with closing(work_file.open_work_file(ctx.settings.folder / record.id / work_file.WORK_FILE_NAME)) as db:
                 roots = [Path(record.root, row.name) for row in rows.list_trees(db, "disk")]
             targets.update({root: access.JobTarget(record, str(root)) for root in roots})

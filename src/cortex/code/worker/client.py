@@ -4,18 +4,20 @@ import threading
 import time
 from collections.abc import Callable
 from contextlib import ExitStack, closing, suppress
-from typing import TYPE_CHECKING, TypeVar, cast
+from typing import TYPE_CHECKING, TypeAlias, TypeVar, cast
 
 from msgspec import Raw, Struct
+from msgspec.structs import replace
 
+from cortex.base.channel import read_mount_table
 from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system import invocation
 from cortex.base.system.daemon.launch import WaitCheck, receive
 from cortex.base.system.git_program import list_trusted_folders
-from cortex.code.jobs import CodeSettings, Job, JobCaller, find_result_type
+from cortex.code.jobs import CodeSettings, Job, JobCaller, TreeJob, find_result_type
 from cortex.code.worker import keeper, launch, messages
 from cortex.code.worker.files import WorkerFiles
-from cortex.code.worker.messages import JobFailure, JobSuccess, ProgressUpdate, RunOrder
+from cortex.code.worker.messages import CallerView, JobDeclined, JobFailure, JobSuccess, ProgressUpdate, RunOrder
 from cortex.errors import Unavailable
 from cortex.settings import Settings
 
@@ -24,6 +26,8 @@ if TYPE_CHECKING:
     from cortex.code.worker.runner import JobRunner
 
 R = TypeVar("R", bound=Struct)
+# None means that the worker died.
+_Outcome: TypeAlias = Raw | JobDeclined | None
 
 READ_ATTEMPTS_MAX = 3
 # After a worker fails to start, jobs run in this process for this long.
@@ -71,17 +75,16 @@ class CodeClient:
             if is_cancelled():
                 raise Unavailable("the code job was cancelled")
 
-        order = messages.encode(
-            RunOrder(
-                type(job).__name__, Raw(messages.encode(job)), caller, self._settings, detached, list_trusted_folders()
-            )
-        )
+        is_confined = isinstance(job, TreeJob) and not (job.writes or job.workspace or job.tree)
+        if not is_confined and invocation.CURRENT.get().is_from_other_view:
+            invocation.require_own_process()  # the resident process has compared only the caller's tree
+        view = CallerView(messages.identify_caller_folder(caller), is_confined)
+        encoded = Raw(messages.encode(job))
+        order = RunOrder(type(job).__name__, encoded, caller, self._settings, detached, list_trusted_folders(), view)
         for _ in range(1 if job.writes else READ_ATTEMPTS_MAX):
-            connection = self._connect(check_cancelled)
-            if connection is None:
+            result = self._send(order, view, progress, check_cancelled)
+            if isinstance(result, JobDeclined):
                 return cast("R", self._open_runner().run(job, caller, self._settings, progress, is_cancelled))
-            with closing(connection):
-                result = _exchange(connection, order, progress, check_cancelled)
             if result is not None:
                 return cast("R", messages.decode(result, find_result_type(type(job))))
         hint = "the change may have been made: check before repeating it" if job.writes else f"see {self._files.log}"
@@ -90,14 +93,21 @@ class CodeClient:
     def close(self) -> None:
         self._resources.close()
 
-    def _connect(self, check: WaitCheck) -> "Channel | None":
+    def _send(self, order: RunOrder, view: CallerView, progress: Progress, check: WaitCheck) -> _Outcome:
+        """Send a job to a worker that sees our files. It is declined if there is none."""
         if self._launcher is None or not self.uses_worker:
-            return None
+            return JobDeclined()
+        for connection in self._launcher.borrow_workers(check):
+            with_mounts = replace(order, view=replace(view, mounts=read_mount_table()))
+            outcome = _exchange(connection, with_mounts, progress, check)
+            if not isinstance(outcome, JobDeclined):
+                return outcome
         try:
-            return self._launcher.connect(check)
+            connection = self._launcher.connect(check)
         except OSError:  # for example in a sandbox; `cortex code status` shows where jobs run
             self._fallback_until = time.monotonic() + FALLBACK_SECONDS
-            return None
+            return JobDeclined()
+        return _exchange(connection, order, progress, check)
 
     def _open_runner(self) -> "JobRunner":
         invocation.require_own_process()  # an index is too large to load in the resident process
@@ -110,18 +120,21 @@ class CodeClient:
             return self._runner
 
 
-def _exchange(connection: "Channel", order: bytes, progress: Progress, check: WaitCheck) -> Raw | None:
-    """Send a request and wait for its result. Return None if the worker died."""
-    try:
-        connection.send_bytes(order)
-    except OSError:
-        return None
-    while (data := receive(connection, check)) is not None:
-        match messages.decode(data, ProgressUpdate | JobSuccess | JobFailure):
-            case ProgressUpdate(done, total, label):
-                progress(done, total, label)
-            case JobSuccess(result):
-                return result
-            case JobFailure() as failure:
-                raise failure.to_error()
+def _exchange(connection: "Channel", order: RunOrder, progress: Progress, check: WaitCheck) -> _Outcome:
+    """Send a request, wait for its result and close the connection."""
+    with closing(connection):
+        try:
+            connection.send_bytes(messages.encode(order))
+        except OSError:
+            return None
+        while (data := receive(connection, check)) is not None:
+            match messages.decode(data, ProgressUpdate | JobSuccess | JobFailure | JobDeclined):
+                case ProgressUpdate(done, total, label):
+                    progress(done, total, label)
+                case JobSuccess(result):
+                    return result
+                case JobFailure() as failure:
+                    raise failure.to_error()
+                case JobDeclined():
+                    return JobDeclined()
     return None

@@ -14,11 +14,14 @@ from cortex.base.version import __version__
 
 
 class WorkerFiles(DaemonFiles):
-    """The files of one installation's worker."""
+    """The files of one installation's worker in this process's mount namespace."""
 
     def __init__(self, code_folder: Path) -> None:
         folder = code_folder / ".worker"
-        super().__init__(folder, str(code_folder), channel.PACKAGE, title="the code worker", log_name="worker.log")
+        view = channel.identify_view()
+        super().__init__(
+            folder, str(code_folder), channel.PACKAGE, title="the code worker", log_name="worker.log", view=view
+        )
         self.code_folder = code_folder
 
     @contextmanager

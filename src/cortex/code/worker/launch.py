@@ -1,20 +1,27 @@
 """Connecting to the worker: starting it if needed, replacing an outdated one, and stopping it."""
 
+import os
+import sys
 import time
+from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from cortex.base import channel
 from cortex.base.system import file_lock
 from cortex.base.system.daemon import launch
 from cortex.base.system.daemon.launch import POLL_SECONDS, WaitCheck
 from cortex.base.system.python_command import build_python_command
 from cortex.code.worker.files import WorkerFiles, identify_build
-from cortex.errors import Unavailable
+from cortex.errors import TimedOut, Unavailable
 
 if TYPE_CHECKING:
     from cortex.base.channel import Channel
 
 STARTS_MAX = 3
+# The time that the worker of another mount namespace has to greet.
+BORROW_SECONDS = 2
 
 COMMAND = build_python_command("-m", "cortex.code.worker")
 
@@ -40,6 +47,27 @@ class WorkerLauncher:
             time.sleep(POLL_SECONDS)
         return connection
 
+    def borrow_workers(self, check_cancelled: WaitCheck) -> Iterator["Channel"]:
+        """Yield connections to the workers of other mount namespaces, unless this one has its own.
+
+        A sandbox that is created for each command usually shows the host's files, and need not start a worker.
+        """
+        addresses = self._files.list_other_views()
+        with suppress(OSError):  # a read-only folder, in which we cannot have started a worker
+            if addresses and self._files.is_running():
+                return
+        for address in addresses:
+            try:
+                greeted = launch.await_greeting(
+                    address, launch.limit_wait(self._files, check_cancelled, BORROW_SECONDS)
+                )
+            except (OSError, TimedOut):
+                continue
+            if greeted and greeted[1].build == self._build:
+                yield greeted[0]
+            elif greeted:
+                greeted[0].close()
+
     def _connect_to_current(self, check: WaitCheck) -> "Channel | None":
         greeted = launch.await_greeting(self._files.address, check)
         if greeted is None:
@@ -53,6 +81,9 @@ class WorkerLauncher:
         return None
 
     def _start(self, check: WaitCheck) -> "Channel":
+        if sys.platform == "linux":
+            with suppress(ConnectionError, FileNotFoundError):  # fail at once if a sandbox forbids sockets
+                channel.SocketChannel(os.devnull)
         for _ in range(STARTS_MAX):
             process = launch.spawn_detached(self._files, [*COMMAND, str(self._files.code_folder)])
             running = True

@@ -3,6 +3,8 @@
 A connection carries one job: the worker's greeting, the client's RunOrder, any ProgressUpdates, then the outcome.
 """
 
+import sys
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +16,17 @@ from cortex.base.request_base import decode_custom, encode_custom
 from cortex.code.jobs import CodeSettings, JobCaller
 
 
+class CallerView(Struct, frozen=True):
+    """The files that a caller sees. `mounts` is its mount table, if it is in another mount namespace than the worker.
+
+    `is_confined` is true if the job only reads the tree of the caller's folder.
+    """
+
+    folder_identity: tuple[int, int] | None
+    is_confined: bool
+    mounts: bytes | None = None
+
+
 class RunOrder(Struct, frozen=True, tag="run"):
     """A request to run a job, by class name. A `detached` job finishes even if its caller disconnects."""
 
@@ -23,6 +36,11 @@ class RunOrder(Struct, frozen=True, tag="run"):
     settings: CodeSettings
     detached: bool
     trusted_folders: list[str] = []
+    view: CallerView | None = None
+
+
+class JobDeclined(Struct, frozen=True, tag="declined"):
+    """The worker sees other files than the caller, and has not started the job."""
 
 
 class ProgressUpdate(Struct, frozen=True, tag="progress"):
@@ -49,6 +67,14 @@ class JobFailure(Struct, frozen=True, tag="failure"):
 
     def to_error(self) -> errors.CortexError:
         return errors.BY_KIND.get(self.kind, errors.Internal)(self.message, self.hint, self.retry_after_ms)
+
+
+def identify_caller_folder(caller: JobCaller) -> tuple[int, int] | None:
+    if caller.folder and sys.platform == "linux":
+        with suppress(OSError, ValueError):  # the job reports that the folder is missing
+            status = Path(caller.folder).stat()
+            return status.st_dev, status.st_ino
+    return None
 
 
 def encode(message: Struct) -> bytes:

@@ -15,13 +15,14 @@ from msgspec import Raw
 from cortex.base.system.daemon import endpoint
 from cortex.base.system.daemon.server import DaemonServer, run_alone
 from cortex.base.system.git_program import trust_folders
+from cortex.base.system.mount_views import sees_same_files
 from cortex.code.resolve.cache import PROCESS_CACHE
 from cortex.code.versions.watch_threads import WATCHERS
 from cortex.code.worker import messages
 from cortex.code.worker.files import WorkerFiles, identify_build
 from cortex.code.worker.handlers import HANDLERS, Handler
 from cortex.code.worker.memory_limit import MemoryLimit
-from cortex.code.worker.messages import JobFailure, JobSuccess, ProgressUpdate, RunOrder
+from cortex.code.worker.messages import JobDeclined, JobFailure, JobSuccess, ProgressUpdate, RunOrder
 from cortex.code.worker.runner import JobRunner
 from cortex.errors import CortexError, Internal, Unavailable
 
@@ -47,6 +48,16 @@ def main(handlers: Iterable[Handler] = HANDLERS) -> NoReturn:
     server.close()
     WATCHERS.stop()
     os._exit(0)  # threads still wait on their connections, and freeing the caches one by one would be slow
+
+
+def _sees_callers_files(order: RunOrder) -> bool:
+    """Compare the caller's view with ours. Without /proc, only its folder reveals another mount namespace."""
+    view = order.view
+    if view is None:
+        return True
+    if view.folder_identity != messages.identify_caller_folder(order.caller):
+        return False
+    return view.mounts is None or sees_same_files(view.mounts, order.caller.folder if view.is_confined else None)
 
 
 class _RunningJob:
@@ -86,7 +97,11 @@ class WorkerServer(DaemonServer):
                 raise Unavailable(
                     f"the code worker is at its limit of {JOBS_MAX} jobs", "try again", retry_after_ms=1_000
                 )
-            self._supervise(connection, messages.decode(order, RunOrder))
+            run_order = messages.decode(order, RunOrder)
+            if not _sees_callers_files(run_order):
+                connection.send_bytes(messages.encode(JobDeclined()))
+                return False
+            self._supervise(connection, run_order)
         except CortexError as error:
             connection.send_bytes(messages.encode(JobFailure.from_error(error)))
         return True

@@ -10,6 +10,7 @@ from cortex.code.context import JobContext
 from cortex.code.index.view import IndexedTree
 from cortex.code.jobs import TreeJob, WorkspaceJob
 from cortex.code.model import WorkspaceRecord
+from cortex.code.trees.origins import FolderOrigin
 from cortex.code.versions.watch_threads import WATCHERS
 from cortex.code.work_file import translate_errors
 from cortex.code.workspaces import registry
@@ -74,6 +75,9 @@ def use_workspace(ctx: JobContext, record: WorkspaceRecord) -> Iterator[Workspac
         return Workspace(record, ctx.settings, watch=ctx.in_worker)
 
     key = ctx.settings.folder / record.id
+    origin = FolderOrigin(key)
+    origin.require_here(f"the workspace {record.name}")
+    origin.save(Path(record.root))
     with translate_errors(key), ctx.use(key, open_resident) as resident:
         if resident.is_outdated(record):
             ctx.discard(key)
@@ -110,8 +114,10 @@ def find_target(ctx: JobContext, job: WorkspaceJob[Any]) -> JobTarget:
 
 def choose_record(ctx: JobContext, records: list[WorkspaceRecord], name: str | None) -> WorkspaceRecord:
     visible = [record for record in reversed(records) if ctx.caller.can_access(record.project)]
-    if name is None and visible:
-        return min(visible, key=lambda record: record.adopted)
+    if name is None:
+        for record in sorted(visible, key=lambda record: record.adopted):
+            if not registry.is_elsewhere(ctx.settings.folder, record):
+                return record
     for field in ("name", "id", "root"):
         for record in visible:
             if getattr(record, field) == name:
@@ -140,11 +146,12 @@ def _find_or_adopt(
     ctx: JobContext, records: list[WorkspaceRecord], location: TreeLocation, *, is_named: bool
 ) -> WorkspaceRecord:
     root = location.tree_root
-    record = next(filter(location.belongs_to, records), None)
+    record = registry.find_at(ctx.settings.folder, records, location)
     if record is None and ctx.caller.may_register:
         if not os.access(root, os.F_OK):  # as after a worktree removal; do not fall back to another workspace
             raise NotFound(f"the folder {root} does not exist", "change to a folder that exists")
         created = [other for other in records if not other.adopted and ctx.caller.can_access(other.project)]
+        created = [other for other in created if not registry.is_elsewhere(ctx.settings.folder, other)]
         if created and not is_named and (is_too_wide(root) or not (location.git_folder or may_hold_source(root))):
             return created[-1]
         if is_too_wide(root):

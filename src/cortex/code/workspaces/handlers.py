@@ -20,6 +20,7 @@ from cortex.code.model import (
 )
 from cortex.code.storage import measure_database, transaction
 from cortex.code.trees.disk_tree import DiskTree
+from cortex.code.trees.origins import FolderOrigin
 from cortex.code.versions.watch_threads import WATCHERS
 from cortex.code.workspaces import access, background, jobs, locating, registry, verification
 from cortex.code.workspaces.session_rows import count_sessions
@@ -87,6 +88,8 @@ def show_workspace(ctx: JobContext, job: jobs.ShowWorkspace) -> WorkspaceDetails
 def delete_workspace(ctx: JobContext, job: jobs.DeleteWorkspace) -> WorkspaceDeleted:
     """Delete a workspace, unless that would lose the only copy of some content."""
     record = access.choose_record(ctx, registry.list_workspaces(ctx.settings.folder).workspaces, job.workspace)
+    if job.force:  # its container may be gone
+        FolderOrigin(ctx.settings.folder / record.id).delete()
     with access.use_workspace(ctx, record) as workspace:
         if not job.force and (only_copies := _count_only_copies(ctx, workspace)):
             raise Conflict(

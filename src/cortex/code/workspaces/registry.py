@@ -13,12 +13,13 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from cortex.base.system.files import sync_folder
-from cortex.base.system.folder_identity import identify_folder
+from cortex.base.system.mount_views import find_mount_point
 from cortex.base.system.name_folding import fold_name, is_same_file
 from cortex.base.times import now
 from cortex.code import work_file
 from cortex.code.model import WorkspaceList, WorkspaceRecord, WorkspaceType
 from cortex.code.storage import hold_lock
+from cortex.code.trees.origins import FolderOrigin, identify_root
 from cortex.code.work_file import WORK_FILE_NAME
 from cortex.code.workspaces.locating import TreeLocation, detect_type
 from cortex.db.connect import create_file
@@ -47,6 +48,16 @@ def recall_records(folder: Path) -> list[WorkspaceRecord]:
     """Return the workspace records. They are cached until the registry changes, so their `revision` may be outdated."""
     listed = _list_as_of(folder, stamp_file(folder))
     return (list_workspaces(folder) if listed.unreadable else listed).workspaces
+
+
+def is_elsewhere(folder: Path, record: WorkspaceRecord) -> bool:
+    """Check whether a workspace belongs to a container that shares Cortex's folder but sees other files."""
+    return FolderOrigin(folder / record.id).is_elsewhere()
+
+
+def find_at(folder: Path, records: list[WorkspaceRecord], location: TreeLocation) -> WorkspaceRecord | None:
+    matching = filter(location.belongs_to, records)
+    return next((record for record in matching if not is_elsewhere(folder, record)), None)
 
 
 @contextmanager
@@ -115,13 +126,16 @@ def _read_record(path: Path, _stamps: object) -> WorkspaceRecord:
 
 def _find_or_follow(folder: Path, records: list[WorkspaceRecord], location: TreeLocation) -> WorkspaceRecord | None:
     """Return the workspace at a location, or None. If a workspace's root was moved there, update its record."""
-    if existing := next(filter(location.belongs_to, records), None):
+    if existing := find_at(folder, records, location):
         return existing
     root = location.workspace_root
-    identity = _identify_root(root)
+    identity = identify_root(root)
     for record in records:
         is_respelled = fold_name(record.root) == fold_name(str(root)) and is_same_file(record.root, str(root))
-        if is_respelled or (identity and record.root_identity == identity != _identify_root(Path(record.root))):
+        is_moved = identity and record.root_identity == identity != identify_root(Path(record.root))
+        # A rename stays within one mount. Otherwise this is the same folder, mounted at another path.
+        is_moved = is_moved and find_mount_point(Path(record.root)) == find_mount_point(root)
+        if (is_respelled or is_moved) and not is_elsewhere(folder, record):
             moved = _make_record(record.name, location, record.project)
             return _update(folder, replace(record, root=moved.root, git_folder=moved.git_folder))
     return None
@@ -141,7 +155,7 @@ def _make_record(name: str, location: TreeLocation, project: str) -> WorkspaceRe
         workspace_type=detect_type(location.tree_root),
         adopted=True,
         created_at=now(),
-        root_identity=_identify_root(root),
+        root_identity=identify_root(root),
     )
 
 
@@ -158,6 +172,7 @@ def _insert(folder: Path, record: WorkspaceRecord) -> WorkspaceRecord:
             raise type(error)(error.message, f"restore or upgrade, or move {path.parent} away to start over") from None
     create_file(folder / _SCRATCH_NAME / WORK_FILE_NAME)
     _update(folder, replace(record, id=_SCRATCH_NAME))
+    FolderOrigin(folder / _SCRATCH_NAME).save(Path(record.root))
     shutil.rmtree(path.parent, ignore_errors=True)  # an index without a workspace database
     (folder / _SCRATCH_NAME).rename(path.parent)
     sync_folder(folder)
@@ -169,11 +184,6 @@ def _update(folder: Path, record: WorkspaceRecord) -> WorkspaceRecord:
     with closing(work_file.open_work_file(path)) as db, work_file.translate_errors(path):
         work_file.write_record(db, record)
     return record
-
-
-def _identify_root(root: Path) -> str | None:
-    identity = identify_folder(root)
-    return f"{identity.inode}:{identity.created_ns}" if identity and identity.created_ns else None
 
 
 def _suggest_name(root: Path) -> str:

@@ -74,7 +74,9 @@ class SharedEmbedder:
         check = launch.limit_wait(self._files, seconds=ANSWER_SECONDS)
         with suppress(OSError, TimedOut):  # blocked by a sandbox, or the process hangs
             while (answer := self._exchange(order, check)) is None:
-                if not resident.start(self._settings, may_spawn=self._may_start):
+                if not resident.start(self._settings, may_spawn=self._may_start) or resident.is_out_of_reach(
+                    self._files
+                ):
                     return None
                 check()
                 time.sleep(launch.POLL_SECONDS)

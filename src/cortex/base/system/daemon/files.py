@@ -12,12 +12,18 @@ from cortex.base.system import file_lock, private_files
 class DaemonFiles:
     """The files of the process that serves `place`. Each Cortex installation has its own, so two never compete."""
 
-    def __init__(self, folder: Path, place: str, installation: str, *, title: str, log_name: str) -> None:
+    def __init__(
+        self, folder: Path, place: str, installation: str, *, title: str, log_name: str, view: str = ""
+    ) -> None:
+        """With a `view`, each mount namespace has its own process too."""
         self.folder = folder
         # The process's name in messages.
         self.title = title
         self._place = place
         stem = channel.build_path_stem(str(folder), place, installation)
+        self._installation_name = Path(stem).name
+        if view:
+            stem += f"-{channel.hash_path(view)}"
         # Contains the address of the socket or pipe while the process listens.
         self.address = Path(f"{stem}.address")
         # The process holds `listening_lock` while it runs. A client holds the other lock while starting the process.
@@ -27,6 +33,10 @@ class DaemonFiles:
 
     def list_addresses(self) -> list[Path]:
         return sorted(self.folder.glob(f"{channel.hash_path(self._place)}-*.address"))
+
+    def list_other_views(self) -> list[Path]:
+        """List the address files of this installation's processes in other mount namespaces."""
+        return sorted(set(self.folder.glob(f"{self._installation_name}-*.address")) - {self.address})
 
     @contextmanager
     def open_file(self, path: Path) -> Iterator[int]:

@@ -12,7 +12,7 @@ from multiprocessing.connection import Connection, Listener
 
 import msgspec
 
-from cortex.base.system import file_lock, machine
+from cortex.base.system import file_lock, machine, mount_views
 from cortex.base.system.daemon import endpoint
 from cortex.base.system.daemon.files import DaemonFiles
 from cortex.base.system.daemon.handshake import STOP_ORDER, Greeting
@@ -23,6 +23,8 @@ CHECK_SECONDS = 0.5
 ORDER_SECONDS = 60
 # The time that an exiting process waits for its last responses to be sent.
 CLOSE_SECONDS = 1
+# After this long without a client, and again at this interval, a process checks whether its sandbox has ended.
+SANDBOX_CHECK_SECONDS = 3
 _LOCK_SECONDS = 2
 
 logger = logging.getLogger("cortex.daemon")
@@ -58,6 +60,7 @@ class DaemonServer:
         # Connections of clients that requested a stop. They stay open, so that those clients can detect the exit.
         self._stoppers: list[Connection] = []
         self._used_at = time.monotonic()
+        self._sandbox_checked_at = self._used_at
 
     def follow_order(self, connection: Connection, order: bytes) -> bool:
         """Handle the first message of a connection. Return True if that should reset the idle timer."""
@@ -74,7 +77,7 @@ class DaemonServer:
         while not self.stopping.wait(CHECK_SECONDS) and endpoint.is_reachable(self.files, listener):
             with self._changed:
                 is_idle = not self.connections and time.monotonic() - self._used_at > self.idle_seconds
-                if is_idle and not self.is_needed():
+                if (is_idle and not self.is_needed()) or self._has_outlived_sandbox():
                     self.stopping.set()
             if not self.connections:
                 self.on_idle(time.monotonic() - self._used_at)
@@ -87,6 +90,14 @@ class DaemonServer:
         self.stopping.set()
         with self._changed:
             self._changed.wait_for(lambda: not self.connections, CLOSE_SECONDS)
+
+    def _has_outlived_sandbox(self) -> bool:
+        """Check for an ended sandbox. Some are created for each command, and each would leave a process behind."""
+        now = time.monotonic()
+        if self.connections or now - max(self._used_at, self._sandbox_checked_at) < SANDBOX_CHECK_SECONDS:
+            return False
+        self._sandbox_checked_at = now
+        return mount_views.is_in_ended_sandbox()
 
     def _accept(self, listener: Listener) -> None:
         while True:

@@ -1,0 +1,70 @@
+"""Records of where a workspace's or session's folder is stored.
+
+Containers that share Cortex's folder may lack a path, or have another repository there. They must not mistake that for
+a deleted or changed folder. A record is a small file that no backup contains, and a folder without one counts as ours.
+"""
+
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+from msgspec import Struct
+
+from cortex.base.system.files import replace_atomically
+from cortex.base.system.folder_identity import identify_folder
+from cortex.base.system.mount_views import locate_source
+from cortex.errors import Unavailable
+
+
+class _Origin(Struct, frozen=True):
+    root: str
+    identity: str | None
+    source: str
+
+
+class FolderOrigin:
+    """The record for a workspace's root, or for the folder of one of its sessions."""
+
+    def __init__(self, workspace_folder: Path, session_id: int | None = None) -> None:
+        self._path = workspace_folder / ("origin.json" if session_id is None else f"origin-{session_id}.json")
+
+    def is_elsewhere(self) -> bool:
+        """Check whether the folder's path leads to another place here than where it was recorded."""
+        saved = self._read()
+        if saved is None or _is_same_folder(saved):
+            return False
+        return locate_source(Path(saved.root)) != saved.source
+
+    def require_here(self, subject: str) -> None:
+        if self.is_elsewhere():
+            raise Unavailable(
+                f"the folder of {subject} is in another container, or on a disk that is not mounted there any more",
+                f"run the command where that folder is, or delete {self._path} if it is gone for good",
+            )
+
+    def save(self, root: Path) -> None:
+        saved = self._read()
+        if saved and saved.root == str(root) and _is_same_folder(saved):
+            return
+        with suppress(OSError, UnicodeError):  # a full disk must not fail a query, and the next one tries again
+            origin = _Origin(str(root), identify_root(root), locate_source(root))
+            if origin != saved and root.is_dir():
+                replace_atomically(self._path, msgspec.json.encode(origin))
+
+    def delete(self) -> None:
+        self._path.unlink(missing_ok=True)
+
+    def _read(self) -> _Origin | None:
+        try:
+            return msgspec.json.decode(self._path.read_bytes(), type=_Origin)
+        except (OSError, msgspec.DecodeError):
+            return None
+
+
+def identify_root(root: Path) -> str | None:
+    identity = identify_folder(root)
+    return f"{identity.inode}:{identity.created_ns}" if identity and identity.created_ns else None
+
+
+def _is_same_folder(origin: _Origin) -> bool:
+    return origin.identity is not None and origin.identity == identify_root(Path(origin.root))

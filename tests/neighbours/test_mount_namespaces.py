@@ -1,0 +1,266 @@
+"""A container or sandbox shares Cortex's folder with the host, but may see other files. These are real namespaces."""
+
+import json
+import os
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+from tests.resident.machines import CORTEX, Machine, is_gone, wait_until
+
+from cortex.base import channel, resident
+from cortex.base.system.daemon.launch import await_greeting
+from repositories import CodeHome, Repository
+from suites import needs_program, skip_for_privilege
+
+pytestmark = [needs_program("unshare"), needs_program("nsenter")]
+
+UNSHARE = ["unshare", "--mount"] if sys.platform == "linux" and os.geteuid() == 0 else ["unshare", "-Urm"]
+NO_RESIDENT = {"CORTEX_RESIDENT": "off"}
+
+
+class Side:
+    """Runs commands in a folder. `prefix` enters or creates a namespace."""
+
+    def __init__(self, machine: Machine, folder: Path, prefix: list[str], environ: dict[str, str]) -> None:
+        self._environ = machine.environ | environ
+        self._prefix = [*prefix, "sh", "-c", 'cd "$0" && exec "$@"', str(folder)]
+        self._imports = machine.folder / "imports"
+
+    def run(self, *words: str) -> subprocess.CompletedProcess[str]:
+        self._imports.write_text("")
+        command = [*self._prefix, sys.executable, "-P", "-c", CORTEX, self._imports, *words]
+        return subprocess.run(command, env=self._environ, capture_output=True, text=True, check=False)
+
+    def ask(self, *words: str) -> Any:
+        result = self.run(*words, "--json")
+        assert result.returncode == 0, result
+        return json.loads(result.stdout)
+
+    def list_symbols(self) -> list[str]:
+        return [hit["name"] for hit in self.ask("code", "search", "def $F()", "--mode", "pattern")["results"]]
+
+    @property
+    def was_forwarded(self) -> bool:
+        return "msgspec" not in self._imports.read_text().split()
+
+
+Container = Callable[..., Side]
+
+
+@pytest.fixture
+def machine(tmp_path: Path) -> Iterator[Machine]:
+    if subprocess.run([*UNSHARE, "true"], capture_output=True, check=False).returncode:
+        skip_for_privilege("cannot create a mount namespace")
+    with closing(Machine(tmp_path)) as machine:
+        make_repository(machine.work, "on_host")
+        yield machine
+
+
+@pytest.fixture
+def host(machine: Machine) -> Side:
+    return Side(machine, machine.work, [], NO_RESIDENT)
+
+
+@pytest.fixture
+def container(machine: Machine) -> Iterator[Container]:
+    """Create namespaces that last until the test ends. The shell commands in `mounts` run in the home folder."""
+    with ExitStack() as stack:
+
+        def create(mounts: str, folder: str = "work", environ: dict[str, str] = NO_RESIDENT) -> Side:
+            command = [*UNSHARE, "sh", "-ec", f"{mounts}; echo ready; exec cat"]
+            holder = subprocess.Popen(command, cwd=machine.folder, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+            stack.enter_context(holder)
+            assert holder.stdout.readline() == b"ready\n"
+            user = [] if os.geteuid() == 0 else ["--user", "--preserve-credentials"]
+            return Side(machine, machine.folder / folder, ["nsenter", f"--target={holder.pid}", "-m", *user], environ)
+
+        yield create
+
+
+def make_repository(root: Path, function: str) -> Repository:
+    repository = Repository(root, CodeHome(root.parent))
+    return repository.write({"src/app.py": f"def {function}():\n    pass\n"}).commit()
+
+
+def list_worker_pids(machine: Machine) -> list[int]:
+    pids = []
+    for address in (machine.home / "code/.worker").glob("*.address"):
+        if greeted := await_greeting(address, lambda: None):
+            greeted[0].close()
+            pids.append(greeted[1].pid)
+    return sorted(pids)
+
+
+def make_sandbox(machine: Machine, mounts: str, environ: dict[str, str] = NO_RESIDENT) -> Side:
+    """Return a side that creates a namespace for each command, as the agents' sandboxes do."""
+    prefix = [*UNSHARE, "sh", "-ec", f'cd "$HOME"; {mounts}; exec "$@"', "sh"]
+    return Side(machine, machine.work, prefix, environ)
+
+
+def test_repository_at_another_path(machine: Machine, host: Side, container: Container) -> None:
+    guest = container("mkdir workspace; mount --bind work workspace; mount -t tmpfs none work", "workspace")
+    session = host.ask("session", "start", "fix")["session"]
+    link = Path(session["folder"], ".git").read_text()
+
+    assert guest.list_symbols() == ["on_host"]
+    workers = list_worker_pids(machine)
+    guest.ask("session", "clean")
+    refused = guest.run("session", "status", "fix", "--workspace", "work")
+
+    assert "in another container" in refused.stderr
+    assert Path(session["folder"], ".git").read_text() == link
+    assert [entry["root"] for entry in guest.ask("workspace", "list")["workspaces"]] == [
+        str(machine.work),
+        str(machine.folder / "workspace"),
+    ]
+    assert host.list_symbols() == ["on_host"]
+    assert host.ask("session", "show", "fix")["session"] == session
+    assert len(workers) == 2
+    assert list_worker_pids(machine) == workers
+
+
+@pytest.mark.parametrize("hide_proc", ["true", "mount -t tmpfs none /proc"], ids=["with proc", "without proc"])
+def test_other_repository_at_same_path(machine: Machine, host: Side, container: Container, hide_proc: str) -> None:
+    make_repository(machine.folder / "other", "in_guest")
+    guest = container(f"mount --bind other work; {hide_proc}")
+
+    assert host.list_symbols() == ["on_host"]
+    assert guest.list_symbols() == ["in_guest"]
+    assert host.list_symbols() == ["on_host"]
+    assert len(host.ask("workspace", "list")["workspaces"]) == 2
+    assert len(host.ask("vfs", "history", "src/app.py")["versions"]) == 1
+
+
+def test_two_containers_without_proc(machine: Machine, container: Container) -> None:
+    make_repository(machine.folder / "other", "in_guest")
+    first = container("mount -t tmpfs none /proc")
+    second = container("mount --bind other work; mount -t tmpfs none /proc")
+
+    assert first.list_symbols() == ["on_host"]
+    assert second.list_symbols() == ["in_guest"]
+
+
+def test_recreated_container_keeps_its_workspace(machine: Machine, host: Side, container: Container) -> None:
+    make_repository(machine.folder / "other", "in_guest")
+    host.list_symbols()
+    container("mount --bind other work").ask("session", "start", "fix")
+
+    sessions = container("mount --bind other work").ask("session", "list")["sessions"]
+
+    assert [session["name"] for session in sessions] == ["fix"]
+    assert host.ask("session", "list")["sessions"] == []
+    assert host.run("workspace", "delete", "work-2", "--force").returncode == 0
+
+
+def test_new_clone_at_same_path_keeps_its_workspace(machine: Machine, host: Side) -> None:
+    host.list_symbols()
+    machine.work.rename(machine.folder / "old")
+    make_repository(machine.work, "cloned")
+
+    assert host.list_symbols() == ["cloned"]
+    assert len(host.ask("workspace", "list")["workspaces"]) == 1
+
+
+def test_hidden_session_is_not_taken_for_removed(machine: Machine, host: Side, container: Container) -> None:
+    folder = Path(host.ask("session", "start", "fix")["session"]["folder"])
+    guest = container(f"mount -t tmpfs none {folder.parent}")
+
+    refused = guest.run("session", "abandon", "fix")
+
+    assert "the session fix is in another container" in refused.stderr
+    assert [session["name"] for session in guest.ask("session", "list")["sessions"]] == ["fix"]
+    assert host.ask("session", "show", "fix")["session"]["ended_at"] is None
+
+
+def test_worker_does_not_watch_folders_of_other_side(machine: Machine, container: Container) -> None:
+    (machine.folder / "plain").mkdir()
+    (machine.folder / "plain/app.py").write_text("def on_host(): pass\n")
+    host = Side(machine, machine.folder / "plain", [], NO_RESIDENT)
+    host.list_symbols()
+    host.ask("stop")
+    (watched,) = machine.home.glob("code/plain-*/watched.json")
+    before = watched.read_text()
+    guest = container("mount -t tmpfs none plain")
+
+    guest.list_symbols()
+    guest.ask("stop")
+
+    assert watched.read_text() == before
+    assert len(host.ask("vfs", "history", "app.py")["versions"]) == 1
+
+
+def test_sandbox_with_same_files_uses_processes_of_host(machine: Machine) -> None:
+    host = Side(machine, machine.work, [], {})
+    host.list_symbols()
+    wait_until(machine.find_pid)
+    workers = list_worker_pids(machine)
+    mounts = "mount --bind work work; mount --bind work/.git work/.git; mount --bind /dev/null work/.git/COMMIT_EDITMSG"
+    forwarding = make_sandbox(machine, mounts, {})
+
+    assert forwarding.list_symbols() == ["on_host"]
+    assert forwarding.was_forwarded
+    assert make_sandbox(machine, mounts).ask("code", "status")["in_worker"]
+    assert make_sandbox(machine, mounts).run("lock", "take", "src/app.py").returncode == 0
+    assert (machine.home / "code/.worker/worker.log").read_text().count("started") == 1
+    assert list_worker_pids(machine) == workers
+
+
+def test_mount_inside_repository_is_not_served_by_host(machine: Machine, container: Container) -> None:
+    make_repository(machine.folder / "other", "in_guest")
+    host = Side(machine, machine.work, [], {})
+    host.list_symbols()
+    wait_until(machine.find_pid)
+    guest = container("mount --bind other/src work/src", environ={})
+
+    assert guest.list_symbols() == ["in_guest"]
+    assert not guest.was_forwarded
+    assert host.list_symbols() == ["on_host"]
+    assert host.was_forwarded
+
+
+def test_ended_sandbox_leaves_no_process(machine: Machine) -> None:
+    sandbox = make_sandbox(machine, "true", {})
+
+    assert sandbox.list_symbols() == ["on_host"]
+    pids = [*list_worker_pids(machine), wait_until(machine.find_pid)]
+
+    assert wait_until(lambda: all(map(is_gone, pids)))
+
+
+def test_pid_from_other_namespace_is_not_used(machine: Machine) -> None:
+    Side(machine, machine.work, [], {}).list_symbols()
+    wait_until(machine.find_pid)
+    program = (
+        "import pathlib, sys, cortex.base.resident as resident; print(resident.find_pid(pathlib.Path(sys.argv[1])))"
+    )
+
+    inside = subprocess.check_output(
+        [*UNSHARE, "--pid", "--fork", "--mount-proc", sys.executable, "-c", program, machine.home], text=True
+    )
+
+    assert inside == "None\n"
+
+
+def test_socket_in_other_temporary_folder_is_out_of_reach(machine: Machine) -> None:
+    machine.home = machine.folder / ("too-long-for-a-socket" * 5)
+    machine.environ["CORTEX_HOME"] = str(machine.home)
+    Side(machine, machine.work, [], {}).list_symbols()
+    wait_until(machine.find_pid)
+    files = resident.locate_files(machine.home)
+    program = "import pathlib, sys, cortex.base.resident as r; print(r.is_out_of_reach(r.locate_files(pathlib.Path(sys.argv[1]))))"
+    hide_socket = [
+        "sh",
+        "-c",
+        'mount -t tmpfs none "$0" && exec "$@"',
+        Path(channel.read_address(files.address)).parent,
+    ]
+
+    inside = subprocess.check_output([*UNSHARE, *hide_socket, sys.executable, "-c", program, machine.home], text=True)
+
+    assert inside == "True\n"
+    assert not resident.is_out_of_reach(files)
