@@ -9,12 +9,13 @@ from typing import Any
 from unittest.mock import AsyncMock
 
 import pytest
+from msgspec.structs import replace
 from tests.mcp.client import spawn_server
 
 import cortex
 from cortex.base import token_count
 from cortex.client.api import SyncCortex
-from cortex.code.anchors import reader
+from cortex.code.anchors import comparing, reader
 from cortex.code.hooks import anchored_facts
 from cortex.integrations.hooks import command
 from cortex.ledger.encoding import compute_fact_digest
@@ -85,6 +86,25 @@ def test_anchor_follows_its_symbol(shop: Repository, memory: SyncCortex, fact: s
     ]:
         shop.write({"billing.py": billing, "money.py": money})
         assert describe(memory, fact) == expected
+
+
+def test_anchor_survives_another_guess_of_the_encoding(
+    shop: Repository, memory: SyncCortex, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    source = CHARGE.replace("nothing to charge", "订单金额不能为空").encode("gbk")
+    shop.write({"billing.py": source}).commit()
+    cite = comparing.CodeComparer.cite
+    with monkeypatch.context() as patch:
+        hashes = {"body_hash": "0" * 16, "code_hash": "0" * 16}
+        patch.setattr(
+            comparing.CodeComparer, "cite", lambda *args, **options: replace(cite(*args, **options), **hashes)
+        )
+        fact = memory.store("Payments are retried", at=["billing.py:charge"]).id
+
+    shop.write({"billing.py": b"import os\n" + source})
+    assert describe(memory, fact) == "fresh at billing.py:charge"
+    shop.write({"billing.py": source.replace(b"retries=3", b"retries=5")})
+    assert describe(memory, fact) == "stale at billing.py:charge"
 
 
 def test_deleted_symbol_is_not_mistaken_for_its_duplicate(shop: Repository, memory: SyncCortex) -> None:

@@ -11,7 +11,7 @@ from cortex.base.anchors import AnchorRecord
 from cortex.base.progress import Progress, ignore_progress
 from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.code.index.view import IndexedTree
-from cortex.code.syntax.decoding import normalize_source
+from cortex.code.syntax.decoding import guess_encoding, normalize_source
 from cortex.code.trees.tree import Tree
 from cortex.code.units import Unit
 from cortex.code.versions import rows
@@ -104,11 +104,15 @@ class UnitReader:
         """Find a blob that contains the cited text. Return the blob and the symbol."""
         with suppress(TooLarge, Unavailable):
             for blob in self._list_blobs(record):
-                if self._read_blob(blob) is None:
+                if (content := self._read_blob(blob)) is None:
                     continue
-                for unit in self.list_units_at(record.path, blob):
-                    if (unit.qualified_name, unit.body_hash) == (record.name, record.body_hash):
+                named = [unit for unit in self.list_units_at(record.path, blob) if unit.qualified_name == record.name]
+                for unit in named:
+                    if unit.body_hash == record.body_hash:
                         return blob, unit
+                # The record's hash may come from another guess of the file's encoding.
+                if blob == record.blob and len(named) == 1 and guess_encoding(content):
+                    return blob, named[0]
         return None
 
     def has_commit(self, commit: str | None) -> bool:

@@ -22,7 +22,10 @@ class BlobKey(NamedTuple):
 
 
 class BlobSummary(Struct, frozen=True, array_like=True, gc=False):
-    """The columns of the `blob` table, in order. `language` is None if the blob is not source code."""
+    """The columns of the `blob` table, in order. `language` is None if the blob is not source code.
+
+    Without a `skip_reason`, `skip_detail` is the blob's encoding if that had to be guessed.
+    """
 
     language: str | None
     size: int

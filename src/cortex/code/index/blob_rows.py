@@ -56,6 +56,12 @@ def delete_blobs(tx: Tx, blobs: Iterable[int]) -> None:
         tx.execute("UPDATE state SET generation = random()")
 
 
+def list_guessed_encodings(db: Tx) -> dict[str, str]:
+    """Map the id of each blob whose encoding was guessed to that encoding."""
+    query = "SELECT lower(hex(oid)), skip_detail FROM blob WHERE skip_reason IS NULL AND skip_detail != ''"
+    return dict(db.execute(query))
+
+
 def list_quarantined(db: Tx) -> list[int]:
     return [blob for (blob,) in db.execute("SELECT id FROM blob WHERE skip_reason = 'quarantined'")]
 

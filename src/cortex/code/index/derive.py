@@ -8,7 +8,7 @@ from cortex.code.index import names
 from cortex.code.index.blob_data import PLAIN_TEXT, BlobSummary, DerivedBlob, skip_blob
 from cortex.code.index.documents import make_documents
 from cortex.code.languages.registry import WITH_EDGES, lower_file
-from cortex.code.syntax.decoding import is_binary, normalize_source
+from cortex.code.syntax.decoding import guess_encoding, is_binary, normalize_source
 from cortex.code.units import Unit
 from cortex.git.blobs import LFS_HEADER
 
@@ -29,14 +29,16 @@ def derive_blob(content: bytes, language: str, component: str = "") -> DerivedBl
         return skip_blob(language, size, "binary")
     if language in _MINIFIED_LANGUAGES and size > max(_MINIFIED_BYTES_MIN, lines * _MINIFIED_LINE_BYTES):
         return skip_blob(language, size, "minified")
+    encoding = guess_encoding(content) or ""
     if language == PLAIN_TEXT:
         documents = make_documents([Unit("module", "", "", 1, lines, 0, 0)], normalize_source(content))
-        return DerivedBlob(BlobSummary(language, size, lines), documents=documents)
+        return DerivedBlob(BlobSummary(language, size, lines, skip_detail=encoding), documents=documents)
     parsed = lower_file(content, language, component)
     named_units = parsed.units[1:]
     defined = names.encode_names(names.DEFINED, {unit.name for unit in named_units})
+    error_line = min(parsed.error_lines, default=None)
     return DerivedBlob(
-        BlobSummary(language, size, lines, len(named_units), min(parsed.error_lines, default=None)),
+        BlobSummary(language, size, lines, len(named_units), error_line, skip_detail=encoding),
         units=compress(msgspec.msgpack.encode(parsed.units)),
         form=compress(parsed.form),
         name_tokens=f"{defined} {names.encode_names(names.MENTIONED, parsed.mentions)}",

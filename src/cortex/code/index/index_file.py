@@ -27,6 +27,7 @@ _DERIVING_FILES = (
     "code/answers/overview.py",
     "code/units.py",
     "base/sensitive/secret_files.py",
+    "importers/legacy_encodings.py",
     "code/form/*.py",
     "code/languages/**/*.py",
     "code/syntax/*.py",

@@ -1,14 +1,26 @@
 """Filters and result construction, shared by all search modes."""
 
+from collections.abc import Iterable
+
 from msgspec.structs import asdict
 
 from cortex.base.quoting import abridge, flatten
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.answers.path_filter import PathFilter
+from cortex.code.answers.phrases import join_some
+from cortex.code.answers.text_search import is_data_file
+from cortex.code.index import blob_rows
 from cortex.code.search.jobs import CodeHit, FilteredSearch, find_languages
+from cortex.code.trees.model import SkippedPath
 from cortex.code.units import UnitId
 
 _LINE_CHARS_MAX = 200
+_REASONS = {
+    "repository": "separate repository",
+    "too_large": "over code.file_kb",
+    "lfs_pointer": "LFS pointer",
+    "invalid_name": "invalid name",
+}
 
 
 class SearchFilter:
@@ -25,6 +37,26 @@ class SearchFilter:
         if self.languages and self._view.language(path) not in self.languages:
             return False
         return self._paths.allows(path)
+
+
+def note_unsearched(inquiry: Inquiry, wanted: SearchFilter, skipped: Iterable[SkippedPath]) -> None:
+    """Name the skipped paths, except data files. Folders come first and ignore the filters: they may hold any file."""
+    files = inquiry.view.files
+    relevant = [entry for entry in skipped if entry.path not in files or wanted.allows_file(entry.path)]
+    relevant = [entry for entry in relevant if entry.path not in files or not is_data_file(entry.path)]
+    relevant.sort(key=lambda entry: (entry.path in files, entry.path))
+    if names := [f"{entry.path} ({_REASONS.get(entry.reason, entry.reason)})" for entry in relevant]:
+        inquiry.notes.append(f"Not searched: {join_some(names)}.")
+
+
+def note_guessed_encodings(inquiry: Inquiry, wanted: SearchFilter) -> None:
+    """Name the files whose non-ASCII text may have been misread."""
+    guesses = blob_rows.list_guessed_encodings(inquiry.view.db)
+    if not guesses:
+        return
+    guessed = {path: guesses[entry.blob] for path, entry in inquiry.view.files.items() if entry.blob in guesses}
+    if names := [f"{path} ({guessed[path]})" for path in sorted(guessed) if wanted.allows_file(path)]:
+        inquiry.notes.append(f"The encoding was guessed, so text may be missed in: {join_some(names)}.")
 
 
 def make_hit(inquiry: Inquiry, unit_id: UnitId, score: float) -> CodeHit:

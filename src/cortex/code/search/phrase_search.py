@@ -50,7 +50,7 @@ class PhraseSearch:
         matches = self._find_exact(phrase, limit)
         if not matches and phrase.is_quoted and not self._inquiry.partial:
             self._inquiry.notes.append(
-                "No exact match. Secrets files and data, such as .csv and .po, are not searched."
+                "No exact match. Ignored files, secrets files and data, such as .csv and .po, are not searched."
             )
         if matches or phrase.is_quoted:
             return matches

@@ -20,7 +20,7 @@ from cortex.code.search import ranking
 from cortex.code.search.file_hits import FileDescriber
 from cortex.code.search.file_ranking import FileRanking
 from cortex.code.search.history import CommitHistory, CommitMatch
-from cortex.code.search.hits import SearchFilter, make_hit
+from cortex.code.search.hits import SearchFilter, make_hit, note_guessed_encodings, note_unsearched
 from cortex.code.search.jobs import (
     CodeHits,
     ExchangeVectors,
@@ -88,6 +88,10 @@ class UnitSearcher(Resident):
         results = list(islice(hits, search.symbol_limit))
         if files:
             results = describer.add_lines(results, files)
+        if search.mode != "similar" and self._texts:
+            note_unsearched(inquiry, wanted, [*inquiry.view.skipped(), *self._texts.skipped])
+            if not search.query.isascii():
+                note_guessed_encodings(inquiry, wanted)
         coverage = vectors and vectors.coverage
         answer = inquiry.answer(CodeHits, mode=search.mode, results=results, files=files, vectors=coverage)
         if search.mode in ("fused", "words"):  # these modes search the text of every language

@@ -17,7 +17,7 @@ from cortex.code.index import search_rows
 from cortex.code.index.documents import is_searchable
 from cortex.code.index.terms import list_terms
 from cortex.code.languages.registry import WITH_EDGES
-from cortex.code.search.hits import SearchFilter, make_hit
+from cortex.code.search.hits import SearchFilter, make_hit, note_guessed_encodings, note_unsearched
 from cortex.code.search.jobs import CodeHit, CodeHits, SearchCode
 from cortex.code.search.matcher_process import MEMORY_BYTES_MAX, FileMatches, MatchOrder
 from cortex.code.search.pattern import CodePattern, SyntaxMatch
@@ -88,6 +88,12 @@ def search_syntax(inquiry: Inquiry, search: SearchCode) -> CodeHits:
             islice((hit for hit in hits if not wanted.kinds or hit.kind in wanted.kinds), search.symbol_limit + 1)
         )
     inquiry.check_files(paths)
+    skipped = [
+        entry for entry in view.skipped() if entry.path not in view.files or view.language(entry.path) in languages
+    ]
+    note_unsearched(inquiry, wanted, skipped)
+    if not search.query.isascii():
+        note_guessed_encodings(inquiry, wanted)
     if len(results) > search.symbol_limit:
         inquiry.notes.append("There are more matches: raise the limit or narrow the search.")
     return inquiry.answer(

@@ -10,6 +10,7 @@ from cortex.code.answers.text_search import is_data_file
 from cortex.code.answers.unindexed import is_unindexed_code
 from cortex.code.index.blob_data import PLAIN_TEXT, BlobKey
 from cortex.code.index.view import IndexedTree
+from cortex.code.trees.model import SkippedPath, SkipReason
 from cortex.git.model import LINK
 
 TEXT_FILES_MAX = 10_000
@@ -28,6 +29,7 @@ class TextFiles:
             paths = sorted(paths, key=lambda path: classify_file(path) != "production")[:TEXT_FILES_MAX]
         oids = {path: view.files[path].blob for path in paths}
         self._indexer = inquiry.workspace.indexer
+        self._reason_by_oid: dict[str, SkipReason] = previous._reason_by_oid if previous else {}  # noqa: SLF001
         known = previous.row_by_oid if previous else {}
         # The row id is 0 for a file that turned out to be binary, too large or a secrets file.
         self.row_by_oid: dict[str, int] = {oid: known[oid] for oid in oids.values() if oid in known}
@@ -39,6 +41,9 @@ class TextFiles:
             reason = "the next search continues indexing" if self.is_interrupted else "the content cannot be read"
             self.notes.append(f"Not searched: {format_count(len(missing), 'text file')}; {reason}.")
         self.row_by_path = {path: row for path, oid in oids.items() if (row := self.row_by_oid.get(oid))}
+        self.skipped = [
+            SkippedPath(path, self._reason_by_oid[oid]) for path, oid in oids.items() if oid in self._reason_by_oid
+        ]
 
     def _find_rows(self, oids: dict[str, str]) -> dict[BlobKey, str]:
         """Look up the rows that are not known yet. Return the blobs that have none, each with a path."""
@@ -49,6 +54,8 @@ class TextFiles:
             key = BlobKey(oid, PLAIN_TEXT)
             if row := self._indexer.find(key):
                 self.row_by_oid[oid] = row.id if row.summary.language and not row.summary.skip_reason else 0
+                if row.summary.skip_reason not in (None, "binary"):
+                    self._reason_by_oid[oid] = row.summary.skip_reason
             else:
                 missing[key] = path
         return missing

@@ -2,6 +2,7 @@
 
 import codecs
 import re
+from functools import lru_cache
 
 # Git checks the same number of bytes for a NUL.
 _SNIFF_BYTES = 8_000
@@ -18,16 +19,42 @@ _CODING_COOKIE = re.compile(rb"(?:[^\n]*\n)??[ \t\f]*(?:#|//|/\*|--)[^\n]*?codin
 _COOKIE_BYTES = 512
 # These codecs are not accepted in a declaration, because some take quadratic time or move line breaks.
 _NOT_CHARACTER_SETS = ("idna", "punycode", "unicode-escape", "raw-unicode-escape", "utf-7", "utf-16", "utf-32")
+# An encoding is guessed from about this many bytes of a file's non-ASCII words.
+_SAMPLE_BYTES = 600
+# In scripts without spaces, a word can be a whole paragraph.
+_WORD_BYTES_MAX = 4_000
+_NON_ASCII_WORD = re.compile(rb"(?<![0-9@-~])[0-9@-~]*+[\x80-\xff][0-9@-~\x80-\xff]*")
+# Text in other encodings is valid UTF-8 only here and there, so a file with this many characters per error is UTF-8.
+_CHARACTERS_PER_ERROR_MIN = 4
 
 
 def detect_encoding(data: bytes) -> str:
-    """Detect a file's codec. Decoding with it keeps a byte order mark as U+FEFF, so that encoding restores it."""
+    """Detect a file's codec, for merging. Decoding with it keeps a byte order mark as U+FEFF, so it round-trips."""
     if marked := _detect_unicode_form(data):
         return marked
     for encoding in (_read_cookie(data), "utf-8", "cp1252"):
         if encoding and _can_decode(data, encoding):
             return encoding
     return "latin-1"
+
+
+def guess_encoding(data: bytes) -> str | None:
+    """Guess the codec of a file that is not Unicode and declares none. Return None for any other file."""
+    if data.isascii() or _detect_unicode_form(data) or _can_decode(data, "utf-8"):
+        return None
+    if (declared := _read_cookie(data)) and _can_decode(data, declared):
+        return None
+    text = data.decode(errors="replace")
+    errors = text.count("\ufffd")
+    if len(text) - len(text.encode("ascii", "ignore")) - errors >= errors * _CHARACTERS_PER_ERROR_MIN:
+        return "utf-8"
+    sample = b""
+    for word in _NON_ASCII_WORD.finditer(data):
+        if len(sample) > _SAMPLE_BYTES:
+            break
+        if len(word[0]) <= _WORD_BYTES_MAX:  # a cut could split a character
+            sample += word[0] + b" "
+    return _choose_legacy_encoding(sample) or detect_encoding(data)
 
 
 def is_binary(data: bytes) -> bool:
@@ -37,7 +64,7 @@ def is_binary(data: bytes) -> bool:
 
 def decode_source(data: bytes) -> str:
     """Decode a file, removing the byte order mark and converting line endings to LF. This never fails."""
-    text = data.decode(detect_encoding(data), "replace").removeprefix("\ufeff")
+    text = data.decode(guess_encoding(data) or detect_encoding(data), "replace").removeprefix("\ufeff")
     if "\r" not in text:
         return text
     # A lone CR ends a line only in a file without LF, so that line numbers agree with git's.
@@ -47,6 +74,14 @@ def decode_source(data: bytes) -> str:
 def normalize_source(data: bytes) -> bytes:
     """Return `decode_source` as UTF-8. Line numbers match the original file, but byte offsets may not."""
     return decode_source(data).encode()
+
+
+@lru_cache(maxsize=256)
+def _choose_legacy_encoding(sample: bytes) -> str | None:
+    from cortex.importers.legacy_encodings import SUPERSETS, rank_encodings  # few files need it
+
+    fits = rank_encodings(sample)
+    return SUPERSETS.get(fits[0].name, fits[0].name) if fits else None
 
 
 def _detect_unicode_form(data: bytes) -> str | None:
