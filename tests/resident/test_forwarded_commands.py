@@ -450,7 +450,9 @@ def test_timed_out_hook_does_not_mark_facts_as_shown(machine: Machine) -> None:
 
 def test_command_is_over_before_its_client_gets_the_response() -> None:
     client, server = multiprocessing.Pipe()
-    forwarded = ForwardedInvocation(server, folder="/", environ={}, streams={}, columns=0, parent_pid=1)
+    forwarded = ForwardedInvocation(
+        server, folder="/", environ={}, streams={}, columns=0, parent_pid=1, pid_namespace="", view=""
+    )
     forwarded.write("stdout", bytes(16 << 20))  # sending this much blocks until the client reads it
 
     with server, ThreadPoolExecutor() as pool, client:

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 import certifi
 import urllib3
 from minio import Minio
-from minio.credentials import EnvAWSProvider, IamAwsProvider, Provider, StaticProvider
+from minio.credentials import EnvAWSProvider, IamAwsProvider, Provider, StaticProvider  # type: ignore[attr-defined]
 from minio.error import MinioException, S3Error
 
 from cortex.backup.chunk_reader import ChunkReader
