@@ -4,6 +4,7 @@ import subprocess
 import sys
 from contextlib import ExitStack, closing
 from pathlib import Path
+from types import SimpleNamespace
 
 import apsw
 import pytest
@@ -12,7 +13,8 @@ import cortex
 import forked
 from cortex.client.api import SyncCortex
 from cortex.client.user_memory import SyncUserMemory
-from cortex.db import database
+from cortex.db import database, log_readers
+from cortex.ops.erasure import scrub
 from nodes import Node
 
 MARK = "qzxjvk"
@@ -95,6 +97,40 @@ def test_a_blocked_erasure_raises_and_can_be_repeated(tmp_path: Path, monkeypatc
         monkeypatch.undo()
         assert ana.erase().state == "scrubbed"
         assert find_files(tmp_path) == []
+
+
+def test_erasure_gives_up_on_a_reader_before_the_busy_timeout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(scrub, "READER_WAIT_SECONDS", 0)
+    monkeypatch.setattr(database, "SCRUB_WAIT_MS", 50)
+    with (
+        cortex.open(tmp_path / "memory.db", embedder_kind="none", busy_timeout_ms=600_000) as memory,
+        closing(apsw.Connection(str(tmp_path / "memory.db"))) as reader,
+    ):
+        memory.for_user("ana").add("hello")
+        reader.execute("BEGIN; SELECT count(*) FROM revision").fetchall()
+
+        with pytest.raises(cortex.Unavailable, match="traces"):
+            memory.for_user("ana").erase()
+
+
+def test_erasure_waits_for_a_reader_without_blocking_writers(
+    local: SyncCortex, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def write_and_end_read(_seconds: float) -> None:
+        if reader.in_transaction:
+            with closing(apsw.Connection(str(tmp_path / "memory.db"))) as writer:
+                writer.set_busy_timeout(30_000)
+                writer.execute("BEGIN IMMEDIATE; COMMIT")
+            reader.execute("COMMIT")
+
+    monkeypatch.setattr(log_readers, "time", SimpleNamespace(monotonic=lambda: 0, sleep=write_and_end_read))
+    local.for_user("ana").add(MARK)
+    with closing(apsw.Connection(str(tmp_path / "memory.db"))) as reader:
+        reader.execute("BEGIN; SELECT count(*) FROM revision").fetchall()
+
+        assert local.for_user("ana").erase().state == "scrubbed"
+        assert not reader.in_transaction
+    assert find_files(tmp_path) == []
 
 
 def test_a_copy_in_unused_space_is_removed(local: SyncCortex, tmp_path: Path) -> None:

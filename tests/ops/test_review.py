@@ -494,7 +494,7 @@ def test_older_facts_are_paged_with_a_cursor(memory: Memory, monkeypatch: pytest
     assert before is None
 
 
-@pytest.mark.parametrize(("pause_days", "is_cast"), [(20, True), (40, False)])
+@pytest.mark.parametrize(("pause_days", "is_cast"), [(20, True), (40, True), (100, False)])
 def test_vote_after_an_idle_month_needs_clock_evidence(memory: Memory, pause_days: int, is_cast: bool) -> None:
     memory.call(AddAgent(name="auditor"))
     for text in ("Deploys need a green build on main", PLAIN):

@@ -14,7 +14,7 @@ from cortex.app import get_default_actor
 from cortex.backup import staged_following
 from cortex.backup.carry_over import CarriedChange, CarryOver, Dropped
 from cortex.backup.later_changes import LaterChanges
-from cortex.backup.salvage import Salvaged, salvage_database
+from cortex.backup.salvage import DAMAGE, Salvaged, salvage_database
 from cortex.backup.sides import Side
 from cortex.backup.sign_ins import end_sign_ins
 from cortex.backup.staging import STAGE_WORKSPACES, UNPACK_WORKSPACES, LockedDatabase, Staging, open_staging
@@ -22,20 +22,21 @@ from cortex.base import times
 from cortex.base.plurals import format_count
 from cortex.base.progress import Progress
 from cortex.base.system.files import stat_or_none
-from cortex.db import backup, migrate
+from cortex.db import backup, litestream, migrate
 from cortex.db.connect import Tx, connect, connect_reader, query_value
 from cortex.db.sqlite_errors import translate
 from cortex.errors import Conflict, Corrupt, CortexError, Invalid, Unavailable
 from cortex.ledger import chain, checkpoint_signing, verified_state
 from cortex.ledger.findings import Verification
 from cortex.ledger.node_key import NodeKey
+from cortex.ledger.verified_state import VerifiedState
 from cortex.memory import counts, hidden_facts, private_record
 from cortex.memory.state_records import has_record_table
 from cortex.ops import journal
 from cortex.ops.agents import signing
 from cortex.ops.node import private_backups, restore_diff
 from cortex.ops.node.restore_diff import RestoreDiff, RevertedChange
-from cortex.ops.verification import facts_log, runner, votes_log
+from cortex.ops.verification import restorable
 from cortex.ops.votes import log
 from cortex.retrieval.index import hnsw
 from cortex.settings import Settings, kept_copies
@@ -191,6 +192,8 @@ def stage_restore(
         staged_following.lock_sources(staging, settings)
         for database in (shared, private):
             _read_current(staging, database)
+            if (locked := database.locked) and locked.overwrite is None and litestream.has_working_folder(locked.path):
+                notes.append(f"{locked.path} is a new file: if Litestream is running, restart it")
         with ExitStack() as stack:
             sides = [_open_side(staging, stack, database) for database in (shared, private)]
             later = LaterChanges(
@@ -330,7 +333,7 @@ def _prepare_copy(staging: Staging, keys: ExitStack, database: _Database, source
     with staging.connect(database.copy) as copy:
         copy.execute("PRAGMA journal_mode = DELETE; BEGIN IMMEDIATE").fetchall()
         migrate.apply(copy, migrate.list_pending_migrations(copy, source, migrate.load_migrations()))
-        _refuse_tampered(_verify_logs(copy, settings, progress)[0], source)
+        _verify_copy(copy, settings, source, progress)
         if database.is_restored:
             key = NodeKey(settings.node_key_path)
             actor = get_default_actor(settings)
@@ -433,11 +436,11 @@ def _stage_database(staging: Staging, database: _Database, side: Side, source: s
         "UPDATE file_state SET change_seq = max(change_seq, ?) + 1, commit_token = randomblob(12)", (before or 0,)
     )
     tx.execute("UPDATE vector_epoch SET epoch = randomblob(8)")
+    _match_replication(staging, database.locked, tx)
     # The unused space of a page may still hold erased or private text.
     tx.execute("COMMIT; PRAGMA temp_store = FILE; VACUUM main")
     with staging.connect(database.locked.staged) as finished, finished:
-        report, state = _verify_logs(finished, settings, progress)
-    _refuse_tampered(report, source)
+        report, state = _verify_copy(finished, settings, source, progress)
     saved = staging.name_saved_copy(settings.db)
     if database.current is None or not database.current.is_intact:
         saved = settings.db.with_name(f"{settings.db.name}.damaged-{staging.stamp}")
@@ -459,7 +462,19 @@ def _stage_database(staging: Staging, database: _Database, side: Side, source: s
     )
 
 
-def _stage_verified_state(staging: Staging, settings: Settings, state: verified_state.VerifiedState) -> str | None:
+def _match_replication(staging: Staging, locked: LockedDatabase, copy: Tx) -> None:
+    """Give a copy Litestream's tables only if the database that it overwrites has them. Litestream needs them."""
+    is_replicated = False
+    if locked.overwrite is not None:
+        with suppress(Corrupt, *DAMAGE), staging.connect(locked.path) as current:
+            is_replicated = litestream.is_replicated(current)
+    for name, sql in litestream.TABLES.items():
+        copy.execute(f"DROP TABLE IF EXISTS main.{name}")
+        if is_replicated:
+            copy.execute(sql)
+
+
+def _stage_verified_state(staging: Staging, settings: Settings, state: VerifiedState) -> str | None:
     """Make the saved verification state match the restored database, because its owner chose this rollback."""
     path = verified_state.get_state_path(settings.home, settings.db)
     folder = next(parent for parent in path.parents if os.access(parent, os.F_OK))
@@ -532,27 +547,8 @@ def _describe_member(tx: Tx) -> str | None:
     return str(query_value(tx, "SELECT 'member ' || node || ' of cluster ' || cluster FROM member"))
 
 
-def _verify_logs(tx: Tx, settings: Settings, progress: Progress) -> tuple[Verification, verified_state.VerifiedState]:
-    """Verify both logs in full, ignoring any saved verification state.
-
-    Return the transaction log's report with the findings of both logs, and the verification state to save.
-    """
-    key = NodeKey(settings.node_key_path)
-    report, logs = facts_log.examine(tx, key, runner.NOTHING, text=True, incremental=False, progress=progress)
-    task = votes_log.VoteTask(
-        database=str(settings.db),
-        home=str(settings.home),
-        key=str(key.path),
-        busy_timeout_ms=settings.busy_timeout_ms,
-        incremental=False,
-        accept=True,
-    )
-    votes, remembered = votes_log.examine(tx, task, None, None, progress)
-    report = structs.replace(report, ok=report.ok and votes.ok, findings=[*report.findings, *votes.findings])
-    return report, verified_state.VerifiedState(path=str(settings.db), logs=logs, votes=remembered)
-
-
-def _refuse_tampered(report: Verification, path: str) -> None:
+def _verify_copy(tx: Tx, settings: Settings, source: str, progress: Progress) -> tuple[Verification, VerifiedState]:
+    report, state = restorable.verify_logs(tx, restorable.build_task(settings), progress)
     if not report.ok:
-        summary = "; ".join(f"{finding.code} {finding.what}" for finding in report.findings[:3])
-        raise Corrupt(f"{path} failed verification: {summary}", "restore another backup")
+        raise Corrupt(restorable.describe_failure(report, source), "restore another backup")
+    return report, state

@@ -1,5 +1,6 @@
 """Writing an encrypted backup to a file, folder or bucket, and pruning old backups."""
 
+import asyncio
 import hashlib
 import os
 from contextlib import closing
@@ -23,6 +24,7 @@ from cortex.memory import private_record
 from cortex.ops.node import backup_status
 from cortex.ops.node.private_backups import PRIVATE_ONLY_NOTE
 from cortex.ops.node_state.code_files import has_only_code
+from cortex.ops.verification.restorable import find_restore_error
 from cortex.settings import Settings, kept_copies
 
 
@@ -30,7 +32,8 @@ class FullBackup(Struct, frozen=True, kw_only=True):
     """The result of an encrypted backup.
 
     `files` counts its key and settings files. `missing` lists files that are named in the settings but do not exist.
-    `deleted` lists the older backups that were removed because of `backup.keep`.
+    `deleted` lists the older backups that were removed because of `backup.keep`. `restore_error` says why a restore
+    may refuse this backup.
     """
 
     path: str
@@ -41,13 +44,14 @@ class FullBackup(Struct, frozen=True, kw_only=True):
     workspace_errors: list[str] = []
     private_error: str | None = None
     note: str | None = None
+    restore_error: str | None = None
 
     def list_errors(self) -> list[str]:
-        return [*self.workspace_errors, *filter(None, [self.private_error])]
+        return [*self.workspace_errors, *filter(None, [self.private_error, self.restore_error])]
 
     @property
     def exit_code(self) -> int:
-        """1 if the backup omits a workspace or the private database, otherwise 0."""
+        """1 if the backup omits a workspace or the private database, or failed verification."""
         return 1 if self.list_errors() else 0
 
 
@@ -111,8 +115,9 @@ def _write_backup(
         size = write_verified(storage, name, chunks)
     path = storage.locate(name)
     kept_copies.record_backup(settings, path, began_at)
-    # If this backup is incomplete, keep all older ones: only they have an intact copy of the missing part.
-    keep = 0 if content.workspace_errors or content.private_error else settings.backup_keep
+    restore_error = asyncio.run(find_restore_error(settings, progress, with_private=content.private_error is None))
+    # If this backup is incomplete or invalid, keep all older ones: only they have an intact copy.
+    keep = 0 if content.workspace_errors or content.private_error or restore_error else settings.backup_keep
     try:
         deleted = series.delete_old_backups(storage, writer, keep) if writer else []
     except CortexError as error:
@@ -128,6 +133,7 @@ def _write_backup(
         workspace_errors=content.workspace_errors,
         private_error=content.private_error,
         note=None if settings.url is None else PRIVATE_ONLY_NOTE,
+        restore_error=restore_error,
     )
 
 

@@ -83,7 +83,8 @@ WITNESS_BODY_BYTES_MAX = 160 << 10  #: Size of a request to a witness.
 VOTES_BATCH_MAX = 1_000  #: Votes in one batch.
 REASON_BYTES_MAX = 4 << 10  #: Size of a vote's reason.
 KEY_PROJECTS_MAX = 16  #: Project patterns that an agent's signing key can be restricted to.
-CLOCK_JUMP_DAYS = 30  #: Gap between vote ledger entries above which the admin must confirm the clock.
+CLOCK_JUMP_DAYS = 30  #: Gap between vote ledger entries above which the clock must be confirmed.
+HOLIDAY_DAYS_MAX = 90  #: Pause in all changes after which a recent fact still confirms the clock.
 PASSPHRASE_CHARS_MAX = 1_024  #: Length of a passphrase.
 RECEIPTS_MAX = 1_000_000  #: Vote receipts that are read from one file.
 

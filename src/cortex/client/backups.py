@@ -8,12 +8,14 @@ from pathlib import Path
 from msgspec import structs
 
 from cortex.base import times
+from cortex.base.progress import ignore_progress
 from cortex.db import backup
 from cortex.db.connect import Tx
 from cortex.errors import Corrupt, Forbidden
 from cortex.memory import private_record
 from cortex.ops.node import private_backups
 from cortex.ops.node.database_file import BackedUp, Backup
+from cortex.ops.verification.restorable import find_restore_error
 from cortex.settings import Settings, kept_copies
 
 
@@ -32,7 +34,8 @@ async def back_up(settings: Settings, request: Backup, on_node: Callable[[Backup
         error = await asyncio.to_thread(private_backups.add_to_node_backup, settings, target)
         result = structs.replace(result, bytes=(await asyncio.to_thread(target.stat)).st_size, private_error=error)
     await asyncio.to_thread(kept_copies.record_backup, settings, result.path, began_at)
-    return result
+    error = await find_restore_error(settings, ignore_progress, with_private=result.private_error is None)
+    return structs.replace(result, restore_error=result.restore_error or error)
 
 
 def _back_up_private_facts(settings: Settings, target: Path) -> BackedUp:

@@ -282,7 +282,8 @@ class UserMemory:
         are erased too, unless `keep_learned` is set.
 
         Raises Unavailable if traces may remain there; calling it again finishes the work. Backups keep the text, and so
-        do the synced machines in `unconfirmed` until they sync. The id can be used again, with an empty memory.
+        do the synced machines in `unconfirmed` until they sync. The id can be used again, with an empty memory. While
+        Litestream runs, the result counts the traces in `unscrubbed` instead of raising.
 
         With `wait=False`, the text becomes unreadable at once, and a later sweep removes its traces. PostgreSQL has no
         sweep, and keeps traces until it reuses the space.

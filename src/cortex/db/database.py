@@ -254,12 +254,22 @@ class Database:
                 results[lookup, arguments] = result
         return result
 
+    def wait_for_readers(self, seconds: float = 0) -> bool:
+        """Return False if a long reader keeps the log from being emptied. Call this off the event loop."""
+        from cortex.db import log_readers  # only an erasure needs it
+
+        with self._open_temporary_connection() as connection, suppress(apsw.FullError, apsw.IOError):
+            return log_readers.wait_for_readers(connection, max(seconds, SCRUB_WAIT_MS / 1_000))
+        return False
+
     def empty_log(self) -> bool:
         """Checkpoint and truncate the write-ahead log.
 
-        Returns False if a reader still uses the log or the disk write fails. Blocks for up to SCRUB_WAIT_MS, so call it
-        off the event loop.
+        Returns False if a reader still uses the log or the disk write fails. It waits for readers, so call it off
+        the event loop.
         """
+        if not self.wait_for_readers():
+            return False
         with self._open_temporary_connection() as connection:
             set_lock_wait(connection, SCRUB_WAIT_MS)
             try:
@@ -288,6 +298,8 @@ class Database:
         def is_stopped() -> bool:
             return self._is_closed or forks.GATE.is_closed
 
+        if not self.wait_for_readers(retry_seconds):
+            return False
         with ExitStack() as stack:
             connections = [stack.enter_context(self._open_temporary_connection()) for _ in range(3)]
             # Closing a file that was opened directly would drop this process's locks on it.

@@ -46,7 +46,7 @@ def list_pending_migrations(tx: Tx, path: str, migrations: tuple[Migration, ...]
     differs from this version's.
     """
     application = query_integer(tx, "PRAGMA application_id")
-    if application == 0 and query_integer(tx, "SELECT count(*) FROM sqlite_schema") == 0:
+    if application == 0 and _is_empty(tx):
         return migrations
     if application != APPLICATION_ID:
         if is_cortex4(tx):
@@ -71,6 +71,13 @@ def list_pending_migrations(tx: Tx, path: str, migrations: tuple[Migration, ...]
                 "install the version of Cortex that created it",
             )
     return migrations[len(applied) :]
+
+
+def _is_empty(tx: Tx) -> bool:
+    """Check for a new file. Litestream may have added its tables before the first migration."""
+    from cortex.db import litestream  # most databases are not new
+
+    return litestream.SCHEMA_ROWS.issuperset(tx.execute("SELECT type, name, tbl_name, sql FROM sqlite_schema"))
 
 
 def apply(tx: Tx, migrations: tuple[Migration, ...]) -> None:

@@ -21,6 +21,7 @@ from cortex.base import limits
 from cortex.base.system import file_lock, files, private_files
 from cortex.db import backup
 from cortex.db.connect import connect, set_lock_wait
+from cortex.db.log_readers import wait_for_readers
 from cortex.db.sqlite_errors import translate
 from cortex.errors import CortexError, Unavailable
 
@@ -90,7 +91,8 @@ class Overwrite:
             self._copying.finish()
         set_lock_wait(self._target, _CHECKPOINT_WAIT_MS)
         with suppress(apsw.Error):  # If a reader still needs the old pages, a later checkpoint overwrites them.
-            self._target.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_TRUNCATE)
+            if wait_for_readers(self._target, _CHECKPOINT_WAIT_MS / 1_000):
+                self._target.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_TRUNCATE)
 
     def close(self) -> None:
         """Release the lock. Without `commit`, the database is unchanged."""

@@ -7,15 +7,17 @@ from typing import Any
 
 import apsw
 
+from cortex.db import litestream
 from cortex.db.backup import PACKED_PRIVATE_FILE, PACKED_STATE_FILES, PACKED_WORK_FILES
 from cortex.db.connect import Tx
 from cortex.db.migrate import Migration, apply
 
 _OBJECTS = "SELECT type, name, tbl_name, sql FROM sqlite_schema"
 
-# SQLite's statistics and a backup's packed files are the only optional tables. The whole row is compared, because an
-# attacker could give any object one of these names.
+# SQLite's statistics, Litestream's tables and a backup's packed files are the only optional tables. The whole row is
+# compared, because an attacker could give any object one of these names.
 _OPTIONAL = {
+    *litestream.SCHEMA_ROWS,
     ("table", "packed_private_file", "packed_private_file", PACKED_PRIVATE_FILE),
     ("table", "packed_state_file", "packed_state_file", PACKED_STATE_FILES),
     ("table", "packed_work_file", "packed_work_file", PACKED_WORK_FILES),

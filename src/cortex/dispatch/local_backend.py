@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from cortex.base.request_base import Request
 from cortex.dispatch.catalog import BY_REQUEST
-from cortex.errors import CortexError
+from cortex.errors import ClockAhead, CortexError, Forbidden
 from cortex.memory import projects
 from cortex.memory.private_record import PrivateLoss
 from cortex.ops import spelling
@@ -68,6 +68,22 @@ class LocalBackend:
 async def run_on_database(ctx: Context, operation: Operation, request: Request[R]) -> R:
     """Run a valid request on the database of `ctx`, which may be the shared or the private one."""
     request = await spelling.respell_labels(ctx, operation, request)
+    try:
+        return await _run(ctx, operation, request)
+    except ClockAhead as refusal:
+        if operation.order != "consensus" or ctx.settings.has_hub_file:  # a device's hub confirms its own clock
+            raise
+        from cortex.ops.votes.quiet_month import confirm_evident_time  # the votes log rarely has a gap
+
+        try:
+            await confirm_evident_time(ctx)
+        except Forbidden:
+            raise refusal from None
+    # If nobody has confirmed the clock, this raises the same error.
+    return await _run(ctx, operation, request)
+
+
+async def _run(ctx: Context, operation: Operation, request: Request[R]) -> R:
     if sync := ctx.sync.current_loop():
         return cast("R", await sync.run_operation(ctx, operation, request))
     return cast("R", await operation.run(ctx, request))

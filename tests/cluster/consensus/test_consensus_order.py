@@ -369,6 +369,26 @@ def test_member_with_clock_skew_refuses_votes_but_replicates(cluster: Members) -
     assert cluster.count_agreed_votes() == 1
 
 
+def test_a_majority_of_clocks_confirms_a_long_gap(cluster: Members) -> None:
+    members = cluster.form()
+    admin = members[0]
+    admin.sql("INSERT INTO cluster_nodes (node) VALUES ('n1'), ('n2'), ('n3')")
+    admin.vote()
+    admin.clock_offset = 200 * 86_400
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(local_journal, "ORDER_SECONDS", 0.2)
+        with pytest.raises(Unavailable, match="within two minutes"):
+            admin.vote("bob")
+    assert admin.sql("SELECT count(*) FROM vote_ledger WHERE kind = 'policy'") == [(0,)]
+
+    for member in members:
+        member.clock_offset = admin.clock_offset
+    admin.vote("bob")
+
+    assert cluster.count_agreed_votes() == 2
+    assert admin.sql("SELECT count(*) FROM vote_ledger WHERE kind = 'policy'") == [(1,)]
+
+
 def test_database_with_own_votes_must_discard_them_to_join(cluster: Members) -> None:
     cluster.create_cluster(cluster.first)
     other = cluster.open("n2")

@@ -2,13 +2,16 @@
 
 import asyncio
 import shutil
+from dataclasses import replace
 from typing import Any
 
 import pytest
 from sites import Site, Sites
 
+from cortex.app import App
+from cortex.base import times
 from cortex.cluster.sync import ballot_queue
-from cortex.errors import Conflict, IdConflict, Retracted, Unavailable
+from cortex.errors import ClockAhead, Conflict, IdConflict, Retracted, Unavailable
 from cortex.ops.context import Context
 from cortex.ops.sync import verdicts
 from cortex.requests import (
@@ -187,3 +190,22 @@ def test_hub_error_is_attributed_to_the_hub(hub: Site, laptop: Site) -> None:
     assert laptop.call(CastVote(id=fact.id, vote=1)).queued
 
     assert laptop.call(ReadHubStatus()).last_error.startswith("hub reports: this database ")
+
+
+def test_clock_of_a_device_confirms_a_long_gap_on_the_hub(sites: Sites, monkeypatch: pytest.MonkeyPatch) -> None:
+    hub = sites("hub")
+    with monkeypatch.context() as patch:
+        past = times.add_seconds(times.now(), seconds=-200 * 86_400)
+        patch.setattr(hub, "app", App(replace(hub.app.context, clock=lambda: past)))
+        fact = hub.store("Invoices leave on the 3rd")
+        hub.call(CastVote(id=fact.id, vote=1, agent="ann"))
+    hub.store("We are back")
+    laptop = sites("laptop").join(hub.serve())
+    with pytest.raises(ClockAhead):
+        hub.call(CastVote(id=fact.id, vote=1, agent="bob"))
+
+    laptop.store("So am I")
+    laptop.sync()
+
+    assert laptop.call(CastVote(id=fact.id, vote=1)).queued is False
+    assert hub.column("SELECT count(*) FROM vote_ledger WHERE kind = 'policy'") == [1]

@@ -142,7 +142,7 @@ async def erase_for_user(ctx: Context, request: ForgetFacts, more_ids: Sequence[
 async def _sweep_user(ctx: Context, request: ForgetFacts, erasure: plan.Erasure) -> None:
     """Sweep or count the traces of this and the user's earlier erasures."""
     if request.wait:
-        await scrub.sweep_or_raise(ctx)
+        erasure.outcome.unscrubbed = await scrub.sweep_or_raise(ctx)
     else:
         erasure.outcome.unscrubbed = len(await scrub.list_waiting(ctx))
     if request.whole_project and not erasure.outcome.erased:

@@ -11,6 +11,7 @@ from contextlib import suppress
 from functools import partial
 from typing import NamedTuple
 
+from cortex.db import litestream
 from cortex.db.connect import Tx
 from cortex.errors import CortexError, NotFound, Unavailable
 from cortex.memory import file_parts, forgotten_lines
@@ -79,6 +80,7 @@ async def apply(erasure: Erasure, places: Iterable[Place] | None = None) -> None
 
 
 async def _scrub_or_defer(erasure: Erasure, store: LocalStore) -> None:
+    await _name_replica(store.ctx, erasure.outcome)
     if erasure.waits or store is not erasure.stores.shared:
         await scrub.scrub(store.ctx, store.erased, store.samples, erasure.outcome)
     else:
@@ -313,6 +315,7 @@ async def check_earlier_erasure(ctx: Context, erasure: Erasure) -> None:
     if period := await ctx.database.read(partial(read_erased_period, project=ctx.caller.project)):
         erasure.outcome.is_repeated = True
         await _find_backups(erasure.stores, erasure.outcome, *period)
+        await _name_replica(ctx, erasure.outcome)
         await tell_peers(ctx, erasure.outcome)
 
 
@@ -323,6 +326,11 @@ def _list_changed(erasure: Erasure) -> list[LocalStore]:
 def _list_changed_files(erasure: Erasure) -> list[LocalStore]:
     """List the changed SQLite databases. PostgreSQL's working copy has no file to scrub, and no peers."""
     return [] if erasure.stores.is_postgres else _list_changed(erasure)
+
+
+async def _name_replica(ctx: Context, outcome: ErasureOutcome) -> None:
+    if await ctx.database.read(litestream.is_replicated):
+        outcome.gaps.add("replica")
 
 
 async def _find_backups(stores: Stores, outcome: ErasureOutcome, since: str, until: str | None = None) -> None:

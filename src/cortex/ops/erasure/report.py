@@ -33,6 +33,7 @@ Gap: TypeAlias = Literal[
     "redis",
     "activity",
     "log",
+    "replica",
     "residue",
     "postgres",
 ]
@@ -47,6 +48,7 @@ _GAPS: dict[Gap, str] = {
     "redis": "Redis could not be reached: its cached copy of the text is unreadable and will expire.",
     "activity": "The activity record could not be updated and still has the fact ids: `cortex doctor` tries again.",
     "log": "A reader is using the write-ahead log: when it is done, run `cortex doctor` to finish erasing.",
+    "replica": "Litestream's replica of the database keeps the text until its retention period ends.",
     "residue": "The text is still in the database file, outside its facts: another program may have copied it there.",
     "postgres": "PostgreSQL keeps erased text in its files and write-ahead log until it reuses the space.",
 }
@@ -122,7 +124,7 @@ class ErasureOutcome(Struct):
             or self.unscrubbed
             or self.backups
             or self.uploads_left
-            or self.gaps & {"server backups", "followed state", "activity", "log", "residue", "postgres"}
+            or self.gaps & {"server backups", "followed state", "activity", "log", "replica", "residue", "postgres"}
             or "search" in self.errors
             or self.has_older_server
             or any(plan.former_places for plan in self.plans)
@@ -247,7 +249,9 @@ def _describe_traces(outcome: ErasureOutcome) -> Iterator[str]:
         yield f"Cortex's own copies may still contain the text; to remove them, run {format_removals(outcome.backups)}."
     yield from (f"{message}." for message in outcome.receipt_failures)
     yield from (sentence for gap, sentence in _GAPS.items() if gap in outcome.gaps)
-    if outcome.unscrubbed and not outcome.gaps & {"activity", "log", "postgres"}:
+    if outcome.unscrubbed and "replica" in outcome.gaps:
+        yield "Traces remain in the raw files while Litestream runs: to remove them, stop it and run `cortex doctor`."
+    elif outcome.unscrubbed and not outcome.gaps & {"activity", "log", "postgres"}:
         yield "Traces remain in the raw files until a long-running process or `cortex doctor` sweeps them."
 
 

@@ -105,7 +105,7 @@ async def forget_messages(ctx: Context, request: ForgetMessages) -> ForgottenFac
 class ExpiredMessages(Result, frozen=True, kw_only=True):
     """The number of `users` who had old messages, and of the erased `facts`, which include the messages.
 
-    Earlier backups keep the text, and so do the synced machines in `unconfirmed` until they sync.
+    Earlier backups and replicas keep the text, and so do the synced machines in `unconfirmed` until they sync.
     """
 
     users: int
@@ -154,8 +154,7 @@ async def expire_messages(ctx: Context, request: ExpireMessages) -> ExpiredMessa
             unscrubbed += erased.unscrubbed
             unconfirmed.update(erased.unconfirmed)
         if request.wait:
-            await scrub.sweep_or_raise(ctx)
-            unscrubbed = 0
+            unscrubbed = await scrub.sweep_or_raise(ctx)
     return ExpiredMessages(users=users, facts=facts, unconfirmed=sorted(unconfirmed), unscrubbed=unscrubbed)
 
 

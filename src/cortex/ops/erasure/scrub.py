@@ -10,10 +10,12 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
 from typing import Literal, TypeAlias
+from weakref import WeakKeyDictionary
 
 from cortex.base import resident
 from cortex.base.system.file_lock import try_optional_lock
-from cortex.db import separators
+from cortex.db import litestream, separators
+from cortex.db.database import Database
 from cortex.errors import Unavailable
 from cortex.memory import erasure
 from cortex.memory.activity.record import list_records
@@ -28,17 +30,21 @@ RESIDENT_STOP_SECONDS = 3
 SAMPLED_FACTS = 8
 # The time that an erasure waits for another process's sweep.
 SWEEP_WAIT_SECONDS = 300
+# The time that a sweep waits for a reader before it raises. A reader that takes longer may never leave.
+READER_WAIT_SECONDS = 5
 # Rows changed per transaction. Other writers can run between batches.
 SWEEP_BATCH_ROWS = 2_000
 # The rows of `settings/state_files.py` that scrubbing deletes.
 DELETED_FILES = ("vector graphs",)
 _LOCK_POLL_SECONDS = 0.02
 
-SweepGap: TypeAlias = Literal["log", "activity"]
+SweepGap: TypeAlias = Literal["log", "replica", "activity"]
 _REMEDIES = {
     "log": "wait until other processes have finished reading",
     "activity": "make the folder that ends in .activity writable",
 }
+# The facts of the last sweep of each database, if a reader stopped it.
+_blocked: WeakKeyDictionary[Database, Sequence[str]] = WeakKeyDictionary()
 
 
 async def take_samples(ctx: Context, fact_ids: Sequence[str]) -> set[Sample]:
@@ -54,7 +60,7 @@ async def take_samples(ctx: Context, fact_ids: Sequence[str]) -> set[Sample]:
 async def scrub(ctx: Context, fact_ids: Sequence[str], samples: Sequence[Sample], outcome: ErasureOutcome) -> None:
     """Remove an erasure's traces, and search the raw files for the samples as a check."""
     if ctx.caller.grant.is_user_view:  # An application has nobody who reads notes and runs `cortex doctor`.
-        await sweep_or_raise(ctx)
+        outcome.unscrubbed += await sweep_or_raise(ctx)
     elif "activity" not in outcome.gaps and await _scrub_without_sweep(ctx, fact_ids, samples):
         await ctx.database.write(partial(erasure.mark_scrubbed, fact_ids=fact_ids, at=ctx.now()))
     elif gap := await sweep(ctx, fact_ids):
@@ -82,10 +88,16 @@ async def sweep(ctx: Context, fact_ids: Sequence[str], *, retries: bool = False)
         return await _sweep_facts(ctx, waiting, retries=retries) if has_turn else "log"
 
 
-async def sweep_or_raise(ctx: Context) -> None:
-    """Finish all erasures, or in a user's view those of that user. Raise Unavailable if traces may remain."""
-    if waiting := await list_waiting(ctx):
-        _raise_for_gap(await sweep(ctx, waiting, retries=True))
+async def sweep_or_raise(ctx: Context) -> int:
+    """Finish all erasures, or in a user's view those of that user. Raise Unavailable if traces may remain.
+
+    If Litestream is the obstacle, repeating the call would not help, so return the number of facts that still wait.
+    """
+    waiting = await list_waiting(ctx)
+    if not waiting or (gap := await sweep(ctx, waiting, retries=True)) is None:
+        return 0
+    _raise_for_gap(gap)
+    return len(waiting)
 
 
 async def sweep_unless_running(ctx: Context) -> None:
@@ -102,8 +114,14 @@ async def list_waiting(ctx: Context) -> list[str]:
 
 async def _sweep_facts(ctx: Context, waiting: Sequence[str], *, retries: bool) -> SweepGap | None:
     """Scrub the files. The facts were listed beforehand, because one that is erased meanwhile needs the next sweep."""
-    if not await purge_files(ctx, retries=retries):
-        return "log"
+    database = ctx.database
+    is_replicated = await database.read(litestream.is_replicated)
+    # A reader may stay for good. Deleting the vector graphs again at each attempt would keep searches slow.
+    is_still_blocked = _blocked.get(database) == waiting and not await asyncio.to_thread(database.wait_for_readers)
+    if is_still_blocked or not await purge_files(ctx, retries=retries and not is_replicated):
+        _blocked[database] = waiting
+        return "replica" if is_replicated else "log"
+    _blocked.pop(database, None)
     if not await asyncio.to_thread(clear_activity, ctx.settings, waiting):
         return "activity"
     for start in range(0, len(waiting), SWEEP_BATCH_ROWS):
@@ -118,7 +136,7 @@ async def purge_files(ctx: Context, *, retries: bool) -> bool:
     Return False if another process is reading the log, or if a graph cannot be deleted.
     """
     is_purged = await _purge_indexes(ctx)
-    retry_seconds = ctx.settings.busy_timeout_ms / 1_000 if retries else 0
+    retry_seconds = min(ctx.settings.busy_timeout_ms / 1_000, READER_WAIT_SECONDS) if retries else 0
     return await asyncio.to_thread(ctx.database.clear_unused_space, retry_seconds) and is_purged
 
 
@@ -148,7 +166,7 @@ def clear_activity(settings: Settings, fact_ids: Sequence[str]) -> bool:
 
 
 def _raise_for_gap(gap: SweepGap | None) -> None:
-    if gap is not None:
+    if gap is not None and gap != "replica":
         raise Unavailable(
             "the facts are deleted, but traces of them may remain in the database's files",
             f"{_REMEDIES[gap]}, then run `cortex doctor`, or repeat the call if it was `erase()`",

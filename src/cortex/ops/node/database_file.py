@@ -273,7 +273,10 @@ def _explain_votes_closed(tx: Tx, ctx: Context, log: Log) -> str | None:
     try:
         policies.check_jump(log, ctx.now())
     except ClockAhead as error:
-        return f"{error.message}: {error.hint}"
+        from cortex.ops.votes.quiet_month import can_confirm  # imported late to keep `status` fast
+
+        if not can_confirm(tx, ctx.settings, log, ctx.now()):
+            return f"{error.message}: {error.hint}"
     return None
 
 
@@ -285,11 +288,12 @@ class BackedUp(Result, frozen=True, kw_only=True):
     workspace_errors: Annotated[list[str], Meta(description="Errors of the workspaces that were left out.")] = []
     private_error: Annotated[str | None, Meta(description="The reason if the private database was left out.")] = None
     note: Annotated[str | None, Meta(description="Set if the backup holds only private facts.")] = None
+    restore_error: Annotated[str | None, Meta(description="The reason if a restore may refuse this backup.")] = None
 
     @property
     def exit_code(self) -> int:
-        """1 if a workspace or the private database was left out."""
-        return 1 if self.workspace_errors or self.private_error else 0
+        """1 if a workspace or the private database was left out, or if the backup failed verification."""
+        return 1 if self.workspace_errors or self.private_error or self.restore_error else 0
 
 
 class Backup(Request[BackedUp], frozen=True, kw_only=True):
@@ -314,7 +318,12 @@ async def make_backup(ctx: Context, request: Backup) -> BackedUp:
 
     The database can stay in use. The backup does not contain the signing key.
     """
-    return await ctx.database.read(lambda tx: _write_backup(tx, Path(request.target), ctx))
+    from cortex.ops.verification.restorable import find_restore_error  # imported late to keep `status` fast
+
+    result = await ctx.database.read(lambda tx: _write_backup(tx, Path(request.target), ctx))
+    has_private = ctx.caller.grant.key is None and result.private_error is None
+    error = await find_restore_error(ctx.settings, ctx.progress, with_private=has_private)
+    return structs.replace(result, restore_error=error)
 
 
 def _write_backup(tx: Tx, target: Path, ctx: Context) -> BackedUp:

@@ -16,6 +16,7 @@ from cortex.base.plurals import format_count
 from cortex.base.result import Result
 from cortex.base.system.files import measure_file, stat_or_none
 from cortex.base.version import __version__
+from cortex.db import litestream
 from cortex.db.connect import Tx
 from cortex.errors import Corrupt, CortexError
 from cortex.ledger import chain
@@ -36,6 +37,7 @@ from cortex.ops.node_state.devices import diagnose_devices, diagnose_unseen_eras
 from cortex.ops.operation import Access, Cli, Private, Remote, Request, Serving, Steps, operation
 from cortex.ops.sync.hub import diagnose_hub
 from cortex.ops.verification import run_history
+from cortex.ops.votes.quiet_month import can_confirm
 from cortex.retrieval.index import full_text, hnsw, vector_store
 from cortex.votes import checkpoint_signing
 from cortex.votes import log as logs
@@ -321,7 +323,7 @@ async def _check_votes(ctx: Context, name: str) -> Check:
     if ahead > limits.CLOCK_STEP_SECONDS * 1_000_000:
         finding = f"the last event is dated {log.ts}, but this machine's clock shows {now}"
         return _report_problem(name, finding, "correct the clock; until then, new events get the time of the last one")
-    if -ahead > limits.CLOCK_JUMP_DAYS * times.DAY_MICROS:
+    if logs.is_clock_jump(log, now) and not await ctx.database.read(lambda tx: can_confirm(tx, ctx.settings, log, now)):
         finding = f"the last event is dated {log.ts}, more than {limits.CLOCK_JUMP_DAYS} days ago"
         return _report_problem(
             name, finding, "if the clock is right, run `cortex vote-ledger confirm-clock` with the admin key"
@@ -384,6 +386,11 @@ def _format_times(count: int) -> str:
 async def _check_forgetting(ctx: Context, name: str) -> Check:
     """Clean the live files, and name the copies. The shared database's check names those of both databases."""
     live = await _check_scrubbed(ctx, name)
+    if await ctx.database.read(litestream.is_replicated):
+        # A restore under Litestream leaves the replaced pages in the log, so traces cannot be ruled out.
+        swept = "no sweep is pending" if live.found == _NO_TRACES else live.found
+        finding = f"{swept}; Litestream's replica and the write-ahead log may keep forgotten text"
+        live = Check(name=name, ok=live.ok, found=finding, hint=live.hint, warning=True)
     if ctx.settings.is_private_file:
         return live
     copies = await asyncio.to_thread(diagnose_copies, ctx.settings, is_local=ctx.caller.grant.key is None)
@@ -407,6 +414,9 @@ async def _check_scrubbed(ctx: Context, name: str) -> Check:
             f"{format_count(len(waiting), 'forgotten fact')} may remain in the activity record, which is read-only"
         )
         return _report_problem(name, finding, "make the folder that ends in .activity writable, or delete it")
+    if gap == "replica":
+        finding = f"{format_count(len(waiting), 'forgotten fact')} may remain in the raw files, which Litestream reads"
+        return _report_problem(name, finding, "stop Litestream, run `cortex doctor`, then start Litestream again")
     if gap is None:
         return _report_ok(name, f"removed the traces of {format_count(len(waiting), 'forgotten fact')}")
     finding = (

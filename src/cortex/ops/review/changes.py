@@ -27,7 +27,6 @@ from cortex.ops.refuse_secrets import TO_ALLOW
 from cortex.ops.review.commands import NewMark, ReviewRecorded, RevisionRepeated
 from cortex.ops.review.files import ReviewFiles
 from cortex.ops.review.model import ActionName
-from cortex.ops.votes.quiet_month import confirm_evident_time
 from cortex.ops.votes.resolve import ResolveFact
 
 STAMP_BITS = 32
@@ -101,7 +100,6 @@ class CaseChanges:
 
     async def _resolve(self, row: FactRow, *, is_true: bool) -> str:
         before = await self._read(row)
-        await confirm_evident_time(self.files.ctx)
         resolution = await self._call(ResolveFact(id=row.id, truth=is_true, revision=row.revision))
         self.add_step(row, StepKind.RESOLVED, 3 * is_true + 1 + read_truth(before))
         await self._mark_reviewed(row)

@@ -20,7 +20,7 @@ from cortex.ops.verification import run, witnesses
 from cortex.ops.verification.run import VotesReport
 from cortex.ops.verification.votes_log import VoteTask
 from cortex.ops.verification.witnesses import StampedNote, StoredCheckpoint, WitnessResult
-from cortex.ops.votes import policies
+from cortex.ops.votes import policies, quiet_month
 from cortex.settings import Settings
 from cortex.votes import checkpoint_signing, events, export
 from cortex.votes import log as logs
@@ -104,7 +104,7 @@ async def _resume(ctx: Context, *, confirmed: bool) -> tuple[bool, str | None]:
             return Proposal(EventsOrdered(at=at, events=()), _report_unchanged)
         log = logs.require_log(tx)
         if not confirmed:
-            policies.check_jump(log, at, "confirm it with `cortex vote-ledger init --confirm-clock`")
+            _check_restored_time(tx, log, at)
         event = build_restored_event(log, admin, ctx.node_key.vkey(log.origin), at, event_id)
         return Proposal(event, _clear_restored_mark)
 
@@ -132,7 +132,7 @@ def mark_restored(tx: Tx, settings: Settings, key: NodeKey) -> str | None:
     at = times.now()
     size = log.size
     try:
-        policies.check_jump(log, at, "confirm it with `cortex vote-ledger init --confirm-clock`")
+        _check_restored_time(tx, log, at)
     except ClockAhead as error:
         return f"the votes log accepts no votes yet: {error}"
     by = signing.describe_old_key(settings, log, admin) or "its admin key"
@@ -143,6 +143,12 @@ def mark_restored(tx: Tx, settings: Settings, key: NodeKey) -> str | None:
     build_restored_event(log, admin, key.vkey(log.origin), at, ids.uuid7(times.to_micros(at))).apply(tx, log)
     checkpoint_signing.mark_restored(tx, restored=False)
     return f"the votes log was resumed at {format_count(size, 'entry', 'entries')} with {by}; {hint}"
+
+
+def _check_restored_time(tx: Tx, log: Log, at: str) -> None:
+    """Raise ClockAhead after an unexplained gap, because resuming the log also confirms the clock."""
+    if not (logs.is_clock_jump(log, at) and quiet_month.is_time_evident(tx, log, at)):
+        policies.check_jump(log, at, "confirm it with `cortex vote-ledger init --confirm-clock`")
 
 
 def build_restored_event(log: Log, admin: EventSigner, vkey: str, at: str, event_id: str) -> EventsOrdered:

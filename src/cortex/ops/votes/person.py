@@ -32,7 +32,8 @@ async def cast_person_votes(
         raise Forbidden("only a person can cast this vote", "use the command line, `cortex ui` or an admin API key")
     if wrong := [vote for vote in votes.values() if vote not in {1, -1, 0}]:
         raise Invalid(f"invalid vote {wrong[0]!r}", "pass 1, -1 or 0")
-    await confirm_evident_time(ctx)
+    if ctx.caller.grant.has_all_projects:
+        await confirm_evident_time(ctx)
     previous = await _read_previous(ctx, votes)
     # Recast a repeated vote, since the earlier one may have had no weight. Do not withdraw a vote that does not exist,
     # except on a device. There it may still be queued, or the hub may have it under another name.
