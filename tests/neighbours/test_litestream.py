@@ -17,7 +17,8 @@ import cortex
 import forked
 from cortex import settings
 from cortex.app import open_app
-from cortex.db import litestream
+from cortex.db import litestream, migrate
+from cortex.db.database import Database
 from cortex.ops.erasure import scrub
 from earlier_releases import use_release
 from suites import needs_program
@@ -277,6 +278,15 @@ def test_litestream_may_open_a_new_file_first(tmp_path: Path, monkeypatch: pytes
     with Replica(database).run() as replica:
         assert set(execute(database, "SELECT type, name, tbl_name, sql FROM sqlite_schema")) == litestream.SCHEMA_ROWS
 
+        store("first")
+
+        assert ask("--db", str(replica.download("first")), "ledger", "verify")["ok"]
+
+
+def test_migration_reaches_the_replica(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    database = set_up_machine(tmp_path, monkeypatch) / "cortex.db"
+    Database.open(database, migrations=migrate.load_migrations()[:-1]).close()
+    with Replica(database).run() as replica:
         store("first")
 
         assert ask("--db", str(replica.download("first")), "ledger", "verify")["ok"]

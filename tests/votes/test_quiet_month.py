@@ -22,6 +22,8 @@ from cortex.requests import (
     Diagnose,
     ReadStatus,
     ResolveFact,
+    RotateAdmin,
+    RotateAgentKey,
     SetPolicy,
     TrustAgent,
     VerifyVotes,
@@ -75,6 +77,8 @@ def test_other_events_confirm_the_clock_too(memory: Memory, vote: CastVote) -> N
         TrustAgent(name="bob", level="trusted"),
         CastVotes(votes=[NewVote(id=vote.id, vote=1, agent="bob")]),
         ResolveFact(id=vote.id, truth="true"),
+        RotateAgentKey(name="bob"),
+        RotateAdmin(),
     ]
     for request in requests:
         return_after(memory, 35)
