@@ -89,7 +89,7 @@ def test_key_goes_only_to_the_configured_url() -> None:
         (RawResponse(200, ECHO), "unknown reason"),
         (RawResponse(200, {"choices": []}), "not a chat completion"),
         (lambda _: "zebra" * 2_000_000, "more than 8 MiB"),
-        (report_tokens(1_500), "only part of the request"),
+        (report_tokens(1_500, "fp_ollama"), "only part of the request"),
         (report_tokens(2_048, "fp_ollama"), "only part of the request"),
         (report_tokens(2_050, "fp_ollama"), "only part of the request"),
         (CutOff('{"zebra'), "cut off"),
@@ -102,6 +102,31 @@ def test_url_failure_is_clear_and_quotes_nothing(reply: Reply, message: str) -> 
 
     assert "zebra" not in str(failure.value)
     assert len(server.requests) == 1
+
+
+@pytest.mark.parametrize(
+    ("sentence", "tokens"),
+    [
+        ("मुझे हिंदी में किताबें पढ़ना पसंद है।", 9),
+        ("আমি বাংলায় বই পড়তে ভালোবাসি।", 8),
+        ("எனக்கு தமிழில் புத்தகங்கள் படிக்க பிடிக்கும்.", 11),
+        ("I like to read books, in English.", 8),
+    ],
+)
+def test_complete_prompt_is_accepted_in_any_script(sentence: str, tokens: int) -> None:
+    with serve_replies(report_tokens(40 * tokens, "fp_ollama")) as server:
+        assert asyncio.run(choose(via=server.url).ask(f"{sentence} " * 40)) == "{}"
+
+
+@pytest.mark.parametrize("tokens", [3, 2_048])
+def test_odd_token_count_alone_discards_no_reply(tokens: int) -> None:
+    with serve_replies(report_tokens(tokens)) as server:
+        assert ask(choose(via=server.url)) == "{}"
+
+
+def test_truncation_is_noticed_behind_a_gateway() -> None:
+    with serve_replies(report_tokens(2_048)) as server, pytest.raises(CortexError, match="only part of the request"):
+        asyncio.run(choose(via=server.url).ask(2 * PROMPT))
 
 
 def test_silent_url_times_out() -> None:

@@ -1,6 +1,5 @@
 """A model behind OpenAI's chat API, which Ollama, llama.cpp and most providers offer."""
 
-import re
 import threading
 from urllib.parse import urlsplit
 
@@ -25,10 +24,8 @@ _HINTS: dict[Cause, str] = {
     "bad_response": "check that the URL is that of an OpenAI-compatible API, and see the server's log",
     "unknown": "see the provider's log, or use another model",
 }
-# Each match takes at least one token on average: two or three East Asian characters, three digits, a word, or the
-# punctuation after a word.
-_TOKEN = re.compile(r"[\u3040-\ud7af]{2,3}|\d{1,3}|[^\W\d_]+|\b[.,:;?!](?=\s)")
 _OLLAMA_CONTEXT_TOKENS_MIN = 2_048
+_TRUNCATION_SIGNS_MIN = 2
 
 
 class _ContentPart(Struct):
@@ -121,12 +118,16 @@ class EndpointModel:
 
 
 def _is_prompt_truncated(prompt: str, completion: _Completion) -> bool:
-    """Check the token count, which is the only sign that a server has dropped part of the prompt."""
+    """Check the token count, which is the only evidence that a server has dropped part of the prompt.
+
+    Each sign alone also occurs with a complete prompt. For example, some gateways leave out the cached tokens.
+    """
     tokens = completion.usage.prompt_tokens if completion.usage else None
     if not tokens:
         return False
     # Ollama cuts a prompt to the context length, or to half of it plus two. That length is usually a power of two.
+    is_ollama = completion.system_fingerprint == "fp_ollama"
     is_at_limit = tokens >= _OLLAMA_CONTEXT_TOKENS_MIN and 1 in (tokens.bit_count(), (tokens - 2).bit_count())
-    if is_at_limit and completion.system_fingerprint == "fp_ollama":
-        return True
-    return tokens < len(_TOKEN.findall(prompt))
+    # In any script, the text between two spaces takes at least one token.
+    is_too_low = tokens < len(prompt.split())
+    return sum((is_ollama, is_at_limit, is_too_low)) >= _TRUNCATION_SIGNS_MIN
