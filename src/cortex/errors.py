@@ -17,6 +17,7 @@ Reason = Literal[
     "unsupported_operation",
     "unreadable_database",
     "unsaved_response",
+    "users_only",
 ]
 
 

@@ -23,6 +23,7 @@ import cortex
 from cortex.client import client as remote_client
 from cortex.client import retries
 from cortex.client.client import Client
+from cortex.ops.client import responses
 from cortex.ops.facts.write import ReviseFact, StoreFact
 from cortex.ops.ledger.ledger import ExportLedger
 from cortex.ops.node.api_keys import CreateKey
@@ -147,7 +148,7 @@ def test_unreachable_server_is_unavailable(home: Path) -> None:
 
 
 def test_wrong_url_path_is_unavailable(home: Path, node: Node) -> None:
-    with pytest.raises(cortex.Unavailable, match="not a Cortex server of this version"):
+    with pytest.raises(cortex.Unavailable, match=r"not from Cortex \(status 404\)"):
         call(settings(home, url=f"{node.url}/elsewhere", key=node.key), ReadStatus())
 
 
@@ -164,15 +165,36 @@ def test_operation_unknown_to_the_server_is_unavailable(home: Path) -> None:
 @pytest.mark.parametrize(
     "answer",
     [
-        (200, {}, b"<html>"),
         (200, {}, b'{"version": 2}'),
-        (404, {}, b"nothing here"),
         (500, {}, b'{"kind": "of tomorrow", "detail": "x"}'),
     ],
 )
-def test_foreign_or_incompatible_server_is_unavailable(home: Path, answer: Any) -> None:
+def test_incompatible_server_is_unavailable(home: Path, answer: Any) -> None:
     with serve_responses(answer) as (url, _), pytest.raises(cortex.Unavailable, match="version"):
         call(settings(home, url=url), ReadStatus())
+
+
+@pytest.mark.parametrize("status", [200, 400])
+def test_deeply_nested_response_is_unavailable(home: Path, status: int) -> None:
+    body = b'{"unknown":' + b"[" * 100_000 + b"]" * 100_000 + b"}"
+
+    with serve_responses((status, {}, body)) as (url, _), pytest.raises(cortex.Unavailable, match="not from Cortex"):
+        call(settings(home, url=url), ReadStatus())
+
+
+def test_deeply_nested_export_is_unavailable() -> None:
+    with pytest.raises(cortex.Unavailable, match="cannot decode the server's export"):
+        responses.decode_lines(b"[" * 100_000 + b"]" * 100_000, list)
+
+
+def test_dropped_upload_points_to_a_proxy(home: Path) -> None:
+    with serve_responses(None, None) as (url, _):
+        with pytest.raises(cortex.Unavailable, match="a proxy may have closed the connection"):
+            call(settings(home, url=url), ReviseFact(id="0" * 8, content="long " * 20_000))
+        with pytest.raises(cortex.Unavailable) as small:
+            call(settings(home, url=url), ReviseFact(id="0" * 8, content="short"))
+
+    assert "proxy" not in str(small.value)
 
 
 def test_api_key_is_not_sent_after_a_redirect(home: Path) -> None:

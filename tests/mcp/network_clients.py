@@ -9,7 +9,7 @@ import httpx2
 import websockets
 from mcp.client.sse import sse_client
 from mcp.client.streamable_http import streamable_http_client
-from message_streams import message_streams
+from tests.mcp.message_streams import message_streams
 
 from mcp import ClientSession
 from nodes import Node

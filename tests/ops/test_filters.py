@@ -18,7 +18,7 @@ from cortex import requests as r
 from cortex.base import limits
 from cortex.base.user_projects import make_user_project
 from cortex.memory.project_access import ProjectAccess
-from cortex.ops.client import http
+from cortex.ops.client import http, responses
 from cortex.ops.facts.read import list_facts
 from cortex.ops.permissions import Permissions
 from cortex.retrieval.embed.stub import WordEmbedder
@@ -261,7 +261,7 @@ def test_an_older_server_gets_no_empty_filter_and_is_named_as_the_fault() -> Non
 
     assert http.to_http(list_facts, r.ListFacts(meta={})).fields == {}
     assert http.to_http(list_facts, r.ListFacts(meta={"n": 1})).path == "/v1/facts"
-    assert "hub runs an older Cortex" in http.decode_error(json.dumps(refusal).encode(), "hub").hint
+    assert "hub runs an older Cortex" in responses.decode_error(400, json.dumps(refusal).encode(), "hub").hint
 
 
 @pytest.fixture

@@ -16,7 +16,7 @@ from cortex.client import server_backend
 from cortex.dispatch.catalog import OPERATIONS
 from cortex.dispatch.routing import load_route
 from cortex.ingest.following import steps as following_steps
-from cortex.ops.client.http import decode_error
+from cortex.ops.client.responses import decode_error
 from cortex.ops.operation import ClientStep, Declaration, FollowingStep, Operation, RepositoryStep, RouteName
 from cortex.repository import steps as repository_steps
 from cortex.server.problems import encode_problem
@@ -95,5 +95,5 @@ def test_a_missing_fact_has_its_reason_from_any_server(home: Path, method: str, 
     from_older_server = {name: value for name, value in problem.items() if name != "reason"}
 
     assert caught.value.reason == reason
-    assert decode_error(msgspec.json.encode(reworded), "server").reason == reason
-    assert decode_error(msgspec.json.encode(from_older_server), "server").reason == reason
+    assert decode_error(404, msgspec.json.encode(reworded), "server").reason == reason
+    assert decode_error(404, msgspec.json.encode(from_older_server), "server").reason == reason

@@ -34,6 +34,7 @@ LIKENESS_CHARS = 4_000  #: Length of the text that is compared to find near dupl
 
 #: Search and recall
 QUERY_BYTES_MAX = 1 << 20  #: Size of a query.
+QUERY_READ_CHARS = 16_000  #: Length of the beginning of a query that search and recall use.
 QUERY_TERMS_MAX = 64  #: Words of a query that full-text search uses.
 TOP_K_MAX = 200  #: Results of one search.
 TOP_K_DEFAULT = 10  #: Default number of search results.
@@ -96,6 +97,8 @@ QUEUE_OPS_MAX = 100 * BATCH_OPS_MAX  #: Writes that can wait for the database.
 READ_QUEUE_MAX = 1_000  #: Reads that can wait for the database.
 OVERLOAD_WAIT_MS = 250  #: Expected wait above which a server refuses new requests.
 OVERLOAD_WAITING_MIN = 32  #: Requests that must already be waiting before a server refuses new ones.
+# Leaves room for the rest of a request within nginx's default limit of 1 MiB.
+UPLOAD_BATCH_BYTES = 768 << 10  #: Size at which `connect`, an import or a device's sync starts another request.
 CLIENT_ANSWER_BYTES_MAX = 64 << 20  #: Size of a JSON response that Cortex accepts from a server.
 SESSION_SECONDS = 12 * 3_600  #: Time until a dashboard sign-in expires.
 

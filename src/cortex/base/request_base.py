@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Mapping
 from datetime import date
-from typing import Annotated, Generic, Literal, Protocol, TypeVar
+from typing import Annotated, ClassVar, Generic, Literal, Protocol, TypeVar
 
 from msgspec import Meta, Struct, structs
 
@@ -26,6 +26,9 @@ PlaceName = Annotated[
 
 class Request(Struct, Generic[R_co], frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The base of every request, generic in its response."""
+
+    # The field with search words, if any. Validation cuts it to QUERY_READ_CHARS.
+    query_field: ClassVar[str | None] = None
 
     def check(self) -> None:
         """Raise Invalid or TooLarge if the request breaks a constraint that its field types cannot express."""

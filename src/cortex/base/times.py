@@ -18,6 +18,8 @@ _STORED = re.compile(r"\d{4}-\d\d-\d\dT(?!24)\d\d:\d\d:\d\d\.\d{6}Z", re.ASCII)
 _NAIVE = compile_lazily(r"\d{4}-\d\d-\d\d([Tt ]\d\d:\d\d(:\d\d(\.\d+)?)?)?", re.ASCII)
 
 DAY_MICROS = 86_400 * 1_000_000
+# Much longer than any time. Trying all forms on a huge text would take seconds.
+_TYPED_CHARS_MAX = 200
 
 type_hint = "an RFC 3339 time with an offset or Z, such as 2026-03-01T09:00:00Z"
 ACCEPTED_FORMS = (
@@ -57,7 +59,7 @@ def to_stored(value: str | datetime) -> str:
     matched = _RFC3339().fullmatch(value.strip())
     if matched is None:
         if _NAIVE().fullmatch(value.strip()):
-            raise Invalid(f"{value.strip()!r} has no UTC offset", f"use {type_hint}")
+            raise Invalid(f"{value.strip()[:40]!r} has no UTC offset", f"use {type_hint}")
         raise Invalid(f"invalid time {value[:40]!r}", f"use {type_hint}")
     date, clock, fraction, offset = matched.groups()
     micros = (fraction or "")[:6].ljust(6, "0")
@@ -74,6 +76,8 @@ def read_span(text: str, now: str, *, ahead: bool = False) -> tuple[str, str]:
     A time without an offset is local. A duration counts back from `now`, or forward with `ahead`, unless it says
     otherwise ("+7d", "in 7 days", "7d ago"). Raises Invalid.
     """
+    if len(text.strip()) > _TYPED_CHARS_MAX:
+        raise Invalid(f"invalid time {text.strip()[:40]!r} (too long)", f"use {ACCEPTED_FORMS}")
     typed = " ".join(text.lower().split())
     if re.search(r"\d ?M\b", text):
         raise Invalid(

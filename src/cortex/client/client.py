@@ -14,7 +14,6 @@ from typing import Any, Self, TypeVar, cast
 from urllib.parse import urlsplit
 
 import httpx2
-import msgspec
 from msgspec import Struct, structs
 
 from cortex.app import App, create_context_without_database, get_default_actor, open_private_app
@@ -24,7 +23,6 @@ from cortex.base.request_base import asks_for_private, get_project
 from cortex.base.system.http_client import open_client, read_body
 from cortex.base.system.http_post import is_loopback_url
 from cortex.base.user_projects import is_user_project
-from cortex.base.version import __version__
 from cortex.client import headers, retries
 from cortex.client.certificates import load_ssl_context
 from cortex.client.files import Emit, RequestFiles, ResponseFiles
@@ -39,7 +37,7 @@ from cortex.importers.sources.collect import SourceFile
 from cortex.ingest import renames
 from cortex.memory import private_record, project_aliases
 from cortex.ops import file_fields
-from cortex.ops.client import http
+from cortex.ops.client import http, responses
 from cortex.ops.client.http import HttpCall
 from cortex.ops.consistency import is_following_suspended
 from cortex.ops.context import Caller, Context
@@ -297,13 +295,7 @@ class Client:
         if not httpx2.codes.is_success(status) and not is_unhealthy:
             raise self._make_response_error(operation, status, body)
         prepare_type(operation.response)
-        try:
-            return cast("R", _localize_verifier_path(msgspec.json.decode(body, type=operation.response)))
-        except (msgspec.DecodeError, UnicodeDecodeError):
-            raise Unavailable(
-                f"cannot decode the response of {self._host} to {operation.name} with Cortex {__version__}",
-                "use the same version on both sides",
-            ) from None
+        return cast("R", _localize_verifier_path(responses.decode_result(status, body, operation.response, self._host)))
 
     async def _wait_for_response(
         self, operation: Operation, work: Awaitable[StatusAndBody], progress: Progress
@@ -333,17 +325,7 @@ class Client:
                 await self._http.get(f"{self._url}/health", timeout=seconds)
 
     def _make_response_error(self, operation: Operation, status: int, body: bytes) -> CortexError:
-        if httpx2.codes.is_redirect(status):
-            return Unavailable(
-                f"{self._host} redirects to another address", "use the URL that it redirects to", reason="outage"
-            )
-        if retries.is_gateway_error(status, body):
-            return Unavailable(
-                f"the proxy at {self._host} got no response from a Cortex server (status {status})",
-                "check that the server is running, and whether the request took effect",
-                reason="outage",
-            )
-        error = http.decode_error(body, self._host)
+        error = responses.decode_error(status, body, self._host)
         if isinstance(error, Unauthenticated) and self._settings.key is None:
             return headers.make_missing_key_error(self._host)
         if type(error) is Unauthenticated and not self._same_machine:  # a bad signature is the request's own fault
@@ -388,7 +370,9 @@ class Client:
             return await send(extra)
         tokens = self._sign_in.prepare_tokens()
         status, body = await send(extra | headers.build_bearer_header(tokens.access_token))
-        if status != httpx2.codes.UNAUTHORIZED or isinstance(http.decode_error(body, self._host), BadSignature):
+        if status != httpx2.codes.UNAUTHORIZED:
+            return status, body
+        if isinstance(responses.decode_error(status, body, self._host), BadSignature):
             return status, body
         tokens = await asyncio.to_thread(self._sign_in.replace_tokens, tokens)
         return await send(extra | headers.build_bearer_header(tokens.access_token))
@@ -440,8 +424,17 @@ class Client:
         if isinstance(error, retries.UNSENT_ERRORS):
             why = str(error).partition("] ")[2] or str(error) or "no answer"  # drop the "[Errno N]" prefix
             return Unavailable(f"cannot connect to {self._host} ({why})", _CHECK_SERVER, reason="outage")
-        why = "in time" if isinstance(error, httpx2.TimeoutException) else "completely"
-        return Unavailable(f"{self._host} did not respond {why}", _advise_on_silence(operation), reason="outage")
+        hint = _advise_on_silence(operation)
+        if isinstance(error, httpx2.TimeoutException):
+            return Unavailable(f"{self._host} did not respond in time", hint, reason="outage")
+        if _is_upload(error.request):
+            hint = f"{hint}; {responses.DROPPED_UPLOAD_HINT}"
+        return Unavailable(f"{self._host} did not respond completely", hint, reason="outage")
+
+
+def _is_upload(request: httpx2.Request) -> bool:
+    is_streamed = "transfer-encoding" in request.headers
+    return is_streamed or int(request.headers.get("content-length", 0)) >= responses.UPLOAD_BYTES_MIN
 
 
 def _advise_on_silence(operation: Operation) -> str:

@@ -3,11 +3,14 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from functools import partial
+from itertools import groupby
 from pathlib import Path
 from typing import Any
 
-from msgspec import structs
+from msgspec import json, structs
 
+from cortex.base import limits
+from cortex.base.batches import split_batches
 from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system import files
 from cortex.base.system.invocation import get_current_folder
@@ -23,7 +26,6 @@ from cortex.ops.transfer import private_labels
 from cortex.settings import Settings, document_naming
 
 CLIENT_IMPORT_FILES = 200
-CLIENT_IMPORT_BYTES = 64 << 20
 
 Ask = Callable[..., Awaitable[Any]]
 
@@ -141,17 +143,12 @@ class _NodeTarget:
 
 
 def _group_sources(sources: Sequence[SourceFile]) -> Iterator[list[SourceFile]]:
-    group: list[SourceFile] = []
-    total = 0
-    for source in sources:
-        status = files.stat_or_none(Path(source.path))
-        size = status.st_size if status else 0
-        is_full = len(group) == CLIENT_IMPORT_FILES or total + size > CLIENT_IMPORT_BYTES
-        if group and (is_full or source.format != group[0].format):
-            yield group
-            group = []
-            total = 0
-        group.append(source)
-        total += size
-    if group:
-        yield group
+    for _, same_format in groupby(sources, lambda source: source.format):
+        yield from split_batches(
+            same_format, _measure_upload, items_max=CLIENT_IMPORT_FILES, bytes_max=limits.UPLOAD_BATCH_BYTES
+        )
+
+
+def _measure_upload(source: SourceFile) -> int:
+    status = files.stat_or_none(Path(source.path))
+    return (status.st_size if status else 0) + len(json.encode(source.blame))

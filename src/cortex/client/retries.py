@@ -6,10 +6,9 @@ from collections.abc import Awaitable, Callable
 from typing import TypeAlias
 
 import httpx2
-import msgspec
 
 from cortex.errors import Unavailable
-from cortex.ops.client.http import PROBLEM_DECODER, Problem
+from cortex.ops.client.responses import decode_problem
 from cortex.ops.facts.write import StoreFact, StoreFacts
 from cortex.ops.operation import Operation
 from cortex.ops.users.requests import AddUserMessages
@@ -63,7 +62,7 @@ def retry_refusals(send: Sender) -> Sender:
         deadline = time.monotonic() + RETRY_BUSY_SECONDS
         while True:
             status, body = await send()
-            problem = _decode_problem(body) if status == httpx2.codes.SERVICE_UNAVAILABLE else None
+            problem = decode_problem(body) if status == httpx2.codes.SERVICE_UNAVAILABLE else None
             if problem is None or problem.reason != "overloaded":
                 return status, body
             delay = _choose_delay(status, body, RETRY_PAUSES_SECONDS[0], deadline)
@@ -92,26 +91,14 @@ def refuse_older_member(send: Sender) -> Sender:
     return send_checked
 
 
-def is_gateway_error(status: int, body: bytes) -> bool:
-    """Check whether a proxy, rather than Cortex, reports that its server is unavailable."""
-    return status in _GATEWAY_STATUSES and _decode_problem(body) is None
-
-
 def _choose_delay(status: int, body: bytes, pause: float, busy_deadline: float) -> float | None:
     """Return the seconds until the next attempt, or None if the response is final."""
     if status not in _GATEWAY_STATUSES:
         return None
-    problem = _decode_problem(body)
+    problem = decode_problem(body)
     if problem is None:
         return pause
     if problem.retry_after_ms is None:
         return None
     delay = max(pause, problem.retry_after_ms / 1_000)
     return delay if time.monotonic() + delay <= busy_deadline else None
-
-
-def _decode_problem(body: bytes) -> Problem | None:
-    try:
-        return PROBLEM_DECODER.decode(body)
-    except (msgspec.DecodeError, UnicodeDecodeError):
-        return None

@@ -231,7 +231,7 @@ class SavedSignIn:
 
 def _decode_tokens(response: HttpReply | HttpFailure) -> Tokens | None:
     if isinstance(response, HttpReply) and response.status == 200:
-        with suppress(ValueError, msgspec.DecodeError):
+        with suppress(ValueError, msgspec.DecodeError, RecursionError):
             return structs.replace(_TOKENS_DECODER.decode(response.body), received_at=time.time())
     return None
 
@@ -239,7 +239,7 @@ def _decode_tokens(response: HttpReply | HttpFailure) -> Tokens | None:
 def _decode_refusal(response: HttpReply) -> _Refusal:
     try:
         return msgspec.json.decode(response.body, type=_Refusal)
-    except (ValueError, msgspec.DecodeError):
+    except (ValueError, msgspec.DecodeError, RecursionError):
         return _Refusal()
 
 
@@ -247,7 +247,8 @@ def _describe_failure(response: HttpReply | HttpFailure) -> str:
     if isinstance(response, HttpFailure):
         return f"the request failed ({response.kind}) {response.why}".rstrip()
     refusal = _decode_refusal(response)
-    return refusal.error_description or refusal.error or f"unexpected response with status {response.status}"
+    unexpected = f"unexpected response with status {response.status}, perhaps from a proxy"
+    return refusal.error_description or refusal.error or unexpected
 
 
 def _main(folder: str, url: str, ca: str, attempts: str) -> int:

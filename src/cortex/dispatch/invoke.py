@@ -175,7 +175,19 @@ def validate(operation: Operation, request: Struct, *, decoded: bool = False) ->
         raise Invalid(f"wrong request type {type(request).__name__}", f"{operation.name} takes a {expected}")
     checked = request if decoded else decode(operation, _to_plain_data(request))
     checked.check()
-    return checked
+    return _shorten_query(checked)
+
+
+def _shorten_query(request: Request[Struct]) -> Request[Struct]:
+    """Keep the beginning of a long query. Many steps split it into words, but ranking uses only the first ones."""
+    name = request.query_field
+    if name is None:
+        return request
+    query = getattr(request, name) or ""
+    if len(query) <= limits.QUERY_READ_CHARS:
+        return request
+    beginning = (query.strip() or query)[: limits.QUERY_READ_CHARS]
+    return msgspec.structs.replace(request, **{name: beginning})
 
 
 def _to_plain_data(request: Struct) -> object:

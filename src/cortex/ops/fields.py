@@ -292,9 +292,9 @@ def check_reason(reason: str | None) -> None:
 
 def check_content(content: str) -> None:
     """Raise Invalid for empty text or a lone surrogate. Raise TooLarge if it exceeds CONTENT_BYTES_MAX."""
+    check_bytes("content", content, limits.CONTENT_BYTES_MAX)
     if not content[:1].isalnum() and not any(char.isprintable() and not char.isspace() for char in content):
         raise Invalid("the content is blank", "enter the fact's text")
-    check_bytes("content", content, limits.CONTENT_BYTES_MAX)
 
 
 def check_bytes(name: str, text: str, max_bytes: int) -> None:
@@ -316,12 +316,14 @@ def encode_meta(meta: dict[str, Any] | None) -> str | None:
     """Encode `meta` as JSON for storage. Raises Invalid for NaN, infinity or deep nesting."""
     if meta is None:
         return None
-    _check_depth(meta, limits.META_DEPTH_MAX)
     try:
         text = _META_ENCODER.encode(meta)
+    except RecursionError:
+        raise _make_depth_error() from None
     except (ValueError, TypeError) as error:
         raise Invalid(f"meta is not JSON ({error})", "pass an object of strings, numbers, lists and objects") from None
     check_bytes("meta", text, limits.META_BYTES_MAX)
+    _check_depth(meta, limits.META_DEPTH_MAX)  # slow, so it follows the check of the size
     return text
 
 
@@ -341,9 +343,13 @@ def as_stored(fact: Any) -> dict[str, Any]:
     return values
 
 
+def _make_depth_error() -> Invalid:
+    return Invalid(f"meta is nested more than {limits.META_DEPTH_MAX} levels deep", "flatten it")
+
+
 def _check_depth(value: object, depth_left: int) -> None:
     if depth_left == 0:
-        raise Invalid(f"meta is nested more than {limits.META_DEPTH_MAX} levels deep", "flatten it")
+        raise _make_depth_error()
     inner = value.values() if isinstance(value, dict) else value if isinstance(value, list | tuple) else ()
     for part in inner:
         if depth_left == 1 or type(part) not in (str, int):  # saves most of the calls

@@ -255,6 +255,15 @@ def test_malformed_multipart_body_is_refused(web: Web, content_type: str, body: 
     assert told in answer.json()["detail"]
 
 
+def test_deeply_nested_request_part_is_refused(web: Web) -> None:
+    nested = b'{"paths":' + b"[" * 10_000 + b"]" * 10_000 + b"}"
+
+    answer = web.ask("POST", "/v1/import", files={"request": (None, nested)})
+
+    assert answer.status_code == 400
+    assert "not a JSON object" in answer.json()["detail"]
+
+
 def test_aborted_upload_leaves_no_files(web: Web, temporary: Path) -> None:
     head = b'--x\r\nContent-Disposition: form-data; name="paths"; filename="a.md"\r\n\r\nhalf'
     messages = iter([{"type": "http.request", "body": head, "more_body": True}, {"type": "http.disconnect"}])

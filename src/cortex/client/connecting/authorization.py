@@ -16,6 +16,7 @@ from cortex.client.certificates import load_ssl_context
 from cortex.client.connecting.checks import open_sign_in
 from cortex.client.sign_in import CLIENT_ID, OAUTH_REQUEST_SECONDS, OAUTH_RESPONSE_BYTES_MAX
 from cortex.errors import TooLarge, Unauthenticated, Unavailable
+from cortex.ops.client import responses
 from cortex.settings import Settings
 from cortex.settings.connections import Connection, apply_connection
 from cortex.settings.value_types import is_secure_url
@@ -38,11 +39,11 @@ async def find_public_url(settings: Settings, connection: Connection) -> str | N
             client.stream("GET", f"{url}/.well-known/oauth-authorization-server") as response,
         ):
             if response.is_server_error:
-                raise Unavailable(f"{url} responded with status {response.status_code}", "try again later")
+                raise Unavailable(f"{url} or its proxy responded with status {response.status_code}", "try again later")
             body = await read_body(response.aiter_bytes(), OAUTH_RESPONSE_BYTES_MAX, "the metadata")
         issuer = msgspec.json.decode(body, type=_Metadata).issuer
         return issuer if is_secure_url(issuer) else None
-    except (TooLarge, ValueError, msgspec.DecodeError):
+    except (TooLarge, ValueError, *responses.JSON_ERRORS):
         return None
     except httpx2.HTTPError as error:
         hint = "check that the server is running and that the URL is correct"

@@ -5,6 +5,8 @@ from functools import partial
 
 import msgspec
 
+from cortex.base import limits
+from cortex.base.batches import split_batches
 from cortex.base.ids import shorten_id
 from cortex.base.plurals import format_count
 from cortex.base.result import Result
@@ -16,6 +18,7 @@ from cortex.importers.following import check, sources
 from cortex.ingest.following.refresh import refresh_sources
 from cortex.ingest.imports.memory_access import MemoryAccess
 from cortex.memory.model import Fact
+from cortex.ops.client import responses
 from cortex.ops.context import Context
 from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.read import ShowFact
@@ -111,7 +114,7 @@ class ProjectUpload:
         """Fetch the project with its history. Asking about each text would send those that are to stay here."""
         lines = bytearray()
         await self._client.send_request(ExportFacts(project=self._client.project, history=True), emit=lines.extend)
-        self._index = ServerIndex(msgspec.json.Decoder(ServerRevision).decode_lines(lines), self._ctx.now())
+        self._index = ServerIndex(responses.decode_lines(lines, ServerRevision), self._ctx.now())
 
     async def _sort(self, *, awaits_files: bool) -> SortedFacts:
         sorter = FactSorter(
@@ -173,12 +176,15 @@ class ProjectUpload:
         # Of several facts with one text, the others become copies of the one that is sent.
         distinct = list({(sorting.normalize(fact.content), fact.key): fact for fact in facts}.values())
         created: dict[str, Fact] = {}
-        for start in range(0, len(distinct), UPLOAD_BATCH_FACTS):
-            batch = distinct[start : start + UPLOAD_BATCH_FACTS]
+        sent = 0
+        for batch in split_batches(
+            distinct, _measure_upload, items_max=UPLOAD_BATCH_FACTS, bytes_max=limits.UPLOAD_BATCH_BYTES
+        ):
             self._server.links.update({fact.id: UploadLink("sending", fact.recorded_at) for fact in batch})
             self._save()
             created |= await self._send(batch)
-            self._ctx.progress(start + len(batch), len(distinct), "uploading")
+            sent += len(batch)
+            self._ctx.progress(sent, len(distinct), "uploading")
         self._save()
         await self._read_server()
         # A colleague may have stored the same text or key since it was looked up. The first one stays.
@@ -275,6 +281,11 @@ class ProjectUpload:
             notes=notes,
             problems=self._problems,
         )
+
+
+def _measure_upload(fact: Fact) -> int:
+    """Return an upper bound, since the upload has only some of the fact's fields."""
+    return len(msgspec.json.encode(fact))
 
 
 def _group_problems(problems: Mapping[str, str]) -> list[str]:

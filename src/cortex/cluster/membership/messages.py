@@ -8,7 +8,7 @@ from msgspec import Struct
 from cortex.cluster.membership.certificates import CertificateAuthority
 from cortex.cluster.membership.roster import Roster, RosterEntry
 from cortex.errors import BY_KIND, CortexError, Invalid, Unavailable
-from cortex.ops.client.http import Problem
+from cortex.ops.client.responses import Problem
 from cortex.ops.node_state.cluster import MemberRole
 
 PATH_PREFIX = "/v1/cluster/"

@@ -5,7 +5,6 @@ from dataclasses import dataclass, field
 from typing import TypeVar, cast
 
 import httpx2
-import msgspec
 from msgspec import Struct
 
 from cortex.base import limits, metrics
@@ -14,7 +13,7 @@ from cortex.base.system.http_post import is_loopback_url
 from cortex.base.version import __version__
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.errors import Invalid, TooLarge, Unavailable
-from cortex.ops.client import http
+from cortex.ops.client import http, responses
 from cortex.ops.operation import Request
 from cortex.ops.sync import compression
 
@@ -23,6 +22,9 @@ CONNECT_SECONDS = 5
 SILENCE_SECONDS = 15
 LARGE_SILENCE_SECONDS = 120
 LARGE_BYTES = 32 << 10
+
+_DROPS = (httpx2.ReadError, httpx2.WriteError, httpx2.RemoteProtocolError)
+_KEPT_HINT = "changes are kept here and will be sent when it is reachable again"
 
 R = TypeVar("R", bound=Struct)
 
@@ -72,10 +74,7 @@ class PeerConnection:
                 timeout=httpx2.Timeout(SILENCE_SECONDS, connect=CONNECT_SECONDS),
             )
         )
-        try:
-            return cast("R", msgspec.json.decode(body, type=operation.response))
-        except (msgspec.DecodeError, UnicodeDecodeError) as error:
-            raise self.make_bad_response_error(str(error)) from None
+        return cast("R", responses.decode_result(httpx2.codes.OK, body, operation.response, self.peer.name))
 
     async def close(self) -> None:
         await self._http.aclose()
@@ -91,26 +90,22 @@ class PeerConnection:
             finally:
                 await response.aclose()
         except (httpx2.HTTPError, OSError) as error:
-            why = str(error) or "timed out"
-            raise Unavailable(
-                f"{self.peer.name} cannot be reached ({why})",
-                "changes are kept here and will be sent when it is reachable again",
-            ) from None
+            hint = _KEPT_HINT
+            if isinstance(error, _DROPS) and len(request.content) >= responses.UPLOAD_BYTES_MIN:
+                hint = f"{hint}; {responses.DROPPED_UPLOAD_HINT}"
+            why = str(error) or ("the connection was closed" if isinstance(error, _DROPS) else "timed out")
+            raise Unavailable(f"{self.peer.name} cannot be reached ({why})", hint) from None
         except (Invalid, TooLarge) as error:
             raise self.make_bad_response_error(error.message) from None
         metrics.SYNC_BYTES.labels("sent").inc(len(request.content))
-        if response.status_code == httpx2.codes.CONTENT_TOO_LARGE:
-            raise TooLarge(
-                f"{self.peer.name} rejected a request of {len(request.content):,} bytes as too large",
-                "check its proxy's size limit",
-            )
         if response.is_server_error and "json" not in response.headers.get("content-type", ""):
             problem = f"{self.peer.name} cannot be reached (its proxy returned status {response.status_code})"
-            raise Unavailable(problem, "changes are kept here and will be sent when it is reachable again")
+            raise Unavailable(problem, _KEPT_HINT)
         if not response.is_success:
-            refusal = http.decode_error(body, self.peer.name)
+            refusal = responses.decode_error(response.status_code, body, self.peer.name)
             # Name the peer, so that its full disk or halted votes log is not mistaken for this node's.
-            if response.is_server_error and not refusal.message.startswith(f"{self.peer.name} "):
+            is_peers_fault = response.is_server_error and responses.decode_problem(body) is not None
+            if is_peers_fault and not refusal.message.startswith(f"{self.peer.name} "):
                 refusal.message = f"{self.peer.name} reports: {refusal.message}"
             raise refusal
         return body

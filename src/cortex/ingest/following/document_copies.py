@@ -20,6 +20,7 @@ from cortex.ingest.imports.memory_access import MemoryAccess
 from cortex.memory import file_parts, lookup
 from cortex.memory.model import get_git_state
 from cortex.memory.replacements import REPLACED_BY
+from cortex.ops.client import responses
 from cortex.ops.facts.authors import list_own_logs
 from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.read import ShowFact
@@ -126,7 +127,7 @@ async def _read_server(access: MemoryAccess, project: str) -> list[SectionRevisi
         else:
             await access.call(ExportFacts(output=str(path), project=project, history=True))
         lines = await asyncio.to_thread(path.read_bytes)
-    revisions = msgspec.json.Decoder(SectionRevision).decode_lines(lines)
+    revisions = responses.decode_lines(lines, SectionRevision)
     return [one for one in revisions if one.project == project and private_labels.LABEL not in (one.meta or {})]
 
 

@@ -119,7 +119,7 @@ class _LocalTarget:
         self._request = request
         try:
             self._blames = msgspec.json.decode(ctx.blame or b"{}", type=dict[str, Blame])
-        except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
             raise Invalid(f"invalid part 'blame' ({describe_invalid(error)})", "leave it out") from None
 
     async def import_files(self, sources: Sequence[SourceFile]) -> list[FileImported]:

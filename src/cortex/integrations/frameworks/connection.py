@@ -6,13 +6,14 @@ so those coroutines run without an event loop.
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
 from contextlib import suppress
 from typing import Any, TypeVar, cast
 
 from msgspec import Struct, json, structs
 
 from cortex.base import limits
+from cortex.base.batches import split_batches
 from cortex.client.api import Cortex, SyncCortex
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound, Unavailable
 from cortex.memory.model import Fact
@@ -77,9 +78,18 @@ class AdapterConnection:
 
     async def call(self, request: Request[R]) -> R:
         """Run a request. Use this only in work that `run` or `run_async` started."""
-        if isinstance(self._memory, Cortex):
-            return await self._memory.call(request)
-        return self._memory.call(request)
+        try:
+            if isinstance(self._memory, Cortex):
+                return await self._memory.call(request)
+            return self._memory.call(request)
+        except Invalid as error:
+            if error.reason != "users_only":
+                raise
+            raise Invalid(
+                "the framework adapters cannot use PostgreSQL, which holds only an application's users",
+                "give the adapter an SQLite database or a server on one, or use `memory.for_user(id)` instead",
+                reason=error.reason,
+            ) from None
 
     async def iter_pages(self, request: ListFacts) -> AsyncIterator[list[Fact]]:
         while True:
@@ -109,7 +119,9 @@ class AdapterConnection:
 
     async def store_checked(self, facts: Sequence[NewFact]) -> None:
         """Store facts that were checked for secrets, in as few transactions as the limits of a batch allow."""
-        for batch in _split_batches(facts):
+        for batch in split_batches(
+            facts, _measure_fact, items_max=limits.BATCH_FACTS_MAX, bytes_max=limits.BATCH_BYTES_MAX
+        ):
             await self.call(StoreFacts(facts=batch, allow_secret=True))
 
     async def remove(self, facts: Sequence[Fact]) -> None:
@@ -140,16 +152,5 @@ def make_contention_error(name: str) -> Unavailable:
     return Unavailable(f"cannot change {name}: it was changed concurrently {ATTEMPTS_MAX} times in a row", "try again")
 
 
-def _split_batches(facts: Sequence[NewFact]) -> Iterator[list[NewFact]]:
-    batch: list[NewFact] = []
-    batch_bytes = 0
-    for fact in facts:
-        fact_bytes = len(json.encode([fact.content, fact.meta, fact.tags]))
-        if len(batch) == limits.BATCH_FACTS_MAX or batch_bytes + fact_bytes > limits.BATCH_BYTES_MAX:
-            yield batch
-            batch = []
-            batch_bytes = 0
-        batch.append(fact)
-        batch_bytes += fact_bytes
-    if batch:
-        yield batch
+def _measure_fact(fact: NewFact) -> int:
+    return len(json.encode([fact.content, fact.meta, fact.tags]))

@@ -53,7 +53,7 @@ def list_shell_folders(event: Event) -> list[Path]:
 
 def _read_arguments(tool_input: object) -> dict[str, Any]:
     if isinstance(tool_input, str):
-        with suppress(msgspec.DecodeError):
+        with suppress(msgspec.DecodeError, RecursionError):
             return msgspec.json.decode(tool_input, type=dict[str, Any])
         return {"patch": tool_input}
     return tool_input if isinstance(tool_input, dict) else {}

@@ -4,6 +4,7 @@ It sends one small request itself, because importing the usual REST client takes
 """
 
 import time
+from typing import TypeVar
 
 import msgspec
 from msgspec import structs
@@ -18,6 +19,7 @@ from cortex.integrations.hooks import error_log, events, hanging_servers
 from cortex.memory import scopes
 from cortex.memory.prompts.hook_query import HookFacts, HookQuery
 from cortex.memory.recall.briefings import Briefing, restore_fact
+from cortex.ops.client import responses
 from cortex.server.node_file import NodeAddress
 from cortex.settings import Settings, holds_projects
 
@@ -27,6 +29,8 @@ LOCAL_NODE_SECONDS = 1.0
 ANCHORED_SECONDS = 0.4
 # The wait for a server ends with this part of the hook's time. The rest is for the private facts and the reply.
 _WAITING_SHARE = 0.75
+
+T = TypeVar("T")
 
 
 def select_shared_facts(settings: Settings, query: HookQuery) -> HookFacts:
@@ -74,7 +78,7 @@ def select_facts(settings: Settings, query: HookQuery, local: NodeAddress | None
 
 def _ask_server(settings: Settings, query: HookQuery, local: NodeAddress | None) -> HookFacts:
     try:
-        return msgspec.json.decode(_post(settings, local, query.project, "hook-facts", query), type=HookFacts)
+        return _post(settings, local, query.project, "hook-facts", query, HookFacts)
     except Invalid:
         if query.named:  # an older server rejects it
             return _ask_server(settings, structs.replace(query, named=()), local)
@@ -87,8 +91,7 @@ def _ask_server(settings: Settings, query: HookQuery, local: NodeAddress | None)
         if query.prompt is not None:
             raise
     # An older server lacks this route, but can still return a briefing.
-    answer = _post(settings, local, query.project, "recall", {"max_tokens": query.max_tokens})
-    recalled = msgspec.json.decode(answer, type=Briefing).facts
+    recalled = _post(settings, local, query.project, "recall", {"max_tokens": query.max_tokens}, Briefing).facts
     return HookFacts(
         facts=[restore_fact(fact) for fact in recalled],
         unvouched=[fact.id for fact in recalled if not fact.vouched],
@@ -105,7 +108,7 @@ class _ReviewCount(msgspec.Struct):
 
 
 def count_review(settings: Settings, project: str) -> int:
-    count = msgspec.json.decode(_post(settings, None, project, "review", _ReviewQuery()), type=_ReviewCount)
+    count = _post(settings, None, project, "review", _ReviewQuery(), _ReviewCount)
     return count.waiting if count.pending is None else count.pending
 
 
@@ -116,15 +119,15 @@ def _is_optional(settings: Settings, body: object) -> bool:
     return isinstance(body, _ReviewQuery)
 
 
-def _post(settings: Settings, local: NodeAddress | None, project: str, route: str, body: object) -> bytes:
+def _post(settings: Settings, local: NodeAddress | None, project: str, route: str, body: object, kind: type[T]) -> T:
     if local is not None:
         response = _send(settings, local, project, route, body, LOCAL_NODE_SECONDS)
-        return _read_response(settings, local.url, route, response)
+        return _read_response(settings, local.url, route, response, kind)
     assert settings.url is not None, "a server URL is required"
     run = events.RUN.get()
     is_optional = _is_optional(settings, body)
     if settings.url not in run.admitted and not hanging_servers.claim_attempt(settings):
-        return _read_response(settings, settings.url, route, http_post.HttpFailure("slow"))
+        return _read_response(settings, settings.url, route, http_post.HttpFailure("slow"), kind)
     run.admitted.add(settings.url)
     sent_at = time.monotonic()
     seconds = ANCHORED_SECONDS
@@ -137,7 +140,7 @@ def _post(settings: Settings, local: NodeAddress | None, project: str, route: st
         hanging_servers.clear_hang(settings)
     elif not is_optional:
         hanging_servers.record_hang(settings)
-    return _read_response(settings, settings.url, route, response)
+    return _read_response(settings, settings.url, route, response, kind)
 
 
 def _send_authorized(
@@ -186,14 +189,16 @@ def _send(
 
 
 def _read_response(
-    settings: Settings, url: str, route: str, response: http_post.HttpReply | http_post.HttpFailure
-) -> bytes:
+    settings: Settings, url: str, route: str, response: http_post.HttpReply | http_post.HttpFailure, kind: type[T]
+) -> T:
     host = str(http_post.parse_host(url))
     hint = "check the network and that the server is running"
     if isinstance(response, http_post.HttpFailure):
         if response.kind == "slow":
             raise Unavailable(f"{host} did not respond in time", hint)
         raise Unavailable(f"the request to {host} failed ({response.kind}) {response.why}".rstrip(), hint)
+    if response.status != 200 and responses.decode_problem(response.body) is None:
+        raise responses.make_proxy_error(response.status, host)
     credential = "the API key" if headers.find_sign_in(settings) is None else "your sign-in"
     if response.status == 401:
         if settings.key is None:
@@ -209,6 +214,4 @@ def _read_response(
         )
     if response.status != 200:
         raise Unavailable(f"{host} responded with status {response.status}", hint)
-    if not response.body.startswith(b"{"):  # such as the sign-in page of a public network
-        raise Unavailable(f"the response of {host} is not from a Cortex server", hint)
-    return response.body
+    return responses.decode_result(response.status, response.body, kind, host)

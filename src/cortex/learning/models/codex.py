@@ -111,7 +111,7 @@ class CodexModel(ClientModel):
             catalog = msgspec.json.decode(await self._query(scratch, "debug", "models", *disabled), type=_Catalog)
             listing = await self._query(scratch, "mcp", "list", "--json", *disabled)
             servers = msgspec.json.decode(listing, type=list[_Server])
-        except (msgspec.DecodeError, UnicodeDecodeError):
+        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
             raise self._make_tools_error() from None
         for model in catalog.models:
             model.update(_MODEL_WITHOUT_TOOLS)
@@ -139,7 +139,7 @@ class CodexModel(ClientModel):
         requests: list[_Request] = []
 
         async def record_request(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-            with closing(writer), suppress(OSError, EOFError, ValueError, asyncio.LimitOverrunError):
+            with closing(writer), suppress(OSError, EOFError, ValueError, RecursionError, asyncio.LimitOverrunError):
                 head = await reader.readuntil(b"\r\n\r\n")
                 if length := re.search(rb"(?i)\ncontent-length: (\d{1,6})\r", head):
                     requests.append(msgspec.json.decode(await reader.readexactly(int(length[1])), type=_Request))

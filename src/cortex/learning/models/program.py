@@ -47,7 +47,7 @@ class ClientOutput(NamedTuple):
     def parse_events(self, kind: type[T]) -> Iterator[T]:
         """Yield the lines of stdout that have this form. Clients and their wrapper scripts print others too."""
         for line in self.stdout.splitlines():
-            with suppress(msgspec.DecodeError, UnicodeDecodeError):
+            with suppress(msgspec.DecodeError, UnicodeDecodeError, RecursionError):
                 yield msgspec.json.decode(line, type=kind)
 
 

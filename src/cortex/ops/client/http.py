@@ -1,17 +1,16 @@
-"""Encoding of requests as HTTP calls, and decoding of a server's error responses."""
+"""Encoding of requests as HTTP calls."""
 
 from dataclasses import dataclass
 from functools import cache
 from itertools import starmap
-from typing import Any, cast
+from typing import Any
 from urllib.parse import quote
 
 import msgspec
 from msgspec import Struct, structs
 
-from cortex.errors import BY_KIND, CortexError, Invalid, Reason, Unavailable
+from cortex.errors import Invalid
 from cortex.ops import file_fields
-from cortex.ops.client import older_errors
 from cortex.ops.operation import Operation, encode_custom
 
 # A longer filter goes in a body. A short one keeps the usual route, where an older server names the unknown field.
@@ -87,32 +86,3 @@ def encode_query(fields: dict[str, Any]) -> list[tuple[str, str]]:
 
 def _encode_value(value: object) -> str:
     return value if isinstance(value, str) else msgspec.json.encode(value).decode()
-
-
-def decode_error(body: bytes, place: str) -> CortexError:
-    """Decode a server's error response. For a non-Cortex error, return an Unavailable that names `place`."""
-    try:
-        problem = PROBLEM_DECODER.decode(body)
-        error = BY_KIND[problem.kind](problem.detail, problem.hint, problem.retry_after_ms)
-    except (msgspec.DecodeError, UnicodeDecodeError, KeyError):
-        return Unavailable(
-            f"unexpected response from {place}: it is not a Cortex server of this version",
-            "check what runs at that address",
-            reason="outage",
-        )
-    error.reason = cast("Reason | None", problem.reason) or older_errors.infer_reason(problem.detail)
-    if older_errors.rejects_any_field(error):  # the client has validated the request
-        error.hint = f"{place} runs an older Cortex: upgrade it, or leave the field out"
-    return error
-
-
-class Problem(Struct):
-    kind: str
-    detail: str
-    hint: str = ""
-    retry_after_ms: int | None = None
-    reason: str | None = None  # a newer server may have more codes
-
-
-# Built at import, because threads must not be first to analyse a type at the same time.
-PROBLEM_DECODER = msgspec.json.Decoder(Problem)

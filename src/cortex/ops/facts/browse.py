@@ -37,6 +37,8 @@ T = TypeVar("T")
 class BrowseFacts(ListFacts, frozen=True, kw_only=True):
     """List facts that contain some words, in a chosen order."""
 
+    query_field = "words"
+
     words: str | None = None
     sharing: Sharing | None = None
     sort: Sort = "newest"

@@ -32,6 +32,8 @@ class _QueryWords(fields.FilteredRequest[R], frozen=True):
 class FactQuery(_QueryWords[R], frozen=True, kw_only=True):
     """The words, filters and times of a read."""
 
+    query_field = "query"
+
     thread: Annotated[fields.Thread, Meta(description="Only the turns of this thread.")] | None = None
     as_of: fields.AsOf | None = None
     known_at: fields.KnownAt | None = None

@@ -46,6 +46,7 @@ class SelectHookFacts(Request[HookFacts], frozen=True, kw_only=True):
     ] = []
 
     def check(self) -> None:
+        fields.check_bytes("without_tag", self.without_tag or "", limits.QUERY_BYTES_MAX)
         fields.check_name("without_tag", self.without_tag)
         fields.check_bytes("the prompt", self.prompt or "", limits.QUERY_BYTES_MAX)
         fields.check_bytes("former_projects", "".join(self.former_projects), limits.QUERY_BYTES_MAX)

@@ -40,6 +40,8 @@ class _RecallWords(fields.FilteredRequest[briefings.Briefing], frozen=True):
 class Recall(_RecallWords, frozen=True, kw_only=True):
     """Recall a briefing within a token budget."""
 
+    query_field = "query"
+
     as_of: fields.AsOf | None = None
     known_at: fields.KnownAt | None = None
     max_tokens: (

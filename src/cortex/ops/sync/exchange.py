@@ -7,7 +7,7 @@ from functools import partial
 
 import msgspec
 
-from cortex.base import metrics
+from cortex.base import limits, metrics
 from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system.files import stat_or_none
 from cortex.base.user_projects import is_user_project
@@ -74,6 +74,8 @@ class ExchangeSide:
         # A hub that has a hub leaves the follow-ups to it.
         self._follows_up = is_hub and stat_or_none(ctx.settings.hub_file) is None
         self._is_hub = is_hub
+        # Only a device's messages are requests that may pass a proxy.
+        self._send_bytes = messages.SEND_BYTES if member or is_hub else limits.UPLOAD_BATCH_BYTES
         self._ctx = ctx
         self._node = node
         self._peer = peer
@@ -140,7 +142,8 @@ class ExchangeSide:
             # An older device would adopt a user's orphan with an ordinary entry, which extends to the learned facts.
             # These logs wait until the device has sent its own entries, because the hub then adopts the orphans.
             held = erasures.list_origins_of_user_orphans(tx) if self._is_hub else []
-            ranges = outgoing.read_ranges(tx, {origin: start for origin, start in starts.items() if origin not in held})
+            unheld = {origin: start for origin, start in starts.items() if origin not in held}
+            ranges = outgoing.read_ranges(tx, unheld, bytes_max=self._send_bytes)
             # A device of any version leaves the learned facts to its hub.
             if theirs is not None and not theirs.keeps_learned and not self._is_hub:
                 _protect_kept_facts(tx, ranges, self._peer)

@@ -20,7 +20,7 @@ from cortex.memory import private_record
 from cortex.memory.sources import has_private_user_project
 from cortex.memory.state_records import HUB_INFO, HubInfo, clear_hub_records
 from cortex.ops import fields
-from cortex.ops.client import http
+from cortex.ops.client import responses
 from cortex.ops.context import Context
 from cortex.ops.node_state import devices, hub_state
 from cortex.ops.node_state.api_key_expiry import expires_soon
@@ -225,16 +225,21 @@ def _fetch_hub_info(address: HubAddress) -> HubInfo | Unavailable:
             raise Invalid(f"the hub's certificate is not trusted ({reply.why})", "pass its CA with --ca FILE")
         return Unavailable(f"{HUB} cannot be reached ({reply.why or 'no answer in time'})")
     if reply.status in {HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN}:
-        refusal = http.decode_error(reply.body, HUB)
+        refusal = responses.decode_error(reply.status, reply.body, HUB)
+        if responses.decode_problem(reply.body) is None:
+            raise refusal
         raise type(refusal)(f"{HUB} refused the request: " + refusal.message.replace("hub.info", "sync"), refusal.hint)
     if reply.status >= HTTPStatus.INTERNAL_SERVER_ERROR or reply.status == HTTPStatus.TOO_MANY_REQUESTS:
+        if responses.decode_problem(reply.body) is None:
+            return Unavailable(responses.make_proxy_error(reply.status, HUB).message)
         return Unavailable(f"{HUB} responded with status {reply.status}")
     try:
         return msgspec.json.decode(reply.body, type=HubInfo)
-    except (msgspec.DecodeError, UnicodeDecodeError):
-        raise Invalid(
-            f"{address.url} is not a Cortex hub (status {reply.status})", "check the URL, or upgrade Cortex there"
-        ) from None
+    except responses.JSON_ERRORS:
+        message = f"{address.url} is not a Cortex hub (status {reply.status})"
+        if responses.decode_problem(reply.body) is None:
+            raise Invalid(f"{message}, or a proxy has answered", "check the URL, and the proxy's rules") from None
+        raise Invalid(message, "check the URL, or upgrade Cortex there") from None
 
 
 def _list_setup_notes(tx: Tx, ctx: Context, address: HubAddress, info: HubInfo | None) -> list[str]:

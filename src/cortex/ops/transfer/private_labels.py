@@ -63,7 +63,7 @@ def read_page_header(path: Path) -> dict[str, Any]:
         with path.open("rb") as file:
             match = re.search(rb"^%b(.*\}) -->" % re.escape(_HEADER), file.read(1 << 16), re.MULTILINE)
         return msgspec.json.decode(b"{" + match[1], type=dict[str, Any]) if match else {}
-    except (OSError, ValueError, msgspec.DecodeError):  # the import reports a file that cannot be read
+    except (OSError, ValueError, msgspec.DecodeError, RecursionError):  # the import reports an unreadable file
         return {}
 
 

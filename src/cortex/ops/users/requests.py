@@ -104,6 +104,7 @@ class SearchUser(_UserRead[SearchResult], frozen=True, kw_only=True):
     """Search a user's messages and facts."""
 
     general = SearchFacts
+    query_field = "query"
 
     query: SearchWords
     thread: fields.Thread | None = None
@@ -122,6 +123,7 @@ class RecallUser(_UserRead[Briefing], frozen=True, kw_only=True):
     """Recall a text about a user for a system prompt."""
 
     general = Recall
+    query_field = "query"
 
     query: Annotated[str, Meta(description="The user's latest message.")] | None = None
     max_tokens: (

@@ -97,7 +97,7 @@ class Uploads:
         try:
             fields = msgspec.json.decode(self._request.getvalue() or b"{}", type=dict[str, Any])
             texts = {name: text.getvalue().decode() for name, text in self._texts.items()}
-        except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
             raise Invalid(f"the part {REQUEST!r} is not a JSON object ({error})", "send one, in UTF-8") from None
         names = {field: [name for _, name in came] for field, came in self._received.items()}
         return msgspec.json.encode({**names, **texts, **fields})
