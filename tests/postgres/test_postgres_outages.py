@@ -4,6 +4,7 @@ import logging
 import signal
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
+from urllib.parse import urlsplit
 
 import psycopg
 import pytest
@@ -16,6 +17,7 @@ from cortex.retrieval.embed.stub import WordEmbedder
 from postgres_servers import (
     PASSWORD,
     SIGNING_KEY,
+    make_server,
     needs_postgres,
     run_pgbouncer,
     run_sql,
@@ -94,6 +96,80 @@ def test_outage_is_reported_as_temporary(postgres, open_host, monkeypatch, caplo
     assert caught.value.retry_after_ms
     assert PASSWORD not in f"{caught.value} {caplog.text}"
     assert list_texts(user) == ["before"]
+
+
+def reconfigure(postgres, url, statement):
+    """Run a statement about the test's database or role, and end its sessions."""
+    name = urlsplit(url).username
+    run_sql(postgres.make_url(), statement.format(name))
+    run_sql(
+        postgres.make_url(), "SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE usename = %s", name
+    )
+
+
+def check_read_only_period(postgres, url, open_host):
+    user = open_host(url).for_user("ana")
+    user.add("Lives in Oslo")
+    assert user.search("Oslo", mode="semantic")
+    open_host(url, embedder=None, embedder_kind="none").for_user("bo").add("Lives in Rome")
+    reconfigure(postgres, url, "ALTER DATABASE {} SET default_transaction_read_only = on")
+
+    assert user.search("Oslo", mode="semantic")
+    with pytest.raises(Unavailable, match="PostgreSQL is read-only"):
+        user.add("during")
+    assert list_texts(user) == ["Lives in Oslo"]
+    new_host = open_host(url)
+    assert new_host.for_user("bo").search("Rome")  # although its text cannot be embedded
+    assert len(new_host.list_users().users) == 2
+
+    reconfigure(postgres, url, "ALTER DATABASE {} RESET default_transaction_read_only")
+    assert user.add("after").facts
+
+
+def test_reads_continue_while_read_only(postgres, database_url, open_host):
+    check_read_only_period(postgres, database_url, open_host)
+
+
+@needs_program("pgbouncer")
+def test_reads_continue_behind_a_pooler(postgres, database_url, open_host, tmp_path):
+    with run_pgbouncer(database_url, tmp_path) as url:
+        check_read_only_period(postgres, url, open_host)
+
+
+def test_writable_host_is_preferred(postgres, database_url, open_host):
+    name = urlsplit(database_url).username
+    with make_server() as fenced:
+        fenced.initialize()
+        fenced.start()
+        run_sql(fenced.make_url(), f"CREATE ROLE {name} LOGIN PASSWORD '{PASSWORD}'")
+        run_sql(fenced.make_url(), f"CREATE DATABASE {name}")
+        run_sql(fenced.make_url(), f"ALTER DATABASE {name} SET default_transaction_read_only = on")
+        both = database_url.replace("@", f"@127.0.0.1:{fenced.port},")
+        assert open_host(both).for_user("ana").add("stored").facts
+
+
+@pytest.mark.parametrize(
+    ("statement", "cause"),
+    [
+        ("ALTER ROLE {} PASSWORD 'changed'", "password authentication failed"),
+        ("ALTER ROLE {} CONNECTION LIMIT 0", "too many connections"),
+    ],
+)
+def test_refused_connection_names_the_cause(postgres, database_url, open_host, monkeypatch, statement, cause):
+    memory = open_host()
+    reconfigure(postgres, database_url, statement)
+    monkeypatch.setattr(connections, "CONNECT_SECONDS", 0)
+    errors = []
+
+    def has_cause():
+        with pytest.raises(Unavailable) as caught:
+            memory.list_users()
+        errors.append(str(caught.value))
+        return f"({cause})" in errors[-1]
+
+    wait_until(has_cause)
+    assert PASSWORD not in "".join(errors)
+    assert urlsplit(database_url).username not in "".join(errors)
 
 
 def test_interrupted_commit_is_not_repeated(database_url, open_host):

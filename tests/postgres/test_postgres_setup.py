@@ -11,6 +11,7 @@ import psycopg
 import pytest
 
 from cortex.errors import Conflict, Corrupt, Forbidden, Invalid, Unauthenticated, Unavailable
+from cortex.integrations.frameworks.connection import AdapterConnection
 from cortex.retrieval.embed.stub import WordEmbedder
 from postgres_servers import PASSWORD, needs_postgres, run_sql, wait_for_sessions
 
@@ -109,6 +110,12 @@ def test_changed_or_newer_schema_is_refused(database_url, open_host, check_refus
     check_refusal(Unavailable, "newer Cortex.*upgrade Cortex")
 
 
+def test_framework_adapters_say_that_they_need_sqlite(open_host):
+    adapter = AdapterConnection(open_host(), allow_secret=False, erase=False)
+    with pytest.raises(Invalid, match=r"framework adapters cannot use PostgreSQL.*SQLite"):
+        adapter.run(adapter.find_current, "here", "key", "item")
+
+
 def test_missing_extra_is_named(check_refusal, monkeypatch):
     for module in ("store", "connections"):
         monkeypatch.delitem(sys.modules, f"cortex.postgres.{module}", raising=False)
@@ -148,6 +155,14 @@ def test_malformed_url_is_refused(postgres, check_refusal):
         f"ana:{PASSWORD}@{server}/db?pgbouncer=true",
     ):
         check_refusal(Invalid, "invalid PostgreSQL URL", f"postgresql://{address}")
+
+
+def test_unknown_parameters_are_named(database_url, check_refusal):
+    check_refusal(
+        Invalid, "parameter `pgbouncer` or `schema`;", f"{database_url}?pgbouncer=true&sslmode=prefer&schema=public"
+    )
+    # This may be the rest of a password with `&` and `=`.
+    check_refusal(Invalid, "^invalid PostgreSQL URL;", f"{database_url}?password=a&secret=b")
 
 
 def test_mistyped_url_is_not_a_file_name(postgres, database_url, check_refusal, monkeypatch, tmp_path):

@@ -6,7 +6,7 @@ Nothing here keeps state in a server session, so a pooler may run each transacti
 import re
 import socket
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Any, Self, TypeAlias
 
@@ -31,7 +31,7 @@ _DISCONNECTION_CODES = ("08", "57P", "25P03", "25P04")
 _DEFAULTS = {
     "application_name": "cortex",
     "connect_timeout": CONNECT_SECONDS,
-    "target_session_attrs": "read-write",
+    "target_session_attrs": "primary",
     "keepalives_idle": 10,
     "keepalives_interval": 5,
     "tcp_user_timeout": 30_000,
@@ -39,17 +39,34 @@ _DEFAULTS = {
 # libpq would take a part of a password with `@` or `/` for the host or the database, and quote it in its errors.
 # The same holds for a parameter that precedes the `?`.
 _UNAMBIGUOUS_ADDRESS = re.compile(r"([^@/?]*@)?[^@?=]*(\?[^@]*)?")
+_QUOTED_NAME = re.compile(r'( for \w+)? "[^"]*"')
+_CONNECT_HINT = "check the URL, and the server's status and connection limit"
 
 Connection: TypeAlias = psycopg.Connection[tuple[Any, ...]]
 
 
-class _PooledConnection(Connection):
-    """A connection that the pool's thread opens. A child that was forked meanwhile would inherit OpenSSL's locks."""
+class _ReportingConnection(Connection):
+    """A connection that passes the outcome of connecting to the option `report`."""
 
     @classmethod
     def connect(cls, *arguments: Any, **options: Any) -> Self:
-        with forks.GATE.delay_fork():
-            return super().connect(*arguments, **options)
+        report: Callable[[psycopg.Error | None], None] = options.pop("report")
+        with forks.GATE.delay_fork():  # a child that was forked meanwhile would inherit OpenSSL's locks
+            try:
+                connection = super().connect(*arguments, **options)
+            except psycopg.Error as error:
+                report(error)
+                raise
+            report(None)
+            is_read_only = connection.info.parameter_status("default_transaction_read_only") == "on"
+            if is_read_only and options["target_session_attrs"] == "primary":
+                # A switchover may leave the old primary read-only. If no other host takes writes, reads go on here.
+                options["target_session_attrs"] = "read-write"
+                with suppress(psycopg.Error):
+                    writable = super().connect(*arguments, **options)
+                    connection.close()
+                    return writable
+            return connection
 
 
 class Connections:
@@ -59,9 +76,11 @@ class Connections:
         self._options: dict[str, Any] = _DEFAULTS | _parse_url(url) | {"client_encoding": "UTF8"}
         self._options |= {"autocommit": True, "prepare_threshold": None}
         self._borrowed: set[Connection] = set()
+        # Why the pool's latest attempt to connect failed. The pool itself only logs that.
+        self._refusal = ""
         self._pool: ConnectionPool[Connection] = ConnectionPool(
-            connection_class=_PooledConnection,
-            kwargs=self._options,
+            connection_class=_ReportingConnection,
+            kwargs=self._options | {"report": self._record_attempt},
             min_size=0,
             max_size=POSTGRES_CONNECTIONS_MAX,
             reconnect_timeout=_RECONNECT_SECONDS,
@@ -71,9 +90,9 @@ class Connections:
         )
 
     def connect(self) -> Connection:
-        """Open a connection outside the pool. The pool would retry, and hide the reason for a failure."""
+        """Open a connection outside the pool, which would retry after a failure."""
         try:
-            return psycopg.connect(**self._options)
+            return _ReportingConnection.connect(**self._options, report=self._record_attempt)
         except psycopg.Error as error:
             raise _explain_refusal(error) from None
         except UnicodeError:
@@ -116,6 +135,14 @@ class Connections:
             with suppress(OSError, psycopg.Error), socket.socket(fileno=socket.dup(connection.fileno())) as duplicate:
                 duplicate.shutdown(socket.SHUT_RDWR)
 
+    def describe_refusal(self) -> str:
+        """Return the end of a message about a timeout: the cause, if the latest attempt to connect has failed."""
+        return f" ({self._refusal})" if self._refusal else ""
+
+    def _record_attempt(self, error: psycopg.Error | None) -> None:
+        # A server's clients may see this before they are authenticated, so it names no host, role or database.
+        self._refusal = "" if error is None else _QUOTED_NAME.sub("", _find_cause(error).rpartition("failed: ")[2])
+
     def _wait_for_connection(self) -> Connection:
         deadline = time.monotonic() + CONNECT_SECONDS
         while True:  # A pool that has given up starts over only for a new request.
@@ -123,7 +150,8 @@ class Connections:
                 return self._pool.getconn(_RECONNECT_SECONDS)
             except PoolTimeout:
                 if time.monotonic() >= deadline:
-                    raise
+                    message = f"cannot get a connection to PostgreSQL within {CONNECT_SECONDS} s"
+                    raise PoolTimeout(message + self.describe_refusal()) from None
 
     def _fetch_once(self, query: str, parameters: tuple[Any, ...]) -> list[tuple[Any, ...]]:
         with forks.GATE.delay_fork(), self.borrow() as connection:
@@ -170,11 +198,7 @@ def _translate(error: psycopg.Error) -> CortexError:
     if isinstance(error, PoolClosed):
         return Invalid("the memory is closed", "open it again")
     if isinstance(error, PoolTimeout):
-        return Unavailable(
-            f"cannot get a connection to PostgreSQL within {CONNECT_SECONDS} s",
-            "check that the server is running, accepts connections and is not overloaded, then try again",
-            _RETRY_AFTER_MS,
-        )
+        return Unavailable(str(error), f"try again; if it lasts, {_CONNECT_HINT}", _RETRY_AFTER_MS)
     if isinstance(error, errors.LockNotAvailable):
         return make_busy_error()
     reason = describe_error(error)
@@ -183,6 +207,12 @@ def _translate(error: psycopg.Error) -> CortexError:
             f"PostgreSQL refused access: {reason}",
             "make this role the owner of a schema named `cortex` and its tables,"
             " and grant it USAGE on pgvector's schema",
+        )
+    if isinstance(error, errors.ReadOnlySqlTransaction):
+        return Unavailable(
+            f"PostgreSQL is read-only: {reason}",
+            "check its free storage and `default_transaction_read_only`, or wait for a failover to finish",
+            _RETRY_AFTER_MS,
         )
     if is_lost_connection(error):
         return Unavailable(f"lost the connection to PostgreSQL: {reason}", "try again", _RETRY_AFTER_MS)
@@ -199,8 +229,13 @@ def _explain_refusal(error: psycopg.Error) -> CortexError:
         return Unauthenticated(
             f"cannot sign in to PostgreSQL: {refusal[0]}", "check the user and the password in the URL"
         )
-    reason = describe_error(error).removeprefix("connection failed: ")
-    return Unavailable(f"cannot connect to PostgreSQL: {reason}", "check the URL, and that the server is running")
+    return Unavailable(f"cannot connect to PostgreSQL: {_find_cause(error)}", _CONNECT_HINT)
+
+
+def _find_cause(error: psycopg.Error) -> str:
+    """Return why a connection failed. A server's own refusal says more than the failure of the URL's other hosts."""
+    refusal = re.search(r"FATAL: +(.*)", str(error))
+    return refusal[1] if refusal else describe_error(error).removeprefix("connection failed: ")
 
 
 def _end_transaction(connection: Connection) -> None:
@@ -211,7 +246,7 @@ def _end_transaction(connection: Connection) -> None:
 
 
 def _parse_url(url: str) -> dict[str, Any]:
-    """Return the connection's parameters. An error never quotes the URL."""
+    """Return the connection's parameters. An error quotes at most the names of parameters."""
     address = url.partition("://")[2]
     try:
         options = conninfo_to_dict(f"postgresql://{address}")
@@ -221,8 +256,29 @@ def _parse_url(url: str) -> dict[str, Any]:
         ports = str(options.get("port", ""))
         if re.fullmatch(r"[0-9,]*", ports):
             return options
+    if options is None and (names := _list_refused_parameters(address)):
+        raise Invalid(
+            f"invalid PostgreSQL URL: libpq does not accept the parameter {' or '.join(names)}",
+            "remove it if it is meant for another library, such as Prisma; Cortex always uses the schema `cortex`",
+        )
     raise Invalid(
         "invalid PostgreSQL URL",
         "use postgresql://USER:PASSWORD@HOST:PORT/DATABASE with only libpq's parameters,"
         " and percent-encode any `@`, `/`, `?`, `%`, `=` or space in a name or the password",
     )
+
+
+def _list_refused_parameters(address: str) -> list[str]:
+    """Name the parameters that libpq refuses, except any that may be part of a password with an unencoded `&`."""
+    if not _UNAMBIGUOUS_ADDRESS.fullmatch(address):
+        return []
+    names = []
+    for parameter in address.partition("?")[2].split("&"):
+        name, separator, _ = parameter.partition("=")
+        if "password" in name.lower() or not (separator and name.isidentifier()):
+            break
+        try:
+            conninfo_to_dict(f"postgresql://?{parameter}")
+        except (psycopg.Error, UnicodeError):
+            names.append(f"`{name}`")
+    return names

@@ -54,9 +54,11 @@ def check_supported(operation: Operation, *, is_user_view: bool) -> None:
         raise Invalid(
             f"`{operation.method}` is not available on PostgreSQL, which holds only an application's users",
             "use `memory.for_user(id)` or the routes under /v1/users, and an SQLite database for everything else",
+            reason="users_only",
         )
     if not is_supported(operation, is_user_view=is_user_view):
         raise Invalid(
             f"`{operation.method}` needs a user, because PostgreSQL holds only the memory of an application's users",
             "use the methods of `memory.for_user(id)`, or the routes under /v1/users",
+            reason="users_only",
         )

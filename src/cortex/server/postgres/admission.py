@@ -52,7 +52,8 @@ class Lookups:
             async with asyncio.timeout(seconds):
                 return await asyncio.wrap_future(self._threads.submit(query, self._connections))
         except TimeoutError:
-            raise Unavailable(f"PostgreSQL did not respond within {seconds} s", "try again", 1_000) from None
+            message = f"PostgreSQL did not respond within {seconds} s{self._connections.describe_refusal()}"
+            raise Unavailable(message, "try again", 1_000) from None
         finally:
             self._waiting -= 1
 
