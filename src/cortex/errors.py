@@ -18,6 +18,7 @@ Reason = Literal[
     "unsupported_operation",
     "unreadable_database",
     "unsaved_response",
+    "users_only",
 ]
 
 
