@@ -95,7 +95,7 @@ def test_database_and_sidecar_files_are_private(database: Database) -> None:
         os.umask(before)
 
     beside = sorted(database.path.parent.glob("memory.db*"))
-    assert [file.name for file in beside] == ["memory.db", "memory.db-shm", "memory.db-wal"]
+    assert [file.name for file in beside] == ["memory.db", "memory.db-shm", "memory.db-wal", "memory.db.mount-lock"]
     assert {stat.S_IMODE(file.stat().st_mode) for file in beside} == {0o600}
 
 

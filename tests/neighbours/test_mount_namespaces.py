@@ -2,6 +2,7 @@
 
 import json
 import os
+import signal
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
@@ -175,6 +176,54 @@ def test_hidden_session_is_not_taken_for_removed(machine: Machine, host: Side, c
     assert "the session fix is in another container" in refused.stderr
     assert [session["name"] for session in guest.ask("session", "list")["sessions"]] == ["fix"]
     assert host.ask("session", "show", "fix")["session"]["ended_at"] is None
+
+
+def test_killed_write_in_a_hidden_worktree_is_left_to_its_side(
+    machine: Machine, host: Side, container: Container
+) -> None:
+    tree = machine.folder / "trees/fix"
+    subprocess.run(["git", "worktree", "add", "-q", tree], cwd=machine.work, check=True)
+    kill_before_commit = (
+        "from cortex.code.journal import recovery; recovery.mark_committed = lambda *_: os.kill(os.getpid(), 9)"
+    )
+    without_processes = NO_RESIDENT | {"CORTEX_CODE_WORKER": "off"}
+    dying = Side(machine, tree, [], without_processes | {"BEFORE": kill_before_commit})
+    assert dying.run("vfs", "move", "src/app.py", "src/moved.py").returncode == -signal.SIGKILL
+    assert not (tree / "src/app.py").exists()
+
+    refused = container("mount -t tmpfs none trees", environ=without_processes).run("vfs", "history")
+
+    assert f"{tree} is in another container" in refused.stderr
+    host.ask("vfs", "history")
+    assert [path.name for path in (tree / "src").iterdir()] == ["app.py"]
+
+
+def test_worker_of_an_earlier_release_is_replaced(machine: Machine, host: Side) -> None:
+    folder = machine.home / "code/.worker"
+    folder.mkdir(mode=0o700, parents=True)
+    # Its files were named without a mount namespace.
+    start = "from cortex.base import channel; channel.identify_view = lambda: ''"
+    code = f"{start}; from cortex.code.worker.server import main; main()"
+    with subprocess.Popen([sys.executable, "-c", code, machine.home / "code"], env=machine.environ) as earlier:
+        wait_until(lambda: list(folder.glob("*.address")))
+
+        assert host.list_symbols() == ["on_host"]
+
+        assert earlier.wait(30) == 0
+
+
+def test_forget_ends_the_resident_process_of_a_container(machine: Machine, host: Side, container: Container) -> None:
+    (machine.folder / "guest-home").mkdir()
+    guest = container("mount --bind .cortex guest-home", environ={"CORTEX_HOME": str(machine.folder / "guest-home")})
+    fact = guest.ask("store", "The launch date is a secret")
+    (lock,) = wait_until(
+        lambda: [path for path in machine.home.glob(".resident/*.listening") if b"pid:" in path.read_bytes()]
+    )
+    pid = int(lock.read_text().split()[0])
+
+    host.ask("forget", fact["id"], "--yes")
+
+    wait_until(lambda: is_gone(pid))
 
 
 def test_worker_does_not_watch_folders_of_other_side(machine: Machine, container: Container) -> None:

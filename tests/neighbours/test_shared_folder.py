@@ -220,6 +220,23 @@ def test_workspace_is_refused_on_the_other_side(sides):
     assert "`cortex connect`" in refused.stderr
 
 
+def test_remounted_repository_keeps_its_file_versions(sides):
+    subprocess.run(["git", "init", "-q", sides.project], check=True)
+    source = sides.project
+    (sides.folder / "spare").mkdir()
+    with mount_again(source, sides.folder / "workspace") as sides.project:
+        (sides.project / "notes.txt").write_text("First")
+        assert sides.run("guest", "vfs", "snapshot", "kept").returncode == 0
+        (sides.project / "notes.txt").write_text("Second")
+
+    # The first mount takes the device number that the repository had.
+    with mount_again(source, sides.folder / "spare"), mount_again(source, sides.project):
+        restored = sides.run("guest", "vfs", "restore", "notes.txt", "--source", "kept")
+
+    assert restored.returncode == 0, restored.stderr
+    assert (source / "notes.txt").read_text() == "First"
+
+
 def test_witness_state_is_refused_on_the_other_side(sides):
     state, _ = open_witness(sides.folder / "disk/witness.db", "example.org/witness")
     with closing(state), pytest.raises(Unavailable, match="through another mount"):

@@ -113,8 +113,11 @@ def await_start(home: Path) -> None:
 
 
 def dismiss(home: Path) -> None:
-    """Delete the resident processes' address files, without connecting. The processes notice that and exit."""
-    for address_file in locate_files(home).list_addresses():
+    """Delete the resident processes' address files, without connecting. The processes notice that and exit.
+
+    This also reaches a container that has the home at another path.
+    """
+    for address_file in locate_files(home).folder.glob("*.address"):
         with suppress(OSError):  # A read-only home means that this process never used a resident process.
             remove_file(address_file)
 

@@ -24,6 +24,8 @@ class _MountEntry(NamedTuple):
     point: Path
     is_read_only: bool
     file_system: str
+    # The disk, share or folder that was mounted.
+    name: str
     options: str
 
 
@@ -57,8 +59,10 @@ def locate_source(path: Path) -> str:
     source = mount.source / path.relative_to(mount.point)
     if layer := _OVERLAY_LAYER.search(mount.options):  # a container's own files
         return f"{layer[1]}:{source}"
-    # Device numbers can change, so they are used only where the path says nothing.
-    return f"{mount.device}:{source}" if mount.file_system == "tmpfs" or not source.name else str(source)
+    if mount.file_system == "tmpfs":
+        return f"{mount.device}:{source}"
+    # A shared folder gets a new device number each time that it is mounted, but keeps its name.
+    return str(source) if source.name else f"{mount.name}:{source}"
 
 
 def is_in_ended_sandbox() -> bool:
@@ -120,5 +124,5 @@ def _parse_table(table: bytes) -> list[_MountEntry]:
         source, point = (Path(_ESCAPE.sub(lambda code: chr(int(code[1], 8)), field)) for field in fields[3:5])
         mount_id, parent_id, device = fields[:3]
         is_read_only = fields[5].startswith("ro")
-        mounts.append(_MountEntry(mount_id, parent_id, device, source, point, is_read_only, fields[-3], fields[-1]))
+        mounts.append(_MountEntry(mount_id, parent_id, device, source, point, is_read_only, *fields[-3:]))
     return mounts

@@ -19,10 +19,12 @@ from cortex.base.system import file_lock
 from cortex.base.system.files import sync_folder
 from cortex.base.system.git_program import read_neutral_environment
 from cortex.base.system.git_runner import GIT_SECONDS_MAX, describe_failure, start_git
+from cortex.base.system.mount_views import locate_source
 from cortex.base.system.private_files import open_private
 from cortex.code.journal.large_files import LargeFile
 from cortex.code.journal.targets import list_missing_folders
 from cortex.code.storage import LOCK_SECONDS_MAX
+from cortex.code.trees.origins import refuse_hidden
 from cortex.db.connect import Tx
 from cortex.errors import Unavailable, VersionConflict
 from cortex.git.git_layout import find_git_folders, read_text
@@ -62,6 +64,8 @@ class JournaledMove(Struct, frozen=True, kw_only=True):
     index: list[PathChange] | None = None
     detach: str | None = None
     large_files: list[LargeFile] = []
+    # Where `root` is stored. See `trees/origins`.
+    source: str = ""
 
 
 def read_last_merge(db: Tx, session: int) -> int:
@@ -300,7 +304,7 @@ def _lock_journal(folder: Path) -> Iterator[int]:
 
 def _save_journal(folder: Path, move: JournaledMove) -> None:
     with (folder / SCRATCH_NAME / _JOURNAL_NAME).open("xb") as file:
-        file.write(msgspec.json.encode(move))
+        file.write(msgspec.json.encode(msgspec.structs.replace(move, source=locate_source(Path(move.root)))))
         file.flush()
         os.fsync(file.fileno())
     sync_folder(folder / SCRATCH_NAME)
@@ -336,4 +340,5 @@ def _load_move(journal: Path, db: Tx) -> JournaledMove | None:
         folders = find_git_folders(Path(candidate.root))
         if folders and (candidate is move or (folders.private / "cortex-lock").exists()):
             return candidate
+    refuse_hidden(move.root, move.source)
     return None

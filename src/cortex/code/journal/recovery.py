@@ -14,9 +14,11 @@ import msgspec
 
 from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system.files import sync_folder
+from cortex.base.system.mount_views import locate_source
 from cortex.code.journal.branch_moves import recover_move
 from cortex.code.journal.staging import StagedWrite
 from cortex.code.storage import hold_lock
+from cortex.code.trees.origins import refuse_hidden
 from cortex.code.work_file import read_content
 from cortex.db.connect import Tx
 from cortex.errors import Unavailable
@@ -46,7 +48,7 @@ def recover_write(folder: Path, db: Tx) -> None:
 def save_journal(folder: Path, write: StagedWrite) -> None:
     (folder / _APPLYING_NAME).unlink(missing_ok=True)  # left behind if the user deleted a journal
     with (folder / JOURNAL_NAME).open("xb") as file:
-        file.write(msgspec.json.encode(write))
+        file.write(msgspec.json.encode(msgspec.structs.replace(write, source=locate_source(Path(write.root)))))
         file.flush()
         os.fsync(file.fileno())
     sync_folder(folder)
@@ -95,4 +97,5 @@ def _load_write(journal: Path, db: Tx) -> StagedWrite | None:
     moved = msgspec.structs.replace(write, root=db.execute("SELECT root FROM workspace").get)
     if staged := next((candidate for candidate in (write, moved) if candidate.staging.exists()), None):
         return staged
+    refuse_hidden(write.root, write.source)
     return write if journal.with_name(_APPLYING_NAME).exists() and Path(write.root).is_dir() else None

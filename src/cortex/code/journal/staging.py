@@ -50,6 +50,8 @@ class StagedWrite(Struct, frozen=True, kw_only=True):
     old_permissions: dict[str, int] = {}
     # The renames in git's index that belong to this write. See `index_spelling`.
     respellings: dict[str, str] = {}
+    # Where `root` is stored. See `trees/origins`.
+    source: str = ""
 
     @property
     def staging(self) -> Path:

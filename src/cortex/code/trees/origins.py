@@ -61,6 +61,12 @@ class FolderOrigin:
             return None
 
 
+def refuse_hidden(root: str, source: str) -> None:
+    """Raise OSError if a folder that was stored at `source` is missing only because this container lacks its mount."""
+    if source and not Path(root).is_dir() and locate_source(Path(root)) != source:
+        raise OSError(f"{root} is in another container, or on a disk that is not mounted")
+
+
 def identify_root(root: Path) -> str | None:
     identity = identify_folder(root)
     return f"{identity.inode}:{identity.created_ns}" if identity and identity.created_ns else None

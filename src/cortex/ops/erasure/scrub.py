@@ -7,7 +7,7 @@ end of an erasure, or later if that erasure did not wait (`sweeper.py`). Process
 import asyncio
 import time
 from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import Literal, TypeAlias
 from weakref import WeakKeyDictionary
@@ -187,10 +187,9 @@ async def _take_turn(ctx: Context, seconds: float) -> AsyncIterator[bool]:
 
 def _stop_resident(settings: Settings) -> None:
     """Stop the resident process. It stores no facts, but their words may remain in its caches and freed memory."""
-    try:
+    with suppress(OSError, Unavailable):  # Sockets are unavailable (a sandbox), or the process is hung or busy.
         resident.stop(settings.home, RESIDENT_STOP_SECONDS)
-    except (OSError, Unavailable):  # Sockets are unavailable (a sandbox), or the process is hung or busy.
-        resident.dismiss(settings.home)
+    resident.dismiss(settings.home)
 
 
 async def _count_residue(ctx: Context, samples: Sequence[Sample]) -> int:
