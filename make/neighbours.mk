@@ -1,6 +1,8 @@
 # Programs that people run next to Cortex. Their tests start them, and are skipped if they are unavailable.
 .PHONY: bindfs litestream nginx
 
+soak: bindfs
+
 bindfs: environment
 	@$(call unpack_program,bindfs,bindfs,shared folders)
 
