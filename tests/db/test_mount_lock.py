@@ -4,15 +4,18 @@ import gc
 import shutil
 import stat
 import sys
-from contextlib import closing
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, suppress
 from pathlib import Path
 
 import apsw
 import pytest
+from tests import forked
 
 import cortex
 from cortex.db import mount_lock, mount_takeover
-from cortex.db.connect import connect
+from cortex.db.connect import connect, is_taken_over
+from cortex.db.restore_journal import Overwrite
 from cortex.errors import Unavailable
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the tests rename open files and compare inodes")
@@ -117,3 +120,39 @@ def test_takeover_on_a_full_disk_is_refused_and_can_be_repeated(database, small_
 
     filler.unlink()
     assert list_facts(path) == ["Alpha"]
+
+
+@pytest.mark.usefixtures("brief_waits")
+def test_second_process_waits_for_a_slow_takeover(database, monkeypatch):
+    monkeypatch.setattr(mount_takeover, "SETTLE_SECONDS", 1)
+    leave_foreign_lock(database)
+
+    with ThreadPoolExecutor() as pool:
+        opening = [pool.submit(connect, database, busy_timeout_ms=5_000) for _ in range(3)]
+        connections = [future.result() for future in opening]
+
+    for connection in connections:
+        assert not is_taken_over(connection)
+        connection.close()
+
+
+def test_restore_that_was_taken_over_fails(database):
+    staged = shutil.copy(database, database.with_name("staged.db"))
+
+    with closing(Overwrite(database, staged, 0)) as overwrite:
+        overwrite.prepare()
+        leave_foreign_lock(database)
+        with pytest.raises(Unavailable, match="another system took over"):
+            overwrite.commit()
+
+
+def test_backup_on_a_full_disk_restores(database, small_disk):
+    with cortex.open(database) as memory:
+        memory.backup(str(small_disk / "old.db"))
+        memory.store("Beta")
+    with suppress(OSError):
+        (small_disk / "filler").write_bytes(bytes(2 << 20))
+
+    forked.run([sys.executable, "-m", "cortex", "--db", database, "restore", small_disk / "old.db"], check=True)
+
+    assert list_facts(database) == ["Alpha"]

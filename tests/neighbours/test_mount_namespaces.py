@@ -29,12 +29,12 @@ class Side:
 
     def __init__(self, machine: Machine, folder: Path, prefix: list[str], environ: dict[str, str]) -> None:
         self._environ = machine.environ | environ
-        self._prefix = [*prefix, "sh", "-c", 'cd "$0" && exec "$@"', str(folder)]
+        self.prefix = [*prefix, "sh", "-c", 'cd "$0" && exec "$@"', str(folder)]
         self._imports = machine.folder / "imports"
 
     def run(self, *words: str) -> subprocess.CompletedProcess[str]:
         self._imports.write_text("")
-        command = [*self._prefix, sys.executable, "-P", "-c", CORTEX, self._imports, *words]
+        command = [*self.prefix, sys.executable, "-P", "-c", CORTEX, self._imports, *words]
         return subprocess.run(command, env=self._environ, capture_output=True, text=True, check=False)
 
     def ask(self, *words: str) -> Any:
@@ -165,6 +165,30 @@ def test_new_clone_at_same_path_keeps_its_workspace(machine: Machine, host: Side
 
     assert host.list_symbols() == ["cloned"]
     assert len(host.ask("workspace", "list")["workspaces"]) == 1
+
+
+def test_home_on_a_new_disk_keeps_its_workspace(machine: Machine, host: Side, container: Container) -> None:
+    host.ask("session", "start", "fix")
+    host.ask("stop")
+
+    moved = container(
+        "mkdir disk; cp -a .cortex work disk; mount --bind disk/.cortex .cortex; mount --bind disk/work work"
+    )
+
+    assert [session["name"] for session in moved.ask("session", "list")["sessions"]] == ["fix"]
+    assert len(moved.ask("workspace", "list")["workspaces"]) == 1
+
+
+def test_drive_at_a_new_path_keeps_its_workspace(machine: Machine, container: Container) -> None:
+    for name in ("first", "second"):
+        (machine.folder / name).mkdir()
+    before = container("mount --bind work first", "first", NO_RESIDENT | {"CORTEX_CODE_WORKER": "off"})
+    before.list_symbols()
+    remount = 'cd "$HOME"; umount first; mount --bind work second; cd second; exec "$@"'
+    after = Side(machine, machine.folder, [*before.prefix, "sh", "-ec", remount, "sh"], NO_RESIDENT)
+
+    assert after.list_symbols() == ["on_host"]
+    assert len(Side(machine, machine.folder, [], NO_RESIDENT).ask("workspace", "list")["workspaces"]) == 1
 
 
 def test_hidden_session_is_not_taken_for_removed(machine: Machine, host: Side, container: Container) -> None:

@@ -1,6 +1,7 @@
 """Cortex's folder behind a second mount that passes no file locks."""
 
 import json
+import re
 import signal
 import subprocess
 import sys
@@ -11,6 +12,7 @@ from tests import forked
 from tests.neighbours.shared_folder import build_command, build_environment, mount_again
 
 import cortex
+from cortex.db.connect import connect
 from cortex.errors import Unavailable
 from cortex.ledger.witness_server.state import open_witness
 from suites import needs_program
@@ -136,7 +138,7 @@ def test_suspended_process_stops_after_a_takeover(sides, first, second):
         assert store(taker, "\nBeta") == "stored"
         suspended.send_signal(signal.SIGCONT)
 
-        assert "another system took over" in store(suspended, "Refused")
+        assert re.search("was replaced|another system took over", store(suspended, "Refused"))
 
         suspended.communicate()
         assert store(taker, "Gamma") == "stored"
@@ -235,6 +237,30 @@ def test_remounted_repository_keeps_its_file_versions(sides):
 
     assert restored.returncode == 0, restored.stderr
     assert (source / "notes.txt").read_text() == "First"
+
+
+def test_project_is_not_renamed_without_its_workspace(sides):
+    subprocess.run(["git", "init", "-q", sides.project], check=True)
+    for words in (["store", "Alpha"], ["code", "index"]):
+        assert sides.run("disk", "--project", "old", *words).returncode == 0
+    (workspace,) = sides.folder.glob("disk/.cortex/code/*/work.db")
+
+    with closing(connect(workspace, busy_timeout_ms=0)):
+        refused = sides.run("guest", "project", "rename", "old", "new")
+
+    assert "through another mount" in refused.stderr
+    assert "Alpha" in sides.run("guest", "--project", "old", "list").stdout
+    assert "new" not in sides.run("guest", "projects").stdout
+
+
+def test_holder_stops_if_its_lock_file_is_deleted(sides):
+    with sides.hold_open("disk") as holder:
+        assert store(holder, "Alpha") == "stored"
+        (sides.folder / "disk/.cortex/cortex.db.mount-lock").unlink()
+
+        assert "its lock file was deleted" in store(holder, "Refused")
+
+    assert sides.list_facts("guest") == ["Alpha"]
 
 
 def test_witness_state_is_refused_on_the_other_side(sides):

@@ -15,7 +15,7 @@ from cortex.app import open_app
 from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system.files import sync_folder
 from cortex.db import backup, migrate
-from cortex.db.connect import Tx, connect, is_writable, query_value
+from cortex.db.connect import Tx, connect, is_writable, query_value, refuse_taken_over
 from cortex.db.cortex4_file import is_cortex4
 from cortex.db.sqlite_errors import translate
 from cortex.errors import Unavailable
@@ -104,6 +104,7 @@ def _convert_cortex4(connection: Tx, settings: Settings, result: Migrated, progr
         connection.execute("PRAGMA journal_mode = DELETE").fetchall()  # WAL mode forbids a page size change.
         with closing(connect(new, busy_timeout_ms=settings.busy_timeout_ms)) as source:
             backup.overwrite(connection, source)
+        refuse_taken_over(connection)
         with suppress(PermissionError):  # Another user owns the file; `cortex doctor` reports its mode.
             path.chmod(0o600)
     finally:

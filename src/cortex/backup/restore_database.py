@@ -244,7 +244,7 @@ def _refuse_foreign_file(settings: Settings) -> None:
 
 def _copy_backup(staging: Staging, source: Path, name: str) -> Path:
     copy = staging.make_path("shared")
-    with staging.connect(source) as origin:
+    with staging.read_backup(source) as origin:
         try:
             if not private_backups.is_private_only(origin):
                 migrate.list_pending_migrations(origin, name, migrate.load_migrations())
@@ -531,7 +531,9 @@ def _prepare_member(stack: ExitStack, settings: Settings, copy: Tx) -> str | Non
     try:
         with closing(connect(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
             current = _describe_member(tx)
-    except (apsw.Error, CortexError):
+    except (apsw.Error, CortexError) as error:
+        if isinstance(error, CortexError) and error.reason == "other_mount":
+            raise
         current = None  # The database is missing or damaged, or predates clusters.
     if current is None and _describe_member(copy) is None:
         return None

@@ -18,7 +18,7 @@ from cortex.base.progress import Progress
 from cortex.base.system import files
 from cortex.base.system.syncing import sync_handle
 from cortex.db import backup, restore_journal
-from cortex.db.connect import Tx, connect, is_writable
+from cortex.db.connect import Tx, connect, connect_reader, is_writable
 from cortex.db.restore_journal import DatabaseStep, FileStep, Overwrite, RestorePlan
 from cortex.db.sqlite_errors import translate
 from cortex.errors import Conflict, Corrupt, Invalid, Unavailable
@@ -66,6 +66,10 @@ class Staging:
 
     def connect(self, path: Path) -> closing[Tx]:
         return closing(connect(path, busy_timeout_ms=self._settings.busy_timeout_ms))
+
+    def read_backup(self, path: Path) -> closing[Tx]:
+        """Open a backup where it is, which may be on a full disk."""
+        return closing(connect_reader(path, busy_timeout_ms=self._settings.busy_timeout_ms))
 
     def add_file(self, target: Path, staged: Path | None) -> None:
         """Replace `target` with `staged`, or delete it if `staged` is None."""

@@ -32,7 +32,7 @@ def measure_workspaces(settings: Settings) -> list[code_files.WorkspaceFigures]:
 
 @code_files.LIST_WORKSPACES.fill
 def list_workspace_names(settings: Settings, project: str) -> list[str]:
-    workspaces = registry.list_workspaces(settings.code_folder).workspaces
+    workspaces = registry.list_workspaces(settings.code_folder, for_change=True).workspaces
     return [record.name for record in workspaces if record.project == project]
 
 

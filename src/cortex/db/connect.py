@@ -258,6 +258,7 @@ def open_locked(path: Path, **options: Any) -> apsw.Connection:
         lock.release()
         raise
     connection.lock = lock
+    lock.refuse_lost()  # The first read would reset the shared memory of a side that has taken over meanwhile.
     return connection
 
 

@@ -221,8 +221,8 @@ class Database:
 
     def refuse_replaced(self) -> None:
         """Raise Unavailable if the file was replaced. The open one would never see a later erasure or revocation."""
-        refuse_taken_over(self._watch)
         self._writer.refuse_replaced()
+        refuse_taken_over(self._watch)
 
     def _end_round(self) -> None:
         self._round = None, None, None

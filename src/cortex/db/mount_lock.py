@@ -80,24 +80,22 @@ class MountLock:
         self._pid = os.getpid()
 
     def is_lost(self) -> bool:
-        """Check whether another side took the database over while this process did not answer."""
-        return self._read_own() is None
+        return self._explain_loss() is not None
 
     def refuse_lost(self) -> None:
-        if self.is_lost():
+        if (cause := self._explain_loss()) is not None:
             raise Unavailable(
-                f"another system took over {self.database} while this process did not respond",
+                f"cannot use {self.database}: {cause}",
                 "restart this process, then check whether its last change was saved",
             )
 
     def answer_knock(self) -> None:
-        record = self._read_own()
-        if record is None or not record.has_knock:
-            return
-        # The token makes each answer differ from the one before.
-        answer = f" {os.urandom(4).hex()} process {os.getpid()} on {machine.get_machine_name()}".encode()
         with suppress(OSError):  # The next round tries again.
-            _write_start(self.path, answer.ljust(_ANSWER.stop)[: _ANSWER.stop])
+            record = self._read()
+            if record.has_knock and record.owner == self._owner:
+                # The token makes each answer differ from the one before.
+                answer = f" {os.urandom(4).hex()} process {os.getpid()} on {machine.get_machine_name()}".encode()
+                _write_start(self.path, answer.ljust(_ANSWER.stop)[: _ANSWER.stop])
 
     def release(self) -> None:
         """Give up this share, and remove the file if it was the last one. Call this after closing the connection."""
@@ -119,16 +117,21 @@ class MountLock:
         if read_record(self.path).owner == self._owner:
             os.unlink(self.path)  # noqa: PTH108 - this runs for every connection
 
-    def _read_own(self) -> Record | None:
+    def _explain_loss(self) -> str | None:
         try:
-            if self._is_on_disk and sys.platform != "win32":
-                # This also works after the folder was renamed. Elsewhere, only opening a file clears its cached pages.
-                record = _parse_record(os.pread(self._handle, _OWNER.stop, 0))
-            else:
-                record = read_record(self.path)
-        except OSError:
-            return None
-        return record if record.owner == self._owner else None
+            if self._read().owner != self._owner:
+                return "another system took over while this process did not respond"
+        except FileNotFoundError:
+            if os.access(self.database, os.F_OK):  # Otherwise the whole folder was moved or deleted.
+                return "its lock file was deleted, or another system took over while this process did not respond"
+        except OSError as error:
+            return f"its lock file cannot be read ({error.strerror})"
+        return None
+
+    def _read(self) -> Record:
+        if sys.platform != "win32" and self._is_on_disk and os.fstat(self._handle).st_nlink:
+            return _parse_record(os.pread(self._handle, _OWNER.stop, 0))
+        return read_record(self.path)  # On a shared file system, only opening a file clears its cached pages.
 
 
 class _Responder:
@@ -138,14 +141,14 @@ class _Responder:
         self.reset()
 
     def reset(self) -> None:
-        self.locks: set[MountLock] = set()
+        self._locks: set[MountLock] = set()
         # The garbage collector can close a connection, and so call `remove`, in the middle of either method.
         self._changing = threading.RLock()
         self._running: tuple[threading.Thread, threading.Lock] | None = None
 
     def add(self, lock: MountLock) -> None:
         with self._changing:
-            self.locks.add(lock)
+            self._locks.add(lock)
             if self._running is None:
                 keep_running = threading.Lock()
                 keep_running.acquire()
@@ -155,8 +158,8 @@ class _Responder:
 
     def remove(self, lock: MountLock) -> None:
         with self._changing:
-            self.locks.discard(lock)
-            if self.locks or self._running is None:
+            self._locks.discard(lock)
+            if self._locks or self._running is None:
                 return
             thread, keep_running = self._running
             self._running = None
@@ -166,7 +169,7 @@ class _Responder:
 
     def _run(self, keep_running: threading.Lock) -> None:
         while not keep_running.acquire(timeout=ANSWER_SECONDS):
-            for lock in self.locks.copy():
+            for lock in self._locks.copy():
                 lock.answer_knock()
 
 
@@ -180,9 +183,6 @@ def acquire(path: Path) -> MountLock:
     Raises Unavailable if another side has the database open, and OSError if the lock file cannot be used.
     """
     database = os.path.realpath(path) if path.is_symlink() else str(path.absolute())
-    for earlier in _RESPONDER.locks.copy():
-        if earlier.database == database:
-            earlier.refuse_lost()  # SQLite would let the new connection share the old one's memory.
     lock = _create_or_join(database)
     _RESPONDER.add(lock)
     return lock

@@ -20,6 +20,7 @@ from cortex.errors import Unavailable
 SETTLE_SECONDS = 1.2
 # How long to wait for another process of this side that is copying the database.
 COPY_SECONDS_MAX = 30
+_POLL_SECONDS = 0.05
 
 
 def take_over(database: str, silent: Record, side: Side) -> None:
@@ -28,7 +29,14 @@ def take_over(database: str, silent: Record, side: Side) -> None:
     with Path(path).open("r+b", buffering=0) as file, ExitStack() as stack:
         if not silent.owner:
             mount_lock.refuse_suspended(file.fileno(), database)
-        stack.enter_context(file_lock.hold_lock(file.fileno(), database, seconds=COPY_SECONDS_MAX))
+        # Another process of this side may be taking over. It ends with a share of the lock, so watch the owner too.
+        deadline = time.monotonic() + COPY_SECONDS_MAX
+        while not stack.enter_context(file_lock.try_lock(file.fileno())):
+            if mount_lock.read_record(path).is_from(side):
+                return
+            if time.monotonic() > deadline:
+                raise mount_lock.make_sharing_error(database)
+            time.sleep(_POLL_SECONDS)
         current = mount_lock.read_record(path)
         if (current.owner, current.answer) != (silent.owner, silent.answer):
             return

@@ -20,7 +20,7 @@ from msgspec import Struct
 from cortex.base import limits
 from cortex.base.system import file_lock, files, private_files
 from cortex.db import backup
-from cortex.db.connect import connect, set_lock_wait
+from cortex.db.connect import connect, refuse_taken_over, set_lock_wait
 from cortex.db.log_readers import wait_for_readers
 from cortex.db.sqlite_errors import translate
 from cortex.errors import CortexError, Unavailable
@@ -84,11 +84,13 @@ class Overwrite:
         with self._translate_errors():
             self._copying.step(0)
             self._copying.step(self._copying.remaining - 1)
+        refuse_taken_over(self._target)
 
     def commit(self) -> None:
         with self._translate_errors():
             self._copying.step(-1)
             self._copying.finish()
+        refuse_taken_over(self._target)
         set_lock_wait(self._target, _CHECKPOINT_WAIT_MS)
         with suppress(apsw.Error):  # If a reader still needs the old pages, a later checkpoint overwrites them.
             if wait_for_readers(self._target, _CHECKPOINT_WAIT_MS / 1_000):

@@ -224,8 +224,8 @@ class Writer:
             self._connection.execute("ROLLBACK")
             finish_restore(self._path)
             self._take_write_lock(self._connection)
-        refuse_taken_over(self._connection)
         self.refuse_replaced()
+        refuse_taken_over(self._connection)
         schema = query_value(self._connection, "PRAGMA user_version")
         if schema != self._schema:
             raise Unavailable(

@@ -310,6 +310,12 @@ STATE_FILES: tuple[StateFile, ...] = (
     ),
     StateFile("models", ("<home>/models",), "Embedding models, if there is no cache folder.", "Install them again."),
     StateFile(
+        "mount locks",
+        ("<db>.mount-lock", "<db>.private.mount-lock"),
+        "The system that has a database open.",
+        "Running processes refuse further calls until you restart them.",
+    ),
+    StateFile(
         "process files",
         (
             "<db>.node",

@@ -74,7 +74,7 @@ def _install_workspace(
     settings: Settings, database: Path, source: str, workspace: str, progress: Progress
 ) -> RestoredWorkspace | None:
     with open_staging(settings) as staging:
-        with staging.connect(database) as tx:
+        with staging.read_backup(database) as tx:
             unpacked = unpack_workspaces(staging, tx, progress, workspace)
         if not unpacked:
             return None

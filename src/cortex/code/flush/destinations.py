@@ -326,6 +326,6 @@ def _check_export(ctx: JobContext, workspace: Workspace, root: Path) -> None:
     if root.exists() and not root.is_dir():
         raise Invalid(f"{root} is a file", "specify a folder")
     reserved = (real_path(ctx.settings.folder), *(workspace.trees.git_folders or ()))
-    others = registry.list_workspaces(ctx.settings.folder).workspaces
+    others = registry.list_workspaces(ctx.settings.folder, for_change=True).workspaces
     if any(map(root.is_relative_to, reserved)) or any(map(locate_root(root).belongs_to, others)):
         raise OutOfScope(f"{root} belongs to git, Cortex or another workspace", "choose another folder")

@@ -10,6 +10,7 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct
 
+from cortex.base.channel import read_namespace
 from cortex.base.system.files import replace_atomically
 from cortex.base.system.folder_identity import identify_folder
 from cortex.base.system.mount_views import locate_source
@@ -20,6 +21,9 @@ class _Origin(Struct, frozen=True):
     root: str
     identity: str | None
     source: str
+    # The mount namespace that made the record, and where the folder of the workspaces was stored.
+    view: str
+    code_source: str
 
 
 class FolderOrigin:
@@ -31,9 +35,20 @@ class FolderOrigin:
     def is_elsewhere(self) -> bool:
         """Check whether the folder's path leads to another place here than where it was recorded."""
         saved = self._read()
-        if saved is None or _is_same_folder(saved):
+        if saved is None or _is_same_folder(saved) or not self._is_from_other_view(saved):
             return False
         return locate_source(Path(saved.root)) != saved.source
+
+    def is_from_other_view(self) -> bool:
+        saved = self._read()
+        return saved is not None and self._is_from_other_view(saved)
+
+    def _is_from_other_view(self, saved: _Origin) -> bool:
+        """Check whether another container made the record. If Cortex's folder has moved since, the disk was replaced."""
+        return saved.view != _identify_view() and saved.code_source == self._locate_code_folder()
+
+    def _locate_code_folder(self) -> str:
+        return locate_source(self._path.parents[1].resolve())
 
     def require_here(self, subject: str) -> None:
         if self.is_elsewhere():
@@ -47,7 +62,9 @@ class FolderOrigin:
         if saved and saved.root == str(root) and _is_same_folder(saved):
             return
         with suppress(OSError, UnicodeError):  # a full disk must not fail a query, and the next one tries again
-            origin = _Origin(str(root), identify_root(root), locate_source(root))
+            origin = _Origin(
+                str(root), identify_root(root), locate_source(root), _identify_view(), self._locate_code_folder()
+            )
             if origin != saved and root.is_dir():
                 replace_atomically(self._path, msgspec.json.encode(origin))
 
@@ -70,6 +87,11 @@ def refuse_hidden(root: str, source: str) -> None:
 def identify_root(root: Path) -> str | None:
     identity = identify_folder(root)
     return f"{identity.inode}:{identity.created_ns}" if identity and identity.created_ns else None
+
+
+def _identify_view() -> str:
+    # A new container may get the id of an ended namespace, but has a new root folder.
+    return f"{read_namespace('mnt')} {identify_root(Path('/'))}"
 
 
 def _is_same_folder(origin: _Origin) -> bool:

@@ -87,7 +87,8 @@ def show_workspace(ctx: JobContext, job: jobs.ShowWorkspace) -> WorkspaceDetails
 
 def delete_workspace(ctx: JobContext, job: jobs.DeleteWorkspace) -> WorkspaceDeleted:
     """Delete a workspace, unless that would lose the only copy of some content."""
-    record = access.choose_record(ctx, registry.list_workspaces(ctx.settings.folder).workspaces, job.workspace)
+    records = registry.list_workspaces(ctx.settings.folder, for_change=True).workspaces
+    record = access.choose_record(ctx, records, job.workspace)
     if job.force:  # its container may be gone
         FolderOrigin(ctx.settings.folder / record.id).delete()
     with access.use_workspace(ctx, record) as workspace:

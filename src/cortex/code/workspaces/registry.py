@@ -32,14 +32,19 @@ _SCRATCH_NAME = ".unfinished"
 _ADOPTED_NAME_CHARACTERS_MAX = 40
 
 
-def list_workspaces(folder: Path) -> WorkspaceList:
-    """Return all workspaces, oldest first. One unreadable database does not hide the others."""
+def list_workspaces(folder: Path, *, for_change: bool = False) -> WorkspaceList:
+    """Return all workspaces, oldest first. One unreadable database does not hide the others.
+
+    With `for_change`, raise Unavailable if another system has one open, because the change would miss it.
+    """
     records = []
     unreadable = []
     for path in sorted(folder.glob(f"[!.]*/{WORK_FILE_NAME}")):
         try:
             records.append(_read_record(path, (stamp_file(path), stamp_file(Path(f"{path}-wal")))))
         except CortexError as error:
+            if for_change and error.reason == "other_mount":
+                raise
             unreadable.append(str(error))
     return WorkspaceList(sorted(records, key=lambda record: record.created_at), unreadable)
 
@@ -133,8 +138,9 @@ def _find_or_follow(folder: Path, records: list[WorkspaceRecord], location: Tree
     for record in records:
         is_respelled = fold_name(record.root) == fold_name(str(root)) and is_same_file(record.root, str(root))
         is_moved = identity and record.root_identity == identity != identify_root(Path(record.root))
-        # A rename stays within one mount. Otherwise this is the same folder, mounted at another path.
-        is_moved = is_moved and find_mount_point(Path(record.root)) == find_mount_point(root)
+        # A container may have the same folder at another path. A rename stays within one mount.
+        if is_moved and FolderOrigin(folder / record.id).is_from_other_view():
+            is_moved = find_mount_point(Path(record.root)) == find_mount_point(root)
         if (is_respelled or is_moved) and not is_elsewhere(folder, record):
             moved = _make_record(record.name, location, record.project)
             return _update(folder, replace(record, root=moved.root, git_folder=moved.git_folder))
@@ -200,7 +206,7 @@ def _list_numbered_names(name: str) -> Iterator[str]:
 def rename_project(folder: Path, old: str, new: str) -> None:
     """Move the workspaces of the project `old` to `new`. The project determines which API keys can access them."""
     with change_registry(folder):
-        for record in list_workspaces(folder).workspaces:
+        for record in list_workspaces(folder, for_change=True).workspaces:
             if record.project == old:
                 path = folder / record.id / work_file.WORK_FILE_NAME
                 with closing(work_file.open_work_file(path)) as db, work_file.translate_errors(path):

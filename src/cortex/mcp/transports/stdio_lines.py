@@ -6,6 +6,7 @@ import json
 import logging
 import os
 import signal
+import sys
 import threading
 from collections.abc import Coroutine
 from typing import Any
@@ -49,7 +50,10 @@ class Transport:
             self._finished.set()
 
     def _on_signals(self) -> None:
-        for number in (signal.SIGTERM, signal.SIGINT):
+        numbers = [signal.SIGTERM, signal.SIGINT]
+        if sys.platform != "win32" and signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:
+            numbers.append(signal.SIGHUP)  # A terminal was closed.
+        for number in numbers:
             with contextlib.suppress(NotImplementedError):  # Windows ends the process or raises KeyboardInterrupt
                 self._loop.add_signal_handler(number, self._end)
 

@@ -54,7 +54,11 @@ def list_workspace_names(settings: Settings, project: str) -> list[str]:
 
 def load_workspace_mover(settings: Settings) -> Callable[[Path, str, str], None] | None:
     """Return the function that gives a project's workspaces its new name, or None if there are no workspaces."""
-    return MOVE_WORKSPACES.require("move the workspaces to a renamed project") if count_workspaces(settings) else None
+    if not count_workspaces(settings):
+        return None
+    purpose = "move the workspaces to a renamed project"
+    LIST_WORKSPACES.require(purpose)(settings, "")  # Refuse before the rename if another system has one open.
+    return MOVE_WORKSPACES.require(purpose)
 
 
 def add_work_files(settings: Settings, errors: list[str], target: Tx) -> None:
