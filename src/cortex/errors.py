@@ -14,6 +14,7 @@ Reason = Literal[
     "other_mount",
     "outage",
     "overloaded",
+    "proxy_limit",
     "unknown_fact",
     "unsupported_operation",
     "unreadable_database",

@@ -18,7 +18,8 @@ from tests.mcp import network_clients
 
 import cortex
 from cortex import settings
-from cortex.integrations.hooks import events, recall_from_node
+from cortex.integrations.hooks import error_log, events, recall_from_node, save, save_queue
+from cortex.memory import private_record
 from cortex.memory.prompts.hook_query import HookQuery
 from cortex.ops.facts.projects import ListProjects
 from cortex.ops.facts.write import NewFact, StoreFacts
@@ -164,6 +165,24 @@ def test_device_names_a_lower_limit(start_proxy, tmp_path):
 
         with pytest.raises(cortex.TooLarge, match="size limit of a proxy"):
             device.sync()
+
+
+def test_session_over_the_limit_stays_queued(start_proxy, tmp_path, monkeypatch):
+    proxy = start_proxy(write_site(f"client_max_body_size 100; {FORWARD}"))
+    monkeypatch.setenv("CORTEX_URL", proxy.url)
+    monkeypatch.setenv("CORTEX_KEY", proxy.key)
+    config = settings.load()
+    config.home.mkdir(exist_ok=True)
+    private_record.update_record(config, keeps_episodes=False)
+    answer = "Blank lines were taken for comments, and count now."
+    event = events.Event("codex", "SessionEnd", "1", tmp_path, "", "", "Count blank lines too", answer)
+    save_queue.enqueue(config.home, event, {}, always=True)
+
+    failed = save.save_waiting(config.home)
+
+    assert len(failed) == 1
+    assert save_queue.list_queued_paths(config.home) == failed
+    assert "size limit of a proxy" in error_log.locate_log(config.home).read_text()
 
 
 def test_folder_import_stays_within_the_default_limit(start_proxy, node, tmp_path):

@@ -174,6 +174,8 @@ async def _save_episode(
         try:
             fact_id = await _store_or_revise(memory, session, summary, episode, known_id)
         except (Invalid, TooLarge, Forbidden) as error:
+            if error.reason == "proxy_limit":
+                raise  # The session stays queued, because the limit can be raised.
             # A retry would be rejected too.
             error_log.write_line(home, f"a session was not saved: {error.message}")
             return

@@ -87,6 +87,7 @@ def make_proxy_error(status: int, place: str) -> CortexError:
         return TooLarge(
             f"the request exceeds the size limit of a proxy in front of {place} (status {status})",
             "raise that limit, which is `client_max_body_size` in nginx",
+            reason="proxy_limit",
         )
     if status in _GATEWAY_STATUSES:
         message = f"the proxy in front of {place} got no response from Cortex (status {status})"
