@@ -72,6 +72,15 @@ def test_older_schema_is_verified_without_migrating_it(tmp_path: Path) -> None:
     assert "foreign_notes" in ask("--db", str(old), "backup", "bad", "--all", code=1)["restore_error"]
 
 
+def test_empty_database_is_not_backed_up(tmp_path: Path) -> None:
+    (tmp_path / "empty.db").touch()
+
+    result = ask("--db", str(tmp_path / "empty.db"), "backup", "copy", "--all", code=2)
+
+    assert "empty.db is empty" in result["error"]["message"]
+    assert not Path("copy").exists()
+
+
 def test_tables_of_litestream_are_accepted(database: Path) -> None:
     execute(database, LITESTREAM_TABLES)
 

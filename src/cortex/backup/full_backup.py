@@ -16,6 +16,7 @@ from cortex.backup.work_folder import make_work_folder
 from cortex.db import backup, migrate
 from cortex.db.connect import Tx, connect
 from cortex.db.sqlite_errors import translate
+from cortex.errors import Invalid
 from cortex.ops.node.private_backups import create_container, pack_personal_files
 from cortex.ops.node_state.code_files import add_work_files
 from cortex.settings import SETTINGS, Settings, state_files, value_types
@@ -79,6 +80,8 @@ def open_database(settings: Settings) -> Iterator[Tx]:
 def _copy_database(settings: Settings, extend: Callable[[Tx], None]) -> Iterator[BinaryIO]:
     opening = open_database(settings) if settings.url is None else closing(create_container())
     with opening as source, make_work_folder(settings.db) as folder:
+        if settings.url is None and not migrate.read_version(source):
+            raise Invalid(f"cannot back up: {settings.db} is empty", "check --db, or restore an earlier backup")
         backup.check_integrity(source, source.filename)
         with backup.open_unnamed_copy(source, folder, extend) as copy:
             source.release_memory()

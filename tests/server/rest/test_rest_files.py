@@ -5,6 +5,7 @@ import json
 import os
 import tempfile
 from collections.abc import AsyncIterator
+from contextlib import closing
 from email import message_from_bytes
 from pathlib import Path
 from typing import Any
@@ -326,3 +327,18 @@ def test_only_abandoned_upload_folders_are_removed(web: Web, temporary: Path) ->
 
     assert {used, link} == remaining
     assert (elsewhere / "notes.md").exists()
+
+
+def test_plain_download_of_an_invalid_backup_fails(web: Web) -> None:
+    fields = {"target": "copy.db"}
+    assert web.ask("POST", "/v1/backup", json=fields).content.startswith(b"SQLite format 3")
+    with closing(web.memory.sql()) as connection:
+        connection.execute("CREATE TABLE foreign_notes (text)")
+
+    refusal = web.ask("POST", "/v1/backup", json=fields)
+    parts = web.ask("POST", "/v1/backup", json=fields, headers={"accept": "multipart/mixed"})
+
+    assert refusal.is_error
+    assert "foreign_notes" in refusal.json()["detail"]
+    assert b"will refuse this backup" in parts.content
+    assert b"SQLite format 3" in parts.content

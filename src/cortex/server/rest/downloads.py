@@ -11,6 +11,7 @@ from starlette.types import Send
 
 from cortex.base import limits
 from cortex.base.system.files import BOM
+from cortex.errors import Corrupt
 from cortex.server.multipart import ANSWER, STREAM, MultipartWriter
 from cortex.server.rest import responses
 
@@ -54,6 +55,8 @@ class FileResponse:
             await send({"type": "http.response.body", "body": encoded})
         elif self._parts or len(files) > 1:
             await _send_parts(answer, files, send)
+        elif error := answer.get("restore_error"):  # a plain file would look like a good backup
+            raise Corrupt(error, "to get the file anyway, run `cortex backup`, or send `Accept: multipart/mixed`")
         else:
             await _send_single_file(*files[0], self._stream_kind, send)
 
