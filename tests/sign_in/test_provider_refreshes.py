@@ -52,7 +52,9 @@ def test_refresh_omits_the_scopes_if_the_provider_rejects_them(flow, provider):
     assert provider.refresh_scopes[-1] is None
 
 
-def test_grant_saved_without_scopes_refreshes(flow, provider):
+@pytest.mark.parametrize("granted", ["openid groups", "openid groups offline_access"])
+def test_grant_saved_without_scopes_refreshes(flow, provider, granted):
+    provider.token_fields = {"scope": granted}
     provider.refresh_scope = "needed"
     provider.userinfo_claims = {"groups": None}
     client = provider_module.IdentityProvider(flow.memory.app.context.settings, f"{flow.url}/oauth/callback")
@@ -68,6 +70,7 @@ def test_grant_saved_without_scopes_refreshes(flow, provider):
     person = flow.memory.run(client.recheck(msgspec.json.encode(state), save_state))
 
     assert person.groups == ("dev",)
+    assert person.has_offline_access == ("offline_access" in granted)
     assert rotated == [person.state]
 
 

@@ -163,9 +163,9 @@ class IdentityProvider:
         if saved.issuer != self._issuer:
             raise Forbidden("the identity provider has changed since this sign-in")
         metadata = await self._discover(deadline)
-        if not saved.scopes:
-            saved = structs.replace(saved, scopes=tuple(self._choose_scopes(metadata)))
         tokens = await self._refresh_tokens(metadata, deadline, saved)
+        if not saved.scopes:
+            saved = structs.replace(saved, scopes=self._read_granted_scopes(metadata, tokens))
         if tokens.refresh_token and tokens.refresh_token != saved.refresh_token:
             saved = structs.replace(saved, refresh_token=tokens.refresh_token)
             await save_state(msgspec.json.encode(saved))
@@ -185,7 +185,7 @@ class IdentityProvider:
         return ["openid", "email", "profile", *optional]
 
     def _read_granted_scopes(self, metadata: _Metadata, tokens: _Tokens) -> tuple[str, ...]:
-        """Return the scopes of a sign-in. A response names them only if they differ from the request (RFC 6749)."""
+        """Return the granted scopes. A response names them only if they differ from the request (RFC 6749)."""
         if not tokens.scope or not isinstance(tokens.scope, str):
             return tuple(self._choose_scopes(metadata))
         granted = ["openid", *tokens.scope.split()]
@@ -221,7 +221,8 @@ class IdentityProvider:
     async def _refresh_tokens(self, metadata: _Metadata, deadline: float, saved: _State) -> _Tokens:
         """Repeat the scopes, without which some providers send no ID token. Others, such as Salesforce, reject them."""
         form = {"grant_type": "refresh_token", "refresh_token": saved.refresh_token}
-        tokens = await self._request_tokens(metadata, deadline, scope=" ".join(saved.scopes), **form)
+        scopes = saved.scopes or self._choose_scopes(metadata)
+        tokens = await self._request_tokens(metadata, deadline, scope=" ".join(scopes), **form)
         if tokens.error in {"invalid_request", "invalid_scope"}:
             tokens = await self._request_tokens(metadata, deadline, **form)
         if tokens.error:
