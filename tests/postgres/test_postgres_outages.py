@@ -2,6 +2,7 @@
 
 import logging
 import signal
+import socket
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from urllib.parse import urlsplit
@@ -170,6 +171,19 @@ def test_refused_connection_names_the_cause(postgres, database_url, open_host, m
     wait_until(has_cause)
     assert PASSWORD not in "".join(errors)
     assert urlsplit(database_url).username not in "".join(errors)
+
+
+def test_unresolved_host_is_not_named_to_clients(monkeypatch):
+    def fail_lookup(*_, **__):
+        raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
+
+    monkeypatch.setattr(socket, "getaddrinfo", fail_lookup)
+    with closing(connections.Connections("postgresql://ana@db.invalid/shop")) as pool:
+        with pytest.raises(Unavailable, match=r"db\.invalid"):
+            pool.connect()
+
+        assert "failed to resolve host" in pool.describe_refusal()
+        assert "db.invalid" not in pool.describe_refusal()
 
 
 def test_interrupted_commit_is_not_repeated(database_url, open_host):

@@ -39,7 +39,7 @@ _DEFAULTS = {
 # libpq would take a part of a password with `@` or `/` for the host or the database, and quote it in its errors.
 # The same holds for a parameter that precedes the `?`.
 _UNAMBIGUOUS_ADDRESS = re.compile(r"([^@/?]*@)?[^@?=]*(\?[^@]*)?")
-_QUOTED_NAME = re.compile(r'( for \w+)? "[^"]*"')
+_QUOTED_NAME = re.compile(r"""( for \w+)? ("[^"]*"|'[^']*')""")
 _CONNECT_HINT = "check the URL, and the server's status and connection limit"
 
 Connection: TypeAlias = psycopg.Connection[tuple[Any, ...]]
