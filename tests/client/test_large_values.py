@@ -1,5 +1,7 @@
 """Huge values are refused or shortened before they are parsed."""
 
+import tracemalloc
+
 import pytest
 
 import cortex
@@ -14,6 +16,22 @@ def test_huge_time_is_refused_unparsed(local: SyncCortex) -> None:
 
     with pytest.raises(cortex.Invalid, match=r"invalid time .*\(too long\)"):
         local.for_user("ana").add(message)
+
+
+def test_huge_speaker_is_not_split_into_words(local: SyncCortex) -> None:
+    user = local.for_user("ana")
+    user.add("Hello")
+    name = "Jo " * 1_000_000
+
+    tracemalloc.start()
+    try:
+        (fact,) = user.add({"role": "user", "content": "Hello again", "name": name}).facts
+        _, peak_bytes = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+
+    assert fact.content.startswith("Jo Jo ")
+    assert peak_bytes < 10 * len(name)
 
 
 def test_time_may_be_padded() -> None:

@@ -186,7 +186,8 @@ def _read_speaker(message: object) -> str:
     name = _get_field(message, "name") or ""
     if not isinstance(name, str):
         raise Invalid(f"invalid name of type {type(name).__name__}", "pass a string")
-    return " ".join(name.replace(":", " ").split())[:SPEAKER_CHARS_MAX].rstrip()
+    words = name.replace(":", " ").split(maxsplit=SPEAKER_CHARS_MAX)
+    return " ".join(words)[:SPEAKER_CHARS_MAX].rstrip()
 
 
 def _read_id(message: object) -> str:
