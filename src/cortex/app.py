@@ -135,7 +135,8 @@ def _locate_project(database: Database, settings: Settings, folder: Path) -> str
 
     def locate(tx: Tx) -> ProjectLocation:
         with tx:
-            return locate_project(settings, folder, tx)
+            location = locate_project(settings, folder, tx)
+        return location
 
     with suppress(CortexError):  # The caller's first request reports a damaged database.
         if location := database.try_read_now(locate):

@@ -13,7 +13,7 @@ import pytest
 from tests import forked
 
 import cortex
-from cortex.db import mount_lock, mount_takeover
+from cortex.db import mount_lock, mount_record, mount_takeover
 from cortex.db.connect import connect, is_taken_over
 from cortex.db.restore_journal import Overwrite
 from cortex.errors import Unavailable
@@ -36,12 +36,12 @@ def brief_waits(monkeypatch):
 
 
 def locate_lock(database):
-    return Path(f"{database}{mount_lock.SUFFIX}")
+    return Path(f"{database}{mount_record.SUFFIX}")
 
 
 def leave_foreign_lock(database):
     with locate_lock(database).open("wb") as file:
-        mount_lock.write_owner(file.fileno(), "another-kernel 77")
+        mount_record.write_owner(file.fileno(), "another-kernel 77")
 
 
 def list_facts(database):
@@ -73,7 +73,7 @@ def test_symlink_shares_the_lock_of_its_target(database, tmp_path):
     link.symlink_to(database)
 
     with closing(connect(link, busy_timeout_ms=0)):
-        assert list(tmp_path.rglob(f"*{mount_lock.SUFFIX}")) == [locate_lock(database)]
+        assert list(tmp_path.rglob(f"*{mount_record.SUFFIX}")) == [locate_lock(database)]
 
 
 def test_copy_of_an_open_folder_needs_no_takeover(database, tmp_path):

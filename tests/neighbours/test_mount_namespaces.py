@@ -97,10 +97,12 @@ def list_worker_pids(machine: Machine) -> list[int]:
     return sorted(pids)
 
 
-def make_sandbox(machine: Machine, mounts: str, environ: dict[str, str] = NO_RESIDENT) -> Side:
+def make_sandbox(
+    machine: Machine, mounts: str, environ: dict[str, str] = NO_RESIDENT, parent: Side | None = None
+) -> Side:
     """Return a side that creates a namespace for each command, as the agents' sandboxes do."""
     prefix = [*UNSHARE, "sh", "-ec", f'cd "$HOME"; {mounts}; exec "$@"', "sh"]
-    return Side(machine, machine.work, prefix, environ)
+    return Side(machine, machine.work, [*parent.prefix, *prefix] if parent else prefix, environ)
 
 
 def test_repository_at_another_path(machine: Machine, host: Side, container: Container) -> None:
@@ -184,8 +186,8 @@ def test_drive_at_a_new_path_keeps_its_workspace(machine: Machine, container: Co
         (machine.folder / name).mkdir()
     before = container("mount --bind work first", "first", NO_RESIDENT | {"CORTEX_CODE_WORKER": "off"})
     before.list_symbols()
-    remount = 'cd "$HOME"; umount first; mount --bind work second; cd second; exec "$@"'
-    after = Side(machine, machine.folder, [*before.prefix, "sh", "-ec", remount, "sh"], NO_RESIDENT)
+    remount = 'cd "$HOME"; umount first; mount --bind work second; exec "$@"'
+    after = Side(machine, machine.folder / "second", [*before.prefix, "sh", "-ec", remount, "sh"], NO_RESIDENT)
 
     assert after.list_symbols() == ["on_host"]
     assert len(Side(machine, machine.folder, [], NO_RESIDENT).ask("workspace", "list")["workspaces"]) == 1
@@ -267,18 +269,18 @@ def test_worker_does_not_watch_folders_of_other_side(machine: Machine, container
     assert len(host.ask("vfs", "history", "app.py")["versions"]) == 1
 
 
-def test_sandbox_with_same_files_uses_processes_of_host(machine: Machine) -> None:
-    host = Side(machine, machine.work, [], {})
+def test_sandbox_with_same_files_uses_processes_of_host(machine: Machine, container: Container) -> None:
+    host = container("true", environ={})  # Other tests' mounts must not appear on the host alone.
     host.list_symbols()
     wait_until(machine.find_pid)
     workers = list_worker_pids(machine)
     mounts = "mount --bind work work; mount --bind work/.git work/.git; mount --bind /dev/null work/.git/COMMIT_EDITMSG"
-    forwarding = make_sandbox(machine, mounts, {})
+    forwarding = make_sandbox(machine, mounts, {}, host)
 
     assert forwarding.list_symbols() == ["on_host"]
     assert forwarding.was_forwarded
-    assert make_sandbox(machine, mounts).ask("code", "status")["in_worker"]
-    assert make_sandbox(machine, mounts).run("lock", "take", "src/app.py").returncode == 0
+    assert make_sandbox(machine, mounts, parent=host).ask("code", "status")["in_worker"]
+    assert make_sandbox(machine, mounts, parent=host).run("lock", "take", "src/app.py").returncode == 0
     assert (machine.home / "code/.worker/worker.log").read_text().count("started") == 1
     assert list_worker_pids(machine) == workers
 

@@ -150,13 +150,13 @@ def test_suspended_process_stops_after_a_takeover(sides, first, second):
 def test_write_that_was_suspended_cannot_damage_the_database(sides, first, second):
     """The process stops between its last check and its commit, which then overwrites the end of the log."""
     stop_in_commit = """
-import os, signal, apsw
+import signal, apsw
 is_armed = []
 def stop():
     if is_armed:
         is_armed.clear()
         print("stopping", flush=True)
-        os.kill(os.getpid(), signal.SIGSTOP)
+        signal.raise_signal(signal.SIGSTOP)
     return False
 apsw.connection_hooks.append(lambda connection: connection.set_commit_hook(stop))
 """

@@ -18,6 +18,7 @@ from cortex.base.system import forks, mounts
 from cortex.base.system.files import stat_or_none
 from cortex.db import mount_lock
 from cortex.db.idle_file import open_if_idle
+from cortex.db.mount_record import SUFFIX
 from cortex.db.sqlite_errors import is_out_of_space, translate
 from cortex.errors import Invalid, Unavailable
 
@@ -250,7 +251,7 @@ def open_locked(path: Path, **options: Any) -> apsw.Connection:
             # A new lock file gets its mode a moment later, and Windows denies access to one that is being removed.
             if not isinstance(error, PermissionError) or attempts > _OPEN_RETRIES:
                 kind = apsw.FullError if error.errno in (errno.ENOSPC, errno.EDQUOT) else apsw.CantOpenError
-                raise kind(f"{path}{mount_lock.SUFFIX}: {error.strerror}") from error
+                raise kind(f"{path}{SUFFIX}: {error.strerror}") from error
             time.sleep(_LOG_POLL_SECONDS)
     try:
         connection = _TrackedConnection(str(path), **options)

@@ -13,16 +13,28 @@ import time
 from contextlib import ExitStack, suppress
 from functools import lru_cache
 from pathlib import Path
-from typing import NamedTuple
 
-from cortex.base.system import file_lock, forks, machine, mounts
+from cortex.base.system import forks, mounts
 from cortex.base.system.files import BINARY, stat_or_none
+from cortex.db.mount_record import (
+    DISK,
+    SUFFIX,
+    LockRecord,
+    MountSide,
+    copy_access,
+    make_sharing_error,
+    read_open_record,
+    read_record,
+    refuse_suspended,
+    write_answer,
+    write_knock,
+    write_owner,
+)
 from cortex.errors import Unavailable
 
 if sys.platform != "win32":
     import fcntl
 
-SUFFIX = ".mount-lock"
 # How often a process that has a database open looks for a knock from another side.
 ANSWER_SECONDS = 0.5
 # A side that does not answer a knock within this time has crashed or is suspended.
@@ -30,53 +42,20 @@ SILENCE_SECONDS = 5
 # How long to retry a lock file that other processes keep creating or removing.
 RETRY_SECONDS = 2 * SILENCE_SECONDS
 
-# The side of every process that reaches the file on a local disk, even after a reboot or from a new container.
-_DISK = "disk"
 _RETRY_PAUSE_SECONDS = 0.002
 _KNOCK_PAUSE_SECONDS = 0.02
-_SUSPENDED_WAIT_SECONDS = 2
 _PATHS_CACHED_MAX = 256
-
-# The file has a fixed size, so that a cached size is never wrong: one byte for the knock, the answer, then the owner.
-_KNOCK = b"?"
-_ANSWER = slice(1, 128)
-_OWNER = slice(128, 256)
-
-
-class Side(NamedTuple):
-    """The system and the device through which a process reaches a file."""
-
-    system: str
-    device: str
-
-    def shares_locks(self, other: "Side") -> bool:
-        if self.system == other.system == _DISK:
-            return True
-        is_same_system = self.system == other.system or mounts.UNKNOWN in (self.system, other.system)
-        return is_same_system and self.device == other.device
-
-
-class Record(NamedTuple):
-    """The content of a lock file. `owner` is a side and a random token, and is empty while the file is new."""
-
-    has_knock: bool
-    answer: bytes
-    owner: bytes
-
-    def is_from(self, side: Side) -> bool:
-        words = self.owner.decode(errors="replace").split()
-        return len(words) == 3 and side.shares_locks(Side(words[0], words[1]))
 
 
 class MountLock:
     """One connection's share of the lock."""
 
-    def __init__(self, database: str, handle: int, owner: bytes, side: Side) -> None:
+    def __init__(self, database: str, handle: int, owner: bytes, side: MountSide) -> None:
         self.database = database
         self.path = database + SUFFIX
         self._handle = handle
         self._owner = owner
-        self._is_on_disk = side.system == _DISK
+        self._is_on_disk = side.system == DISK
         self._pid = os.getpid()
 
     def is_lost(self) -> bool:
@@ -93,9 +72,7 @@ class MountLock:
         with suppress(OSError):  # The next round tries again.
             record = self._read()
             if record.has_knock and record.owner == self._owner:
-                # The token makes each answer differ from the one before.
-                answer = f" {os.urandom(4).hex()} process {os.getpid()} on {machine.get_machine_name()}".encode()
-                _write_start(self.path, answer.ljust(_ANSWER.stop)[: _ANSWER.stop])
+                write_answer(self.path)
 
     def release(self) -> None:
         """Give up this share, and remove the file if it was the last one. Call this after closing the connection."""
@@ -128,9 +105,9 @@ class MountLock:
             return f"its lock file cannot be read ({error.strerror})"
         return None
 
-    def _read(self) -> Record:
+    def _read(self) -> LockRecord:
         if sys.platform != "win32" and self._is_on_disk and os.fstat(self._handle).st_nlink:
-            return _parse_record(os.pread(self._handle, _OWNER.stop, 0))
+            return read_open_record(self._handle)
         return read_record(self.path)  # On a shared file system, only opening a file clears its cached pages.
 
 
@@ -214,13 +191,13 @@ def _create_or_join(database: str) -> MountLock:
     raise make_sharing_error(database)
 
 
-def _create(database: str, side: Side, status: os.stat_result) -> MountLock:
+def _create(database: str, side: MountSide, status: os.stat_result) -> MountLock:
     path = database + SUFFIX
     with ExitStack() as unless_created:
         handle = os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL | BINARY, 0o600)
         unless_created.callback(_close_locked, handle)
         copy_access(handle, status)
-        if side.system != _DISK:
+        if side.system != DISK:
             refuse_suspended(handle, database)
             for suffix in ("", "-wal", "-shm"):
                 mounts.refresh_status(database + suffix)
@@ -234,23 +211,7 @@ def _create(database: str, side: Side, status: os.stat_result) -> MountLock:
     return MountLock(database, handle, owner, side)
 
 
-def refuse_suspended(handle: int, database: str) -> None:
-    """Refuse while a process of this side that lost the lock is alive.
-
-    FUSE knows files by their names. It would share that process's cached pages and locks with the new files, and so
-    also shows its share on a new lock file.
-    """
-    try:
-        with suppress(OSError), file_lock.hold_lock(handle, database, seconds=_SUSPENDED_WAIT_SECONDS):
-            pass
-    except Unavailable:
-        raise Unavailable(
-            f"cannot open {database}: another system took it over, and a process here still has the old file open",
-            "end that process, which may be suspended",
-        ) from None
-
-
-def _join(database: str, side: Side) -> MountLock | None:
+def _join(database: str, side: MountSide) -> MountLock | None:
     """Join this side's lock. Return None if the file has another owner, as soon as that has changed."""
     path = database + SUFFIX
     record = read_record(path)
@@ -273,7 +234,7 @@ def _join(database: str, side: Side) -> MountLock | None:
     return lock
 
 
-def _is_silent(database: str, before: Record) -> bool:
+def _is_silent(database: str, before: LockRecord) -> bool:
     """Knock, and wait. Return False if the owner changes, and raise Unavailable if it answers."""
     path = database + SUFFIX
     deadline = time.monotonic() + SILENCE_SECONDS
@@ -287,23 +248,14 @@ def _is_silent(database: str, before: Record) -> bool:
         # An empty file is usually about to be written, so do not slow its creator down.
         time.sleep(_KNOCK_PAUSE_SECONDS if record.owner else _RETRY_PAUSE_SECONDS)
         if record.owner and not record.has_knock:
-            _write_start(path, _KNOCK)
+            write_knock(path)
         record = read_record(path)
     return False
 
 
-def make_sharing_error(database: str, holder: str = "another process") -> Unavailable:
-    return Unavailable(
-        f"cannot open {database}: {holder} has it open through another mount, and the two share no file locks",
-        "end that process (`cortex stop` ends Cortex's background processes), or use both sides at once with"
-        " `cortex serve` on one and `cortex connect` on the other",
-        reason="other_mount",
-    )
-
-
-def _identify_side(database: str, device: int) -> Side:
+def _identify_side(database: str, device: int) -> MountSide:
     is_local = _find_mount(database, device).file_system in mounts.LOCAL_FILE_SYSTEMS
-    return Side(_DISK if is_local else _identify_system(), str(device))
+    return MountSide(DISK if is_local else _identify_system(), str(device))
 
 
 @lru_cache(_PATHS_CACHED_MAX)
@@ -321,46 +273,6 @@ def _identify_system() -> str:
     from cortex.base.system.machine_id import read_machine_id  # not needed on Linux
 
     return hashlib.sha256(f"mount lock {read_machine_id()}".encode()).hexdigest()[:32]
-
-
-def read_record(path: str) -> Record:
-    handle = os.open(path, os.O_RDONLY | BINARY)
-    try:
-        return _parse_record(os.read(handle, _OWNER.stop))
-    finally:
-        os.close(handle)
-
-
-def _parse_record(content: bytes) -> Record:
-    return Record(content.startswith(_KNOCK), content[_ANSWER].strip(b" \0"), content[_OWNER].strip(b" \0"))
-
-
-def write_owner(handle: int, name: str) -> bytes:
-    """Write a new record, and return its owner."""
-    owner = f"{name} {os.urandom(8).hex()}".encode()
-    os.lseek(handle, 0, os.SEEK_SET)
-    os.write(handle, owner.rjust(_OWNER.stop))
-    return owner
-
-
-def _write_start(path: str, content: bytes) -> None:
-    # Closing the file sends the change to a file server.
-    handle = os.open(path, os.O_WRONLY | BINARY)
-    try:
-        os.write(handle, content)
-    finally:
-        os.close(handle)
-
-
-def copy_access(handle: int, status: os.stat_result) -> None:
-    """Give a new file the mode and owner of a database, as SQLite does, so that all of its users can open it."""
-    if sys.platform == "win32":
-        return
-    with suppress(OSError):  # Many shared folders have fixed modes and owners.
-        if stat.S_IMODE(status.st_mode) != 0o600:
-            os.fchmod(handle, stat.S_IMODE(status.st_mode))
-        if (status.st_uid, status.st_gid) != (os.geteuid(), os.getegid()):
-            os.fchown(handle, status.st_uid if os.geteuid() == 0 else -1, status.st_gid)
 
 
 def _share(handle: int) -> None:

@@ -12,8 +12,8 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 
 from cortex.base.system import file_lock, files, mounts
-from cortex.db import mount_lock
-from cortex.db.mount_lock import Record, Side
+from cortex.db import mount_record
+from cortex.db.mount_record import LockRecord, MountSide
 from cortex.errors import Unavailable
 
 # The time for a process that has just joined the old side to see the change, and for cached file sizes to expire.
@@ -23,32 +23,32 @@ COPY_SECONDS_MAX = 30
 _POLL_SECONDS = 0.05
 
 
-def take_over(database: str, silent: Record, side: Side) -> None:
+def take_over(database: str, silent: LockRecord, side: MountSide) -> None:
     """Give the lock file to `side`, unless it has changed since it was read as `silent`."""
-    path = database + mount_lock.SUFFIX
+    path = database + mount_record.SUFFIX
     with Path(path).open("r+b", buffering=0) as file, ExitStack() as stack:
         if not silent.owner:
-            mount_lock.refuse_suspended(file.fileno(), database)
+            mount_record.refuse_suspended(file.fileno(), database)
         # Another process of this side may be taking over. It ends with a share of the lock, so watch the owner too.
         deadline = time.monotonic() + COPY_SECONDS_MAX
         while not stack.enter_context(file_lock.try_lock(file.fileno())):
-            if mount_lock.read_record(path).is_from(side):
+            if mount_record.read_record(path).is_from(side):
                 return
             if time.monotonic() > deadline:
-                raise mount_lock.make_sharing_error(database)
+                raise mount_record.make_sharing_error(database)
             time.sleep(_POLL_SECONDS)
-        current = mount_lock.read_record(path)
+        current = mount_record.read_record(path)
         if (current.owner, current.answer) != (silent.owner, silent.answer):
             return
         # A process opens the database only after it has written its owner.
         if silent.owner:
             # This owner belongs to no side. If this process dies, the next one therefore starts the takeover again.
-            owner = mount_lock.write_owner(file.fileno(), "takeover")
+            owner = mount_record.write_owner(file.fileno(), "takeover")
             os.fsync(file.fileno())
             time.sleep(SETTLE_SECONDS)
             _refuse_rival(database, owner)
             _replace_with_copies(database, owner)
-        mount_lock.write_owner(file.fileno(), " ".join(side))
+        mount_record.write_owner(file.fileno(), " ".join(side))
 
 
 def _replace_with_copies(database: str, owner: bytes) -> None:
@@ -62,15 +62,15 @@ def _replace_with_copies(database: str, owner: bytes) -> None:
                     files.remove_file(unfinished)
                 copy = replacements.enter_context(files.replace_file(path, lambda: _refuse_rival(database, owner)))
                 with path.open("rb") as original:
-                    mount_lock.copy_access(copy.fileno(), os.fstat(original.fileno()))
+                    mount_record.copy_access(copy.fileno(), os.fstat(original.fileno()))
                     shutil.copyfileobj(original, copy)
             if _read_stamps(paths) != stamps:
-                raise mount_lock.make_sharing_error(database)
+                raise mount_record.make_sharing_error(database)
         files.remove_file(Path(f"{database}-shm"))
     except OSError as error:
         raise Unavailable(
             f"cannot take over {database} from a system that stopped responding: copying it failed ({error.strerror})",
-            f"fix that, or end the processes that use it on the other system and delete {database}{mount_lock.SUFFIX}",
+            f"fix that, or end the processes that use it on the other system and delete {database}{mount_record.SUFFIX}",
         ) from error
 
 
@@ -85,6 +85,6 @@ def _read_stamps(paths: list[Path]) -> list[tuple[int, int]]:
 
 def _refuse_rival(database: str, owner: bytes) -> None:
     with suppress(FileNotFoundError):
-        if mount_lock.read_record(database + mount_lock.SUFFIX).owner == owner:
+        if mount_record.read_record(database + mount_record.SUFFIX).owner == owner:
             return
-    raise mount_lock.make_sharing_error(database)
+    raise mount_record.make_sharing_error(database)

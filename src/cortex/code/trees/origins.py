@@ -44,8 +44,12 @@ class FolderOrigin:
         return saved is not None and self._is_from_other_view(saved)
 
     def _is_from_other_view(self, saved: _Origin) -> bool:
-        """Check whether another container made the record. If Cortex's folder has moved since, the disk was replaced."""
-        return saved.view != _identify_view() and saved.code_source == self._locate_code_folder()
+        if saved.view == _identify_view():
+            return False
+        code_source = self._locate_code_folder()
+        # If Cortex's folder is stored elsewhere too, and the path still exists, the whole disk was replaced.
+        has_moved = code_source and saved.code_source and code_source != saved.code_source
+        return not (has_moved and Path(saved.root).is_dir())
 
     def _locate_code_folder(self) -> str:
         return locate_source(self._path.parents[1].resolve())
@@ -54,7 +58,7 @@ class FolderOrigin:
         if self.is_elsewhere():
             raise Unavailable(
                 f"the folder of {subject} is in another container, or on a disk that is not mounted there any more",
-                f"run the command where that folder is, or delete {self._path} if it is gone for good",
+                f"run the command where that folder is, or delete {self._path} to use its history here",
             )
 
     def save(self, root: Path) -> None:
