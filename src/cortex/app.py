@@ -134,9 +134,11 @@ def _locate_project(database: Database, settings: Settings, folder: Path) -> str
     """Return the project of a folder. Prefer the open connection, because a new one would parse the schema again."""
 
     def locate(tx: Tx) -> ProjectLocation:
-        with tx:
-            location = locate_project(settings, folder, tx)
-        return location
+        tx.execute("BEGIN")
+        try:
+            return locate_project(settings, folder, tx)
+        finally:
+            tx.execute("ROLLBACK")
 
     with suppress(CortexError):  # The caller's first request reports a damaged database.
         if location := database.try_read_now(locate):

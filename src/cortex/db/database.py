@@ -217,12 +217,14 @@ class Database:
 
     def is_replaced(self) -> bool:
         """Check whether the path now leads to another file, as after the restore of a deleted database."""
-        return self._writer.is_replaced() or is_taken_over(self._watch)
+        with self._watch_lock:
+            return self._writer.is_replaced() or is_taken_over(self._watch)
 
     def refuse_replaced(self) -> None:
         """Raise Unavailable if the file was replaced. The open one would never see a later erasure or revocation."""
         self._writer.refuse_replaced()
-        refuse_taken_over(self._watch)
+        with self._watch_lock:
+            refuse_taken_over(self._watch)
 
     def _end_round(self) -> None:
         self._round = None, None, None

@@ -277,14 +277,13 @@ def _identify_system() -> str:
 
 def _share(handle: int) -> None:
     """Keep the other processes of this side from removing the file. Raises BlockingIOError if one is doing so."""
-    if sys.platform == "win32":
-        return
-    try:
-        fcntl.flock(handle, fcntl.LOCK_SH | fcntl.LOCK_NB)
-    except BlockingIOError:
-        raise
-    except OSError:
-        pass  # The file system has no such locks, so no process can remove the file either.
+    if sys.platform != "win32":
+        try:
+            fcntl.flock(handle, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise
+        except OSError:
+            pass  # The file system has no such locks, so no process can remove the file either.
 
 
 def _close_locked(handle: int) -> None:

@@ -55,7 +55,8 @@ def read_record(path: str) -> LockRecord:
 
 
 def read_open_record(handle: int) -> LockRecord:
-    assert sys.platform != "win32", "Windows has no pread"
+    if sys.platform == "win32":
+        raise OSError("Windows cannot read at an offset")
     return _parse_record(os.pread(handle, _OWNER.stop, 0))
 
 

@@ -70,7 +70,7 @@ def _replace_with_copies(database: str, owner: bytes) -> None:
     except OSError as error:
         raise Unavailable(
             f"cannot take over {database} from a system that stopped responding: copying it failed ({error.strerror})",
-            f"fix that, or end the processes that use it on the other system and delete {database}{mount_record.SUFFIX}",
+            f"fix that, or end its processes on the other system and delete {database}{mount_record.SUFFIX}",
         ) from error
 
 

@@ -145,7 +145,7 @@ def _warn_of_shared_file_system(path: Path) -> list[Check]:
     if file_system in mounts.LOCAL_FILE_SYSTEMS or file_system == mounts.UNKNOWN:
         return []
     finding = f"{path.parent} is on {file_system}, so only one system at a time can open the database"
-    hint = "to use it from several, give each its own ~/.cortex, then run `cortex serve` on one and `cortex connect` on the others"
+    hint = "to share facts, give each system its own ~/.cortex, and use `cortex serve` and `cortex connect`"
     return [Check(name="file system", ok=True, found=finding, hint=hint, warning=True)]
 
 
