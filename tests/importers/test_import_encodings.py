@@ -42,6 +42,7 @@ def test_a_sample_reads_alike_in_each_encoding_and_line_end(tmp_path: Path, form
         ("windows-1251", "Счета отправляем третьего числа"),
         ("shift-jis", "請求書は毎月三日に送ります"),
         ("gbk", "发票在每月三号寄出"),
+        ("gbk", f"┏{'━' * 30}┓ 发票在每月三号寄出"),
         ("big5", "發票在每月三號寄出"),
         ("euc-kr", "청구서는 매달 삼일에 보냅니다"),
     ],

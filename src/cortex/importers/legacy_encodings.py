@@ -16,6 +16,8 @@ _ASCII = 5.0
 _BYTE_COST_MAX = 13.0
 _WORDS_MAX = 200
 _WORD = re.compile(rb"[0-9@-~\x80-\xff]+")
+# Three or more of the same pair of bytes. Removing whole pairs keeps two-byte characters intact, wherever a run starts.
+_RUN = re.compile(rb"([\x80-\xff][@-~\x80-\xff])\1{2,}+")
 _INNER_MARKS = "’‘´–—…·\xa0\xad"
 _MARKS = _INNER_MARKS + "“”„‚«»€£¥°§©®™•±×÷½¼¾²³µºª¿¡№،؛؟"
 
@@ -70,7 +72,8 @@ class EncodingFit(NamedTuple):
 
 def rank_encodings(sample: bytes) -> list[EncodingFit]:
     """Return the plausible decodings of a sample of whole lines, best first and without duplicates."""
-    words = b" ".join(list(dict.fromkeys(word for word in _WORD.findall(sample) if not word.isascii()))[:_WORDS_MAX])
+    distinct = dict.fromkeys(word for word in _WORD.findall(shorten_runs(sample)) if not word.isascii())
+    words = b" ".join(list(distinct)[:_WORDS_MAX])
     allowed = sum(_ASCII if byte < 0x80 else _BYTE_COST_MAX for byte in words)
     fits: dict[str, EncodingFit] = {}
     for name, rarity, letter_cost in _list_models():
@@ -82,6 +85,11 @@ def rank_encodings(sample: bytes) -> list[EncodingFit]:
         if cost <= allowed and (text not in fits or cost < fits[text].cost):
             fits[text] = EncodingFit(cost, name, text)
     return sorted(fits.values())
+
+
+def shorten_runs(data: bytes) -> bytes:
+    """Shorten each run of one character. A line drawn with `━` or `★` would otherwise outweigh the words around it."""
+    return _RUN.sub(rb"\1", data)
 
 
 def _list_models() -> Iterator[tuple[str, int, _LetterCost]]:
@@ -140,7 +148,8 @@ def _score_two_byte_char(codec: str, daily: range, frequent: str, before: str, c
     code = int.from_bytes(char.encode(codec, "replace"))
     if code in daily and (codec in {"cp932", "cp950"} or code & 0xFF > 0xA0):
         return (10.0 if codec == "cp949" else 11.0) + mixed
-    return (14.0 if unicodedata.east_asian_width(char) in "FH" else 22.0) + mixed
+    is_drawing = "\u2500" <= char <= "\u257f"  # the lines of a box
+    return (14.0 if is_drawing or unicodedata.east_asian_width(char) in "FH" else 22.0) + mixed
 
 
 def _count_latin_neighbours(before: str, after: str) -> int:

@@ -9,8 +9,8 @@ from itertools import islice
 from typing import Any, TypeVar
 
 from cortex.code.answers.overloads import OVERLOADED_KINDS, format_overload, list_overloaded_names
-from cortex.code.answers.results import CodeAnswer, EdgeCounts, UnitLocation, UnparsedFile
-from cortex.code.answers.unindexed import warn_of_unindexed_languages
+from cortex.code.answers.results import CallReport, CodeAnswer, EdgeCounts, UnitLocation, UnparsedFile
+from cortex.code.answers.unindexed import warn_of_nested_repositories, warn_of_unindexed_languages
 from cortex.code.index import search_rows
 from cortex.code.index.view import IndexedTree
 from cortex.code.languages.registry import WITH_EDGES
@@ -63,6 +63,8 @@ class Inquiry:
             self.notes.append(f"In total, {len(unparsed):,} relevant files are not fully parsed.")
         if tree.root and not self.view.has_folder(self.folder):
             self.notes.append(f"The tree has no file in the current folder, {self.folder}. Ignored files are left out.")
+        if kind is CallReport and fields["mode"] != "callees" and not self.edges.total():
+            self.notes += warn_of_nested_repositories(self.view)
         return kind(
             tree=tree,
             edges=EdgeCounts(**self.edges),

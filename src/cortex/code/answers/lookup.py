@@ -10,7 +10,7 @@ from pathlib import Path
 from cortex.code.answers.inquiry import Inquiry, make_file_unit_id
 from cortex.code.answers.overloads import format_overload, has_parameter_types, split_overload
 from cortex.code.answers.phrases import join_some
-from cortex.code.answers.unindexed import warn_of_unindexed_languages
+from cortex.code.answers.unindexed import warn_of_nested_repositories, warn_of_unindexed_languages
 from cortex.code.languages.component_names import to_pascal_case
 from cortex.code.languages.javascript.module_finder import ModuleFinder
 from cortex.code.units import COMPONENT_UNIT, TYPE_KINDS, Unit, UnitId
@@ -238,6 +238,7 @@ def _make_not_found_error(inquiry: Inquiry, name: str) -> CortexError:
     if inquiry.unparsed:
         hints.insert(0, f"it may be in {join_some(list(inquiry.unparsed))}, which could not be parsed")
     hints += warn_of_unindexed_languages(inquiry.view)
+    hints += warn_of_nested_repositories(inquiry.view)
     return NotFound(f"no symbol or file is named {name[:200]!r} in {tree.describe()}", "; ".join(hints))
 
 

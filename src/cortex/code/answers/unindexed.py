@@ -1,8 +1,9 @@
-"""The warning that much of a tree is written in languages that are not indexed."""
+"""Warnings about code that is not indexed: other languages and nested repositories."""
 
 from collections import Counter
 
 from cortex.base.plurals import format_count
+from cortex.code.answers.phrases import join_some
 from cortex.code.index.view import IndexedTree
 from cortex.code.languages.registry import WITH_EDGES
 
@@ -72,6 +73,17 @@ def warn_of_unindexed_languages(view: IndexedTree) -> list[str]:
     if _describe_share not in view.memo:
         view.memo[_describe_share] = _describe_share(view)
     return list(view.memo[_describe_share])
+
+
+def list_nested_repositories(view: IndexedTree) -> list[str]:
+    """List the repositories that the tree leaves out. Checked-out submodules are part of the tree."""
+    return sorted(entry.path for entry in view.tree.list_skipped() if entry.reason == "repository")
+
+
+def warn_of_nested_repositories(view: IndexedTree) -> list[str]:
+    if nested := list_nested_repositories(view):
+        return [f"Not searched: {join_some(nested)}. To search a separate repository, run the query inside it."]
+    return []
 
 
 def is_unindexed_code(path: str) -> bool:

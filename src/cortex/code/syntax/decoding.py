@@ -48,13 +48,7 @@ def guess_encoding(data: bytes) -> str | None:
     errors = text.count("\ufffd")
     if len(text) - len(text.encode("ascii", "ignore")) - errors >= errors * _CHARACTERS_PER_ERROR_MIN:
         return "utf-8"
-    sample = b""
-    for word in _NON_ASCII_WORD.finditer(data):
-        if len(sample) > _SAMPLE_BYTES:
-            break
-        if len(word[0]) <= _WORD_BYTES_MAX:  # a cut could split a character
-            sample += word[0] + b" "
-    return _choose_legacy_encoding(sample) or detect_encoding(data)
+    return _choose_legacy_encoding(_sample_words(data)) or detect_encoding(data)
 
 
 def is_binary(data: bytes) -> bool:
@@ -74,6 +68,18 @@ def decode_source(data: bytes) -> str:
 def normalize_source(data: bytes) -> bytes:
     """Return `decode_source` as UTF-8. Line numbers match the original file, but byte offsets may not."""
     return decode_source(data).encode()
+
+
+def _sample_words(data: bytes) -> bytes:
+    from cortex.importers.legacy_encodings import shorten_runs  # few files need it
+
+    sample = b""
+    for word in _NON_ASCII_WORD.finditer(data):
+        if len(sample) > _SAMPLE_BYTES:
+            break
+        if len(word[0]) <= _WORD_BYTES_MAX:  # a cut could split a character
+            sample += shorten_runs(word[0]) + b" "
+    return sample
 
 
 @lru_cache(maxsize=256)
