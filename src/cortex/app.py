@@ -26,6 +26,7 @@ from cortex.memory.project_location import ProjectLocation, RenameWatcher, locat
 from cortex.memory.runtime.alerts import Alerts
 from cortex.memory.runtime.answer_cache import AnswerCache
 from cortex.memory.runtime.resource_guard import ResourceGuard
+from cortex.memory.state_records import IS_PRIVATE
 from cortex.ops.context import Caller, ConnectedRouter, Context, PrivateHandle
 from cortex.ops.journal import ClusterOrder, LocalJournal
 from cortex.ops.operation import Request
@@ -144,7 +145,7 @@ def _locate_project(database: Database, settings: Settings, folder: Path) -> str
 
 
 def _open_database(settings: Settings, *, create: bool, is_small: bool = False) -> Database:
-    return Database.open(
+    database = Database.open(
         settings.db,
         create=create,
         readers=settings.readers,
@@ -152,6 +153,9 @@ def _open_database(settings: Settings, *, create: bool, is_small: bool = False) 
         busy_timeout_ms=settings.busy_timeout_ms,
         pages_kib=SMALL_PAGES_KIB if is_small or settings.edge_mode == "on" else limits.PAGES_KIB,
     )
+    if settings.is_private_file and database.writable and not database.try_read_now(IS_PRIVATE.exists):
+        private_record.mark_private(settings.db, settings.busy_timeout_ms)
+    return database
 
 
 def open_private_app(settings: Settings, *, face: str, cwd: Path | None = None) -> App:

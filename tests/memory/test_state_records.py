@@ -42,6 +42,7 @@ SAMPLES = {
         "follow-up SHARED",
         '{"peer":"p","versions":["a"],"imported":["b"],"awaited":["c"],"erased":["d"],"ended":["e"]}',
     ),
+    records.IS_PRIVATE: ([True], "is_private", "1"),
     records.KEEPS_USER: ([True], "keeps_user", "1"),
     records.KEEPS_EPISODES: ([True], "keeps_episodes", "1"),
     records.SHARED_LESSONS: (["PRIVATE", ("SHARED", "a key")], "shared lesson PRIVATE", "SHARED a key"),

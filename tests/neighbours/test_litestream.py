@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import shutil
 import subprocess
 import sys
 import time
@@ -59,7 +60,7 @@ class Replica:
 
     def download(self, text: str) -> Path:
         """Run `litestream restore` until the result has a fact with this text, and return its path."""
-        target = self.folder.with_name("downloaded.db")
+        target = self.folder.with_name(f"download-{len(self.database.suffixes)}.db")
 
         def has_text() -> bool:
             target.unlink(missing_ok=True)
@@ -116,7 +117,7 @@ def test_both_logs_verify_and_doctor_passes() -> None:
 
     assert ask("ledger", "verify")["findings"] == []
     assert ask("vote-ledger", "verify")["findings"] == []
-    assert "Litestream's replica" in str(find_check("forgetting", code=0)["found"])
+    assert not find_check("forgetting", code=0).get("warning")
 
 
 @pytest.mark.parametrize("options", [(), ("--all",)])
@@ -173,6 +174,89 @@ def test_download_restores_on_a_machine_without_litestream(
 
     assert list_texts() == ["newer", "older"]
     assert "Litestream" not in ask("forget", fact_id, "--yes")["note"]
+
+
+def download_both(database: Path) -> tuple[str, str]:
+    with Replica(database).run() as shared, Replica(Path(f"{database}.private")).run() as private:
+        return str(shared.download("older")), str(private.download("mine"))
+
+
+def list_contents(database: Path | str) -> list[object]:
+    return execute(Path(database), "SELECT content FROM revision ORDER BY content")
+
+
+def assert_facts_are_apart(home: Path) -> None:
+    assert list_contents(home / "cortex.db") == [("older",)]
+    assert list_contents(home / "cortex.db.private") == [("mine",)]
+    assert list_texts() == ["mine", "older"]
+    assert ask("ledger", "verify")["ok"]
+
+
+def store_with_last_release(*words: str) -> None:
+    environ = os.environ | use_release("2f9b56ae")
+    subprocess.run([sys.executable, "-m", "cortex", "store", *words], env=environ, capture_output=True, check=True)
+
+
+@pytest.mark.parametrize("creator", ["store", "path", "last release"])
+def test_private_download_never_becomes_shared(database: Path, monkeypatch: pytest.MonkeyPatch, creator: str) -> None:
+    if creator == "store":
+        store("mine", "--private")
+    elif creator == "path":
+        ask("--db", f"{database}.private", "store", "mine")
+    else:
+        store_with_last_release("mine", "--private")
+        ask("list")
+    shared, private = download_both(database)
+
+    for name, options in {"plain": (), "only": ("--only", "private")}.items():
+        home = database.parent.with_name(name)
+        monkeypatch.setenv("CORTEX_HOME", str(home))
+        ask("restore", shared)
+        ask("restore", private, "--only", "shared", code=2)
+        ask("restore", private, *options)
+        assert_facts_are_apart(home)
+
+
+@pytest.mark.parametrize("has_backup", [True, False])
+def test_lost_disk_steps_restore_an_unmarked_private_download(
+    database: Path, monkeypatch: pytest.MonkeyPatch, has_backup: bool
+) -> None:
+    ask("backup", "--all", "keys")
+    ask("backup", "plain")
+    store_with_last_release("mine", "--private")
+    shared, private = download_both(database)
+    home = database.parent.with_name("new")
+    monkeypatch.setenv("CORTEX_HOME", str(home))
+    ask("restore", "plain", "--only", "private", code=2)
+
+    if has_backup:
+        ask("restore", "keys")
+    ask("restore", shared, "--only", "shared")
+    ask("restore", shared, "--only", "private", code=2)
+    ask("restore", private, "--only", "private")
+
+    assert execute(home / "cortex.db.private", "SELECT value FROM hub_state WHERE name = 'is_private'") == [("1",)]
+    assert_facts_are_apart(home)
+
+
+def test_working_folder_is_named_and_can_be_deleted(database: Path) -> None:
+    folder = database.with_name(".cortex.db-litestream")
+    fact_id = store(f"the key is in {SECRET}")
+    with Replica(database).run() as replica:
+        note = ask("forget", fact_id, "--yes")["note"]
+    check = find_check("forgetting", code=0)
+    shutil.rmtree(folder)
+
+    with replica.run():
+        store("after")
+        downloaded = replica.download("after")
+
+    assert f"folder {folder.name}," in note
+    assert folder.name in str(check["found"])
+    assert f"delete {folder.name}" in str(check["hint"])
+    assert execute(downloaded, "PRAGMA integrity_check") == [("ok",)]
+    assert not has_secret(downloaded)
+    assert not any(SECRET.encode() in path.read_bytes() for path in folder.rglob("*.ltx"))
 
 
 def test_restore_of_a_deleted_database_says_to_restart_litestream(replica: Replica) -> None:
@@ -249,6 +333,7 @@ def test_private_database_is_backed_up_and_names_its_own_replica(database: Path)
 
     assert shared["state"] == "scrubbed"
     assert "replica of the database keeps the text" in private["note"]
+    assert "folder .cortex.db.private-litestream," in private["note"]
 
 
 def test_pending_sweep_deletes_the_vector_graphs_only_once(database: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -31,7 +31,7 @@ from cortex.ledger.findings import Verification
 from cortex.ledger.node_key import NodeKey
 from cortex.ledger.verified_state import VerifiedState
 from cortex.memory import counts, hidden_facts, private_record
-from cortex.memory.state_records import has_record_table
+from cortex.memory.state_records import IS_PRIVATE, has_record_table
 from cortex.ops import journal
 from cortex.ops.agents import signing
 from cortex.ops.node import private_backups, restore_diff
@@ -177,7 +177,7 @@ def stage_restore(
         with staging.connect(copy) as tx:
             private.copy = private_backups.unpack_private_file(tx, staging.make_path("private"))
             if not private_backups.is_private_only(tx):
-                is_private = private.copy is None and _is_private_database(staging, settings, source, tx)
+                is_private = private.copy is None and _is_private_database(staging, settings, source, tx, options.only)
                 (private if is_private else shared).copy = copy
             notes = _choose_parts(shared, private, options)
             state_files = private_backups.read_state_files(tx) if options.only is None else None
@@ -257,15 +257,22 @@ def _copy_backup(staging: Staging, source: Path, name: str) -> Path:
     return copy
 
 
-def _is_private_database(staging: Staging, settings: Settings, source: Path, tx: Tx) -> bool:
+def _is_private_database(staging: Staging, settings: Settings, source: Path, tx: Tx, only: Part | None) -> bool:
     """Check whether the source is a copy of a private database, such as a `.bak` file. It must never become shared."""
     if settings.db.suffix == settings.private_db.suffix:
         return False  # The caller named the private database with --db.
     if source.name.startswith(settings.private_db.name):
         return True
-    if has_record_table(tx) and private_record.read_switches(tx):
+    if has_record_table(tx) and (IS_PRIVATE.exists(tx) or private_record.read_switches(tx)):
         return True
-    with suppress(CortexError, apsw.Error), staging.connect(settings.private_db) as current:
+    if _is_copy_of(staging, settings.private_db, tx):
+        return True
+    # Earlier releases did not mark their private databases, so only the caller knows.
+    return only == "private" and not _is_copy_of(staging, settings.db, tx) and backup.is_raw_copy(source)
+
+
+def _is_copy_of(staging: Staging, database: Path, tx: Tx) -> bool:
+    with suppress(CortexError, apsw.Error), staging.connect(database) as current:
         return backup.read_memory_id(tx) == backup.read_memory_id(current)
     return False
 
@@ -437,6 +444,8 @@ def _stage_database(staging: Staging, database: _Database, side: Side, source: s
     )
     tx.execute("UPDATE vector_epoch SET epoch = randomblob(8)")
     _match_replication(staging, database.locked, tx)
+    if settings.is_private_file:
+        IS_PRIVATE.write(tx, value=True)
     # The unused space of a page may still hold erased or private text.
     tx.execute("COMMIT; PRAGMA temp_store = FILE; VACUUM main")
     with staging.connect(database.locked.staged) as finished, finished:

@@ -9,7 +9,7 @@ from typing import BinaryIO
 
 import apsw
 
-from cortex.base.system.files import create_file_at
+from cortex.base.system.files import create_file_at, read_start
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Corrupt
 
@@ -30,6 +30,11 @@ PACKED_STATE_FILES = "CREATE TABLE packed_state_file (name TEXT NOT NULL, data B
 def read_memory_id(tx: Tx) -> str:
     """Return the random ID that identifies a database and its backups. Return "" before schema 8."""
     return str(query_value(tx, "SELECT hex(name) FROM answer_lock")) if tx.table_exists("main", "answer_lock") else ""
+
+
+def is_raw_copy(path: Path) -> bool:
+    """Check whether another tool, such as Litestream, copied this file. Cortex's backups have no write-ahead log."""
+    return not read_start(path, _JOURNAL_MODE_OFFSET + len(_ROLLBACK_JOURNAL)).endswith(_ROLLBACK_JOURNAL)
 
 
 def copy_to(tx: Tx, target: Path, extend: Callable[[Tx], None] | None = None) -> None:

@@ -20,6 +20,11 @@ def is_replicated(tx: Tx) -> bool:
     return query_value(tx, "SELECT 1 FROM sqlite_schema WHERE name = '_litestream_seq'") is not None
 
 
+def name_working_folder(database: Path) -> str:
+    """Return the default name of the folder next to a database in which Litestream keeps copies of recent pages."""
+    return f".{database.name}-litestream"
+
+
 def has_working_folder(database: Path) -> bool:
     """Check for Litestream's folder in its default place, which also works if the database cannot be read."""
-    return database.with_name(f".{database.name}-litestream").is_dir()
+    return database.with_name(name_working_folder(database)).is_dir()

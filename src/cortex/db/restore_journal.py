@@ -20,7 +20,7 @@ from msgspec import Struct
 from cortex.base import limits
 from cortex.base.system import file_lock, files, private_files
 from cortex.db import backup
-from cortex.db.connect import connect, refuse_taken_over, set_lock_wait
+from cortex.db.connect import connect, enable_wal, refuse_taken_over, set_lock_wait
 from cortex.db.log_readers import wait_for_readers
 from cortex.db.sqlite_errors import translate
 from cortex.errors import CortexError, Unavailable
@@ -71,6 +71,8 @@ class Overwrite:
         with ExitStack() as stack, self._translate_errors():
             self._target = connect(target, busy_timeout_ms=busy_timeout_ms, pages_kib=_CACHE_KIB)
             stack.callback(self._target.close)
+            # A file that was just restored has no write-ahead log yet, and its write lock would block the snapshot.
+            enable_wal(self._target, busy_timeout_ms)
             source = stack.enter_context(closing(connect(staged, busy_timeout_ms=busy_timeout_ms)))
             if source.pragma("page_size") != (page_bytes := self._target.pragma("page_size")):
                 source.execute(f"PRAGMA journal_mode = DELETE; PRAGMA page_size = {page_bytes}; VACUUM").fetchall()

@@ -155,6 +155,10 @@ def _build_contains_sql(table: str, columns: tuple[str, ...]) -> str:
     return f"SELECT 1 FROM {table} WHERE {' OR '.join(f'instr({column}, ?1)' for column in columns)} LIMIT 1"
 
 
+def has_erased_facts(tx: Tx) -> bool:
+    return query_value(tx, "SELECT 1 FROM fact WHERE erased_at IS NOT NULL LIMIT 1") is not None
+
+
 def list_unscrubbed(tx: Tx) -> list[str]:
     """Return the erased facts that may still have traces in the raw files, because they await a sweep."""
     return [row[0] for row in tx.execute(f"SELECT id FROM fact WHERE {UNSCRUBBED} ORDER BY id")]

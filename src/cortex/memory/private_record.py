@@ -17,7 +17,7 @@ from cortex.base.system import files
 from cortex.db.connect import Tx, connect, query_value
 from cortex.db.sqlite_errors import translate
 from cortex.errors import CortexError, Unavailable
-from cortex.memory.state_records import KEEPS_EPISODES, KEEPS_USER
+from cortex.memory.state_records import IS_PRIVATE, KEEPS_EPISODES, KEEPS_USER
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER
 
@@ -172,6 +172,13 @@ def _has_remains(settings: Settings) -> bool:
     """Check for an emptied or renamed private database, or for the files that accompany one."""
     path = settings.private_db
     return any(path.parent.glob(f"{glob.escape(path.name)}*"))
+
+
+def mark_private(path: Path, busy_timeout_ms: int) -> None:
+    """Mark a private database, so that a restore recognizes a copy under any name."""
+    # Reading must work on a full disk, and the next process tries again.
+    with suppress(CortexError, apsw.Error), closing(connect(path, busy_timeout_ms=busy_timeout_ms)) as tx:
+        IS_PRIVATE.write(tx, value=True)
 
 
 def read_switches(tx: Tx) -> set[str]:

@@ -292,6 +292,8 @@ _DERIVED_PRIVATE = RecordFate(database="private", on_restore="derived", on_forge
 _REVERTED_PRIVATE = RecordFate(database="private", on_restore="reverted", on_forget="kept", on_hub_change="kept")
 _PENDING_WORK = RecordFate(database="shared", on_restore="carried", on_forget="kept", on_hub_change="kept")
 
+# Not a table: a migration would also lock earlier releases out of every shared database.
+IS_PRIVATE = SingleRecord("is_private", _ON, _CARRIED_PRIVATE, "Marks a private database and its copies")
 KEEPS_USER = SingleRecord("keeps_user", _ON, _CARRIED_PRIVATE, "The project `user` is private")
 KEEPS_EPISODES = SingleRecord("keeps_episodes", _ON, _CARRIED_PRIVATE, "New episodes are private")
 SHARED_LESSONS = KeyedRecords(

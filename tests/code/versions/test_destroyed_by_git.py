@@ -118,7 +118,7 @@ def test_cursor_gets_no_decision_from_the_hook_of_claude_code(shop, run_hook, ca
 
 
 def test_a_restore_reports_a_hook_that_ran_out_of_time(shop, run_hook, monkeypatch):
-    monkeypatch.setattr(command, "_NOTE_MISS_SECONDS", 600)
+    monkeypatch.setattr(command, "_AFTER_TIMEOUT_SECONDS", 600)
     released = threading.Event()
     shop.write({"a": "kept"})
     run_hook()

@@ -36,7 +36,7 @@ CODE_SECONDS = 0.75 * limits.HOOK_SECONDS
 # Cursor also runs Claude Code's hooks. Before a command, it treats exit code 0 as a permission decision, and blocks the
 # command if the reply contains none. It ignores a hook that exits with any code other than 0 and 2.
 _CURSOR_NO_DECISION = 1
-_NOTE_MISS_SECONDS = 0.5
+_AFTER_TIMEOUT_SECONDS = 0.5
 # If a briefing that comes with a prompt takes longer, the prompt is not matched, so that the briefing arrives in time.
 _LATE_BRIEFING_SECONDS = 0.5 * limits.HOOK_SECONDS
 # A hook waits for the import of followed files, so it collects no garbage while it loads its modules.
@@ -90,6 +90,10 @@ def answer(words: list[str]) -> int:
         from cortex.integrations.hooks import gone_names  # only this background process needs it
 
         _run_logging_errors(words[:2], lambda: gone_names.update_cache(*words[2:]))
+    elif words[:2] == ["--waiting", save_queue.TAKE_OVER]:
+        from cortex.integrations.hooks import takeover  # needed only after a crash
+
+        _run_logging_errors(words[:2], lambda: takeover.take_over(words[2:]))
     elif words[:1] == ["--waiting"]:
         _run_logging_errors(words, lambda: _save_waiting(patient="--unless-busy" not in words))
     elif action == "shell":
@@ -140,21 +144,32 @@ def answer_shell(words: list[str], read_input: Callable[[], bytes], seconds: flo
 
     _run_bounded(words, save_files, seconds)
     if not finished.is_set():
-        _run_bounded(words, lambda: _note_miss(flags), _NOTE_MISS_SECONDS)
+        _run_bounded(words, lambda: _note_miss(flags), _AFTER_TIMEOUT_SECONDS)
     return _CURSOR_NO_DECISION if "cursor" in hosts else 0
 
 
 def _print_reply(words: list[str], *, may_hand_back: bool = False) -> None:
     replies: list[str] = []
-    _run_bounded(words, lambda: replies.extend(_handle_event(words, may_hand_back=may_hand_back)), limits.HOOK_SECONDS)
+
+    def handle() -> None:
+        replies.extend(_handle_event(words, may_hand_back=may_hand_back))
+
+    if not _run_bounded(words, handle, limits.HOOK_SECONDS):
+        _run_bounded(words, lambda: _start_takeover(words), _AFTER_TIMEOUT_SECONDS)
     if replies and (stdout := invocation.get_stream("stdout")) is not None:
         with suppress(OSError):  # the client has exited
             stdout.buffer.write(replies[0].encode("utf-8", "replace") + b"\n")
             stdout.buffer.flush()
 
 
-def _run_bounded(words: list[str], work: Callable[[], None], seconds: float) -> None:
-    """Run `work` in a thread with a time limit, since standard input, a lock or a disk may block forever."""
+def _start_takeover(words: list[str]) -> None:
+    from cortex.integrations.hooks import takeover  # hooks rarely time out
+
+    takeover.start_if_unanswered(settings.load(flags=split_options(words)[1]))
+
+
+def _run_bounded(words: list[str], work: Callable[[], None], seconds: float) -> bool:
+    """Run `work` in a thread, since standard input, a lock or a disk may block forever. Return False on a timeout."""
     handed_back: list[invocation.RunLocally] = []
 
     def attempt() -> None:
@@ -170,6 +185,8 @@ def _run_bounded(words: list[str], work: Callable[[], None], seconds: float) -> 
         raise handed_back[0]
     if thread.is_alive():
         _log_error(words, f"timed out after {seconds} s")
+        return False
+    return True
 
 
 def _run_logging_errors(words: list[str], work: Callable[[], None]) -> None:
@@ -177,6 +194,8 @@ def _run_logging_errors(words: list[str], work: Callable[[], None]) -> None:
         work()
     except Exception as error:  # noqa: BLE001  # clients hide hook errors, so `cortex doctor` reports them
         _log_error(words, error.message if isinstance(error, CortexError) else f"{type(error).__name__}: {error}")
+        if isinstance(error, CortexError) and error.reason == "other_mount" and (hook := events.RUN.get(None)):
+            hook.refusal = error
 
 
 def _log_error(words: list[str], message: str) -> None:
@@ -383,17 +402,19 @@ def _mention_team_memory(event: events.Event, flags: dict[str, str], notes: list
 
 
 def _mention_outage(event: events.Event, texts: list[str], notices: list[str]) -> None:
-    """Tell the user and the model, once a session, that the server's facts are missing."""
-    outage = events.RUN.get().outage
-    if outage is None or event.subagent or get_action(event.name) == "subagent":
+    """Tell the user and the model, once a session, that the server or a database cannot be reached."""
+    hook = events.RUN.get()
+    if not (hook.outage or hook.refusal) or event.subagent or get_action(event.name) == "subagent":
         return
     with sessions.open_session_state(settings.home(), event.session) as state:
         if state.knows_outage:
             return
         state.knows_outage = True
-    line = f"Cortex: the memory is incomplete, and has only your private facts: {outage}."
+    line = f"Cortex: the memory is incomplete, and has only your private facts: {hook.outage}."
+    if hook.refusal:
+        line = f"Cortex: the memory is unavailable: {hook.refusal}."
     _tell_user(event, line, texts, notices)
-    if event.host in NOTICE_HOSTS and get_action(event.name) != "recall":  # a briefing has its own note
+    if event.host in NOTICE_HOSTS and (hook.refusal or get_action(event.name) != "recall"):  # or the briefing says it
         texts.append(line)
 
 

@@ -164,11 +164,13 @@ def get_first_text(payload: Mapping[str, Any], *names: str) -> str:
 
 
 class HookRun:
-    """The start of the running hook, on the monotonic clock, and what it has found out about its server."""
+    """The start of the running hook, on the monotonic clock, and what it has found out about its memory."""
 
     def __init__(self) -> None:
         self.started = time.monotonic()
         self.outage: CortexError | None = None
+        # The error for a database that the other side of a shared folder has open.
+        self.refusal: CortexError | None = None
         # The URLs of the servers that this hook may wait for.
         self.admitted: set[str] = set()
 

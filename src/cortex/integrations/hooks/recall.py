@@ -451,6 +451,8 @@ def _ask_sources(config: Settings, files: HookFiles, query: HookQuery) -> HookFa
                 activity.note_matching(config, is_semantic=True)
                 return selected
         except CortexError as error:
+            if error.reason == "other_mount":
+                raise
             error_log.write_line(settings.home(), f"a prompt was matched with full-text search only: {error.message}")
         activity.note_matching(config, is_semantic=False)
     return files.select_facts(query)

@@ -61,7 +61,9 @@ class HookFiles:
         try:
             with self._read(self.settings.db) as tx:
                 return locate_project(self.settings, folder, tx)
-        except CortexError:  # the database is missing, or the next read reports the error
+        except CortexError as error:  # the database is missing, or the next read reports the error
+            if error.reason == "other_mount":
+                raise  # Each further attempt would wait for the other side's answer, until the hook times out.
             return ProjectLocation(get_default_project(self.settings, folder))
 
     def keeps_user(self) -> bool:

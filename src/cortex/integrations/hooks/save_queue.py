@@ -34,6 +34,8 @@ FOLLOWED = "--followed"
 AWAITED = "--awaited"
 # With this option, it updates the cache of a repository's removed paths and scripts.
 REPOSITORY = "--repository"
+# With this option, it takes databases over from a crashed system.
+TAKE_OVER = "--take-over"
 
 _TAKEN = ".taken"
 # File name prefixes. Session entries have none.

@@ -51,7 +51,7 @@ class Session(Struct):
     learned_until: str = ""
     # The ids of the learned preferences that did not fit in the briefing.
     omitted_rules: list[str] = []
-    # True if the user has been told that the server's facts are missing.
+    # True if the user has been told that the server's facts, or those of a database, are missing.
     knows_outage: bool = False
     # The counts of stored lessons, rules and candidates, and of reminders to store something.
     lessons: int = 0

@@ -331,6 +331,7 @@ def _list_changed_files(erasure: Erasure) -> list[LocalStore]:
 async def _name_replica(ctx: Context, outcome: ErasureOutcome) -> None:
     if await ctx.database.read(litestream.is_replicated):
         outcome.gaps.add("replica")
+        outcome.replica_folders.append(litestream.name_working_folder(ctx.settings.db))
 
 
 async def _find_backups(stores: Stores, outcome: ErasureOutcome, since: str, until: str | None = None) -> None:

@@ -98,6 +98,7 @@ class ErasureOutcome(Struct):
     copies: list[str] = []
     revived: list[str] = []
     files_left: list[Path] = []
+    replica_folders: list[str] = []
     backups: list[KeptCopy] = []
     workspaces: list[str] = []
     # The ids of uploaded facts by server URL. An interrupted upload has left none.
@@ -249,6 +250,8 @@ def _describe_traces(outcome: ErasureOutcome) -> Iterator[str]:
         yield f"Cortex's own copies may still contain the text; to remove them, run {format_removals(outcome.backups)}."
     yield from (f"{message}." for message in outcome.receipt_failures)
     yield from (sentence for gap, sentence in _GAPS.items() if gap in outcome.gaps)
+    for folder in _merge(outcome.replica_folders):
+        yield f"Litestream's folder {folder}, next to the database, may keep it too: stop Litestream, then delete it."
     if outcome.unscrubbed and "replica" in outcome.gaps:
         yield "Traces remain in the raw files while Litestream runs: to remove them, stop it and run `cortex doctor`."
     elif outcome.unscrubbed and not outcome.gaps & {"activity", "log", "postgres"}:

@@ -400,11 +400,14 @@ def _format_times(count: int) -> str:
 async def _check_forgetting(ctx: Context, name: str) -> Check:
     """Clean the live files, and name the copies. The shared database's check names those of both databases."""
     live = await _check_scrubbed(ctx, name)
-    if await ctx.database.read(litestream.is_replicated):
+    if await ctx.database.read(litestream.is_replicated) and await ctx.database.read(erasure.has_erased_facts):
         # A restore under Litestream leaves the replaced pages in the log, so traces cannot be ruled out.
         swept = "no sweep is pending" if live.found == _NO_TRACES else live.found
-        finding = f"{swept}; Litestream's replica and the write-ahead log may keep forgotten text"
-        live = Check(name=name, ok=live.ok, found=finding, hint=live.hint, warning=True)
+        folder = litestream.name_working_folder(ctx.settings.db)
+        finding = f"{swept}; Litestream's replica, its folder {folder} and the write-ahead log may keep forgotten text"
+        removal = f"while Litestream is stopped, delete {folder} next to the database"
+        hint = "; ".join(filter(None, [live.hint, removal]))
+        live = Check(name=name, ok=live.ok, found=finding, hint=hint, warning=True)
     if ctx.settings.is_private_file:
         return live
     copies = await asyncio.to_thread(diagnose_copies, ctx.settings, is_local=ctx.caller.grant.key is None)
