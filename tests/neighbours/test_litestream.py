@@ -233,6 +233,7 @@ def test_lost_disk_steps_restore_an_unmarked_private_download(
         ask("restore", "keys")
     ask("restore", shared, "--only", "shared")
     ask("restore", shared, "--only", "private", code=2)
+    ask("restore", private, code=2)
     ask("restore", private, "--only", "private")
 
     assert execute(home / "cortex.db.private", "SELECT value FROM hub_state WHERE name = 'is_private'") == [("1",)]

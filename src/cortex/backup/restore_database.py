@@ -267,8 +267,17 @@ def _is_private_database(staging: Staging, settings: Settings, source: Path, tx:
         return True
     if _is_copy_of(staging, settings.private_db, tx):
         return True
+    if not backup.is_raw_copy(source) or source.name.startswith(settings.db.name):
+        return False
+    if _is_copy_of(staging, settings.db, tx):
+        return False
     # Earlier releases did not mark their private databases, so only the caller knows.
-    return only == "private" and not _is_copy_of(staging, settings.db, tx) and backup.is_raw_copy(source)
+    if only is None and settings.url is None and settings.db.exists() and litestream.is_replicated(tx):
+        raise Invalid(
+            f"cannot tell whether {source} is a shared or a private database: it is not a copy of {settings.db}",
+            "pass `--only shared` or `--only private`",
+        )
+    return only == "private"
 
 
 def _is_copy_of(staging: Staging, database: Path, tx: Tx) -> bool:

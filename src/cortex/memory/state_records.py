@@ -2,7 +2,8 @@
 
 A row's name is that of its kind, followed by a space and a key if the kind has many rows. No record holds a fact's
 text, so a record may refer to a fact in another database or on a server. Earlier releases read the same rows, so the
-stored forms must not change. Do not add a kind: new state gets a table and a migration.
+stored forms must not change. Do not add a kind: new state gets a table and a migration. `IS_PRIVATE` is the one
+exception, because it only labels the file.
 """
 
 from collections.abc import Callable
@@ -292,7 +293,6 @@ _DERIVED_PRIVATE = RecordFate(database="private", on_restore="derived", on_forge
 _REVERTED_PRIVATE = RecordFate(database="private", on_restore="reverted", on_forget="kept", on_hub_change="kept")
 _PENDING_WORK = RecordFate(database="shared", on_restore="carried", on_forget="kept", on_hub_change="kept")
 
-# Not a table: a migration would also lock earlier releases out of every shared database.
 IS_PRIVATE = SingleRecord("is_private", _ON, _CARRIED_PRIVATE, "Marks a private database and its copies")
 KEEPS_USER = SingleRecord("keeps_user", _ON, _CARRIED_PRIVATE, "The project `user` is private")
 KEEPS_EPISODES = SingleRecord("keeps_episodes", _ON, _CARRIED_PRIVATE, "New episodes are private")

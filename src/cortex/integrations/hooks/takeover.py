@@ -4,15 +4,16 @@ import glob
 from pathlib import Path
 
 from cortex.db import mount_lock
+from cortex.db.mount_record import SUFFIX, read_record
 from cortex.integrations.hooks import background, save_queue
 from cortex.settings import Settings
 
 
 def start_if_unanswered(config: Settings) -> None:
     """Take the shared and the private database over in the background, if a knock on their locks got no answer."""
-    locks = list(config.db.parent.glob(f"{glob.escape(config.db.name)}*{mount_lock.SUFFIX}"))
-    if any(mount_lock.read_record(str(lock)).has_knock for lock in locks):
-        databases = [str(lock.absolute()).removesuffix(mount_lock.SUFFIX) for lock in locks]
+    locks = list(config.db.parent.glob(f"{glob.escape(config.db.name)}*{SUFFIX}"))
+    if any(read_record(str(lock)).has_knock for lock in locks):
+        databases = [str(lock.absolute()).removesuffix(SUFFIX) for lock in locks]
         background.start_command(config.home, "hook", "--waiting", save_queue.TAKE_OVER, *databases)
 
 
