@@ -124,7 +124,8 @@ def test_a_log_that_grows_is_cosigned_and_stays_known_after_a_restart(place: Pla
     assert target.vkey == again.vkey
     assert sorted(times) == times
     assert place.read_sizes() == [(ORIGIN, 12)]
-    assert [path.stat().st_mode & 0o777 for path in place.state.parent.glob("witness.db*")] == [0o600, 0o600]
+    modes = {path.name: path.stat().st_mode & 0o777 for path in place.state.parent.glob("witness.db*")}
+    assert modes == {"witness.db": 0o600, "witness.db.key": 0o600, "witness.db.mount-lock": 0o600}
     assert stop_process(process, signal.SIGINT) == (0, "")
 
 
