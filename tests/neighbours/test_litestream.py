@@ -170,7 +170,7 @@ def test_download_restores_on_a_machine_without_litestream(
     downloaded = replica.download("newer")
     monkeypatch.setenv("CORTEX_HOME", str(tmp_path / "new"))
 
-    ask("restore", str(downloaded))
+    ask("restore", str(downloaded), "--only", "shared")
 
     assert list_texts() == ["newer", "older"]
     assert "Litestream" not in ask("forget", fact_id, "--yes")["note"]
@@ -211,7 +211,7 @@ def test_private_download_never_becomes_shared(database: Path, monkeypatch: pyte
     for name, options in {"plain": (), "only": ("--only", "private")}.items():
         home = database.parent.with_name(name)
         monkeypatch.setenv("CORTEX_HOME", str(home))
-        ask("restore", shared)
+        ask("restore", shared, "--only", "shared")
         ask("restore", private, "--only", "shared", code=2)
         ask("restore", private, *options)
         assert_facts_are_apart(home)
@@ -228,6 +228,7 @@ def test_lost_disk_steps_restore_an_unmarked_private_download(
     home = database.parent.with_name("new")
     monkeypatch.setenv("CORTEX_HOME", str(home))
     ask("restore", "plain", "--only", "private", code=2)
+    ask("restore", private, code=2)
 
     if has_backup:
         ask("restore", "keys")

@@ -272,9 +272,9 @@ def _is_private_database(staging: Staging, settings: Settings, source: Path, tx:
     if _is_copy_of(staging, settings.db, tx):
         return False
     # Earlier releases did not mark their private databases, so only the caller knows.
-    if only is None and settings.url is None and settings.db.exists() and litestream.is_replicated(tx):
+    if only is None and settings.url is None and litestream.is_replicated(tx):
         raise Invalid(
-            f"cannot tell whether {source} is a shared or a private database: it is not a copy of {settings.db}",
+            f"cannot tell whether {source} is a copy of a shared or of a private database",
             "pass `--only shared` or `--only private`",
         )
     return only == "private"
