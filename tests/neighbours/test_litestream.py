@@ -229,6 +229,7 @@ def test_lost_disk_steps_restore_an_unmarked_private_download(
     monkeypatch.setenv("CORTEX_HOME", str(home))
     ask("restore", "plain", "--only", "private", code=2)
     ask("restore", private, code=2)
+    ask("restore", str(shutil.copy(private, database.parent.with_name("cortex.db-mine"))), code=2)
 
     if has_backup:
         ask("restore", "keys")

@@ -246,6 +246,7 @@ def test_forget_ends_the_resident_process_of_a_container(machine: Machine, host:
         lambda: [path for path in machine.home.glob(".resident/*.listening") if b"pid:" in path.read_bytes()]
     )
     pid = int(lock.read_text().split()[0])
+    assert not is_gone(pid)
 
     host.ask("forget", fact["id"], "--yes")
 

@@ -267,7 +267,7 @@ def _is_private_database(staging: Staging, settings: Settings, source: Path, tx:
         return True
     if _is_copy_of(staging, settings.private_db, tx):
         return True
-    if not backup.is_raw_copy(source) or source.name.startswith(settings.db.name):
+    if not backup.is_raw_copy(source) or source.name == settings.db.name:
         return False
     if _is_copy_of(staging, settings.db, tx):
         return False
