@@ -10,9 +10,9 @@ from tests.mcp.client import connect_client
 
 import cortex
 from cortex.client.api import SyncCortex
+from cortex.importers.transcripts.session_log import SessionLog
 from cortex.integrations.hooks import session_episode
 from cortex.integrations.hooks.session_summary import summarize
-from cortex.integrations.hooks.transcripts import SessionLog
 from cortex.memory.episodes.model import PatternData
 from cortex.requests import ListUnits
 from repositories import CodeHome, Repository
@@ -206,7 +206,7 @@ def test_saved_session_records_test_outcome_and_lessons(
     log.add_prompt("Migrate <private>zebra</private>")
     log.add_call("1", "Edit", {"file_path": "db.py"})
     log.add_call("2", "Bash", {"command": command})
-    log.add_result("2", output)
+    log.finish_call("2", output, failed=False)
     log.add_answer("Added a migration. The cause was a lock. Next time ask zebra.\n- **Lesson:** stop the queue first.")
     summary = summarize("Codex", log, tmp_path)
     assert summary

@@ -5,7 +5,8 @@ import json
 import pytest
 from homes import Home
 
-from cortex.integrations.hooks import events, transcripts
+from cortex.importers.transcripts import session_log
+from cortex.integrations.hooks import events
 
 
 def test_kiro_gets_plain_text(home: Home) -> None:
@@ -43,7 +44,7 @@ def test_copilot_transcript_has_only_the_users_prompts(home: Home) -> None:
     path.write_text("\n".join(map(json.dumps, lines)))
 
     event = events.read("copilot", "SessionEnd", b'{"session_id": "a-1"}', home.environ | {"COPILOT_HOME": ""})
-    log = transcripts.read(path)
+    log = session_log.read(path)
 
     assert str(path) == event.transcript
     assert log.prompts == ["Fix it"]

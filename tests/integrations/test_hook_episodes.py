@@ -12,7 +12,8 @@ import pytest
 from homes import Home
 
 from cortex.base import token_count
-from cortex.integrations.hooks import session_summary, transcripts
+from cortex.importers.transcripts import session_log
+from cortex.integrations.hooks import session_summary
 
 COMMIT = "[main 1a2b3c4] Count blank lines\n 1 file changed"
 ANSWER = "They count now: the parser took them for comments."
@@ -40,7 +41,7 @@ def make_edit(path: str) -> dict[str, Any]:
 
 def summarize_transcript(home: Home, *lines: dict[str, Any]) -> session_summary.SessionSummary | None:
     """What is kept of a session of Claude Code with this transcript."""
-    return session_summary.summarize("Claude Code", transcripts.read(Path(home.transcript(*lines))), home.work)
+    return session_summary.summarize("Claude Code", session_log.read(Path(home.transcript(*lines))), home.work)
 
 
 def summary(home: Home, *lines: dict[str, Any]) -> str:
@@ -130,12 +131,17 @@ def test_session_is_saved_as_one_episode(home: Home, host: str, event: str, line
 
     (episode,) = home.episodes()
     assert episode.content.split("\n") == [
+        "Count blank lines too",
         f"Session in {title}",
         "Files written: src/count.py",
         "Commits: 1a2b3c4 Count blank lines",
         "Outcome: “Blank lines count now.”",
     ]
-    assert episode.meta == {"asked": ["Count blank lines too"], "turn_prompts": ["Count blank lines too"]}
+    assert episode.meta == {
+        "asked": ["Count blank lines too"],
+        "turn_prompts": ["Count blank lines too"],
+        "changes": [{"files": ["src/count.py"], "turn": 0, "commit": "1a2b3c4"}],
+    }
     assert episode.confidence == "inferred"
     assert episode.project == "here"
     assert episode.source == host
@@ -144,7 +150,7 @@ def test_session_is_saved_as_one_episode(home: Home, host: str, event: str, line
 
 def test_a_session_in_a_shared_memory_has_no_prompts(home: Home) -> None:
     home.hook("claude-code", "SessionEnd", session_id="1", transcript_path=make_editing_transcript(home, "Count"))
-    assert home.episodes()[0].meta == {"asked": ["Count"]}
+    assert home.episodes()[0].meta["asked"] == ["Count"]
     with closing(apsw.Connection(str(home.cortex_home / "cortex.db"))) as hub:
         hub.execute("INSERT INTO sync_origin (origin, key_name) VALUES ('a log', 'laptop')")
 
@@ -165,7 +171,7 @@ def test_commit_that_was_only_read_is_not_recorded(home: Home) -> None:
 
     kept = summary(home, *lines)
 
-    assert kept == "Session in Claude Code\nFiles written: a.py"
+    assert kept == "Count blank lines\nSession in Claude Code\nFiles written: a.py"
 
 
 @pytest.mark.parametrize(
@@ -215,7 +221,7 @@ def test_commit_message_is_recognised_in_any_quoting(home: Home, given: str, mes
 
 
 def test_unclosed_tags_are_scanned_once(home: Home) -> None:
-    tags = [f"<{name}>" * (transcripts.HOOK_TEXT_CHARS // 14) for name in ("bash-input", "user_query")]
+    tags = [f"<{name}>" * (session_log.HOOK_TEXT_CHARS // 14) for name in ("bash-input", "user_query")]
     lines = [make_prompt(tag + str(number)) for number in range(500) for tag in tags]
 
     kept = summarize_transcript(home, *lines, make_line("assistant", make_edit("a.py")))
@@ -237,7 +243,7 @@ def test_continued_session_revises_its_episode(home: Home) -> None:
     assert after.id == before.id
     assert after.revision == 2
     assert "1.py" in after.content
-    assert after.meta == {"asked": ["Count", "And tabs"]}
+    assert after.meta["asked"] == ["Count", "And tabs"]
 
 
 def test_hooks_at_the_same_time_leave_one_fact(home: Home) -> None:
@@ -310,7 +316,8 @@ def test_personal_data_is_removed_if_the_database_refuses_it(home: Home) -> None
     home.hook("codex", "SessionEnd", session_id="1", transcript_path=make_editing_transcript(home, prompt))
 
     (episode,) = home.episodes()
-    assert episode.meta == {"asked": ["Write to [mail address removed] that her IBAN is [bank account removed]"]}
+    assert episode.meta["asked"] == ["Write to [mail address removed] that her IBAN is [bank account removed]"]
+    assert episode.content.startswith("Write to [mail address removed] that her IBAN is [bank account removed]\n")
 
 
 def test_last_turn_is_saved_without_a_transcript(home: Home) -> None:
@@ -319,7 +326,7 @@ def test_last_turn_is_saved_without_a_transcript(home: Home) -> None:
     home.hook("gemini", "AfterAgent", session_id="1", transcript_path=str(home.folder / "none.jsonl"), **turn)
 
     (episode,) = home.episodes()
-    assert episode.content == f"Session in Gemini CLI\nFound: “{ANSWER}”"
+    assert episode.content == f"Count blank lines\nSession in Gemini CLI\nFound: “{ANSWER}”"
     assert episode.meta == {"asked": ["Count blank lines"], "turn_prompts": ["Count blank lines"]}
     assert home.read_error_log() == ""
 
@@ -347,7 +354,7 @@ def test_episode_length_is_bounded(home: Home) -> None:
     kept = summarize_transcript(home, *lines)
 
     assert kept is not None
-    assert token_count.count(kept.content) <= session_summary.EPISODE_TOKENS
+    assert token_count.count(kept.content) <= session_summary.EPISODE_TOKENS + session_summary.REASON_CHARS / 2
     assert re.search(r"and 29\d more", kept.content)
     assert len(kept.asked) == session_summary.EPISODE_PROMPTS
 
@@ -367,7 +374,7 @@ def test_unknown_transcript_lines_are_skipped(home: Home, line: dict[str, Any]) 
         home, make_prompt("Count blank lines"), line, make_line("assistant", "They count now."), make_prompt("Go on")
     )
 
-    assert kept == "Session in Claude Code\nFiles written: a.py\nOutcome: “They count now.”"
+    assert kept == "Count blank lines\nSession in Claude Code\nFiles written: a.py\nOutcome: “They count now.”"
 
 
 def leave(home: Home, session: str, host: str = "codex", **flags: str) -> None:

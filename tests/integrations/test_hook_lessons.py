@@ -10,8 +10,9 @@ import pytest
 from homes import Home
 
 import cortex
+from cortex.importers.transcripts import session_log
 from cortex.importers.transcripts.outcomes import extract_prose, find_lessons
-from cortex.integrations.hooks import session_summary, transcripts
+from cortex.integrations.hooks import session_summary
 from cortex.memory.kept_sessions import remove_sentences
 from nodes import Node
 
@@ -29,7 +30,7 @@ def turn(prompt: str, answer: str, tool: str = "Read", at: str | None = None) ->
 
 
 def summarize(home: Home, *lines: dict[str, Any]) -> session_summary.SessionSummary:
-    summary = session_summary.summarize("Claude Code", transcripts.read(Path(home.transcript(*lines))), home.work)
+    summary = session_summary.summarize("Claude Code", session_log.read(Path(home.transcript(*lines))), home.work)
     assert summary is not None
     return summary
 
@@ -117,7 +118,7 @@ def test_writing_to_the_clients_memory_stays_out_of_the_episode(home: Home) -> N
 
     content = summarize(home, prompt, saving, answer).content
 
-    assert content.split("\n")[1:] == ["Files written: a.py", "Outcome: “The test passes.”"]
+    assert content.split("\n")[2:] == ["Files written: a.py", "Outcome: “The test passes.”"]
 
 
 def test_lessons_are_limited_and_hold_no_secret_or_private_text(home: Home) -> None:
@@ -125,7 +126,7 @@ def test_lessons_are_limited_and_hold_no_secret_or_private_text(home: Home) -> N
     lines = turn("Fix it <private>Zanzibar</private>", f"The cause was Zanzibar. The cause was the token {token}.")
     lines += [line for n in range(30) for line in turn(f"Look at case {n}", f"The cause was limit {n}.")]
 
-    lessons = [one.text for one in session_summary.collect_lessons(transcripts.read(Path(home.transcript(*lines))))]
+    lessons = [one.text for one in session_summary.collect_lessons(session_log.read(Path(home.transcript(*lines))))]
 
     assert len(lessons) == session_summary.SESSION_LESSONS_MAX
     assert lessons[:2] == ["The cause was the token [GitHub token removed].", "The cause was limit 0."]
@@ -161,7 +162,7 @@ def test_each_turn_has_an_outcome(home: Home) -> None:
     content = summarize(home, *lines).content
 
     starts = ["Outcome: “Staging listens on p", "Outcome: “The limit is 40 now.", "Outcome: “The docs name both l"]
-    assert starts == [line[:30] for line in content.split("\n")[2:]]
+    assert starts == [line[:30] for line in content.split("\n")[3:]]
     assert len(content) > 800
 
 

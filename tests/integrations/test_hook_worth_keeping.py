@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 from homes import Home
 
-from cortex.importers.transcripts import private_text
-from cortex.integrations.hooks import session_summary, transcripts
+from cortex.importers.transcripts import private_text, session_log
+from cortex.integrations.hooks import session_summary
 
 FOUND = "The test fails at midnight, because the clock of the server is in UTC."
 
@@ -27,7 +27,7 @@ def make_reply(text: str, *calls: tuple[str, dict[str, str]]) -> dict[str, Any]:
 
 def summarize_session(home: Home, *lines: dict[str, Any]) -> str:
     """All that is kept of a session; nothing where it is not."""
-    happened = transcripts.read(Path(home.transcript(*lines)))
+    happened = session_log.read(Path(home.transcript(*lines)))
     told = session_summary.summarize("Claude Code", happened, home.work)
     return "" if told is None else "\n".join([told.content, *told.asked])
 
@@ -177,12 +177,12 @@ def test_reading_ends_when_a_long_transcript_is_emptied_meanwhile(
 ) -> None:
     path = tmp_path / "transcript.jsonl"
     path.write_text(json.dumps(make_prompt("Why does it fail?")) + "\n")
-    os.truncate(path, 2 * transcripts.HOOK_TRANSCRIPT_BYTES_MAX)
+    os.truncate(path, 2 * session_log.HOOK_TRANSCRIPT_BYTES_MAX)
 
     def empty_file(prompt: str) -> str:
         os.truncate(path, 0)
         return prompt
 
-    monkeypatch.setattr(transcripts, "strip_client_text", empty_file)
+    monkeypatch.setattr(session_log, "strip_client_text", empty_file)
 
-    assert transcripts.read(path).prompts == ["Why does it fail?"]
+    assert session_log.read(path).prompts == ["Why does it fail?"]

@@ -5,6 +5,7 @@ They are recognised by their type and key, which also works in older databases.
 
 import re
 from collections.abc import Iterable
+from itertools import chain
 from typing import Literal, TypeAlias
 
 TYPE = "episode"
@@ -16,7 +17,15 @@ IS_SAVED_SESSION = f"(r.type = '{TYPE}' AND ifnull(r.key, '') GLOB '{KEY_PREFIX}
 # Selects whether a query includes saved sessions, excludes them, or returns only them.
 Sessions: TypeAlias = Literal["with", "without", "only"]
 
-# The labels that start the lines of a saved session.
+# A saved session has its title on the first line, and this with the client's name on the second. Earlier versions
+# wrote no title.
+CLIENT = "Session in "
+TITLE_CHARS = 100
+# The labels that start the other lines. Only the title and the PROBLEM lines can be the user's words.
+PROBLEM = "Problem"
+PLAN = "Plan"
+CAUSE = "Cause"
+UNFINISHED = "Unfinished"
 FILES = "Files written"
 COMMITS = "Commits"
 TOUCHED = "Touched"
@@ -53,6 +62,38 @@ def is_idle(key: str | None, content: str) -> bool:
     return not any(f"\n{label}: " in content for label in (FILES, COMMITS))
 
 
+def read_title(content: str) -> str:
+    """Return a saved session's title. A session that an earlier version saved gets one from the agent's words."""
+    first, _, rest = content.partition("\n")
+    return _derive_title(content) if first.startswith(CLIENT) and not rest.startswith(CLIENT) else first
+
+
+def read_quotes(content: str, label: str) -> list[str]:
+    return re.findall(rf"(?m)^{label}: “(.*)”$", content)
+
+
+def remove_prompt_text(content: str) -> str:
+    """Return a saved session without the user's words. Its title then comes from the agent's."""
+    lines = content.split("\n")
+    if len(lines) < 2 or not lines[1].startswith(CLIENT):
+        return content
+    rest = "\n".join(line for line in lines[1:] if not line.startswith(f"{PROBLEM}: "))
+    return f"{_derive_title(rest)}\n{rest}"
+
+
+def _derive_title(content: str) -> str:
+    """Return the title of the agent's plan, or else its first commit, its first answer or its files."""
+    quotes = [read_quotes(content, label)[:1] for label in (PLAN, OUTCOME, FOUND)]
+    plan, *answers = ([re.split(r"(?<=[.!?]) (?<=.{20})|(?<=[。！？])", text)[0] for text in texts] for texts in quotes)
+    commits = re.findall(rf"(?m)^{COMMITS}: (?:[0-9a-f]{{7,40}} )?(.+?)(?=, [0-9a-f]{{7,40}} |$)", content)
+    files = [f"Changed {names}" for names in re.findall(rf"(?m)^{FILES}: (.+)", content)]
+    title = next(chain(plan, commits, *answers, files), content.partition("\n")[0])
+    if len(title) <= TITLE_CHARS:
+        return title
+    cut = title[: TITLE_CHARS - 1]
+    return f"{cut.rpartition(' ')[0] or cut}…"
+
+
 def drop_files(content: str) -> str:
     """Return a session's text without its list of files, to save space."""
     return "\n".join(line for line in content.split("\n") if not line.startswith(f"{FILES}: "))
@@ -67,16 +108,15 @@ def drop_symbols(content: str) -> str:
 
 
 def outline_session(content: str) -> str:
-    """Reduce a long session's text to its files, its commits and the beginning of its last turn."""
+    """Reduce a long session's text to its title, files, commits, open steps and the beginning of its last turn."""
     lines = content.split("\n")
     turns = [line for line in lines if line.startswith((f"{OUTCOME}: “", f"{FOUND}: “"))]
-    if sum(map(len, turns)) <= 2 * _OUTLINE_CHARS:
+    reasons = [line for line in lines if line.startswith((f"{PROBLEM}: “", f"{PLAN}: “", f"{CAUSE}: “"))]
+    if sum(map(len, turns + reasons)) <= 2 * _OUTLINE_CHARS:
         return content
-    last = turns[-1]
-    if len(last) > _OUTLINE_CHARS:
-        last = f"{last[:_OUTLINE_CHARS]}…”"
+    last = [turn if len(turn) <= _OUTLINE_CHARS else f"{turn[:_OUTLINE_CHARS]}…”" for turn in turns[-1:]]
     omitted = [f"Earlier turns not shown: {len(turns) - 1}"] if len(turns) > 1 else []
-    return "\n".join([*(line for line in lines if line not in turns), last, *omitted])
+    return "\n".join([*(line for line in lines if line not in turns + reasons), *last, *omitted])
 
 
 def remove_sentences(text: str, sentences: Iterable[str], mark: str = FORGOTTEN) -> str:

@@ -2,12 +2,16 @@
 
 from typing import NamedTuple
 
+from msgspec import Struct
+
 from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.memory import kept_sessions
 
 # This `meta` key lists the beginning of each turn's prompt.
 PROMPTS_KEY = "turn_prompts"
 PROMPT_CHARS = 100
+# This one lists the `TurnChanges`.
+CHANGES_KEY = "changes"
 EMBEDDED_ANSWER_CHARS = 350
 
 # Earlier versions saved only the last answer.
@@ -15,7 +19,7 @@ _TURN = compile_lazily(rf"(?m)^(?:{kept_sessions.OUTCOME}|{kept_sessions.FOUND}|
 
 
 class SavedTurn(NamedTuple):
-    """An excerpt of an answer, and the range of its line. `prompt` may be empty. It is matched but never shown."""
+    """An excerpt of an answer, and the range of its line. `prompt` may be empty."""
 
     start: int
     end: int
@@ -23,9 +27,21 @@ class SavedTurn(NamedTuple):
     prompt: str = ""
 
 
+class TurnChanges(Struct, frozen=True, omit_defaults=True):
+    """The files that one turn wrote, relative to the worktree's root, and the time of its answer.
+
+    `turn` is its index in `split_turns`, if the episode quotes it. `commit` is the first one at or after the turn.
+    """
+
+    files: list[str]
+    turn: int | None = None
+    commit: str = ""
+    at: str | None = None
+
+
 def has_turns(content: str) -> bool:
     """Check whether an episode's text is in the hooks' format."""
-    return content.startswith("Session in ")
+    return content.startswith(kept_sessions.CLIENT) or content.partition("\n")[2].startswith(kept_sessions.CLIENT)
 
 
 def split_turns(content: str, prompts: object = None) -> list[SavedTurn]:

@@ -159,6 +159,11 @@ def find_repository_root(folder: Path, *, home: Path) -> Path | None:
     return None
 
 
+def find_worktree(folder: Path) -> Path:
+    """Return the root of the working tree that contains a folder, or the folder itself outside a repository."""
+    return find_repository_root(folder, home=find_user_home() or Path("/")) or resolve_path(folder)
+
+
 def find_subfolder(folder: Path) -> str:
     """Return a folder's path in its repository. It is empty at the root and outside repositories."""
     try:

@@ -12,7 +12,7 @@ INTERRUPTED = "[Request interrupted"
 _NO_MODEL = "<synthetic>"
 NO_RESPONSE = "No response requested."
 # If the user rejects a tool call and explains why, Claude Code puts the explanation into the tool's result.
-_REJECTED = "The user doesn't want to proceed with this tool use."
+REJECTED = "The user doesn't want to proceed with this tool use."
 _FEEDBACK = "To tell you how to proceed, the user said:"
 # It puts this text of its own there if the user wants to discuss a question.
 _CLARIFICATION = "The user wants to clarify these questions."
@@ -84,7 +84,7 @@ def _find_codex_message(payload: Mapping[str, Any]) -> TranscriptMessage | None:
 def list_feedback(content: object) -> list[str]:
     """Return the texts that the user typed when rejecting tool calls."""
     results = (part.get("content") for part in list_objects(content) if part.get("is_error"))
-    rejections = (result for result in results if isinstance(result, str) and result.startswith(_REJECTED))
+    rejections = (result for result in results if isinstance(result, str) and result.startswith(REJECTED))
     texts = (rejection.partition(_FEEDBACK)[2].strip() for rejection in rejections)
     return [text for text in texts if not text.startswith(_CLARIFICATION)]
 
@@ -113,8 +113,9 @@ def count_rolled_back(line: Mapping[str, Any]) -> int:
     return max(count, 0) if isinstance(count, int) else 0
 
 
-def get_text(value: Mapping[str, Any], key: str) -> str:
-    return text if isinstance(text := value.get(key), str) else ""
+def get_text(value: Mapping[str, Any], *keys: str) -> str:
+    """Return the first of these fields that is a non-empty string."""
+    return next((text for key in keys if isinstance(text := value.get(key), str) and text), "")
 
 
 def list_objects(value: object) -> list[Mapping[str, Any]]:

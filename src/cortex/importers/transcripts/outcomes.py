@@ -59,6 +59,11 @@ def find_lessons(answer: str) -> list[str]:
     return _select_lessons(split_sentences(answer))
 
 
+def find_causes(answer: str) -> list[str]:
+    """Return the lessons that are not advice for next time."""
+    return [lesson for lesson in find_lessons(answer) if "next time" not in lesson.lower()]
+
+
 def find_former_lessons(answer: str) -> list[str]:
     """Return the lessons as earlier releases cut them. A forgotten lesson is recognized only by its exact text."""
     return _select_lessons(_FORMER_LESSON_END().split(answer))

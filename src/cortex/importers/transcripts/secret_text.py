@@ -57,3 +57,16 @@ def is_distinctive(secret: str) -> bool:
 def remove_sensitive(text: str) -> str:
     text = redact(text, credentials.find(text))
     return redact(text, personal.find(text))
+
+
+def shorten(text: str, max_chars: int) -> str:
+    """Return a text on one line and without sensitive data. Truncate a long text at a word boundary.
+
+    Only complete credentials are detected, so remove them before truncating. Remove them again after each step, because
+    a step may create text that looks like a credential.
+    """
+    flat = remove_sensitive(" ".join(remove_sensitive(text).split()))
+    if len(flat) <= max_chars:
+        return flat
+    cut = flat[: max_chars - 1]
+    return remove_sensitive((cut.rpartition(" ")[0] or cut) + "…")

@@ -9,11 +9,8 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from cortex.importers.transcripts.tool_calls import PATCHED_FILE, PATH_ARGUMENTS, WRITING_TOOL
 from cortex.integrations.hooks.events import Event, get_first_text
-
-WRITING_TOOL = re.compile("write|edit|replace|patch|create", re.IGNORECASE)
-PATH_ARGUMENTS = ("file_path", "notebook_path", "path", "filePath", "target_file")
-PATCHED_FILE = re.compile(r"^\*\*\* (?:(?:Add|Update|Delete) File|Move to): (.{1,1000})$", re.MULTILINE)
 
 _SHELL_TOOL = re.compile("bash|shell|terminal|exec", re.IGNORECASE)
 _SHELL_WORD = re.compile(r"""'([^']*)'|"([^"]*)"|([^\s;&|()='"]+)""")

@@ -14,6 +14,8 @@ from cortex.app import App, open_private_app
 from cortex.client.client import Client
 from cortex.client.opening import open_routed_app
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound, TooLarge, Unavailable
+from cortex.importers.transcripts import session_log
+from cortex.importers.transcripts.session_log import SessionLog
 from cortex.integrations import clients
 from cortex.integrations.hooks import (
     activity,
@@ -26,7 +28,6 @@ from cortex.integrations.hooks import (
     save_queue,
     session_summary,
     sessions,
-    transcripts,
 )
 from cortex.integrations.hooks.save_queue import (
     QueuedCandidate,
@@ -38,7 +39,6 @@ from cortex.integrations.hooks.save_queue import (
 )
 from cortex.integrations.hooks.session_episode import describe_episode, uses_code_memory
 from cortex.integrations.hooks.session_summary import SessionSummary
-from cortex.integrations.hooks.transcripts import SessionLog
 from cortex.memory import kept_sessions, private_record, session_turns
 from cortex.memory.background import backlog
 from cortex.memory.episodes.evidence import is_rollback
@@ -170,7 +170,7 @@ async def _save_episode(
     episode = describe_episode(config, session.host, folder, log, summary)
     async with _open_memory(config, folder) as memory:
         if await _is_shared(config, memory):
-            summary = structs.replace(summary, asked=[], turn_prompts=[])
+            summary = summary.remove_prompts()
         try:
             fact_id = await _store_or_revise(memory, session, summary, episode, known_id)
         except (Invalid, TooLarge, Forbidden) as error:
@@ -215,7 +215,7 @@ def _build_environment(entry: QueueEntry) -> Mapping[str, str]:
 
 def _read_session_log(session: QueuedSession) -> SessionLog:
     """Read the session's transcript. If the client keeps none, use the prompt and answer from the hook event."""
-    log = transcripts.read(Path(session.transcript)) if session.transcript else SessionLog()
+    log = session_log.read(Path(session.transcript)) if session.transcript else SessionLog()
     if session.prompt and not log.prompts:
         log.add_prompt(session.prompt)
     if session.answer:
@@ -230,6 +230,8 @@ async def _store_or_revise(
     meta: dict[str, Any] = {"asked": summary.asked} if summary.asked else {}
     if any(summary.turn_prompts):
         meta[session_turns.PROMPTS_KEY] = summary.turn_prompts
+    if summary.changes:
+        meta[session_turns.CHANGES_KEY] = to_builtins(summary.changes)
     meta |= {EPISODE: to_builtins(episode)} if episode else {}
     key = kept_sessions.make_session_key(session.session)
     if known_id is None:

@@ -6,7 +6,7 @@ from functools import partial
 from pathlib import Path
 
 import apsw
-from msgspec import structs
+from msgspec import convert, to_builtins
 
 from cortex.app import open_private_app
 from cortex.base import times
@@ -90,8 +90,8 @@ def remove_forgotten_quotes(config: Settings, summary: SessionSummary) -> Sessio
             quotes = forgotten_quotes.ForgottenQuotes(tx, secret, forgotten)
     except (apsw.Error, CortexError) as error:
         error_log.write_line(config.home, f"a session is saved without its prompts: {config.private_db}: {error}")
-        return structs.replace(summary, asked=[], turn_prompts=[])
-    return SessionSummary(**quotes.remove_from(structs.asdict(summary)))
+        return summary.remove_prompts()
+    return convert(quotes.remove_from(to_builtins(summary)), SessionSummary)
 
 
 async def place_episodes(config: Settings) -> None:

@@ -3,8 +3,8 @@
 from pathlib import Path
 
 from cortex.base.sensitive import credentials, personal
+from cortex.importers.transcripts.session_log import SessionLog
 from cortex.integrations.hooks.session_summary import SessionSummary
-from cortex.integrations.hooks.transcripts import SessionLog
 from cortex.memory.episodes.model import (
     EPISODE_UNITS_MAX,
     EpisodeData,
@@ -34,8 +34,8 @@ def describe_episode(
     subjects = read_commit_subjects(summary.content)
     outcome = _judge_outcome(log, has_commits=bool(subjects))
     return EpisodeData(
-        # Never use a prompt as the task. Pattern facts quote the task, and prompts must not be searchable.
-        task=subjects or summary.answer or parse_session(summary.content).task,
+        # Never use a prompt as the task. Pattern facts quote the task, and they can be shared.
+        task=subjects or summary.answer or parse_session(summary.remove_prompts().content).task,
         outcome=outcome,
         basis="assumed" if outcome == "unknown" else "tested",
         lessons=summary.lessons,

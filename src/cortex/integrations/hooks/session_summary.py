@@ -1,26 +1,30 @@
-"""The summary of an agent session as one fact: the files written, the commits, and the outcome.
+"""The summary of an agent session as one fact: its task and reason, the files written, the commits, and the outcome.
 
-No model writes it, so it consists of shortened quotes. Prompts go in `meta`, so that a full-text search
-finds a session by what was done.
+No model writes it, so it consists of shortened quotes. Only the prompts that state its task or a plan are in its text.
+The others go in `meta`, so that a full-text search finds a session by what was done.
 """
 
 from collections.abc import Iterable, Sequence
+from itertools import islice
 from pathlib import Path
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from cortex.base import token_count
 from cortex.base.sentences import split_sentences
-from cortex.importers.transcripts.outcomes import extract_prose, find_former_lessons, find_lessons
-from cortex.importers.transcripts.private_text import PrivateWords, strip_wrappers
-from cortex.importers.transcripts.rules import StatedRules
-from cortex.importers.transcripts.secret_text import SessionSecrets, remove_sensitive
-from cortex.integrations.hooks.transcripts import SessionLog, SessionTurn
-from cortex.memory import session_turns
-from cortex.memory.kept_sessions import COMMITS, FILES, FOUND, OUTCOME, remove_sentences
+from cortex.importers.transcripts.outcomes import find_causes, find_former_lessons, find_lessons
+from cortex.importers.transcripts.private_text import strip_wrappers
+from cortex.importers.transcripts.secret_text import remove_sensitive, shorten
+from cortex.importers.transcripts.session_log import SessionLog, SessionTurn
+from cortex.ingest.sessions import tasks
+from cortex.ingest.sessions.screen import SessionScreen
+from cortex.memory import kept_sessions, session_turns
+from cortex.memory.kept_sessions import CAUSE, CLIENT, COMMITS, FILES, FOUND, OUTCOME, PLAN, PROBLEM, UNFINISHED
 from cortex.memory.prompts import terms
+from cortex.memory.session_turns import TurnChanges
+from cortex.settings.project_detection import find_worktree
 
-# Above this size an episode lists fewer files, because file names are the part that prompts match least often.
+# If its files, commits and outcomes exceed this size, an episode lists fewer files. Prompts rarely match those.
 EPISODE_TOKENS = 330
 EPISODE_PROMPTS = 4
 EPISODE_PROMPT_CHARS = 140
@@ -33,6 +37,11 @@ EPISODE_COMMIT_CHARS = 80
 EPISODE_ANSWER_CHARS = 7_000
 EPISODE_TURN_CHARS = 500
 EPISODE_TURNS = 20
+# An episode has up to this many problems, plans and causes each, of this length.
+REASONS_MAX = 3
+REASON_CHARS = 700
+UNFINISHED_CHARS = 300
+CHANGED_FILES_MAX = 200
 # A long answer loses its sentences with fewer subject words, such as "All done." A lead-in or question needs more.
 SENTENCE_WORDS_MIN = 3
 LEAD_IN_WORDS_MIN = 5
@@ -58,6 +67,10 @@ class SessionSummary(Struct, frozen=True):
     lessons: list[str] = []
     at: str | None = None
     turn_prompts: list[str] = []
+    changes: list[TurnChanges] = []
+
+    def remove_prompts(self) -> "SessionSummary":
+        return structs.replace(self, content=kept_sessions.remove_prompt_text(self.content), asked=[], turn_prompts=[])
 
 
 class Lesson(Struct, frozen=True):
@@ -76,88 +89,136 @@ class _Outcome(Struct, frozen=True):
     prose: str
 
 
-class _Screen:
-    """A filter that removes secrets, private text and the user's rules from a session's texts."""
-
-    def __init__(self, log: SessionLog, forgotten: Sequence[str] = ()) -> None:
-        self._forgotten = forgotten
-        self.private = PrivateWords(log.private, log.prompts)
-        self.remove_secrets = SessionSecrets(log.prompts).remove_from
-        self.rules = StatedRules(map(self.remove_secrets, log.prompts), log.notes)
-
-    def read_answer(self, answer: str) -> str:
-        prose = extract_prose(remove_sensitive(self.remove_secrets(answer)))
-        return remove_sentences(self.rules.remove_echoes(self.private.remove_sentences(prose)), self._forgotten)
-
-    def read_prompt(self, prompt: str) -> str:
-        return remove_sentences(self.rules.remove_from(self.remove_secrets(prompt)), self._forgotten)
-
-    def list_commits(self, log: SessionLog) -> list[str]:
-        commits = [*log.commits.items(), *(("", subject) for subject in log.quiet_commits)]
-        return [
-            _shorten(f"{digest} {self.remove_secrets(subject)}", EPISODE_COMMIT_CHARS)
-            for digest, subject in commits
-            if not (self.private.occur_in(subject) or self.rules.are_quoted_in(subject))
-        ]
-
-
-def summarize(title: str, log: SessionLog, folder: Path, forgotten: Sequence[str] = ()) -> SessionSummary | None:
-    """Summarize a session of the client `title`, or return None if nothing was written, committed or found.
+def summarize(
+    client: str, log: SessionLog, folder: Path, forgotten: Sequence[str] = (), *, is_cut_off: bool = False
+) -> SessionSummary | None:
+    """Summarize a session that ran in `folder`, or return None if nothing was written, committed or found.
 
     Omit private text, and every file, commit and sentence that may quote it. Also omit `forgotten` lessons.
     """
-    screen = _Screen(log, forgotten)
-    files = [path for path in (_make_relative(path, folder) for path in log.files) if not screen.private.occur_in(path)]
-    commits = screen.list_commits(log)
+    screen = SessionScreen(log, forgotten)
+    files = screen.list_files(log.files, folder, folder)
+    commits = _list_commits(log, screen)
     has_changes = bool(files or commits)
     outcomes = _choose_outcomes(log, screen, has_changes=has_changes)
     if not (has_changes or outcomes):
         return None
-    paths = [_shorten(path, EPISODE_PATH_CHARS) for path in files[-EPISODE_FILES:]]
+    paths = [shorten(path, EPISODE_PATH_CHARS) for path in files[-EPISODE_FILES:]]
     results = [
         *_format_list(COMMITS, commits[-EPISODE_COMMITS:], len(commits)),
         *_format_outcomes(outcomes, OUTCOME if has_changes else FOUND),
     ]
     for files_max in range(EPISODE_FILES, EPISODE_FILES_MIN - 1, -1):
-        lines = [f"Session in {title}", *_format_list(FILES, paths[-files_max:], len(files)), *results]
-        # Filter again, because truncating and joining may create text that is rejected as sensitive.
-        content = remove_sensitive("\n".join(lines))
-        if token_count.count(content) <= EPISODE_TOKENS:
+        work = [*_format_list(FILES, paths[-files_max:], len(files)), *results]
+        if token_count.count("\n".join(work)) <= EPISODE_TOKENS:
             break
+    title, reasons = _describe_tasks(log, screen)
+    reasons += _format_causes(log, screen, "\n".join(work))
+    content = "\n".join([title, CLIENT + client, *reasons, *work, *_format_unfinished(log, screen, is_cut_off)])
+    if not title:
+        content = kept_sessions.remove_prompt_text(content)
     answer = outcomes[-1].prose if outcomes else ""
     prompts = map(screen.read_prompt, log.prompts)
     return SessionSummary(
-        content,
+        # Filter again, because truncating and joining may create text that is rejected as sensitive.
+        remove_sensitive(content),
         _choose_prompts(list(filter(None, prompts))),
         files,
-        _shorten(answer, EPISODE_PROMPT_CHARS),
-        [_shorten(lesson, LESSON_CHARS) for lesson in find_lessons(answer)[:TURN_LESSONS_MAX]],
+        shorten(answer, EPISODE_PROMPT_CHARS),
+        [shorten(lesson, LESSON_CHARS) for lesson in find_lessons(answer)[:TURN_LESSONS_MAX]],
         outcomes[-1].turn.at if outcomes else log.read_time(),
-        [_shorten(strip_wrappers(screen.read_prompt(one.turn.prompt)), session_turns.PROMPT_CHARS) for one in outcomes],
+        [shorten(strip_wrappers(screen.read_prompt(one.turn.prompt)), session_turns.PROMPT_CHARS) for one in outcomes],
+        _list_changes(log, screen, folder, outcomes),
     )
+
+
+def _describe_tasks(log: SessionLog, screen: SessionScreen) -> tuple[str, list[str]]:
+    """Return the title, and lines with the reasons of the first task and of all plans."""
+    stated = (tasks.read_task(screen.remove_secrets(prompt), screen.read_prompt) for prompt in log.prompts)
+    asked = list(filter(None, stated))
+    problems = []
+    for task in asked:
+        if task is asked[0] and task.prose.strip() != task.title:
+            problems.append(task.prose)
+        elif task.is_plan:
+            problems.append(f"{task.title}. {task.prose}")
+    proposed = (tasks.read_task(screen.remove_secrets(turn.plan), screen.read_text) for turn in log.turns if turn.plan)
+    # A revised plan keeps its title.
+    plans = {plan.title: f"{plan.title}. {plan.prose}" if plan.is_plan else plan.prose for plan in proposed if plan}
+    lines = [*_format_reasons(PROBLEM, problems), *_format_reasons(PLAN, plans.values())]
+    titles = [task.title for task in asked[:1]]
+    if plans and not any(map(tasks.count_words, titles)):
+        titles = list(plans)
+    return next(iter(titles), ""), lines
+
+
+def _format_causes(log: SessionLog, screen: SessionScreen, quoted: str) -> list[str]:
+    """Format the causes that the agent named on its way, unless they are `quoted` already."""
+    explanations = (screen.read_answer(text) for turn in log.turns for text in turn.explanations)
+    causes = dict.fromkeys(shorten(cause, LESSON_CHARS) for text in explanations for cause in find_causes(text))
+    return _format_reasons(CAUSE, [cause for cause in causes if cause not in quoted])
+
+
+def _format_reasons(label: str, texts: Iterable[str]) -> list[str]:
+    return [f"{label}: “{shorten(text, REASON_CHARS)}”" for text in islice(filter(None, texts), REASONS_MAX)]
+
+
+def _format_unfinished(log: SessionLog, screen: SessionScreen, is_cut_off: bool) -> list[str]:
+    if not (is_cut_off or log.progress.has_steps_left()):
+        return []
+    steps = filter(None, (screen.read_text(step.text) for step in log.progress.list_open_steps()))
+    if text := shorten("; ".join(steps), UNFINISHED_CHARS):
+        return [f"{UNFINISHED}: “{text}”"]
+    return [f"{UNFINISHED}: the last turn was cut off"] if is_cut_off else []
+
+
+def _list_commits(log: SessionLog, screen: SessionScreen) -> list[str]:
+    commits = [*log.commits.items(), *(("", subject) for subject in log.quiet_commits)]
+    return [
+        shorten(f"{digest} {screen.remove_secrets(subject)}", EPISODE_COMMIT_CHARS)
+        for digest, subject in commits
+        if not (screen.private.occur_in(subject) or screen.rules.are_quoted_in(subject))
+    ]
+
+
+def _list_changes(log: SessionLog, screen: SessionScreen, folder: Path, outcomes: list[_Outcome]) -> list[TurnChanges]:
+    """List the files of each turn. A file that several turns wrote counts for each, up to a limit for the session."""
+    places = {id(outcome.turn): place for place, outcome in enumerate(outcomes)}
+    root = find_worktree(folder)
+    changes = []
+    room = CHANGED_FILES_MAX
+    commit = ""
+    for turn in reversed(log.turns):
+        commit = turn.commit if turn.committed else commit
+        names = screen.list_files(turn.files, root, folder)
+        files = [name for name in names if not Path(name).is_absolute() and remove_sensitive(name) == name][:room]
+        room -= len(files)
+        if files:
+            changes.append(TurnChanges(files, places.get(id(turn)), commit, turn.at))
+    return changes[::-1]
 
 
 def collect_lessons(log: SessionLog) -> list[Lesson]:
     turns = [turn for turn in log.turns if turn.explanations]
     if not turns:
         return []
-    screen = _Screen(log)
+    screen = SessionScreen(log)
     lessons: dict[str, Lesson] = {}
     for turn in turns:
         prose = "\n".join(map(screen.read_answer, turn.explanations))
         former = find_former_lessons(prose)
         # Prefer a turn's last lessons, because the model knew the most when it wrote them.
         for sentence in list(dict.fromkeys(find_lessons(prose)))[-TURN_LESSONS_MAX:]:
-            text = _shorten(sentence, LESSON_CHARS)
+            text = shorten(sentence, LESSON_CHARS)
             overlapping = (one for one in former if one in sentence or sentence in one)
-            former_text = text if sentence in former else _shorten(next(overlapping, sentence), LESSON_CHARS)
+            former_text = text if sentence in former else shorten(next(overlapping, sentence), LESSON_CHARS)
             lessons.setdefault(text, Lesson(text, turn.at, former_text))
         if len(lessons) >= SESSION_LESSONS_MAX:
             break
     return list(lessons.values())[:SESSION_LESSONS_MAX]
 
 
-def _choose_outcomes(log: SessionLog, screen: _Screen, *, has_changes: bool) -> list[_Outcome]:
+def _choose_outcomes(log: SessionLog, screen: SessionScreen, *, has_changes: bool) -> list[_Outcome]:
     """Return the answers of the turns that committed, wrote or found something, in order."""
     answered = [turn for turn in log.turns if turn.answer and not _is_announcement(turn)]
     turns = [turn for turn in answered if (has_changes and (turn.committed or turn.wrote)) or _has_found(log, turn)]
@@ -217,35 +278,15 @@ def _excerpt_answer(prose: str, max_chars: int) -> str:
                 excerpt += f" {sentence}"
             if len(excerpt) > max_chars:
                 break
-    return _shorten(excerpt or prose, max_chars)
+    return shorten(excerpt or prose, max_chars)
 
 
 def _choose_prompts(prompts: list[str]) -> list[str]:
     """Return the first prompt, which gives the session's topic, and the last few, all shortened."""
     selected = prompts if len(prompts) <= EPISODE_PROMPTS else [prompts[0], *prompts[1 - EPISODE_PROMPTS :]]
-    return [_shorten(prompt, EPISODE_PROMPT_CHARS) for prompt in selected]
+    return [shorten(prompt, EPISODE_PROMPT_CHARS) for prompt in selected]
 
 
 def _format_list(name: str, last: list[str], count: int) -> Iterable[str]:
     if last:
         yield f"{name}: {', '.join(last)}{f' and {count - len(last)} more' * (count > len(last))}"
-
-
-def _make_relative(path: str, folder: Path) -> str:
-    try:
-        return Path(path).relative_to(folder).as_posix()
-    except ValueError:
-        return path
-
-
-def _shorten(text: str, max_chars: int) -> str:
-    """Return a text on one line and without sensitive data. Truncate a long text at a word boundary.
-
-    Only complete credentials are detected, so remove them before truncating. Remove them again after each step, because
-    a step may create text that looks like a credential.
-    """
-    flat = remove_sensitive(" ".join(remove_sensitive(text).split()))
-    if len(flat) <= max_chars:
-        return flat
-    cut = flat[: max_chars - 1]
-    return remove_sensitive((cut.rpartition(" ")[0] or cut) + "…")

@@ -103,7 +103,7 @@ async def share_facts(both: BothFiles, request: SharePrivate) -> SharedFacts:
             done = ", ".join(shorten_id(one.private_id) for one in shared) or "none"
             error.message = f"cannot finish sharing {shorten_id(fact.id)} (already shared: {done}): {error.message}"
             raise
-        shared.append(SharedFact(id=stored.id, private_id=fact.id, project=fact.project, content=fact.content))
+        shared.append(SharedFact(id=stored.id, private_id=fact.id, project=fact.project, content=stored.content))
     return SharedFacts(facts=shared)
 
 
@@ -215,9 +215,11 @@ def _make_store(fact: Fact) -> StoreFact:
     """Build the store request. Drop client tags, since they would hide the fact from every user of that client."""
     own_tags = {captured.make_memory_tag(client) for client in captured.FOLLOWED_CLIENTS}
     meta = {key: value for key, value in (fact.meta or {}).items() if key not in (*_PRIVATE_META, SHARED_AS_KEY)}
-    if kept_sessions.is_saved_session(fact.type, fact.key):
-        meta.pop("asked", None)  # The hooks never save prompts in a shared database either.
     values = {name: getattr(fact, name) for name in FACT_FIELDS}
+    if kept_sessions.is_saved_session(fact.type, fact.key):
+        # The hooks never save prompts in a shared database either.
+        meta.pop("asked", None)
+        values["content"] = kept_sessions.remove_prompt_text(fact.content)
     values |= {"tags": [tag for tag in fact.tags if tag not in own_tags], "meta": meta or None}
     if QUOTE_KEY in (fact.meta or ()):
         values["confidence"] = "stated"  # Sharing a learned fact accepts it.

@@ -16,11 +16,19 @@ from cortex.base import times
 from cortex.base.surrogates import replace_lone_surrogates
 from cortex.base.system.files import read_up_to
 from cortex.errors import Invalid
-from cortex.importers.transcripts.messages import INTERRUPTED, NO_RESPONSE, find_message, list_objects, list_tool_calls
+from cortex.importers.transcripts.messages import (
+    INTERRUPTED,
+    NO_RESPONSE,
+    REJECTED,
+    find_message,
+    get_text,
+    list_objects,
+    list_tool_calls,
+)
 from cortex.importers.transcripts.outcomes import find_lessons, is_test_command, read_test_result
 from cortex.importers.transcripts.private_text import split_private, strip_client_text
-from cortex.integrations.hooks.edits import PATCHED_FILE, PATH_ARGUMENTS, WRITING_TOOL
-from cortex.integrations.hooks.events import get_first_text
+from cortex.importers.transcripts.progress import SessionProgress
+from cortex.importers.transcripts.tool_calls import PATCHED_FILE, PATH_ARGUMENTS, WRITING_TOOL, read_command
 
 # A transcript may have 100 MB, so only its beginning and end are read, and only the start of each text.
 HOOK_TRANSCRIPT_BYTES_MAX = 16 << 20
@@ -48,6 +56,11 @@ _IGNORED_TOOLS = re.compile(r"cortex(?!.*(?:store|revise))|tool_?search", re.IGN
 # A note in the default memory folder of Claude Code or Codex.
 _MEMORY_FILE = re.compile(r"/projects/(?:[A-Za-z]-)?-[^/]*/memory/|/\.codex/memories(?:_v2)?/")
 
+# Codex reports a command's exit code in the first lines of its output, or at the end of a JSON result.
+_CODEX_FAILURE = re.compile(
+    r'(?ms)\A.{0,2000}?^(?:Process exited with code|Exit code:) -?[1-9]|"metadata":\{"exit_code":[1-9]'
+)
+
 _Line: TypeAlias = Mapping[str, Any]
 
 
@@ -55,7 +68,7 @@ _Line: TypeAlias = Mapping[str, Any]
 class SessionTurn:
     """A prompt and what followed it. `answer` is the last message, and `explanations` are those with a lesson.
 
-    `at` is the time of the answer, if the transcript has times.
+    `at` is the time of the answer, if the transcript has times. `plan` is one that the model proposed for approval.
     """
 
     prompt: str = ""
@@ -63,10 +76,17 @@ class SessionTurn:
     explanations: list[str] = field(default_factory=list)
     at: str | None = None
     looked: bool = False
-    wrote: bool = False
+    files: dict[str, None] = field(default_factory=dict)
     committed: bool = False
+    # The hash of the turn's first commit, if git printed it.
+    commit: str = ""
+    plan: str = ""
     # True if a tool call followed the answer, which then only announced the next step.
     is_unfinished: bool = False
+
+    @property
+    def wrote(self) -> bool:
+        return bool(self.files)
 
 
 @dataclass
@@ -84,6 +104,7 @@ class SessionLog:
     commits: dict[str, str] = field(default_factory=dict)
     quiet_commits: dict[str, None] = field(default_factory=dict)
     turns: list[SessionTurn] = field(default_factory=lambda: [SessionTurn()])
+    progress: SessionProgress = field(default_factory=SessionProgress)
     # The last answer that the client wrote itself, such as an error. A hook event reports it as the model's.
     client_answer: str = ""
     known: bool = False
@@ -111,6 +132,7 @@ class SessionLog:
         # A slash command or a repeated "go on" also begins a turn.
         if self.turns[-1].answer:
             self.turns.append(SessionTurn())
+            self.progress.begin_turn()
         self.turns[-1].prompt = max(self.turns[-1].prompt, plain, key=len)
 
     def add_answer(self, text: str) -> None:
@@ -134,13 +156,16 @@ class SessionLog:
     def add_call(self, call: str, tool: str, arguments: Any) -> None:
         if not isinstance(arguments, Mapping):
             arguments = {"": arguments}
-        if _MEMORY_FILE.search(get_first_text(arguments, *PATH_ARGUMENTS).replace("\\", "/")):
-            self.notes.append(get_first_text(arguments, "content", "new_string")[:HOOK_TEXT_CHARS])
+        if _MEMORY_FILE.search(get_text(arguments, *PATH_ARGUMENTS).replace("\\", "/")):
+            self.notes.append(get_text(arguments, "content", "new_string")[:HOOK_TEXT_CHARS])
             return  # a private note, not work on the project
         if not _IGNORED_TOOLS.search(tool):
             self.looked = self.turns[-1].looked = True
             self.turns[-1].is_unfinished = True
-        if WRITING_TOOL.search(tool) and (path := get_first_text(arguments, *PATH_ARGUMENTS)):
+            self.progress.add_call(call, tool, arguments)
+        if plan := get_text(arguments, "plan"):
+            self.turns[-1].plan = plan[:HOOK_TEXT_CHARS]
+        if WRITING_TOOL.search(tool) and (path := get_text(arguments, *PATH_ARGUMENTS)):
             if path not in self.files:
                 self._writing[call] = path
             else:  # this call may succeed even if the first one fails
@@ -149,35 +174,52 @@ class SessionLog:
         for text in arguments.values():
             if isinstance(text, str):
                 self.add_files(PATCHED_FILE.findall(text))
-        command = get_first_text(arguments, "command")
+        command = read_command(arguments)
         self.committing[call] = command if "git" in command and _COMMITTING.search(command) else ""
         self._testing[call] = is_test_command(command[:HOOK_TEXT_CHARS])
 
     def add_files(self, paths: Iterable[str]) -> None:
         """Record written files, which invalidate earlier test results."""
         for path in paths:
-            self.files[path] = self.tests_passed = None
-            self.turns[-1].wrote = True
+            self.files[path] = self.turns[-1].files[path] = self.tests_passed = None
 
-    def finish_call(self, call: str, *, failed: bool) -> None:
+    def finish_call(self, call: str, result: object, *, failed: bool) -> None:
         """Record the end of a call. Drop a failed write. If a commit printed no subject, take it from the command."""
+        texts = list(_list_texts(result))
+        for text in texts:
+            self._add_output(call, text)
+        output = "\n".join(texts)
+        # A pipe can hide the exit status of tests.
+        has_failed_tests = self._testing.get(call, False) and read_test_result(output) is False
+        if not output.startswith(REJECTED):
+            self.progress.finish_call(call, output, failed=failed or has_failed_tests)
         path = self._writing.pop(call, "")
         if failed:
             self.files.pop(path, None)
+            self.turns[-1].files.pop(path, None)
         elif quiet := _QUIET_COMMIT.search(self.committing.get(call, "")):
             self.quiet_commits[quiet[2]] = None
             self.turns[-1].committed = True
 
-    def add_result(self, call: str, content: object) -> None:
-        if isinstance(content, str):
-            if (command := self.committing.get(call)) and (commits := _find_commits(command, content)):
-                self.commits |= commits
-                self.turns[-1].committed = True
-            if self._testing.get(call) and (passed := read_test_result(content)) is not None:
-                self.tests_passed = passed
-        elif isinstance(content, Mapping | list):
-            for part in content.values() if isinstance(content, Mapping) else content:
-                self.add_result(call, part)
+    def _add_output(self, call: str, output: str) -> None:
+        if (command := self.committing.get(call)) and (commits := _find_commits(command, output)):
+            self.commits |= commits
+            turn = self.turns[-1]
+            turn.committed = True
+            turn.commit = turn.commit or next(iter(commits))
+        if self._testing.get(call) and (passed := read_test_result(output)) is not None:
+            self.tests_passed = passed
+
+
+def _list_texts(result: object) -> Iterator[str]:
+    """Yield the texts in a tool's result, which each client nests differently."""
+    if isinstance(result, str):
+        yield result
+    elif isinstance(result, Mapping):
+        yield from _list_texts([part for name, part in result.items() if name not in ("type", "id", "name", "data")])
+    elif isinstance(result, list):
+        for part in result:
+            yield from _list_texts(part)
 
 
 def _find_commits(command: str, output: str) -> dict[str, str]:
@@ -234,30 +276,28 @@ def _read_lines(path: Path) -> Iterator[bytes]:
 
 
 def _parse_line(line: _Line, log: SessionLog) -> None:
-    log.note_time(get_first_text(line, "timestamp"))
+    log.note_time(get_text(line, "timestamp"))
     message = find_message(line)
     if message is not None and not (message.aside or message.raw):
         _parse_message(message.role, message.content, log)
     elif message is not None and message.aside and message.role == "assistant" and not line.get("isSidechain"):
-        log.client_answer = "\n".join(get_first_text(part, "text") for part in list_objects(message.content)).strip()
+        log.client_answer = "\n".join(get_text(part, "text") for part in list_objects(message.content)).strip()
     if isinstance(payload := line.get("payload"), Mapping):
-        _parse_codex_payload(payload, log)
-        for call_id, tool, arguments in list_tool_calls(line):
-            log.add_call(call_id, tool, arguments)
+        _parse_codex_payload(line, payload, log)
     elif line.get("type") == "gemini":
         for call in list_objects(line.get("toolCalls")):
-            log.add_call(get_first_text(call, "id"), get_first_text(call, "name"), call.get("args"))
-            log.add_result(get_first_text(call, "id"), call.get("result"))
-            if call.get("status") in ("error", "cancelled"):
-                log.finish_call(get_first_text(call, "id"), failed=True)
+            log.add_call(get_text(call, "id"), get_text(call, "name"), call.get("args"))
+            log.finish_call(
+                get_text(call, "id"), call.get("result"), failed=call.get("status") in ("error", "cancelled")
+            )
     elif isinstance(data := line.get("data"), Mapping):
         _parse_copilot_event(line, data, log)
 
 
 def _parse_copilot_event(line: _Line, data: _Line, log: SessionLog) -> None:
     kind = line.get("type")
-    text = get_first_text(data, "content")
-    call = get_first_text(data, "toolCallId")
+    text = get_text(data, "content")
+    call = get_text(data, "toolCallId")
     # Skills, subagents and the autopilot write messages too.
     is_own = data.get("source") in (None, "user") and not (line.get("agentId") or data.get("isAutopilotContinuation"))
     if kind == "user.message" and is_own:
@@ -265,10 +305,9 @@ def _parse_copilot_event(line: _Line, data: _Line, log: SessionLog) -> None:
     elif kind == "assistant.message" and text and is_own:
         log.add_answer(text)
     elif kind == "tool.execution_start":
-        log.add_call(call, get_first_text(data, "toolName"), data.get("arguments"))
+        log.add_call(call, get_text(data, "toolName"), data.get("arguments"))
     elif kind == "tool.execution_complete":
-        log.add_result(call, data.get("result"))
-        log.finish_call(call, failed=data.get("success") is False)
+        log.finish_call(call, data.get("result", data.get("error")), failed=data.get("success") is False)
 
 
 def _parse_message(role: object, content: object, log: SessionLog) -> None:
@@ -277,19 +316,24 @@ def _parse_message(role: object, content: object, log: SessionLog) -> None:
         add_text(content)
     for part in list_objects(content):
         if part.get("type") == "tool_use":
-            log.add_call(get_first_text(part, "id"), get_first_text(part, "name"), part.get("input"))
+            log.add_call(get_text(part, "id"), get_text(part, "name"), part.get("input"))
         elif part.get("type") == "tool_result":
-            log.add_result(get_first_text(part, "tool_use_id"), part.get("content"))
-            log.finish_call(get_first_text(part, "tool_use_id"), failed=part.get("is_error") is True)
-        elif text := get_first_text(part, "text"):
+            log.finish_call(get_text(part, "tool_use_id"), part.get("content"), failed=part.get("is_error") is True)
+        elif text := get_text(part, "text"):
             add_text(text)
 
 
-def _parse_codex_payload(payload: _Line, log: SessionLog) -> None:
+def _parse_codex_payload(line: _Line, payload: _Line, log: SessionLog) -> None:
+    call = get_text(payload, "call_id")
     item = payload.get("item")
-    if payload.get("type") == "item_completed" and isinstance(item, Mapping):
+    for _, tool, arguments in list_tool_calls(line):
+        log.add_call(call, tool, arguments)
+    if get_text(payload, "type").endswith("_call_output"):
+        output = "\n".join(_list_texts(payload.get("output")))
+        log.finish_call(call, output, failed=_CODEX_FAILURE.search(output) is not None)
+    elif payload.get("type") == "item_completed" and isinstance(item, Mapping):
         if item.get("type") == "FileChange" and isinstance(item.get("changes"), Mapping):
             log.add_files(map(str, item["changes"]))
         elif item.get("type") == "CommandExecution":
-            log.add_call("", "", {"command": str(item.get("command"))})
-            log.add_result("", item.get("aggregated_output"))
+            log.add_call("", "exec_command", item)
+            log.finish_call("", item.get("aggregated_output"), failed=item.get("exit_code") not in (0, None))

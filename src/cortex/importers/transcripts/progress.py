@@ -1,0 +1,106 @@
+"""How far an agent session got: the steps of its plan, its latest tool calls and its last failure."""
+
+import re
+from collections import deque
+from collections.abc import Mapping
+from typing import Any, NamedTuple
+
+from cortex.importers.transcripts.messages import get_text, list_objects
+from cortex.importers.transcripts.tool_calls import PATCHED_FILE, PATH_ARGUMENTS, read_command
+
+ACTIONS_MAX = 6
+# The end of an output has the error. This is longer than any credential, so the part that is shown has no piece of one.
+_OUTPUT_CHARS = 16 << 10
+_ACTION_CHARS = 16 << 10
+# Claude Code assigns the id of a task, and names it only in the result.
+_CREATED_TASK = re.compile(r"#(\d+)")
+_OPEN = ("pending", "in_progress", "in-progress", "not-started", "blocked")
+
+
+class PlanStep(NamedTuple):
+    text: str
+    status: str
+
+
+class CallFailure(NamedTuple):
+    action: str
+    output: str
+
+
+class SessionProgress:
+    """The state of the work. `actions` and `failure` belong to the latest turn that called a tool."""
+
+    def __init__(self) -> None:
+        self.actions: deque[str] = deque(maxlen=ACTIONS_MAX)
+        # The last call that failed, unless the same call has succeeded since.
+        self.failure: CallFailure | None = None
+        self._steps: dict[str, PlanStep] = {}
+        self._running: dict[str, str] = {}
+        self._created: dict[str, str] = {}
+        self._is_new_turn = False
+        self._is_plan_current = False
+
+    def list_open_steps(self) -> list[PlanStep]:
+        return [step for step in self._steps.values() if step.status in _OPEN]
+
+    def has_steps_left(self) -> bool:
+        """Check whether the latest work followed a plan and left steps of it unstarted.
+
+        Models often forget to tick off their last step, and leave a plan behind when the user moves on.
+        """
+        return self._is_plan_current and any(step.status in ("pending", "not-started") for step in self._steps.values())
+
+    def begin_turn(self) -> None:
+        self._is_new_turn = True
+
+    def add_call(self, call: str, tool: str, arguments: Mapping[str, Any]) -> None:
+        if self._is_new_turn:
+            self.actions.clear()
+            self.failure = None
+            self._is_new_turn = self._is_plan_current = False
+        if self._update_plan(call, tool, arguments):
+            self._is_plan_current = True
+            return
+        action = self._running[call] = _describe_call(tool, arguments)
+        if not self.actions or self.actions[-1] != action:
+            self.actions.append(action)
+
+    def finish_call(self, call: str, output: str, *, failed: bool) -> None:
+        if (subject := self._created.pop(call, None)) and (number := _CREATED_TASK.search(output)):
+            self._steps[number[1]] = PlanStep(subject, "pending")
+        action = self._running.pop(call, None)
+        if action and failed:
+            self.failure = CallFailure(action, output[-_OUTPUT_CHARS:])
+        elif self.failure and self.failure.action == action:
+            self.failure = None
+
+    def _update_plan(self, call: str, tool: str, arguments: Mapping[str, Any]) -> bool:
+        """Apply a call to the plan, and return whether it was about the plan."""
+        if tool == "TaskCreate":
+            self._created[call] = get_text(arguments, "subject")
+        elif tool == "TaskUpdate":
+            self._update_step(str(arguments.get("taskId")), arguments)
+        elif isinstance(steps := arguments.get("todos", arguments.get("todoList", arguments.get("plan"))), list):
+            if not arguments.get("merge"):
+                self._steps = {}
+            for place, step in enumerate(list_objects(steps)):
+                self._update_step(str(step.get("id", place)), step)
+        else:
+            return False
+        return True
+
+    def _update_step(self, step_id: str, change: Mapping[str, Any]) -> None:
+        before = self._steps.get(step_id, PlanStep("", "pending"))
+        names = ("subject",) if "taskId" in change else ("content", "step", "title", "description")
+        if text := get_text(change, *names) or before.text:
+            self._steps[step_id] = PlanStep(text, get_text(change, "status") or before.status)
+
+
+def _describe_call(tool: str, arguments: Mapping[str, Any]) -> str:
+    patched = [path for text in arguments.values() if isinstance(text, str) for path in PATCHED_FILE.findall(text)]
+    subject = (
+        " ".join(patched)
+        or read_command(arguments)
+        or get_text(arguments, "pattern", *PATH_ARGUMENTS, "description", "query", "url", "skill")
+    )
+    return f"{tool} {subject[:_ACTION_CHARS]}".strip()

@@ -1,0 +1,1 @@
+"""Agent sessions as read from their transcripts: their tasks, and the hand-over of unfinished work."""

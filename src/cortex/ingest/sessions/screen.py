@@ -1,0 +1,47 @@
+"""The filter through which every text of an agent session passes before it is stored or shown to another session."""
+
+import os
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+
+from cortex.importers.transcripts.outcomes import extract_prose
+from cortex.importers.transcripts.private_text import PrivateWords
+from cortex.importers.transcripts.rules import StatedRules
+from cortex.importers.transcripts.secret_text import SessionSecrets, remove_sensitive
+from cortex.importers.transcripts.session_log import SessionLog
+from cortex.memory.kept_sessions import remove_sentences
+from cortex.settings.project_detection import resolve_path
+
+
+class SessionScreen:
+    """A filter that removes secrets, private text and the user's rules from a session's texts."""
+
+    def __init__(self, log: SessionLog, forgotten: Sequence[str] = ()) -> None:
+        self._forgotten = forgotten
+        self.private = PrivateWords(log.private, log.prompts)
+        self.remove_secrets = SessionSecrets(log.prompts).remove_from
+        self.rules = StatedRules(map(self.remove_secrets, log.prompts), log.notes)
+
+    def read_answer(self, answer: str) -> str:
+        return self.read_text(extract_prose(remove_sensitive(self.remove_secrets(answer))))
+
+    def read_text(self, text: str) -> str:
+        """Filter a text of the model or a tool that need not be prose."""
+        text = remove_sensitive(self.remove_secrets(text))
+        return remove_sentences(self.rules.remove_echoes(self.private.remove_sentences(text)), self._forgotten)
+
+    def read_prompt(self, prompt: str) -> str:
+        return remove_sentences(self.rules.remove_from(self.remove_secrets(prompt)), self._forgotten)
+
+    def list_files(self, paths: Iterable[str], root: Path, folder: Path) -> list[str]:
+        """Return a session's files relative to its worktree's `root`. It ran in `folder`."""
+        names = (_make_relative(folder / path, root) for path in paths)
+        return list(dict.fromkeys(name for name in names if not self.private.occur_in(name)))
+
+
+def _make_relative(path: Path, root: Path) -> str:
+    """Return a path within the root, or else the path itself. A client may name either through a symbolic link."""
+    for candidate in (Path(os.path.normpath(path)), resolve_path(path)):
+        if candidate.is_relative_to(root):
+            return candidate.relative_to(root).as_posix()
+    return str(path)

@@ -1,0 +1,55 @@
+"""The title and the reason of a task, taken from the structure of the prompt or plan that states it."""
+
+import re
+from collections.abc import Callable
+from typing import NamedTuple
+
+from cortex.base import fences
+from cortex.base.sentences import split_sentences
+from cortex.importers.transcripts.outcomes import extract_prose
+from cortex.importers.transcripts.private_text import strip_wrappers
+from cortex.importers.transcripts.secret_text import shorten
+from cortex.memory.kept_sessions import TITLE_CHARS
+from cortex.memory.prompts import terms
+
+# A title takes further sentences until it has this many subject words. "I have an idea." does not name a task.
+TITLE_WORDS_MIN = 3
+# A plan's heading may follow a line such as "Implement the following plan:".
+_LEAD_IN_CHARS = 80
+_PATH = re.compile(r"(?a)(?<![\w.:@~/-])(?=[\w.:@~-]*/|[\w@-]+\.\w)[\w.:@~/-]+")
+_HEADING = re.compile(r"^#{1,6} +(.*)$", re.MULTILINE)
+_FIRST_HEADING = re.compile(rf"(?:[^\n]{{0,{_LEAD_IN_CHARS}}}[:\uff1a]\s*\n)?# +(.+)")
+
+
+class StatedTask(NamedTuple):
+    """A title, and the prose from which it was taken. That follows the title if the text `is_plan`."""
+
+    title: str
+    prose: str
+    is_plan: bool
+
+
+def read_task(text: str, screen: Callable[[str], str]) -> StatedTask | None:
+    """Return the task that a prompt or plan states, or None if it has no subject, as in "go on".
+
+    `screen` removes the text that must not be kept. It may join lines, so the headings are found first.
+    """
+    text = fences.remove_blocks(strip_wrappers(text)).strip()
+    heading = _FIRST_HEADING.match(text)
+    body = text[heading.end() :] if heading else text
+    prose = extract_prose(screen(_HEADING.sub("", body)))
+    if heading and (title := screen(heading[1].replace("**", ""))):
+        return StatedTask(shorten(title, TITLE_CHARS), prose, is_plan=True)
+    if not terms.extract_request(prose):
+        return None
+    title = ""
+    for sentence in split_sentences(prose):
+        title += f" {sentence}"
+        if len(title) > TITLE_CHARS or count_words(title) >= TITLE_WORDS_MIN:
+            break
+    return StatedTask(shorten(title, TITLE_CHARS), prose, is_plan=False)
+
+
+def count_words(title: str) -> int:
+    """Count the subject words outside of paths. A file's name says where a task is, but not what it is."""
+    return terms.count_subject_words(_PATH.sub("", title))
