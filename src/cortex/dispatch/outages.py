@@ -6,7 +6,7 @@ from msgspec import Struct, structs
 
 from cortex.base.request_base import Request
 from cortex.dispatch.local_backend import run_on_database
-from cortex.dispatch.pipeline import check_repository
+from cortex.dispatch.pipeline import check_repository, hand_over
 from cortex.errors import CortexError
 from cortex.memory.recall import briefings
 from cortex.ops.calls import Backend, OperationCall, PipelineStep, add_notes
@@ -29,7 +29,7 @@ async def read_locally(backend: Backend, operation: Operation, request: Request[
     steps: list[PipelineStep] = [_read_private]
     if operation.steps.repository in ("facts", "briefing"):  # the other checks scan the server's facts
         steps.insert(0, check_repository)
-    return await OperationCall(backend, operation, steps).proceed(request)
+    return await OperationCall(backend, operation, [hand_over, *steps]).proceed(request)
 
 
 async def _read_private(call: OperationCall, request: Request[R]) -> R:

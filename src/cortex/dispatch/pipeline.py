@@ -3,6 +3,7 @@
 Each step reads the operation's declaration, and imports its code only if it has work to do.
 """
 
+import os
 from collections.abc import Awaitable, Callable, Sequence
 from functools import cache
 from typing import TYPE_CHECKING, TypeVar, cast
@@ -17,6 +18,7 @@ from cortex.ops.operation import Operation, RepositoryStep
 
 if TYPE_CHECKING:
     from cortex.ops.erasure.requests import ErasureRequest
+    from cortex.ops.search.recall import Recall
 
 R = TypeVar("R", bound=Struct)
 
@@ -34,6 +36,19 @@ async def follow_renames(call: OperationCall, request: Request[R]) -> R:
     if call.operation.steps.follows_renames:
         await call.backend.follow_renames(get_project(request) or call.backend.caller.project)
     return await call.proceed(request)
+
+
+def hand_over(call: OperationCall, request: Request[R]) -> Awaitable[R]:
+    """Add unfinished work to a briefing. A server leaves that to its client, even on the same machine."""
+    if not call.operation.steps.hands_over or call.backend.caller.face not in ("cli", "mcp", "python"):
+        return call.proceed(request)
+    from cortex.memory import recent_sessions
+
+    if not os.access(recent_sessions.locate_list(call.backend.settings.home), os.F_OK):
+        return call.proceed(request)
+    from cortex.ingest.sessions import steps
+
+    return cast("Awaitable[R]", steps.add_unfinished_work(call, cast("Recall", request)))
 
 
 def check_repository(call: OperationCall, request: Request[R]) -> Awaitable[R]:
@@ -91,6 +106,6 @@ def route_private(call: OperationCall, request: Request[R]) -> Awaitable[R]:
     return routing.route_request(backend, operation, request)
 
 
-OWNER_STEPS: Sequence[PipelineStep] = (follow_renames, check_repository, follow_files, erase, route_private)
+OWNER_STEPS: Sequence[PipelineStep] = (follow_renames, hand_over, check_repository, follow_files, erase, route_private)
 # An API key never reaches the private database. Its holder runs the owner's steps on their own machine.
 API_KEY_STEPS: Sequence[PipelineStep] = (follow_files,)

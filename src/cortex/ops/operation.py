@@ -163,6 +163,8 @@ class Steps(Struct, frozen=True, kw_only=True):
     waits_for: WaitsFor | None = None  # `Operation.waits_for` adds the default
     # True if other machines' renames of projects are applied to private facts and followed files first.
     follows_renames: bool = False
+    # True if the unfinished work of this machine's agent sessions is added to its briefing.
+    hands_over: bool = False
     # The step of `repository/steps` that checks its facts against the caller's clone.
     repository: RepositoryStep | None = None
     # The step of `ingest/following/steps` that keeps followed files up to date.

@@ -164,6 +164,14 @@ def find_worktree(folder: Path) -> Path:
     return find_repository_root(folder, home=find_user_home() or Path("/")) or resolve_path(folder)
 
 
+def read_branch(worktree: Path) -> str:
+    """Return the name of the branch that a working tree has checked out, or "" if there is none."""
+    git_dir = _follow_pointer(worktree / ".git", "gitdir:") or worktree / ".git"
+    head = _read_text(git_dir / "HEAD", GIT_POINTER_BYTES_MAX) or ""
+    branch = head.partition("ref: refs/heads/")[2].strip()
+    return "" if branch == ".invalid" else branch  # With reftables, this file is only a placeholder.
+
+
 def find_subfolder(folder: Path) -> str:
     """Return a folder's path in its repository. It is empty at the root and outside repositories."""
     try:

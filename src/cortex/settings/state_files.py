@@ -253,6 +253,13 @@ STATE_FILES: tuple[StateFile, ...] = (
         text="erased",
     ),
     StateFile(
+        "recent sessions",
+        ("<home>/hooks/recent.*",),
+        "The titles and transcript paths of the last week's agent sessions.",
+        "Those sessions are not handed over.",
+        text="erased",
+    ),
+    StateFile(
         "hook state",
         (
             "<home>/hooks/sessions",

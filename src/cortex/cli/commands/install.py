@@ -45,6 +45,7 @@ from cortex.integrations.clients import ClientProgram, Files
 from cortex.integrations.find_clients import find_clients
 from cortex.integrations.mcp_entry import LaunchCommand
 from cortex.integrations.reversible_edit import FileChange
+from cortex.memory import recent_sessions
 from cortex.memory.activity import keeping
 from cortex.memory.activity.client_names import identify_client
 from cortex.memory.activity.enabled_plugins import REMOVAL_COMMANDS, list_enabled_plugins
@@ -296,6 +297,9 @@ def _set_recording(plan: Plan, choices: Choices) -> None:
     has_hooks = plan.hooks or (host.hooks is not None and not host.hooks.is_script)
     if choices.no_keep or (plan.hooks and not plan.launch.keep):
         keeping.stop_recording(record, names, project)
+        recent_sessions.remove_sessions(
+            client_settings.home, lambda entry: entry.host == host.name and project in (None, entry.project)
+        )
     elif project is None and choices.hooks is None and not record.has_flag("off", host.name):
         pass  # a per-project --no-keep stays in effect
     # For a client without hooks, the "off" marker is the only record of an earlier --no-keep.

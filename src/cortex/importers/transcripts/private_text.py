@@ -55,9 +55,14 @@ def strip_client_text(prompt: str) -> str:
         return "\n".join(query.strip() for query in queries)
     typed = _ADDED().sub("", prompt).strip()
     if (arguments := _ARGUMENTS().search(prompt)) and arguments[1].strip():
-        command = _COMMAND().search(prompt)
-        return f"{f'/{command[1]} ' if command else ''}{arguments[1].strip()}\n{typed}".strip()
+        command = read_command_name(prompt)
+        return f"{f'/{command} ' if command else ''}{arguments[1].strip()}\n{typed}".strip()
     return typed
+
+
+def read_command_name(prompt: str) -> str:
+    """Return the name of the slash command that Claude Code recorded in place of a prompt, if any."""
+    return command[1] if (command := _COMMAND().search(prompt)) else ""
 
 
 def strip_wrappers(prompt: str) -> str:

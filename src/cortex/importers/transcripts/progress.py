@@ -23,8 +23,11 @@ class PlanStep(NamedTuple):
 
 
 class CallFailure(NamedTuple):
+    """A call that failed. `number` counts the session's calls up to it."""
+
     action: str
     output: str
+    number: int
 
 
 class SessionProgress:
@@ -32,6 +35,7 @@ class SessionProgress:
 
     def __init__(self) -> None:
         self.actions: deque[str] = deque(maxlen=ACTIONS_MAX)
+        self.calls = 0
         # The last call that failed, unless the same call has succeeded since.
         self.failure: CallFailure | None = None
         self._steps: dict[str, PlanStep] = {}
@@ -44,11 +48,12 @@ class SessionProgress:
         return [step for step in self._steps.values() if step.status in _OPEN]
 
     def has_steps_left(self) -> bool:
-        """Check whether the latest work followed a plan and left steps of it unstarted.
+        """Check whether the latest work followed a plan and never reached its last step.
 
-        Models often forget to tick off their last step, and leave a plan behind when the user moves on.
+        Models often forget to tick off a step, and leave a plan behind when the user moves on.
         """
-        return self._is_plan_current and any(step.status in ("pending", "not-started") for step in self._steps.values())
+        statuses = [step.status for step in self._steps.values() if step.status in (*_OPEN, "completed")]
+        return self._is_plan_current and statuses[-1:] in (["pending"], ["not-started"])
 
     def begin_turn(self) -> None:
         self._is_new_turn = True
@@ -64,13 +69,14 @@ class SessionProgress:
         action = self._running[call] = _describe_call(tool, arguments)
         if not self.actions or self.actions[-1] != action:
             self.actions.append(action)
+            self.calls += 1
 
     def finish_call(self, call: str, output: str, *, failed: bool) -> None:
         if (subject := self._created.pop(call, None)) and (number := _CREATED_TASK.search(output)):
             self._steps[number[1]] = PlanStep(subject, "pending")
         action = self._running.pop(call, None)
         if action and failed:
-            self.failure = CallFailure(action, output[-_OUTPUT_CHARS:])
+            self.failure = CallFailure(action, output[-_OUTPUT_CHARS:], self.calls)
         elif self.failure and self.failure.action == action:
             self.failure = None
 

@@ -26,7 +26,7 @@ from cortex.importers.transcripts.messages import (
     list_tool_calls,
 )
 from cortex.importers.transcripts.outcomes import find_lessons, is_test_command, read_test_result
-from cortex.importers.transcripts.private_text import split_private, strip_client_text
+from cortex.importers.transcripts.private_text import read_command_name, split_private, strip_client_text
 from cortex.importers.transcripts.progress import SessionProgress
 from cortex.importers.transcripts.tool_calls import PATCHED_FILE, PATH_ARGUMENTS, WRITING_TOOL, read_command
 
@@ -81,6 +81,11 @@ class SessionTurn:
     # The hash of the turn's first commit, if git printed it.
     commit: str = ""
     plan: str = ""
+    # The name of a slash command without arguments, which leaves no prompt.
+    command: str = ""
+    # The longest message before the answer, and the number of the session's tool calls before the answer.
+    longest_remark: str = ""
+    calls_before_answer: int = 0
     # True if a tool call followed the answer, which then only announced the next step.
     is_unfinished: bool = False
 
@@ -134,12 +139,16 @@ class SessionLog:
             self.turns.append(SessionTurn())
             self.progress.begin_turn()
         self.turns[-1].prompt = max(self.turns[-1].prompt, plain, key=len)
+        if not self.turns[-1].looked:
+            self.turns[-1].command = read_command_name(text) or self.turns[-1].command
 
     def add_answer(self, text: str) -> None:
         turn = self.turns[-1]
         answer = text.strip()[:HOOK_TEXT_CHARS]
         if answer not in ("", turn.answer, NO_RESPONSE, self.client_answer):
+            turn.longest_remark = max(turn.answer, turn.longest_remark, key=len)
             turn.answer, turn.at = answer, self.read_time()
+            turn.calls_before_answer = self.progress.calls
             turn.is_unfinished = False
             if find_lessons(answer):
                 turn.explanations.append(answer)
@@ -248,19 +257,29 @@ def _list_possible_messages(command: str) -> set[str]:
     return {part.replace("\0", "'").replace("\1", '"').strip() for part in parts}
 
 
-def read(path: Path) -> SessionLog:
-    """Parse a transcript. A missing one gives an empty log, and an unreadable one raises OSError."""
-    log = SessionLog()
+def read(path: Path, log: SessionLog | None = None, *, since: float | None = None) -> SessionLog:
+    """Parse a transcript into a new log, or append it to `log`. An unreadable one raises OSError.
+
+    With the Unix time `since`, skip the lines that are not known to be later.
+    """
+    log = log or SessionLog()
     if not path.is_file():
         return log  # clients send a transcript path even for sessions that they do not save
     for line in _read_lines(path):
         # A line may be truncated because the client is still writing it, or be nested too deeply.
         with suppress(msgspec.DecodeError, UnicodeDecodeError, RecursionError):
             entry = msgspec.json.decode(replace_lone_surrogates(line))
-            if isinstance(entry, Mapping):
+            if isinstance(entry, Mapping) and (since is None or _is_later(entry, since)):
                 _parse_line(entry, log)
     log.known = bool(log.prompts or log.private)
     return log
+
+
+def _is_later(line: _Line, since: float) -> bool:
+    try:
+        return times.parse(times.to_stored(get_text(line, "timestamp"))).timestamp() >= since
+    except Invalid:
+        return False
 
 
 def _read_lines(path: Path) -> Iterator[bytes]:

@@ -9,15 +9,21 @@ from cortex.importers.transcripts.private_text import PrivateWords
 from cortex.importers.transcripts.rules import StatedRules
 from cortex.importers.transcripts.secret_text import SessionSecrets, remove_sensitive
 from cortex.importers.transcripts.session_log import SessionLog
+from cortex.memory import forgotten_phrases
 from cortex.memory.kept_sessions import remove_sentences
+from cortex.memory.recent_sessions import RecentSession
 from cortex.settings.project_detection import resolve_path
 
 
 class SessionScreen:
-    """A filter that removes secrets, private text and the user's rules from a session's texts."""
+    """A filter that removes secrets, private text, the user's rules and forgotten text from a session's texts.
 
-    def __init__(self, log: SessionLog, forgotten: Sequence[str] = ()) -> None:
+    `forgotten` are the session's forgotten lessons. Its `entries` have the hashes of any other forgotten text.
+    """
+
+    def __init__(self, log: SessionLog, forgotten: Sequence[str] = (), entries: Sequence[RecentSession] = ()) -> None:
         self._forgotten = forgotten
+        self._entries = [entry for entry in entries if entry.forgotten]
         self.private = PrivateWords(log.private, log.prompts)
         self.remove_secrets = SessionSecrets(log.prompts).remove_from
         self.rules = StatedRules(map(self.remove_secrets, log.prompts), log.notes)
@@ -28,10 +34,16 @@ class SessionScreen:
     def read_text(self, text: str) -> str:
         """Filter a text of the model or a tool that need not be prose."""
         text = remove_sensitive(self.remove_secrets(text))
-        return remove_sentences(self.rules.remove_echoes(self.private.remove_sentences(text)), self._forgotten)
+        return self._remove_forgotten(self.rules.remove_echoes(self.private.remove_sentences(text)))
 
     def read_prompt(self, prompt: str) -> str:
-        return remove_sentences(self.rules.remove_from(self.remove_secrets(prompt)), self._forgotten)
+        return self._remove_forgotten(self.rules.remove_from(self.remove_secrets(prompt)))
+
+    def _remove_forgotten(self, text: str) -> str:
+        text = remove_sentences(text, self._forgotten)
+        for entry in self._entries:
+            text = forgotten_phrases.remove_phrases(entry, text)
+        return text
 
     def list_files(self, paths: Iterable[str], root: Path, folder: Path) -> list[str]:
         """Return a session's files relative to its worktree's `root`. It ran in `folder`."""

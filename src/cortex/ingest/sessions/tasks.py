@@ -19,6 +19,19 @@ _LEAD_IN_CHARS = 80
 _PATH = re.compile(r"(?a)(?<![\w.:@~/-])(?=[\w.:@~-]*/|[\w@-]+\.\w)[\w.:@~/-]+")
 _HEADING = re.compile(r"^#{1,6} +(.*)$", re.MULTILINE)
 _FIRST_HEADING = re.compile(rf"(?:[^\n]{{0,{_LEAD_IN_CHARS}}}[:\uff1a]\s*\n)?# +(.+)")
+_CONTINUATION_CHARS_MAX = 400
+# With this many subject words, a request to continue states a task of its own.
+_TASK_WORDS_MIN = 8
+# Only a request with an `object` may name a task. If no group matches, the verb may be a noun: "Resume upload is slow".
+_CONTINUATION = re.compile(
+    r"(?:^|[.!?,:;] )\W*(?:(?:please|ok|okay|now|so|let.?s|(?:can|could) (?:you|we))\W+){0,3}"
+    r"(?:continu[eaá]r?|resume|carry on|go on|keep going|pick up|take over|finish|weiter(?:machen)?|продолж\w+)\b"
+    r"(?:(?P<bare>\s*(?:$|[.!?,…]|(?:where|what|from|it|please)\b))"
+    r"|(?P<object>\s*(?:[^\w\s]|(?:with|on|up|that|this|the|my|our|work\w*)\b)))?"
+    r"|(?P<question>\b(?:we|i|you|it|claude|codex|gemini) (?:\w+ )?(?:left|leave) off\b|\bwhere were we\b"
+    r"|\bunfinished work\b|^\W*[请請]?(?:继续|繼續|続き|続けて|계속))",
+    re.IGNORECASE,
+)
 
 
 class StatedTask(NamedTuple):
@@ -40,7 +53,9 @@ def read_task(text: str, screen: Callable[[str], str]) -> StatedTask | None:
     prose = extract_prose(screen(_HEADING.sub("", body)))
     if heading and (title := screen(heading[1].replace("**", ""))):
         return StatedTask(shorten(title, TITLE_CHARS), prose, is_plan=True)
-    if not terms.extract_request(prose):
+    continuation = find_continuation(prose)
+    is_bare = continuation and continuation.lastgroup in ("bare", "question") and count_words(prose) < _TASK_WORDS_MIN
+    if is_bare or not terms.extract_request(prose):
         return None
     title = ""
     for sentence in split_sentences(prose):
@@ -53,3 +68,8 @@ def read_task(text: str, screen: Callable[[str], str]) -> StatedTask | None:
 def count_words(title: str) -> int:
     """Count the subject words outside of paths. A file's name says where a task is, but not what it is."""
     return terms.count_subject_words(_PATH.sub("", title))
+
+
+def find_continuation(text: str) -> re.Match[str] | None:
+    """Find the words with which a short prompt or query may ask to continue earlier work."""
+    return _CONTINUATION.search(text) if len(text) <= _CONTINUATION_CHARS_MAX else None

@@ -244,6 +244,8 @@ def _handle_event(words: list[str], *, may_hand_back: bool = False) -> list[str]
         _run_logging_errors(words, lambda: sessions.forget_answers(settings.home(), event.session, event.subagent))
     texts: list[str] = []
     notices: list[str] = []
+    if action == "prompt" and not event.subagent:
+        _run_logging_errors(words, lambda: texts.extend(_begin_turn(event, flags)))
     if action in {"prompt", "edit"}:
         _run_logging_errors(words, lambda: texts.extend(_brief_late(words, event, flags, notices, started)))
     is_out_of_time = bool(texts) and time.monotonic() - started > _LATE_BRIEFING_SECONDS
@@ -260,6 +262,18 @@ def _handle_event(words: list[str], *, may_hand_back: bool = False) -> list[str]
         words, lambda: hub_sync.start_for_event(flags, event.folder, always=action in {"recall", "save", "compact"})
     )
     return [format_reply(event, "\n\n".join(texts), " ".join(notices))] if texts or notices else []
+
+
+def _begin_turn(event: Event, flags: dict[str, str]) -> list[str]:
+    """Record the turn. In a later turn, "continue" means the conversation's own work, so it gets no hand-over."""
+    from cortex.integrations.hooks import tracking  # the start hook does not need it
+
+    config = events.load_settings(flags, event.folder)
+    if not tracking.track_prompt(config.home, event, flags):
+        return []
+    from cortex.integrations.hooks import unfinished_work
+
+    return unfinished_work.hand_over(event, config)
 
 
 def _is_paused() -> bool:
@@ -316,7 +330,16 @@ def _run_action(
             sessions.reset_context(state, event.transcript)
             state.source = ""  # so that the next event is not mistaken for a duplicate
             state.pending_start = "compact" if event.host in events.SILENT_AFTER_COMPACTION else ""
-    if NO_KEEP not in words and (save_queue.enqueue(home, event, flags, always=action != "turn") or queued):
+    changed_plans: list[bool] = []
+    if action in {"turn", "save"} and not event.subagent:
+        from cortex.integrations.hooks import tracking  # the start hook does not need it
+
+        has_answered = action == "turn"
+        _run_logging_errors(
+            words, lambda: changed_plans.append(tracking.track_end(home, event, has_answered=has_answered))
+        )
+    always = action != "turn" or any(changed_plans)
+    if NO_KEEP not in words and (save_queue.enqueue(home, event, flags, always=always) or queued):
         save_queue.start_saving(home)
     return []
 
@@ -350,7 +373,10 @@ def _answer_start(
         return [_NO_CONSENT]
     if event.subagent or get_action(event.name) == "subagent":
         return recall.answer_subagent(event, config)
+    from cortex.integrations.hooks import unfinished_work  # a subagent has its parent's task
+
     notes: list[str] = []
+    announced: list[str] = []
     with closing(recall_from_file.HookFiles(config)) as files:
         location = files.locate_project(event.folder)
 
@@ -367,6 +393,11 @@ def _answer_start(
             if (line := recall.announce_learned(event, files, location.name)) is not None:
                 _tell_user(event, line, notes, notices)
 
+        def mention_unfinished() -> None:
+            announced.extend(filter(None, [unfinished_work.announce_work(event, config, location.name)]))
+            notes.extend(announced)
+
+        _run_logging_errors(words, mention_unfinished)
         if recall.has_run_learn(config):
             _run_logging_errors(words, mention_learned)
         _run_logging_errors(words, mention_review)
@@ -374,7 +405,9 @@ def _answer_start(
         _run_logging_errors(words, lambda: _mention_team_memory(event, flags, notes, notices))
         if event.keeps and os.access(config.home / LEARN_CONSENTS_FILE, os.F_OK):
             _run_logging_errors(words, lambda: _resume_learning(event, config, location.name, notes, notices))
-        return recall.answer_start(event, flags, files, location, unsaved, notes=notes, started=started)
+        texts = recall.answer_start(event, flags, files, location, unsaved, notes=notes, started=started)
+        # The very first session may have been cut off before anything was saved.
+        return texts or ([] if recall.has_memory(config) else announced)
 
 
 def _resume_learning(

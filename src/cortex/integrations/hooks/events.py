@@ -109,7 +109,7 @@ def read(host_argument: str, event: str, data: bytes, environ: Mapping[str, str]
     host = _detect_client(host_argument, payload, environ)
     session = get_first_text(payload, "session_id", "conversation_id", "sessionId")
     transcript = get_first_text(payload, "transcript_path", "transcriptPath")
-    if not transcript and host == "copilot" and get_action(event) == "save":
+    if not transcript and host == "copilot" and get_action(event) in ("prompt", "save"):
         transcript = _locate_copilot_transcript(session, environ)
     return Event(
         host=host,
@@ -127,7 +127,7 @@ def read(host_argument: str, event: str, data: bytes, environ: Mapping[str, str]
 
 
 def _locate_copilot_transcript(session: str, environ: Mapping[str, str]) -> str:
-    """Return the path of a session's transcript, which Copilot CLI does not send when the session ends."""
+    """Return the path of a session's transcript, which Copilot CLI sends only with some events."""
     home = find_user_home(environ)
     folder = None if home is None else locate_client_folders(home, environ)["copilot"]
     is_plain_name = session.replace("-", "").isalnum()

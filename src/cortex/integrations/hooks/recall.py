@@ -58,7 +58,7 @@ def answer_start(
     home = settings.home()
     if save_queue.list_queued_paths(home):
         save_queue.start_saving(home)
-    if not ((unsaved or _has_memory(config)) and _begin_session(home, event)):
+    if not ((unsaved or has_memory(config)) and _begin_session(home, event)):
         return []
     budget = min(config.recall_tokens, limits.HOOK_RECALL_TOKENS)
     outdated = None
@@ -155,7 +155,7 @@ def _omit_inherited(
 def answer_subagent(event: Event, config: Settings) -> list[str]:
     """Build a short briefing of the pinned facts and the rules. The parent session's state does not change."""
     home = settings.home()
-    if not (_has_memory(config) and _begin_session(home, event)):
+    if not (has_memory(config) and _begin_session(home, event)):
         return []
     with closing(HookFiles(config)) as files:
         project = files.locate_project(event.folder).name
@@ -281,7 +281,7 @@ def answer_prompt(event: Event, config: Settings) -> list[str]:
     from cortex.memory.prompts import terms  # the start hook needs neither
 
     prompt = terms.shorten_prompt(_strip_markup(_drop_own_briefing(event)))
-    if not (config.recall_prompt_tokens and _has_memory(config) and terms.extract_request(prompt)):
+    if not (config.recall_prompt_tokens and has_memory(config) and terms.extract_request(prompt)):
         return []
     with sessions.open_session_state(settings.home(), event.context) as state:
         # The first prompt describes the task, so use it to choose among the stored facts that the briefing omitted.
@@ -339,12 +339,12 @@ def _list_unseen(found: HookFacts, conversation: Conversation, shown: set[int]) 
 
 def record_code_note(config: Settings, event: Event, kind: EventKind, text: str, facts: Iterable[Fact] = ()) -> None:
     """Record a code map or the notes after an edit. Nothing is recorded if code memory runs without a database."""
-    if text and _has_memory(config):
+    if text and has_memory(config):
         activity.record_reply(config, event, locate_project(config, event.folder).name, kind, text, facts)
 
 
 def read_anchored(config: Settings, folder: Path) -> HookFacts:
-    if not (_has_memory(config) and config.code_enabled != "off" and config.code_folder.is_dir()):
+    if not (has_memory(config) and config.code_enabled != "off" and config.code_folder.is_dir()):
         return HookFacts(facts=[])
     try:
         with closing(HookFiles(config)) as files:
@@ -372,7 +372,7 @@ def _mark_gone(
     return gone_names.mark_facts(config, event.folder, project, found, started)
 
 
-def _has_memory(config: Settings) -> bool:
+def has_memory(config: Settings) -> bool:
     return config.url is not None or any(stat_or_none(path) is not None for path in (config.db, config.private_db))
 
 
@@ -400,7 +400,7 @@ def _select_with_unsaved(config: Settings, event: Event, query: HookQuery, unsav
         changes = unsaved_notes.read_changes(config, unsaved, event.host)
     except (Corrupt, Invalid):  # The private database is damaged, which the selection reports.
         return _select(config, event, query)
-    found = _select(config, event, query) if _has_memory(config) else HookFacts(facts=[])
+    found = _select(config, event, query) if has_memory(config) else HookFacts(facts=[])
     return unsaved_notes.apply_changes(found, changes, query.project)
 
 

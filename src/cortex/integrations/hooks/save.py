@@ -11,11 +11,13 @@ from msgspec import structs, to_builtins
 
 from cortex import settings
 from cortex.app import App, open_private_app
+from cortex.base.system.files import measure_file
 from cortex.client.client import Client
 from cortex.client.opening import open_routed_app
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound, TooLarge, Unavailable
 from cortex.importers.transcripts import session_log
 from cortex.importers.transcripts.session_log import SessionLog
+from cortex.ingest.sessions.screen import SessionScreen
 from cortex.integrations import clients
 from cortex.integrations.hooks import (
     activity,
@@ -26,6 +28,7 @@ from cortex.integrations.hooks import (
     hub_sync,
     save_private,
     save_queue,
+    save_tracking,
     session_summary,
     sessions,
 )
@@ -39,7 +42,7 @@ from cortex.integrations.hooks.save_queue import (
 )
 from cortex.integrations.hooks.session_episode import describe_episode, uses_code_memory
 from cortex.integrations.hooks.session_summary import SessionSummary
-from cortex.memory import kept_sessions, private_record, session_turns
+from cortex.memory import kept_sessions, private_record, recent_sessions, session_turns
 from cortex.memory.background import backlog
 from cortex.memory.episodes.evidence import is_rollback
 from cortex.memory.episodes.model import EPISODE, EpisodeData
@@ -47,7 +50,7 @@ from cortex.ops.episodes.messages import DrawPatterns
 from cortex.ops.facts.projects import ListProjects
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import ReviseFact, StoreFact
-from cortex.ops.node.api_keys import ReadKeyInfo
+from cortex.ops.node.api_keys import ReadKeyInfo, has_valid_key
 from cortex.ops.node_state import hub_state
 from cortex.ops.operation import Instant
 from cortex.ops.search.catch_up import catch_up
@@ -137,7 +140,9 @@ async def _save_entry(home: Path, entry: QueueEntry) -> Settings:
 
 
 async def _save_session(home: Path, config: Settings, session: QueuedSession) -> None:
+    size = measure_file(Path(session.transcript))
     log = _read_session_log(session)
+    entry = recent_sessions.find_session(recent_sessions.read_sessions(home), session.session)
     forgotten: list[str] = []
     try:
         if lessons := session_summary.collect_lessons(log):
@@ -145,9 +150,17 @@ async def _save_session(home: Path, config: Settings, session: QueuedSession) ->
     except (Invalid, TooLarge) as error:  # a retry would be rejected too
         error_log.write_line(home, f"a lesson was not stored: {error.message}")
     finally:  # save the episode even if the private database is damaged
-        summary = session_summary.summarize(clients.BY_NAME[session.host].title, log, Path(session.folder), forgotten)
+        summary = session_summary.summarize(
+            clients.BY_NAME[session.host].title,
+            log,
+            Path(session.folder),
+            SessionScreen(log, forgotten, [entry] if entry else []),
+            is_cut_off=save_tracking.is_cut_off(session, entry),
+        )
         if summary is not None:
             await _save_episode(home, config, session, log, summary)
+    if entry is not None:
+        save_tracking.record_save(home, session, log, size)
     try:
         await save_private.check_shared_lessons(config)
     except CortexError as error:  # the session is saved, and the next one checks again
@@ -179,6 +192,7 @@ async def _save_episode(
             # A retry would be rejected too.
             error_log.write_line(home, f"a session was not saved: {error.message}")
             return
+        save_tracking.record_episode(home, session.session, fact_id)
         if fact_id != known_id:
             project = settings.get_default_project(config, folder)
             activity.record_capture(config, session.host, session.session, project, [fact_id])
@@ -191,12 +205,12 @@ async def _save_episode(
 
 
 async def _is_shared(config: Settings, memory: _Memory) -> bool:
-    """Check whether facts leave this machine, because the memory is on a server, hub, device or cluster member."""
+    """Check whether facts leave this machine, because the memory is a server's, a hub's, a device's or a cluster's."""
     if isinstance(memory, Client) or config.is_connection or config.hub_url or config.cluster_peers:
         return True
     if config.hub_file.exists() or config.roster_path.exists():
         return True
-    return bool(await memory.context.database.read(hub_state.list_devices))
+    return await memory.context.database.read(lambda tx: has_valid_key(tx) or bool(hub_state.list_devices(tx)))
 
 
 async def _draw_patterns(memory: _Memory, home: Path) -> None:

@@ -58,6 +58,8 @@ class QueuedSession(Struct, frozen=True, kw_only=True):
     # The time at which it was queued.
     at: str | None = None
     has_ended: bool = False
+    # True if no hook queued it, because it stopped without an event.
+    is_abandoned: bool = False
 
 
 class QueuedStart(Struct, frozen=True, kw_only=True):
@@ -115,6 +117,13 @@ def enqueue_candidate(home: Path, candidate: QueuedCandidate) -> None:
 
 def enqueue_folders(home: Path, queued: QueuedFolders) -> None:
     _write(home, _FOLDERS + ids.uuid8(ascii(queued)), queued)
+
+
+def enqueue_abandoned(home: Path, session: QueuedSession) -> None:
+    """Queue a session for which no hook ran, unless it is already queued."""
+    name = ids.uuid8(session.session)
+    if _locate_queue(home) / f"{name}.json" not in list_queued_paths(home):
+        _write(home, name, session)
 
 
 def enqueue_start(home: Path, start: QueuedStart) -> None:

@@ -4,7 +4,7 @@ No model writes it, so it consists of shortened quotes. Only the prompts that st
 The others go in `meta`, so that a full-text search finds a session by what was done.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from itertools import islice
 from pathlib import Path
 
@@ -90,13 +90,13 @@ class _Outcome(Struct, frozen=True):
 
 
 def summarize(
-    client: str, log: SessionLog, folder: Path, forgotten: Sequence[str] = (), *, is_cut_off: bool = False
+    client: str, log: SessionLog, folder: Path, screen: SessionScreen | None = None, *, is_cut_off: bool = False
 ) -> SessionSummary | None:
     """Summarize a session that ran in `folder`, or return None if nothing was written, committed or found.
 
-    Omit private text, and every file, commit and sentence that may quote it. Also omit `forgotten` lessons.
+    Omit private text, and every file, commit and sentence that may quote it. Pass a `screen` to omit forgotten text.
     """
-    screen = SessionScreen(log, forgotten)
+    screen = screen or SessionScreen(log)
     files = screen.list_files(log.files, folder, folder)
     commits = _list_commits(log, screen)
     has_changes = bool(files or commits)

@@ -71,7 +71,10 @@ class Recalled(Result, frozen=True, kw_only=True):
 
 
 class Briefing(Result, frozen=True, kw_only=True):
-    """A briefing. `text` is for the model, and has at most `max_tokens` tokens (see docs/concepts/search.md)."""
+    """A briefing. `text` is for the model, and has at most `max_tokens` tokens (see docs/concepts/search.md).
+
+    For a request to continue, the text begins with `handover`, which describes an earlier agent session.
+    """
 
     text: str
     facts: list[Recalled]
@@ -82,6 +85,7 @@ class Briefing(Result, frozen=True, kw_only=True):
     notes: list[str] = []
     period: Period | None = None
     incomplete: Incomplete = False
+    handover: str = ""
 
 
 def estimate_capacity(max_tokens: int) -> int:
@@ -162,7 +166,7 @@ def rebuild_briefing(briefing: Briefing, facts: list[Fact], notes: Sequence[str]
     repeats = {fact.id: fact.repeats for fact in briefing.facts}
     rebuilt = build_briefing(
         facts,
-        max_tokens=briefing.max_tokens,
+        max_tokens=briefing.max_tokens - (token_count.count(f"{briefing.handover}\n") if briefing.handover else 0),
         now=times.now(),
         apart={fact.id for fact in briefing.facts if not fact.vouched},
         notes=list(dict.fromkeys((*briefing.notes, *notes))),
@@ -171,7 +175,17 @@ def rebuild_briefing(briefing: Briefing, facts: list[Fact], notes: Sequence[str]
         unread=None if has_query else briefing.omitted,
     )
     omitted = rebuilt.omitted + briefing.omitted if has_query else rebuilt.omitted
-    return structs.replace(rebuilt, omitted=omitted, period=briefing.period)
+    rebuilt = structs.replace(rebuilt, omitted=omitted, period=briefing.period)
+    return add_handover(rebuilt, briefing.handover) if briefing.handover else rebuilt
+
+
+def add_handover(briefing: Briefing, handover: str) -> Briefing:
+    """Put a hand-over before a briefing that was written for the rest of the budget."""
+    text = f"{handover}\n{briefing.text}" if briefing.facts or briefing.notes else handover
+    max_tokens = briefing.max_tokens + token_count.count(f"{handover}\n")
+    return structs.replace(
+        briefing, text=text, tokens=token_count.count(text), max_tokens=max_tokens, handover=handover
+    )
 
 
 def limit_briefing(briefing: Briefing, limit: int, *, has_query: bool) -> Briefing:

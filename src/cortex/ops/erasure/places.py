@@ -22,7 +22,7 @@ from cortex.memory.project_location import may_follow_files
 from cortex.memory.state_records import HUB_REFUSAL
 from cortex.ops.consistency import suspend_following
 from cortex.ops.context import Context
-from cortex.ops.erasure import commands, plan, save_queue, scrub
+from cortex.ops.erasure import commands, handovers, plan, save_queue, scrub
 from cortex.ops.erasure.plan import Erasure
 from cortex.ops.erasure.report import ErasureOutcome
 from cortex.ops.erasure.stores import LocalStore, ServerPart, Stores
@@ -209,6 +209,11 @@ async def _clean_save_queue(erasure: Erasure) -> None:
         erasure.outcome.files_left += [path for path in left if path not in erasure.outcome.files_left]
 
 
+async def _clean_recent_sessions(erasure: Erasure) -> None:
+    """Keep the text out of the hand-overs of this machine's agent sessions."""
+    await asyncio.to_thread(handovers.clean_sessions, erasure)
+
+
 async def _clean_followed_state(erasure: Erasure) -> None:
     """Drop the reports on team files, whose names repeat their text. Stop following a deleted project's files."""
     settings = erasure.stores.settings
@@ -300,6 +305,7 @@ PLACES = (
     Place(_remove_lesson_quotes, may_wait=True, on_postgres=False),
     Place(_remove_learned_quotes, may_wait=True, on_postgres=False),
     *_PLACES_BY_TEXT,
+    Place(_clean_recent_sessions, files=("recent sessions",), by_id=True, on_postgres=False),
     Place(_clean_followed_state, files=("followed state",), by_id=True, on_postgres=False),
     Place(_clean_vote_receipts, files=("vote receipts",), by_id=True, on_postgres=False),
     Place(_clear_caches, by_id=True),

@@ -73,7 +73,7 @@ class Recall(_RecallWords, frozen=True, kw_only=True):
     mcp=Tool("memory", title="Recall a briefing", takes_limit=True),
     http=("POST /v1/recall",),
     access=Access(confined=True),
-    steps=Steps(follows_renames=True, repository="briefing", following="briefing"),
+    steps=Steps(follows_renames=True, hands_over=True, repository="briefing", following="briefing"),
     private=Private(reads_sources=True),
     remote=Remote(on_client="briefing", outage_flag="incomplete"),
     terminal=Terminal(local_server="briefing"),

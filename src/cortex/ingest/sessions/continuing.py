@@ -1,0 +1,50 @@
+"""Chooses the session that a request to continue means."""
+
+from contextlib import suppress
+from pathlib import Path
+
+from cortex.errors import Unavailable
+from cortex.ingest.sessions import tasks, unfinished
+from cortex.ingest.sessions.unfinished import SessionState
+from cortex.memory import recent_sessions
+from cortex.memory.prompts import terms
+
+# A hand-over reads the transcripts of this many earlier sessions of the same work: the first and the latest ones.
+CONTINUED_MAX = 3
+
+
+def choose_session(text: str, states: list[SessionState]) -> SessionState | None:
+    """Return the session that a request to continue names by its id, title or client, or else the best one.
+
+    A finished session is chosen only by its id, or if nothing is unfinished and the request names no subject.
+    """
+    request = tasks.find_continuation(text)
+    if request is None or not states:
+        return None
+    rest = text[: request.start()] + " " + text[request.end() :]
+    if named := [state for state in states if state.short_id in rest.lower()]:
+        return named[0]
+    states = unfinished.drop_continued(states)
+
+    def count_shared_words(state: SessionState) -> int:
+        return len(terms.list_shared_words(rest, f"{state.title} {state.entry.host} {state.entry.branch}"))
+
+    best = max((state for state in states if state.is_unfinished), key=count_shared_words, default=None)
+    if best is not None and count_shared_words(best):
+        return best
+    if request.lastgroup is None:
+        return None
+    if states[0].is_offered or not terms.extract_request(rest.strip(" ?")):
+        return states[0]
+    return None
+
+
+def record_takeover(home: Path, session_id: str, chosen: SessionState) -> None:
+    """Note that a session continues another, so that its own hand-over includes that one's task."""
+    chain = [*chosen.entry.continues, chosen.entry.session]
+    if len(chain) > CONTINUED_MAX:
+        del chain[1]
+    # Without this note, both sessions stay on offer. A client's sandbox may forbid the write.
+    with suppress(OSError, Unavailable), recent_sessions.change_sessions(home) as sessions:
+        if entry := recent_sessions.find_session(sessions, session_id):
+            entry.continues = [earlier for earlier in chain if earlier != session_id]

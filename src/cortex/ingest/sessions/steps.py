@@ -1,0 +1,79 @@
+"""The step around `recall` that adds unfinished work. It runs on the caller's machine, so no server sees its text."""
+
+import asyncio
+
+from msgspec import structs
+
+from cortex.base import limits, token_count
+from cortex.base.system.invocation import ENVIRON
+from cortex.ingest.sessions import continuing, tasks, unfinished
+from cortex.ingest.sessions.unfinished import SessionState
+from cortex.memory.prompts import terms
+from cortex.memory.recall import briefings
+from cortex.memory.recall.briefings import Briefing
+from cortex.ops.calls import OperationCall
+from cortex.ops.context import Caller
+from cortex.ops.search.recall import Recall
+
+
+async def add_unfinished_work(call: OperationCall, request: Recall) -> Briefing:
+    """Answer a request to continue with a hand-over. Give an agent that may have no hooks the announcement."""
+    caller = call.backend.caller
+    settings = call.backend.settings
+    query = (request.query or "").strip()
+    is_narrowed = request.as_of or request.known_at or request.types or request.tags or request.all_projects
+    if is_narrowed or (query and caller.face != "mcp" and not tasks.find_continuation(query)):
+        return await call.proceed(request)
+    try:
+        project = request.project or caller.project
+        states = await asyncio.to_thread(unfinished.list_states, settings, project, caller.folder)
+        own = _find_own_session(states, caller)
+        states = [state for state in states if state is not own]
+        handover = await _write_handover(call, request, states, own)
+    except OSError as error:
+        return _add_note(await call.proceed(request), f"Cannot look for unfinished work: {error}.", query)
+    if handover:
+        budget = request.max_tokens or settings.recall_tokens
+        subject = query if terms.extract_request(query) and not query.endswith("?") else None
+        rest = structs.replace(request, query=subject, max_tokens=budget - token_count.count(f"{handover}\n"))
+        return briefings.add_handover(await call.proceed(rest), handover)
+    briefing = await call.proceed(request)
+    line = None if own and query else unfinished.announce_work(states)
+    return _add_note(briefing, line, query) if line else briefing
+
+
+async def _write_handover(
+    call: OperationCall, request: Recall, states: list[SessionState], own: SessionState | None
+) -> str:
+    settings = call.backend.settings
+    chosen = continuing.choose_session((request.query or "").strip(), states)
+    if chosen is None:
+        return ""
+    from cortex.ingest.sessions import handover  # it parses transcripts, and most recalls do not
+
+    room = (request.max_tokens or settings.recall_tokens) - limits.RECALL_TOKENS_MIN - 1
+    if room < handover.HANDOVER_TOKENS_MIN:
+        return ""
+    text = await asyncio.to_thread(handover.write_handover, chosen, states, min(room, handover.HANDOVER_TOKENS))
+    if own is not None:
+        await asyncio.to_thread(continuing.record_takeover, settings.home, own.entry.session, chosen)
+    return text
+
+
+def _find_own_session(states: list[SessionState], caller: Caller) -> SessionState | None:
+    """Find the caller's own session, whose turn has not ended either.
+
+    A client may put its id into a command's environment. An MCP server outlives its first session, so there it is the
+    session of the same agent that was active last.
+    """
+    running = [state for state in states if state.entry.phase == "prompted"]
+    if caller.face != "mcp":
+        ids = [value for name, value in ENVIRON.items() if name.endswith(("SESSION_ID", "THREAD_ID"))]
+        return next((state for state in running if state.entry.session in ids), None)
+    same = [state for state in running if state.may_be_running and state.entry.flags.get("agent") == caller.actor]
+    return max(same, key=lambda state: (state.is_in_worktree, state.active_at), default=None)
+
+
+def _add_note(briefing: Briefing, note: str, query: str) -> Briefing:
+    facts = list(map(briefings.restore_fact, briefing.facts))
+    return briefings.rebuild_briefing(briefing, facts, [note], has_query=bool(query))

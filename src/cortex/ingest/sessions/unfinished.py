@@ -1,0 +1,128 @@
+"""Finds the unfinished sessions of a project, and writes the line that announces them. No transcript is parsed."""
+
+import os
+import time
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import NamedTuple
+
+from cortex.base import times
+from cortex.base.quoting import format_label, quote
+from cortex.importers.transcripts.endings import SessionEnding, read_ending
+from cortex.memory import recent_sessions
+from cortex.memory.activity.events import digest_session
+from cortex.memory.recall.fact_lines import format_age
+from cortex.memory.recent_sessions import RecentSession
+from cortex.settings import Settings
+from cortex.settings.project_detection import find_worktree, read_branch
+
+# A session whose transcript grew this recently may still be running. Nothing tells it from one that was just killed.
+RUNNING_SECONDS = 120
+_PLACE_CHARS = 60
+
+
+class SessionState(NamedTuple):
+    """A recent session as seen from the caller's worktree. `active_at` is when its transcript last grew."""
+
+    entry: RecentSession
+    # A session that only continues another has that one's title.
+    title: str
+    ending: SessionEnding
+    active_at: float
+    is_in_worktree: bool
+    is_on_branch: bool
+
+    @property
+    def short_id(self) -> str:
+        return digest_session(self.entry.session)[:8]
+
+    @property
+    def is_cut_off(self) -> bool:
+        return is_cut_off(self.entry, self.ending)
+
+    @property
+    def is_unfinished(self) -> bool:
+        return self.is_cut_off or self.entry.has_steps_left
+
+    @property
+    def is_offered(self) -> bool:
+        return self.is_unfinished and not self.entry.is_superseded
+
+    @property
+    def may_be_running(self) -> bool:
+        has_stopped = self.entry.phase != "prompted" or self.ending.kind in ("answer", "error", "interruption")
+        return not has_stopped and time.time() - self.active_at < RUNNING_SECONDS
+
+    def describe(self) -> str:
+        """Return the client, the place and the time, as in `Codex, this worktree, branch main, 5m ago`."""
+        place = "this worktree" if self.is_in_worktree else f"worktree {quote(self.entry.worktree)}"
+        branch = [f"branch {format_label(self.entry.branch, _PLACE_CHARS)}"] if self.entry.branch else []
+        age = format_age(times.to_stored(datetime.fromtimestamp(self.active_at, UTC)), datetime.now(UTC))
+        running = ["may still be running"] if self.may_be_running else []
+        return ", ".join([self.entry.client, place, *branch, f"{age} ago", *running])
+
+
+def is_cut_off(entry: RecentSession, ending: SessionEnding) -> bool:
+    """Check whether a session stopped in the middle of a turn. Some clients end a turn that failed like any other."""
+    if ending.kind in ("text", "long"):
+        return entry.phase == "prompted"
+    return ending.kind == "error" or (ending.kind != "answer" and entry.phase != "answered")
+
+
+def list_states(settings: Settings, project: str, folder: Path | None) -> list[SessionState]:
+    """Return a project's recent sessions: those on offer first, then those of the same worktree and branch."""
+    entries = [
+        entry
+        for entry in recent_sessions.read_sessions(settings.home)
+        if entry.project == project and _uses_memory(entry, settings)
+    ]
+    worktree = find_worktree(folder) if folder and entries else None
+    branch = read_branch(worktree) if worktree else ""
+    titles = {entry.session: entry.title for entry in entries}
+    states = []
+    for entry in entries:
+        try:
+            active_at = os.stat(entry.transcript).st_mtime  # noqa: PTH116
+            ending = read_ending(entry.transcript)
+        except OSError:  # the client has deleted the transcript, or keeps none
+            continue
+        is_on_branch = bool(branch) and entry.branch == branch
+        title = next(filter(None, map(titles.get, [entry.session, *reversed(entry.continues)])), "")
+        states.append(SessionState(entry, title, ending, active_at, entry.worktree == str(worktree), is_on_branch))
+    return sorted(states, key=_rank_state, reverse=True)
+
+
+def _uses_memory(entry: RecentSession, settings: Settings) -> bool:
+    return entry.flags["url"] == settings.url if "url" in entry.flags else entry.flags.get("db") == str(settings.db)
+
+
+def _rank_state(state: SessionState) -> tuple[bool, bool, bool, float]:
+    return state.is_offered, state.is_in_worktree, state.is_on_branch, state.active_at
+
+
+def drop_continued(states: list[SessionState]) -> list[SessionState]:
+    """Drop each session that another one took over, unless that one ended without changing anything."""
+
+    def is_continued(state: SessionState) -> bool:
+        return any(
+            state.entry.session in other.entry.continues
+            and other.entry.prompted_at > state.entry.prompted_at
+            and (other.is_unfinished or state.entry.is_superseded)
+            for other in states
+        )
+
+    return [state for state in states if not is_continued(state)]
+
+
+def announce_work(states: list[SessionState]) -> str | None:
+    """Return the line about the best session on offer, if there is one."""
+    offered = [state for state in drop_continued(states) if state.is_offered]
+    if not offered:
+        return None
+    best = offered[0]
+    title = f"{quote(best.title)} " if best.title else ""
+    others = f", and {len(offered) - 1} more" if len(offered) > 1 else ""
+    return (
+        f"Unfinished work: {title}({best.describe()}){others}."
+        " If the user wants to go on with it, ask cortex_recall or `cortex recall` for `continue`."
+    )

@@ -1,0 +1,46 @@
+"""The hooks' replies about unfinished work: one line at the start, and a hand-over for a first prompt that asks."""
+
+from cortex.ingest.sessions import unfinished
+from cortex.ingest.sessions.unfinished import SessionState
+from cortex.integrations.hooks import activity, sessions
+from cortex.integrations.hooks.events import Event
+from cortex.memory.project_location import locate_project
+from cortex.settings import Settings
+
+
+def announce_work(event: Event, config: Settings, project: str) -> str | None:
+    """Return the line for a new conversation. One that goes on has work of its own."""
+    if event.source in ("resume", "fork", "compact") or event.name.lower() == "postcompaction":
+        with sessions.open_session_state(config.home, event.session) as state:
+            state.has_prompts = True
+        return None
+    return unfinished.announce_work(_list_others(event, config, project))
+
+
+def hand_over(event: Event, config: Settings) -> list[str]:
+    from cortex.ingest.sessions import continuing, tasks  # the start hook needs neither
+
+    prompt = event.prompt.strip()
+    if "</" in prompt:
+        from cortex.importers.transcripts import private_text  # few prompts have markup
+
+        prompt = private_text.strip_wrappers(private_text.split_private(prompt)[0])
+    if not (config.recall_prompt_tokens and tasks.find_continuation(prompt)):
+        return []
+    from cortex.ingest.sessions import handover  # it parses transcripts
+
+    project = locate_project(config, event.folder).name
+    states = _list_others(event, config, project)
+    chosen = continuing.choose_session(prompt, states)
+    budget = min(config.recall_tokens, handover.HANDOVER_TOKENS)
+    if chosen is None or budget < handover.HANDOVER_TOKENS_MIN:
+        return []
+    text = handover.write_handover(chosen, states, budget)
+    continuing.record_takeover(config.home, event.session, chosen)
+    activity.record_reply(config, event, project, "prompt", text)
+    return [text]
+
+
+def _list_others(event: Event, config: Settings, project: str) -> list[SessionState]:
+    states = unfinished.list_states(config, project, event.folder)
+    return [state for state in states if state.entry.session != event.session]

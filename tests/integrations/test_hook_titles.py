@@ -1,0 +1,126 @@
+"""An episode has its task as its title, and keeps its reason. A shared database gets none of the user's words."""
+
+import pytest
+from agent_sessions import AgentSession
+
+PLAN = """Implement the following plan:
+
+# Stream the ledger export
+
+## Context
+
+Exports over 2 GB run out of memory, because **all rows** are read first.
+
+```python
+rows = list(cursor)
+```
+
+## Steps
+
+1. Add a generator
+"""
+REASON = "Exports over 2 GB run out of memory, because all rows are read first."
+
+
+def save(home, *prompts):
+    session = AgentSession(home, "first")
+    for prompt in prompts:
+        session.ask(prompt)
+        session.edit("export.py")
+        session.answer("The writer now takes one row at a time.")
+    session.end()
+    (episode,) = home.episodes()
+    return episode
+
+
+@pytest.mark.parametrize(
+    ("prompts", "title"),
+    [
+        (["Stream the ledger export. It runs out of memory."], "Stream the ledger export."),
+        (["hi", "Stream the ledger export"], "Stream the ledger export"),
+        (["I have an idea. Stream the ledger export."], "I have an idea. Stream the ledger export."),
+        (["<system_instruction>Be brief</system_instruction>\nStream the ledger export"], "Stream the ledger export"),
+        (["From now on, always use pnpm. Stream the ledger export."], "Stream the ledger export."),
+        (["Stream the ledger export <private>for Zanzibar</private>"], "Stream the ledger export"),
+        (["Claude hit its limit, please continue", "Finish the ledger export"], "Finish the ledger export"),
+        ([PLAN], "Stream the ledger export"),
+        (["go on"], "The writer now takes one row at a time."),
+    ],
+)
+def test_title_is_the_task(home, prompts, title):
+    assert save(home, *prompts).content.split("\n")[:2] == [title, "Session in Claude Code"]
+
+
+def test_context_of_a_plan_is_kept_and_found(home):
+    episode = save(home, PLAN)
+
+    assert f"Problem: “{REASON} Add a generator”" in episode.content
+    with home.open() as memory:
+        assert [hit.fact.id for hit in memory.search("memory exports")] == [episode.id]
+
+
+def test_agents_plan_cause_and_open_steps_are_kept(home):
+    session = AgentSession(home, "first")
+    session.ask("@specs/export.md")
+    session.call("ExitPlanMode", plan=PLAN.partition("\n\n")[2])
+    session.say("The root cause is the call of fetchall. Let me fix it.")
+    session.plan(Add_a_generator="completed", Update_the_docs="pending")
+    session.edit("export.py")
+    session.answer("Shall I go on with the docs?")
+
+    assert home.episodes()[0].content.split("\n") == [
+        "Stream the ledger export",
+        "Session in Claude Code",
+        f"Plan: “Stream the ledger export. {REASON} Add a generator”",
+        "Cause: “The root cause is the call of fetchall.”",
+        "Files written: export.py",
+        "Outcome: “Shall I go on with the docs?”",
+        "Unfinished: “Update the docs”",
+    ]
+
+
+def test_each_turn_lists_its_files_and_the_commit_that_followed(home):
+    (home.work / ".git").mkdir()
+    (home.work / "api").mkdir()
+    session = AgentSession(home, "first", folder=home.work / "api")
+    session.ask("Stream the ledger export")
+    session.edit("export.py")
+    session.answer("The writer now takes one row at a time.")
+    session.ask("commit")
+    session.call("Bash", "[main 1a2b3c4] Stream", command="git commit -am Stream")
+    session.answer("Committed.")
+    session.ask("Quote semicolons in the export")
+    session.edit("quoting.py")
+    session.answer("Semicolons are quoted.")
+    session.end()
+
+    changes = home.episodes()[0].meta["changes"]
+
+    assert [(one["files"], one["turn"], one.get("commit")) for one in changes] == [
+        (["api/export.py"], 0, "1a2b3c4"),
+        (["api/quoting.py"], 1, None),
+    ]
+
+
+def test_database_with_an_api_key_gets_no_prompt_text(home):
+    home.open().close()
+    home.start("key", "create", "--name", "colleague").communicate(timeout=60)
+
+    episode = save(home, PLAN)
+
+    assert episode.content.startswith("The writer now takes one row at a time.\nSession in Claude Code\n")
+    assert "ledger" not in f"{episode.content} {episode.meta}"
+    assert "2 GB" not in episode.content
+
+
+def test_sharing_a_private_episode_removes_its_prompt_text(home):
+    home.run("private", "enable", "--episodes", "private")
+    episode = save(home, PLAN)
+    assert REASON in episode.content
+
+    home.run("private", "share", episode.id)
+
+    (shared,) = home.episodes()
+    assert shared.id != episode.id
+    assert "ledger" not in f"{shared.content} {shared.meta}"
+    assert "2 GB" not in shared.content
