@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from cortex.ingest.imports.import_request import ImportFiles, ImportReport
     from cortex.memory.recall.briefings import Briefing
     from cortex.ops.activity.model import Activity, ListActivity
+    from cortex.ops.episodes.messages import EpisodeList, ListEpisodes
     from cortex.ops.facts.share_request import SharedFacts, SharePrivate
     from cortex.ops.node.database_file import BackedUp, Backup, ReadStatus, Status
     from cortex.ops.node.doctor import Diagnose, Diagnosis
@@ -183,6 +184,12 @@ async def _end_documents(backend: ServerBackend, request: "EndDocuments") -> "Im
     return await backend.send_unchanged(structs.replace(request, private=request.private or None))
 
 
+async def _list_episodes(backend: ServerBackend, request: "ListEpisodes") -> "EpisodeList":
+    """Locate the path here, because the server does not know the caller's worktree."""
+    place = request.at and backend.caller.locate_place(request.at)
+    return await backend.send_unchanged(structs.replace(request, at=place))
+
+
 async def _recall(backend: ServerBackend, request: "Recall") -> "Briefing":
     from cortex.client.older_briefings import apply_scopes
 
@@ -223,6 +230,7 @@ _STEPS: dict[ClientStep, Callable[..., Awaitable[Struct]]] = {
     "doctor": _diagnose,
     "enable": _enable_private,
     "end_documents": _end_documents,
+    "episodes": _list_episodes,
     "import": _import_files,
     "review": _review,
     "share": _refuse_share,

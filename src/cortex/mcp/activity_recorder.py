@@ -8,7 +8,7 @@ import msgspec
 from msgspec import Struct, structs
 
 from cortex.base import times, token_count
-from cortex.base.anchors import CodeFact
+from cortex.base.anchors import CodeFact, SessionChange
 from cortex.base.request_base import get_project
 from cortex.errors import CortexError
 from cortex.mcp.connection import McpConnection
@@ -144,7 +144,7 @@ def _collect_facts(value: object, reply: str, refs: dict[str, FactRef]) -> None:
             refs[value.id] = make_fact_ref(value, reply)
     elif isinstance(value, NearbyFact | ChainFact | CodeFact):
         refs.setdefault(value.id, FactRef(value.id, spans=list_sent_spans(reply, value.id, value.content)))
-    elif isinstance(value, SlotValue | Episode | WorkPattern):
+    elif isinstance(value, SlotValue | Episode | SessionChange | WorkPattern):
         refs.setdefault(value.id, FactRef(value.id))
     for part in _list_parts(value):
         if part and not isinstance(part, (str, int, float)):

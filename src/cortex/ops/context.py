@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import posixpath
 import threading
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field, replace
@@ -84,6 +85,15 @@ class Caller:
         if self.subfolder is not None or self.folder is None:
             return self.subfolder or ""
         return project_detection.find_subfolder(self.folder)
+
+    def locate_place(self, place: str) -> str:
+        """Make `./x`, `../x` and a local caller's absolute path start at the worktree's root. Other names stay."""
+        if place.partition("/")[0] in {".", ".."}:
+            return posixpath.normpath(posixpath.join("/", self.find_subfolder(), place))
+        if self.folder is None or not (place.isprintable() and Path(place).is_absolute()):
+            return place
+        path = project_detection.find_subfolder(Path(place))
+        return f"/{path}" if path else place
 
 
 class CodeHandle:

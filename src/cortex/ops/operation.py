@@ -47,6 +47,7 @@ ClientStep = Literal[
     "doctor",
     "enable",
     "end_documents",
+    "episodes",
     "import",
     "review",
     "share",

@@ -1,6 +1,7 @@
 """The operations behind `cortex vfs`, `cortex workspace fork` and `cortex workspace import`."""
 
 from cortex.code.ops import vfs_output as output
+from cortex.code.ops.file_history import show_with_sessions
 from cortex.code.ops.running import declare
 from cortex.code.vfs import jobs
 from cortex.ops.operation import Cli, Tool
@@ -85,6 +86,7 @@ OPERATIONS = (
         http="GET /v1/vfs/history",
         mcp=Tool("all", "History of files"),
         output=output.HISTORY,
+        answer=show_with_sessions,
     ),
     declare(
         "vfs.diff",

@@ -6,6 +6,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from cortex.base.anchors import format_changes
 from cortex.base.plurals import format_count
 from cortex.base.quoting import format_label
 from cortex.code.trees.model import name_some, quote_path
@@ -87,6 +88,8 @@ def _format_history(history: results.FileHistory) -> Iterator[str]:
         yield "There are older versions."
     for root in history.removed_worktrees:
         yield f"removed worktree, restorable as `source`: {quote_path(root)}"
+    yield from format_changes(history.changes)
+    yield from history.notes
 
 
 def _describe_differences(differences: results.FileDifferences) -> list[str]:

@@ -104,6 +104,8 @@ def collect_history(opened: VersionedTree, path: str, job: jobs.ShowFileHistory)
         versions=versions[: job.limit],
         more=len(versions) > job.limit,
         removed_worktrees=opened.removed_worktrees[:REMOVED_WORKTREES_MAX],
+        path=path,
+        project=opened.workspace.record.project,
     )
 
 

@@ -2,6 +2,7 @@
 
 from typing import Literal, TypeAlias
 
+from cortex.base.anchors import SessionChange
 from cortex.base.result import Result
 from cortex.code.trees.model import TreeInfo
 from cortex.code.versions.model import FileVersion, StoredTree
@@ -63,12 +64,19 @@ class FolderItems(Result, frozen=True, kw_only=True):
 
 
 class FileHistory(Result, frozen=True, kw_only=True):
-    """Versions, newest first, and the folders of the most recently removed worktrees."""
+    """Versions, newest first, and the folders of the most recently removed worktrees.
+
+    `changes` are the last sessions of `project` that changed `path`, which is empty for the whole tree.
+    """
 
     tree: TreeInfo
     versions: list[TreeFileVersion]
     more: bool
     removed_worktrees: list[str]
+    path: str = ""
+    project: str | None = None
+    changes: list[SessionChange] = []
+    notes: list[str] = []
 
 
 class FileDifference(Result, frozen=True):

@@ -5,6 +5,7 @@ from itertools import takewhile
 
 from msgspec import Struct
 
+from cortex.base.anchors import SessionChange
 from cortex.memory.anchors import stored
 from cortex.memory.model import Fact
 from cortex.memory.recall.ranks import is_standing
@@ -18,6 +19,7 @@ class BriefingAnchors(Struct):
     states: stored.AnchorStates = {}
     nearby: Sequence[Fact] = ()
     anchored: list[Fact] = []
+    server_changes: Sequence[SessionChange] = ()
 
     def add_nearby(self, facts: list[Fact], apart: frozenset[str]) -> list[Fact]:
         """Insert the `nearby` facts after the leading facts that apply to every task."""

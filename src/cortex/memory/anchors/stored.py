@@ -100,11 +100,11 @@ def cites_path(fact: Fact, paths: Sequence[str]) -> bool:
 
 def find_citing(tx: Tx, filters: lookup.Filters, view: TimeView, paths: Sequence[str]) -> Iterator[Fact]:
     """Yield the facts that are anchored at these paths, most recently changed first."""
-    facts = _read_anchored(tx, filters, view, lookup.COLUMNS, list(map(_choose_literal, paths)))
+    facts = _read_anchored(tx, filters, view, lookup.COLUMNS, list(map(choose_literal, paths)))
     return (fact for fact in facts if cites_path(fact, paths))
 
 
-def _choose_literal(path: str) -> str:
+def choose_literal(path: str) -> str:
     """Return text that the JSON of every anchor at `path` contains, so that other rows need not be decoded."""
     literal = path.removeprefix("./").strip("/")
     if _ABSOLUTE.match(path):

@@ -6,6 +6,7 @@ from typing import Annotated, Any, Literal, TypeAlias, TypeVar
 import msgspec
 from msgspec import Meta, Struct
 
+from cortex.base.anchors import SessionChange
 from cortex.base.result import Result
 from cortex.memory import kept_sessions
 from cortex.memory.model import Fact
@@ -39,12 +40,17 @@ class EpisodeData(Result, frozen=True, kw_only=True):
 
 
 class Episode(EpisodeData, frozen=True, kw_only=True):
-    """An episode with the id of its fact."""
+    """An episode with the id of its fact. A listing for a file or symbol sets `change`."""
 
     id: str
     project: str
     actor: str
     happened_at: str
+    change: SessionChange | None = None
+
+    @property
+    def changed_at(self) -> str:
+        return self.change.at if self.change else self.happened_at
 
 
 class PatternData(Result, frozen=True, kw_only=True):
@@ -96,6 +102,7 @@ def read_episode(fact: Fact) -> Episode:
         "project": fact.project,
         "actor": fact.actor,
         "happened_at": fact.valid_from,
+        "change": None,
     }
     episode = read_data(fact, Episode, **common)
     is_saved = (fact.key or "").startswith(kept_sessions.KEY_PREFIX)
@@ -111,6 +118,14 @@ def read_episode(fact: Fact) -> Episode:
     return msgspec.structs.replace(episode, basis="tested")
 
 
+def read_titled_episode(fact: Fact) -> Episode:
+    """Return an episode with a saved session's title as its task. A title may quote a prompt, so no pattern uses it."""
+    episode = read_episode(fact)
+    if not kept_sessions.is_saved_session(fact.type, fact.key):
+        return episode
+    return msgspec.structs.replace(episode, task=kept_sessions.read_title(fact.content))
+
+
 def parse_session(content: str) -> EpisodeData:
     """Parse the episode text that a hook saved. The text does not include the outcome."""
     return EpisodeData(
@@ -123,6 +138,10 @@ def parse_session(content: str) -> EpisodeData:
 
 def read_commit_subjects(content: str) -> str:
     return re.sub(r"(^|, )[0-9a-f]{7,40} ", r"\1", _read_list(content, kept_sessions.COMMITS))
+
+
+def read_commit_hashes(content: str) -> list[str]:
+    return re.findall(r"(?:^|, )([0-9a-f]{7,40}) ", _read_list(content, kept_sessions.COMMITS))
 
 
 def _read_list(content: str, name: str) -> str:

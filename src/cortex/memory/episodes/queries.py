@@ -7,7 +7,15 @@ from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.memory import lookup
 from cortex.memory.episodes.evidence import select_evidence
-from cortex.memory.episodes.model import EPISODE, PATTERN, Episode, is_derived_pattern, read_episode, read_pattern
+from cortex.memory.episodes.model import (
+    EPISODE,
+    PATTERN,
+    Episode,
+    is_derived_pattern,
+    read_episode,
+    read_pattern,
+    read_titled_episode,
+)
 from cortex.memory.model import Fact
 from cortex.memory.project_access import ProjectAccess
 from cortex.memory.time_view import TimeView
@@ -18,21 +26,25 @@ BRIEFED_EVIDENCE_MIN = 2
 _BY_TYPE = "FROM project AS p CROSS JOIN revision AS r INDEXED BY revision_type ON r.project_id = p.id"
 
 
-def read_facts(tx: Tx, kind: str, filters: lookup.Filters, view: TimeView) -> Iterator[Fact]:
-    """Yield the facts of one type, latest first. Imported dialogue turns, which have the type episode, are skipped."""
+def read_facts(tx: Tx, kind: str, filters: lookup.Filters, view: TimeView, *, containing: str = "") -> Iterator[Fact]:
+    """Yield the facts of one type, latest first. Imported dialogue turns, which have the type episode, are skipped.
+
+    `containing` is a text without wildcards that a fact must have in its content or its `meta`.
+    """
     narrow, params = filters.to_sql()
     visible, bindings = view.to_sql()
+    has_text = "(r.meta GLOB :text OR r.content GLOB :text)" if containing else "1"
     rows = tx.execute(
-        f"SELECT r.id {_BY_TYPE} WHERE r.type = :kind AND r.thread IS NULL AND {narrow} AND {visible}"
+        f"SELECT r.id {_BY_TYPE} WHERE r.type = :kind AND r.thread IS NULL AND {has_text} AND {narrow} AND {visible}"
         " ORDER BY r.valid_from DESC, r.rev DESC",
-        {**params, **bindings, "kind": kind},
+        {**params, **bindings, "kind": kind, "text": f"*{containing}*"},
     ).fetchall()
     read = f"SELECT {lookup.build_columns(limits.RECALL_FACT_CHARS)} {lookup.FROM} WHERE r.id = ?"
     return (lookup.decode_fact(row) for row_id in rows for row in tx.execute(read, row_id).fetchall())
 
 
 def read_episodes(tx: Tx, filters: lookup.Filters, view: TimeView) -> Iterator[Episode]:
-    return map(read_episode, read_facts(tx, EPISODE, filters, view))
+    return map(read_titled_episode, read_facts(tx, EPISODE, filters, view))
 
 
 def read_all_patterns(tx: Tx, project: str) -> list[Fact]:

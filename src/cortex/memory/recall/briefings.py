@@ -8,7 +8,7 @@ import msgspec
 from msgspec import structs
 
 from cortex.base import limits, times, token_count
-from cortex.base.anchors import Anchor
+from cortex.base.anchors import Anchor, SessionChange, format_changes
 from cortex.base.plurals import format_count
 from cortex.base.quoting import flatten
 from cortex.base.result import Incomplete, Result
@@ -31,6 +31,9 @@ LASTING_PART = 4
 COUNTED_MAX = 150
 _COUNT_BUDGET_MIN = 150
 _LONGEST_COUNT = 9_999
+# The sessions that changed the code in a query get at most this many lines, and 1/CHANGES_PART of the budget.
+CHANGES_MAX = 3
+CHANGES_PART = 3
 
 # The notes for a query that no fact matches.
 NOTHING_CLOSE = "Found nothing close to the question."
@@ -71,7 +74,10 @@ class Recalled(Result, frozen=True, kw_only=True):
 
 
 class Briefing(Result, frozen=True, kw_only=True):
-    """A briefing. `text` is for the model, and has at most `max_tokens` tokens (see docs/concepts/search.md)."""
+    """A briefing. `text` is for the model, and has at most `max_tokens` tokens (see docs/concepts/search.md).
+
+    `changes` are the last sessions that changed a file or symbol in the query, without those among the `facts`.
+    """
 
     text: str
     facts: list[Recalled]
@@ -82,6 +88,7 @@ class Briefing(Result, frozen=True, kw_only=True):
     notes: list[str] = []
     period: Period | None = None
     incomplete: Incomplete = False
+    changes: list[SessionChange] = []
 
 
 def estimate_capacity(max_tokens: int) -> int:
@@ -156,13 +163,36 @@ def build_briefing(
     )
 
 
+def choose_changes(changes: Sequence[SessionChange], max_tokens: int) -> list[SessionChange]:
+    """Return the latest changes that fit their share of a briefing, one for each session."""
+    by_id = {change.id: change for change in reversed(changes)}
+    latest = sorted(by_id.values(), key=lambda change: change.at, reverse=True)[:CHANGES_MAX]
+    while measure_changes(latest) > max_tokens // CHANGES_PART:
+        latest.pop()
+    return latest
+
+
+def measure_changes(changes: Sequence[SessionChange]) -> int:
+    return sum(token_count.count(f"\n{line}") for line in format_changes(changes))
+
+
+def append_changes(briefing: Briefing, changes: Sequence[SessionChange], max_tokens: int) -> Briefing:
+    """Complete a briefing that has left room for `changes` in the budget `max_tokens`."""
+    if not changes:
+        return briefing
+    shown = {fact.id for fact in briefing.facts}
+    others = [change for change in changes if change.id not in shown]
+    text = "\n".join([briefing.text, *format_changes(others)])
+    return structs.replace(briefing, text=text, tokens=token_count.count(text), max_tokens=max_tokens, changes=others)
+
+
 def rebuild_briefing(briefing: Briefing, facts: list[Fact], notes: Sequence[str], *, has_query: bool) -> Briefing:
     """Write a briefing again with changed facts or more notes, since both count towards its token budget."""
     later = {fact.id: fact.later for fact in briefing.facts if fact.later}
     repeats = {fact.id: fact.repeats for fact in briefing.facts}
     rebuilt = build_briefing(
         facts,
-        max_tokens=briefing.max_tokens,
+        max_tokens=briefing.max_tokens - measure_changes(briefing.changes),
         now=times.now(),
         apart={fact.id for fact in briefing.facts if not fact.vouched},
         notes=list(dict.fromkeys((*briefing.notes, *notes))),
@@ -171,6 +201,7 @@ def rebuild_briefing(briefing: Briefing, facts: list[Fact], notes: Sequence[str]
         unread=None if has_query else briefing.omitted,
     )
     omitted = rebuilt.omitted + briefing.omitted if has_query else rebuilt.omitted
+    rebuilt = append_changes(rebuilt, briefing.changes, briefing.max_tokens)
     return structs.replace(rebuilt, omitted=omitted, period=briefing.period)
 
 

@@ -139,6 +139,9 @@ def format_patterns(listing: PatternList) -> Iterator[str]:
 
 
 def _format_episode(episode: Episode) -> Iterator[str]:
+    if episode.change:
+        yield episode.change.describe()
+        return
     day = episode.happened_at.partition("T")[0]
     yield f"- [{shorten_id(episode.id)} {episode.outcome} by {format_label(episode.actor)} {day}] {quote(episode.task)}"
     yield from _format_parts(episode)

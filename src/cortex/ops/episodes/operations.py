@@ -14,11 +14,12 @@ from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx
 from cortex.errors import Invalid, NotFound
 from cortex.memory import lookup
-from cortex.memory.episodes import model, queries
+from cortex.memory.episodes import changes, model, queries
 from cortex.memory.episodes.evidence import list_stems
 from cortex.memory.episodes.model import Episode, EpisodeData, OutcomeBasis, PatternData, WorkPattern
 from cortex.memory.episodes.patterns import rank_pattern, recount_pattern
 from cortex.memory.model import Fact
+from cortex.memory.sources import FactSource
 from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops import fields, refuse_secrets
 from cortex.ops.anchor_states import load_code_jobs
@@ -92,15 +93,20 @@ async def store_episode(ctx: Context, request: messages.RecordEpisode, basis: Ou
     output=Output(text=messages.format_episodes),
     access=Access(confined=True),
     private=Private(route="episodes"),
-    remote=Remote(outage_flag="incomplete"),
+    remote=Remote(on_client="episodes", outage_flag="incomplete"),
 )
 async def list_episodes(ctx: Context, request: messages.ListEpisodes) -> messages.EpisodeList:
     """List episodes, the records of past tasks, newest first."""
     filters = fields.filters(ctx, fields.list_projects(ctx, request.project, every=request.all_projects), [], [])
+    place = request.at and ctx.caller.locate_place(request.at)
 
     def read(tx: Tx) -> messages.EpisodeList:
-        episodes = queries.read_episodes(tx, filters.without_false(), TimeView(compute_effective_now(tx, ctx.now())))
-        wanted = (one for one in episodes if request.outcome in (None, one.outcome) and _is_match(one, request))
+        view = TimeView(compute_effective_now(tx, ctx.now()))
+        if place is None:
+            episodes = queries.read_episodes(tx, filters.without_false(), view)
+        else:
+            episodes = changes.find_changes(FactSource(tx, filters.without_false()), view, place)
+        wanted = (one for one in episodes if request.outcome in (None, one.outcome) and _has_words(one, request.query))
         return messages.EpisodeList(episodes=list(islice(wanted, request.limit)))
 
     return await ctx.database.read(read)
@@ -126,7 +132,9 @@ async def list_patterns(ctx: Context, request: messages.ListPatterns) -> message
     kept.
     """
     patterns = await _read_patterns(ctx, fields.list_projects(ctx, request.project, every=request.all_projects))
-    return messages.PatternList(patterns=[one for one in patterns if _is_match(one, request)][: request.limit])
+    if place := request.at:
+        patterns = [one for one in patterns if any(is_within(unit, place) for unit in one.units)]
+    return messages.PatternList(patterns=[one for one in patterns if _has_words(one, request.query)][: request.limit])
 
 
 @operation(
@@ -203,8 +211,8 @@ async def _read_patterns(ctx: Context, projects: tuple[str, ...] | None) -> list
     return sorted(await ctx.database.read(lambda tx: list(read(tx))), key=lambda pattern: -pattern.rank)
 
 
-def _is_match(item: Episode | PatternData, request: messages.ListEpisodes | messages.ListPatterns) -> bool:
-    if request.at is not None and not any(is_within(unit, request.at) for unit in item.units):
-        return False
-    text = " ".join([item.task, *item.lessons, *item.units])
-    return request.query is None or not list_stems(request.query).isdisjoint(list_stems(text))
+def _has_words(item: Episode | PatternData, query: str | None) -> bool:
+    texts = [item.task, *item.lessons, *item.units]
+    if isinstance(item, Episode) and item.change:
+        texts += [item.change.task, item.change.reason]
+    return query is None or not list_stems(query).isdisjoint(list_stems(" ".join(texts)))

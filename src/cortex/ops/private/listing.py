@@ -83,7 +83,7 @@ async def list_episodes(both: BothFiles, request: "ListEpisodes") -> "EpisodeLis
 
 def merge_episodes(first: "EpisodeList", second: "EpisodeList", limit: int) -> "EpisodeList":
     by_id = {one.id: one for one in (*first.episodes, *second.episodes)}
-    episodes = sorted(by_id.values(), key=lambda one: one.happened_at, reverse=True)
+    episodes = sorted(by_id.values(), key=lambda one: one.changed_at, reverse=True)
     return structs.replace(second, episodes=episodes[:limit])
 
 

@@ -6,6 +6,7 @@ from typing import Annotated
 from msgspec import Meta, structs
 
 from cortex.base import limits
+from cortex.base.anchors import SessionChange
 from cortex.db.connect import Tx
 from cortex.memory.anchors import stored
 from cortex.memory.anchors.briefing import BriefingAnchors, choose_mentioned, choose_nearby
@@ -19,7 +20,7 @@ from cortex.memory.search.cache_revalidate import CachedAnswer
 from cortex.memory.search.query import ServerMatches
 from cortex.memory.search.ranking import find_recency_expiry
 from cortex.memory.sources import FactSource
-from cortex.memory.time_view import Period
+from cortex.memory.time_view import Period, TimeView
 from cortex.ops import fields
 from cortex.ops.anchor_states import check_facts, load_code_jobs
 from cortex.ops.consistency import Consistency
@@ -113,12 +114,14 @@ async def _build_and_cache(
 ) -> briefings.Briefing:
     remote = NOTHING
     server = None
+    anchors = BriefingAnchors()
     if ctx.server is not None:
         theirs: briefings.Briefing = await ctx.server(request)
         budget = theirs.max_tokens
         remote, server = await _read_server_briefing(ctx, query, theirs)
+        hidden = await query.sources.find_hidden_project()
+        anchors.server_changes = [change for change in theirs.changes if change.project != hidden]
     plan = await plan_search(ctx, query, server, tell=False)
-    anchors = BriefingAnchors()
 
     def read(files: list[FactSource], now: str) -> tuple[CachedResult[briefings.Briefing], search.Mode]:
         checked = check_embedder(files, ctx, plan)
@@ -211,9 +214,12 @@ def _read_briefing(
         wanted = plan.make_query(words, limits.RECALL_FACTS_MAX, now, boosts=boosts)
         own_notes = plan.notes if query.request.mode == "deep" else []
         notes = list(dict.fromkeys([*remote.notes, *own_notes, *_describe_period(period)]))
+        changes = briefings.choose_changes([*_find_changes(files, query, view), *anchors.server_changes], budget)
+        room = budget - briefings.measure_changes(changes)
         briefing = by_question.brief_on_question(
-            files, wanted, view, remote, max_tokens=budget, notes=notes, anchors=anchors
+            files, wanted, view, remote, max_tokens=room, notes=notes, anchors=anchors
         )
+        briefing = briefings.append_changes(briefing, changes, budget)
         briefing = structs.replace(briefing, period=period, omitted=briefing.omitted + remote.unread)
     else:
         briefing = essentials.brief_essentials(files, view, remote, max_tokens=budget, now=now, anchors=anchors)
@@ -223,6 +229,19 @@ def _read_briefing(
     has_notes = any("#" in (fact.source or "") for fact in briefing.facts)
     last = read_last_row(files[0].tx) if _can_revalidate(query, plan) and not has_notes else None
     return structs.replace(entry, until=until, last=last)
+
+
+def _find_changes(files: list[FactSource], query: OpenQuery, view: TimeView) -> list[SessionChange]:
+    """Find the sessions that changed the files and symbols in the query."""
+    words = query.request.query
+    paths = find_paths(words)
+    names = [*paths, *(name for name in find_mentions(words) if not any(name in path for path in paths))]
+    if not names:
+        return []
+    from cortex.memory.episodes import changes  # most queries name no code
+
+    caller = query.sources.contexts[0].caller
+    return changes.find_named_changes(files, view, list(map(caller.locate_place, names)), caller.find_subfolder())
 
 
 def _can_revalidate(query: OpenQuery, plan: SearchPlan) -> bool:
@@ -238,5 +257,5 @@ def _can_revalidate(query: OpenQuery, plan: SearchPlan) -> bool:
     ctx = query.sources.contexts[0]
     if ctx.caller.grant.is_user_view:  # its briefing includes the latest facts
         return False
-    # A new fact may be anchored to a symbol in the query without sharing any word with the query.
-    return not (ctx.code.has_workspaces(ctx.settings) and (find_mentions(words) or find_paths(words)))
+    # A new fact may be anchored to code in the query, or have changed it, without sharing any word with the query.
+    return not (find_mentions(words) or find_paths(words))

@@ -1,0 +1,146 @@
+"""The sessions that changed a file or symbol, with the task, reason and commit of the turn that wrote it."""
+
+import bisect
+import posixpath
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from itertools import islice
+
+import msgspec
+from msgspec import structs
+
+from cortex.base import times
+from cortex.base.anchors import SessionChange, is_within
+from cortex.base.quoting import abridge
+from cortex.errors import Invalid
+from cortex.memory import kept_sessions, session_turns
+from cortex.memory.anchors.stored import choose_literal
+from cortex.memory.episodes import model, queries
+from cortex.memory.episodes.evidence import list_stems
+from cortex.memory.episodes.model import Episode
+from cortex.memory.model import Fact
+from cortex.memory.prompts import terms
+from cortex.memory.search.near_duplicates import measure_likeness
+from cortex.memory.session_turns import SavedTurn, TurnChanges
+from cortex.memory.sources import FactSource, narrow_sources
+from cortex.memory.time_view import TimeView
+
+# A briefing looks up this many names of a query, and compares this many changes to see if a name is ambiguous.
+NAMED_PLACES_MAX = 4
+COMPARED_CHANGES_MAX = 20
+# A stated problem or cause is cut to this length, which leaves room in the line for the outcome.
+CAUSE_CHARS = 200
+
+
+def find_changes(source: FactSource, view: TimeView, place: str) -> Iterator[Episode]:
+    """Yield the episodes that changed a folder, file or symbol, each with its `change`. The latest change is first."""
+    literal = choose_literal(place.partition(":")[0] or place)
+    waiting: list[Episode] = []
+    for fact in queries.read_facts(source.tx, model.EPISODE, source.filters, view, containing=literal):
+        # A session is dated by its last turn, so a session with an earlier date may have the later change.
+        while waiting and waiting[-1].changed_at >= fact.valid_from:
+            yield waiting.pop()
+        episode = model.read_titled_episode(fact)
+        if change := _describe_change(fact, episode, place):
+            bisect.insort_left(waiting, structs.replace(episode, change=change), key=lambda one: one.changed_at)
+    yield from reversed(waiting)
+
+
+def find_named_changes(
+    sources: Sequence[FactSource], view: TimeView, places: Sequence[str], subfolder: str
+) -> list[SessionChange]:
+    """Return the vouched changes of the files and symbols that a query names. Skip a name that fits several files."""
+    named = []
+    for place in places[:NAMED_PLACES_MAX]:
+        changes = [
+            episode.change
+            for source in narrow_sources(sources, vouched=True)
+            for episode in islice(find_changes(source, view, place), COMPARED_CHANGES_MAX)
+            if episode.change
+        ]
+        paths = {change.path for change in changes}
+        typed = place.partition(":")[0]
+        exact = [path for path in (posixpath.join(subfolder, typed), typed) if path in paths]
+        if exact:
+            named += [change for change in changes if change.path == exact[0]]
+        elif len(paths) == 1:
+            named += changes
+    return named
+
+
+def _describe_change(fact: Fact, episode: Episode, place: str) -> SessionChange | None:
+    written = _read_turn_changes(fact)
+    files = [path for turn in written for path in turn.files]
+    files += [unit.partition(":")[0] for unit in episode.units]
+    address = _match_address(list(dict.fromkeys(files)), episode.units, place)
+    if address is None:
+        return None
+    path, _, name = address.partition(":")
+    change = SessionChange(
+        id=fact.id,
+        project=fact.project,
+        actor=fact.actor,
+        path=path,
+        name=name,
+        file_only=":" in place and not name,
+        at=fact.valid_from,
+        task=episode.task,
+        reason=" ".join(episode.lessons),
+        outcome=episode.outcome,
+    )
+    if not kept_sessions.is_saved_session(fact.type, fact.key):
+        return change
+    return _add_turn(change, fact, [turn for turn in written if path in turn.files])
+
+
+def _match_address(files: Sequence[str], units: Sequence[str], place: str) -> str | None:
+    """Return the file or symbol that `place` names. A file stands in for its symbols if none of them is known."""
+    wanted_path, _, wanted_name = place.partition(":")
+    for path in files:
+        if not is_within(path, wanted_path):
+            continue
+        symbols = [unit for unit in units if unit.startswith(f"{path}:")]
+        if not (wanted_name and symbols):
+            return path
+        if matching := [unit for unit in symbols if is_within(unit, f":{wanted_name}")]:
+            return matching[0]
+    return next((unit for unit in units if is_within(unit, place)), None)
+
+
+def _read_turn_changes(fact: Fact) -> list[TurnChanges]:
+    with suppress(msgspec.ValidationError):  # callers can put any value in `meta`
+        return msgspec.convert((fact.meta or {}).get(session_turns.CHANGES_KEY, []), list[TurnChanges])
+    return []
+
+
+def _add_turn(change: SessionChange, fact: Fact, written: Sequence[TurnChanges]) -> SessionChange:
+    """Fill in the task, reason, commit and time from the turn that best explains a saved session's change."""
+    turns = session_turns.split_turns(fact.content, (fact.meta or {}).get(session_turns.PROMPTS_KEY))
+    by_number = dict(enumerate(turns))
+    if not written:
+        # Earlier releases did not record which turn wrote a file, so a commit is certain only if it is the only one.
+        commits = model.read_commit_hashes(fact.content)
+        commit = commits[0] if len(commits) == 1 else ""
+        written = [TurnChanges(files=[], turn=number, commit=commit, at=None) for number in list(by_number) or [None]]
+    answered = [one for one in written if one.turn in by_number]
+    word = change.name.rpartition(".")[2] or posixpath.basename(change.path)
+    naming = [one for one in answered if word in by_number[one.turn].answer]
+    chosen = (naming or answered or written)[0]
+    turn = by_number.get(chosen.turn)
+    task = turn.prompt if turn and terms.extract_request(turn.prompt) else change.task
+    reasons = [*_list_causes(fact.content, turns, turn), turn.answer] if turn else []
+    at = change.at
+    with suppress(Invalid):
+        at = min(at, times.to_stored(chosen.at or at))
+    return structs.replace(change, task=task, reason=" ".join(reasons), commit=chosen.commit, at=at)
+
+
+def _list_causes(content: str, turns: Sequence[SavedTurn], turn: SavedTurn) -> list[str]:
+    """Return a turn's first problem, cause or plan, if any. Each belongs to the turn whose words are most alike."""
+    labels = (kept_sessions.PROBLEM, kept_sessions.CAUSE, kept_sessions.PLAN)
+    for text in (text for label in labels for text in kept_sessions.read_quotes(content, label)):
+        stems = list_stems(text)
+        scores = [measure_likeness(stems, list_stems(f"{one.prompt} {one.answer}")) for one in turns]
+        if turns[scores.index(max(scores))] is turn:
+            return [abridge(text, CAUSE_CHARS)]
+    return []
