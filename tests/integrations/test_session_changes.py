@@ -12,6 +12,7 @@ from test_hook_episodes import make_edit, make_line, make_prompt
 
 import cortex
 from cortex.client.api import SyncCortex
+from cortex.memory.episodes.model import parse_session
 from cortex.memory.recall import briefings
 
 OPTIONS: dict[str, Any] = {"project": "shop", "code_worker": "off", "embedder_kind": "none", "agent": "codex"}
@@ -122,6 +123,9 @@ def test_list_shows_the_title_but_patterns_do_not(memory: SyncCortex) -> None:
 
     assert {episode.task for episode in memory.list_episodes()} == {"Stop charging cards twice"}
     assert [pattern.task for pattern in memory.draw_patterns()] == ["Send a key"]
+    assert len(memory.list_episodes("cards")) == 3
+    assert len(memory.list_episodes("key")) == 3
+    assert parse_session("Revert my prompt\nSession in Codex\nFiles written: a.py").task == "Session in Codex"
 
 
 def test_paths_work_from_a_subfolder_and_another_worktree(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

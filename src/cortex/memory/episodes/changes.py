@@ -2,7 +2,7 @@
 
 import bisect
 import posixpath
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from itertools import islice
 
@@ -32,11 +32,16 @@ COMPARED_CHANGES_MAX = 20
 CAUSE_CHARS = 200
 
 
-def find_changes(source: FactSource, view: TimeView, place: str) -> Iterator[Episode]:
-    """Yield the episodes that changed a folder, file or symbol, each with its `change`. The latest change is first."""
+def read_candidates(source: FactSource, view: TimeView, place: str) -> Iterator[Fact]:
+    """Yield the episodes that may have changed `place`, latest first."""
     literal = choose_literal(place.partition(":")[0] or place)
+    return queries.read_facts(source.tx, model.EPISODE, source.filters, view, containing=literal)
+
+
+def find_changes(candidates: Iterable[Fact], place: str) -> Iterator[Episode]:
+    """Yield the episodes that changed a folder, file or symbol, each with its `change`. The latest change is first."""
     waiting: list[Episode] = []
-    for fact in queries.read_facts(source.tx, model.EPISODE, source.filters, view, containing=literal):
+    for fact in candidates:
         # A session is dated by its last turn, so a session with an earlier date may have the later change.
         while waiting and waiting[-1].changed_at >= fact.valid_from:
             yield waiting.pop()
@@ -55,7 +60,7 @@ def find_named_changes(
         changes = [
             episode.change
             for source in narrow_sources(sources, vouched=True)
-            for episode in islice(find_changes(source, view, place), COMPARED_CHANGES_MAX)
+            for episode in islice(find_changes(read_candidates(source, view, place), place), COMPARED_CHANGES_MAX)
             if episode.change
         ]
         paths = {change.path for change in changes}

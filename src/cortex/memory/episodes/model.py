@@ -128,8 +128,10 @@ def read_titled_episode(fact: Fact) -> Episode:
 
 def parse_session(content: str) -> EpisodeData:
     """Parse the episode text that a hook saved. The text does not include the outcome."""
+    first, _, rest = content.partition("\n")
+    client = rest.partition("\n")[0] if rest.startswith(kept_sessions.CLIENT) else first  # never the title
     return EpisodeData(
-        task=read_commit_subjects(content) or content.partition("\n")[0],
+        task=read_commit_subjects(content) or client,
         outcome="unknown",
         units=list(filter(None, _read_list(content, kept_sessions.FILES).split(", "))),
         basis="assumed",

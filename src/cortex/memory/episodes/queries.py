@@ -10,11 +10,9 @@ from cortex.memory.episodes.evidence import select_evidence
 from cortex.memory.episodes.model import (
     EPISODE,
     PATTERN,
-    Episode,
     is_derived_pattern,
     read_episode,
     read_pattern,
-    read_titled_episode,
 )
 from cortex.memory.model import Fact
 from cortex.memory.project_access import ProjectAccess
@@ -41,10 +39,6 @@ def read_facts(tx: Tx, kind: str, filters: lookup.Filters, view: TimeView, *, co
     ).fetchall()
     read = f"SELECT {lookup.build_columns(limits.RECALL_FACT_CHARS)} {lookup.FROM} WHERE r.id = ?"
     return (lookup.decode_fact(row) for row_id in rows for row in tx.execute(read, row_id).fetchall())
-
-
-def read_episodes(tx: Tx, filters: lookup.Filters, view: TimeView) -> Iterator[Episode]:
-    return map(read_titled_episode, read_facts(tx, EPISODE, filters, view))
 
 
 def read_all_patterns(tx: Tx, project: str) -> list[Fact]:

@@ -18,6 +18,7 @@ from cortex.memory.episodes import changes, model, queries
 from cortex.memory.episodes.evidence import list_stems
 from cortex.memory.episodes.model import Episode, EpisodeData, OutcomeBasis, PatternData, WorkPattern
 from cortex.memory.episodes.patterns import rank_pattern, recount_pattern
+from cortex.memory.kept_sessions import read_title
 from cortex.memory.model import Fact
 from cortex.memory.sources import FactSource
 from cortex.memory.time_view import TimeView, compute_effective_now
@@ -102,11 +103,11 @@ async def list_episodes(ctx: Context, request: messages.ListEpisodes) -> message
 
     def read(tx: Tx) -> messages.EpisodeList:
         view = TimeView(compute_effective_now(tx, ctx.now()))
-        if place is None:
-            episodes = queries.read_episodes(tx, filters.without_false(), view)
-        else:
-            episodes = changes.find_changes(FactSource(tx, filters.without_false()), view, place)
-        wanted = (one for one in episodes if request.outcome in (None, one.outcome) and _has_words(one, request.query))
+        facts = changes.read_candidates(FactSource(tx, filters.without_false()), view, place or "")
+        if query := request.query:
+            facts = (one for one in facts if _has_words(model.read_episode(one), query, read_title(one.content)))
+        episodes = changes.find_changes(facts, place) if place else map(model.read_titled_episode, facts)
+        wanted = (one for one in episodes if request.outcome in (None, one.outcome))
         return messages.EpisodeList(episodes=list(islice(wanted, request.limit)))
 
     return await ctx.database.read(read)
@@ -211,8 +212,6 @@ async def _read_patterns(ctx: Context, projects: tuple[str, ...] | None) -> list
     return sorted(await ctx.database.read(lambda tx: list(read(tx))), key=lambda pattern: -pattern.rank)
 
 
-def _has_words(item: Episode | PatternData, query: str | None) -> bool:
-    texts = [item.task, *item.lessons, *item.units]
-    if isinstance(item, Episode) and item.change:
-        texts += [item.change.task, item.change.reason]
-    return query is None or not list_stems(query).isdisjoint(list_stems(" ".join(texts)))
+def _has_words(item: Episode | PatternData, query: str | None, title: str = "") -> bool:
+    text = " ".join([title, item.task, *item.lessons, *item.units])
+    return query is None or not list_stems(query).isdisjoint(list_stems(text))
