@@ -2,6 +2,7 @@
 
 import asyncio
 import html
+import json
 import os
 import re
 import subprocess
@@ -152,6 +153,21 @@ def test_work_session_records_a_private_episode(laptop, monkeypatch):
     laptop.ask(SHOP, "session", "abandon", "rates")
     assert [episode["task"] for episode in laptop.ask(SHOP, "episode", "list")["episodes"]] == ["Raise the rates"]
     assert laptop.acme.texts() == []
+
+
+def test_sessions_of_a_file_come_from_the_server_and_the_private_database(laptop, monkeypatch):
+    monkeypatch.setenv("CORTEX_CODE_WORKER", "off")
+    (laptop.home / SHOP / "post.py").write_text("RATE = 1\n")
+    commit(laptop, SHOP)
+    laptop.ask(SHOP, "private", "enable", "--episodes", "shared")
+    meta = json.dumps({"changes": [{"files": ["post.py"]}]})
+    for task, options in (("Raise the rates", ()), ("Lower the fees", ("--private",))):
+        episode = ("--type", "episode", "--key", f"session {task[0]}", "--meta", meta)
+        laptop.ask(SHOP, "store", f"{task}\nSession in Codex", *episode, *options)
+
+    for command in (("recall", "post.py"), ("vfs", "history", "post.py")):
+        assert [one["task"] for one in laptop.ask(SHOP, *command)["changes"]] == ["Lower the fees", "Raise the rates"]
+    assert laptop.acme.texts() == ["Raise the rates\nSession in Codex"]
 
 
 def test_review_and_audit_of_all_projects_keep_local_names_here(laptop):

@@ -17,9 +17,9 @@ from cortex.memory.recall import briefings
 
 OPTIONS: dict[str, Any] = {"project": "shop", "code_worker": "off", "embedder_kind": "none", "agent": "codex"}
 TWO_TASKS = (
-    "Stop charging cards twice\nSession in Codex\nProblem: “Some customers pay twice.”\n"
+    "Stop charging cards twice\nSession in Codex\nProblem: “Stop charging cards twice. Some customers pay twice.”\n"
     "Files written: theme.css\nCommits: 1a2b3c4 Send a key, 5d6e7f8 Darken the theme\n"
-    "Outcome: “Each request now has a key.”\nOutcome: “The background is black.”"
+    "Outcome: “Each request for cards now has a key.”\nOutcome: “The background is black.”"
 )
 
 
@@ -63,14 +63,14 @@ def test_each_file_gets_the_task_reason_and_commit_of_its_turn(memory: SyncCorte
 
     assert list_lines(memory, "pay.py") == [
         (
-            f'- [{short} 2026-03-01 by codex, changed src/pay.py, commit 1a2b3c4] "Stop charging cards twice"'
-            ' reason: "Some customers pay twice. Each request now has a key."'
+            f'- [{short} 2026-03-01 by codex, changed src/pay.py, commit 1a2b3c4 "Send a key"]'
+            ' "Stop charging cards twice" reason: "Some customers pay twice. Each request for cards now has a key."'
         )
     ]
     assert list_lines(memory, "theme.css") == [
         (
-            f'- [{short} 2026-03-05 by codex, changed theme.css, commit 5d6e7f8] "Give the shop a dark theme"'
-            ' reason: "The background is black."'
+            f'- [{short} 2026-03-05 by codex, changed theme.css, commit 5d6e7f8 "Darken the theme"]'
+            ' "Give the shop a dark theme" reason: "The background is black."'
         )
     ]
     assert list_lines(memory, "repay.py") == []
@@ -91,7 +91,7 @@ def test_symbol_falls_back_to_the_file_only_if_no_symbols_are_known(memory: Sync
     newer, older = list_lines(memory, "/src/pay.py:charge")
 
     assert "changed the file src/pay.py]" in newer
-    assert "changed src/pay.py:Card.charge, commit 1a2b3c4]" in older
+    assert "changed src/pay.py:Card.charge, commit 1a2b3c4" in older
     assert list_ids(memory, "pay.py:refund") == [file_only]
     assert list_lines(memory, "charge") == [older]
 
@@ -104,7 +104,7 @@ def test_recorded_and_older_episodes_are_listed(memory: SyncCortex) -> None:
     recorded, older = list_lines(memory, "db.py")
 
     assert recorded.endswith('changed db.py, failure] "Migrate orders" reason: "Stop the queue"')
-    assert older.endswith('changed db.py, commit 1a2b3c4] "Add an index" reason: "It was slow."')
+    assert older.endswith('changed db.py, commit 1a2b3c4 "Add an index"] "Add an index" reason: "It was slow."')
 
 
 @pytest.mark.parametrize("changes", ["pay.py", [{"files": ["pay.py"], "turn": 7, "commit": '] "\n', "at": "soon"}]])
@@ -142,6 +142,21 @@ def test_paths_work_from_a_subfolder_and_another_worktree(tmp_path: Path, monkey
         assert list_ids(memory, "../api/index.ts") == [api]
         assert list_ids(memory, str(tree / "api" / "index.ts")) == [api]
         assert recall_ids(memory, "why is index.ts so long?") == [web]
+
+
+def test_path_from_a_sessions_subfolder_is_not_taken_for_one_at_the_root(memory: SyncCortex) -> None:
+    saved = save_two_tasks(memory, episode={"task": "Send a key", "outcome": "unknown", "units": ["pay.py"]})
+
+    assert list_ids(memory, "/pay.py") == []
+    assert list_ids(memory, "/src/pay.py") == [saved]
+
+
+@pytest.mark.parametrize("path", ["app/[slug]/page.tsx", "docs/résumé für*.md", 'a "b".txt', "说明"])
+def test_unusual_file_names_are_found(memory: SyncCortex, path: str) -> None:
+    saved = save_edit(memory, 1, path)
+
+    assert list_ids(memory, path) == [saved]
+    assert list_ids(memory, f"/{path}\0") == []
 
 
 def test_recall_shows_the_last_three_sessions(memory: SyncCortex) -> None:

@@ -101,6 +101,7 @@ class SessionChange(Result, frozen=True, kw_only=True):
     reason: str
     outcome: str
     commit: str = ""
+    commit_subject: str = ""
 
     def describe(self) -> str:
         """Return one line: `- [7f3a9c2e 2026-03-01 by codex, changed pay.py, commit 1a2b3c4] "task" reason: "…"`."""
@@ -108,7 +109,8 @@ class SessionChange(Result, frozen=True, kw_only=True):
         parts = [f"{shorten_id(self.id)} {self.at.partition('T')[0]} by {format_label(self.actor)}"]
         parts.append(f"changed the file {address}" if self.file_only else f"changed {address}")
         if self.commit:
-            parts.append(f"commit {format_label(self.commit)}")
+            subject = self.commit_subject and f" {quote(self.commit_subject, _TASK_CHARS_MAX)}"
+            parts.append(f"commit {format_label(self.commit)}{subject}")
         if self.outcome != "unknown":
             parts.append(format_label(self.outcome))
         line = f"- [{', '.join(parts)}] {quote(self.task, _TASK_CHARS_MAX)}"

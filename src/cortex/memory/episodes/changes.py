@@ -27,23 +27,24 @@ from cortex.memory.time_view import TimeView
 
 # A briefing looks up this many names of a query, and compares this many changes to see if a name is ambiguous.
 NAMED_PLACES_MAX = 4
-COMPARED_CHANGES_MAX = 20
+COMPARED_CHANGES_MAX = 10
+# A session is dated by its last turn, but its change may be older than those of up to this many earlier sessions.
+OVERLAPPING_SESSIONS_MAX = 10
 # A stated problem or cause is cut to this length, which leaves room in the line for the outcome.
-CAUSE_CHARS = 200
+CAUSE_CHARS = 180
 
 
 def read_candidates(source: FactSource, view: TimeView, place: str) -> Iterator[Fact]:
     """Yield the episodes that may have changed `place`, latest first."""
     literal = choose_literal(place.partition(":")[0] or place)
-    return queries.read_facts(source.tx, model.EPISODE, source.filters, view, containing=literal)
+    return queries.read_facts(source.tx, model.EPISODE, source.filters, view, touching=literal)
 
 
 def find_changes(candidates: Iterable[Fact], place: str) -> Iterator[Episode]:
     """Yield the episodes that changed a folder, file or symbol, each with its `change`. The latest change is first."""
     waiting: list[Episode] = []
     for fact in candidates:
-        # A session is dated by its last turn, so a session with an earlier date may have the later change.
-        while waiting and waiting[-1].changed_at >= fact.valid_from:
+        while waiting and (waiting[-1].changed_at >= fact.valid_from or len(waiting) > OVERLAPPING_SESSIONS_MAX):
             yield waiting.pop()
         episode = model.read_titled_episode(fact)
         if change := _describe_change(fact, episode, place):
@@ -76,7 +77,8 @@ def find_named_changes(
 def _describe_change(fact: Fact, episode: Episode, place: str) -> SessionChange | None:
     written = _read_turn_changes(fact)
     files = [path for turn in written for path in turn.files]
-    files += [unit.partition(":")[0] for unit in episode.units]
+    # The plain paths in `units` repeat those, but start at the session's folder.
+    files += [unit.partition(":")[0] for unit in episode.units if ":" in unit or not written]
     address = _match_address(list(dict.fromkeys(files)), episode.units, place)
     if address is None:
         return None
@@ -121,31 +123,38 @@ def _read_turn_changes(fact: Fact) -> list[TurnChanges]:
 def _add_turn(change: SessionChange, fact: Fact, written: Sequence[TurnChanges]) -> SessionChange:
     """Fill in the task, reason, commit and time from the turn that best explains a saved session's change."""
     turns = session_turns.split_turns(fact.content, (fact.meta or {}).get(session_turns.PROMPTS_KEY))
-    by_number = dict(enumerate(turns))
+    commits = model.read_commits(fact.content)
     if not written:
         # Earlier releases did not record which turn wrote a file, so a commit is certain only if it is the only one.
-        commits = model.read_commit_hashes(fact.content)
-        commit = commits[0] if len(commits) == 1 else ""
-        written = [TurnChanges(files=[], turn=number, commit=commit, at=None) for number in list(by_number) or [None]]
-    answered = [one for one in written if one.turn in by_number]
+        commit = next(iter(commits)) if len(commits) == 1 else ""
+        written = [TurnChanges([], number, commit) for number in range(max(1, len(turns)))]
+    answered = {one.turn: one for one in written if one.turn is not None and 0 <= one.turn < len(turns)}
     word = change.name.rpartition(".")[2] or posixpath.basename(change.path)
-    naming = [one for one in answered if word in by_number[one.turn].answer]
-    chosen = (naming or answered or written)[0]
-    turn = by_number.get(chosen.turn)
-    task = turn.prompt if turn and terms.extract_request(turn.prompt) else change.task
-    reasons = [*_list_causes(fact.content, turns, turn), turn.answer] if turn else []
-    at = change.at
+    # Later turns mostly correct the first one, so take the first, unless only another names the file or symbol.
+    number = min(answered, key=lambda number: word not in turns[number].answer, default=None)
+    chosen = written[0]
+    if number is not None:
+        chosen = answered[number]
+        change = _add_reason(change, fact.content, turns, turns[number])
     with suppress(Invalid):
-        at = min(at, times.to_stored(chosen.at or at))
-    return structs.replace(change, task=task, reason=" ".join(reasons), commit=chosen.commit, at=at)
+        change = structs.replace(change, at=min(change.at, times.to_stored(chosen.at or change.at)))
+    return structs.replace(change, commit=chosen.commit, commit_subject=commits.get(chosen.commit, ""))
 
 
-def _list_causes(content: str, turns: Sequence[SavedTurn], turn: SavedTurn) -> list[str]:
-    """Return a turn's first problem, cause or plan, if any. Each belongs to the turn whose words are most alike."""
-    labels = (kept_sessions.PROBLEM, kept_sessions.CAUSE, kept_sessions.PLAN)
+def _add_reason(change: SessionChange, content: str, turns: Sequence[SavedTurn], turn: SavedTurn) -> SessionChange:
+    task = turn.prompt if terms.extract_request(turn.prompt) else change.task
+    # A problem is the prompt that stated the task, so its beginning would be shown twice.
+    cause = _find_cause(content, turns, turn).removeprefix(task.removesuffix("…")).lstrip(". ")
+    return structs.replace(change, task=task, reason=f"{abridge(cause, CAUSE_CHARS)} {turn.answer}".lstrip())
+
+
+def _find_cause(content: str, turns: Sequence[SavedTurn], turn: SavedTurn) -> str:
+    """Return a turn's first cause, problem or plan, if any. Each belongs to the turn whose words are most alike."""
+    labels = (kept_sessions.CAUSE, kept_sessions.PROBLEM, kept_sessions.PLAN)
+    stems = [list_stems(f"{one.prompt} {one.answer}") for one in turns]
     for text in (text for label in labels for text in kept_sessions.read_quotes(content, label)):
-        stems = list_stems(text)
-        scores = [measure_likeness(stems, list_stems(f"{one.prompt} {one.answer}")) for one in turns]
+        own = list_stems(text)
+        scores = [measure_likeness(own, other) for other in stems]
         if turns[scores.index(max(scores))] is turn:
-            return [abridge(text, CAUSE_CHARS)]
-    return []
+            return text
+    return ""

@@ -142,8 +142,10 @@ def read_commit_subjects(content: str) -> str:
     return re.sub(r"(^|, )[0-9a-f]{7,40} ", r"\1", _read_list(content, kept_sessions.COMMITS))
 
 
-def read_commit_hashes(content: str) -> list[str]:
-    return re.findall(r"(?:^|, )([0-9a-f]{7,40}) ", _read_list(content, kept_sessions.COMMITS))
+def read_commits(content: str) -> dict[str, str]:
+    """Map the hashes of a saved session's commits to their subjects."""
+    listed = _read_list(content, kept_sessions.COMMITS)
+    return dict(re.findall(r"(?:^|, )([0-9a-f]{7,40}) (.*?)(?=, [0-9a-f]{7,40} |$)", listed))
 
 
 def _read_list(content: str, name: str) -> str:

@@ -22,20 +22,22 @@ from cortex.memory.time_view import TimeView
 BRIEFED_EVIDENCE_MIN = 2
 
 _BY_TYPE = "FROM project AS p CROSS JOIN revision AS r INDEXED BY revision_type ON r.project_id = p.id"
+# The files and symbols of an episode. Earlier releases may have listed them only in its text.
+_TOUCHED = "ifnull(nullif(json_extract(r.meta, '$.changes', '$.episode.units'), '[null,null]'), r.content)"
 
 
-def read_facts(tx: Tx, kind: str, filters: lookup.Filters, view: TimeView, *, containing: str = "") -> Iterator[Fact]:
+def read_facts(tx: Tx, kind: str, filters: lookup.Filters, view: TimeView, *, touching: str = "") -> Iterator[Fact]:
     """Yield the facts of one type, latest first. Imported dialogue turns, which have the type episode, are skipped.
 
-    `containing` is a text without wildcards that a fact must have in its content or its `meta`.
+    `touching` is a text without wildcards. It must end a word in an episode's list of files and symbols.
     """
     narrow, params = filters.to_sql()
     visible, bindings = view.to_sql()
-    has_text = "(r.meta GLOB :text OR r.content GLOB :text)" if containing else "1"
+    has_text = f"{_TOUCHED} || ' ' GLOB :text" if touching else "1"
     rows = tx.execute(
         f"SELECT r.id {_BY_TYPE} WHERE r.type = :kind AND r.thread IS NULL AND {has_text} AND {narrow} AND {visible}"
         " ORDER BY r.valid_from DESC, r.rev DESC",
-        {**params, **bindings, "kind": kind, "text": f"*{containing}*"},
+        {**params, **bindings, "kind": kind, "text": f"*{touching}[^A-Za-z0-9_]*"},
     ).fetchall()
     read = f"SELECT {lookup.build_columns(limits.RECALL_FACT_CHARS)} {lookup.FROM} WHERE r.id = ?"
     return (lookup.decode_fact(row) for row_id in rows for row in tx.execute(read, row_id).fetchall())
