@@ -4,6 +4,7 @@ from contextlib import closing
 
 from msgspec import structs
 
+from cortex.base.system import invocation
 from cortex.code.ops.running import run_job
 from cortex.code.vfs.jobs import ShowFileHistory
 from cortex.code.vfs.results import FileHistory
@@ -24,6 +25,7 @@ async def show_with_sessions(ctx: Context, request: ShowFileHistory) -> FileHist
             return history
         from cortex.client.opening import open_routed_app  # other code commands open no database
 
+        invocation.CURRENT.get().wait_for_turn()
         with closing(open_routed_app(ctx.settings, face="cli", project=ctx.caller.project, create=False)) as app:
             return await _add_sessions(app.context, history)
     except CortexError as error:

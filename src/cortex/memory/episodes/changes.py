@@ -111,7 +111,7 @@ def _match_address(files: Sequence[str], units: Sequence[str], place: str) -> st
             return path
         if matching := [unit for unit in symbols if is_within(unit, f":{wanted_name}")]:
             return matching[0]
-    return next((unit for unit in units if is_within(unit, place)), None)
+    return next((unit for unit in units if ":" in unit and is_within(unit, place)), None)
 
 
 def _read_turn_changes(fact: Fact) -> list[TurnChanges]:
