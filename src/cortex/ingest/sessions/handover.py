@@ -14,7 +14,7 @@ from cortex.importers.transcripts.private_text import strip_wrappers
 from cortex.importers.transcripts.secret_text import remove_sensitive
 from cortex.importers.transcripts.session_log import SessionLog
 from cortex.ingest.sessions import tasks, unfinished
-from cortex.ingest.sessions.screen import SessionScreen
+from cortex.ingest.sessions.screen import TextScreen
 from cortex.ingest.sessions.unfinished import SessionState
 from cortex.memory.recent_sessions import RecentSession
 
@@ -65,12 +65,12 @@ def write_handover(chosen: SessionState, states: list[SessionState], max_tokens:
     return token_count.cut("\n".join([heading, *_fit_parts(parts, room), *others]), max_tokens)
 
 
-def _read_sessions(entries: list[RecentSession]) -> tuple[SessionLog, SessionScreen]:
+def _read_sessions(entries: list[RecentSession]) -> tuple[SessionLog, TextScreen]:
     """Read the transcripts as one session. The screen also knows the turns that are not handed over."""
     complete = SessionLog()
     for entry in entries:
         session_log.read(Path(entry.transcript), complete)
-    screen = SessionScreen(complete, entries=entries)
+    screen = TextScreen(complete, entries=entries)
     if not any(entry.is_resumed for entry in entries):
         return complete, screen
     log = SessionLog()
@@ -90,7 +90,7 @@ def _describe_ending(state: SessionState) -> str:
     return f"{ending} A later session has changed files since." if state.entry.is_superseded else ending
 
 
-def _describe_task(log: SessionLog, screen: SessionScreen) -> Iterator[_Part]:
+def _describe_task(log: SessionLog, screen: TextScreen) -> Iterator[_Part]:
     """Yield the latest request with a subject and what followed it, with the context that they need."""
     prompts = [screen.remove_secrets(prompt) for prompt in log.prompts]
     stated = {place: tasks.read_task(prompt, screen.read_prompt) for place, prompt in enumerate(prompts)}
@@ -120,7 +120,7 @@ def _describe_task(log: SessionLog, screen: SessionScreen) -> Iterator[_Part]:
         yield _Part("Its plan", _outline_plan(prompts[current], screen.read_prompt), 4)
 
 
-def _describe_work(log: SessionLog, screen: SessionScreen, entry: RecentSession) -> Iterator[_Part]:
+def _describe_work(log: SessionLog, screen: TextScreen, entry: RecentSession) -> Iterator[_Part]:
     written = [path for turn in reversed(log.turns) for path in reversed(turn.files)]
     files = screen.list_files(written, Path(entry.worktree), Path(entry.folder))
     yield _Part("Changed files, latest first", ", ".join(filter(None, map(screen.read_text, files))), 3)

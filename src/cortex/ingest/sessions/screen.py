@@ -15,7 +15,7 @@ from cortex.memory.recent_sessions import RecentSession
 from cortex.settings.project_detection import resolve_path
 
 
-class SessionScreen:
+class TextScreen:
     """A filter that removes secrets, private text, the user's rules and forgotten text from a session's texts.
 
     `forgotten` are the session's forgotten lessons. Its `entries` have the hashes of any other forgotten text.

@@ -2,8 +2,9 @@
 
 import asyncio
 import os
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager, closing, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any, TypeAlias
 
@@ -17,7 +18,7 @@ from cortex.client.opening import open_routed_app
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound, TooLarge, Unavailable
 from cortex.importers.transcripts import session_log
 from cortex.importers.transcripts.session_log import SessionLog
-from cortex.ingest.sessions.screen import SessionScreen
+from cortex.ingest.sessions.screen import TextScreen
 from cortex.integrations import clients
 from cortex.integrations.hooks import (
     activity,
@@ -154,7 +155,7 @@ async def _save_session(home: Path, config: Settings, session: QueuedSession) ->
             clients.BY_NAME[session.host].title,
             log,
             Path(session.folder),
-            SessionScreen(log, forgotten, [entry] if entry else []),
+            TextScreen(log, forgotten, [entry] if entry else []),
             is_cut_off=save_tracking.is_cut_off(session, entry),
         )
         if summary is not None:
@@ -182,10 +183,13 @@ async def _save_episode(
     summary = save_private.remove_forgotten_quotes(config, summary)
     episode = describe_episode(config, session.host, folder, log, summary)
     async with _open_memory(config, folder) as memory:
-        if await _is_shared(config, memory):
-            summary = summary.remove_prompts()
+        is_shared = await _is_shared(config, memory)
+        if is_shared:
+            summary = structs.replace(summary, asked=[], turn_prompts=[])
+        new = _build_episode_fact(session, summary, episode)
+        fit = partial(_fit_to_database, config, new) if is_shared else lambda _fact_id: new
         try:
-            fact_id = await _store_or_revise(memory, session, summary, episode, known_id)
+            fact_id = await _store_or_revise(memory, fit, known_id, _to_instant(summary.at))
         except (Invalid, TooLarge, Forbidden) as error:
             if error.reason == "proxy_limit":
                 raise  # The session stays queued, because the limit can be raised.
@@ -237,37 +241,52 @@ def _read_session_log(session: QueuedSession) -> SessionLog:
     return log
 
 
-async def _store_or_revise(
-    memory: _Memory, session: QueuedSession, summary: SessionSummary, episode: EpisodeData | None, known_id: str | None
-) -> str:
-    """Store a session's fact, or revise it with the session's latest activity. Return its id."""
+def _build_episode_fact(session: QueuedSession, summary: SessionSummary, episode: EpisodeData | None) -> StoreFact:
     meta: dict[str, Any] = {"asked": summary.asked} if summary.asked else {}
     if any(summary.turn_prompts):
         meta[session_turns.PROMPTS_KEY] = summary.turn_prompts
     if summary.changes:
         meta[session_turns.CHANGES_KEY] = to_builtins(summary.changes)
     meta |= {EPISODE: to_builtins(episode)} if episode else {}
-    key = kept_sessions.make_session_key(session.session)
+    return StoreFact(
+        content=summary.content,
+        type=kept_sessions.TYPE,
+        key=kept_sessions.make_session_key(session.session),
+        meta=meta,
+        source=session.host,
+        confidence="inferred",
+        valid_from=_to_instant(summary.at or session.at),
+    )
+
+
+def _fit_to_database(config: Settings, new: StoreFact, fact_id: str | None) -> StoreFact:
+    """In a shared memory, remove the user's words unless the episode is certain to stay in the private database."""
+    if config.is_connection:
+        return new
+    if save_private.takes_episode(config, fact_id):
+        return structs.replace(new, private=True)
+    return structs.replace(new, content=kept_sessions.remove_prompt_text(new.content))
+
+
+async def _store_or_revise(
+    memory: _Memory, fit: Callable[[str | None], StoreFact], known_id: str | None, at: Instant | None
+) -> str:
+    """Store a session's fact, or revise it with the session's latest activity. Return its id.
+
+    `fit` returns the fact as it may be stored under an id, or as a new one.
+    """
+    new = fit(known_id)
     if known_id is None:
-        new = StoreFact(
-            content=summary.content,
-            type=kept_sessions.TYPE,
-            key=key,
-            meta=meta,
-            source=session.host,
-            confidence="inferred",
-            valid_from=_to_instant(summary.at or session.at),
-        )
         return (await memory.call(new)).id
-    revision = ReviseFact(id=known_id, content=summary.content, meta=meta, valid_from=_to_instant(summary.at))
+    revision = ReviseFact(id=known_id, content=new.content, meta=new.meta, valid_from=at)
     # A retracted or forgotten episode is not stored again.
     with suppress(NotFound, Conflict):
         try:
             await memory.call(revision)
         except NotFound:
-            # Forgetting a lesson stores its episode again, with a new id.
-            for copy in (await memory.call(ListFacts(types=[kept_sessions.TYPE], key=key))).facts:
-                return (await memory.call(structs.replace(revision, id=copy.id))).id
+            # Forgetting a lesson stores its episode again, with a new id. So does sharing the episode.
+            for copy in (await memory.call(ListFacts(types=[kept_sessions.TYPE], key=new.key))).facts:
+                return (await memory.call(structs.replace(revision, id=copy.id, content=fit(copy.id).content))).id
     return known_id
 
 

@@ -17,7 +17,7 @@ from cortex.importers.transcripts.private_text import strip_wrappers
 from cortex.importers.transcripts.secret_text import remove_sensitive, shorten
 from cortex.importers.transcripts.session_log import SessionLog, SessionTurn
 from cortex.ingest.sessions import tasks
-from cortex.ingest.sessions.screen import SessionScreen
+from cortex.ingest.sessions.screen import TextScreen
 from cortex.memory import kept_sessions, session_turns
 from cortex.memory.kept_sessions import CAUSE, CLIENT, COMMITS, FILES, FOUND, OUTCOME, PLAN, PROBLEM, UNFINISHED
 from cortex.memory.prompts import terms
@@ -70,7 +70,8 @@ class SessionSummary(Struct, frozen=True):
     changes: list[TurnChanges] = []
 
     def remove_prompts(self) -> "SessionSummary":
-        return structs.replace(self, content=kept_sessions.remove_prompt_text(self.content), asked=[], turn_prompts=[])
+        content = kept_sessions.remove_prompt_text(self.content)
+        return structs.replace(self, content=content, asked=[], turn_prompts=[])
 
 
 class Lesson(Struct, frozen=True):
@@ -90,13 +91,13 @@ class _Outcome(Struct, frozen=True):
 
 
 def summarize(
-    client: str, log: SessionLog, folder: Path, screen: SessionScreen | None = None, *, is_cut_off: bool = False
+    client: str, log: SessionLog, folder: Path, screen: TextScreen | None = None, *, is_cut_off: bool = False
 ) -> SessionSummary | None:
     """Summarize a session that ran in `folder`, or return None if nothing was written, committed or found.
 
     Omit private text, and every file, commit and sentence that may quote it. Pass a `screen` to omit forgotten text.
     """
-    screen = screen or SessionScreen(log)
+    screen = screen or TextScreen(log)
     files = screen.list_files(log.files, folder, folder)
     commits = _list_commits(log, screen)
     has_changes = bool(files or commits)
@@ -132,7 +133,7 @@ def summarize(
     )
 
 
-def _describe_tasks(log: SessionLog, screen: SessionScreen) -> tuple[str, list[str]]:
+def _describe_tasks(log: SessionLog, screen: TextScreen) -> tuple[str, list[str]]:
     """Return the title, and lines with the reasons of the first task and of all plans."""
     stated = (tasks.read_task(screen.remove_secrets(prompt), screen.read_prompt) for prompt in log.prompts)
     asked = list(filter(None, stated))
@@ -152,7 +153,7 @@ def _describe_tasks(log: SessionLog, screen: SessionScreen) -> tuple[str, list[s
     return next(iter(titles), ""), lines
 
 
-def _format_causes(log: SessionLog, screen: SessionScreen, quoted: str) -> list[str]:
+def _format_causes(log: SessionLog, screen: TextScreen, quoted: str) -> list[str]:
     """Format the causes that the agent named on its way, unless they are `quoted` already."""
     explanations = (screen.read_answer(text) for turn in log.turns for text in turn.explanations)
     causes = dict.fromkeys(shorten(cause, LESSON_CHARS) for text in explanations for cause in find_causes(text))
@@ -163,7 +164,7 @@ def _format_reasons(label: str, texts: Iterable[str]) -> list[str]:
     return [f"{label}: “{shorten(text, REASON_CHARS)}”" for text in islice(filter(None, texts), REASONS_MAX)]
 
 
-def _format_unfinished(log: SessionLog, screen: SessionScreen, is_cut_off: bool) -> list[str]:
+def _format_unfinished(log: SessionLog, screen: TextScreen, is_cut_off: bool) -> list[str]:
     if not (is_cut_off or log.progress.has_steps_left()):
         return []
     steps = filter(None, (screen.read_text(step.text) for step in log.progress.list_open_steps()))
@@ -172,7 +173,7 @@ def _format_unfinished(log: SessionLog, screen: SessionScreen, is_cut_off: bool)
     return [f"{UNFINISHED}: the last turn was cut off"] if is_cut_off else []
 
 
-def _list_commits(log: SessionLog, screen: SessionScreen) -> list[str]:
+def _list_commits(log: SessionLog, screen: TextScreen) -> list[str]:
     commits = [*log.commits.items(), *(("", subject) for subject in log.quiet_commits)]
     return [
         shorten(f"{digest} {screen.remove_secrets(subject)}", EPISODE_COMMIT_CHARS)
@@ -181,7 +182,7 @@ def _list_commits(log: SessionLog, screen: SessionScreen) -> list[str]:
     ]
 
 
-def _list_changes(log: SessionLog, screen: SessionScreen, folder: Path, outcomes: list[_Outcome]) -> list[TurnChanges]:
+def _list_changes(log: SessionLog, screen: TextScreen, folder: Path, outcomes: list[_Outcome]) -> list[TurnChanges]:
     """List the files of each turn. A file that several turns wrote counts for each, up to a limit for the session."""
     places = {id(outcome.turn): place for place, outcome in enumerate(outcomes)}
     root = find_worktree(folder)
@@ -202,7 +203,7 @@ def collect_lessons(log: SessionLog) -> list[Lesson]:
     turns = [turn for turn in log.turns if turn.explanations]
     if not turns:
         return []
-    screen = SessionScreen(log)
+    screen = TextScreen(log)
     lessons: dict[str, Lesson] = {}
     for turn in turns:
         prose = "\n".join(map(screen.read_answer, turn.explanations))
@@ -218,7 +219,7 @@ def collect_lessons(log: SessionLog) -> list[Lesson]:
     return list(lessons.values())[:SESSION_LESSONS_MAX]
 
 
-def _choose_outcomes(log: SessionLog, screen: SessionScreen, *, has_changes: bool) -> list[_Outcome]:
+def _choose_outcomes(log: SessionLog, screen: TextScreen, *, has_changes: bool) -> list[_Outcome]:
     """Return the answers of the turns that committed, wrote or found something, in order."""
     answered = [turn for turn in log.turns if turn.answer and not _is_announcement(turn)]
     turns = [turn for turn in answered if (has_changes and (turn.committed or turn.wrote)) or _has_found(log, turn)]

@@ -6,6 +6,7 @@ from typing import Annotated, Any, Literal, TypeAlias, TypeVar
 import msgspec
 from msgspec import Meta, Struct
 
+from cortex.base.anchors import SessionChange
 from cortex.base.result import Result
 from cortex.memory import kept_sessions
 from cortex.memory.model import Fact
@@ -39,12 +40,17 @@ class EpisodeData(Result, frozen=True, kw_only=True):
 
 
 class Episode(EpisodeData, frozen=True, kw_only=True):
-    """An episode with the id of its fact."""
+    """An episode with the id of its fact. A listing for a file or symbol sets `change`."""
 
     id: str
     project: str
     actor: str
     happened_at: str
+    change: SessionChange | None = None
+
+    @property
+    def changed_at(self) -> str:
+        return self.change.at if self.change else self.happened_at
 
 
 class PatternData(Result, frozen=True, kw_only=True):
@@ -96,6 +102,7 @@ def read_episode(fact: Fact) -> Episode:
         "project": fact.project,
         "actor": fact.actor,
         "happened_at": fact.valid_from,
+        "change": None,
     }
     episode = read_data(fact, Episode, **common)
     is_saved = (fact.key or "").startswith(kept_sessions.KEY_PREFIX)
@@ -111,10 +118,20 @@ def read_episode(fact: Fact) -> Episode:
     return msgspec.structs.replace(episode, basis="tested")
 
 
+def read_titled_episode(fact: Fact) -> Episode:
+    """Return an episode with a saved session's title as its task. A title may quote a prompt, so no pattern uses it."""
+    episode = read_episode(fact)
+    if not kept_sessions.is_saved_session(fact.type, fact.key):
+        return episode
+    return msgspec.structs.replace(episode, task=kept_sessions.read_title(fact.content))
+
+
 def parse_session(content: str) -> EpisodeData:
     """Parse the episode text that a hook saved. The text does not include the outcome."""
+    first, _, rest = content.partition("\n")
+    client = rest.partition("\n")[0] if rest.startswith(kept_sessions.CLIENT) else first  # never the title
     return EpisodeData(
-        task=read_commit_subjects(content) or content.partition("\n")[0],
+        task=read_commit_subjects(content) or client,
         outcome="unknown",
         units=list(filter(None, _read_list(content, kept_sessions.FILES).split(", "))),
         basis="assumed",
@@ -123,6 +140,12 @@ def parse_session(content: str) -> EpisodeData:
 
 def read_commit_subjects(content: str) -> str:
     return re.sub(r"(^|, )[0-9a-f]{7,40} ", r"\1", _read_list(content, kept_sessions.COMMITS))
+
+
+def read_commits(content: str) -> dict[str, str]:
+    """Map the hashes of a saved session's commits to their subjects."""
+    listed = _read_list(content, kept_sessions.COMMITS)
+    return dict(re.findall(r"(?:^|, )([0-9a-f]{7,40}) (.*?)(?=, [0-9a-f]{7,40} |$)", listed))
 
 
 def _read_list(content: str, name: str) -> str:
