@@ -32,6 +32,9 @@ _KINDS: Mapping[str, EndingKind] = {
     "session.error": "error",
 }
 _CURSOR_STATUSES: Mapping[str, EndingKind] = {"error": "error", "aborted": "interruption"}
+# Gemini CLI records every notice that it shows, including those of its own commands. Only the text tells them apart.
+_GEMINI_ERROR = "[API Error"
+_GEMINI_INTERRUPTIONS = ("Request cancelled.", "User cancelled the request.")
 
 
 class SessionEnding(NamedTuple):
@@ -68,7 +71,7 @@ def _iter_endings(path: str) -> Iterator[SessionEnding]:
         ending = None
         with suppress(msgspec.DecodeError, UnicodeDecodeError, RecursionError):  # the line is incomplete
             line = msgspec.json.decode(replace_lone_surrogates(tail[before + 1 : end]))
-            ending = _judge_line(line) if isinstance(line, Mapping) and not line.get("isSidechain") else None
+            ending = _judge_line(line) if isinstance(line, Mapping) else None
         if ending is not None:
             yield ending
         end = before
@@ -77,6 +80,8 @@ def _iter_endings(path: str) -> Iterator[SessionEnding]:
 
 
 def _judge_line(line: Mapping[str, Any]) -> SessionEnding | None:
+    if line.get("isSidechain") or line.get("agentId"):  # a subagent's line
+        return None
     event = _find_event(line)
     name = get_text(event, "type") or get_text(line, "type")
     if name == "task_complete":  # Codex also completes a turn that failed.
@@ -85,6 +90,8 @@ def _judge_line(line: Mapping[str, Any]) -> SessionEnding | None:
         return SessionEnding("error", _read_error(event)) if event.get("error") else None
     if name == "turn_ended":
         return SessionEnding(_CURSOR_STATUSES.get(get_text(line, "status"), "answer"), _read_error(line))
+    if name in ("info", "error") and (notice := get_text(line, "content")):
+        return _judge_notice(notice)
     if name == "assistant.message":
         return SessionEnding("work" if event.get("toolRequests") else "answer")
     if name in _KINDS:
@@ -113,6 +120,12 @@ def _find_event(line: Mapping[str, Any]) -> Mapping[str, Any]:
     return event
 
 
+def _judge_notice(notice: str) -> SessionEnding | None:
+    if notice.startswith(_GEMINI_ERROR):
+        return SessionEnding("error", notice)
+    return SessionEnding("interruption") if notice in _GEMINI_INTERRUPTIONS else None
+
+
 def _judge_user_message(text: str, parts: list[Mapping[str, Any]]) -> SessionEnding | None:
     if text.lstrip().startswith(INTERRUPTED) or any(get_text(part, "content").startswith(REJECTED) for part in parts):
         return SessionEnding("interruption")
@@ -129,4 +142,4 @@ def _has_part(parts: list[Mapping[str, Any]], kind: str) -> bool:
 
 def _read_error(event: Mapping[str, Any]) -> str:
     error = event.get("error")
-    return get_text(error if isinstance(error, Mapping) else event, "message", "content", "error")
+    return get_text(error if isinstance(error, Mapping) else event, "message", "error")

@@ -6,7 +6,13 @@ from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 from cortex.importers.transcripts.messages import get_text, list_objects
-from cortex.importers.transcripts.tool_calls import PATCHED_FILE, PATH_ARGUMENTS, read_command
+from cortex.importers.transcripts.tool_calls import (
+    PATCHED_FILE,
+    PATH_ARGUMENTS,
+    SCRIPT_TOOL,
+    list_script_calls,
+    read_command,
+)
 
 ACTIONS_MAX = 6
 # The end of an output has the error. This is longer than any credential, so the part that is shown has no piece of one.
@@ -59,6 +65,10 @@ class SessionProgress:
         self._is_new_turn = True
 
     def add_call(self, call: str, tool: str, arguments: Mapping[str, Any]) -> None:
+        if tool == SCRIPT_TOOL and (script := get_text(arguments, "")):
+            for inner_tool, inner_arguments in list_script_calls(script[:_ACTION_CHARS]):
+                self.add_call("", inner_tool, inner_arguments)  # The script succeeds even if this call fails.
+            return
         if self._is_new_turn:
             self.actions.clear()
             self.failure = None

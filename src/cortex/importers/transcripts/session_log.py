@@ -58,8 +58,10 @@ _MEMORY_FILE = re.compile(r"/projects/(?:[A-Za-z]-)?-[^/]*/memory/|/\.codex/memo
 
 # Codex reports a command's exit code in the first lines of its output, or at the end of a JSON result.
 _CODEX_FAILURE = re.compile(
-    r'(?ms)\A.{0,2000}?^(?:Process exited with code|Exit code:) -?[1-9]|"metadata":\{"exit_code":[1-9]'
+    r'(?ms)\A(?:(?!^Output:).){0,2000}?^(?:Process exited with code|Exit code:) -?[1-9]|"metadata":\{"exit_code":[1-9]'
 )
+# Gemini CLI calls every command a success, and names the exit code after the output.
+_GEMINI_FAILURE = re.compile(r"(?m)^Exit Code: -?[1-9]\d*\n(?:Signal|Background PIDs|Process Group PGID): ")
 
 _Line: TypeAlias = Mapping[str, Any]
 
@@ -187,6 +189,9 @@ class SessionLog:
         self.committing[call] = command if "git" in command and _COMMITTING.search(command) else ""
         self._testing[call] = is_test_command(command[:HOOK_TEXT_CHARS])
 
+    def has_call(self, call: str) -> bool:
+        return bool(call) and call in self._testing
+
     def add_files(self, paths: Iterable[str]) -> None:
         """Record written files, which invalidate earlier test results."""
         for path in paths:
@@ -305,12 +310,20 @@ def _parse_line(line: _Line, log: SessionLog) -> None:
         _parse_codex_payload(line, payload, log)
     elif line.get("type") == "gemini":
         for call in list_objects(line.get("toolCalls")):
-            log.add_call(get_text(call, "id"), get_text(call, "name"), call.get("args"))
-            log.finish_call(
-                get_text(call, "id"), call.get("result"), failed=call.get("status") in ("error", "cancelled")
-            )
+            _parse_gemini_call(call, log)
     elif isinstance(data := line.get("data"), Mapping):
         _parse_copilot_event(line, data, log)
+
+
+def _parse_gemini_call(call: _Line, log: SessionLog) -> None:
+    """Record a call. Gemini CLI repeats all calls of a message whenever the status of one changes."""
+    call_id = get_text(call, "id")
+    if not log.has_call(call_id):
+        log.add_call(call_id, get_text(call, "name"), call.get("args"))
+    failed = call.get("status") in ("error", "cancelled")
+    if failed or call.get("result") is not None:
+        failed = failed or any(map(_GEMINI_FAILURE.search, _list_texts(call.get("result"))))
+        log.finish_call(call_id, call.get("result"), failed=failed)
 
 
 def _parse_copilot_event(line: _Line, data: _Line, log: SessionLog) -> None:
@@ -326,7 +339,9 @@ def _parse_copilot_event(line: _Line, data: _Line, log: SessionLog) -> None:
     elif kind == "tool.execution_start":
         log.add_call(call, get_text(data, "toolName"), data.get("arguments"))
     elif kind == "tool.execution_complete":
-        log.finish_call(call, data.get("result", data.get("error")), failed=data.get("success") is False)
+        shell = data.get("shellExecution")
+        failed = data.get("success") is False or (isinstance(shell, Mapping) and bool(shell.get("exitCode")))
+        log.finish_call(call, data.get("result", data.get("error")), failed=failed)
 
 
 def _parse_message(role: object, content: object, log: SessionLog) -> None:
@@ -353,6 +368,8 @@ def _parse_codex_payload(line: _Line, payload: _Line, log: SessionLog) -> None:
     elif payload.get("type") == "item_completed" and isinstance(item, Mapping):
         if item.get("type") == "FileChange" and isinstance(item.get("changes"), Mapping):
             log.add_files(map(str, item["changes"]))
+            if not log.has_call(get_text(item, "id")):  # a script made this change
+                log.progress.add_call("", "apply_patch", {"path": " ".join(item["changes"])})
         elif item.get("type") == "CommandExecution":
             log.add_call("", "exec_command", item)
             log.finish_call("", item.get("aggregated_output"), failed=item.get("exit_code") not in (0, None))

@@ -8,6 +8,7 @@ from cortex.base import limits, token_count
 from cortex.base.system.invocation import ENVIRON
 from cortex.ingest.sessions import continuing, tasks, unfinished
 from cortex.ingest.sessions.unfinished import SessionState
+from cortex.memory.activity.client_names import identify_client
 from cortex.memory.prompts import terms
 from cortex.memory.recall import briefings
 from cortex.memory.recall.briefings import Briefing
@@ -63,15 +64,20 @@ async def _write_handover(
 def _find_own_session(states: list[SessionState], caller: Caller) -> SessionState | None:
     """Find the caller's own session, whose turn has not ended either.
 
-    A client may put its id into a command's environment. An MCP server outlives its first session, so there it is the
-    session of the same agent that was active last.
+    Most clients put its id into a command's environment. Gemini CLI does not, and an MCP server outlives its first
+    session, so there it is the client's session that was active last.
     """
-    running = [state for state in states if state.entry.phase == "prompted"]
-    if caller.face != "mcp":
+    running = [state for state in states if state.entry.phase == "prompted" and state.ending.kind != "error"]
+    if caller.face == "mcp":
+        host = identify_client(caller.actor)
+        own = [state for state in running if state.entry.host == host or state.entry.flags.get("agent") == caller.actor]
+    else:
         ids = [value for name, value in ENVIRON.items() if name.endswith(("SESSION_ID", "THREAD_ID"))]
-        return next((state for state in running if state.entry.session in ids), None)
-    same = [state for state in running if state.may_be_running and state.entry.flags.get("agent") == caller.actor]
-    return max(same, key=lambda state: (state.is_in_worktree, state.active_at), default=None)
+        own = [state for state in running if state.entry.session in ids]
+        if "GEMINI_CLI" in ENVIRON:
+            own += [state for state in running if state.entry.host == "gemini"]
+    # If one agent has started another, the environment names both.
+    return max(own, key=lambda state: (state.is_in_worktree, state.active_at), default=None)
 
 
 def _add_note(briefing: Briefing, note: str, query: str) -> Briefing:

@@ -18,7 +18,7 @@ _TITLE_SOURCE_CHARS = 4_000
 # The episode's screen looks no further for secrets either.
 PROMPT_CHARS_MAX = 16 << 10
 _PLAN_BYTES = 1 << 20
-_PLAN_CALL = re.compile(rb'"(?:TodoWrite|TaskCreate|TaskUpdate|update_plan|write_todos|manage_todo_list)"')
+_PLAN_CALL = re.compile(rb'[".](?:TodoWrite|TaskCreate|TaskUpdate|update_plan|write_todos|manage_todo_list)["(]')
 
 
 def track_prompt(home: Path, event: Event, flags: dict[str, str]) -> bool:
