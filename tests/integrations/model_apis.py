@@ -6,13 +6,43 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from typing import Any
+from typing import Any, Literal
 
 Json = dict[str, Any]
+# A tool's name and its arguments. Codex's patch tool takes a text instead.
+ToolCall = tuple[str, Any]
 
 TOOL_SEARCHES_MAX = 10
 # A subagent that is given this task makes no calls.
 SUBAGENT_TASK = "Count the files"
+
+# The bodies of the status 429 with which the APIs report a usage limit.
+ANTHROPIC_LIMIT = {
+    "type": "error",
+    "error": {"type": "rate_limit_error", "message": "This request would exceed your account's rate limit."},
+}
+OPENAI_LIMIT = {
+    "error": {"type": "usage_limit_reached", "message": "The usage limit has been reached", "plan_type": "plus"}
+}
+GEMINI_LIMIT = {
+    "error": {
+        "code": 429,
+        "status": "RESOURCE_EXHAUSTED",
+        "message": "You exceeded your current quota.",
+        "details": [
+            {
+                "@type": "type.googleapis.com/google.rpc.QuotaFailure",
+                "violations": [{"quotaId": "GenerateRequestsPerDayPerProjectPerModel"}],
+            }
+        ],
+    }
+}
+LIMIT_HEADERS = {
+    "content-type": "application/json",
+    "x-should-retry": "false",
+    "anthropic-ratelimit-unified-status": "rejected",
+    "anthropic-ratelimit-unified-representative-claim": "five_hour",
+}
 
 
 @dataclass
@@ -20,23 +50,32 @@ class ScriptedModel:
     """Makes `calls` one by one. `tools` and `results` are those of Cortex in the client's last request.
 
     `first_request` is the first one that offers any tool. In Codex's code mode, `declarations` replaces `tools`.
+    The model says `remark` before its last call. `ending` is its response once all calls are done, which sets `is_done`.
     """
 
-    calls: list[tuple[str, Json]]
+    calls: list[ToolCall]
     url: str = ""
     tools: list[Json] = field(default_factory=list)
     results: list[str] = field(default_factory=list)
     first_request: str = ""
     declarations: str = ""
     requests: list[str] = field(default_factory=list)
+    remark: str = ""
+    ending: Literal["answer", "limit", "silence"] = "answer"
+    is_done: threading.Event = field(default_factory=threading.Event)
 
-    def next_call(self, tools: list[Json], results: list[Any]) -> tuple[str, Json] | None:
+    def get_remark(self) -> str:
+        """Return the text that comes before the next call."""
+        return self.remark if len(self.results) == len(self.calls) - 1 else ""
+
+    def next_call(self, tools: list[Json], results: list[Any]) -> ToolCall | None:
         """Return the next tool's name in the client and its arguments, or None if there is nothing to call."""
         ours = [tool for tool in tools if "cortex_" in tool.get("name", "")]
         if not ours:
             return None
         self.tools, self.results = ours, [text_of(result) for result in results]
         if len(results) >= len(self.calls):
+            self.is_done.set()
             return None
         name, arguments = self.calls[len(results)]
         return next(tool["name"] for tool in tools if tool["name"].endswith(name)), arguments
@@ -64,15 +103,31 @@ def anthropic_events(model: ScriptedModel, request: Json) -> list[Json]:
     if call:
         block = {"type": "tool_use", "id": f"toolu_{len(called)}", "name": call[0], "input": {}}
         delta = {"type": "input_json_delta", "partial_json": json.dumps(call[1])}
+    contents = [(block, delta)]
+    if remark := model.get_remark():
+        contents.insert(0, ({"type": "text", "text": ""}, {"type": "text_delta", "text": remark}))
     usage = {"input_tokens": 1, "output_tokens": 1}
     head = {"id": f"msg_{len(called)}", "type": "message", "role": "assistant", "model": request["model"]}
+    events = [{"type": "message_start", "message": head | {"content": [], "usage": usage}}]
+    for index, (block, delta) in enumerate(contents):
+        events.append({"type": "content_block_start", "index": index, "content_block": block})
+        events.append({"type": "content_block_delta", "index": index, "delta": delta})
+        events.append({"type": "content_block_stop", "index": index})
     return [
-        {"type": "message_start", "message": head | {"content": [], "usage": usage}},
-        {"type": "content_block_start", "index": 0, "content_block": block},
-        {"type": "content_block_delta", "index": 0, "delta": delta},
-        {"type": "content_block_stop", "index": 0},
+        *events,
         {"type": "message_delta", "delta": {"stop_reason": "tool_use" if call else "end_turn"}, "usage": usage},
         {"type": "message_stop"},
+    ]
+
+
+def list_response_events(model: ScriptedModel, item: Json) -> list[Json]:
+    items = [item]
+    if remark := model.get_remark():
+        content = [{"type": "output_text", "text": remark}]
+        items.insert(0, {"type": "message", "role": "assistant", "phase": "commentary", "content": content})
+    return [
+        *({"type": "response.output_item.done", "item": item} for item in items),
+        {"type": "response.completed", "response": {"id": f"resp_{len(model.results)}"}},
     ]
 
 
@@ -86,32 +141,31 @@ def code_mode_events(model: ScriptedModel, request: Json) -> list[Json]:
     item: Json = {"type": "message", "role": "assistant", "content": [{"type": "output_text", "text": "Done."}]}
     if model.declarations and len(outputs) < len(model.calls):
         name, arguments = model.calls[len(outputs)]
-        script = f"text(await tools.mcp__cortex__{name}({json.dumps(arguments)}))"
+        tool = f"mcp__cortex__{name}" if name.startswith("cortex_") else name
+        script = f"text(await tools.{tool}({json.dumps(arguments)}))"
         item = {"type": "custom_tool_call", "call_id": f"call_{len(outputs)}", "name": "exec", "input": script}
         if name.endswith("_agent"):
             item = {"type": "function_call", "call_id": item["call_id"], "namespace": "collaboration"}
             item |= {"name": name, "arguments": json.dumps(arguments)}
-    return [
-        {"type": "response.output_item.done", "item": item},
-        {"type": "response.completed", "response": {"id": f"resp_{len(outputs)}"}},
-    ]
+    elif model.declarations:
+        model.is_done.set()
+    return list_response_events(model, item)
 
 
 def openai_events(model: ScriptedModel, request: Json) -> list[Json]:
     if "tools" not in request:
         return code_mode_events(model, request)
-    results = [item["output"] for item in request["input"] if item.get("type") == "function_call_output"]
+    results = [item["output"] for item in request["input"] if item.get("type", "").endswith("_call_output")]
     group = next((tool for tool in request["tools"] if "cortex" in tool.get("name", "")), {})
     item: Json = {"type": "message", "role": "assistant", "content": [{"type": "output_text", "text": "Done."}]}
-    own = [tool for tool in request["tools"] if tool.get("type") == "function"]
+    own = [tool for tool in request["tools"] if tool.get("type") in ("function", "custom")]
     if call := model.next_call([*group.get("tools", []), *own], results):
         item = {"type": "function_call", "call_id": f"call_{len(results)}"}
         item |= {"namespace": group["name"]} if "cortex_" in call[0] else {}
         item |= {"name": call[0], "arguments": json.dumps(call[1])}
-    return [
-        {"type": "response.output_item.done", "item": item},
-        {"type": "response.completed", "response": {"id": f"resp_{len(results)}"}},
-    ]
+        if isinstance(call[1], str):
+            item = {"type": "custom_tool_call", "call_id": item["call_id"], "name": call[0], "input": call[1]}
+    return list_response_events(model, item)
 
 
 def gemini_events(model: ScriptedModel, request: Json) -> list[Json]:
@@ -120,7 +174,8 @@ def gemini_events(model: ScriptedModel, request: Json) -> list[Json]:
     tools = [tool for group in request.get("tools", []) for tool in group.get("functionDeclarations", [])]
     call = model.next_call(tools, results)
     part = {"functionCall": {"name": call[0], "args": call[1]}} if call else {"text": "Done."}
-    return [{"candidates": [{"content": {"role": "model", "parts": [part]}, "finishReason": "STOP"}]}]
+    said = [{"text": remark}] if (remark := model.get_remark()) else []
+    return [{"candidates": [{"content": {"role": "model", "parts": [*said, part]}, "finishReason": "STOP"}]}]
 
 
 def chat_events(model: ScriptedModel, request: Json) -> list[Json]:
@@ -129,7 +184,7 @@ def chat_events(model: ScriptedModel, request: Json) -> list[Json]:
     if call := model.next_call([tool.get("function", {}) for tool in request.get("tools", [])], results):
         function = {"name": call[0], "arguments": json.dumps(call[1])}
         tool_call = {"index": 0, "id": f"call_{len(results)}", "type": "function", "function": function}
-        delta = {"role": "assistant", "tool_calls": [tool_call]}
+        delta = {"role": "assistant", "content": model.get_remark() or None, "tool_calls": [tool_call]}
     head = {"id": f"chat_{len(results)}", "object": "chat.completion.chunk", "created": 1, "model": request["model"]}
     end = {"index": 0, "delta": {}, "finish_reason": "tool_calls" if call else "stop"}
     usage = {"prompt_tokens": 1, "completion_tokens": 1, "total_tokens": 2}
@@ -145,12 +200,19 @@ APIS = {
     "/chat/completions": chat_events,
     ":streamGenerateContent": gemini_events,
 }
+LIMITS = {
+    anthropic_events: ANTHROPIC_LIMIT,
+    openai_events: OPENAI_LIMIT,
+    chat_events: OPENAI_LIMIT,
+    gemini_events: GEMINI_LIMIT,
+}
 
 
 @contextmanager
-def serve_model(calls: list[tuple[str, Json]]) -> Iterator[ScriptedModel]:
+def serve_model(calls: list[ToolCall], **script: Any) -> Iterator[ScriptedModel]:
     """Run the mock until the block ends. As a proxy it refuses everything, so that no client reaches another host."""
-    model = ScriptedModel(calls)
+    model = ScriptedModel(calls, **script)
+    is_closing = threading.Event()
 
     class Handler(BaseHTTPRequestHandler):
         def do_POST(self) -> None:
@@ -162,12 +224,27 @@ def serve_model(calls: list[tuple[str, Json]]) -> Iterator[ScriptedModel]:
             model.requests.append(body.decode())
             if not model.first_request and b'"description"' in body:
                 model.first_request = body.decode()
+            speaker = ScriptedModel([], tools=[{}]) if is_from_subagent(body.decode()) else model
+            events = api(speaker, json.loads(body))
+            if not model.is_done.is_set() or model.ending == "answer":
+                self.send_events(events)
+            elif model.ending == "limit":
+                self.send_limit(LIMITS[api])
+            else:
+                is_closing.wait()
+
+        def send_limit(self, error: Json) -> None:
+            self.send_response(429)
+            for name, value in LIMIT_HEADERS.items():
+                self.send_header(name, value)
+            self.end_headers()
+            self.wfile.write(json.dumps(error).encode())
+
+        def send_events(self, events: list[Json]) -> None:
             self.send_response(200)
             self.send_header("content-type", "text/event-stream")
             self.end_headers()
-            for event in api(
-                ScriptedModel([], tools=[{}]) if is_from_subagent(body.decode()) else model, json.loads(body)
-            ):
+            for event in events:
                 name = f"event: {event['type']}\n" if "type" in event else ""
                 self.wfile.write(f"{name}data: {json.dumps(event)}\n\n".encode())
 
@@ -177,4 +254,5 @@ def serve_model(calls: list[tuple[str, Json]]) -> Iterator[ScriptedModel]:
         try:
             yield model
         finally:
+            is_closing.set()
             server.shutdown()

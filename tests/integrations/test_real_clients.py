@@ -48,14 +48,13 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
-def ask(home: Path, *words: str, **variables: str) -> str:
-    """What a program says in the project, as if started by a person with an empty home."""
+def build_environ(home: Path, **variables: str) -> dict[str, str]:
     quiet = {
         "DISABLE_AUTOUPDATER": "1",
         "CLAUDE_CODE_DISABLE_NONESSENTIAL_TRAFFIC": "1",
         "GEMINI_CLI_TRUST_WORKSPACE": "true",
     }
-    environ = {
+    return {
         "PATH": PATH,
         "HOME": str(home),
         "CORTEX_EMBEDDER_KIND": "none",
@@ -64,6 +63,11 @@ def ask(home: Path, *words: str, **variables: str) -> str:
         **quiet,
         **variables,
     }
+
+
+def ask(home: Path, *words: str, **variables: str) -> str:
+    """What a program says in the project, as if started by a person with an empty home."""
+    environ = build_environ(home, **variables)
     done = subprocess.run(words, env=environ, stdin=subprocess.DEVNULL, capture_output=True, timeout=120, check=False)
     assert done.returncode == 0, done.stderr.decode()
     return (done.stdout or done.stderr).decode()
@@ -126,17 +130,20 @@ def start_claude(home: Path, url: str, *options: str, prompt: str = "Go on", **v
     ask(home, "claude", "-p", prompt, *options, **api, MCP_CONNECT_TIMEOUT_MS="60000", **variables)
 
 
-def start_codex(
-    home: Path, url: str, *options: str, prompt: str = "Go on", flags: tuple[str, ...] = (), **variables: str
-) -> None:
-    """Without a `model` among the options, Codex takes its default model."""
-    config = (
+def list_codex_settings(url: str) -> tuple[str, ...]:
+    return (
         f'model_providers.mock={{name="mock",base_url="{url}/v1",wire_api="responses"}}',
         'model_provider="mock"',
         "analytics.enabled=false",
         "features.plugins=false",
-        *options,
     )
+
+
+def start_codex(
+    home: Path, url: str, *options: str, prompt: str = "Go on", flags: tuple[str, ...] = (), **variables: str
+) -> None:
+    """Without a `model` among the options, Codex takes its default model."""
+    config = (*list_codex_settings(url), *options)
     ask(
         home,
         "codex",
