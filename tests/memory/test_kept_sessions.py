@@ -1,4 +1,4 @@
-"""Agent sessions stored by hooks do not crowd out facts, and are found by queries about past work."""
+"""Agent sessions stored by hooks rank by relevance, and do not crowd out facts."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -43,22 +43,31 @@ def keep_sessions(memory: Memory, *, older: bool) -> None:
         memory.store("\n".join(lines), type="episode", key=f"session {number:08x}", source="claude-code")
 
 
+WHY = "Why does drainQueue run in a goroutine?"
+TITLE = "Speed up the shutdown"
+REASON = "Outcome: “The cause was a full channel. drainQueue now runs in a goroutine, so Close never blocks.”"
+STEPS = [f"Outcome: “Step {number} tidied the logger. {'Nothing else moved. ' * 12}”" for number in range(20)]
+LONG_SESSION = "\n".join([TITLE, "Session in Codex", "Files written: queue.go", *STEPS[:15], REASON, *STEPS[15:]])
+
+
 def first(memory: Memory, question: str) -> str:
     """What a search finds first."""
     return memory.call(SearchFacts(query=question)).hits[0].fact.content
 
 
 @pytest.mark.parametrize("older", [False, True])
-def test_fifty_sessions_do_not_lower_fact_ranking(memory: Memory, older: bool) -> None:
+def test_fifty_sessions_do_not_push_out_the_answer(memory: Memory, older: bool) -> None:
     right = [fact for question, fact, _, _ in SUBJECTS if first(memory, question) == fact]
     assert len(right) >= 9
 
     keep_sessions(memory, older=older)
 
-    assert right == [fact for question, fact, _, _ in SUBJECTS if first(memory, question) == fact]
     for question, fact, _, _ in SUBJECTS:
-        recalled = memory.call(Recall(query=question)).facts
-        assert fact not in right or fact == recalled[0].content
+        hits = [hit.fact.content for hit in memory.call(SearchFacts(query=question)).hits]
+        recalled = [each.content for each in memory.call(Recall(query=question)).facts]
+        if fact in right:
+            assert fact in hits[:3]
+            assert fact in recalled[:3]
 
 
 @pytest.mark.parametrize(
@@ -85,16 +94,16 @@ def test_query_about_past_work_finds_the_session(memory: Memory, question: str, 
 
 
 @pytest.mark.parametrize("question", ["When are sessions removed?", "which files do we commit", "sessions"])
-def test_a_fact_about_sessions_or_commits_stays_first(memory: Memory, question: str) -> None:
+def test_a_question_about_the_present_does_not_list_the_last_sessions(memory: Memory, question: str) -> None:
     fact = "Sessions are removed after a week, so never commit their files"
     memory.store(fact)
-    memory.store("Session in Codex\nCommits: 1 Close the pool", type="episode", key="session 1")
+    keep_sessions(memory, older=False)
 
     assert fact == first(memory, question)
 
 
 def test_sessions_do_not_lower_term_weights(memory: Memory) -> None:
-    memory.store("The office closes at night")
+    memory.store("The office closes at night, except in the summer")
     question = "are invoices printed at night"
     assert "Invoices" in first(memory, question)
 
@@ -104,17 +113,56 @@ def test_sessions_do_not_lower_term_weights(memory: Memory) -> None:
     assert "Invoices" in first(memory, question)
 
 
-def test_one_word_in_common_finds_no_session(memory: Memory) -> None:
-    memory.store("Commits: 1 Close the pool", type="episode", key="session 1")
+def test_the_session_with_the_reason_beats_facts_that_share_one_word(memory: Memory) -> None:
+    for number in range(10):
+        memory.store(f"Run job {number} before a release")
+    keep_sessions(memory, older=False)
+    session = memory.store(LONG_SESSION, type="episode", key="session long")
 
-    assert memory.call(SearchFacts(query="did purple giraffes swim in the pool")).hits == []
+    assert memory.call(SearchFacts(query=WHY)).hits[0].fact.id == session.id
+    assert memory.call(Recall(query=WHY)).facts[0].id == session.id
+
+
+def test_a_long_session_shows_its_title_and_the_matching_turn(memory: Memory) -> None:
+    memory.store(LONG_SESSION, type="episode", key="session long")
+
+    snippet = memory.call(SearchFacts(query=WHY)).hits[0].snippet
+    briefing = memory.call(Recall(query=WHY, max_tokens=8_000)).text
+
+    for text in (snippet, briefing):
+        assert TITLE in text
+        assert REASON in text
+        assert "Step 3 " not in text
+
+
+def test_sessions_that_repeat_the_question_leave_the_fact_among_the_first_three(memory: Memory) -> None:
+    question = "When do the printed invoices go out?"
+    for number in range(150):
+        memory.store(f"{question}\nSession in Codex\nCommits: {number:07x}", type="episode", key=f"session {number}")
+    memory.store("Printed invoices are mailed a day later")
+
+    hits = memory.call(SearchFacts(query=question)).hits
+
+    assert "knowledge" in [hit.fact.type for hit in hits[:3]]
+    assert [hit.fact.type for hit in hits].count("episode") == 3
+
+
+def test_a_session_outweighs_no_fact_in_a_small_memory(tmp_path: Path) -> None:
+    question, fact, _, _ = SUBJECTS[0]
+    with Memory(tmp_path / "memory.db", tmp_path / "home", Clock(), embedder_kind="none") as memory:
+        memory.store(fact)
+        keep_sessions(memory, older=False)
+
+        assert first(memory, question) == fact
 
 
 @pytest.mark.parametrize(
     "question",
     [
         "What did we do in the last session?",
-        "where did we leave off",
+        "Where did we leave off?",
+        "continue",
+        "What have we been working on?",
         "Let's continue where we left off",
         "Woran haben wir zuletzt gearbeitet?",
         "¿Qué hicimos la última vez?",
@@ -141,15 +189,25 @@ def test_yesterday_and_today_find_different_sessions(memory: Memory) -> None:
     assert "Open the pool late" in next(hit.fact.content for hit in hits if hit.fact.type == "episode")
 
 
-def test_a_session_comes_after_the_facts_and_by_its_type(memory: Memory) -> None:
+def test_sessions_are_sorted_by_score_and_found_by_their_type(memory: Memory) -> None:
     keep_sessions(memory, older=False)
 
     found = memory.call(SearchFacts(query="invoices total")).hits
     asked_for = memory.call(SearchFacts(query="invoices", types=["episode"])).hits
 
-    assert list(dict.fromkeys(hit.fact.type for hit in found)) == ["knowledge", "episode"]
+    assert {hit.fact.type for hit in found} == {"knowledge", "episode"}
     assert {hit.fact.type for hit in asked_for} == {"episode"}
     assert sorted((hit.score for hit in found), reverse=True) == [hit.score for hit in found]
+
+
+def test_a_day_without_a_subject_lists_its_sessions(memory: Memory) -> None:
+    for number in range(30):
+        memory.store(f"Commits: {number:07x} Close the pool", type="episode", key=f"session {number}")
+        memory.clock.advance(days=number == 1, minutes=1)
+
+    hits = memory.call(SearchFacts(query="what did we do yesterday")).hits
+
+    assert [hit.fact.key for hit in hits[:2]] == ["session 1", "session 0"]
 
 
 def test_new_session_invalidates_a_cached_result(memory: Memory) -> None:

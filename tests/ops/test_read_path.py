@@ -166,6 +166,18 @@ def test_episodes_that_quote_the_question_follow_the_answer(tmp_path: Path, quot
         assert [hit.fact.type for hit in hits] == ["knowledge", "episode"]
 
 
+def test_a_private_session_keeps_its_rank(tmp_path: Path) -> None:
+    orders = []
+    for private in (False, True):
+        with open_memory(tmp_path / str(private)) as memory:
+            memory.store_batch([NewFact(content=f"Run job {number} before billing closes") for number in range(10)])
+            for number, text in enumerate(("drainQueue runs in a goroutine", "A goroutine leaked", "Billing is fast")):
+                memory.store(f"Outcome: “{text}”", type="episode", key=f"session {number}", private=private)
+            orders.append([hit.fact.key for hit in memory.search("Why does drainQueue run in a goroutine?", top_k=3)])
+
+    assert orders == [["session 0", "session 1", None]] * 2
+
+
 def test_an_episode_stays_first_if_no_fact_fits(tmp_path: Path) -> None:
     with open_memory(tmp_path) as memory:
         memory.store("Run each test with pytest")

@@ -66,6 +66,13 @@ def parse_blocks(text: str, title_chars: int = 0, headings: Sequence[str] = ()) 
     return parser.blocks
 
 
+def parse_log(text: str) -> list[TextBlock]:
+    """Return the first line as a heading, and each further line as a paragraph under it."""
+    spans = [line.span() for line in re.finditer(".+", text)]
+    title = TextBlock("heading", *spans[0], is_label=True)
+    return [title, *(TextBlock("paragraph", start, end, title) for start, end in spans[1:])]
+
+
 def _is_label(line: str) -> bool:
     return line.rstrip("*_ ").endswith((":", "\uff1a"))
 

@@ -11,7 +11,7 @@ from itertools import takewhile
 from msgspec import Struct
 
 from cortex.base.block_pieces import PHRASE_CHARS, SENTENCE_CHARS_MAX, BlockPieces, Span, list_sentences
-from cortex.base.blocks import TextBlock, parse_blocks
+from cortex.base.blocks import TextBlock, parse_blocks, parse_log
 
 GAP = "…"
 # A longer block is quoted in part even if there is room for it.
@@ -32,12 +32,16 @@ _OUTLINE_CHARS_MAX = 440
 
 
 class ExcerptSource(Struct, frozen=True):
-    """A text with the arguments of `parse_blocks`. A decision has its outcome in the first block from `outcome_at`."""
+    """A text with the arguments of `parse_blocks`. A decision has its outcome in the first block from `outcome_at`.
+
+    With `is_log`, a passage treats the first line as the title, and each other line as a paragraph.
+    """
 
     text: str
     title_chars: int = 0
     headings: Sequence[str] = ()
     outcome_at: int | None = None
+    is_log: bool = False
 
 
 class Focus(Struct, frozen=True):
@@ -140,7 +144,10 @@ def cut_passage(source: ExcerptSource, fits: Callable[[str], bool], focus: Focus
     """Return the blocks in the focus that fit, beginning with the one that has most of its words."""
     text = source.text
     parsed_chars = max(focus.end, source.outcome_at or 0) + _LOOKAHEAD_CHARS
-    blocks = parse_blocks(text[:parsed_chars], source.title_chars, source.headings)
+    if source.is_log:
+        blocks = parse_log(text[:parsed_chars])
+    else:
+        blocks = parse_blocks(text[:parsed_chars], source.title_chars, source.headings)
     parents = {block.parent for block in blocks}
     # A label is quoted only with something that it announces. After a gap, it would seem to announce other text.
     content = [block for block in blocks if not _is_mere_label(block) or block not in parents]

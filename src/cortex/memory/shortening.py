@@ -8,8 +8,9 @@ from cortex.base import excerpts, limits, token_count
 from cortex.base.block_pieces import Span
 from cortex.base.excerpts import GAP, ExcerptSource, Focus
 from cortex.base.quoting import quote_lines
+from cortex.memory import session_turns
 from cortex.memory.model import Fact, read_record_part
-from cortex.memory.recall import sent_parts
+from cortex.memory.recall import ranks, sent_parts
 
 _TITLE_CHARS_MAX = 1_000
 _CHARS_PER_TOKEN_MAX = 5
@@ -30,7 +31,8 @@ def describe_source(fact: Fact, text: str | None = None) -> ExcerptSource:
     outcome_at = 0 if fact.type == "decision" else None
     if record is not None and record.label:
         outcome_at = text.find(f"\n{record.label}") + 1
-    return ExcerptSource(text, title_chars, record.headings if record else (), outcome_at)
+    is_log = ranks.is_session(fact) and session_turns.has_turns(text)
+    return ExcerptSource(text, title_chars, record.headings if record else (), outcome_at, is_log)
 
 
 def list_headings(section: Fact) -> list[str]:

@@ -9,13 +9,15 @@ from cortex.memory.anchors.briefing import BriefingAnchors
 from cortex.memory.model import Fact
 from cortex.memory.recall import arranging, briefings, essentials, fading, ranks
 from cortex.memory.recall.arranging import Selection
-from cortex.memory.search import search, session_questions
+from cortex.memory.search import search, session_languages, session_questions
 from cortex.memory.sources import FactSource, narrow_sources
 from cortex.memory.time_view import TimeView
 
 # If no fact is close to the query, show only this many of the nearest instead of filling the budget.
 FAR_FACTS_MAX = 5
 _NOTE_RANK_MAX = 3
+# A longer session is reduced to its title and the lines that match, even if the budget has room for it.
+_WHOLE_SESSION_CHARS = 1_000
 
 
 def brief_on_question(
@@ -50,15 +52,20 @@ def brief_on_question(
         apart=apart,
         notes=notes if anchors.nearby or (matches and close) else [warning, *notes],
         passage=partial(search.find_passage, sources, wanted),
+        focused=() if session_questions.asks_for_latest(wanted) else set(_list_long_sessions(matches)),
         links=arranged,
     )
+
+
+def _list_long_sessions(facts: list[Fact]) -> list[str]:
+    return [fact.id for fact in facts if ranks.is_session(fact) and len(fact.content) > _WHOLE_SESSION_CHARS]
 
 
 def _find_matches(
     sources: Sequence[FactSource], wanted: search.SearchQuery, view: TimeView, remote: Selection
 ) -> tuple[list[Fact], bool]:
     """Return the matching facts, and whether any is close."""
-    hits, _, ranking = session_questions.search_with_sessions(sources, wanted, view, chars=limits.RECALL_FACT_CHARS)
+    hits, _, ranking = session_questions.search_with_latest(sources, wanted, view, chars=limits.RECALL_FACT_CHARS)
     facts = _complete_best_note(sources, view, [hit.fact for hit in hits], wanted.query, remote)
     facts = arranging.prepare_matches(sources, view, facts, remote)
     facts = _rank_lasting_first(sources, view, facts, wanted.query)
@@ -80,10 +87,13 @@ def _complete_best_note(
 
 
 def _rank_lasting_first(sources: Sequence[FactSource], view: TimeView, facts: list[Fact], query: str) -> list[Fact]:
-    """Put facts before episodes, unless the query asks what was done. Keep a recent status only if it ranks first."""
+    """Put facts before the episodes that no hook saved, unless the query asks what was done.
+
+    Keep a recent status only if it ranks first.
+    """
     lasting, passing = fading.split_faded(sources, view, facts)
-    if not session_questions.asks_for_sessions(query):
-        lasting.sort(key=ranks.is_episode)
+    if not session_languages.asks_what_was_done(query):
+        lasting.sort(key=lambda fact: ranks.is_episode(fact) and not ranks.is_session(fact))
     best = [fact for fact in passing[:1] if fact is facts[0]]
     return [*lasting[:1], *best, *lasting[1:]] if lasting else passing
 

@@ -15,7 +15,7 @@ from cortex.memory.meta_filter import MetaFilter
 from cortex.memory.model import Fact
 from cortex.memory.recall import briefings, chat_packing, essentials
 from cortex.memory.recall.line_writer import RECALL_LINE_TOKENS
-from cortex.memory.search import search, session_questions
+from cortex.memory.search import search
 from cortex.memory.sources import FactSource, narrow_sources
 from cortex.memory.time_view import TimeView
 
@@ -32,7 +32,7 @@ def brief_for_chat(
     matches = []
     cosines = []
     if wanted is not None:
-        hits, _, ranking = session_questions.search_with_sessions(sources, wanted, view, chars=limits.RECALL_FACT_CHARS)
+        hits, _, ranking = search.search(sources, wanted, view, chars=limits.RECALL_FACT_CHARS)
         matches = [hit.fact for hit in hits]
         if any(map(chat_packing.is_long_reply, matches)):
             matches = chat_packing.merge_user_matches(matches, _search_user_messages(source, wanted, view))

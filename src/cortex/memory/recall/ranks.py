@@ -49,10 +49,13 @@ def is_episode(fact: Fact) -> bool:
     return fact.type == kept_sessions.TYPE and fact.thread is None
 
 
+def is_session(fact: Fact) -> bool:
+    return kept_sessions.is_saved_session(fact.type, fact.key)
+
+
 def is_unconfirmed(fact: Fact) -> bool:
     """Check whether a hook captured the text from an agent's reply. Such text may just repeat a tool's output."""
-    is_outcome = fact.type == kept_sessions.TYPE and (fact.key or "").startswith(kept_sessions.KEY_PREFIX)
-    return is_outcome or LESSON_TAG in fact.tags
+    return is_session(fact) or LESSON_TAG in fact.tags
 
 
 def is_learned(fact: Fact) -> bool:

@@ -11,7 +11,7 @@ from typing import Any
 
 from cortex.base import limits
 from cortex.db.connect import Tx
-from cortex.memory import lookup, projects
+from cortex.memory import kept_sessions, lookup, projects
 from cortex.memory.search import collecting
 from cortex.retrieval.index import full_text, spellings
 
@@ -44,11 +44,14 @@ class NewFacts:
 def find_harmless_additions(tx: Tx, shown: CachedAnswer, narrow: lookup.Filters, last: int) -> NewFacts | None:
     """Return the facts added after row `last` if they leave a full-text result unchanged, else None.
 
-    A new dialogue turn always invalidates the result, because it changes its neighbours' windows.
+    A new dialogue turn always invalidates the result, because it changes its neighbours' windows. So does a new
+    session, which may be the latest or match semantically.
     """
     numbers = projects.find_numbers(tx, narrow.projects, narrow.reach)
     rows: list[Any] = tx.execute(_ADDED, (json.dumps(numbers), last)).fetchall()
     if len(rows) > limits.ADDITIONS_MAX or any(thread is not None for _, _, thread, _ in rows):
+        return None
+    if any(kept_sessions.is_saved_session(kind, key) for _, kind, _, key in rows):
         return None
     keyed = [row_id for row_id, _, _, key in rows if key is not None]
     # Only the latest value of a key is visible.

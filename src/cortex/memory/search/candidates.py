@@ -23,6 +23,8 @@ Lists: TypeAlias = dict[ListName, Ranked]
 VECTOR_LISTS: tuple[ListName, ...] = ("vector", "vector-window")
 # The key in `Candidates.words` for the query together with its time phrase.
 WHOLE_QUERY = "whole-query"
+# The key for the saved sessions in the full-text list. Their statistics cover all texts, and those of facts do not.
+SESSIONS = "sessions"
 
 _NEAREST_FIRST: tuple[Relevance, ...] = ("close", "far", "none")
 
@@ -39,6 +41,7 @@ class CandidateTraits(Result, frozen=False, kw_only=True, omit_defaults=True):  
     consensus: float = 1.0
     is_decision: bool = False
     is_episode: bool = False
+    is_session: bool = False
     # The vector lists that could not score it, because it has no embedding.
     unembedded: tuple[ListName, ...] = ()
     turn: Turn | None = None
@@ -99,6 +102,8 @@ def pool_candidates(sources: Sequence[Candidates], depth: int) -> Candidates:
         name: scoped_bm25.score_pooled([source.words[name] for source in sources if name in source.words])
         for name in (*names, WHOLE_QUERY)
     }
+    if any(SESSIONS in source.words for source in sources):
+        bm25["text"] |= scoped_bm25.score_pooled([each for source in sources for each in _list_session_words(source)])
 
     def join(name: str, lists: Iterable[Ranked]) -> Ranked:
         scored = [(row, bm25[name].get(row, score)) for ranked in lists for row, score in ranked]
@@ -135,6 +140,14 @@ def extend_lists(lists: Lists, more: Lists, depth: int) -> Lists:
         added = {row: min(score, score_max) for row, score in reversed(more[name]) if row not in existing}
         extended[name] = sorted([*ranked, *reversed(added.items())], key=lambda one: -one[1])
     return extended
+
+
+def _list_session_words(source: Candidates) -> list[WordStatistics]:
+    """Return a source's statistics for ranking sessions. One without sessions contributes only its word counts."""
+    if SESSIONS in source.words:
+        return [source.words[SESSIONS]]
+    facts = source.words.get("text")
+    return [structs.replace(facts, mean_length=0.0, matches={})] if facts else []
 
 
 def _mark_unembedded(source: Candidates) -> dict[int, CandidateTraits]:

@@ -3,6 +3,7 @@
 import json
 from collections import defaultdict
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any
 
 from msgspec import Struct, structs
@@ -11,7 +12,7 @@ from cortex.db.connect import Tx
 from cortex.memory import change_order, kept_sessions, lookup, projects
 from cortex.memory.search import dialogue_scores, period_ranking, relevance, scoped_bm25
 from cortex.memory.search.application_scope import selects_user_data
-from cortex.memory.search.candidates import VECTOR_LISTS, Candidates, CandidateTraits, Lists, list_rows
+from cortex.memory.search.candidates import SESSIONS, VECTOR_LISTS, Candidates, CandidateTraits, Lists, list_rows
 from cortex.memory.search.query import SearchQuery, choose_depth
 from cortex.memory.search.ranked_lists import ListReader
 from cortex.memory.search.vector_filter import build_vector_filter
@@ -19,7 +20,7 @@ from cortex.memory.sources import FactSource
 from cortex.memory.time_view import TimeView
 from cortex.retrieval.index import full_text, small_projects, spellings
 from cortex.retrieval.index.fuse import ListName, Ranked
-from cortex.retrieval.index.vector_query import VectorHit, VectorSearch
+from cortex.retrieval.index.vector_query import VectorFilter, VectorHit, VectorSearch
 from cortex.retrieval.index.vector_store import PASSAGE, WINDOW
 from cortex.votes import tally
 
@@ -27,6 +28,9 @@ from cortex.votes import tally
 CONTENDERS_MIN = 20
 # A prefix that covers more projects is searched like the entire database, and only filters the results.
 PREFIX_PROJECTS_MAX = 200
+# The length of each list of saved sessions, and the number of their revisions up to which all are compared.
+SESSIONS_DEPTH = 30
+SESSIONS_COMPARED_MAX = 500
 
 _EARLIEST = "1971-01-01T00:00:00.000000Z"
 # SQL for when revision `r` was first recorded. An imported fact keeps the time from its source database, so a restored
@@ -50,6 +54,7 @@ class Collected(Struct, frozen=True):
     parts: dict[int, VectorHit] = {}
     # Up to LIST_SPARE extra results, ranked just after the end of the vector list.
     spare: Ranked = ()
+    has_sessions: bool = False
 
 
 def collect_candidates(
@@ -62,7 +67,9 @@ def collect_candidates(
     windows = wanted.windows and has_turns(tx, numbers)
     if filters.projects is None and filters.reach.patterns is None and len(numbers or ()) > PREFIX_PROJECTS_MAX:
         numbers = None
-    depth = choose_depth(wanted, is_reordered=windows or is_pooled)
+    has_all_types = filters.sessions == "without" and not filters.types
+    sessions = scoped_bm25.find_sessions(tx, numbers) if has_all_types else set()
+    depth = choose_depth(wanted, is_reordered=windows or is_pooled or bool(sessions))
     if numbers == ():
         return Collected(Candidates(), full_text.parse(wanted.words, None) if has_words else None, depth)
     parsed = spellings.parse_search(tx, wanted.words, numbers) if has_words else None
@@ -73,7 +80,7 @@ def collect_candidates(
     contenders = max(CONTENDERS_MIN, 2 * wanted.top_k)
     if is_user_dialogue:
         depth = min(depth, 2 * contenders)  # On LoCoMo, longer lists find no more answers.
-    reader = ListReader(tx, parsed, near, depth, windows, has_words, filters.sessions == "without", is_pooled)
+    reader = ListReader(tx, parsed, near, depth, windows, has_words, filters.sessions, is_pooled)
     lists = reader.read(narrow)
     if is_user_dialogue:
         lists = _keep_contenders(lists, contenders)
@@ -84,15 +91,18 @@ def collect_candidates(
     if wanted.phrase is not None:
         dated = period_ranking.PeriodSearch(reader, wanted.query, wanted.phrase, narrow)
         more, whole_query = period_ranking.collect_dated(dated, lists, traits)
-    if filters.sessions == "without" and not filters.types and _has_episodes(tx, numbers):
+    if has_all_types and _has_episodes(tx, numbers):
         episodes = _find_episodes(tx, list_rows(lists, *more))
         for row in episodes:
             traits[row].is_episode = True
         if 2 * len(episodes) >= depth:  # they may have crowded the facts out of the lists
             more.append(reader.read(structs.replace(narrow, sql=f"NOT {_IS_EPISODE} AND {narrow.sql}")))
+    if sessions:
+        only = build_vector_filter(structs.replace(filters, sessions="only"), view, numbers)
+        more += _add_sessions(reader, wanted, only, sessions, lists, traits)
     candidates = Candidates(
         lists=lists,
-        more={name: [one for each in more for one in each[name]] for name in lists},
+        more={name: [one for each in more for one in each.get(name, ())] for name in lists},
         whole_query=whole_query,
         words=reader.words,
         traits=traits,
@@ -100,7 +110,36 @@ def collect_candidates(
         speakers=wanted.speakers,
         understood=wanted.understood,
     )
-    return Collected(add_traits(tx, wanted, candidates, is_pooled=is_pooled), parsed, depth, reader.parts, spare)
+    candidates = add_traits(tx, wanted, candidates, is_pooled=is_pooled)
+    return Collected(candidates, parsed, depth, reader.parts, spare, has_sessions=bool(sessions))
+
+
+def _add_sessions(
+    facts: ListReader,
+    wanted: SearchQuery,
+    narrow: VectorFilter,
+    rows: set[int],
+    lists: Lists,
+    traits: defaultdict[int, CandidateTraits],
+) -> list[Lists]:
+    """Add the best saved sessions to the facts' lists, traits and statistics. Return the lists for the query's period.
+
+    They are read separately, so that they neither crowd the facts out of the lists nor make their words look common.
+    """
+    among = list(rows) if len(rows) <= SESSIONS_COMPARED_MAX else None
+    reader = replace(facts, depth=SESSIONS_DEPTH, has_windows=False, sessions="only", among=among, words={})
+    own = reader.read(narrow)
+    dated: list[Lists] = []
+    if wanted.phrase is not None:
+        search = period_ranking.PeriodSearch(reader, wanted.query, wanted.phrase, narrow)
+        dated, _ = period_ranking.collect_dated(search, own, traits)
+    for name, ranked in own.items():
+        lists[name] = sorted([*lists[name], *ranked], key=lambda one: -one[1])
+    for row in rows.intersection([*traits, *list_rows(own, *dated)]):
+        traits[row].is_session = True
+    if "text" in reader.words:
+        facts.words[SESSIONS] = reader.words["text"]
+    return dated
 
 
 def _keep_contenders(lists: Lists, count: int) -> Lists:

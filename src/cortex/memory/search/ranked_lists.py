@@ -12,6 +12,7 @@ from msgspec import structs
 from cortex.base import limits
 from cortex.db.connect import Tx, query_value
 from cortex.memory import change_order
+from cortex.memory.kept_sessions import Sessions
 from cortex.memory.search import scoped_bm25
 from cortex.memory.search.scoped_bm25 import ScopedMatches, WordStatistics
 from cortex.retrieval.index import full_text
@@ -44,9 +45,11 @@ class ListReader:
     depth: int
     has_windows: bool
     has_words: bool
-    facts_alone: bool
+    sessions: Sessions
     # True if other sources are searched too. `words` then gets the statistics of each full-text list.
     is_pooled: bool
+    # The only rows that can pass the filters, if they are few and known.
+    among: list[int] | None = None
     words: dict[str, WordStatistics] = field(default_factory=dict)
     parts: dict[int, VectorHit] = field(default_factory=dict)
     spare: Ranked = ()
@@ -65,7 +68,7 @@ class ListReader:
         if self.near is not None:
             # Only the query cache uses the spare results, and not for dialogues.
             spare = 0 if narrow.apart and self.has_windows else limits.LIST_SPARE
-            near = self.near(tx, PASSAGE, depth + spare, narrow, among)
+            near = self.near(tx, PASSAGE, depth + spare, narrow, among or self.among)
             self.parts |= {one.revision_id: one for one in near}
             lists["vector"], self.spare = to_ranked(near[:depth]), to_ranked(near[depth:])
             if self.has_windows:
@@ -78,8 +81,10 @@ class ListReader:
             return []
         tx = self.tx
         index = full_text.WINDOWS if name == "text-window" else full_text.FACTS
-        facts_alone = self.facts_alone and name == "text"
-        if narrow.apart:
+        facts_alone = self.sessions == "without" and name == "text"
+        if self.sessions == "only":
+            ranked, words = scoped_bm25.rank_sessions(tx, parsed, narrow, self.depth)
+        elif narrow.apart:
             assert narrow.projects, "a search that ignores other projects names its own"
             if name not in self._scoped:
                 self._scoped[name] = ScopedMatches(tx, parsed, index, narrow.projects, facts_alone=facts_alone)
@@ -87,8 +92,8 @@ class ListReader:
             if not self.is_pooled:
                 return ranked
             words = self._scoped[name].make_statistics(ranked)
-        elif facts_alone and (facts := scoped_bm25.count_facts_among_sessions(tx)) is not None:
-            ranked, words = scoped_bm25.rank_among(tx, parsed, index, narrow, facts, self.depth)
+        elif facts_alone and (rows := scoped_bm25.count_rows_if_many_sessions(tx)) is not None:
+            ranked, words = scoped_bm25.rank_among(tx, parsed, index, narrow, rows, self.depth)
         else:
             ranked = _rank_in_index(tx, parsed, index, narrow, self.depth)
             if not self.is_pooled:

@@ -16,6 +16,9 @@ from cortex.memory.search.query import SearchQuery
 from cortex.retrieval.index import boost
 from cortex.retrieval.index.fuse import WEIGHTS, WORDS_FIRST, Fused, Fusion, ListName, Ranked, fuse, normalize_lists
 
+# The score factors of the best saved sessions. The others are dropped, because many repeat the words of one fact.
+SESSION_WEIGHTS = (1.0, 0.85, 0.7)
+
 
 class RankedCandidates(Struct, frozen=True):
     """All candidates, best first, the lists that were fused, and the score boosts for the query's period."""
@@ -49,6 +52,9 @@ def rank_candidates(wanted: SearchQuery, candidates: Candidates, depth: int) -> 
         fused = _apply_boosts(wanted, fused, candidates.traits)
     if revs := {row: traits.rev for row, traits in candidates.traits.items() if traits.rev}:
         fused.sort(key=lambda one: (-one.score, revs[one.id]))
+    if sessions := {row for row, traits in candidates.traits.items() if traits.is_session}:
+        fused = _limit_sessions(fused, sessions)
+        lifts = {one.id: lifts[one.id] for one in fused if one.id in lifts}
     return RankedCandidates(fused, lists, lifts, nearness == "close")
 
 
@@ -60,6 +66,16 @@ def take_best(wanted: SearchQuery, fused: list[Fused]) -> list[Fused]:
 
 def find_recency_expiry(now: str) -> str:
     return times.to_stored(_floor_to_hour(now) + timedelta(hours=1))
+
+
+def _limit_sessions(fused: list[Fused], rows: set[int]) -> list[Fused]:
+    """Keep the best sessions, and of equal ones the latest. They never all come before the best fact."""
+    facts = [one for one in fused if one.id not in rows]
+    sessions = sorted((one for one in reversed(fused) if one.id in rows), key=lambda one: -one.score)
+    weighted = [Fused(one.id, one.score * weight) for one, weight in zip(sessions, SESSION_WEIGHTS, strict=False)]
+    if facts and len(weighted) == len(SESSION_WEIGHTS):
+        weighted[-1] = Fused(weighted[-1].id, min(weighted[-1].score, facts[0].score))
+    return sorted([*facts, *weighted], key=lambda one: -one.score)
 
 
 def _list_unjudged(candidates: Candidates) -> dict[int, frozenset[ListName]]:

@@ -67,7 +67,7 @@ class ScopedMatches:
         self._rows = counter.rows
         self._phrases = parsed.words.split(_OR)
         self._counts = counter.count_phrases(self._phrases)
-        if facts_alone and counter.rows <= SMALL_FILE_ROWS and (sessions := _find_sessions(tx, projects)):
+        if facts_alone and counter.rows <= SMALL_FILE_ROWS and (sessions := find_sessions(tx, projects)):
             self._counts = [_leave_out(phrase, sessions) for phrase in self._counts]
         matches = sorted(set().union(*(phrase.by_row for phrase in self._counts)))
         self._lengths = counter.read_lengths(matches) if matches else {}
@@ -100,19 +100,20 @@ def drop_common_names(tx: Tx, parsed: Query, names: frozenset[str], projects: tu
     quoted = {f'"{word}"' for name in names for word in name.lower().split()}
 
     def is_common(phrase: str) -> bool:
-        match = full_text.match_phrases([phrase], projects, full_text.FACTS)
-        having = query_integer(tx, "SELECT count(*) FROM revision_fts WHERE revision_fts MATCH ?", (match,))
+        having = _count_having(tx, phrase, projects, full_text.FACTS)
         return having > small_projects.ROWS_MAX and small_projects.has_few_rows(tx, projects, 2 * having)
 
     phrases = [phrase for phrase in parsed.words.split(_OR) if not (phrase in quoted and is_common(phrase))]
     return structs.replace(parsed, words=_OR.join(phrases) or parsed.words)
 
 
-def _find_sessions(tx: Tx, projects: tuple[int, ...]) -> set[int]:
+def find_sessions(tx: Tx, projects: tuple[int, ...] | None) -> set[int]:
+    """Return the rows of the saved sessions in these projects (None: in all), with one index seek for each."""
+    places = "(SELECT id AS value FROM project)" if projects is None else "json_each(:projects)"
     rows: Any = tx.execute(
-        "SELECT r.id FROM json_each(?1) AS p CROSS JOIN revision AS r ON r.project_id = p.value"
-        f" AND r.key >= ?2 AND r.key < ?2 || char(0x10ffff) WHERE {kept_sessions.IS_SAVED_SESSION}",
-        (json.dumps(projects), kept_sessions.KEY_PREFIX),
+        f"SELECT r.id FROM {places} AS p CROSS JOIN revision AS r ON r.project_id = p.value"
+        f" AND r.key >= :first AND r.key < :first || char(0x10ffff) WHERE {kept_sessions.IS_SAVED_SESSION}",
+        {"projects": json.dumps(projects), "first": kept_sessions.KEY_PREFIX},
     )
     return {row for (row,) in rows}
 
@@ -137,18 +138,41 @@ def rank_among(
     tx: Tx, parsed: Query, index: Index, narrow: VectorFilter, rows: int, depth: int
 ) -> tuple[Ranked, WordStatistics]:
     """Rank the matches that pass `narrow`, as if the index had `rows` rows and no other matches."""
-    _register_functions(tx)
     matches = _read_match_counts(tx, parsed, index, narrow)
     phrases = parsed.words.split(_OR)
-    statistics = WordStatistics(
-        rows=rows,
-        mean_length=sum(counts[0] for counts in matches.values()) / max(1, len(matches)),
-        phrases=phrases,
-        having=[sum(counts[place] > 0 for counts in matches.values()) for place, _ in enumerate(phrases, 1)],
-        matches=matches,
-    )
+    having = [sum(counts[place] > 0 for counts in matches.values()) for place, _ in enumerate(phrases, 1)]
+    return _take_best(matches, phrases, having, rows, depth)
+
+
+def rank_sessions(tx: Tx, parsed: Query, narrow: VectorFilter, depth: int) -> tuple[Ranked, WordStatistics]:
+    """Rank the sessions that pass `narrow`. Their words are counted in all texts, but their length among themselves.
+
+    Next to facts of one sentence, a session is so long that none of its words would count.
+    """
+    index = full_text.FACTS
+    projects = narrow.projects if narrow.apart else None
+    rows = WordCounter(tx, index, projects).rows if projects else _count_rows(tx)
+    phrases = parsed.words.split(_OR)
+    having = [_count_having(tx, phrase, projects, index) for phrase in phrases]
+    return _take_best(_read_match_counts(tx, parsed, index, narrow), phrases, having, rows, depth)
+
+
+def _take_best(
+    matches: dict[int, list[float]], phrases: list[str], having: list[int], rows: int, depth: int
+) -> tuple[Ranked, WordStatistics]:
+    mean_length = sum(counts[0] for counts in matches.values()) / max(1, len(matches))
+    statistics = WordStatistics(rows=rows, mean_length=mean_length, phrases=phrases, having=having, matches=matches)
     best = sorted(score_pooled([statistics]).items(), key=lambda one: (-one[1], one[0]))[:depth]
     return best, structs.replace(statistics, matches={row: matches[row] for row, _ in best})
+
+
+def _count_having(tx: Tx, phrase: str, projects: tuple[int, ...] | None, index: Index) -> int:
+    sql = f"SELECT count(*) FROM {index.table} WHERE {index.table} MATCH ?"
+    return query_integer(tx, sql, (full_text.match_phrases([phrase], projects, index),))
+
+
+def _count_rows(tx: Tx) -> int:
+    return query_integer(tx, "SELECT coalesce(max(id), 0) FROM revision")
 
 
 def read_statistics(tx: Tx, parsed: Query, index: Index, rows: Sequence[int]) -> WordStatistics:
@@ -156,20 +180,16 @@ def read_statistics(tx: Tx, parsed: Query, index: Index, rows: Sequence[int]) ->
     _register_functions(tx)
     table = index.table
     phrases = parsed.words.split(_OR)
-    matching = f"FROM {table} WHERE {table} MATCH ?"
     # The unary plus stops FTS5 from running the query once for each row.
     counted: Any = tx.execute(
-        f"SELECT rowid, counted({table}, 0, {len(phrases)}, {index.weights}) {matching}"
+        f"SELECT rowid, counted({table}, 0, {len(phrases)}, {index.weights}) FROM {table} WHERE {table} MATCH ?"
         " AND +rowid IN (SELECT value FROM json_each(?))",
         (full_text.match_phrases(phrases, None, index), json.dumps(rows)),
     )
     matches = {row: json.loads(counts) for row, counts in counted}
     totals = query_value(tx, f"SELECT measured({table}) FROM {table} LIMIT 1")
     size, words = json.loads(str(totals or "[0, 0]"))
-    having = [
-        query_integer(tx, f"SELECT count(*) {matching}", (full_text.match_phrases([phrase], None, index),))
-        for phrase in phrases
-    ]
+    having = [_count_having(tx, phrase, None, index) for phrase in phrases]
     return WordStatistics(rows=size, mean_length=words / max(1, size), phrases=phrases, having=having, matches=matches)
 
 
@@ -204,18 +224,10 @@ def _measure_index(api: apsw.FTS5ExtensionApi, *_: Any) -> str:
     return json.dumps([api.row_count, api.column_total_size(-1)])
 
 
-def count_facts_among_sessions(tx: Tx) -> int | None:
-    """Count the revisions that are not saved sessions. Return None unless sessions would distort word counts."""
-    rows = query_integer(tx, "SELECT coalesce(max(id), 0) FROM revision")
-    if rows > SMALL_FILE_ROWS:
-        return None
-    sessions = query_integer(
-        tx,
-        "SELECT count(*) FROM project AS p CROSS JOIN revision AS r ON r.project_id = p.id"
-        " AND r.key >= ?1 AND r.key < ?1 || char(0x10ffff)",
-        (kept_sessions.KEY_PREFIX,),
-    )
-    return rows - sessions if sessions * SESSIONS_ONE_IN > rows else None
+def count_rows_if_many_sessions(tx: Tx) -> int | None:
+    """Count the revisions. Return None unless saved sessions would distort the word counts."""
+    rows = _count_rows(tx)
+    return rows if rows <= SMALL_FILE_ROWS and len(find_sessions(tx, None)) * SESSIONS_ONE_IN > rows else None
 
 
 def _read_match_counts(tx: Tx, parsed: Query, index: Index, narrow: VectorFilter) -> dict[int, list[float]]:
@@ -223,6 +235,7 @@ def _read_match_counts(tx: Tx, parsed: Query, index: Index, narrow: VectorFilter
 
     If there are too many matches, take the latest rows that have all phrases and the latest rows of each phrase.
     """
+    _register_functions(tx)
     phrases = parsed.words.split(_OR)  # phrases are lowercase, so " OR " is always the operator
     expression = parsed.to_expression(index)
     first = parsed.project.count(_OR) + 1 if parsed.project else 0

@@ -52,9 +52,9 @@ def search(
     """
     pool = _Pool(sources, wanted, view)
     ranked = ranking.rank_candidates(wanted, pool.candidates, pool.depth)
-    # Reranking would double the time. Skip it for saved sessions and for a query without a subject.
+    # Reranking would double the time. Skip it for a query without a subject.
     lacks_subject = bool(ranked.lifts) and wanted.words == wanted.query
-    if wanted.rerank is not None and sources[0].filters.sessions != "only" and not lacks_subject:
+    if wanted.rerank is not None and not lacks_subject:
         texts = [pool.read_reranked_text(one.id) for one in ranked.fused[: reranking.RERANKED]]
         reranked = reranking.reorder(ranked.fused, texts, wanted.words, wanted.rerank)
         # The reranker ignores dates and roughly doubles the spread of the scores, so apply the boosts again.
@@ -85,8 +85,8 @@ def search(
 
         hits = note_hits.put_substance_first(sources, wanted, view, hits)
     first = pool.collected[0]
-    # The cache cannot repeat the steps for several sources, for episodes or for notes.
-    lists = {} if pool.is_pooled or has_episodes or has_sections else ranked.lists
+    # The cache cannot repeat the steps for several sources, for sessions, for other episodes or for notes.
+    lists = {} if pool.is_pooled or first.has_sessions or has_episodes or has_sections else ranked.lists
     return hits, first.parsed, Ranking(lists, first.spare, [one.id for one in best], close)
 
 

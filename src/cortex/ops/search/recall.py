@@ -14,7 +14,7 @@ from cortex.memory.model import Fact
 from cortex.memory.recall import briefings, by_question, essentials, ranks
 from cortex.memory.recall.arranging import NOTHING, Selection
 from cortex.memory.runtime.answer_cache import CachedResult, read_last_row
-from cortex.memory.search import cache_revalidate, search, session_questions
+from cortex.memory.search import cache_revalidate, search
 from cortex.memory.search.cache_revalidate import CachedAnswer
 from cortex.memory.search.query import ServerMatches
 from cortex.memory.search.ranking import find_recency_expiry
@@ -228,12 +228,7 @@ def _read_briefing(
 def _can_revalidate(query: OpenQuery, plan: SearchPlan) -> bool:
     """Check whether only a new fact with a word of the query can change the briefing."""
     words = query.request.query
-    if (
-        not (words and query.sources.is_single)
-        or plan.near
-        or plan.phrase
-        or session_questions.asks_for_sessions(words)
-    ):
+    if not (words and query.sources.is_single) or plan.near or plan.phrase:
         return False
     ctx = query.sources.contexts[0]
     if ctx.caller.grant.is_user_view:  # its briefing includes the latest facts

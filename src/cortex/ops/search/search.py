@@ -251,9 +251,7 @@ def _run_search(
     tx, filters = files[0]
     lists = cache_rerank.keep_rankings(tx, ranking, filters.projects, pending=bool(result.pending)) if exact else None
     # Every new fact shifts the scores slightly, so a result that depends on exact scores cannot be revalidated.
-    steady = (
-        request.min_score is None and request.mode != "deep" and not session_questions.asks_for_sessions(request.query)
-    )
+    steady = request.min_score is None and request.mode != "deep"
     last = (
         read_last_row(tx)
         if steady and plan.phrase is None and ranking.close and (lists or result.mode == "text")
@@ -321,7 +319,7 @@ def _rank_hits(
 ) -> tuple[SearchResult, search.Ranking]:
     plan, period = resolve_period(files, check_embedder(files, ctx, initial_plan), view)
     wanted = _build_query(request, plan, now)
-    hits, parsed, ranking = session_questions.search_with_sessions(files, wanted, view)
+    hits, parsed, ranking = session_questions.search_with_latest(files, wanted, view)
     if (paths := find_paths(request.query)) and request.min_score is None and not selects_user_data(files[0].filters):
         from cortex.memory.search.anchored_hits import add_anchored_hits  # few queries have a path
 
