@@ -1,12 +1,14 @@
 """Agent sessions stored by hooks rank by relevance, and do not crowd out facts."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
 
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
+from cortex.retrieval.embed.stub import WordEmbedder
+from embedders import embed
 from memory_harness import Clock, Memory
 
 # A question, the fact that answers it, and a file and a commit of a session about the same thing.
@@ -219,6 +221,21 @@ def test_new_session_invalidates_a_cached_result(memory: Memory) -> None:
     memory.store("Commits: 2 Rename the parser", type="episode", key="session 2")
 
     assert memory.call(question).hits[0].fact.key == "session 2"
+
+
+def test_new_session_without_a_word_of_the_query_invalidates_a_semantic_result(
+    memory_factory: Callable[..., Memory],
+) -> None:
+    memory = memory_factory(embedder=WordEmbedder(64))
+    memory.store("Invoices go out on the 3rd")
+    embed(memory)
+    question = SearchFacts(query="invoices", mode="semantic")
+    assert len(memory.call(question).hits) == 1
+
+    memory.store("Commits: 1 Close the pool", type="episode", key="session 1")
+    embed(memory)
+
+    assert len(memory.call(question).hits) == 2
 
 
 def test_manually_stored_episode_ranks_as_a_normal_fact(memory: Memory) -> None:

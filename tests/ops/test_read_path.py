@@ -166,16 +166,22 @@ def test_episodes_that_quote_the_question_follow_the_answer(tmp_path: Path, quot
         assert [hit.fact.type for hit in hits] == ["knowledge", "episode"]
 
 
-def test_a_private_session_keeps_its_rank(tmp_path: Path) -> None:
-    orders = []
-    for private in (False, True):
-        with open_memory(tmp_path / str(private)) as memory:
-            memory.store_batch([NewFact(content=f"Run job {number} before billing closes") for number in range(10)])
-            for number, text in enumerate(("drainQueue runs in a goroutine", "A goroutine leaked", "Billing is fast")):
-                memory.store(f"Outcome: “{text}”", type="episode", key=f"session {number}", private=private)
-            orders.append([hit.fact.key for hit in memory.search("Why does drainQueue run in a goroutine?", top_k=3)])
+@pytest.mark.parametrize("private", [False, True])
+@pytest.mark.parametrize("is_remote", [False, True])
+def test_sessions_rank_alike_in_each_database(
+    tmp_path: Path, own_node: Node, *, private: bool, is_remote: bool
+) -> None:
+    question = "Why does drainQueue run in a goroutine?"
+    with open_memory(tmp_path, own_node if is_remote else None) as memory:
+        memory.store_batch([NewFact(content=f"Run job {number} before billing closes") for number in range(10)])
+        for number, text in enumerate(("drainQueue runs in a goroutine", "A goroutine leaked", "Billing is fast")):
+            day = f"2025-03-1{number}"
+            memory.store(f"Outcome: “{text}”", type="episode", key=f"session {number}", private=private, valid_from=day)
 
-    assert orders == [["session 0", "session 1", None]] * 2
+        assert [hit.fact.key for hit in memory.search(question, top_k=3)] == ["session 0", "session 1", None]
+        assert memory.recall(question).facts[0].key == "session 0"
+        assert memory.search("the goroutine on 2025-03-11")[0].fact.key == "session 1"
+        assert memory.search("Where did we leave off?")[0].fact.key == "session 2"
 
 
 def test_an_episode_stays_first_if_no_fact_fits(tmp_path: Path) -> None:

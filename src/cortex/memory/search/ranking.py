@@ -17,7 +17,7 @@ from cortex.retrieval.index import boost
 from cortex.retrieval.index.fuse import WEIGHTS, WORDS_FIRST, Fused, Fusion, ListName, Ranked, fuse, normalize_lists
 
 # The score factors of the best saved sessions. The others are dropped, because many repeat the words of one fact.
-SESSION_WEIGHTS = (1.0, 0.85, 0.7)
+SESSION_WEIGHTS = (1.0, 0.9, 0.8)
 
 
 class RankedCandidates(Struct, frozen=True):

@@ -9,10 +9,12 @@ from cortex.retrieval.index import full_text
 # Words that ask about the past.
 _DONE = frozenset(
     """
-    ago been changed did done earlier happened last latest left previous previously recent recently was were worked
-    yesterday bearbeitet geändert gearbeitet gemacht gestern getan letzte letzten zuletzt
-    ayer cambiamos cambió hemos hicimos hiciste hizo trabajamos última avons changé dernière fait modifié travaillé
-    вчера делал делали изменили последней прошлой работали сделал сделали
+    ago been changed did done earlier happened have last latest left previous previously recent recently was were
+    worked yesterday
+    bearbeitet behoben geändert gearbeitet gemacht gestern getan hinzugefügt letzte letzten repariert umbenannt zuletzt
+    arreglamos ayer cambiamos cambió corregimos hemos hicimos hiciste hizo trabajamos última
+    avons changé corrigé dernière fait modifié travaillé
+    вчера делал делали изменили исправили последней прошлой работали сделал сделали
     """.split()  # noqa: SIM905  # easier to read than a list of quoted words
 )
 _DONE_UNSPACED = compile_lazily(
