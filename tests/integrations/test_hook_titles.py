@@ -43,6 +43,7 @@ def save(home, *prompts):
         (["From now on, always use pnpm. Stream the ledger export."], "Stream the ledger export."),
         (["Stream the ledger export <private>for Zanzibar</private>"], "Stream the ledger export"),
         (["Claude hit its limit, please continue", "Finish the ledger export"], "Finish the ledger export"),
+        (["Tool loaded.", "Stream the ledger export"], "Stream the ledger export"),
         ([PLAN], "Stream the ledger export"),
         (["go on"], "The writer now takes one row at a time."),
     ],
@@ -124,3 +125,28 @@ def test_sharing_a_private_episode_removes_its_prompt_text(home):
     assert shared.id != episode.id
     assert "ledger" not in f"{shared.content} {shared.meta}"
     assert "2 GB" not in shared.content
+
+
+@pytest.mark.parametrize("command", [("private", "share"), ("forget", "--yes")])
+@pytest.mark.parametrize("setup", ["connection", "client"])
+def test_task_of_a_private_episode_never_reaches_the_server(home, team, setup, command):
+    if setup == "connection":
+        home.bind(team.url, team.key.secret)
+    else:
+        home.environ |= {"CORTEX_URL": team.url, "CORTEX_KEY": team.key.secret}
+    session = AgentSession(home, "first")
+    session.write("user", PLAN)
+    session.edit("export.py")
+    session.answer("The writer now takes one row at a time.")
+    (episode,) = home.private_facts()
+    assert episode.content.startswith("Stream the ledger export\n")
+    assert REASON in episode.content
+    assert "asked" not in episode.meta
+
+    home.run(*command, episode.id)
+    session.edit("writer.py")
+    session.end()
+
+    assert b"one row at a time" in team.received or "forget" in command
+    assert b"ledger export" not in team.received
+    assert b"2 GB" not in team.received

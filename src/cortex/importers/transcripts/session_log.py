@@ -26,7 +26,12 @@ from cortex.importers.transcripts.messages import (
     list_tool_calls,
 )
 from cortex.importers.transcripts.outcomes import find_lessons, is_test_command, read_test_result
-from cortex.importers.transcripts.private_text import read_command_name, split_private, strip_client_text
+from cortex.importers.transcripts.private_text import (
+    CLIENT_MESSAGES,
+    read_command_name,
+    split_private,
+    strip_client_text,
+)
 from cortex.importers.transcripts.progress import SessionProgress
 from cortex.importers.transcripts.tool_calls import PATCHED_FILE, PATH_ARGUMENTS, WRITING_TOOL, read_command
 
@@ -130,7 +135,7 @@ class SessionLog:
         if private.strip():
             self.private.append(private)
         plain = strip_client_text(text[:HOOK_TEXT_CHARS])
-        if not plain and text.lstrip().startswith(INTERRUPTED):
+        if (not plain and text.lstrip().startswith(INTERRUPTED)) or plain.startswith(CLIENT_MESSAGES):
             return
         if plain and plain not in self.prompts[-1:]:
             self.prompts.append(plain)
@@ -289,7 +294,7 @@ def _read_lines(path: Path) -> Iterator[bytes]:
         if left_out > 0:
             yield from file.read(HOOK_TRANSCRIPT_HEAD_BYTES).split(b"\n")[:-1]
             while file.tell() < left_out + HOOK_TRANSCRIPT_HEAD_BYTES and (line := file.readline()):
-                if _PRIVATE_TAG.search(line):
+                if b"private" in line.lower() and _PRIVATE_TAG.search(line):
                     yield line  # this private text may be quoted near the end
         yield from read_up_to(file, HOOK_TRANSCRIPT_BYTES_MAX).split(b"\n")
 

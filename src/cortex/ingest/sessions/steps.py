@@ -4,7 +4,7 @@ import asyncio
 
 from msgspec import structs
 
-from cortex.base import limits, token_count
+from cortex.base import limits
 from cortex.base.system.invocation import ENVIRON
 from cortex.ingest.sessions import continuing, tasks, unfinished
 from cortex.ingest.sessions.unfinished import SessionState
@@ -35,7 +35,7 @@ async def add_unfinished_work(call: OperationCall, request: Recall) -> Briefing:
     if handover:
         budget = request.max_tokens or settings.recall_tokens
         subject = query if terms.extract_request(query) and not query.endswith("?") else None
-        rest = structs.replace(request, query=subject, max_tokens=budget - token_count.count(f"{handover}\n"))
+        rest = structs.replace(request, query=subject, max_tokens=budget - briefings.measure_handover(handover))
         return briefings.add_handover(await call.proceed(rest), handover)
     briefing = await call.proceed(request)
     line = None if own and query else unfinished.announce_work(states)

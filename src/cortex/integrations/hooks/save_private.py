@@ -12,7 +12,7 @@ from cortex.app import open_private_app
 from cortex.base import times
 from cortex.base.request_base import Deadline
 from cortex.client.client import Client
-from cortex.db.connect import Tx, connect_reader
+from cortex.db.connect import Tx, connect_reader, query_value
 from cortex.errors import CortexError
 from cortex.importers.transcripts import rules
 from cortex.ingest.notes import folders, saving
@@ -92,6 +92,19 @@ def remove_forgotten_quotes(config: Settings, summary: SessionSummary) -> Sessio
         error_log.write_line(config.home, f"a session is saved without its prompts: {config.private_db}: {error}")
         return summary.remove_prompts()
     return convert(quotes.remove_from(to_builtins(summary)), SessionSummary)
+
+
+def takes_episode(config: Settings, fact_id: str | None) -> bool:
+    """Check whether the private database has this episode. Without an id, check whether it takes the new ones."""
+    if not private_record.has_content(config.private_db):
+        return False
+    try:
+        with closing(connect_reader(config.private_db, busy_timeout_ms=config.busy_timeout_ms)) as tx:
+            if fact_id is None:
+                return private_record.keeps_episodes(tx)
+            return query_value(tx, "SELECT 1 FROM fact WHERE id = ? AND erased_at IS NULL", (fact_id,)) is not None
+    except (apsw.Error, CortexError):  # the store reports it
+        return False
 
 
 async def place_episodes(config: Settings) -> None:
