@@ -5,6 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from cortex.base import times
+from cortex.mcp.output.hits import format_hits
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
 from cortex.retrieval.embed.stub import WordEmbedder
@@ -135,6 +137,18 @@ def test_a_long_session_shows_its_title_and_the_matching_turn(memory: Memory) ->
         assert TITLE in text
         assert REASON in text
         assert "Step 3 " not in text
+
+
+def test_a_short_mcp_line_keeps_the_title_and_the_matching_sentence(memory: Memory) -> None:
+    title = f"{TITLE}, which takes so long on the build machines that the nightly tests time out"
+    opening = "The cause was a full channel" + ", which nobody read" * 10
+    content = LONG_SESSION.replace(TITLE, title).replace("The cause was a full channel", opening)
+    memory.store(content, type="episode", key="session long")
+    hit = memory.call(SearchFacts(query=WHY)).hits[0]
+
+    lines = format_hits([hit] * 10, [], times.parse(memory.clock.at))
+
+    assert sum(TITLE in line and "drainQueue now runs in a goroutine" in line for line in lines) == 10
 
 
 def test_sessions_that_repeat_the_question_leave_the_fact_among_the_first_three(memory: Memory) -> None:

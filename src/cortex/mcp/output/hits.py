@@ -6,8 +6,10 @@ from itertools import chain, pairwise
 from msgspec import structs
 
 from cortex.base import limits
+from cortex.base.excerpts import GAP
 from cortex.base.ids import shorten_id
 from cortex.base.quoting import quote_lines
+from cortex.base.sentences import split_sentences
 from cortex.memory import shortening
 from cortex.memory.model import LATER_LABEL, Fact
 from cortex.memory.recall import fact_lines, ranks
@@ -25,6 +27,8 @@ _TEXT_CHARS_MIN = 24
 # A longer text needs room that the other hits leave.
 _TEXT_CHARS_USUAL = 260
 _BEST_HITS = 3
+# A session's title gets at most one part in this many.
+_TITLE_PART = 3
 _SIMILAR_SHOWN = 2
 _LATER_CHARS = 200
 _CUT_NOTE = "Texts with … are cut; show an id to read all of it."
@@ -189,4 +193,18 @@ def _quote_best_part(hit: Hit, quoted: str, chars: int) -> str:
     if len(quoted) - len('""') <= chars:
         return quoted
     words = {hit.snippet[start:end].lower() for start, end in hit.highlights}
+    has_turn = "\n" in hit.snippet.rstrip(f"\n{GAP} ") and shortening.describe_source(hit.fact).is_log
+    if has_turn and words and chars >= _TEXT_CHARS_WANTED:
+        return _quote_session(hit, chars, words)
     return shortening.quote_within_chars(hit.fact, chars, shortening.find_focus(hit.fact.content, hit.snippet, words))
+
+
+def _quote_session(hit: Hit, chars: int, words: set[str]) -> str:
+    """Quote the beginning of a session's title and of its best sentence. The title alone could fill the line."""
+    title, *lines = hit.snippet.split("\n")
+    sentences = [sentence for line in lines for sentence in split_sentences(line)]
+    best = max(sentences, key=lambda sentence: sum(word in sentence.lower() for word in words))
+    title = shortening.shorten_text(title, chars // _TITLE_PART)
+    opening = quote_lines(f"{title.removesuffix(GAP)} {GAP}").removesuffix('"')
+    quoted = shortening.quote_within_chars(structs.replace(hit.fact, content=best), chars - len(opening))
+    return opening + " " + quoted.removeprefix('"')
