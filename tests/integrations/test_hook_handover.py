@@ -1,5 +1,6 @@
 """A new session learns of unfinished work, and can continue it."""
 
+import asyncio
 import json
 import subprocess
 from pathlib import Path
@@ -9,10 +10,12 @@ from agent_sessions import LIMIT, AgentSession
 
 from cortex.base import token_count
 from cortex.integrations import clients
+from cortex.integrations.hooks import save_private
 from cortex.memory import recent_sessions
 
 TASK = "Stream the ledger export. It runs out of memory."
 TITLE = "Stream the ledger export."
+SECRET = "The acquisition of Initech closes in March"
 TOKEN = "ghp_" + "aB3dE5gH7jK9" * 3
 
 
@@ -109,6 +112,10 @@ def test_continue_gives_the_state_of_the_work(home, through):
         ("Resume upload is broken", False),
         ("Add a continue button to the checkout", False),
         ("Why is the trailing slash left off?", False),
+        ("Finish the README for the billing API", False),
+        ("On a parse error, continue.", False),
+        ("Finish the ledger export", True),
+        ("Hit my usage limit. Continue.", True),
         ("hi", False),
     ],
 )
@@ -224,9 +231,11 @@ def test_work_that_was_taken_over_is_no_longer_offered(home):
     text = recall(home, "continue")
     assert f'Task: "{TASK}"' in text
     assert 'Changed files, latest first: "writer.py, export.py"' in text
+    assert "Later requests" not in text
 
     second.answer("Each row is flushed before the close.")
 
+    assert [episode.content.split("\n")[0] for episode in home.episodes()] == [TITLE, TITLE]
     assert "Unfinished work" not in start_new(home, "fourth")
     assert "Unfinished work" not in recall(home, "continue")
 
@@ -345,10 +354,9 @@ def forget(home, fact_id):
 
 
 def test_forgotten_fact_leaves_the_handover_and_later_episodes(home):
-    secret = "The acquisition of Initech closes in March"
-    session = begin_work(home, task=f"{secret}. {TASK}")
+    session = begin_work(home, task=f"{SECRET}. {TASK}")
     session.say("Noted that the acquisition of\n**Initech** closes in March! The flush is next.")
-    home.store(f"{secret}.")
+    home.store(f"{SECRET}.")
     with home.open() as memory:
         (fact,) = memory.list_facts()
 
@@ -385,8 +393,6 @@ def test_forgotten_lesson_leaves_the_rest_of_the_handover(home):
 def test_session_with_a_forgotten_episode_hands_over_only_later_turns(home):
     session = begin_work(home)
     session.end()
-    lines = [json.loads(line) | {"timestamp": "2026-01-01T00:00:00Z"} for line in session.path.read_text().splitlines()]
-    session.path.write_text("".join(f"{json.dumps(line)}\n" for line in lines))
 
     forget(home, home.episodes()[0].id)
 
@@ -454,3 +460,149 @@ def test_very_long_last_line_is_work_in_progress(home):
     begin_work(home).call("Read", "x" * 1_000_000, file_path="data.csv")
 
     assert TITLE in start_new(home)
+
+
+def test_resumed_session_that_was_never_listed_hands_over_only_later_turns(home):
+    session = AgentSession(home, "first")
+    session.write("user", TASK, timestamp="2026-01-01T00:00:00Z")
+    session.start("resume")
+    session.ask("Round taxes per invoice line")
+    session.edit("taxes.py")
+
+    text = recall(home, "continue")
+
+    assert 'Task: "Round taxes per invoice line"' in text
+    assert "ledger" not in text
+
+
+def store_and_forget(home, text, db=None, **fields):
+    with home.open(db) as memory:
+        memory.forget(memory.store(text, **fields).id)
+
+
+def test_forgotten_text_stays_out_of_episodes_after_a_bulk_erasure(home):
+    session = begin_work(home, task=f"{SECRET}. {TASK}")
+    session.call("Bash", f"[main 1a2b3c4] {SECRET}", command=f"git commit -m '{SECRET}'")
+    store_and_forget(home, SECRET)
+
+    store_and_forget(home, " ".join(f"Region {number} has its own rate." for number in range(310)))
+
+    assert "ledger" not in read_all_text(home)
+    session.end()
+    (episode,) = home.episodes()
+    assert "Initech" not in f"{episode.content} {episode.meta}"
+
+
+def test_forgotten_text_stays_out_of_an_episode_that_was_shared(home, team):
+    home.environ |= {"CORTEX_URL": team.url, "CORTEX_KEY": team.key.secret}
+    session = begin_work(home)
+    fact = json.loads(home.run("store", SECRET, "--private", "--json"))
+    home.run("forget", "--yes", fact["id"])
+    session.answer(f"{SECRET}. The flush is fixed.")
+    home.run("private", "share", home.private_facts()[0].id)
+
+    session.ask("Round taxes per invoice line")
+    session.edit("taxes.py")
+    session.answer("Taxes are rounded per line.")
+    session.end()
+
+    assert b"Taxes are rounded" in team.received
+    assert b"Initech" not in team.received
+
+
+def test_forget_during_a_save_is_applied(home, monkeypatch):
+    session = begin_work(home, task=f"{SECRET}. {TASK}")
+    place_episodes = save_private.place_episodes
+
+    async def forget_meanwhile(config):
+        monkeypatch.setattr(save_private, "place_episodes", place_episodes)
+        await asyncio.to_thread(store_and_forget, home, SECRET)
+
+    monkeypatch.setattr(save_private, "place_episodes", forget_meanwhile)
+    session.end()
+
+    (episode,) = home.episodes()
+    assert episode.revision == 1
+    assert "Initech" not in f"{episode.content} {episode.meta}"
+
+
+def test_unrelated_erasures_leave_the_handover_intact(home):
+    begin_work(home)
+
+    store_and_forget(home, "export")
+    store_and_forget(home, TITLE, project="garden")
+    store_and_forget(home, TITLE, home.folder / "application.db")
+
+    assert f'Task: "{TASK}"' in recall(home, "continue")
+
+
+def test_calls_on_secrets_files_show_neither_text_nor_output(home):
+    session = begin_work(home)
+    session.call("Bash", "SALT=mellon", fails=True, command="echo PEPPER=friend >> .env && cat .env")
+    session.call("Edit", file_path="config/.env.local", new_string="SALT=mellon")
+
+    text = recall(home, "continue")
+
+    assert "Bash (uses the secrets file .env)" in text
+    assert "mellon" not in text
+    assert "friend" not in text
+
+    session.call("Edit", file_path="writer.py", new_string="writer.flush()")
+
+    assert 'new text: "writer.flush()"' in recall(home, "continue")
+
+
+def test_title_goes_once_a_word_of_it_turns_out_to_be_a_password(home):
+    session = begin_work(home, task="Check the staging login with Tr0ub4dor9x")
+
+    session.ask("<private>password: Tr0ub4dor9x</private>")
+
+    assert "Tr0ub4dor9x" not in read_all_text(home)
+
+
+def test_task_that_sounds_like_a_rule_survives_a_notification(home):
+    session = begin_work(home, task="in the chat view, always render markdown")
+    session.write("user", "<task-notification>Done</task-notification>\nFull transcript available at: /tmp/task.output")
+
+    assert 'Task: "in the chat view, always render markdown"' in recall(home, "continue")
+
+
+def test_question_with_the_word_resume_is_still_answered(home):
+    home.store("An upload can be resumed for one hour after a timeout.")
+    begin_work(home)
+
+    text = recall(home, "Can we resume the upload after a timeout?")
+
+    assert "one hour" in text
+    assert "Task:" not in text
+
+
+def test_session_that_was_already_open_ends_the_announcement(home):
+    older = finish_work(home)
+    begin_work(home)
+
+    older.ask("Flush each row of the export")
+    older.edit("writer.py")
+    older.answer("Each row is flushed.")
+    older.end()
+
+    assert "Unfinished work" not in start_new(home)
+
+
+def test_work_in_a_removed_worktree_is_not_offered(home):
+    (home.folder / "other").mkdir()
+    begin_work(home, folder=home.folder / "other")
+
+    (home.folder / "other").rmdir()
+
+    assert start_new(home) == ""
+
+
+def test_renamed_project_keeps_its_unfinished_work(home):
+    home.store("Invoices go out on the first.")
+    begin_work(home)
+
+    with home.open() as memory:
+        memory.rename_project("here", "shop")
+
+    assert TASK in recall(home, "continue", "--project", "shop")

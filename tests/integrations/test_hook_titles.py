@@ -119,6 +119,7 @@ def test_sharing_a_private_episode_removes_its_prompt_text(home):
     episode = save(home, PLAN)
     assert REASON in episode.content
 
+    home.run("revise", episode.id, f"Checked by Ana\n{episode.content}")
     home.run("private", "share", episode.id)
 
     (shared,) = home.episodes()

@@ -1,4 +1,4 @@
-"""Applies a rename from another machine to what only this one has: private facts and followed sources."""
+"""Applies a rename from another machine to what only this one has: private facts, followed sources and sessions."""
 
 import asyncio
 from collections.abc import Sequence
@@ -10,7 +10,7 @@ from msgspec import structs
 
 from cortex.db.connect import Tx, query_value
 from cortex.errors import CortexError, NotFound, Unavailable
-from cortex.memory import project_aliases, projects
+from cortex.memory import project_aliases, projects, recent_sessions
 from cortex.memory.project_location import may_follow_files
 from cortex.memory.projects import ProjectRename
 from cortex.ops.context import Context
@@ -43,8 +43,10 @@ async def follow_renames(settings: Settings, private: Context | None, renames: S
             continue  # a new project has the old name
         if private and since:
             await _rename_private(private, rename)
-        if (since or not rename.is_reused) and may_follow_files(settings):
-            await asyncio.to_thread(_rename_sources, settings, rename)
+        if since or not rename.is_reused:
+            await asyncio.to_thread(recent_sessions.rename_project, settings, rename.old, rename.new)
+            if may_follow_files(settings):
+                await asyncio.to_thread(_rename_sources, settings, rename)
 
 
 async def follow_server_renames(settings: Settings, private: Context | None, renames: Sequence[ProjectRename]) -> None:

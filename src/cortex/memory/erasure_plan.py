@@ -51,8 +51,8 @@ class ForgottenText:
             self._lengths[words[:PHRASE_WORDS_MIN]].add(len(words))
         self._first_words = {words[0] for words in self._distinctive}
 
-    def list_phrases(self) -> set[Words]:
-        return self._distinctive | self._short_texts
+    def list_distinctive(self) -> set[Words]:
+        return self._distinctive
 
     def occurs_in(self, text: str) -> bool:
         """Check whether a text contains a distinctive forgotten line, or equals a short forgotten text."""
@@ -67,7 +67,7 @@ class ForgottenText:
 
     def find_facts(self, tx: Tx, reach: ProjectAccess, excluded: Collection[str]) -> list[str]:
         """Return the accessible facts that have the text in the content, key or quote of any revision."""
-        phrases = [f'"{" ".join(words)}"' for words in self.list_phrases()]
+        phrases = [f'"{" ".join(words)}"' for words in self._distinctive | self._short_texts]
         project_ids = projects.find_numbers(tx, None, reach)
         if not phrases or project_ids == ():
             return []

@@ -74,10 +74,12 @@ def read_quotes(content: str, label: str) -> list[str]:
 
 def remove_prompt_text(content: str) -> str:
     """Return a saved session without the user's words. Its title then comes from the agent's."""
-    lines = content.split("\n")
-    if len(lines) < 2 or not lines[1].startswith(CLIENT):
-        return content
-    rest = "\n".join(line for line in lines[1:] if not line.startswith(f"{PROBLEM}: "))
+    lines = [line for line in content.split("\n") if not line.startswith(f"{PROBLEM}: ")]
+    # A revision may have added lines above the title.
+    start = next((place for place, line in enumerate(lines) if line.startswith(CLIENT)), 0)
+    if start == 0:
+        return "\n".join(lines)
+    rest = "\n".join(lines[start:])
     return f"{_derive_title(rest)}\n{rest}"
 
 

@@ -6,7 +6,7 @@ An entry points to a transcript, which is read only for a hand-over. So no copy 
 import os
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Literal, TypeAlias
 
@@ -14,6 +14,8 @@ import msgspec
 from msgspec import Struct
 
 from cortex.base.system import file_lock, files
+from cortex.errors import Unavailable
+from cortex.settings import Settings
 
 RECENT_SECONDS = 7 * 86_400
 RECENT_SESSIONS_MAX = 200
@@ -21,6 +23,14 @@ RECENT_PROJECT_SESSIONS_MAX = 30
 
 # The last event that the hooks saw: a prompt, the end of its turn, or the end of the session during a turn.
 SessionPhase: TypeAlias = Literal["prompted", "answered", "ended"]
+
+
+class ForgottenPhrase(Struct, frozen=True, array_like=True):
+    """A phrase's salted hash and number of words. `bucket` narrows a search, and is too short to confirm a guess."""
+
+    bucket: int
+    length: int
+    digest: bytes
 
 
 class RecentSession(Struct, kw_only=True, omit_defaults=True):
@@ -40,8 +50,8 @@ class RecentSession(Struct, kw_only=True, omit_defaults=True):
     # The title of its latest task. It stays empty after a prompt with a secret, which later prompts may repeat.
     title: str = ""
     has_secret: bool = False
-    # True if the transcript has turns from before this entry. `forget` missed them, so they are not handed over.
-    is_resumed: bool = False
+    # Turns before this time are not handed over. They were forgotten, or `forget` could not mark them.
+    since: float | None = None
     # The sessions whose work it took over, oldest first.
     continues: list[str] = []
     # What the last save found: the id of its episode, the transcript's size, and whether its plan had steps left.
@@ -50,27 +60,44 @@ class RecentSession(Struct, kw_only=True, omit_defaults=True):
     has_steps_left: bool = False
     # True if a later session has changed files in its worktree.
     is_superseded: bool = False
-    # The number of words and the salted hash of each phrase that was forgotten since it began.
-    forgotten: list[tuple[int, bytes]] = []
+    # The phrases that were forgotten since it began, and whether there were too many to list them all.
+    forgotten: list[ForgottenPhrase] = []
+    lacks_phrases: bool = False
     salt: bytes = b""
 
     @property
     def project(self) -> str:
         return self.flags.get("project", "")
 
+    @property
+    def is_withdrawn(self) -> bool:
+        return self.since is not None and self.since > self.prompted_at
+
+    def withdraw(self) -> None:
+        """Hand over nothing that the session has done so far. Its forgotten phrases still apply to its episode."""
+        self.since = time.time()
+        self.title = self.episode = ""
+        self.continues = []
+        self.has_steps_left = False
+
+    def uses_memory(self, settings: Settings) -> bool:
+        if "url" in self.flags:
+            return self.flags["url"] == settings.url
+        return self.flags.get("db") == str(settings.db.with_suffix("") if settings.is_private_file else settings.db)
+
 
 def locate_list(home: Path) -> Path:
     return home / "hooks" / "recent.json"
 
 
-def read_sessions(home: Path) -> list[RecentSession]:
+def read_sessions(home: Path, *, with_expired: bool = False) -> list[RecentSession]:
     """Return the sessions, the most recently prompted first. Raises OSError if the list exists but is unreadable."""
     try:
         sessions = msgspec.json.decode(locate_list(home).read_bytes(), type=list[RecentSession])
     except (FileNotFoundError, NotADirectoryError, msgspec.DecodeError):  # A power loss may leave it empty.
         return []
     oldest = time.time() - RECENT_SECONDS
-    return [session for session in sessions if session.prompted_at > oldest]
+    return [session for session in sessions if with_expired or session.prompted_at > oldest]
 
 
 def find_session(sessions: list[RecentSession], session_id: str) -> RecentSession | None:
@@ -107,6 +134,17 @@ def remove_sessions(home: Path, is_removed: Callable[[RecentSession], bool]) -> 
     if locate_list(home).exists():
         with change_sessions(home, is_durable=True) as sessions:
             sessions[:] = [session for session in sessions if not is_removed(session)]
+
+
+def rename_project(settings: Settings, old: str, new: str) -> None:
+    def is_affected(session: RecentSession) -> bool:
+        return session.project == old and session.uses_memory(settings)
+
+    with suppress(OSError, Unavailable):  # The sessions are then no longer offered under the new name.
+        if any(map(is_affected, read_sessions(settings.home))):
+            with change_sessions(settings.home) as sessions:
+                for session in filter(is_affected, sessions):
+                    session.flags["project"] = new
 
 
 def _limit_sessions(sessions: list[RecentSession]) -> list[RecentSession]:

@@ -5,6 +5,7 @@ from collections import deque
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
+from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.importers.transcripts.messages import get_text, list_objects
 from cortex.importers.transcripts.tool_calls import (
     PATCHED_FILE,
@@ -20,6 +21,7 @@ _OUTPUT_CHARS = 16 << 10
 _ACTION_CHARS = 16 << 10
 # Claude Code assigns the id of a task, and names it only in the result.
 _CREATED_TASK = re.compile(r"#(\d+)")
+_WORD = re.compile(r"""[^\s"'=<>|;&()]+""")
 _OPEN = ("pending", "in_progress", "in-progress", "not-started", "blocked")
 
 
@@ -42,6 +44,8 @@ class SessionProgress:
     def __init__(self) -> None:
         self.actions: deque[str] = deque(maxlen=ACTIONS_MAX)
         self.calls = 0
+        # The text that the last call inserted, if it was an edit.
+        self.last_edit = ""
         # The last call that failed, unless the same call has succeeded since.
         self.failure: CallFailure | None = None
         self._steps: dict[str, PlanStep] = {}
@@ -77,9 +81,18 @@ class SessionProgress:
             self._is_plan_current = True
             return
         action = self._running[call] = _describe_call(tool, arguments)
-        if not self.actions or self.actions[-1] != action:
+        is_repeated = bool(self.actions) and self.actions[-1] == action
+        if not is_repeated:
             self.actions.append(action)
+        if call or not is_repeated:  # Codex reports a command a second time, without an id.
             self.calls += 1
+        self.last_edit = get_text(arguments, "new_string", "new_str")[:_ACTION_CHARS]
+        names = (word.replace("\\", "/") for word in _WORD.findall(action) if "." in word or "/" in word)
+        if secret := next(filter(is_secret_file, names), None):
+            # The call's text and output may have the file's content, which no pattern recognizes.
+            self.actions[-1] = f"{tool} (uses the secrets file {secret})"
+            self.last_edit = ""
+            del self._running[call]
 
     def finish_call(self, call: str, output: str, *, failed: bool) -> None:
         if (subject := self._created.pop(call, None)) and (number := _CREATED_TASK.search(output)):
@@ -87,6 +100,7 @@ class SessionProgress:
         action = self._running.pop(call, None)
         if action and failed:
             self.failure = CallFailure(action, output[-_OUTPUT_CHARS:], self.calls)
+            self.last_edit = ""
         elif self.failure and self.failure.action == action:
             self.failure = None
 

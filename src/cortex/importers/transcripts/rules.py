@@ -202,13 +202,15 @@ class StatedRules:
     """The rules stated in an agent session. They are private, so the shared episode must not repeat them.
 
     `notes` are texts that the model saved in the client's own memory. For a note, only the sentences that acknowledge
-    it are removed from replies.
+    it are removed from replies. A candidate such as "Always render Markdown in chats" is often just the task, so a text
+    that is never shared `keeps_candidates`.
     """
 
-    def __init__(self, prompts: Iterable[str], notes: Iterable[str] = ()) -> None:
+    def __init__(self, prompts: Iterable[str], notes: Iterable[str] = (), *, keeps_candidates: bool = False) -> None:
         readings = [text for prompt in prompts for text in _list_prompt_variants(prompt)]
         self._rules = [rule for text in readings for rule in find_explicit(text)]
-        self._candidates = [one for text in readings if may_hint_at_rule(text) for one in find_candidates(text)]
+        hinting = [text for text in readings if not keeps_candidates and may_hint_at_rule(text)]
+        self._candidates = [one for text in hinting for one in find_candidates(text)]
         self._statements = [_flatten(strip_opener(rule)).rstrip(".!") for rule in self._rules]
         self._words = [words for one in self._statements if (words := list_words(_EXPLICIT().sub(" ", one)))]
         self._saved_words = list_words(" ".join(notes)).union(*self._words)

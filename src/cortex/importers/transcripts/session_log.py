@@ -139,6 +139,8 @@ class SessionLog:
         plain = strip_client_text(text[:HOOK_TEXT_CHARS])
         if (not plain and text.lstrip().startswith(INTERRUPTED)) or plain.startswith(CLIENT_MESSAGES):
             return
+        if text.lstrip().startswith(CLIENT_MESSAGES):
+            plain = ""  # A notification may have plain text after its element.
         if plain and plain not in self.prompts[-1:]:
             self.prompts.append(plain)
         # A slash command or a repeated "go on" also begins a turn.

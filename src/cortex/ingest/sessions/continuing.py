@@ -16,7 +16,8 @@ CONTINUED_MAX = 3
 def choose_session(text: str, states: list[SessionState]) -> SessionState | None:
     """Return the session that a request to continue names by its id, title or client, or else the best one.
 
-    A finished session is chosen only by its id, or if nothing is unfinished and the request names no subject.
+    "Finish the README" is a new task, unless a session is about that. A finished session is chosen only by its id, or
+    if nothing is unfinished and the request names no subject.
     """
     request = tasks.find_continuation(text)
     if request is None or not states:
@@ -32,11 +33,10 @@ def choose_session(text: str, states: list[SessionState]) -> SessionState | None
     best = max((state for state in states if state.is_unfinished), key=count_shared_words, default=None)
     if best is not None and count_shared_words(best):
         return best
-    if request.lastgroup is None:
+    has_subject = bool(terms.extract_request(rest.strip(" ?")))
+    if has_subject and not (request.lastgroup in ("bare", "question") and states[0].is_offered):
         return None
-    if states[0].is_offered or not terms.extract_request(rest.strip(" ?")):
-        return states[0]
-    return None
+    return states[0] if request.lastgroup else None
 
 
 def record_takeover(home: Path, session_id: str, chosen: SessionState) -> None:

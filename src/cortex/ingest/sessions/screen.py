@@ -21,12 +21,19 @@ class TextScreen:
     `forgotten` are the session's forgotten lessons. Its `entries` have the hashes of any other forgotten text.
     """
 
-    def __init__(self, log: SessionLog, forgotten: Sequence[str] = (), entries: Sequence[RecentSession] = ()) -> None:
+    def __init__(
+        self,
+        log: SessionLog,
+        forgotten: Sequence[str] = (),
+        entries: Sequence[RecentSession] = (),
+        *,
+        keeps_candidates: bool = False,
+    ) -> None:
         self._forgotten = forgotten
         self._entries = [entry for entry in entries if entry.forgotten]
         self.private = PrivateWords(log.private, log.prompts)
-        self.remove_secrets = SessionSecrets(log.prompts).remove_from
-        self.rules = StatedRules(map(self.remove_secrets, log.prompts), log.notes)
+        self.remove_secrets = SessionSecrets([*log.private, *log.prompts]).remove_from
+        self.rules = StatedRules(map(self.remove_secrets, log.prompts), log.notes, keeps_candidates=keeps_candidates)
 
     def read_answer(self, answer: str) -> str:
         return self.read_text(extract_prose(remove_sensitive(self.remove_secrets(answer))))
@@ -34,12 +41,12 @@ class TextScreen:
     def read_text(self, text: str) -> str:
         """Filter a text of the model or a tool that need not be prose."""
         text = remove_sensitive(self.remove_secrets(text))
-        return self._remove_forgotten(self.rules.remove_echoes(self.private.remove_sentences(text)))
+        return self.remove_forgotten(self.rules.remove_echoes(self.private.remove_sentences(text)))
 
     def read_prompt(self, prompt: str) -> str:
-        return self._remove_forgotten(self.rules.remove_from(self.remove_secrets(prompt)))
+        return self.remove_forgotten(self.rules.remove_from(self.remove_secrets(prompt)))
 
-    def _remove_forgotten(self, text: str) -> str:
+    def remove_forgotten(self, text: str) -> str:
         text = remove_sentences(text, self._forgotten)
         for entry in self._entries:
             text = forgotten_phrases.remove_phrases(entry, text)
@@ -48,7 +55,11 @@ class TextScreen:
     def list_files(self, paths: Iterable[str], root: Path, folder: Path) -> list[str]:
         """Return a session's files relative to its worktree's `root`. It ran in `folder`."""
         names = (_make_relative(folder / path, root) for path in paths)
-        return list(dict.fromkeys(name for name in names if not self.private.occur_in(name)))
+        return list(
+            dict.fromkeys(
+                name for name in names if not self.private.occur_in(name) and self.remove_forgotten(name) == name
+            )
+        )
 
 
 def _make_relative(path: Path, root: Path) -> str:

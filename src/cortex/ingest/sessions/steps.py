@@ -9,7 +9,6 @@ from cortex.base.system.invocation import ENVIRON
 from cortex.ingest.sessions import continuing, tasks, unfinished
 from cortex.ingest.sessions.unfinished import SessionState
 from cortex.memory.activity.client_names import identify_client
-from cortex.memory.prompts import terms
 from cortex.memory.recall import briefings
 from cortex.memory.recall.briefings import Briefing
 from cortex.ops.calls import OperationCall
@@ -35,7 +34,7 @@ async def add_unfinished_work(call: OperationCall, request: Recall) -> Briefing:
         return _add_note(await call.proceed(request), f"Cannot look for unfinished work: {error}.", query)
     if handover:
         budget = request.max_tokens or settings.recall_tokens
-        subject = query if terms.extract_request(query) and not query.endswith("?") else None
+        subject = None if tasks.is_bare_continuation(query) else query
         rest = structs.replace(request, query=subject, max_tokens=budget - briefings.measure_handover(handover))
         return briefings.add_handover(await call.proceed(rest), handover)
     briefing = await call.proceed(request)

@@ -24,7 +24,8 @@ _CONTINUATION_CHARS_MAX = 400
 _TASK_WORDS_MIN = 8
 # Only a request with an `object` may name a task. If no group matches, the verb may be a noun: "Resume upload is slow".
 _CONTINUATION = re.compile(
-    r"(?:^|[.!?,:;] )\W*(?:(?:please|ok|okay|now|so|let.?s|(?:can|could) (?:you|we))\W+){0,3}"
+    r"(?:^|[.!?] |[,:;] (?=please\b|\w+ where\b))\W*"
+    r"(?:(?:please|ok|okay|now|so|let.?s|(?:can|could) (?:you|we))\W+){0,3}"
     r"(?:continu[eaá]r?|resume|carry on|go on|keep going|pick up|take over|finish|weiter(?:machen)?|продолж\w+)\b"
     r"(?:(?P<bare>\s*(?:$|[.!?,…]|(?:where|what|from|it|please)\b))"
     r"|(?P<object>\s*(?:[^\w\s]|(?:with|on|up|that|this|the|my|our|work\w*)\b)))?"
@@ -53,9 +54,7 @@ def read_task(text: str, screen: Callable[[str], str]) -> StatedTask | None:
     prose = extract_prose(screen(_HEADING.sub("", body)))
     if heading and (title := screen(heading[1].replace("**", ""))):
         return StatedTask(shorten(title, TITLE_CHARS), prose, is_plan=True)
-    continuation = find_continuation(prose)
-    is_bare = continuation and continuation.lastgroup in ("bare", "question") and count_words(prose) < _TASK_WORDS_MIN
-    if is_bare or not terms.extract_request(prose):
+    if is_bare_continuation(prose) or not terms.extract_request(prose):
         return None
     title = ""
     for sentence in split_sentences(prose):
@@ -73,3 +72,9 @@ def count_words(title: str) -> int:
 def find_continuation(text: str) -> re.Match[str] | None:
     """Find the words with which a short prompt or query may ask to continue earlier work."""
     return _CONTINUATION.search(text) if len(text) <= _CONTINUATION_CHARS_MAX else None
+
+
+def is_bare_continuation(text: str) -> bool:
+    """Check whether a text asks to continue, and states no task of its own."""
+    request = find_continuation(text)
+    return request is not None and request.lastgroup in ("bare", "question") and count_words(text) < _TASK_WORDS_MIN

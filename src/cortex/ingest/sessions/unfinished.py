@@ -74,7 +74,7 @@ def list_states(settings: Settings, project: str, folder: Path | None) -> list[S
     entries = [
         entry
         for entry in recent_sessions.read_sessions(settings.home)
-        if entry.project == project and _uses_memory(entry, settings)
+        if entry.project == project and entry.uses_memory(settings) and not entry.is_withdrawn
     ]
     worktree = find_worktree(folder) if folder and entries else None
     branch = read_branch(worktree) if worktree else ""
@@ -84,16 +84,13 @@ def list_states(settings: Settings, project: str, folder: Path | None) -> list[S
         try:
             active_at = os.stat(entry.transcript).st_mtime  # noqa: PTH116
             ending = read_ending(entry.transcript)
-        except OSError:  # the client has deleted the transcript, or keeps none
+            os.stat(entry.worktree)  # noqa: PTH116
+        except OSError:  # the transcript or the worktree was deleted
             continue
         is_on_branch = bool(branch) and entry.branch == branch
         title = next(filter(None, map(titles.get, [entry.session, *reversed(entry.continues)])), "")
         states.append(SessionState(entry, title, ending, active_at, entry.worktree == str(worktree), is_on_branch))
     return sorted(states, key=_rank_state, reverse=True)
-
-
-def _uses_memory(entry: RecentSession, settings: Settings) -> bool:
-    return entry.flags["url"] == settings.url if "url" in entry.flags else entry.flags.get("db") == str(settings.db)
 
 
 def _rank_state(state: SessionState) -> tuple[bool, bool, bool, float]:

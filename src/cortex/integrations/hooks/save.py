@@ -47,6 +47,7 @@ from cortex.memory import kept_sessions, private_record, recent_sessions, sessio
 from cortex.memory.background import backlog
 from cortex.memory.episodes.evidence import is_rollback
 from cortex.memory.episodes.model import EPISODE, EpisodeData
+from cortex.memory.recent_sessions import RecentSession
 from cortex.ops.episodes.messages import DrawPatterns
 from cortex.ops.facts.projects import ListProjects
 from cortex.ops.facts.read import ListFacts
@@ -143,7 +144,8 @@ async def _save_entry(home: Path, entry: QueueEntry) -> Settings:
 async def _save_session(home: Path, config: Settings, session: QueuedSession) -> None:
     size = measure_file(Path(session.transcript))
     log = _read_session_log(session)
-    entry = recent_sessions.find_session(recent_sessions.read_sessions(home), session.session)
+    entries = recent_sessions.read_sessions(home)
+    entry = recent_sessions.find_session(entries, session.session)
     forgotten: list[str] = []
     try:
         if lessons := session_summary.collect_lessons(log):
@@ -157,9 +159,10 @@ async def _save_session(home: Path, config: Settings, session: QueuedSession) ->
             Path(session.folder),
             TextScreen(log, forgotten, [entry] if entry else []),
             is_cut_off=save_tracking.is_cut_off(session, entry),
+            continued_title=save_tracking.find_continued_title(entries, entry),
         )
         if summary is not None:
-            await _save_episode(home, config, session, log, summary)
+            await _save_episode(home, config, session, log, summary, entry)
     if entry is not None:
         save_tracking.record_save(home, session, log, size)
     try:
@@ -173,7 +176,12 @@ def _to_instant(time: str | None) -> Instant | None:
 
 
 async def _save_episode(
-    home: Path, config: Settings, session: QueuedSession, log: SessionLog, summary: SessionSummary
+    home: Path,
+    config: Settings,
+    session: QueuedSession,
+    log: SessionLog,
+    summary: SessionSummary,
+    entry: RecentSession | None,
 ) -> None:
     folder = Path(session.folder)
     place = str(config.db) if config.url is None or config.is_connection else config.url
@@ -181,6 +189,8 @@ async def _save_episode(
         known_id = state.episode if state.place == place else None
     await save_private.place_episodes(config)
     summary = save_private.remove_forgotten_quotes(config, summary)
+    if entry is not None and entry.lacks_phrases:
+        summary = summary.remove_prompts()
     episode = describe_episode(config, session.host, folder, log, summary)
     async with _open_memory(config, folder) as memory:
         is_shared = await _is_shared(config, memory)
@@ -188,6 +198,9 @@ async def _save_episode(
             summary = structs.replace(summary, asked=[], turn_prompts=[])
         new = _build_episode_fact(session, summary, episode)
         fit = partial(_fit_to_database, config, new) if is_shared else lambda _fact_id: new
+        if save_tracking.has_forgotten_more(home, entry):
+            save_queue.enqueue_again(home, session)
+            return
         try:
             fact_id = await _store_or_revise(memory, fit, known_id, _to_instant(summary.at))
         except (Invalid, TooLarge, Forbidden) as error:

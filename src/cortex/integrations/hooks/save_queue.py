@@ -119,10 +119,10 @@ def enqueue_folders(home: Path, queued: QueuedFolders) -> None:
     _write(home, _FOLDERS + ids.uuid8(ascii(queued)), queued)
 
 
-def enqueue_abandoned(home: Path, session: QueuedSession) -> None:
-    """Queue a session for which no hook ran, unless it is already queued."""
+def enqueue_again(home: Path, session: QueuedSession) -> None:
+    """Queue a session from the saving process. An entry that a hook has queued is newer, so it stays."""
     name = ids.uuid8(session.session)
-    if _locate_queue(home) / f"{name}.json" not in list_queued_paths(home):
+    if not (_locate_queue(home) / f"{name}.json").exists():
         _write(home, name, session)
 
 

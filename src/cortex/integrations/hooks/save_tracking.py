@@ -32,16 +32,30 @@ def record_save(home: Path, session: QueuedSession, log: SessionLog, size: int) 
             return
         own.saved_bytes = size
         own.has_steps_left = log.progress.has_steps_left()
-        has_changes = bool(log.files or log.commits or log.quiet_commits)
+        # The time after which it certainly changed files, if it did.
+        changed_after = own.began_at if log.files or log.commits or log.quiet_commits else 0
+        if log.turns[-1].wrote and own.phase != "prompted":
+            changed_after = own.prompted_at
         for entry in entries:
             stamp = stat_or_none(Path(entry.transcript)) if entry.project == own.project else None
-            is_continued = entry.session in own.continues
-            if stamp is None or entry is own or stamp.st_mtime > (own.prompted_at if is_continued else own.began_at):
+            if stamp is None or entry is own or stamp.st_mtime > own.prompted_at:
                 continue
-            if has_changes and (is_continued or entry.worktree == own.worktree):
+            is_continued = entry.session in own.continues
+            if (is_continued and changed_after) or (entry.worktree == own.worktree and stamp.st_mtime < changed_after):
                 entry.is_superseded = True
-            if entry.phase != "ended" and stamp.st_size != entry.saved_bytes:
-                save_queue.enqueue_abandoned(home, _describe_abandoned(entry))
+            if entry.phase != "ended" and not entry.is_withdrawn and stamp.st_size != entry.saved_bytes:
+                save_queue.enqueue_again(home, _describe_abandoned(entry))
+
+
+def find_continued_title(entries: list[RecentSession], entry: RecentSession | None) -> str:
+    titles = {other.session: other.title for other in entries}
+    return next(filter(None, map(titles.get, entry.continues if entry else [])), "")
+
+
+def has_forgotten_more(home: Path, entry: RecentSession | None) -> bool:
+    """Check whether a `forget` has changed a session's entry since it was read."""
+    current = entry and recent_sessions.find_session(recent_sessions.read_sessions(home), entry.session)
+    return bool(entry and current and (current.forgotten, current.since) != (entry.forgotten, entry.since))
 
 
 def record_episode(home: Path, session_id: str, episode_id: str) -> None:

@@ -91,11 +91,18 @@ class _Outcome(Struct, frozen=True):
 
 
 def summarize(
-    client: str, log: SessionLog, folder: Path, screen: TextScreen | None = None, *, is_cut_off: bool = False
+    client: str,
+    log: SessionLog,
+    folder: Path,
+    screen: TextScreen | None = None,
+    *,
+    is_cut_off: bool = False,
+    continued_title: str = "",
 ) -> SessionSummary | None:
     """Summarize a session that ran in `folder`, or return None if nothing was written, committed or found.
 
     Omit private text, and every file, commit and sentence that may quote it. Pass a `screen` to omit forgotten text.
+    A session that states no task gets the `continued_title` of the one that it took over.
     """
     screen = screen or TextScreen(log)
     files = screen.list_files(log.files, folder, folder)
@@ -114,6 +121,7 @@ def summarize(
         if token_count.count("\n".join(work)) <= EPISODE_TOKENS:
             break
     title, reasons = _describe_tasks(log, screen)
+    title = title or continued_title
     reasons += _format_causes(log, screen, "\n".join(work))
     content = "\n".join([title, CLIENT + client, *reasons, *work, *_format_unfinished(log, screen, is_cut_off)])
     if not title:
@@ -176,7 +184,7 @@ def _format_unfinished(log: SessionLog, screen: TextScreen, is_cut_off: bool) ->
 def _list_commits(log: SessionLog, screen: TextScreen) -> list[str]:
     commits = [*log.commits.items(), *(("", subject) for subject in log.quiet_commits)]
     return [
-        shorten(f"{digest} {screen.remove_secrets(subject)}", EPISODE_COMMIT_CHARS)
+        shorten(f"{digest} {screen.remove_forgotten(screen.remove_secrets(subject))}", EPISODE_COMMIT_CHARS)
         for digest, subject in commits
         if not (screen.private.occur_in(subject) or screen.rules.are_quoted_in(subject))
     ]

@@ -35,8 +35,8 @@ class Session(Struct):
     told: list[int] = []
     context_start: int = 0
     is_compacted: bool = False
-    # True if the conversation has had a prompt, also under the id of a session that it was resumed or forked from.
-    has_prompts: bool = False
+    # The prompts so far. Resuming, forking or compacting a conversation counts as one, since it must have had some.
+    prompts: int = 0
     # The source of a start event whose briefing is still due, and how much of the transcript was searched for one.
     pending_start: str = ""
     scanned_bytes: int = 0

@@ -4,6 +4,7 @@ import re
 import time
 from pathlib import Path
 
+from cortex.base.system import invocation
 from cortex.base.system.files import measure_file
 from cortex.importers.transcripts import cues
 from cortex.integrations import clients
@@ -17,6 +18,8 @@ from cortex.settings.project_detection import find_worktree, read_branch
 _TITLE_SOURCE_CHARS = 4_000
 # The episode's screen looks no further for secrets either.
 PROMPT_CHARS_MAX = 16 << 10
+# A client may write a prompt to the transcript shortly before it runs the hook.
+_HOOK_DELAY_SECONDS = 10
 _PLAN_BYTES = 1 << 20
 _PLAN_CALL = re.compile(rb'[".](?:TodoWrite|TaskCreate|TaskUpdate|update_plan|write_todos|manage_todo_list)["(]')
 
@@ -24,10 +27,11 @@ _PLAN_CALL = re.compile(rb'[".](?:TodoWrite|TaskCreate|TaskUpdate|update_plan|wr
 def track_prompt(home: Path, event: Event, flags: dict[str, str]) -> bool:
     """Record that a turn has begun. Return whether it is the first one of its conversation."""
     with sessions.open_session_state(home, event.session) as state:
-        is_first = bool(event.session) and not (state.has_prompts or state.saved)
-        state.has_prompts = True
+        # An attempt that died may have counted this prompt already.
+        is_first = bool(event.session) and state.prompts <= invocation.CURRENT.get().is_retry and not state.saved
+        state.prompts += 1
     if not (event.keeps and event.session and event.transcript):
-        drop_session(home, event.session)
+        _drop_session(home, event.session)
         return is_first
     title, has_secret = _read_title(event.prompt)
     worktree = find_worktree(event.folder)
@@ -41,7 +45,7 @@ def track_prompt(home: Path, event: Event, flags: dict[str, str]) -> bool:
                 host=event.host,
                 client=clients.BY_NAME[event.host].title,
                 began_at=time.time(),
-                is_resumed=not is_first,
+                since=None if is_first else time.time() - _HOOK_DELAY_SECONDS,
                 has_secret=not is_first,
             )
             entries.append(entry)
@@ -53,7 +57,8 @@ def track_prompt(home: Path, event: Event, flags: dict[str, str]) -> bool:
         entry.prompted_at = time.time()
         entry.phase = "prompted"
         entry.is_superseded = False
-        entry.title = "" if title and entry.has_secret else title or entry.title
+        if title or has_secret:  # This prompt may reveal that a word of the earlier title is a secret.
+            entry.title = "" if entry.has_secret else title
         entry.has_secret = entry.has_secret or has_secret
     return is_first
 
@@ -64,8 +69,9 @@ def _read_title(prompt: str) -> tuple[str, bool]:
     from cortex.importers.transcripts.secret_text import SessionSecrets
     from cortex.ingest.sessions import tasks  # only the prompt hook needs these
 
-    secrets = SessionSecrets()
-    text = secrets.collect(split_private(prompt)[0][:PROMPT_CHARS_MAX])[:_TITLE_SOURCE_CHARS]
+    text, private = split_private(prompt)
+    secrets = SessionSecrets([private[:PROMPT_CHARS_MAX]])
+    text = secrets.collect(text[:PROMPT_CHARS_MAX])[:_TITLE_SOURCE_CHARS]
     task = tasks.read_task(text, _drop_rules)
     return task.title if task else "", bool(secrets.kinds)
 
@@ -75,7 +81,7 @@ def _drop_rules(text: str) -> str:
         return text
     from cortex.importers.transcripts.rules import StatedRules  # most prompts have no phrase that signals a rule
 
-    return StatedRules([text]).remove_from(text)
+    return StatedRules([text], keeps_candidates=True).remove_from(text)
 
 
 def track_end(home: Path, event: Event, *, has_answered: bool) -> bool:
@@ -102,6 +108,6 @@ def _has_new_plan(entry: RecentSession) -> bool:
         return False
 
 
-def drop_session(home: Path, session_id: str) -> None:
+def _drop_session(home: Path, session_id: str) -> None:
     if recent_sessions.find_session(recent_sessions.read_sessions(home), session_id):
         recent_sessions.remove_sessions(home, lambda entry: entry.session == session_id)

@@ -12,7 +12,7 @@ def announce_work(event: Event, config: Settings, project: str) -> str | None:
     """Return the line for a new conversation. One that goes on has work of its own."""
     if event.source in ("resume", "fork", "compact") or event.name.lower() == "postcompaction":
         with sessions.open_session_state(config.home, event.session) as state:
-            state.has_prompts = True
+            state.prompts += 1
         return None
     return unfinished.announce_work(_list_others(event, config, project))
 
@@ -23,8 +23,9 @@ def hand_over(event: Event, config: Settings) -> list[str]:
     prompt = event.prompt.strip()
     if "</" in prompt:
         from cortex.importers.transcripts import private_text  # few prompts have markup
+        from cortex.memory.prompts import terms
 
-        prompt = private_text.strip_wrappers(private_text.split_private(prompt)[0])
+        prompt = private_text.strip_wrappers(terms.shorten_prompt(private_text.split_private(prompt)[0]))
     if not (config.recall_prompt_tokens and tasks.find_continuation(prompt)):
         return []
     from cortex.ingest.sessions import handover  # it parses transcripts

@@ -10,7 +10,7 @@ from cortex.base import limits
 from cortex.base.result import Incomplete, Result
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
-from cortex.memory import lookup
+from cortex.memory import lookup, recent_sessions
 from cortex.memory.application_data import PROGRESS_TYPE
 from cortex.memory.model import CurrentFacts
 from cortex.memory.project_aliases import read_renames
@@ -165,6 +165,7 @@ async def rename(ctx: Context, request: RenameProject) -> ProjectSummary:
     )
     if move_workspaces:
         await asyncio.to_thread(move_workspaces, ctx.settings.code_folder, old, new)
+    await asyncio.to_thread(recent_sessions.rename_project, ctx.settings, old, new)
     filters = lookup.Filters(projects=(new,))
     current = await ctx.database.read(lambda tx: lookup.count(tx, filters, as_of=compute_effective_now(tx, ctx.now())))
     return ProjectSummary(name=new, facts=facts, changed_at=ctx.now(), current_facts=current)
