@@ -116,6 +116,7 @@ def test_continue_gives_the_state_of_the_work(home, through):
         ("On a parse error, continue.", False),
         ("Finish the ledger export", True),
         ("Hit my usage limit. Continue.", True),
+        ("What was I working on?", True),
         ("hi", False),
     ],
 )
@@ -255,7 +256,8 @@ def test_later_work_ends_the_announcement_and_saves_the_abandoned_session(home):
     finish_work(home)
 
     assert "Unfinished work" not in start_new(home)
-    assert "Other unfinished sessions: 1" in recall(home, "continue")
+    assert "A later session has changed files since." in recall(home, "continue")
+    assert "Other unfinished sessions: 1" in recall(home, "Where did we leave off?")
     abandoned = next(episode for episode in home.episodes() if episode.content.startswith(TITLE))
     assert abandoned.content.endswith("Unfinished: “Flush each row; Update the docs”")
 
@@ -606,3 +608,66 @@ def test_renamed_project_keeps_its_unfinished_work(home):
         memory.rename_project("here", "shop")
 
     assert TASK in recall(home, "continue", "--project", "shop")
+
+
+@pytest.mark.parametrize("selection", [("--containing", "LEDGER export"), ("--all",)])
+def test_forget_reaches_a_session_that_has_no_episode_yet(home, selection):
+    home.open().close()
+    begin_work(home)
+
+    assert "also ends the hand-over of 1 recent agent session" in home.run("forget", *selection)
+    assert TITLE in recall(home, "continue")
+    assert "Ended the hand-over of 1 recent agent session" in home.run("forget", *selection, "--yes")
+    assert "ledger" not in read_all_text(home)
+
+
+def test_forget_by_text_spares_the_sessions_without_it(home):
+    home.store("Initech pays late.")
+    begin_work(home)
+
+    home.run("forget", "--containing", "Initech", "--yes")
+
+    assert f'Task: "{TASK}"' in recall(home, "continue")
+
+
+def test_forgetting_an_episode_names_no_other_session_as_a_copy(home):
+    finish_work(home)
+    session = AgentSession(home, "other")
+    session.ask(TASK)
+    session.edit("export.py")
+    session.answer("Each row is flushed.")
+
+    with home.open() as memory:
+        assert memory.forget(home.episodes()[0].id).copies == []
+
+
+def test_uninstall_drops_the_clients_sessions(home):
+    home.start("install", "--client", "claude-code", "--hooks", "--yes").communicate(timeout=120)
+    begin_work(home)
+
+    home.start("uninstall").communicate(timeout=120)
+
+    assert "ledger" not in read_all_text(home)
+
+
+def test_many_finished_sessions_do_not_displace_an_unfinished_one(home):
+    begin_work(home)
+
+    for number in range(recent_sessions.RECENT_GROUP_SESSIONS_MAX + 5):
+        script = AgentSession(home, f"script-{number}")
+        script.ask("Write a commit message")
+        script.hook("Stop")
+
+    assert TITLE in start_new(home)
+    assert len(recent_sessions.read_sessions(home.cortex_home)) == recent_sessions.RECENT_GROUP_SESSIONS_MAX + 1
+
+
+def test_request_that_names_no_known_session_lists_them_with_their_activity_ids(home):
+    home.store("Invoices go out on the first.")
+    begin_work(home)
+
+    heading, line = recall(home, "continue replication").strip().splitlines()[-2:]
+
+    assert heading.startswith("Unfinished sessions: 1.")
+    assert TITLE in line
+    assert line.split()[1] in home.run("activity")

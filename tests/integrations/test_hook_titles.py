@@ -44,6 +44,7 @@ def save(home, *prompts):
         (["Stream the ledger export <private>for Zanzibar</private>"], "Stream the ledger export"),
         (["Claude hit its limit, please continue", "Finish the ledger export"], "Finish the ledger export"),
         (["Tool loaded.", "Stream the ledger export"], "Stream the ledger export"),
+        (["# Files mentioned by the user:\n\n## a.png\n\n## My request for Codex:\nStream ledgers"], "Stream ledgers"),
         ([PLAN], "Stream the ledger export"),
         (["go on"], "The writer now takes one row at a time."),
     ],

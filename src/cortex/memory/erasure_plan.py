@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterable, Sequence
 from typing import Any, NamedTuple
 
 from cortex.db.connect import Tx
-from cortex.memory import file_parts, histories, lookup, moves, projects, slots, text_lines, versions
+from cortex.memory import file_parts, histories, kept_sessions, lookup, moves, projects, slots, text_lines, versions
 from cortex.memory.application_data import PROGRESS_TYPE
 from cortex.memory.file_parts import FilePart
 from cortex.memory.forgotten_lines import list_phrases
@@ -39,6 +39,10 @@ class ForgottenText:
         self._short_texts: set[Words] = set()
         for part in set(parts):
             phrases = list_phrases(part)
+            if client := kept_sessions.find_client_line(
+                part.key, part.content
+            ):  # All of a client's sessions have this line.
+                phrases = [words for words in phrases if words != text_lines.split_words(client)]
             self.lines.update(phrases)
             distinctive = list(filter(text_lines.is_distinctive, phrases))
             self._distinctive.update(distinctive)

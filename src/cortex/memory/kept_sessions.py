@@ -68,6 +68,11 @@ def read_title(content: str) -> str:
     return _derive_title(content) if first.startswith(CLIENT) and not rest.startswith(CLIENT) else first
 
 
+def find_client_line(key: str | None, content: str) -> str:
+    lines = content.split("\n", 2)[:2] if (key or "").startswith(KEY_PREFIX) else []
+    return next((line for line in reversed(lines) if line.startswith(CLIENT) and "“" not in line), "")
+
+
 def read_quotes(content: str, label: str) -> list[str]:
     return re.findall(rf"(?m)^{label}: “(.*)”$", content)
 

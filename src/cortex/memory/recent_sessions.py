@@ -19,7 +19,8 @@ from cortex.settings import Settings
 
 RECENT_SECONDS = 7 * 86_400
 RECENT_SESSIONS_MAX = 200
-RECENT_PROJECT_SESSIONS_MAX = 30
+# A project keeps this many finished sessions, and as many others.
+RECENT_GROUP_SESSIONS_MAX = 20
 
 # The last event that the hooks saw: a prompt, the end of its turn, or the end of the session during a turn.
 SessionPhase: TypeAlias = Literal["prompted", "answered", "ended"]
@@ -79,6 +80,14 @@ class RecentSession(Struct, kw_only=True, omit_defaults=True):
         self.title = self.episode = ""
         self.continues = []
         self.has_steps_left = False
+
+    def mentions(self, text: str) -> bool:
+        """Check whether the title or the transcript has a text, in any case."""
+        wanted = msgspec.json.encode(text).decode()[1:-1].casefold()
+        with suppress(OSError), Path(self.transcript).open(encoding="utf-8", errors="replace") as file:
+            if any(wanted in line.casefold() for line in file):
+                return True
+        return text.casefold() in self.title.casefold()
 
     def uses_memory(self, settings: Settings) -> bool:
         if "url" in self.flags:
@@ -148,10 +157,13 @@ def rename_project(settings: Settings, old: str, new: str) -> None:
 
 
 def _limit_sessions(sessions: list[RecentSession]) -> list[RecentSession]:
+    """Keep each project's latest sessions. A script's many finished sessions must not displace an unfinished one."""
     retained = []
-    counts: dict[str, int] = {}
+    counts: dict[tuple[str, bool], int] = {}
     for session in sorted(sessions, key=lambda session: session.prompted_at, reverse=True):
-        counts[session.project] = counts.get(session.project, 0) + 1
-        if counts[session.project] <= RECENT_PROJECT_SESSIONS_MAX:
+        is_finished = session.phase == "answered" and not session.has_steps_left
+        group = session.project, is_finished
+        counts[group] = counts.get(group, 0) + 1
+        if counts[group] <= RECENT_GROUP_SESSIONS_MAX:
             retained.append(session)
     return retained[:RECENT_SESSIONS_MAX]

@@ -344,6 +344,8 @@ def uninstall(
             done = "removed" if change.after is None else "taken out of"
             files.append(ChangedFile(path=str(change.path), done=f"to be {done}" if dry_run else done))
     _release_files(home, staying, dry_run=dry_run)
+    if not (dry_run or scope):
+        recent_sessions.remove_sessions(home, lambda entry: entry.host in hosts)
     for config in git_driver.uninstall_driver(scope, home, dry_run=dry_run) if git_driver else ():
         hosts[GIT] = None
         files.append(ChangedFile(path=str(config), done="to be taken out of" if dry_run else "taken out of"))

@@ -28,6 +28,7 @@ _LESSON = compile_lazily(
     r"|\b(?:next time|turn(?:s|ed) out|the (?:root )?(?:cause|problem|bug|issue) was|root cause (?:is|was))\b"
     r"[,:]? [\w`'\"]"
 )
+_CAUSE = compile_lazily(r"(?i)\bcause\b|\bthe (?:problem|bug|issue) was\b")
 # Matches questions and statements of what the model is about to do.
 _NO_LESSON = compile_lazily(r"(?i)\?$|\b(?:let me|let['’]s|I['’]ll|I will)\b|^(?:if|whether)\b.*\bturns out\b")
 _NOT_PROSE = compile_lazily(r"\s*(?:[|>]|[-=*_:| ]{3,}$)|(?: {4}|\t)(?!\s*(?:[-*+•]|\d+[.)]) )|.* \| .* \| ")
@@ -60,8 +61,8 @@ def find_lessons(answer: str) -> list[str]:
 
 
 def find_causes(answer: str) -> list[str]:
-    """Return the lessons that are not advice for next time."""
-    return [lesson for lesson in find_lessons(answer) if "next time" not in lesson.lower()]
+    """Return the lessons that name a cause, and not just advice or a surprise."""
+    return [lesson for lesson in find_lessons(answer) if _CAUSE().search(lesson)]
 
 
 def find_former_lessons(answer: str) -> list[str]:

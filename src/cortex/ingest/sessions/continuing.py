@@ -1,5 +1,6 @@
 """Chooses the session that a request to continue means."""
 
+import time
 from contextlib import suppress
 from pathlib import Path
 
@@ -11,6 +12,7 @@ from cortex.memory.prompts import terms
 
 # A hand-over reads the transcripts of this many earlier sessions of the same work: the first and the latest ones.
 CONTINUED_MAX = 3
+_PAUSE_SECONDS = 86_400
 
 
 def choose_session(text: str, states: list[SessionState]) -> SessionState | None:
@@ -28,15 +30,22 @@ def choose_session(text: str, states: list[SessionState]) -> SessionState | None
     states = unfinished.drop_continued(states)
 
     def count_shared_words(state: SessionState) -> int:
-        return len(terms.list_shared_words(rest, f"{state.title} {state.entry.host} {state.entry.branch}"))
+        names = [state.title, state.entry.host, state.entry.branch]
+        return len(terms.list_shared_words(rest, " ".join(names)))
 
     best = max((state for state in states if state.is_unfinished), key=count_shared_words, default=None)
     if best is not None and count_shared_words(best):
         return best
-    has_subject = bool(terms.extract_request(rest.strip(" ?")))
-    if has_subject and not (request.lastgroup in ("bare", "question") and states[0].is_offered):
+    if request.lastgroup is None:
         return None
-    return states[0] if request.lastgroup else None
+    has_subject = bool(terms.extract_request(rest.strip(" ?")))
+    if states[0].is_offered:
+        return None if has_subject and request.lastgroup == "object" else states[0]
+    if has_subject:
+        return None
+    # A small fix in between does not end the work that was cut off on the same day.
+    paused = (state for state in states if state.is_unfinished and time.time() - state.active_at < _PAUSE_SECONDS)
+    return states[0] if request.lastgroup == "question" else next(paused, states[0])
 
 
 def record_takeover(home: Path, session_id: str, chosen: SessionState) -> None:

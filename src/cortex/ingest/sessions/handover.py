@@ -21,13 +21,11 @@ from cortex.memory.recent_sessions import RecentSession
 HANDOVER_TOKENS = 800
 # A smaller budget has room only for the line that announces the work.
 HANDOVER_TOKENS_MIN = 200
-OTHERS_MAX = 3
 # A shorter request, such as "do the second one", needs the answer that it replies to.
 _SELF_CONTAINED_CHARS = 300
 _ACTION_CHARS = 120
 _OUTPUT_CHARS = 2_000
 _EDIT_CHARS = 400
-_OTHER_TITLE_CHARS = 60
 # If the parts would get fewer tokens on average, the least important one is left out.
 _PART_TOKENS_MIN = 30
 
@@ -59,7 +57,8 @@ def write_handover(chosen: SessionState, states: list[SessionState], max_tokens:
         *_describe_task(log, screen),
         *_describe_work(log, screen, chosen.entry),
     ]
-    others = _list_others(chosen, states, max_tokens // 4)
+    candidates = [state for state in unfinished.drop_continued(states) if state is not chosen]
+    others = unfinished.list_unfinished(candidates, max_tokens // 4, label="Other unfinished")
     room = max_tokens - token_count.count("\n".join([heading, *others]))
     return token_count.cut("\n".join([heading, *_fit_parts(parts, room), *others]), max_tokens)
 
@@ -150,19 +149,6 @@ def _label_earlier(label: str, calls: int) -> str:
 def _outline_plan(plan: str, read: Callable[[str], str]) -> str:
     items = _OUTLINE.findall(fences.remove_blocks(plan).replace("**", ""))
     return remove_sensitive("; ".join(filter(None, map(read, items))) or read(plan))
-
-
-def _list_others(chosen: SessionState, states: list[SessionState], max_tokens: int) -> list[str]:
-    others = [state for state in unfinished.drop_continued(states) if state.is_unfinished and state != chosen]
-    if not others:
-        return []
-    lines = [f"Other unfinished sessions: {len(others)}. Recall `continue ID` for one of them."]
-    for state in others[:OTHERS_MAX]:
-        title = f" {quote(state.title, _OTHER_TITLE_CHARS)}" if state.title else ""
-        line = f"- {state.short_id}{title} ({state.describe()})"
-        if token_count.count("\n".join([*lines, line])) <= max_tokens:
-            lines.append(line)
-    return lines
 
 
 def _fit_parts(parts: list[_Part], room: int) -> list[str]:

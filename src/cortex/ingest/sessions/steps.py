@@ -31,15 +31,18 @@ async def add_unfinished_work(call: OperationCall, request: Recall) -> Briefing:
         states = [state for state in states if state is not own]
         handover = await _write_handover(call, request, states, own)
     except OSError as error:
-        return _add_note(await call.proceed(request), f"Cannot look for unfinished work: {error}.", query)
+        return _add_notes(await call.proceed(request), [f"Cannot look for unfinished work: {error}."], query)
     if handover:
         budget = request.max_tokens or settings.recall_tokens
         subject = None if tasks.is_bare_continuation(query) else query
         rest = structs.replace(request, query=subject, max_tokens=budget - briefings.measure_handover(handover))
         return briefings.add_handover(await call.proceed(rest), handover)
     briefing = await call.proceed(request)
-    line = None if own and query else unfinished.announce_work(states)
-    return _add_note(briefing, line, query) if line else briefing
+    if tasks.find_continuation(query):  # It names no session, or the budget is too small.
+        notes = unfinished.list_unfinished(unfinished.drop_continued(states), briefing.max_tokens // 2)
+    else:
+        notes = [] if own and query else list(filter(None, [unfinished.announce_work(states)]))
+    return _add_notes(briefing, notes, query) if notes else briefing
 
 
 async def _write_handover(
@@ -79,6 +82,6 @@ def _find_own_session(states: list[SessionState], caller: Caller) -> SessionStat
     return max(own, key=lambda state: (state.is_in_worktree, state.active_at), default=None)
 
 
-def _add_note(briefing: Briefing, note: str, query: str) -> Briefing:
+def _add_notes(briefing: Briefing, notes: list[str], query: str) -> Briefing:
     facts = list(map(briefings.restore_fact, briefing.facts))
-    return briefings.rebuild_briefing(briefing, facts, [note], has_query=bool(query))
+    return briefings.rebuild_briefing(briefing, facts, notes, has_query=bool(query))

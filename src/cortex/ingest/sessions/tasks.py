@@ -30,7 +30,8 @@ _CONTINUATION = re.compile(
     r"(?:(?P<bare>\s*(?:$|[.!?,…]|(?:where|what|from|it|please)\b))"
     r"|(?P<object>\s*(?:[^\w\s]|(?:with|on|up|that|this|the|my|our|work\w*)\b)))?"
     r"|(?P<question>\b(?:we|i|you|it|claude|codex|gemini) (?:\w+ )?(?:left|leave) off\b|\bwhere were we\b"
-    r"|\bunfinished work\b|^\W*[请請]?(?:继续|繼續|続き|続けて|계속))",
+    r"|\bwhat (?:was i|were we) (?:doing|working on)\W*$|\bunfinished work\b"
+    r"|^\W*[请請]?(?:继续|繼續|続き|続けて|계속))",
     re.IGNORECASE,
 )
 

@@ -6,11 +6,11 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import NamedTuple
 
-from cortex.base import times
+from cortex.base import times, token_count
 from cortex.base.quoting import format_label, quote
 from cortex.importers.transcripts.endings import SessionEnding, read_ending
 from cortex.memory import recent_sessions
-from cortex.memory.activity.events import digest_session
+from cortex.memory.activity.events import name_hook_session
 from cortex.memory.recall.fact_lines import format_age
 from cortex.memory.recent_sessions import RecentSession
 from cortex.settings import Settings
@@ -18,7 +18,8 @@ from cortex.settings.project_detection import find_worktree, read_branch
 
 # A session whose transcript grew this recently may still be running. Nothing tells it from one that was just killed.
 RUNNING_SECONDS = 120
-_PLACE_CHARS = 60
+LISTED_MAX = 5
+_NAME_CHARS = 60
 
 
 class SessionState(NamedTuple):
@@ -34,7 +35,7 @@ class SessionState(NamedTuple):
 
     @property
     def short_id(self) -> str:
-        return digest_session(self.entry.session)[:8]
+        return name_hook_session(self.entry.session, self.entry.host, self.entry.project)
 
     @property
     def is_cut_off(self) -> bool:
@@ -56,7 +57,7 @@ class SessionState(NamedTuple):
     def describe(self) -> str:
         """Return the client, the place and the time, as in `Codex, this worktree, branch main, 5m ago`."""
         place = "this worktree" if self.is_in_worktree else f"worktree {quote(self.entry.worktree)}"
-        branch = [f"branch {format_label(self.entry.branch, _PLACE_CHARS)}"] if self.entry.branch else []
+        branch = [f"branch {format_label(self.entry.branch, _NAME_CHARS)}"] if self.entry.branch else []
         age = format_age(times.to_stored(datetime.fromtimestamp(self.active_at, UTC)), datetime.now(UTC))
         running = ["may still be running"] if self.may_be_running else []
         return ", ".join([self.entry.client, place, *branch, f"{age} ago", *running])
@@ -109,6 +110,20 @@ def drop_continued(states: list[SessionState]) -> list[SessionState]:
         )
 
     return [state for state in states if not is_continued(state)]
+
+
+def list_unfinished(states: list[SessionState], max_tokens: int, *, label: str = "Unfinished") -> list[str]:
+    """Return the lines that list these sessions if they are unfinished. The first one is not limited."""
+    listed = [state for state in states if state.is_unfinished]
+    if not listed:
+        return []
+    lines = [f"{label} sessions: {len(listed)}. Recall `continue ID` for one of them."]
+    for state in listed[:LISTED_MAX]:
+        title = f" {quote(state.title, _NAME_CHARS)}" if state.title else ""
+        line = f"- {state.short_id}{title} ({state.describe()})"
+        if token_count.count("\n".join([*lines, line])) <= max_tokens:
+            lines.append(line)
+    return lines
 
 
 def announce_work(states: list[SessionState]) -> str | None:

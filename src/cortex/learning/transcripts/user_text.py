@@ -11,7 +11,7 @@ from cortex.importers.transcripts.messages import (
     list_objects,
     list_tool_calls,
 )
-from cortex.importers.transcripts.private_text import CLIENT_MESSAGES, strip_client_text
+from cortex.importers.transcripts.private_text import CLIENT_MESSAGES, REQUEST_HEADING, strip_client_text
 from cortex.learning.transcripts.paste_records import mark_paste_elements
 from cortex.learning.transcripts.streaming import Line
 
@@ -25,8 +25,7 @@ _HANDOVERS = (
     "A previous agent produced the plan below",
 )
 _PLAN_FEEDBACK = "\nUser feedback on this plan: "
-# Codex's editor extension puts open files and selections before the first, and Gemini CLI files after the second.
-_REQUEST_HEADING = re.compile(r"\A# .*\n## My request(?: for Codex)?:", re.DOTALL)
+# Gemini CLI puts files after this.
 _REFERENCED_FILES = "--- Content from referenced files ---"
 _LEADING_WRAPPERS = re.compile(r"\A(?:\s*<(skill|[a-z]+[_-][\w-]+)(?: [^<>]{0,500})?>.*?</\1>)+", re.DOTALL)
 # Claude Code puts the message first for a skill or custom command, and the name first for a command of its own.
@@ -84,7 +83,7 @@ def strip_additions(line: Line, text: str) -> str:
     text = _BARE_COMMAND.sub("", _LEADING_WRAPPERS.sub("", strip_client_text(text)).strip())
     if command and not text:
         return f"/{command[1]}"
-    text = _REQUEST_HEADING.sub("", text.partition(_REFERENCED_FILES)[0])
+    text = REQUEST_HEADING().sub("", text.partition(_REFERENCED_FILES)[0])
     return _IMAGE.sub("", text).strip()
 
 

@@ -52,6 +52,15 @@ def digest_session(session: str) -> str:
     return session and ids.to_hex(ids.uuid8(session))[:16]
 
 
+def name_session(key: tuple[object, ...], began_at: str = "") -> str:
+    return ids.shorten_id(ids.uuid8(repr((key, began_at))))
+
+
+def name_hook_session(session: str, client: str, project: str) -> str:
+    """Return the id under which `cortex activity` lists a client's session."""
+    return name_session((False, digest_session(session), client, project, ""))
+
+
 class RecordedEvent(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """One event: a hook or a tool replied, or a hook saved something.
 

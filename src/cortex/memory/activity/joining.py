@@ -4,8 +4,8 @@ from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from cortex.base import ids, times
-from cortex.memory.activity.events import RecordedEvent
+from cortex.base import times
+from cortex.memory.activity.events import RecordedEvent, name_session
 
 # After this much idle time, a tool call starts a new session unless its process id matches an existing session.
 IDLE_SECONDS = 2 * 3_600
@@ -41,8 +41,7 @@ def join_sessions(events: Sequence[RecordedEvent]) -> list[JoinedSession]:
             session = by_source.get(key)
             has_id = bool(event.source) and not is_tool
             if session is None or not (has_id or _is_recent(session, event, IDLE_SECONDS)):
-                name = repr((key, "" if has_id else event.at))
-                session = by_source[key] = JoinedSession(ids.shorten_id(ids.uuid8(name)))
+                session = by_source[key] = JoinedSession(name_session(key, "" if has_id else event.at))
                 sessions.append(session)
         session.events.append(event)
         if event.processes and not is_tool:

@@ -144,7 +144,10 @@ def _add_turn(change: SessionChange, fact: Fact, written: Sequence[TurnChanges])
 def _add_reason(change: SessionChange, content: str, turns: Sequence[SavedTurn], turn: SavedTurn) -> SessionChange:
     task = turn.prompt if terms.extract_request(turn.prompt) else change.task
     # A problem is the prompt that stated the task, so its beginning would be shown twice.
-    cause = _find_cause(content, turns, turn).removeprefix(task.removesuffix("…")).lstrip(". ")
+    cause = _find_cause(content, turns, turn)
+    if task.endswith("…") and cause.startswith(task[:-1]):
+        cause = f"…{cause[len(task) - 1 :]}"
+    cause = cause.removeprefix(task).lstrip(". ")
     return structs.replace(change, task=task, reason=f"{abridge(cause, CAUSE_CHARS)} {turn.answer}".lstrip())
 
 

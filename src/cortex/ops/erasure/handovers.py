@@ -3,6 +3,7 @@
 from cortex.errors import Unavailable
 from cortex.memory import forgotten_phrases, recent_sessions
 from cortex.memory.recent_sessions import RecentSession
+from cortex.memory.text_lines import split_words
 from cortex.ops.erasure.plan import Erasure
 from cortex.settings.project_detection import USER
 
@@ -17,16 +18,18 @@ def clean_sessions(erasure: Erasure) -> None:
     erased = {*outcome.erased, *(fact_id for store in erasure.stores.local for fact_id in store.erased)}
     parts = [part for part in erasure.done if part.role != "quote"]
     phrases = {words for part in parts for words in part.text.list_distinctive()}
-    projects = {erasure.deleted_project, *(project for part in parts for project in part.projects)}
+    phrases.update(filter(None, [split_words(erasure.containing or "")]))
+    projects: set[str | None] = {project for part in parts for project in part.projects}
     if (client := erasure.stores.client) and client.caller.project in projects:
         projects.add(client.caller.alias)  # the hooks may still use a project's former name
     # An episode that only lost a quote lives on in a copy. The hashes keep that quote out of the hand-over.
     copies = {quote.id: quote.replacement for quote in outcome.removed_quotes if phrases}
 
+    def is_selected(entry: RecentSession) -> bool:
+        return entry.episode in erased or entry.session in outcome.sessions
+
     def is_affected(entry: RecentSession) -> bool:
-        return entry.episode in erased or (
-            entry.uses_memory(settings) and not projects.isdisjoint((entry.project, USER))
-        )
+        return is_selected(entry) or (entry.uses_memory(settings) and not projects.isdisjoint((entry.project, USER)))
 
     try:
         if not any(map(is_affected, recent_sessions.read_sessions(settings.home, with_expired=True))):
@@ -34,7 +37,7 @@ def clean_sessions(erasure: Erasure) -> None:
         with recent_sessions.change_sessions(settings.home, is_durable=True) as sessions:
             for entry in filter(is_affected, sessions):
                 entry.episode = copies.get(entry.episode) or entry.episode
-                if entry.episode in erased or entry.project == erasure.deleted_project:
+                if is_selected(entry) or entry.project == erasure.deleted_project:
                     entry.withdraw()
                 forgotten_phrases.add_phrases(entry, phrases)
     except (OSError, Unavailable):

@@ -9,7 +9,7 @@ from msgspec import Struct, field, structs
 
 from cortex.db.connect import Tx
 from cortex.errors import CortexError, NotFound
-from cortex.memory import histories, moves
+from cortex.memory import histories, moves, recent_sessions
 from cortex.memory.captured import CapturedLesson, SharedLesson
 from cortex.memory.erasure import select_unerased
 from cortex.ops.erasure import report
@@ -29,6 +29,8 @@ class Erasure(Struct):
     # True if the user named the statements. Deleting a project or a tag spares facts that were moved out of it.
     follows_moves: bool = True
     deleted_project: str | None = None
+    # The text by which the facts were selected.
+    containing: str | None = None
     # False if the shared database is left to a later sweep. The others have one user, and are scrubbed at once.
     waits: bool = True
     # What episodes may quote: the lessons (with the link of a shared one), and the quotes of learned facts by id.
@@ -77,6 +79,9 @@ async def _plan_bulk(stores: Stores, request: BulkErasure) -> Erasure:
         ctx = stores.local[0].ctx
         project = check_name(selector.project or ctx.caller.project)
         outcome.workspaces = await asyncio.to_thread(list_workspace_names, ctx.settings, project)
+    if (selector.whole_project or selector.containing) and stores.is_owner and not stores.is_postgres:
+        erasure.containing = selector.containing
+        outcome.sessions = await asyncio.to_thread(_select_sessions, stores, selector)
     hint = report.advise_on_empty_project(outcome)
     targets = await _split_request(stores, request)
     for store, own_request in targets:
@@ -106,6 +111,19 @@ async def _plan_bulk(stores: Stores, request: BulkErasure) -> Erasure:
         copies = await stores.shared.ctx.database.read(partial(select_unerased, fact_ids=ids))
         erasure.parts[:0] = await _plan_hub_copies(stores.shared, copies, follows_moves=erasure.follows_moves)
     return erasure
+
+
+def _select_sessions(stores: Stores, selector: selection.FactSelector) -> list[str]:
+    """Select the recent agent sessions too, because one that was just cut off has no episode to select."""
+    caller = stores.client.caller if stores.client else stores.local[0].ctx.caller
+    return [
+        entry.session
+        for entry in recent_sessions.read_sessions(stores.settings.home)
+        if entry.uses_memory(stores.settings)
+        and (selector.all_projects or entry.project == (selector.project or caller.project))
+        and not entry.is_withdrawn
+        and (selector.whole_project or entry.mentions(str(selector.containing)))
+    ]
 
 
 async def _split_request(stores: Stores, request: BulkErasure) -> list[tuple[Store, BulkErasure]]:

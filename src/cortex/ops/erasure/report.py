@@ -101,6 +101,8 @@ class ErasureOutcome(Struct):
     replica_folders: list[str] = []
     backups: list[KeptCopy] = []
     workspaces: list[str] = []
+    # The ids of the recent agent sessions that the selection covers, whether or not they have an episode yet.
+    sessions: list[str] = []
     # The ids of uploaded facts by server URL. An interrupted upload has left none.
     uploads_left: dict[str, list[str]] = {}
     has_team_file: bool = False
@@ -192,10 +194,15 @@ def _describe_preview(outcome: ErasureOutcome, selector: FactSelector) -> Iterat
         yield "A fact is erased completely if any of them matches."
     yield from _describe_plans(outcome, "This includes")
     yield from (selected.note for selected in outcome.selections)
+    if outcome.sessions:
+        sessions = format_count(len(outcome.sessions), "recent agent session")
+        yield f"Confirming, or passing --yes, also ends the hand-over of {sessions}."
 
 
 def _describe_erasure(outcome: ErasureOutcome) -> Iterator[str]:
     yield from map(_describe_quote, outcome.removed_quotes)
+    if outcome.sessions:
+        yield f"Ended the hand-over of {format_count(len(outcome.sessions), 'recent agent session')}."
     yield from _describe_peers(outcome)
     if outcome.patterns:
         patterns = format_count(len(set(outcome.patterns)), "pattern")
