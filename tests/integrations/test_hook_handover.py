@@ -610,7 +610,7 @@ def test_renamed_project_keeps_its_unfinished_work(home):
     assert TASK in recall(home, "continue", "--project", "shop")
 
 
-@pytest.mark.parametrize("selection", [("--containing", "LEDGER export"), ("--all",)])
+@pytest.mark.parametrize("selection", [("--containing", "LEDGER export", "--all-projects"), ("--all",)])
 def test_forget_reaches_a_session_that_has_no_episode_yet(home, selection):
     home.open().close()
     begin_work(home)
@@ -625,7 +625,7 @@ def test_forget_by_text_spares_the_sessions_without_it(home):
     home.store("Initech pays late.")
     begin_work(home)
 
-    home.run("forget", "--containing", "Initech", "--yes")
+    home.run("forget", "--containing", "Initech", "--all-projects", "--yes")
 
     assert f'Task: "{TASK}"' in recall(home, "continue")
 

@@ -39,9 +39,8 @@ class ForgottenText:
         self._short_texts: set[Words] = set()
         for part in set(parts):
             phrases = list_phrases(part)
-            if client := kept_sessions.find_client_line(
-                part.key, part.content
-            ):  # All of a client's sessions have this line.
+            # All of a client's sessions have this line.
+            if client := kept_sessions.find_client_line(part.key, part.content):
                 phrases = [words for words in phrases if words != text_lines.split_words(client)]
             self.lines.update(phrases)
             distinctive = list(filter(text_lines.is_distinctive, phrases))
