@@ -185,6 +185,9 @@ class _TurnMatcher:
         self._by_word: dict[str, list[_Episode]] = {}
 
     def match_nearest(self, hits: list[tuple[VectorHit, _Episode]], *, is_foreign: bool) -> list[PromptMatch]:
+        # A session's title and reasons resemble any prompt, so they would raise the crowd's cosine above every turn.
+        starts = {episode: self._find_first_turn(episode) for episode in {episode for _, episode in hits}}
+        hits = [(hit, episode) for hit, episode in hits if hit.end > starts[episode]]
         nearest = list(dict.fromkeys(episode for _, episode in hits))[:NEAREST_EPISODES]
         crowd = next((hit.cosine for hit, episode in hits if episode not in nearest), _USUAL_CROWD_COSINE)
         close = [(hit, episode) for hit, episode in hits[:_SCORED_TURNS] if hit.cosine >= COSINE_MIN]
@@ -216,6 +219,12 @@ class _TurnMatcher:
                     if name in _list_code_names(turn.answer) and not self._is_routine([turn])
                 ]
         return matches
+
+    @staticmethod
+    def _find_first_turn(episode: _Episode) -> int:
+        content = str(query_value(episode.tx, _TEXT, (episode.row,)))
+        turns = session_turns.split_turns(content) if session_turns.has_turns(content) else []
+        return turns[0].start if turns else 0
 
     def _is_routine(self, turns: list[SavedTurn]) -> bool:
         """Check whether the user gave this order before, as with "check the new review comments".
