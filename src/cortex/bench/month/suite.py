@@ -23,6 +23,7 @@ from cortex.bench.probe_process import measure
 from cortex.bench.steps import Options, StepCounter, make_temporary_folder
 from cortex.bench.task import Task
 from cortex.errors import Invalid, Unavailable
+from cortex.memory import kept_sessions
 
 BENCH_MONTH_SECONDS = 3_600
 BENCH_MONTH_BYTES = 64 << 20
@@ -162,9 +163,7 @@ def review_story(folder: Path, before: list[JudgedQuestion]) -> ReviewScore:
     def count_repeats(questions: list[JudgedQuestion]) -> int:
         # The last session's episode may mention a fact, but that does not count as a repeat.
         briefings = ([one for one in question.lines if one.place == "start"] for question in questions)
-        return max(
-            sum(one.noise == "repeat" and not one.text.startswith("Session in ") for one in b) for b in briefings
-        )
+        return max(sum(one.noise == "repeat" and kept_sessions.CLIENT not in one.text for one in b) for b in briefings)
 
     return ReviewScore(
         items=items,
