@@ -272,6 +272,32 @@ def test_command_of_an_agent_skips_its_own_session(home):
     assert "taxes" not in text
 
 
+def test_tool_call_skips_its_own_session_only_while_that_is_active(home):
+    session = begin_work(home)
+    call = {"name": "cortex_recall", "arguments": {"query": "continue"}}
+    client = {
+        "protocolVersion": "2025-06-18",
+        "capabilities": {},
+        "clientInfo": {"name": "claude-code", "version": "1"},
+    }
+
+    def recall_by_tool():
+        with home.start("mcp", "start") as server:
+            for number, (method, params) in enumerate([("initialize", client), ("tools/call", call)]):
+                server.stdin.write(
+                    json.dumps({"jsonrpc": "2.0", "id": number, "method": method, "params": params}).encode() + b"\n"
+                )
+                server.stdin.flush()
+                reply = server.stdout.readline()
+        return json.loads(reply)["result"]["content"][0]["text"]
+
+    assert TASK not in recall_by_tool()
+
+    session.let_pass(600)
+
+    assert TASK in recall_by_tool()
+
+
 def test_recall_without_a_query_announces_the_work(home):
     begin_work(home)
 

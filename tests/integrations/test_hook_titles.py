@@ -104,6 +104,13 @@ def test_each_turn_lists_its_files_and_the_commit_that_followed(home):
     ]
 
 
+def test_key_from_init_does_not_make_a_database_shared(home):
+    home.start("init").communicate(timeout=60)
+    assert "first" in home.run("key", "list")
+
+    assert REASON in save(home, PLAN).content
+
+
 def test_database_with_an_api_key_gets_no_prompt_text(home):
     home.open().close()
     home.start("key", "create", "--name", "colleague").communicate(timeout=60)

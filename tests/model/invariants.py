@@ -14,6 +14,7 @@ from tests.model.world import World
 
 import cortex
 from cortex.db.connect import connect_reader
+from cortex.memory.kept_sessions import remove_prompt_text
 from cortex.memory.model import Fact
 from cortex.memory.state_records import RECORD_KINDS
 
@@ -30,7 +31,8 @@ def require_none(kind: str, faults: Iterable[object]) -> None:
 
 
 def identify_fact(fact: Fact) -> Markers:
-    markers = find_markers(fact.content)
+    # A saved session's title and problem may quote a prompt from which a fact was learned.
+    markers = find_markers(remove_prompt_text(fact.content) if fact.type == "episode" else fact.content)
     return markers[:1] if fact.type == "episode" else markers  # an episode may go on to quote a lesson
 
 

@@ -566,7 +566,7 @@ def test_hooks_keep_episodes_private_on_new_setups(
     assert word in ana.run("episode", "list")
     assert f"changed {word}.py]" in ana.run("episode", "list", "--at", str(ana.clone / f"{word}.py"))
     briefing = ana.ask("recall", f"why is {word}.py so long?")
-    assert len(briefing["facts"] + briefing["changes"]) == 1
+    assert sum(word in str(line) for line in briefing["facts"] + briefing["changes"] if line["project"] != "user") == 1
     assert has_text(node.db, word) == (role == "earlier client")
 
 

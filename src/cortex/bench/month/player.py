@@ -112,6 +112,7 @@ class _Player:
             client = SimulatedClient(self._user, "claude-code" if number % 3 else "codex", self._repository)
             at_prompt = client.submit_prompt(question.prompt)
             client.stop_server()
+            client.transcript.path.unlink()  # otherwise it would be announced as unfinished
             texts.append(HookTexts(at_start=client.briefing, at_prompt=at_prompt, problems=self._read_hook_errors()))
         return texts
 

@@ -79,7 +79,11 @@ def _find_own_session(states: list[SessionState], caller: Caller) -> SessionStat
         if "GEMINI_CLI" in ENVIRON:
             own += [state for state in running if state.entry.host == "gemini"]
     # If one agent has started another, the environment names both.
-    return max(own, key=lambda state: (state.is_in_worktree, state.active_at), default=None)
+    latest = max(own, key=lambda state: (state.is_in_worktree, state.active_at), default=None)
+    # The caller may have no entry, as with --no-keep. A guess must not hide the only work that it could mean.
+    if caller.face == "mcp" and latest and not latest.may_be_running and sum(one.is_offered for one in states) == 1:
+        return None
+    return latest
 
 
 def _add_notes(briefing: Briefing, notes: list[str], query: str) -> Briefing:

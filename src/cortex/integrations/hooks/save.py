@@ -52,7 +52,7 @@ from cortex.ops.episodes.messages import DrawPatterns
 from cortex.ops.facts.projects import ListProjects
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import ReviseFact, StoreFact
-from cortex.ops.node.api_keys import ReadKeyInfo, has_valid_key
+from cortex.ops.node.api_keys import ReadKeyInfo, has_key_holders
 from cortex.ops.node_state import hub_state
 from cortex.ops.operation import Instant
 from cortex.ops.search.catch_up import catch_up
@@ -227,7 +227,7 @@ async def _is_shared(config: Settings, memory: _Memory) -> bool:
         return True
     if config.hub_file.exists() or config.roster_path.exists():
         return True
-    return await memory.context.database.read(lambda tx: has_valid_key(tx) or bool(hub_state.list_devices(tx)))
+    return await memory.context.database.read(lambda tx: has_key_holders(tx) or bool(hub_state.list_devices(tx)))
 
 
 async def _draw_patterns(memory: _Memory, home: Path) -> None:

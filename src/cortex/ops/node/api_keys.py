@@ -23,6 +23,7 @@ from cortex.ops.node_state.api_key_records import IS_API_KEY, ApiKeyRecord, Keys
 from cortex.ops.operation import Access, Cli, Remote, Request, Serving, Steps, Terminal, operation
 from cortex.ops.permissions import SCOPES, Permissions, Scope
 
+FIRST_KEY = "first"
 KEYS_MAX = 10_000
 KEY_PATTERNS_MAX = 64
 KEY_RATE_MAX = 10_000_000
@@ -138,7 +139,7 @@ async def create(ctx: Context, request: CreateKey) -> NewApiKey:
 
 async def create_first_key(ctx: Context) -> str | None:
     """Create the database's first API key and return its secret. Return None if a key has ever existed."""
-    key, hashed = generate_key(ctx, CreateKey(name="first", scopes=["admin"]))
+    key, hashed = generate_key(ctx, CreateKey(name=FIRST_KEY, scopes=["admin"]))
 
     def decide(tx: Tx) -> Proposal[str | None]:
         if _count_keys(tx):
@@ -180,6 +181,12 @@ def generate_key(ctx: Context, request: CreateKey) -> tuple[NewApiKey, bytes]:
 def hash_secret(secret: str) -> bytes:
     """Hash a key for storage. A secret of 32 random bytes needs neither a salt nor a slow hash."""
     return hashlib.sha256(secret.encode()).digest()
+
+
+def has_key_holders(tx: Tx) -> bool:
+    """Check whether anyone else may read the database. The key that `cortex init` creates counts once it is used."""
+    sql = f"SELECT 1 FROM api_key WHERE {VALID} AND (name <> '{FIRST_KEY}' OR last_used_at IS NOT NULL) LIMIT 1"
+    return tx.execute(sql, (times.now(),)).fetchone() is not None
 
 
 def has_valid_key(tx: Tx) -> bool:
