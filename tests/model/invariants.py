@@ -150,6 +150,8 @@ def check_quotes(world: World, text: str, place: str) -> None:
     for statement in world.expected.statements:
         if statement.origin in {"lesson", "episode"}:  # episodes and patterns quote them until they are forgotten
             allowed |= statement.state.history
+        elif statement.origin == "learned" and statement.quoted_by is not None:  # its prompt is the episode's title
+            allowed |= set(statement.proposal[1:]) - world.expected.forgotten
     require_none(f"REVIVED in {place}", set(find_markers(text)) - allowed)
 
 

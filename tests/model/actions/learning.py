@@ -61,7 +61,7 @@ def _learn_and_check(world: World, *, is_sure: bool = True) -> None:
 
 @action(weight=3, is_sure=(True, True, False), has_episode=(False, True))
 def learn(world: World, *, is_sure: bool, has_episode: bool) -> None:
-    """Say something and learn it. Without a server, its shared episode has the prompt too."""
+    """Say something and learn it. Its episode has the prompt too, and is private if there is a server."""
     has_server = world.server is not None
     episode = world.expected.add("episode", is_private=has_server) if has_episode else None
     statement = world.expected.add_absent("learned", is_private=True)
