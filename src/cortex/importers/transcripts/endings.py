@@ -1,4 +1,4 @@
-"""How a session's last turn ended, judged by the end of its transcript alone, so that a start hook can afford it."""
+"""Classification of a session's last turn. It reads only the end of the transcript, to keep the start hook fast."""
 
 import os
 from collections.abc import Iterator, Mapping

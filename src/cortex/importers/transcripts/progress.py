@@ -1,4 +1,4 @@
-"""How far an agent session got: the steps of its plan, its latest tool calls and its last failure."""
+"""The progress of an agent session: the steps of its plan, its latest tool calls and its last failure."""
 
 import re
 from collections import deque

@@ -1,4 +1,4 @@
-"""What a saved session means for the list of recent sessions: its plan, its episode, and the sessions before it."""
+"""Updates the list of recent sessions after a save, and queues the earlier sessions that never ended."""
 
 from contextlib import suppress
 from pathlib import Path

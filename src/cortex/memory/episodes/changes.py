@@ -101,7 +101,7 @@ def _describe_change(fact: Fact, episode: Episode, place: str) -> SessionChange 
 
 
 def _match_address(files: Sequence[str], units: Sequence[str], place: str) -> str | None:
-    """Return the file or symbol that `place` names. A file stands in for its symbols if none of them is known."""
+    """Return the file or symbol that `place` names. Return the file if none of its symbols is recorded."""
     wanted_path, _, wanted_name = place.partition(":")
     for path in files:
         if not is_within(path, wanted_path):
