@@ -244,6 +244,7 @@ class Methods:
         allow_secret: bool | None = None,
         mask_secrets: bool | None = None,
         skip_retries: bool | None = None,
+        private: bool | None = None,
     ) -> StoredFacts:
         """Store several facts in one transaction.
 
@@ -873,7 +874,9 @@ class Methods:
         *,
         project: str | None = None,
         all_projects: bool | None = None,
-        kinds: list[Literal["disputed", "update", "stale", "changed", "unconfirmed", "duplicates", "junk", "new"]]
+        kinds: list[
+            Literal["disputed", "update", "stale", "changed", "unconfirmed", "duplicates", "junk", "new", "unshared"]
+        ]
         | None = None,
         limit: int | None = None,
         offset: int | None = None,
@@ -1571,7 +1574,8 @@ class Methods:
         """Move private facts to the shared database.
 
         Use it for facts that hooks captured, for example. Each gets a new id, with you as its author. Its earlier
-        revisions are erased, not shared. This writes nothing to git: `cortex share` does that.
+        revisions are erased, not shared. On a server, a preference is pinned, so that the team is briefed with it. This
+        writes nothing to git: `cortex share` does that.
         """
         return await self.call(SharePrivate(**_drop_unset(locals())))
 

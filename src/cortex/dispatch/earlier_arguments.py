@@ -37,7 +37,7 @@ def translate_arguments(operation: Operation, arguments: dict[str, Any]) -> tupl
         raise TooLarge(f"the batch has {len(facts)} facts", f"send at most {limits.BATCH_FACTS_MAX}")
     if unknown := shared.keys() - StoreFact.__struct_fields__:
         raise Invalid(f"unknown fact field {min(unknown)[:60]!r}", "leave it out")
-    of_batch = {"allow_secret": shared.pop("allow_secret")} if "allow_secret" in shared else {}
+    of_batch = {name: shared.pop(name) for name in ("allow_secret", "private") if name in shared}
     return BY_REQUEST[StoreFacts], of_batch | {"facts": [_apply_defaults(fact, shared) for fact in facts]}
 
 

@@ -88,7 +88,7 @@ class KeyedFactsStored(Command[list[StoredFact]], frozen=True, kw_only=True):
             same = [fact for fact in lookup.read_history(tx, fact_id) if fact.content == new.content]
             if not same or (is_user_project(new.project) and same[-1].project != new.project):
                 raise KeyReused("this Idempotency-Key was used for another request", "use a new one for each request")
-            return StoredFact(**structs.asdict(same[-1]), duplicate=True)
+            return StoredFact(**structs.asdict(same[-1]), duplicate=True, audience=self.store.audience)
         return structs.replace(new, id=fact_id)
 
 

@@ -11,6 +11,7 @@ from cortex.dispatch.local_backend import LocalBackend
 from cortex.errors import Corrupt, CortexError
 from cortex.ingest.imports.import_request import ImportFiles
 from cortex.memory import kept_sessions, private_damage
+from cortex.memory.audience import PREFERENCE
 from cortex.memory.personal_preferences import is_about_person
 from cortex.memory.private_record import PrivateLoss
 from cortex.memory.recall import briefings
@@ -105,6 +106,8 @@ def _may_be_private(loss: PrivateLoss, fact: NewFact, project: str) -> bool:
     if kept_sessions.is_saved_session(fact.type, fact.key):
         return bool(loss.record.keeps_episodes)
     if fact.key and loss.is_certain:  # a new value of a private fact key is private too
+        return True
+    if fact.type == PREFERENCE and loss.record.keeps_user:
         return True
     may_be_preference = fact.project is None and fact.type in preferences.TYPES
     return loss.record.keeps_user and may_be_preference and is_about_person(fact.content)

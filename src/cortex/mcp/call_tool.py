@@ -25,7 +25,7 @@ from cortex.mcp.project import Calling
 from cortex.mcp.session import ClientSession
 from cortex.memory.model import Fact, StoredFact
 from cortex.memory.recall.briefings import Briefing, limit_briefing
-from cortex.ops.facts.write import StoredFacts
+from cortex.ops.facts.write import StoredFacts, StoreFact, StoreFacts
 from cortex.ops.operation import Operation, Request
 from cortex.ops.search.search import SearchResult
 from cortex.settings.project_detection import USER
@@ -154,7 +154,14 @@ def _choose_format(session: ClientSession, calling: Calling, max_tokens: int | N
 
 async def _run(session: ClientSession, calling: Calling, request: Request[Any], form: _ResultFormat) -> Struct:
     with PartialRead(BY_REQUEST[type(request)]) as reading:
-        response = await session.run(calling, request, form.tree)
+        try:
+            response = await session.run(calling, request, form.tree)
+        except CortexError as error:
+            if error.reason != "outage" or not isinstance(request, StoreFact | StoreFacts):
+                raise
+            from cortex.mcp.offline_stores import store_privately  # a server is rarely away
+
+            response = await store_privately(partial(session.run, calling, tree=form.tree), request, error)
         if form.recall_limit:
             response = limit_briefing(response, form.recall_limit, has_query=bool(getattr(request, "query", None)))
         return redact.redact_response(reading.mark(request, response))

@@ -91,8 +91,9 @@ async def _exists(session: ClientSession, calling: Calling, name: str, *, is_rea
                 return True
     except Forbidden:
         return False
-    except (Unauthenticated, Unavailable):
-        if not is_read:
+    except (Unauthenticated, Unavailable) as error:
+        if not is_read and error.reason != "outage":
             raise
-        return True  # the read reports the outage itself, with the facts that are still available
+        # A read reports the outage itself. A store is kept privately, where only the project that was meant finds it.
+        return is_read
     return False

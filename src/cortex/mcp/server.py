@@ -18,8 +18,10 @@ from mcp.types import (
 
 from cortex.base.version import __version__
 from cortex.mcp import call_tool, initialize, prompts, resources, roots, subscriptions, tools
+from cortex.mcp.client_folder import is_team_folder
 from cortex.mcp.project import Calling
 from cortex.mcp.session import ClientSession
+from cortex.memory.audience import OWNER
 
 P = TypeVar("P")
 T = TypeVar("T")
@@ -85,10 +87,17 @@ async def _add_instructions(at: Callable[[Calling], ClientSession], ctx: Calling
     if ctx.method in ("initialize", "server/discover") and isinstance(result, dict):
         with suppress(MCPError):  # headers that the API key does not allow are rejected at the first call
             session = at(ctx)
-            result["instructions"] = initialize.compose_instructions(session.settings.mcp_tools)
+            is_shared = _is_shared(session)
+            result["instructions"] = initialize.compose_instructions(session.settings.mcp_tools, is_shared=is_shared)
             if session.resolver.is_stateless:
                 result["capabilities"]["resources"]["subscribe"] = False
     return result
+
+
+def _is_shared(session: ClientSession) -> bool:
+    if session.grant.is_owner:
+        return is_team_folder(session.settings)
+    return session.grant.identify_person(None) not in (None, OWNER)
 
 
 def _wrap_with_roots_request(

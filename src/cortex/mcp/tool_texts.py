@@ -38,6 +38,7 @@ TOOL_TEXTS: dict[type, ToolText] = {
             "valid_until": "Its last day, or 7d from now.",
             "at": "Code it is about: path:name.",
             "project": "Default: the current one.",
+            "private": "Keep it from the team.",
         },
     ),
     SearchFacts: ToolText(

@@ -16,7 +16,7 @@ from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import Conflict, Invalid, NotFound
 from cortex.ledger.fact_fields import FACT_FIELDS
-from cortex.memory import change_order, fact_numbers, kept_sessions, pins
+from cortex.memory import audience, change_order, fact_numbers, kept_sessions, pins
 from cortex.memory.application_data import MESSAGE_ID
 from cortex.memory.model import GIT_META_KEY, SHARED_AS_KEY, TEAM_META_KEY, Fact, NearbyFact, Objection, get_git_state
 from cortex.memory.project_access import EVERYWHERE, ProjectAccess
@@ -308,6 +308,7 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
     `vouched` excludes facts that a briefing sets apart. `hide_false` excludes facts that a person resolved as false.
     `without_documents` excludes those documents' uncorrected sections. `agent` matches the author, ignoring
     case. Without an `@`, it matches that agent on every machine. `viewpoint` excludes rules that do not apply there.
+    `briefed` is the person whom a briefing or a prompt is for. It excludes other people's preferences.
     """
 
     projects: tuple[str, ...] | None
@@ -332,6 +333,7 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
     stale: Staleness | None = None
     meta: "MetaFilter | None" = None
     viewpoint: rule_scopes.Viewpoint | None = None
+    briefed: str | None = None
 
     def with_dates(self, since: str | None, until: str | None) -> "Filters":
         return msgspec.structs.replace(self, since=since and str(since), until=until and str(until))
@@ -402,6 +404,9 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
         if self.viewpoint is not None:
             bindings.update(self.viewpoint.bind())
             yield f"({rule_scopes.DISTANCE} <= {self.viewpoint.distance_max} OR {pins.IS_PINNED})"
+        if self.briefed is not None:
+            bindings["person"] = self.briefed
+            yield audience.build_briefed_sql(self.briefed)
         if self.without_documents:
             names = _bind_placeholders("document", self.without_documents, bindings)
             yield f"(r.key IS NULL OR {_IS_REWRITTEN} OR substr(r.key, 1, instr(r.key, '#') - 1) NOT IN ({names}))"

@@ -21,6 +21,8 @@ GIT_META_KEY = "cortex.git"
 UNKNOWN_DATES = ("unknown", "pending")
 # The `meta` key of a private entry that was edited after `private share`. It holds the id of the shared fact.
 SHARED_AS_KEY = "cortex.shared_as"
+# The `meta` key of a private fact that waits to be shared. It holds the ids of the shared facts that it then replaces.
+UNSHARED_KEY = "cortex.unshared"
 # The `caveats` of a fact. They are determined when it is read, and never stored.
 POSSIBLY_OUTDATED = "possibly outdated"
 DIFFERS_FROM_FILE = "unreviewed: differs from the team's file"
@@ -189,8 +191,16 @@ class NearbyFact(Result, frozen=True, kw_only=True):
 
 
 ComparedBy = Literal["meaning", "words"]
+Audience = Literal["private", "local", "shared", "author"]
 # The note on a fact that was stored in the private database.
 PRIVATE_NOTE = "Private: it stays on this machine."
+_AUDIENCE_TEXTS: dict[Audience, str] = {
+    "private": PRIVATE_NOTE,
+    "local": "Only this machine has it.",
+    "shared": "Shared: everyone with access to the project can read it.",
+    "author": "Everyone with access to the project can find this preference, but only your agents are briefed with it "
+    "unless it is pinned.",
+}
 # The prefix of the note that is added when storing a fact counts as a vote.
 CONFIRMS_NOTE = "Your store confirms"
 
@@ -205,6 +215,19 @@ class StoredFact(WrittenFact, frozen=True, kw_only=True):
     replaces: Annotated[NearbyFact | None, Meta(description="The previous value of the fact's key.")] = None
     nearest: Annotated[list[NearbyFact], Meta(description="Facts that it may repeat or contradict.")] = []
     compared_by: Annotated[ComparedBy | None, Meta(description="How `nearest` was found; null if not searched.")] = None
+    audience: Annotated[
+        Audience | None,
+        Meta(
+            description="Who can read it. private, local: only this machine. shared: everyone with access to the "
+            "project. author: the same, but only its author's agents are briefed with it."
+        ),
+    ] = None
+
+    def describe_audience(self) -> list[str]:
+        """Return the sentence that says who can read the fact, unless `notes` has it."""
+        if self.audience is None or PRIVATE_NOTE in self.notes:
+            return []
+        return [_AUDIENCE_TEXTS[self.audience]]
 
 
 class RevisionContent(FactFields[str, str], frozen=True, kw_only=True):
@@ -212,7 +235,7 @@ class RevisionContent(FactFields[str, str], frozen=True, kw_only=True):
 
     `dated` is true if the caller passed `valid_from`. If it is false, the duplicate check covers the facts that are
     valid now. `personal` is reported in the response but not stored. `replaces` holds the ids of the facts to end.
-    `pinned` is set by imports.
+    `pinned` is set by imports. If `person` is set, a preference is no duplicate of one that is briefed only to others.
     """
 
     salt: bytes
@@ -220,6 +243,7 @@ class RevisionContent(FactFields[str, str], frozen=True, kw_only=True):
     personal: tuple[str, ...] = ()
     replaces: tuple[str, ...] = ()
     pinned: bool = False
+    person: str | None = None
 
 
 class SlotValue(Result, frozen=True, kw_only=True):

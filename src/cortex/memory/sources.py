@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from msgspec import structs
 
 from cortex.db.connect import Tx
-from cortex.memory import projects
+from cortex.memory import audience, projects
 from cortex.memory.lookup import Filters
 from cortex.memory.state_records import KEEPS_USER
 from cortex.memory.time_view import compute_effective_now
@@ -34,8 +34,11 @@ def build_sources(shared: Tx | None, private: Tx | None, filters: Filters) -> li
         visible = structs.replace(filters, without_tag=None)
         if private is not None and has_private_user_project(private):
             visible = hide_user(shared, visible)
+        if filters.briefed == audience.OWNER and not audience.has_other_writers(shared):
+            visible = structs.replace(visible, briefed=None)  # preparing the condition would only cost time
         sources.append(FactSource(shared, visible))
     if private is not None:
+        filters = structs.replace(filters, briefed=None)
         if filters.reach.hidden:  # A connected project's private facts are not copies.
             filters = structs.replace(filters, reach=filters.reach.hide(()))
         sources.append(FactSource(private, filters))

@@ -5,7 +5,9 @@ from contextvars import ContextVar
 from dataclasses import dataclass, replace
 from typing import Literal
 
+from cortex.base.user_projects import is_user_project
 from cortex.errors import Forbidden
+from cortex.memory.audience import name_person
 from cortex.memory.project_access import EVERYWHERE, ProjectAccess
 from cortex.settings.project_detection import USER
 
@@ -70,6 +72,12 @@ class Permissions:
     def person_id(self) -> str | None:
         """The id of the person who signed in. It is None for an API key, and for a token that came from one."""
         return None if self.sign_in is None else self.sign_in.person_id
+
+    def identify_person(self, project: str | None) -> str | None:
+        """Return the person whose preferences apply to the caller. In a user's project, all of them are the user's."""
+        if self.is_user_view or is_user_project(project or ""):
+            return None
+        return name_person(self.person_id, self.key_name)
 
     @property
     def erases_only_for(self) -> str | None:

@@ -10,7 +10,8 @@ from cortex.base.system import forks
 from cortex.db.connect import Tx
 from cortex.ops.journal import OutcomeUnknown
 from cortex.ops.node.api_key_cache import ApiKeyAccess, build_permissions
-from cortex.ops.node.api_keys import COLUMNS, VALID, decode_key_row
+from cortex.ops.node.api_keys import COLUMNS, decode_key_row
+from cortex.ops.node_state.api_key_records import VALID
 from cortex.ops.permissions import Permissions
 from cortex.postgres.connections import Connections, describe_error, translate_errors
 from cortex.postgres.tables import ChainRow

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from cortex.ops.review.model import ListReview, ReviewOutcome
     from cortex.settings import Settings
 
-_KINDS = "disputed, update, stale, changed, unconfirmed, duplicates, junk or new"
+_KINDS = "disputed, update, stale, changed, unconfirmed, duplicates, junk, new or unshared"
 
 
 @click.command(cls=CommandLine, remote=True)

@@ -207,7 +207,7 @@ def render_stored(fact: StoredFact, screen: Screen) -> Iterator[str]:
         format_fact_line(fact, screen, "already stored  " if fact.duplicate else "stored  "), fact, screen
     )
     yield from format_anchors(fact.anchors)
-    yield from (f"  {one_line(note)}" for note in fact.notes)
+    yield from (f"  {one_line(note)}" for note in (*fact.describe_audience(), *fact.notes))
     if is_resolved_false(fact):
         yield "  this fact was resolved as false, so briefings omit it"
     yield from _format_replaced(fact, screen)

@@ -98,6 +98,8 @@ def _render_shared(result: SharedFacts, _screen: Screen) -> Iterator[str]:
             f"shared  {shorten_id(fact.private_id)} as {shorten_id(fact.id)}  "
             f"{one_line(abridge(fact.content, _SHARED_CHARS))}"
         )
+        if fact.pinned:
+            yield "  it is pinned, so it comes first in everyone's briefings"
 
 
 RENDERERS: dict[type[Struct], Callable[[Any, Screen], Iterable[str]]] = {

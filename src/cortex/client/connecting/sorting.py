@@ -25,6 +25,7 @@ from cortex.memory import (
     unvouched,
 )
 from cortex.memory.anchors import stored
+from cortex.memory.audience import is_personal
 from cortex.memory.file_parts import FilePart
 from cortex.memory.learned.messages import LEARNED_FROM
 from cortex.memory.learned.records import QUOTE_KEY
@@ -224,6 +225,8 @@ def _explain_private(fact: Fact) -> str | None:
         return "it was learned from your sessions"
     if find_document(fact) is not None:
         return "its file is not followed, or was not uploaded"
+    if is_personal(fact):
+        return "it is a preference, and not pinned"
     if is_about_person(fact.content) or privacy.remove_marked_text(fact.content) != fact.content:
         return "it is personal"
     texts = {

@@ -52,8 +52,9 @@ from cortex.ops.episodes.messages import DrawPatterns
 from cortex.ops.facts.projects import ListProjects
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import ReviseFact, StoreFact
-from cortex.ops.node.api_keys import ReadKeyInfo, has_key_holders
+from cortex.ops.node.api_keys import ReadKeyInfo
 from cortex.ops.node_state import hub_state
+from cortex.ops.node_state.api_key_records import has_key_holders
 from cortex.ops.operation import Instant
 from cortex.ops.search.catch_up import catch_up
 from cortex.settings import Settings

@@ -100,6 +100,7 @@ def _format_stored(fact: StoredFact) -> str:
     outcome = duplicate_text if fact.duplicate else "Stored."
     parts = [
         f"{outcome} [{shorten_id(fact.id)} in {format_label(fact.project)}]{format_objection(fact.objection)}",
+        *fact.describe_audience(),
         *fact.notes,
     ]
     if is_resolved_false(fact):

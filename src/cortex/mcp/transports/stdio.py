@@ -6,6 +6,7 @@ from contextlib import ExitStack, suppress
 from cortex.base import limits
 from cortex.errors import TooLarge, Unavailable
 from cortex.mcp import initialize, lists
+from cortex.mcp.client_folder import is_team_folder
 from cortex.mcp.transports.descriptors import (
     Lines,
     LineSource,
@@ -36,7 +37,9 @@ def run(settings: Settings) -> int:
         if first is None:
             return 0
         tool_sets = settings.mcp_tools
-        answer = initialize.answer_initialize(first, tool_sets) or initialize.answer_discover(first, tool_sets)
+        is_shared = is_team_folder(settings)
+        answer = initialize.answer_initialize(first, tool_sets, is_shared=is_shared)
+        answer = answer or initialize.answer_discover(first, tool_sets, is_shared=is_shared)
         if answer is not None:
             write_all(outgoing, answer)
         with _keep_code_worker(settings):

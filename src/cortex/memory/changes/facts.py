@@ -14,7 +14,7 @@ from cortex.errors import Conflict, NotFound, RevisionConflict
 from cortex.ledger.chain import EntryPosition, LogAppender
 from cortex.ledger.encoding import compute_fact_digest
 from cortex.ledger.fact_fields import FACT_FIELDS
-from cortex.memory import change_versions, lookup, projects, unvouched
+from cortex.memory import audience, change_versions, lookup, projects, unvouched
 from cortex.memory.changes import derived_data
 from cortex.memory.model import GIT_META_KEY, Fact, RevisionContent, get_fact_fields, get_git_state
 from cortex.memory.search import near_duplicates
@@ -305,6 +305,8 @@ _HAS_LABELS = (
     """ AND :meta -> '$."cortex.import"' IS NULL"""
     " EXCEPT SELECT key, type, value FROM json_each(r.meta))"
 )
+# The API keys of a transaction's entries are recorded only at its end.
+_IS_JUST_WRITTEN = "r.actor = :actor AND r.idx >= (SELECT size FROM ledger_log WHERE id = r.log)"
 
 
 def _select_duplicate_row(
@@ -313,17 +315,21 @@ def _select_duplicate_row(
     visible, bindings = TimeView(as_of=None if new.dated else now).to_sql()
     dated = "AND r.valid_from = :valid_from" if new.dated else ""
     labelled = f"AND {_HAS_LABELS}" if is_user_project(new.project) else ""
+    briefed = ""
+    if new.type == audience.PREFERENCE and new.person is not None:
+        briefed = f"AND ({audience.build_briefed_sql(new.person)} OR {_IS_JUST_WRITTEN})"
     row_id = query_value(
         tx,
         "SELECT r.id FROM revision AS r INDEXED BY revision_fingerprint WHERE r.fingerprint = :fingerprint "
         f"AND {FINGERPRINTED} AND r.project_id = :project_id "
         "AND r.content = :content AND r.type = :type AND r.key IS :key AND r.thread IS :thread AND r.seq IS :seq "
-        f"AND r.valid_until IS :valid_until {dated} {labelled} AND {visible} "
+        f"AND r.valid_until IS :valid_until {dated} {labelled} {briefed} AND {visible} "
         f"AND (NOT {unvouched.APART} OR {unvouched.build_unvouched_sql(':actor')}) ORDER BY r.id LIMIT 1",
         {
             **bindings, "fingerprint": duplicate_key, "project_id": project_id, "content": new.content,
             "type": new.type, "key": new.key, "thread": new.thread, "seq": new.seq,
             "valid_until": new.valid_until, "valid_from": new.valid_from, "actor": actor, "meta": new.meta,
+            "person": new.person,
         },
     )  # fmt: skip
     assert row_id is None or isinstance(row_id, int)

@@ -4,6 +4,7 @@ from msgspec import Struct, structs
 
 from cortex.base import limits
 from cortex.base.result import Result
+from cortex.memory.audience import OWNER
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
 from cortex.memory.recall.arranging import Selection
@@ -25,10 +26,13 @@ class HookQuery(Struct, frozen=True, kw_only=True, omit_defaults=True):
     # The agent's folder within its repository. It belongs to the caller, so a server gets it in a header.
     folder: str = ""
 
-    def narrow(self, filters: Filters) -> Filters:
+    def narrow(self, filters: Filters, person: str | None = OWNER) -> Filters:
         """Add the query's filters to those for the caller's projects."""
         return structs.replace(
-            filters.without_false(), without_documents=self.without_documents, without_tag=self.without_tag
+            filters.without_false(),
+            briefed=person,
+            without_documents=self.without_documents,
+            without_tag=self.without_tag,
         )
 
 

@@ -6,8 +6,8 @@ from typing import Literal, NamedTuple, get_args
 from cortex.memory.review.decisions import ENDING_DIGITS, REVIEWED
 from cortex.memory.review.rows import FactRow
 
-# The most harmful kind comes first.
-ReviewKind = Literal["disputed", "update", "stale", "changed", "unconfirmed", "duplicates", "junk", "new"]
+# The most harmful kind comes first. A stored proposal refers to a kind by its index, so add new kinds at the end.
+ReviewKind = Literal["disputed", "update", "stale", "changed", "unconfirmed", "duplicates", "junk", "new", "unshared"]
 KINDS: tuple[ReviewKind, ...] = get_args(ReviewKind)
 
 
@@ -51,6 +51,8 @@ class ReviewCase(NamedTuple):
     @property
     def is_optional(self) -> bool:
         """Whether nothing waits for a decision: the fact or assessment is already in use, or the pair is a guess."""
+        if self.kind == "unshared":
+            return not self.rows[0].awaits_sharing
         is_in_use = self.kind in ("new", "unconfirmed") and not self.rows[0].is_candidate
         return is_in_use or self.is_assessed or self.is_guess
 

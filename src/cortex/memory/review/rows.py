@@ -13,13 +13,14 @@ from cortex.memory import captured, file_parts, kept_sessions, lookup, pins, pro
 from cortex.memory.anchors.stored import META_KEY
 from cortex.memory.application_data import IS_APPLICATION_DATA
 from cortex.memory.learned.opening import open_records
-from cortex.memory.model import Fact
+from cortex.memory.model import UNSHARED_KEY, Fact
 from cortex.memory.replacements import REPLACED_BY
 from cortex.memory.review import decisions
 from cortex.memory.review.decisions import TopicMark
 from cortex.memory.sources import narrow_sources
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates.reading import GROUP_ID, WORDINGS_MAX, Source
+from cortex.settings.project_detection import USER
 
 # The queue examines this many revisions per database at once, so its cost does not grow with the database.
 REVIEW_REVISIONS_MAX = 1_500
@@ -42,7 +43,8 @@ _COLUMNS = (
     " (SELECT trait FROM revision_trait WHERE revision_id = r.id),"
     f" {GROUP_ID},"
     f" ({file_parts.build_is_import_sql('r.log', 'r.idx')}) IS 1,"
-    f""" ifnull(instr(r.meta, '"{OVERRULES_KEY}"'), 0) > 0"""
+    f""" ifnull(instr(r.meta, '"{OVERRULES_KEY}"'), 0) > 0,"""
+    f""" ifnull(instr(r.meta, '"{UNSHARED_KEY}"'), 0) > 0 AND p.name <> '{USER}'"""
 )
 _BY_ROW = "json_each(:wanted) AS j CROSS JOIN revision AS r ON r.id = j.value"
 _BY_FACT = (
@@ -89,6 +91,7 @@ class FactRow(NamedTuple):
     group: str | None
     is_imported: bool
     may_overrule: bool
+    awaits_sharing: bool
 
     @property
     def order(self) -> tuple[str, int]:
@@ -106,8 +109,14 @@ class FactRow(NamedTuple):
 class RowReader:
     """Reads and caches rows and their decisions, using one snapshot of each database."""
 
-    def __init__(self, sources: Sequence[Source], now: str, named: Mapping[str, Fact] | None = None) -> None:
-        """`named` has the server's facts that the private database has records about."""
+    def __init__(
+        self, sources: Sequence[Source], now: str, named: Mapping[str, Fact] | None = None, *, has_server: bool = False
+    ) -> None:
+        """`named` has the server's facts that the private database has records about.
+
+        With `has_server`, the only source is the private database of a server's client.
+        """
+        self.has_server = has_server
         self.sources = sources
         self.now = now
         self.records = open_records(narrow_sources(sources, hide_false=True), TimeView(now), named or {})

@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from cortex.base import times
 from cortex.ledger.mark_entries import PROPOSAL
-from cortex.memory import captured, lookup
+from cortex.memory import audience, captured, lookup
 from cortex.memory.checks import junk
 from cortex.memory.recall import fading
 from cortex.memory.review import decisions, undo_log, updates
@@ -13,6 +13,7 @@ from cortex.memory.review.cases import KINDS, ReviewCase, make_case
 from cortex.memory.review.rows import REVIEW_REVISIONS_MAX, FactRow, RowReader, select_latest_revisions
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates.reading import BOILERPLATE, MAYBE_STATUS, STATUS, Source
+from cortex.settings.project_detection import USER
 
 # An undecided fact counts as new for this many days, or since the last review if that was longer ago.
 NEW_DAYS = 45
@@ -22,6 +23,7 @@ _WHY_TRAIT = {
     MAYBE_STATUS: "It looks like a status report on a task.",
     BOILERPLATE: "Many facts follow the same template.",
 }
+_WHY_AWAITED = "It was stored while the server was away, or is to replace a fact of the team."
 # A cursor has one part per database. `_DONE` marks a database that has no older revisions.
 _SEPARATOR = "~"
 _DONE = "-"
@@ -109,10 +111,24 @@ def find_cases(
     for row in undecided:
         is_recent = row.recorded_at >= new_since
         changed = _find_change(reader, row, reviewer) if is_recent and row.revision > 1 else None
-        if changed:
+        if row.awaits_sharing and row.holds:
+            yield make_case("unshared", row, _WHY_AWAITED)
+        elif changed:
             yield changed
         elif row.id not in from_model and (case := _classify_fact(row, tasks_fade, is_recent=is_recent)):
-            yield case
+            yield _offer_to_team(reader, case) if case.kind == "new" else case
+
+
+def _offer_to_team(reader: RowReader, case: ReviewCase) -> ReviewCase:
+    """Let the case of a new preference say how it becomes a rule of the team."""
+    row = case.rows[0]
+    if row.type != audience.PREFERENCE or row.project == USER:
+        return case
+    if reader.has_server:
+        return make_case("unshared", row, "Only your agents get this preference. Sharing pins it for the whole team.")
+    if row.is_pinned or not audience.has_other_writers(reader.sources[row.file].tx):
+        return case
+    return case._replace(why="Only its author's agents are briefed with this preference. Pin it for the whole team.")
 
 
 def _find_overruled(reader: RowReader, rows: Sequence[FactRow]) -> Iterator[ReviewCase]:
@@ -159,8 +175,7 @@ def arrange_cases(cases: Iterable[ReviewCase]) -> list[ReviewCase]:
     taken: dict[str, str] = {}
     pairs: set[tuple[str, str]] = set()
     arranged = []
-    # Only a dispute keeps a fact from being listed with the reason why a model hid it.
-    for case in sorted(cases, key=lambda case: (case.kind != "disputed", not case.is_assessed, KINDS.index(case.kind))):
+    for case in sorted(cases, key=_rank_rivals):
         # An update never changes its newer fact. The older fact may have several candidate successors.
         is_update = case.kind == "update"
         pair = (case.rows[0].id, case.rows[-1].id)
@@ -174,6 +189,13 @@ def arrange_cases(cases: Iterable[ReviewCase]) -> list[ReviewCase]:
             pairs.add(pair)
             arranged.append(case)
     return sorted(arranged, key=lambda case: KINDS.index(case.kind))
+
+
+def _rank_rivals(case: ReviewCase) -> tuple[int, ...]:
+    """Order the cases of one fact. Deciding another case would end the offer to share it."""
+    is_awaited = case.kind == "unshared" and not case.is_optional
+    # Only a dispute keeps a fact from being listed with the reason why a model hid it.
+    return not is_awaited, case.kind != "disputed", not case.is_assessed, KINDS.index(case.kind)
 
 
 def _find_change(reader: RowReader, row: FactRow, reviewer: str) -> ReviewCase | None:

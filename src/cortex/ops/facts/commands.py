@@ -11,9 +11,11 @@ from cortex.db.connect import Tx, query_integer
 from cortex.errors import CortexError, Invalid, RevisionConflict
 from cortex.ledger.chain import LogAppender
 from cortex.memory import entry_marks, lookup, pins, projects, slots, team
+from cortex.memory.audience import is_personal
 from cortex.memory.changes import bulk_insert, facts, import_runs, merge_projects, thread_numbers
 from cortex.memory.model import (
     NEAREST_MAX,
+    Audience,
     ChainFact,
     ChangedFact,
     ComparedBy,
@@ -53,9 +55,9 @@ def add_position(error: CortexError, number: int) -> None:
 class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="facts_stored"):
     """The command that stores the facts of one request atomically.
 
-    `compared_by` and `notes` go into the response when a single fact is stored. They are here because an idempotent
-    request saves its response in the same transaction. `reach` holds the caller's project patterns. An error names
-    other facts only if they are in those projects, and not in a `hidden` one.
+    `audience` goes into the response, and so do `compared_by` and `notes` when a single fact is stored. They are here
+    because an idempotent request saves its response in the same transaction. `reach` holds the caller's project
+    patterns. An error names other facts only if they are in those projects, and not in a `hidden` one.
     """
 
     order: ClassVar[Order] = "gossip"
@@ -65,13 +67,20 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
     notes: tuple[str, ...] = ()
     reach: tuple[str, ...] | None = None
     hidden: tuple[str, ...] = ()
+    audience: Audience | None = None
 
     def apply(self, tx: Tx, log: LogAppender) -> list[StoredFact]:
         if any(map(thread_numbers.lacks_number, self.facts)):
             return structs.replace(self, facts=tuple(thread_numbers.number_turns(tx, self.facts))).apply(tx, log)
         # Bulk loads skip comparison and fingerprinting, for speed.
-        if len(self.facts) > STORED_COMPARED_MAX:
-            return self._store_bulk(tx, log)
+        store = self._store_bulk if len(self.facts) > STORED_COMPARED_MAX else self._store_compared
+        return list(map(self._add_audience, self.facts, store(tx, log)))
+
+    def _add_audience(self, new: RevisionContent, fact: StoredFact) -> StoredFact:
+        is_for_author = self.audience == "shared" and new.person is not None and is_personal(fact)
+        return structs.replace(fact, audience="author" if is_for_author else self.audience)
+
+    def _store_compared(self, tx: Tx, log: LogAppender) -> list[StoredFact]:
         fingerprints = [near_duplicates.compute_fingerprint(new.content) for new in self.facts]
         previous_holders = [slots.find_current_id(tx, new.project, new.key, log.ts) for new in self.facts]
         # Adding the windows after all turns indexes each only once. Ending a turn needs them to be up to date.

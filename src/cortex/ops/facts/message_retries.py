@@ -42,7 +42,7 @@ class MessagesStored(FactsStored, frozen=True, kw_only=True, tag="messages_store
         )
         results.update(zip(fresh, store.apply(tx, log), strict=True))
         results |= {number: structs.replace(results[first], duplicate=True) for number, first in repeats.items()}
-        return [results[number] for number in range(len(self.facts))]
+        return [self._add_audience(new, results[number]) for number, new in enumerate(self.facts)]
 
     def _find_stored(self, tx: Tx) -> dict[bytes | None, str]:
         """Map identities to fact ids. Every revision counts, so a retry undoes no edit or retraction."""

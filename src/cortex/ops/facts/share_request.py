@@ -18,6 +18,7 @@ class SharedFact(Result, frozen=True, kw_only=True):
     private_id: str
     project: str
     content: str
+    pinned: bool = False
 
 
 class SharedFacts(Result, frozen=True, kw_only=True):

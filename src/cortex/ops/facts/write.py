@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Iterable, Sequence
 from functools import partial
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any, Literal, NoReturn
 
 from msgspec import Meta, Struct, structs
 
@@ -19,6 +19,7 @@ from cortex.ledger.fact_fields import FACT_FIELDS, list_fields_of_type
 from cortex.ledger.mark_entries import PIN_EXPORT_KEY, REVIEW_EXPORT_KEY
 from cortex.memory import captured, lookup, slots
 from cortex.memory.anchors.stored import collect_records
+from cortex.memory.audience import PREFERENCE
 from cortex.memory.learned.records import QUOTE_KEY
 from cortex.memory.model import (
     GIT_META_KEY,
@@ -63,6 +64,7 @@ DetectPreference = Annotated[
         "Default: on for MCP, and on the command line unless a setting names the project."
     ),
 ]
+KeepPrivate = Annotated[bool, Meta(description="Store it only on this machine, in the private database.")]
 
 
 class NewFact(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -102,7 +104,7 @@ class StoreFact(NewFact, Request[StoredFact], frozen=True, kw_only=True, forbid_
     allow_secret: refuse_secrets.AllowSecret = False
     compare: Compare | None = None
     detect_preference: DetectPreference | None = None
-    private: Annotated[bool, Meta(description="Store it only on this machine, in the private database.")] = False
+    private: KeepPrivate = False
 
     def list_fact_ids(self) -> list[str]:
         """List the replaced facts if they may be in another project, which only a `user` fact allows."""
@@ -120,7 +122,7 @@ class StoreFact(NewFact, Request[StoredFact], frozen=True, kw_only=True, forbid_
         "memory",
         title="Store a fact",
         idempotent=True,
-        hidden=("allow_secret", "compare", "detect_preference", "private"),
+        hidden=("allow_secret", "compare", "detect_preference"),
     ),
     http=("POST /v1/facts",),
     access=Access(confined=True),
@@ -136,10 +138,8 @@ async def store(ctx: Context, request: StoreFact) -> StoredFact:
     Write one self-contained sentence: a decision with its reason, a preference, a fix, or a non-obvious fact. Pass
     `replaces` for facts that it supersedes, or `key` for a value that changes. Duplicates are stored once.
     """
-    if request.private:  # The owner's private stores were already routed elsewhere.
-        if ctx.caller.grant.sign_in is not None:
-            ctx.caller.grant.check_project(USER)
-        raise Invalid("an API key cannot store a private fact", "store it with Cortex on your own machine")
+    if request.private:
+        _refuse_private(ctx)
     note = None
     if _is_personal_preference(ctx, request):
         place = await preferences.place_preference(ctx, request.project, request.type, request.key)
@@ -150,10 +150,13 @@ async def store(ctx: Context, request: StoreFact) -> StoredFact:
     command, anchor_notes = await _add_anchors(ctx, command, [request])
     command = await resolve_replaced(ctx, command, [request.replaces])
     command = await _inherit_labels(ctx, command, [request])
+    command = await _add_audience(ctx, command)
     compare = nearest.should_compare(ctx, command.facts[0], command.at) if request.compare is None else request.compare
     method = nearest.choose_method(ctx, request.content) if compare else None
     warnings = await write_guard.read_warnings(ctx)
     warnings += await write_guard.note_first_shares(ctx, (new.project for new in command.facts))
+    if command.audience == "local" and ctx.settings.has_connections and command.facts[0].project != USER:
+        warnings.append(f"The project {command.facts[0].project} is not connected to a server.")
     if method or note or anchor_notes or warnings:
         notes = tuple(filter(None, (note, *anchor_notes.values(), *warnings)))
         command = structs.replace(command, compared_by=method, notes=notes)
@@ -163,6 +166,21 @@ async def store(ctx: Context, request: StoreFact) -> StoredFact:
     if request.at and not fact.duplicate:
         fact = write_guard.add_notes(fact, anchoring.describe_other_worktree(fact, request.at))
     return await _confirm_known(ctx, await nearest.add_nearest(ctx, fact) if compare else fact)
+
+
+def _refuse_private(ctx: Context) -> NoReturn:
+    """Refuse a private store by a server's caller. The owner's private stores were already routed elsewhere."""
+    if ctx.caller.grant.sign_in is not None:
+        ctx.caller.grant.check_project(USER)
+    raise Invalid("an API key cannot store a private fact", "store it with Cortex on your own machine")
+
+
+async def _add_audience(ctx: Context, command: FactsStored) -> FactsStored:
+    facts = tuple(
+        structs.replace(new, person=ctx.caller.grant.identify_person(new.project)) if new.type == PREFERENCE else new
+        for new in command.facts
+    )
+    return structs.replace(command, facts=facts, audience=await write_guard.find_audience(ctx))
 
 
 async def _confirm_known(ctx: Context, fact: StoredFact) -> StoredFact:
@@ -192,6 +210,7 @@ class StoreFacts(Request["StoredFacts"], frozen=True, kw_only=True):
     skip_retries: Annotated[
         bool, Meta(description="Treat a message as a duplicate if its thread has or had one with the same id and text.")
     ] = False
+    private: KeepPrivate = False
 
     def check(self) -> None:
         for number, fact in enumerate(self.facts):
@@ -240,6 +259,8 @@ async def store_batch(ctx: Context, request: StoreFacts) -> StoredFacts:
 
     If one fact is invalid, none is stored and the error names it.
     """
+    if request.private:
+        _refuse_private(ctx)
     if request.mask_secrets and not request.allow_secret:
         request = await refuse_secrets.in_thread_if_long(request, _mask_secrets, ctx, request)
     command = await asyncio.to_thread(decide_all, ctx, list(request.facts), request.allow_secret)
@@ -247,6 +268,7 @@ async def store_batch(ctx: Context, request: StoreFacts) -> StoredFacts:
     command, anchor_notes = await _add_anchors(ctx, command, request.facts)
     command = await resolve_replaced(ctx, command, [fact.replaces for fact in request.facts])
     command = await _inherit_labels(ctx, command, request.facts)
+    command = await _add_audience(ctx, command)
     if request.skip_retries:
         from cortex.ops.facts.message_retries import skip_retries  # imported late for fast start-up
 

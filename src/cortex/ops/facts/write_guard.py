@@ -1,4 +1,4 @@
-"""Warnings that accompany a write: the clock has jumped, the hub will not get it, or it shares a new project."""
+"""The remarks that accompany a write: its audience, a clock that has jumped, or a hub that will not get it."""
 
 from collections.abc import Iterable
 from functools import partial
@@ -8,11 +8,13 @@ from msgspec import structs
 
 from cortex.base import limits, times
 from cortex.db.connect import Tx, query_value
-from cortex.memory.model import ChangedFact
+from cortex.memory import change_order
+from cortex.memory.model import Audience, ChangedFact
 from cortex.memory.state_records import HUB_REFUSAL
 from cortex.ops.context import Context
 from cortex.ops.journal import Command
 from cortex.ops.node_state import hub_state
+from cortex.ops.node_state.api_key_records import has_key_holders
 from cortex.settings import Settings
 
 F = TypeVar("F", bound=ChangedFact)
@@ -37,6 +39,22 @@ async def note_first_shares(ctx: Context, projects: Iterable[str]) -> list[str]:
 
     names = sorted(set(projects))
     return await ctx.database.read(lambda tx: [describe_first_share(name) for name in names if not is_shared(tx, name)])
+
+
+async def find_audience(ctx: Context) -> Audience:
+    """Return who can read the facts that the caller stores in this database."""
+    if ctx.settings.is_private_file:
+        return "private"
+    if not ctx.caller.grant.is_owner or ctx.settings.has_hub_file or ctx.settings.postgres_url is not None:
+        return "shared"
+
+    def is_shared(tx: Tx) -> bool:
+        return has_key_holders(tx) or change_order.is_merged(tx)
+
+    has_readers = ctx.database.try_read_now(is_shared)
+    if has_readers is None:
+        has_readers = await ctx.database.read(is_shared)
+    return "shared" if has_readers else "local"
 
 
 def add_notes(fact: F, notes: list[str]) -> F:

@@ -12,6 +12,7 @@ from cortex.base import limits, times
 from cortex.base.result import Result
 from cortex.db.connect import Tx, query_integer
 from cortex.errors import Conflict, Invalid, NotFound
+from cortex.memory.audience import FIRST_KEY
 from cortex.ops import fields
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
@@ -19,19 +20,16 @@ from cortex.ops.journal import Proposal
 from cortex.ops.node import disk_reserve
 from cortex.ops.node_state import grants
 from cortex.ops.node_state.api_key_expiry import has_expired, parse_expiry
-from cortex.ops.node_state.api_key_records import IS_API_KEY, ApiKeyRecord, KeysChanged, read_records
+from cortex.ops.node_state.api_key_records import IS_API_KEY, VALID, ApiKeyRecord, KeysChanged, read_records
 from cortex.ops.operation import Access, Cli, Remote, Request, Serving, Steps, Terminal, operation
 from cortex.ops.permissions import SCOPES, Permissions, Scope
 
-FIRST_KEY = "first"
 KEYS_MAX = 10_000
 KEY_PATTERNS_MAX = 64
 KEY_RATE_MAX = 10_000_000
 
 _PREFIX = "ctx_"
 
-# The SQL condition for a valid key. Its parameter is the current time.
-VALID = "revoked_at IS NULL AND (expires_at IS NULL OR expires_at > ?)"
 
 _decode_patterns = msgspec.json.Decoder(tuple[str, ...]).decode
 
@@ -181,12 +179,6 @@ def generate_key(ctx: Context, request: CreateKey) -> tuple[NewApiKey, bytes]:
 def hash_secret(secret: str) -> bytes:
     """Hash a key for storage. A secret of 32 random bytes needs neither a salt nor a slow hash."""
     return hashlib.sha256(secret.encode()).digest()
-
-
-def has_key_holders(tx: Tx) -> bool:
-    """Check whether anyone else may read the database. The key that `cortex init` creates counts once it is used."""
-    sql = f"SELECT 1 FROM api_key WHERE {VALID} AND (name <> '{FIRST_KEY}' OR last_used_at IS NOT NULL) LIMIT 1"
-    return tx.execute(sql, (times.now(),)).fetchone() is not None
 
 
 def has_valid_key(tx: Tx) -> bool:

@@ -10,8 +10,8 @@ from cortex.db.connect import Tx
 from cortex.errors import Conflict, NotFound, Unauthenticated
 from cortex.ops.context import Context
 from cortex.ops.node import disk_reserve
-from cortex.ops.node.api_keys import VALID
 from cortex.ops.node_state import grants
+from cortex.ops.node_state.api_key_records import VALID
 from cortex.ops.operation import Access, Cli, Remote, Request, Serving, Steps, operation
 from cortex.ops.permissions import HOLDER_ID_CHARS, Scope
 

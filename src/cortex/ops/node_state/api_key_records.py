@@ -4,11 +4,15 @@ from typing import Any
 
 from msgspec import Struct, structs
 
+from cortex.base import times
 from cortex.db.connect import Tx
+from cortex.memory.audience import FIRST_KEY
 from cortex.ops.permissions import Scope
 
 # The SQL condition for a row of `api_key` that is not an OAuth grant.
 IS_API_KEY = "id NOT IN (SELECT id FROM oauth_grant)"
+# The SQL condition for a valid key. Its parameter is the current time.
+VALID = "revoked_at IS NULL AND (expires_at IS NULL OR expires_at > ?)"
 
 
 class ApiKeyRecord(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -62,3 +66,9 @@ def list_key_agents(tx: Tx) -> frozenset[str]:
     """
     rows = tx.execute("SELECT lower(agent) FROM api_key WHERE agent IS NOT NULL AND revoked_at IS NULL").fetchall()
     return frozenset(str(agent) for (agent,) in rows)
+
+
+def has_key_holders(tx: Tx) -> bool:
+    """Check whether anyone else may read the database. The key that `cortex init` creates counts once it is used."""
+    sql = f"SELECT 1 FROM api_key WHERE {VALID} AND (name <> '{FIRST_KEY}' OR last_used_at IS NOT NULL) LIMIT 1"
+    return tx.execute(sql, (times.now(),)).fetchone() is not None

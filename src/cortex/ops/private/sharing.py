@@ -14,6 +14,7 @@ from cortex.ledger.chain import LogAppender
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.mark_entries import ENDING_DIGITS
 from cortex.memory import (
+    audience,
     captured,
     forgotten_lines,
     histories,
@@ -29,7 +30,7 @@ from cortex.memory.changes import bulk_erase
 from cortex.memory.erasure_plan import plan_erasure
 from cortex.memory.learned.protection import carry_protection
 from cortex.memory.learned.records import QUOTE_KEY
-from cortex.memory.model import SHARED_AS_KEY, Fact
+from cortex.memory.model import SHARED_AS_KEY, UNSHARED_KEY, Fact
 from cortex.memory.project_access import EVERYWHERE
 from cortex.memory.review import exporting
 from cortex.ops.agents.persons import is_person
@@ -41,6 +42,7 @@ from cortex.ops.facts.share_request import SharedFact, SharedFacts, SharePrivate
 from cortex.ops.facts.write import ReviseFact, StoreFact
 from cortex.ops.journal import Command
 from cortex.ops.operation import Access, Cli, Order, Private, Remote, Serving, operation
+from cortex.ops.private import unshared
 from cortex.ops.private.files import BothFiles
 from cortex.ops.review.carrying import DecidedFact, PlacedFact, carry_decisions
 
@@ -52,6 +54,7 @@ _PRIVATE_META = (
     captured.SESSION_KEY,
     session_turns.PROMPTS_KEY,
     QUOTE_KEY,
+    UNSHARED_KEY,
     replacements.REPLACED_BY,
     replacements.REPLACES_SHARED,
 )
@@ -74,7 +77,8 @@ async def share_private(ctx: Context, request: SharePrivate) -> SharedFacts:
     """Move private facts to the shared database.
 
     Use it for facts that hooks captured, for example. Each gets a new id, with you as its author. Its earlier revisions
-    are erased, not shared. This writes nothing to git: `cortex share` does that.
+    are erased, not shared. On a server, a preference is pinned, so that the team is briefed with it. This writes
+    nothing to git: `cortex share` does that.
     """
     if ctx.caller.grant.key is not None:
         raise Forbidden("an API key cannot share private facts", "run `cortex private share` on their owner's machine")
@@ -91,8 +95,10 @@ async def share_facts(both: BothFiles, request: SharePrivate) -> SharedFacts:
     shared: list[SharedFact] = []
     for fact in facts.values():
         try:
-            stored = await both.shared(_make_store(fact))
-            if fact.pinned:
+            stored = await both.shared(_make_store(fact, await unshared.list_replaceable(both, fact)))
+            # A server briefs the team only with those preferences that are pinned.
+            is_pinned = fact.pinned or (both.is_remote and audience.is_personal(stored))
+            if is_pinned:
                 await both.shared(PinFact(id=stored.id))
             await _copy_decisions(both, fact, stored.id)
             await both.ctx.database.write(partial(carry_protection, private=fact, shared=stored))
@@ -103,7 +109,10 @@ async def share_facts(both: BothFiles, request: SharePrivate) -> SharedFacts:
             done = ", ".join(shorten_id(one.private_id) for one in shared) or "none"
             error.message = f"cannot finish sharing {shorten_id(fact.id)} (already shared: {done}): {error.message}"
             raise
-        shared.append(SharedFact(id=stored.id, private_id=fact.id, project=fact.project, content=stored.content))
+        is_pinned = is_pinned or stored.pinned
+        shared.append(
+            SharedFact(id=stored.id, private_id=fact.id, project=fact.project, content=stored.content, pinned=is_pinned)
+        )
     return SharedFacts(facts=shared)
 
 
@@ -211,7 +220,7 @@ async def _check_key(both: BothFiles, fact: Fact, name: str) -> None:
             )
 
 
-def _make_store(fact: Fact) -> StoreFact:
+def _make_store(fact: Fact, replaces: list[str]) -> StoreFact:
     """Build the store request. Drop client tags, since they would hide the fact from every user of that client."""
     own_tags = {captured.make_memory_tag(client) for client in captured.FOLLOWED_CLIENTS}
     meta = {key: value for key, value in (fact.meta or {}).items() if key not in (*_PRIVATE_META, SHARED_AS_KEY)}
@@ -223,4 +232,7 @@ def _make_store(fact: Fact) -> StoreFact:
     values |= {"tags": [tag for tag in fact.tags if tag not in own_tags], "meta": meta or None}
     if QUOTE_KEY in (fact.meta or ()):
         values["confidence"] = "stated"  # Sharing a learned fact accepts it.
-    return StoreFact(**values, project=fact.project, compare=False, detect_preference=False)
+    if UNSHARED_KEY in (fact.meta or ()) and fact.valid_from == fact.recorded_at:
+        # The server may have stored it and then failed to respond. With a date, it would not be a duplicate.
+        values["valid_from"] = None
+    return StoreFact(**values, project=fact.project, replaces=replaces, compare=False, detect_preference=False)

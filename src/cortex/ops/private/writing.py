@@ -4,15 +4,17 @@ from typing import TYPE_CHECKING
 
 from msgspec import structs
 
+from cortex.base.ids import shorten_id
 from cortex.errors import Invalid, NotFound
-from cortex.memory import kept_sessions, private_record, projects, slots
-from cortex.memory.model import PRIVATE_NOTE, StoredFact
+from cortex.memory import audience, kept_sessions, private_record, projects, slots
+from cortex.memory.audience import PREFERENCE
+from cortex.memory.model import PRIVATE_NOTE, UNSHARED_KEY, StoredFact
 from cortex.memory.personal_preferences import is_about_person
 from cortex.ops.calls import add_notes
-from cortex.ops.facts import nearest, preferences
-from cortex.ops.facts.read import ShowFact
-from cortex.ops.facts.write import StoredFacts, StoreFact, StoreFacts
-from cortex.ops.private import replacing
+from cortex.ops.facts import nearest, preferences, write
+from cortex.ops.facts.read import FactView, ShowFact
+from cortex.ops.facts.write import NewFact, StoredFacts, StoreFact, StoreFacts
+from cortex.ops.private import replacing, unshared
 from cortex.ops.private.files import BothFiles
 from cortex.settings.project_detection import USER
 
@@ -20,38 +22,76 @@ if TYPE_CHECKING:
     from cortex.ops.facts.copying import MoveFact, UnretractFact
     from cortex.ops.facts.projects import ProjectSummary, RenameProject
 
+PREFERENCE_NOTE = "A preference is only for its user. `cortex review` offers to make it a rule of the team."
+
 
 async def store(both: BothFiles, request: StoreFact) -> StoredFact:
-    """Store a fact, privately if it is marked private, belongs to `user`, is personal, or replaces a private fact."""
+    """Store a fact, privately if it is marked so, belongs to `user`, is a preference, or follows a private fact."""
     ctx = both.ctx
-    project = request.project or both.ctx.caller.project
+    project = request.project or ctx.caller.project
     if both.is_remote and request.detect_preference is None and ctx.caller.face == "mcp":
         request = structs.replace(request, detect_preference=True)  # the server sees a REST request, not an MCP call
     detect = request.detect_preference
     if detect is None:
         detect = preferences.detects_by_default(ctx.caller.face, ctx.settings)
-    is_preference = detect and request.project is None and request.type in preferences.TYPES and request.thread is None
+    may_be_personal = detect and request.project is None and request.type in preferences.TYPES
+    is_personal = may_be_personal and request.thread is None and is_about_person(request.content)
     private_ids, shared_names = await replacing.split_names(both, request.replaces)
     await replacing.refuse_taken(both, request.replaces, new_id=None, content=request.content)
-    is_personal = is_preference and is_about_person(request.content)
+    earlier_ids = [*private_ids, *await _find_key_value(both, project, request.key)]
+    is_chosen = request.private or both.is_private_project(request.project)
+    is_preference = _keeps_preferences(both) and (is_personal or request.type == PREFERENCE)
     is_private = (
-        request.private
-        or bool(private_ids)
-        or both.is_private_project(request.project)
+        is_chosen
+        or is_preference
+        or bool(earlier_ids)
         or (both.keeps_user and is_personal)
         or (
             kept_sessions.is_saved_session(request.type, request.key)
             and await ctx.database.read(private_record.keeps_episodes)
         )
-        or (
-            request.key
-            and await ctx.database.read(lambda tx: slots.find_current_id(tx, project, request.key, ctx.now()))
-        )
     )
     if not is_private:
-        return await _compare_with_private(both, await both.shared(request))
+        return await _complete_shared(both, await both.shared(request))
     olds = await replacing.read_replaceable(both, shared_names, USER if is_personal else project, shared=True)
-    if olds and not private_ids:
+    notes: list[str] = []
+    if is_preference and not is_chosen:
+        request, olds, notes = _spare_team_facts(request, olds)
+    if earlier_ids and not is_chosen:
+        request = await unshared.inherit_mark(both, request, earlier_ids)
+    fact = await _store_private(both, structs.replace(request, replaces=private_ids), olds, is_personal=is_personal)
+    if fact.project != USER and UNSHARED_KEY in (fact.meta or ()):
+        notes.append(unshared.REVIEW_NOTE)
+    elif fact.project != USER and is_preference and not is_chosen:
+        notes.append(PREFERENCE_NOTE)
+    return add_notes(_note_private(fact), notes)
+
+
+def _keeps_preferences(both: BothFiles) -> bool:
+    """Check whether preferences are private. Those of a program go to its server, where its other hosts find them."""
+    return both.is_remote and both.keeps_user and both.ctx.caller.face in ("mcp", "cli")
+
+
+async def _find_key_value(both: BothFiles, project: str, key: str | None) -> list[str]:
+    if key is None:
+        return []
+    fact_id = await both.ctx.database.read(lambda tx: slots.find_current_id(tx, project, key, both.ctx.now()))
+    return [fact_id] if fact_id else []
+
+
+def _spare_team_facts(request: StoreFact, olds: list[FactView]) -> tuple[StoreFact, list[FactView], list[str]]:
+    """Keep one person's preference from ending a fact that briefs the team. It replaces that fact once it is shared."""
+    spared = [old.id for old in olds if not audience.is_personal(old)]
+    if not spared:
+        return request, olds, []
+    note = unshared.describe_kept(map(shorten_id, spared))
+    return unshared.mark_unshared(request, spared), [old for old in olds if old.id not in spared], [note]
+
+
+async def _store_private(both: BothFiles, request: StoreFact, olds: list[FactView], *, is_personal: bool) -> StoredFact:
+    """Store a private fact. The request's `replaces` has only private facts, and `olds` are the shared ones."""
+    ctx = both.ctx
+    if olds and not request.replaces:
         from cortex.ops.facts.inheriting import choose_labels  # most stores replace nothing
 
         kind, tags = choose_labels(request.type, request.tags, olds[0].type, olds[0].tags)
@@ -60,9 +100,9 @@ async def store(both: BothFiles, request: StoreFact) -> StoredFact:
     if not is_personal and any(old.anchors for old in olds):
         from cortex.ops.facts.anchored_requests import cite_new  # few replaced facts have anchors
 
-        replaced = [*olds, *[await both.private(ShowFact(id=fact_id)) for fact_id in private_ids]]
+        replaced = [*olds, *[await both.private(ShowFact(id=fact_id)) for fact_id in request.replaces]]
         (request,), (notes,) = await cite_new(ctx, [request], [replaced], allow_secret=request.allow_secret)
-    fact = await both.private(structs.replace(request, private=False, replaces=private_ids, compare=False))
+    fact = await both.private(structs.replace(request, private=False, compare=False))
     if olds:
         since = ctx.now() if fact.duplicate and request.valid_from is None else fact.valid_from
         fact = await replacing.end_in_other_file(both, fact, olds, since=since, is_private=True)
@@ -70,7 +110,7 @@ async def store(both: BothFiles, request: StoreFact) -> StoredFact:
         # A server is not asked: any request would reveal that a private fact was stored.
         fact = structs.replace(fact, compared_by=nearest.choose_method(ctx, fact.content))
         fact = await nearest.add_nearest(both.shared_ctx or ctx, fact)
-    return _note_private(add_notes(fact, notes))
+    return add_notes(fact, notes)
 
 
 async def move(both: BothFiles, request: "MoveFact") -> StoredFact:
@@ -99,8 +139,9 @@ def _note_private(fact: StoredFact) -> StoredFact:
     return structs.replace(fact, notes=[*fact.notes, PRIVATE_NOTE], new_project=False)
 
 
-async def _compare_with_private(both: BothFiles, fact: StoredFact) -> StoredFact:
+async def _complete_shared(both: BothFiles, fact: StoredFact) -> StoredFact:
     """Add the private facts that a fact stored on a server resembles. A local store reads both databases itself."""
+    fact = _complete_audience(fact)
     if not both.is_remote or fact.compared_by is None:
         return fact
     visible = [other for other in fact.nearest if not both.is_hidden(other.project)]
@@ -108,21 +149,58 @@ async def _compare_with_private(both: BothFiles, fact: StoredFact) -> StoredFact
     return structs.replace(await nearest.add_nearest(both.ctx, local, visible), compared_by=fact.compared_by)
 
 
+def _complete_audience(fact: StoredFact) -> StoredFact:
+    """Fill in the audience for an older server, which briefs everyone with every fact."""
+    return fact if fact.audience else structs.replace(fact, audience="shared")
+
+
 async def store_batch(both: BothFiles, request: StoreFacts) -> StoredFacts:
-    """Store a batch in one database. A batch must be atomic, so it cannot span both."""
-    kinds = {both.is_private_project(fact.project) for fact in request.facts}
+    """Store a batch in one database, so that it is atomic. Only an agent's preferences are stored apart."""
+    kinds = {request.private or both.is_private_project(fact.project) for fact in request.facts}
     if len(kinds) > 1:
         raise Invalid("the batch mixes private `user` facts with shared ones", "store them in two batches")
-    private_ids, shared_names = await replacing.split_names(
-        both, [one for fact in request.facts for one in fact.replaces]
-    )
     is_private = kinds.pop()
+    has_preferences = any(fact.type == PREFERENCE for fact in request.facts)
+    if has_preferences and not is_private and _keeps_preferences(both):
+        return await _store_preferences_apart(both, request)
+    await _check_replaced(both, request.facts, is_private=is_private)
+    return await _store_together(both, request, is_private=is_private)
+
+
+async def _check_replaced(both: BothFiles, facts: list[NewFact], *, is_private: bool) -> None:
+    private_ids, shared_names = await replacing.split_names(both, [name for fact in facts for name in fact.replaces])
     if others := shared_names if is_private else private_ids:
         raise Invalid(
-            f"the batch is {'private' if is_private else 'shared'}, but the replaced fact {others[0]} is not",
+            f"cannot replace the {'shared' if is_private else 'private'} fact {others[0]} in a batch:"
+            f" the new fact is {'private' if is_private else 'shared'}",
             "replace that fact with a single store",
         )
-    return await (both.private if is_private else both.shared)(request)
+
+
+async def _store_together(both: BothFiles, request: StoreFacts, *, is_private: bool) -> StoredFacts:
+    if is_private:
+        return await both.private(structs.replace(request, private=False))
+    batch = await both.shared(request)
+    return structs.replace(batch, facts=list(map(_complete_audience, batch.facts)))
+
+
+async def _store_preferences_apart(both: BothFiles, request: StoreFacts) -> StoredFacts:
+    """Check every fact, then store the shared ones and the preferences. A refusal by the server stores nothing."""
+    write.decide_all(both.ctx, list(request.facts), request.allow_secret or request.mask_secrets)
+    parts = {
+        is_private: [fact for fact in request.facts if (fact.type == PREFERENCE) == is_private]
+        for is_private in (False, True)
+    }
+    for is_private, facts in parts.items():
+        await _check_replaced(both, facts, is_private=is_private)
+    results = {}
+    for is_private, facts in parts.items():
+        if facts:
+            batch = await _store_together(both, structs.replace(request, facts=facts), is_private=is_private)
+            results[is_private] = iter(batch.facts)
+    stored = [next(results[fact.type == PREFERENCE]) for fact in request.facts]
+    duplicates = sum(fact.duplicate for fact in stored)
+    return StoredFacts(facts=stored, stored=len(stored) - duplicates, duplicates=duplicates)
 
 
 async def rename_project(both: BothFiles, request: "RenameProject") -> "ProjectSummary":

@@ -20,6 +20,7 @@ TITLES: dict[ReviewKind, str] = {
     "duplicates": "Duplicates",
     "junk": "Junk and old tasks",
     "new": "New facts",
+    "unshared": "Not shared with the team",
 }
 
 _KEEP = ReviewAction(name="keep", key="k", label="keep")
@@ -48,6 +49,12 @@ ACTIONS: dict[ReviewKind, list[ReviewAction]] = {
     ],
     "junk": [_RETRACT, _KEEP, _PIN],
     "new": [_KEEP, _EDIT, _PIN, _RETRACT],
+    "unshared": [
+        ReviewAction(name="share", key="h", label="share"),
+        ReviewAction(name="keep", key="k", label="keep private"),
+        _EDIT,
+        _RETRACT,
+    ],
 }
 
 

@@ -125,7 +125,13 @@ class CaseChanges:
         return summary
 
     async def _share(self, row: FactRow) -> str:
-        """Accept a learned fact, and move it to the shared database. That erases it here, so no undo step remains."""
+        """Move a fact to the shared database. That erases it here, so no undo step remains."""
+        if self.case.is_learned:
+            return await self._share_learned(row)
+        [shared] = (await self.files.ctx.call(SharePrivate(ids=[row.id]))).facts
+        return f"Shared {shorten_id(row.id)} as {shorten_id(shared.id)}. Undo cannot take it back."
+
+    async def _share_learned(self, row: FactRow) -> str:
         await self._revise(row, None)
         ctx = self.files.contexts[row.file]
         # Sharing copies only the marks that are already written.
@@ -236,7 +242,8 @@ class CaseChanges:
             raise
         if written.revision != row.revision:
             await self._note_revision(row)
-        await self._mark_reviewed(row)
+        if self.case.kind != "unshared":  # an edit does not decide whether to share it
+            await self._mark_reviewed(row)
 
     async def _note_revision(self, before: FactRow) -> None:
         stamp = await self._read_stamp(before)

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import TypeVar
 
 from cortex.errors import Unauthenticated, Unavailable
@@ -40,7 +41,8 @@ class ReviewFiles:
         sources = Sources(self.contexts)
         await sources.link_new_facts(embeds=False)
         filters = Filters(projects=projects, reach=self.ctx.reach)
-        return await sources.read(filters, lambda files, now: read(RowReader(files, now, self.named)))
+        open_reader = partial(RowReader, named=self.named, has_server=self.ctx.server is not None)
+        return await sources.read(filters, lambda files, now: read(open_reader(files, now)))
 
 
 async def count_waiting(ctx: Context) -> waiting.CaseCounts:

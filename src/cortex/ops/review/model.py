@@ -144,7 +144,7 @@ class ListReview(Request[ReviewQueue], frozen=True, kw_only=True):
 
     project: fields.Project | None = None
     all_projects: fields.AllProjects = False
-    kinds: Annotated[list[ReviewKind], Meta(description="Only items of these kinds.", max_length=8)] = []
+    kinds: Annotated[list[ReviewKind], Meta(description="Only items of these kinds.", max_length=len(KINDS))] = []
     limit: Annotated[int, Meta(description="Maximum number of items.", ge=1, le=REVIEW_ITEMS_MAX)] = 50
     offset: Annotated[int, Meta(description="Number of items to skip.", ge=0, le=1_000_000)] = 0
     before: (

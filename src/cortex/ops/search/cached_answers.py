@@ -46,8 +46,9 @@ class CacheSlot:
         asked = (type(request).__name__, self._request, query.phrase, folder)
         reach = ctx.caller.grant.reach.patterns, ctx.reach.hidden
         visible = (self._projects, query.filters.without_tag if others else None, reach, keeps_user)
+        person = query.filters.briefed
         environment = (ctx.semantic_index.embedder.name, embedder_problem, ctx.settings.search_fusion)
-        self._key = msgspec.msgpack.encode((asked, visible, versions, environment), enc_hook=encode_custom)
+        self._key = msgspec.msgpack.encode((asked, visible, person, versions, environment), enc_hook=encode_custom)
         self._computed: CachedResult[Any] | None = None
 
     async def find(self, kind: type[R], renew: Renew[R]) -> R | None:

@@ -83,7 +83,9 @@ async def open_query(ctx: Context, request: FactQuery[Any], *, for_briefing: boo
         filters = structs.replace(filters, without_tag=own_tag)  # The caller's client loads these notes itself.
     if for_briefing:
         folder = ctx.caller.find_subfolder() if request.project in {None, ctx.caller.project} else ""
-        filters = structs.replace(filters, viewpoint=Viewpoint(folder, extract_words(request.query)))
+        viewpoint = Viewpoint(folder, extract_words(request.query))
+        person = ctx.caller.grant.identify_person(request.project)
+        filters = structs.replace(filters, viewpoint=viewpoint, briefed=person)
     now = ctx.now()
     # "Yesterday" is relative to the request's `as_of` or `known_at`.
     phrase = find_time_phrase(request.query, request.as_of or min(request.known_at or now, now))

@@ -75,7 +75,8 @@ async def select_hook_facts(ctx: Context, request: SelectHookFacts) -> HookFacts
         is_usable = searches is not None and not any(ctx.semantic_index.find_foreign_embedder(tx) for tx, _ in files)
         return selection.select_facts(files, query, now, remote, searches if is_usable else None)
 
-    selected = await sources.read(query.narrow(fields.filters(ctx, names, [], [])), read)
+    person = ctx.caller.grant.identify_person(query.project)
+    selected = await sources.read(query.narrow(fields.filters(ctx, names, [], []), person), read)
     if request.named:
         selected = structs.replace(selected, named=await _read_named(ctx, sources, request.named, remote))
     if api_key is not None:

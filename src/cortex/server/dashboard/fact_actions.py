@@ -7,7 +7,7 @@ from typing import Any, Literal
 
 from cortex.base.ids import shorten_id
 from cortex.errors import Forbidden, Invalid, RevisionConflict
-from cortex.memory.model import Fact, WrittenFact
+from cortex.memory.model import Fact, StoredFact, WrittenFact
 from cortex.ops.erasure import operations as erasure
 from cortex.ops.facts import pin, write
 from cortex.ops.facts.pin import PinFact, UnpinFact
@@ -190,7 +190,9 @@ def _report(summary: str, fact: Fact, notes: list[str] | None = None) -> ActionR
 
 
 def _report_written(summary: str, fact: WrittenFact) -> ActionResult:
-    return _report(summary, fact, [*fact.notes, *(f"It contains personal data ({one})." for one in fact.personal)])
+    audience = fact.describe_audience() if isinstance(fact, StoredFact) else []
+    personal = [f"It contains personal data ({one})." for one in fact.personal]
+    return _report(summary, fact, [*audience, *fact.notes, *personal])
 
 
 ACTIONS = {

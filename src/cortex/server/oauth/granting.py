@@ -14,8 +14,9 @@ from cortex.base import limits, times
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Forbidden, Unavailable
 from cortex.ops.context import Context
-from cortex.ops.node.api_keys import VALID, hash_secret
+from cortex.ops.node.api_keys import hash_secret
 from cortex.ops.node_state import grants, offline_access
+from cortex.ops.node_state.api_key_records import VALID
 from cortex.ops.node_state.grants import GrantAccess, OAuthGrant
 from cortex.ops.permissions import Permissions, Scope
 from cortex.server.oauth.access import decide_access, limit_scope, list_included_scopes

@@ -1,0 +1,49 @@
+"""An agent's store while the server is away. The agent will not try again, so its facts are kept on this machine."""
+
+from collections.abc import Awaitable, Callable
+from typing import Any, TypeVar
+
+from msgspec import Struct, structs
+
+from cortex.errors import CortexError, Invalid
+from cortex.memory.audience import PREFERENCE
+from cortex.memory.model import UNSHARED_KEY, StoredFact
+from cortex.ops.calls import add_notes
+from cortex.ops.facts.write import NewFact, StoredFacts, StoreFact, StoreFacts
+from cortex.ops.operation import Request
+from cortex.ops.private.unshared import REVIEW_NOTE, describe_kept, mark_unshared
+
+N = TypeVar("N", bound=NewFact)
+Run = Callable[[Request[Any]], Awaitable[Any]]
+
+
+async def store_privately(run: Run, request: StoreFact | StoreFacts, outage: CortexError) -> Struct:
+    """Repeat a store in the private database. The response says why, and that the review offers to share the facts."""
+    try:
+        return await _store(run, request, outage, defers_replacing=False)
+    except CortexError as error:
+        # Replacing a shared fact needs the server, and a private batch cannot do it at all.
+        if error.reason != "outage" and not isinstance(error, Invalid):
+            raise
+    return await _store(run, request, outage, defers_replacing=True)
+
+
+async def _store(run: Run, request: StoreFact | StoreFacts, outage: CortexError, *, defers_replacing: bool) -> Struct:
+    def prepare(fact: N) -> N:
+        deferred = fact.replaces if defers_replacing else []
+        kept = structs.replace(fact, replaces=[]) if deferred else fact
+        is_for_team = not request.private and (fact.type != PREFERENCE or deferred)
+        return mark_unshared(kept, deferred) if is_for_team else kept
+
+    def explain(fact: NewFact, stored: StoredFact) -> StoredFact:
+        notes = [f"The server is away: {outage.message}."]
+        if defers_replacing and fact.replaces:
+            notes.append(describe_kept(fact.replaces))
+        if UNSHARED_KEY in (stored.meta or ()) and REVIEW_NOTE not in stored.notes:
+            notes.append(REVIEW_NOTE)
+        return add_notes(stored, notes)
+
+    if isinstance(request, StoreFact):
+        return explain(request, await run(structs.replace(prepare(request), private=True)))
+    batch: StoredFacts = await run(structs.replace(request, facts=list(map(prepare, request.facts)), private=True))
+    return structs.replace(batch, facts=list(map(explain, request.facts, batch.facts)))

@@ -1,0 +1,56 @@
+"""Private facts that wait for their author to share them.
+
+An agent stored such a fact in an outage, or it is a preference that was to replace a fact of the team.
+"""
+
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import TypeVar
+
+from msgspec import structs
+
+from cortex.errors import Invalid, NotFound
+from cortex.memory.model import UNSHARED_KEY, Fact
+from cortex.memory.replacements import read_link
+from cortex.ops.facts.read import ShowFact
+from cortex.ops.facts.write import NewFact
+from cortex.ops.private.files import BothFiles
+
+N = TypeVar("N", bound=NewFact)
+
+REVIEW_NOTE = "`cortex review` offers the user to share it."
+
+
+def mark_unshared(fact: N, replaces: Iterable[str]) -> N:
+    """Mark a new fact, and record the shared facts that it replaces once it is shared."""
+    ids = list(dict.fromkeys([*list_deferred(fact), *replaces]))
+    return structs.replace(fact, meta={**(fact.meta or {}), UNSHARED_KEY: ids})
+
+
+async def inherit_mark(both: BothFiles, fact: N, earlier_ids: Iterable[str]) -> N:
+    """Let a new fact wait in place of the private facts that it replaces. Otherwise it is never offered."""
+    for fact_id in earlier_ids:
+        earlier = await both.private(ShowFact(id=fact_id))
+        if UNSHARED_KEY in (earlier.meta or ()):
+            fact = mark_unshared(fact, list_deferred(earlier))
+    return fact
+
+
+async def list_replaceable(both: BothFiles, fact: Fact) -> list[str]:
+    """List the shared facts that a fact was to replace, except those that have ended or are gone by now."""
+    ids = []
+    for name in list_deferred(fact):
+        with suppress(NotFound, Invalid):
+            old = await both.shared(ShowFact(id=name))
+            if old.retired_at is None and read_link(old) is None:
+                ids.append(old.id)
+    return ids
+
+
+def list_deferred(fact: Fact | NewFact) -> list[str]:
+    ids = (fact.meta or {}).get(UNSHARED_KEY)
+    return [name for name in ids if isinstance(name, str)] if isinstance(ids, list) else []
+
+
+def describe_kept(names: Iterable[str]) -> str:
+    return f"It has not replaced {', '.join(names)}, which the team still gets."
