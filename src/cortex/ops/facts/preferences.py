@@ -30,10 +30,12 @@ def detects_by_default(face: str, settings: Settings) -> bool:
 async def place_preference(ctx: Context, project: str | None, kind: str | None, key: str | None) -> PreferencePlace:
     """Fill in missing values: the type `preference`, and the project `user` if the caller may access it.
 
-    A signed-in caller also gets `user`, and is then refused. Colleagues would otherwise read the preference.
+    A signed-in caller has no `user`. A fact that it declares as a preference stays in the project, like any other
+    preference. Otherwise it gets `user` and is refused, because the caller did not mean to tell colleagues.
     """
     grant = ctx.caller.grant
-    is_personal = ctx.reach.includes(USER) or (grant.sign_in is not None and not grant.is_user_view)
+    is_refused = grant.sign_in is not None and not grant.is_user_view and kind != "preference"
+    is_personal = ctx.reach.includes(USER) or is_refused
     if project is None and is_personal and not await _has_key_value(ctx, key):
         note = "Recognised as a personal preference, so it is recalled in every repository. Name a project to limit it."
         return PreferencePlace(USER, kind or "preference", note)
