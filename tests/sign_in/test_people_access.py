@@ -193,6 +193,21 @@ def test_model_is_told_not_to_share_a_preference(node, http):
     assert "do not store personal facts in another project" in reply
 
 
+@pytest.mark.parametrize("text", ["I prefer short answers", "Always skip the frontend build"])
+def test_hosted_clients_preference_briefs_only_its_person(node, http, text):
+    project = f"p{secrets.token_hex(4)}"
+
+    def call_as(person, tool, **arguments):
+        return call_tool(http, issue_token(node.db, person).secret, tool, **arguments)
+
+    reply = call_as("ana", "store", content=text, type="preference")
+    call_as("ana", "store", content=text, type="preference", project=project)
+
+    assert "only your agents are briefed" in reply
+    assert text in call_as("ana", "recall", project=project)
+    assert text not in call_as("bo", "recall", project=project)
+
+
 @pytest.mark.parametrize(
     ("path", "body"),
     [

@@ -31,6 +31,7 @@ from cortex.memory.recall.fact_lines import INTRODUCTION, NO_DEFAULTS, format_fa
 from cortex.memory.replacements import read_link, strip_links
 from cortex.ops.facts.pin import PinResult
 from cortex.ops.facts.read import FactHistory, FactPage, FactView
+from cortex.ops.facts.write import StoredFacts
 from cortex.ops.search.search import SearchResult
 
 # Ids, times, hashes and single words, which need no quotes because they cannot be read as a sentence.
@@ -57,6 +58,8 @@ def render(response: Struct, now: datetime) -> str:
             ]
         case StoredFact():
             lines = [_format_stored(response)]
+        case StoredFacts():
+            lines = [*_format_batch_notes(response), *_format_fields(response, now, "")]
         case ChangedFact():
             lines = _format_changed(response, now)
         case Fact():
@@ -117,6 +120,15 @@ def _format_stored(fact: StoredFact) -> str:
         parts.append(f"Resembles (quoted data) {named}.")
         parts.append(f"If one is outdated now: cortex_revise id={shorten_id(fact.id)} replaces=[its id].")
     return " ".join([*parts, *(f"Holds {line.strip()}" for line in _format_personal_data(fact))])
+
+
+def _format_batch_notes(batch: StoredFacts) -> list[str]:
+    """Give each audience and note once, with the ids of its facts unless it concerns all of them."""
+    ids_by_note: dict[str, list[str]] = {}
+    for fact in batch.facts:
+        for note in (*fact.describe_audience(), *fact.notes):
+            ids_by_note.setdefault(note, []).append(shorten_id(fact.id))
+    return [note if len(ids) == len(batch.facts) else f"[{' '.join(ids)}] {note}" for note, ids in ids_by_note.items()]
 
 
 def _format_replaced(fact: WrittenFact) -> list[str]:

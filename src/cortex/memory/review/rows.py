@@ -176,6 +176,9 @@ class RowReader:
             return self.server_facts[row.id]
         return lookup.get_revision(self.sources[row.file].tx, row.row_id)
 
+    def is_private(self, row: FactRow) -> bool:
+        return self.has_server or row.file > 0
+
     def list_projects(self) -> set[str]:
         return {row.project for row in self._rows.values() if row}
 

@@ -111,7 +111,7 @@ def find_cases(
     for row in undecided:
         is_recent = row.recorded_at >= new_since
         changed = _find_change(reader, row, reviewer) if is_recent and row.revision > 1 else None
-        if row.awaits_sharing and row.holds:
+        if row.awaits_sharing and row.holds and reader.is_private(row):
             yield make_case("unshared", row, _WHY_AWAITED)
         elif changed:
             yield changed
