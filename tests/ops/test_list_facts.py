@@ -256,6 +256,15 @@ def test_agent_filter_matches_any_machine_unless_one_is_specified(memory: Memory
     assert list_authors("cod%") == []
 
 
+def test_agent_filter_matches_a_person_but_no_machine(memory: Memory) -> None:
+    for actor in ("codex@ben@3f9a1c2e", "codex@benjamin@77aa1c2e", "codex@ben", "cursor@Ben@3f9a1c2e"):
+        memory.call(StoreFact(content=f"by {actor}"), actor=actor)
+
+    authors = [fact.actor for fact in memory.call(ListFacts(agent="ben")).facts]
+
+    assert authors == ["cursor@Ben@3f9a1c2e", "codex@ben@3f9a1c2e"]
+
+
 def test_stale_filter_agrees_with_audit(memory: Memory) -> None:
     old = [memory.store(f"The {name} service runs in Dublin").id for name in ("mail", "tax", "pay")]
     memory.call(ReviseFact(id=memory.store("Invoices leave on Mondays").id, content="Invoices leave on Fridays"))

@@ -65,12 +65,17 @@ AUTHOR = (
 )
 # The name that git gives the author of a team fact or a section.
 GIT_AUTHOR = f"""ifnull(r.meta ->> '$."{TEAM_META_KEY}".author', r.meta ->> '$."{GIT_META_KEY}".author')"""
-# For such a fact, a line break and the name of the API key that first sent its text. A server cannot check git itself.
+# The name of the API key or the person that sent the revision aliased `sent`, or NULL.
+_SENDER = (
+    "(SELECT iif(a.first <= sent.idx, a.key_name, NULL) FROM attribution AS a"
+    " WHERE a.origin = (SELECT origin FROM ledger_log WHERE id = sent.log) AND a.last >= sent.idx"
+    " ORDER BY a.last LIMIT 1)"
+)
+# For a fact with a git author, a line break and the first sender of its text. A server cannot check git itself.
 _REPORTER = (
     """iif(instr(r.meta, '"author"'),"""
-    " ifnull((SELECT (SELECT iif(a.first <= sent.idx, char(10) || a.key_name, '')"
-    " FROM attribution AS a WHERE a.origin = (SELECT origin FROM ledger_log WHERE id = sent.log) AND a.last >= sent.idx"
-    " ORDER BY a.last LIMIT 1) FROM revision AS sent WHERE sent.fact_id = r.fact_id AND sent.content = r.content"
+    f" ifnull((SELECT char(10) || {_SENDER}"
+    " FROM revision AS sent WHERE sent.fact_id = r.fact_id AND sent.content = r.content"
     f" AND {GIT_AUTHOR.replace('r.meta', 'sent.meta')} = {GIT_AUTHOR}"
     " ORDER BY sent.number LIMIT 1), ''), '')"
 )
@@ -80,6 +85,12 @@ _BY_AGENT = (
     f"(instr(lower({AUTHOR}) || '@', lower(:only_agent) || '@') = 1 OR :only_agent LIKE 'git:%'"
     f" AND instr(lower(:only_agent) || '{_VIA_KEY}',"
     f" lower('git:' || {GIT_AUTHOR}) || '{_VIA_KEY}') = 1)"
+)
+# The agents of a person who signs in are named like `codex@ben@3f9a1c2e`. With an API key, only the key has the name.
+_BY_PERSON = (
+    f"(instr(lower({AUTHOR}), '@' || lower(:only_agent) || '@') OR (SELECT"
+    f" instr(lower({_SENDER.replace('sent.', 'same.')}) || '@', lower(:only_agent) || '@') = 1"
+    f" FROM revision AS same WHERE {SAME_STATEMENT} ORDER BY same.number LIMIT 1))"
 )
 COLUMNS = (
     f"r.fact_id, p.name, {FIELD_COLUMNS}, r.recorded_at, r.retired_at, r.number, {AUTHOR} || {_REPORTER},"
@@ -328,6 +339,8 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
     since: str | None = None
     until: str | None = None
     agent: str | None = None
+    # Whether `agent` may also name a person or an API key, and then stands for all their agents.
+    matches_person: bool = True
     source: str | None = None
     stale: Staleness | None = None
     meta: "MetaFilter | None" = None
@@ -382,7 +395,7 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
     def _build_exclusions(self, bindings: dict[str, Any]) -> Iterator[str]:
         if self.agent is not None:
             bindings["only_agent"] = self.agent
-            yield _BY_AGENT
+            yield f"({_BY_AGENT} OR {_BY_PERSON})" if self.matches_person else _BY_AGENT
         if self.source is not None:
             bindings["only_source"] = self.source
             yield "instr(lower(r.source), lower(:only_source))"

@@ -37,6 +37,11 @@ def is_agent_of(person_id: str, name: str) -> bool:
     return match is not None and person_id.startswith(match[1])
 
 
+def find_holder_name(name: str) -> str | None:
+    """Return the person's part of an agent's name, or None if the agent did not sign in."""
+    return name.split("@")[1] if _QUALIFIED.fullmatch(name) else None
+
+
 def _build_suffix(grant: Permissions) -> str:
     if grant.sign_in is None:
         return ""

@@ -92,7 +92,7 @@ HasTags = Annotated[list[Tag], Meta(description="Only facts that have all of the
 ByAgent = Annotated[
     str,
     Meta(
-        description="Only facts by this agent. `codex` includes `codex@laptop`.",
+        description="Only facts by this agent, person or API key. `codex` includes `codex@laptop`.",
         min_length=1,
         max_length=limits.AGENT_CHARS_MAX,
     ),

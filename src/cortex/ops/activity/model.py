@@ -105,7 +105,9 @@ class ListActivity(Request[Activity], frozen=True, kw_only=True):
     session: Annotated[str, Meta(description="Show one session in full: its id, or `last`.", max_length=64)] | None = (
         None
     )
-    client: Annotated[str, Meta(description="Only the sessions of this client or agent.", max_length=200)] | None = None
+    client: (
+        Annotated[str, Meta(description="Only the sessions of this client, agent or person.", max_length=200)] | None
+    ) = None
     limit: Annotated[int, Meta(description="Maximum number of sessions.", ge=1, le=SESSIONS_MAX)] = SESSIONS_DEFAULT
     full: Annotated[bool, Meta(description="Show every session in full.")] = False
 

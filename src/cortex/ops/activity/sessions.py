@@ -26,6 +26,7 @@ from cortex.ops.activity.model import (
     ToldFacts,
     ToldRevision,
 )
+from cortex.ops.agent_names import find_holder_name
 
 LAST = "last"
 
@@ -54,7 +55,8 @@ async def describe_sessions(
     for session in joined:
         first = session.events[0]
         agent = next((event.agent for event in session.events if event.kind == "tool"), first.agent)
-        if request.session not in (None, LAST, session.id) or request.client not in (None, first.client, agent):
+        names = (None, first.client, agent, find_holder_name(agent))
+        if request.session not in (None, LAST, session.id) or request.client not in names:
             continue
         facts = await look_up_all(
             [revision for event in session.events for revision in _list_revisions(event)], look_up

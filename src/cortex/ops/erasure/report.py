@@ -77,6 +77,8 @@ class ErasureOutcome(Struct):
     # The fact that `forget` named, or each store's share of a bulk selection.
     named: tuple[str, Erased] | None = None
     selections: list[SelectedFacts] = []
+    # The notes on a person's facts that a selection by agent leaves out.
+    unselected: list[str] = []
     plans: list[ErasurePlan] = []
     # The note of a server's receipt is passed on unchanged. `quote_receipts` are those for its episodes.
     server_receipts: list[ForgetReceipt | ForgottenFacts] = []
@@ -194,6 +196,7 @@ def _describe_preview(outcome: ErasureOutcome, selector: FactSelector) -> Iterat
         yield "A fact is erased completely if any of them matches."
     yield from _describe_plans(outcome, "This includes")
     yield from (selected.note for selected in outcome.selections)
+    yield from outcome.unselected
     if outcome.sessions:
         sessions = format_count(len(outcome.sessions), "recent agent session")
         yield f"Confirming, or passing --yes, also ends the hand-over of {sessions}."
@@ -210,6 +213,7 @@ def _describe_erasure(outcome: ErasureOutcome) -> Iterator[str]:
     if outcome.has_team_file:
         yield f"The text was shared in {team.TEAM_FOLDER}, so delete its file too; {team.HISTORY_NOTE}."
     yield from _describe_plans(outcome, "Also erased:")
+    yield from outcome.unselected
     if revived := _drop_erased(outcome, outcome.revived):
         yield f"An earlier value of the same key is current again: {_format_ids(revived)}."
     yield from _describe_traces(outcome)

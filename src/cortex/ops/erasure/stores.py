@@ -73,7 +73,11 @@ class LocalStore(Struct, eq=False):
         selector = request.to_selector()
         if selector.types:
             selector = await spelling.respell_filters(ctx, selector)
-        return await self.plan_selected(selector, await selection.select_ids(ctx, selector))
+        part = await self.plan_selected(selector, await selection.select_ids(ctx, selector))
+        assert part.preview is not None, "a selection has a preview"
+        unselected = await selection.describe_unselected(ctx, selector, part.ids, believed_only=False)
+        part.preview = part.preview._replace(unselected=unselected)
+        return part
 
     async def plan_selected(self, selector: selection.FactSelector, ids: list[str]) -> "LocalPart":
         ctx = self.ctx
@@ -241,7 +245,9 @@ class ServerPart(Struct):
     def preview(self) -> selection.SelectedFacts | None:
         if self.result is None:
             return None
-        return selection.SelectedFacts(self.result.facts, self.result.digest, self.result.newest, self.result.note)
+        result = self.result
+        unselected = "" if result.facts else result.note  # an empty part is dropped, so its note is not shown otherwise
+        return selection.SelectedFacts(result.facts, result.digest, result.newest, result.note, unselected)
 
     async def erase(self, outcome: ErasureOutcome) -> None:
         result = await self.store.run(cast("Request[ForgetReceipt | ForgottenFacts]", self.request))

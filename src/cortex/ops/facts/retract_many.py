@@ -10,7 +10,14 @@ from cortex.memory.changes import facts
 from cortex.memory.model import Fact
 from cortex.ops.context import Context
 from cortex.ops.facts.commands import withdraw_learned
-from cortex.ops.facts.selection import SELECTOR_OPTIONS, FactSelector, bulk_removal, confirm_selection, select_ids
+from cortex.ops.facts.selection import (
+    SELECTOR_OPTIONS,
+    FactSelector,
+    bulk_removal,
+    confirm_selection,
+    describe_unselected,
+    select_ids,
+)
 from cortex.ops.journal import Command
 from cortex.ops.operation import Cli, Order, Private, Request, Steps
 
@@ -65,7 +72,8 @@ async def retract_many(ctx: Context, request: RetractFacts) -> RetractedFacts:
     Shows a preview first. The facts keep their history.
     """
     ids = await select_ids(ctx, request, believed_only=True)
-    _, digest, newest, note = await confirm_selection(ctx, request, ids)
+    _, digest, newest, note, _ = await confirm_selection(ctx, request, ids)
+    note = f"{note} {await describe_unselected(ctx, request, ids, believed_only=True)}".strip()
     if request.yes:
         for start in range(0, len(ids), RETRACT_BATCH_FACTS):
             batch = tuple(ids[start : start + RETRACT_BATCH_FACTS])

@@ -1,6 +1,7 @@
 """Selection of facts for bulk retraction or erasure: by id, by filter, or a whole project."""
 
 import hashlib
+import shlex
 from collections.abc import Iterable
 from functools import partial
 from typing import Annotated, NamedTuple
@@ -8,6 +9,7 @@ from typing import Annotated, NamedTuple
 from msgspec import Meta, Struct, structs
 
 from cortex.base import limits
+from cortex.base.plurals import format_count
 from cortex.base.request_base import Run
 from cortex.base.system.files import stat_or_none
 from cortex.db.connect import Tx
@@ -68,7 +70,17 @@ class FactSelector(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
     containing: Containing | None = None
     types: fields.Types = []
     thread: Annotated[fields.Thread, Meta(description="The turns of this thread.")] | None = None
-    agent: fields.ByAgent | None = None
+    agent: (
+        Annotated[
+            str,
+            Meta(
+                description="Only facts by this agent. `codex` includes `codex@laptop`.",
+                min_length=1,
+                max_length=limits.AGENT_CHARS_MAX,
+            ),
+        ]
+        | None
+    ) = None
     since: fields.Since | None = None
     until: fields.Until | None = None
     whole_project: Annotated[bool, Meta(description="Every fact of the project.")] = False
@@ -103,16 +115,21 @@ class FactSelector(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
         filters = fields.filters(ctx, projects, self.types, self.tags, thread=self.thread).with_dates(
             self.since, self.until
         )
-        return structs.replace(filters, agent=self.agent)
+        # A removal must not reach further than the agent that it names. `describe_unselected` reports the rest.
+        return structs.replace(filters, agent=self.agent, matches_person=False)
 
 
 class SelectedFacts(NamedTuple):
-    """The selected facts: their number, a digest of their ids, the newest in full, and a note about other nodes."""
+    """The selected facts: their number, a digest of their ids, the newest in full, and a note about other nodes.
+
+    `unselected` says which facts a list with the same filters has in addition.
+    """
 
     facts: int
     digest: str
     newest: list[Fact]
     note: str = ""
+    unselected: str = ""
 
 
 async def split_selection(
@@ -174,6 +191,28 @@ async def select_ids(ctx: Context, selector: FactSelector, *, believed_only: boo
         )
 
     return await ctx.database.read(read)
+
+
+async def describe_unselected(ctx: Context, selector: FactSelector, ids: list[str], *, believed_only: bool) -> str:
+    """If `agent` names a person, count the facts of their other agents that are not in `ids`."""
+    if selector.agent is None:
+        return ""
+    projects = fields.list_projects(ctx, selector.project, every=selector.all_projects)
+    select = partial(
+        bulk_erase.select_facts,
+        filters=structs.replace(selector.to_filters(ctx, projects), matches_person=True),
+        ids=[],
+        source=selector.source,
+        containing=selector.containing,
+        believed_only=believed_only,
+    )
+    others = await ctx.database.read(lambda tx: set(select(tx)).difference(ids))
+    if not others:
+        return ""
+    return (
+        f"Not included: {format_count(len(others), 'fact')} by other agents of {selector.agent}. "
+        f"To remove those, pass their ids from `cortex list --agent {shlex.quote(selector.agent)}`."
+    )
 
 
 async def confirm_selection(ctx: Context, selector: FactSelector, ids: list[str]) -> SelectedFacts:
