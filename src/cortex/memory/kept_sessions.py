@@ -88,6 +88,10 @@ def remove_prompt_text(content: str) -> str:
     return f"{_derive_title(rest)}\n{rest}"
 
 
+def quotes_prompt(content: str) -> bool:
+    return remove_prompt_text(content) != content or _OLDER.match(content) is not None
+
+
 def _derive_title(content: str) -> str:
     """Return the title of the agent's plan, or else its first commit, its first answer or its files."""
     quotes = [read_quotes(content, label)[:1] for label in (PLAN, OUTCOME, FOUND)]

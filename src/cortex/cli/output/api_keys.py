@@ -12,6 +12,7 @@ def render_new_key(key: NewApiKey, screen: Screen) -> Iterator[str]:
     yield f"  {_format_key(key)}"
     yield "  This key is shown only once. Clients send it as `Authorization: Bearer …`."
     yield from _format_confirmations(key)
+    yield from (f"  warning: {warning}" for warning in key.warnings)
 
 
 def render_keys(result: ApiKeys, screen: Screen) -> Iterator[str]:

@@ -9,15 +9,18 @@ import msgspec
 from msgspec import Meta, structs
 
 from cortex.base import limits, times
+from cortex.base.plurals import format_count
 from cortex.base.result import Result
 from cortex.db.connect import Tx, query_integer
 from cortex.errors import Conflict, Invalid, NotFound
+from cortex.memory import kept_sessions
+from cortex.memory.project_access import ProjectAccess
 from cortex.ops import fields
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
 from cortex.ops.journal import Proposal
 from cortex.ops.node import disk_reserve
-from cortex.ops.node_state import grants
+from cortex.ops.node_state import grants, hub_state
 from cortex.ops.node_state.api_key_expiry import has_expired, parse_expiry
 from cortex.ops.node_state.api_key_records import IS_API_KEY, ApiKeyRecord, KeysChanged, read_records
 from cortex.ops.operation import Access, Cli, Remote, Request, Serving, Steps, Terminal, operation
@@ -64,6 +67,7 @@ class NewApiKey(ApiKey, frozen=True, kw_only=True):
     """A new API key with its secret, which cannot be shown again."""
 
     secret: str
+    warnings: list[str] = []
 
 
 class CreateKey(Request[NewApiKey], frozen=True, kw_only=True):
@@ -134,7 +138,30 @@ async def create(ctx: Context, request: CreateKey) -> NewApiKey:
     key, hashed = generate_key(ctx, request)
     await ctx.journal.commit_events(lambda tx: Proposal(decide_creation(tx, key, hashed), lambda tx, applied: key))
     await asyncio.to_thread(disk_reserve.fill_reserve, ctx.database.path)
-    return await _add_confirmations(ctx, key)
+    warnings = await ctx.database.read(lambda tx: _warn_of_prompts(tx, key))
+    return await _add_confirmations(ctx, structs.replace(key, warnings=warnings))
+
+
+def _warn_of_prompts(tx: Tx, key: ApiKey) -> list[str]:
+    """Warn of the sessions that hooks saved with their prompts, while nobody else could read the database."""
+    reach = ProjectAccess(None if key.projects is None else tuple(key.projects))
+    rows: Any = tx.execute(
+        "SELECT p.name, r.fact_id, r.content, r.meta -> '$.asked' IS NOT NULL FROM revision AS r"
+        f" JOIN project AS p ON p.id = r.project_id WHERE {kept_sessions.IS_SAVED_SESSION} AND r.content IS NOT NULL"
+    )
+    exposed = {
+        fact_id
+        for project, fact_id, content, has_prompts in rows
+        if reach.includes(project) and (has_prompts or kept_sessions.quotes_prompt(content))
+    }
+    if not exposed:
+        return []
+    if hub_state.has_peers(tx):  # a fact that other machines have cannot become private
+        advice = "to erase all episodes, run `cortex forget --type episode --all-projects`"
+    else:
+        advice = "to make episodes and `user` facts private, run `cortex private enable --episodes private`"
+    sessions = format_count(len(exposed), "saved agent session")
+    return [f"this key can read the prompts that are quoted in {sessions}; {advice} on the database's machine"]
 
 
 async def create_first_key(ctx: Context) -> str | None:
