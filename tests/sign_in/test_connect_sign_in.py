@@ -4,6 +4,8 @@ import json
 import os
 import shutil
 import signal
+import subprocess
+import sys
 import threading
 import time
 from contextlib import ExitStack, contextmanager
@@ -20,6 +22,7 @@ from cortex.cli import browser_sign_in, exit_codes
 from cortex.client import sign_in
 from cortex.client.connecting.checks import open_sign_in
 from cortex.settings.connections import read_connections
+from earlier_releases import use_release
 
 FACT = "Invoices are sent on the 3rd"
 
@@ -90,14 +93,74 @@ def test_sign_in_uploads_and_names_the_person(ana, node):
     assert ana.list_token_files()[0].stat().st_mode & 0o777 == 0o600
 
 
-def test_admin_gets_the_admin_scope(ana, identity):
+def list_scopes():
+    return {project: each.scope for each in read_connections(settings.load()) for project in each.projects}
+
+
+def test_admin_gets_the_admin_scope_only_on_request(ana, node, identity):
     identity.account = "root"
-    ana.sign_in("--projects", "acme/*")
+    assert "admin" not in ana.sign_in("--projects", "acme/*")
     ana.run("store", "The old depot has closed", "--project", "acme/depot")
+    refusal = ana.run("project", "delete", "acme/depot", "--yes", exit_code=1)
+    assert f"run `cortex connect {node.url} --admin`" in refusal
+
+    assert "your agents get the scope admin" in ana.run("connect", node.url, "--admin", "--yes")
 
     ana.run("project", "delete", "acme/depot", "--yes")
-
     assert "scope admin in all projects" in ana.run("doctor")
+    assert "with the scope admin" in ana.run("status")
+    assert len(ana.list_token_files()) == 1
+
+
+def test_admin_scope_is_kept_until_it_is_dropped(ana, node, identity):
+    identity.account = "root"
+    ana.sign_in("--admin")
+    ana.expire_tokens()
+    assert "scope admin" in ana.run("doctor")
+    ana.run("connect", node.url, "--yes", "--projects", "acme/web")
+    ana.sign_in()
+    assert list_scopes() == {"acme/shop": "admin", "acme/web": "admin"}
+    tokens = ana.read_tokens()
+
+    ana.run("connect", node.url, "--no-admin", "--yes")
+
+    assert list_scopes() == {"acme/shop": "write", "acme/web": "write"}
+    assert not ana.is_accepted(tokens)
+    ana.sign_in()
+    assert "scope write" in ana.run("doctor")
+
+
+def test_connection_of_an_earlier_release_keeps_the_admin_scope(ana, node, identity):
+    identity.account = "root"
+    command = [sys.executable, "-m", "cortex", "connect", node.url, "--sign-in", "--yes"]
+    environ = os.environ | use_release("2f9b56ae") | {"BROWSER": "echo"}
+    with subprocess.Popen(command, env=environ, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True) as old:
+        visit(consent(old.stdout.readline().strip()))
+        assert old.wait(60) == 0
+
+    ana.expire_tokens()
+    assert "scope admin" in ana.run("doctor")
+    ana.sign_in()
+    assert "scope admin" in ana.run("doctor")
+
+
+def test_admin_scope_that_is_not_granted_is_reported(ana, node):
+    assert "cannot be used with --key" in ana.run("connect", node.url, "--admin", "--key", node.key, exit_code=2)
+
+    assert "did not grant the scope admin, so you have write" in ana.sign_in("--admin", exit_code=1)
+
+    assert FACT in ana.run("search", "invoices")
+
+
+def test_person_name_finds_the_facts_of_their_tools(ana, monkeypatch):
+    ana.sign_in("--projects", "acme/mill")
+    monkeypatch.setenv("CORTEX_PROJECT", "acme/mill")
+    monkeypatch.setenv("CORTEX_AGENT", "codex@laptop")
+    ana.run("store", "Flour is milled at dawn")
+
+    assert "Flour" in ana.run("list", "--agent", "Ana")
+    assert "Flour" in ana.run("list", "--agent", "ana@acme.example")
+    assert "Flour" not in ana.run("list", "--agent", "an")
 
 
 def test_address_can_be_pasted_into_a_terminal(ana, node):

@@ -35,6 +35,12 @@ from cortex.settings.settings import find_setting, parse_argument
 UPLOADS_SHOWN_MAX = 1_000
 PRIVATE_SHOWN_MAX = 20
 _TEXT_CHARS = 100
+_DATA_NOTICE = (
+    "the team can read new facts of connected projects, except preferences and those that you store with --private",
+    "hooks send each prompt in them to the server as a search query, without <private> text; it is not stored",
+    "other projects, `user` facts and episodes stay on this machine",
+)
+_DOCUMENTS_NOTICE = "your clone updates the team's followed Markdown documents from the remote's default branch"
 
 
 class ConnectOptions(Struct, frozen=True):
@@ -47,6 +53,8 @@ class ConnectOptions(Struct, frozen=True):
     uploads: bool
     is_confirmed: bool
     signs_in: bool
+    # None keeps the scope of an earlier connection.
+    wants_admin: bool | None
 
 
 def connect(options: Globals, request: ConnectOptions) -> int:
@@ -81,9 +89,14 @@ def _confirm_and_connect(
         raise
     if connection.person is not None:
         terminal.note([terminal.one_line(f"signed in as {connection.person}")])
-    checks.refuse_mixed_scopes(settings, connection)
+    drops_admin = request.wants_admin is False
+    checks.refuse_mixed_scopes(settings, connection, drops_admin=drops_admin)
     checks.refuse_own_key(settings, connection)
     can_write = asyncio.run(_check_access(settings, connection))
+    terminal.note(map(terminal.one_line, _describe_admin_scope(connection)))
+    lacks_admin = request.wants_admin and connection.scope != "admin"
+    if lacks_admin:
+        terminal.note([f"warning: the server did not grant the scope admin, so you have {connection.scope}"])
     uploads = request.uploads and can_write
     if (request.is_confirmed or may_ask) and not request.projects:
         follow_project(loaded.settings)  # the facts may still be under the folder's former name
@@ -100,9 +113,21 @@ def _confirm_and_connect(
     if loaded.is_project_from_repository and not request.projects:
         resolve(consents=True)
     with show_progress() as progress:
-        reports = asyncio.run(binding.connect_projects(settings, connection, approved, progress, uploads=uploads))
+        reports = asyncio.run(
+            binding.connect_projects(settings, connection, approved, progress, uploads=uploads, drops_admin=drops_admin)
+        )
     _print_reports(options, connection, reports, is_done=True, can_write=can_write)
-    return exit_codes.REFUSED if any(report.problems for report in reports) else exit_codes.DONE
+    return exit_codes.REFUSED if lacks_admin or any(report.problems for report in reports) else exit_codes.DONE
+
+
+def _describe_admin_scope(connection: Connection) -> Iterator[str]:
+    if connection.scope != "admin":
+        return
+    yield "warning: your agents get the scope admin too, with which they can erase the team's facts in bulk"
+    if connection.is_sign_in:
+        yield f"to drop it, run `cortex connect {connection.url} --no-admin`"
+    else:
+        yield "to avoid that, connect with an API key from `cortex key create --name NAME --scopes write`"
 
 
 def disconnect(options: Globals, projects: tuple[str, ...]) -> int:
@@ -189,10 +214,11 @@ def _choose_credentials(loaded: Loaded, request: ConnectOptions, wanted: Connect
     if request.ca is not None and not wanted.url.startswith("https:"):
         raise Invalid("a CA cannot be used with a URL without TLS", "use a URL that starts with https://")
     ca = earlier.ca if request.ca is None else _parse_value("url_ca", request.ca)
-    wanted = structs.replace(wanted, ca=ca)
+    wants_admin = _had_admin(saved, wanted) if request.wants_admin is None else request.wants_admin
+    wanted = structs.replace(wanted, ca=ca, scope="admin" if wants_admin else "write")
     if request.signs_in:
         if request.key:
-            raise Invalid("--sign-in cannot be used with --key", "pass only one of them")
+            raise Invalid("--sign-in, --admin and --no-admin cannot be used with --key", "an API key has its own scope")
         if not _offers_sign_in(settings, wanted):
             raise Unauthenticated(f"{wanted.url} does not offer sign-in", "check the URL, or pass --key")
         return browser_sign_in.sign_in(settings, wanted)
@@ -207,6 +233,15 @@ def _choose_credentials(loaded: Loaded, request: ConnectOptions, wanted: Connect
             kind = "sign-in" if candidate.is_sign_in else "API key"
             refusal = refusal or f"the saved {kind} was refused: {error.message}"
     return _ask_for_credentials(settings, wanted, refusal, may_ask=may_ask)
+
+
+def _had_admin(saved: list[Connection], wanted: Connection) -> bool:
+    """Check whether these projects are connected with the scope admin. New ones follow the server's other sign-ins."""
+    replaced = [
+        each for each in saved if any(checks.may_overlap(old, new) for old in each.projects for new in wanted.projects)
+    ]
+    sign_ins = [each for each in saved if each.is_sign_in]
+    return any(each.scope == "admin" for each in replaced or sign_ins)
 
 
 async def _reuse_credentials(settings: Settings, saved: Connection, wanted: Connection) -> Connection | None:
@@ -286,6 +321,7 @@ def _print_reports(
             "projects": connection.projects,
             "agent": connection.agent,
             "person": connection.person,
+            "scope": connection.scope if can_write else "read",
             "read_only": not can_write,
             "reports": reports,
         }
@@ -294,7 +330,9 @@ def _print_reports(
     lines = [line for report in reports for line in _describe_project(report, is_done=is_done)]
     if is_done:
         lines.append(f"connected {', '.join(connection.projects)} to {connection.url}")
-    lines.append("other projects, `user` facts and episodes stay on this machine")
+    lines += _DATA_NOTICE
+    if can_write:
+        lines.append(_DOCUMENTS_NOTICE)
     terminal.say(map(terminal.printable, lines))
 
 

@@ -49,6 +49,7 @@ class ShownConnection(Struct, frozen=True, omit_defaults=True):
     url: str
     projects: tuple[str, ...]
     person: str | None = None
+    is_admin: bool = False
 
 
 class ProjectSharing(Struct, kw_only=True):
@@ -162,7 +163,9 @@ def _add_connections(settings: Settings, status: Status, sharing: ProjectSharing
     from cortex.settings.connections import bind_settings, list_connections
 
     connections = list_connections(settings)
-    sharing.connections = [ShownConnection(each.url, each.projects, each.person) for each in connections]
+    sharing.connections = [
+        ShownConnection(each.url, each.projects, each.person, is_admin=each.scope == "admin") for each in connections
+    ]
     sharing.hidden_facts = _count_hidden(settings, connections)
     status = structs.replace(status, current_facts=max(0, (status.current_facts or 0) - sharing.hidden_facts))
     bound = bind_settings(settings, sharing.project)
@@ -213,7 +216,8 @@ def _list_rows(sharing: ProjectSharing) -> Iterator[tuple[str, str]]:
         yield "server", f"{format_count(sharing.server_facts, 'fact')} in this project"
     for connection in sharing.connections:
         person = f", signed in as {connection.person}" if connection.person else ""
-        yield "connection", terminal.one_line(f"{', '.join(connection.projects)} to {connection.url}{person}")
+        scope = ", with the scope admin" if connection.is_admin else ""
+        yield "connection", terminal.one_line(f"{', '.join(connection.projects)} to {connection.url}{person}{scope}")
     if sharing.hidden_facts:
         yield "local copies", f"{format_count(sharing.hidden_facts, 'fact')} of connected projects, hidden"
     yield from (("warning", warning) for warning in sharing.warnings)

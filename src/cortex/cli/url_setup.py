@@ -40,7 +40,7 @@ def set_up_client(settings: Settings, *, is_new_person: bool) -> None:
             notes.append(f"warning: {SHARED_FOUND}; {SHARED_HINT}")
     if hidden := describe_hidden(settings):
         notes.append(f"warning: {hidden}")
-    notes.append(f"note: all projects use {settings.url}; {CONNECT_HINT}")
+    notes.append(f"note: all projects use {settings.url}, which also gets each prompt from hooks; {CONNECT_HINT}")
     terminal.note(map(terminal.one_line, notes))
 
 

@@ -78,7 +78,9 @@ def make_rejection_error(settings: Settings, host: str, cause: str) -> Unauthent
     if _is_signed_in(settings):
         hint = f"run `cortex connect {settings.url}` to sign in again"
         return Unauthenticated(f"{host} denied access: {cause}", hint, reason="outage")
-    step = (
-        f"run `cortex connect {settings.url}`" if settings.is_connection else "set it as CORTEX_KEY (the setting `key`)"
-    )
+    step = "set it as CORTEX_KEY (the setting `key`)"
+    if settings.is_connection:
+        step = f"run `cortex connect {settings.url}`"
+    elif settings.is_connecting:
+        step = "pass it with --key"
     return Unauthenticated(f"{host} denied access: {cause}", f"ask for a new API key, then {step}", reason="outage")

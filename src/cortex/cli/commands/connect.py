@@ -11,6 +11,11 @@ _PROJECTS_HELP = "Names or patterns such as 'acme/*', separated by commas. Defau
 @click.argument("address", metavar="[URL]", required=False)
 @click.option("--key", metavar="KEY", help="The API key. Default: CORTEX_KEY, the saved key, a sign-in or a prompt.")
 @click.option("--sign-in", is_flag=True, help="Sign in with a browser, even with saved credentials or no terminal.")
+@click.option(
+    "--admin/--no-admin",
+    default=None,
+    help="Sign in with or without the admin scope, which your agents get too. Default: only if you have it already.",
+)
 @click.option("--projects", metavar="PATTERNS", multiple=True, help=_PROJECTS_HELP)
 @click.option("--ca", metavar="FILE", help="PEM file of the CA that signed the server's certificate.")
 @click.option("--no-upload", is_flag=True, help="Upload none of your existing facts, and keep them private.")
@@ -24,21 +29,24 @@ def connect(
     ca: str | None,
     *,
     sign_in: bool,
+    admin: bool | None,
     no_upload: bool,
     yes: bool,
 ) -> int:
     """Share this project's memory through a team's server.
 
-    Shows which of your facts it would upload, and asks. Other projects, personal facts and episodes stay on this
-    machine. If the server offers sign-in, you need no API key: a browser opens. Run the command again to finish an
-    interrupted upload, or to replace an expired API key or sign-in.
+    Shows which of your facts it would upload, and asks. New facts then go to the server, and hooks send it each prompt
+    as a search query. Other projects, personal facts, preferences and episodes stay on this machine. If the server
+    offers sign-in, you need no API key: a browser opens. Run the command again to finish an interrupted upload, or to
+    replace an expired API key or sign-in.
 
     To connect an AI tool, use `cortex install`.
     """
     from cortex.cli import connecting  # imported here, so that the help starts fast
 
+    signs_in = sign_in or admin is not None
     request = connecting.ConnectOptions(
-        address, key, projects, ca, uploads=not no_upload, is_confirmed=yes, signs_in=sign_in
+        address, key, projects, ca, uploads=not no_upload, is_confirmed=yes, signs_in=signs_in, wants_admin=admin
     )
     return connecting.connect(read_globals(ctx), request)
 

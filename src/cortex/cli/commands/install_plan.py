@@ -1,6 +1,6 @@
 """The plan of `cortex install` for one client: its file edits and their description."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
@@ -21,15 +21,17 @@ from cortex.integrations import (
 )
 from cortex.integrations.clients import Approvals, ClientProgram, Files
 from cortex.integrations.config_paths import MachinePaths, Scope
-from cortex.integrations.hooks import events
+from cortex.integrations.hooks import events, sessions
 from cortex.integrations.mcp_entry import LaunchCommand
 from cortex.integrations.reversible_edit import FileEdit
 from cortex.integrations.tool_access import ToolAccess
 from cortex.integrations.tool_permissions import Grant
+from cortex.memory import private_record
 from cortex.memory.activity import keeping
 from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.project_location import locate_project
 from cortex.settings import Settings
+from cortex.settings.connections import Connection, list_connections
 
 _OFF_VALUES: dict[type, str] = {bool: "false", list: "[]", dict: "{}"}
 
@@ -62,6 +64,7 @@ class Plan(NamedTuple):
     rules: bool = False
     # The files that this client no longer needs, but that stay as they are for other clients.
     released: tuple[Path, ...] = ()
+    connections: Sequence[Connection] = ()
 
     @property
     def allowed_tools(self) -> list[str]:
@@ -116,8 +119,10 @@ def make_plan(host: ClientProgram, scope: Scope, home: Path, overrides: dict[str
     )
     edits = [edit for edit in edits if edit.path not in released]
     rules = hooks and has_rules_only
+    hooks = hooks and not rules
+    connections = list_connections(client_settings)
     return Plan(
-        host, scope, choices, client_settings, launch, edits, hooks and not rules, access, grant, rules, released
+        host, scope, choices, client_settings, launch, edits, hooks, access, grant, rules, released, connections
     )
 
 
@@ -297,9 +302,9 @@ def _describe_capture(host: ClientProgram) -> Iterator[PlanItem]:
 
 _CAPTURE = {
     "sessions": (
-        "Each session's outcome is saved with its files, its commits and the start of each prompt. Prompts are "
-        "omitted if the database is shared through a server, a hub or a cluster. Root causes that the model "
-        "identifies are saved as unconfirmed lessons."
+        "Each session's outcome is saved with its files, its commits and excerpts of your prompts. The excerpts are "
+        "omitted if the outcome goes to a server or a synced database. Root causes that the model identifies are saved "
+        "as unconfirmed lessons."
     ),
     "rules": 'An explicit rule in your prompt ("from now on ...", "remember that ...") is stored immediately.',
     "nudge": "If a prompt seems to contain a lasting fact, Cortex adds a sentence that asks the model to store it.",
@@ -307,16 +312,40 @@ _CAPTURE = {
 
 
 def _describe_privacy(plan: Plan) -> PlanItem:
-    shared = (
-        f"the server at {plan.settings.url}"
-        if plan.settings.url
-        else f"{plan.settings.db}, which syncs if you set up a hub"
-    )
-    if not plan.launch.keep:
-        return PlanItem(topic="privacy", enabled=True, text=f"Facts that the model stores go to {shared}.")
-    text = (
-        "Rules, lessons and notes from memory folders are private: they do not sync until you share them. "
-        f"Session outcomes and facts that the model stores are not private: they go to {shared}. An outcome may quote "
-        "a lesson. Hooks never save credentials, or text between <private> and </private>."
-    )
-    return PlanItem(topic="privacy", enabled=True, text=text)
+    sentences = list(_describe_destinations(plan))
+    if plan.hooks and (plan.settings.url or plan.connections):
+        where = "Hooks" if plan.settings.url else "In a connected project, hooks"
+        sentences.append(f"{where} send each prompt to the server as a search query, which it does not store.")
+    if plan.launch.keep:
+        sentences.append("Rules, lessons and notes from memory folders are private until you share them.")
+        if _keeps_outcomes_private(plan.settings):
+            sentences.append("Session outcomes are private too.")
+        else:
+            sentences.append("Session outcomes go where the model's facts go, and may quote a lesson.")
+        sentences.append("Hooks never save credentials, and neither save nor send text in <private> tags.")
+    return PlanItem(topic="privacy", enabled=True, text=" ".join(sentences))
+
+
+def _describe_destinations(plan: Plan) -> Iterator[str]:
+    facts = "Facts that the model stores"
+    if plan.settings.url:
+        yield f"{facts} go to the server at {plan.settings.url}, in all projects."
+        return
+    for connection in plan.connections:
+        yield f"{facts} in {', '.join(connection.projects)} go to the team at {connection.url}, except preferences."
+    if plan.connections:
+        yield f"In other projects, they go to {plan.settings.db}."
+    elif plan.settings.has_hub_file or plan.settings.hub_url:
+        yield f"{facts} go to {plan.settings.db}, which syncs with your hub and its other devices."
+    else:
+        yield f"{facts} go to {plan.settings.db}."
+        yield "They are shared only if you connect a project, or serve or sync that file."
+
+
+def _keeps_outcomes_private(client_settings: Settings) -> bool:
+    """Predict the choice of `save_private.place_episodes`."""
+    record = private_record.read_record(client_settings)
+    if record is not None and record.keeps_episodes is not None:
+        return record.keeps_episodes
+    url = client_settings.url
+    return url is not None and not sessions.has_saved_episode(client_settings.home, url)

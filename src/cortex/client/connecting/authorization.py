@@ -21,9 +21,6 @@ from cortex.settings import Settings
 from cortex.settings.connections import Connection, apply_connection
 from cortex.settings.value_types import is_secure_url
 
-# The server lowers this to the person's own scope.
-_SCOPE = "admin"
-
 
 class _Metadata(Struct, frozen=True):
     issuer: str
@@ -77,7 +74,7 @@ class Authorization(ThreadingTCPServer):
             "response_type": "code",
             "client_id": CLIENT_ID,
             "redirect_uri": self._redirect_uri,
-            "scope": _SCOPE,
+            "scope": wanted.scope,  # the server lowers it to the person's own
             "state": self._state,
             "code_challenge": create_s256_code_challenge(self._verifier),
             "code_challenge_method": "S256",

@@ -33,7 +33,13 @@ async def preview_connection(settings: Settings, connection: Connection, *, uplo
 
 
 async def connect_projects(
-    settings: Settings, connection: Connection, approved: Mapping[str, str] | None, progress: Progress, *, uploads: bool
+    settings: Settings,
+    connection: Connection,
+    approved: Mapping[str, str] | None,
+    progress: Progress,
+    *,
+    uploads: bool,
+    drops_admin: bool,
 ) -> list[ProjectReport]:
     """Upload, and then bind. `approved` has the `recorded_at` of the facts that the user saw, or is None for all."""
     async with AsyncExitStack() as stack:
@@ -47,7 +53,7 @@ async def connect_projects(
         opened = await _open_uploads(stack, ctx, connection, record)
         for upload in opened:
             await upload.begin(approved, uploads=uploads)
-        renewed = await _include_renewed(settings, connection)
+        renewed = await _include_renewed(settings, connection, drops_admin=drops_admin)
         update_connections(settings, lambda listed: [renewed, *_remove_patterns(listed, renewed.projects)])
         record.setdefault(connection.url, ServerUploads()).is_connected = True
         write_uploads(settings, record)
@@ -76,12 +82,13 @@ async def _open_uploads(
     return opened
 
 
-async def _include_renewed(settings: Settings, connection: Connection) -> Connection:
+async def _include_renewed(settings: Settings, connection: Connection, *, drops_admin: bool) -> Connection:
     """Add the projects that share the replaced API key, as far as the new one reaches them."""
     listed = [each for each in read_connections(settings) if each.url == connection.url]
     keys = {connection.key, *(each.key for each in listed if any(map(each.binds, connection.projects)))}
     patterns = list(connection.projects)
-    renewable = [each for each in listed if each.key in keys and not checks.lowers_scope(connection, each)]
+    sharing = [each for each in listed if each.key in keys]
+    renewable = [each for each in sharing if not checks.lowers_scope(connection, each, drops_admin=drops_admin)]
     for pattern in (pattern for each in renewable for pattern in each.projects):
         if not connection.binds(pattern):
             with suppress(Forbidden):

@@ -79,11 +79,14 @@ def check_projects(settings: Settings, url: str, patterns: Sequence[str]) -> Non
                 )
 
 
-def lowers_scope(new: Connection, old: Connection) -> bool:
+def lowers_scope(new: Connection, old: Connection, *, drops_admin: bool) -> bool:
+    """Check whether a new sign-in has a lower scope than an old connection, and the user did not ask for that."""
+    if drops_admin and new.scope == "write":
+        return False
     return new.is_sign_in and new.key != old.key and SCOPES.index(new.scope) < SCOPES.index(old.scope)
 
 
-def refuse_mixed_scopes(settings: Settings, connection: Connection) -> None:
+def refuse_mixed_scopes(settings: Settings, connection: Connection, *, drops_admin: bool) -> None:
     """Raise Conflict if a sign-in, which has the scope of its first project, would restrict another project."""
     first, *others = connection.projects
     hint = "connect the projects one at a time"
@@ -91,7 +94,7 @@ def refuse_mixed_scopes(settings: Settings, connection: Connection) -> None:
         raise Conflict(f"you may only read {first!r}, so {others[0]!r} would be read-only too", hint)
     for old in read_connections(settings):
         for name in old.projects:
-            if name != first and connection.binds(name) and lowers_scope(connection, old):
+            if name != first and connection.binds(name) and lowers_scope(connection, old, drops_admin=drops_admin):
                 raise Conflict(
                     f"this sign-in would lower your scope in {name!r} from {old.scope} to {connection.scope}",
                     f"{hint}, or run `cortex disconnect --projects '{name}'` first",
@@ -146,6 +149,7 @@ async def _identify_holder(settings: Settings, connection: Connection) -> Connec
             error.hint = f"{error.hint}; if it has a private CA, pass --ca FILE"
         if error.reason != "unsupported_operation":
             raise
+    connection = structs.replace(connection, scope="write")  # an older server does not report it
     # An older server names the agent only when it refuses another name. Any other refusal recurs in the next check.
     stranger = structs.replace(connection, agent=f"connect-{secrets.token_hex(4)}")
     try:

@@ -133,7 +133,7 @@ def name_code_session(session: str, subagent: str) -> str:
 
 def has_saved_episode(home: Path, place: str) -> bool:
     """Check whether any of the recent sessions was saved in the memory at `place`."""
-    for path in folders.make_folder(home, "sessions").iterdir():
+    for path in home.glob("hooks/sessions/*"):  # creates no folder, because `install --dry-run` calls this
         with suppress(OSError):  # another hook is deleting it
             if _read(path.read_bytes()).place == place:
                 return True

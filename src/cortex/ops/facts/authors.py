@@ -68,7 +68,7 @@ def require_own_text(tx: Tx, person_id: str | None, fact_ids: Iterable[str]) -> 
         if _has_others_text(tx, person_id, fact_id):
             raise Forbidden(
                 f"cannot erase fact {shorten_id(fact_id)}: someone else wrote or changed it, or explained a vote on it",
-                "revise or retract it instead, or ask an admin to erase it",
+                "revise or retract it instead, or ask an admin to erase it (with `cortex connect URL --admin`)",
             )
 
 
