@@ -152,6 +152,13 @@ def test_admin_scope_that_is_not_granted_is_reported(ana, node):
     assert FACT in ana.run("search", "invoices")
 
 
+def test_proposal_says_who_can_decide(ana):
+    ana.sign_in()
+    item, *_ = json.loads(ana.run("review", "--json"))["items"]
+
+    assert "`cortex connect URL --admin`" in ana.run("review", item["id"], "--decide", "keep")
+
+
 def test_person_name_finds_the_facts_of_their_tools(ana, monkeypatch):
     ana.sign_in("--projects", "acme/mill")
     monkeypatch.setenv("CORTEX_PROJECT", "acme/mill")

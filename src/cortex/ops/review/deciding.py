@@ -138,6 +138,8 @@ async def _propose(ctx: Context, request: DecideReview | ProposeReview) -> Revie
         if marks:
             await own.journal.commit(ReviewRecorded(actor=ctx.caller.actor, at=ctx.now(), marks=marks))
     summary = f"Proposed `{action}`. A person has to confirm it in the review."
+    if ctx.caller.grant.sign_in is not None and not (ctx.caller.for_model or ctx.caller.face == "mcp"):
+        summary += " An admin can do that in the server's dashboard, or after `cortex connect URL --admin`."
     listed = [
         outcomes.get(item_id) or ItemOutcome(item=item_id, summary=summary) for item_id in dict.fromkeys(request.items)
     ]
