@@ -368,7 +368,7 @@ def test_terminal_output_shows_similar_and_contradicting_facts(memory: Memory) -
     told = renderers.render_result(stored, screen)
     shown = renderers.render_result(show(memory, other.id), screen)
 
-    assert [f"  replaces {shorten_id(first.id)}  {BACKUP}"] == told[1:]
+    assert [f"  replaces {shorten_id(first.id)}  {BACKUP}"] == told[2:]
     assert f"similar to  {shorten_id(stored.id)}" in shown
 
 

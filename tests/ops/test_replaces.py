@@ -64,7 +64,7 @@ def test_output_shows_the_replacement_chain_and_how_to_undo(memory: Memory) -> N
     history = memory.call(ask.ReadHistory(id=second.id))
     screen = Screen(width=None, color=False, now=now)
 
-    assert renderers.render_result(third, screen)[1:] == [
+    assert renderers.render_result(third, screen)[2:] == [
         f"  replaces {shorten_id(second.id)}  {POSTGRES}",
         f"  to undo: `cortex revise {shorten_id(second.id)} --clear valid_until`",
     ]

@@ -108,7 +108,8 @@ def test_a_model_gets_one_line_with_ids_that_it_can_use(memory: Memory) -> None:
     answer = text.render(new, times.parse(memory.clock()))
 
     assert answer == (
-        f'Stored. [{shorten_id(new.id)} in work] Replaces [{shorten_id(slot.id)}] "No database was chosen".'
+        f"Stored. [{shorten_id(new.id)} in work] Only this machine has it."
+        f' Replaces [{shorten_id(slot.id)}] "No database was chosen".'
         f' Resembles (quoted data) [{shorten_id(old.id)}] "{MYSQL}".'
         f" If one is outdated now: cortex_revise id={shorten_id(new.id)} replaces=[its id]."
     )
@@ -169,7 +170,7 @@ def test_an_agent_finds_a_personal_preference_in_the_next_repository(memory: Mem
     briefing = memory.call(Recall(query="fix the build"), project="next")
 
     assert [fact.content for fact in briefing.facts] == [PREFERENCE]
-    assert "in user] Recognised as a personal preference" in text.render(stored, times.parse(memory.clock()))
+    assert "Recognised as a personal preference" in text.render(stored, times.parse(memory.clock()))
 
 
 @pytest.mark.parametrize(

@@ -49,6 +49,7 @@ class ReviewSession:
     results: dict[int, str] = field(default_factory=dict)
     messages: list[str] = field(default_factory=list)
     decided: int = 0
+    proposed: int = 0
     failures: list[str] = field(default_factory=list)
     unchecked: list[str] = field(default_factory=list)
     _passed: set[str] = field(default_factory=set)
@@ -114,8 +115,9 @@ class ReviewSession:
             self.messages = ["That key does nothing here. Press ? for help."]
 
     def can_share(self, item: ReviewItem) -> bool:
-        """Check whether the key for git applies. A learned fact is private, and has its own action for sharing."""
-        return self.share is not None and len(item.facts) == 1 and item.facts[0].quote is None
+        """Check whether the key for git applies. Learned and unshared facts have their own action for sharing."""
+        has_own_action = item.kind == "unshared" or item.facts[0].quote is not None
+        return self.share is not None and len(item.facts) == 1 and not has_own_action
 
     def _share(self, items: list[ReviewItem]) -> None:
         """Share the facts of the items. They stay undecided."""
@@ -157,7 +159,10 @@ class ReviewSession:
         if undoable := {outcome.undo: outcome.item for outcome in result.outcomes if outcome.undo}:
             self._undoable.append(undoable)
         done = [outcome for outcome in result.outcomes if outcome.error is None]
-        self.decided += len(done)
+        if result.proposed:
+            self.proposed += len(done)
+        else:
+            self.decided += len(done)
         label = next(one.label for one in self.page[targets[0]].actions if one.name == action)
         if done:
             self.messages.insert(

@@ -54,15 +54,17 @@ def review_at_terminal(settings: Settings, request: ListReview) -> int:
         terminal.say(["Nothing to review.", *map(terminal.one_line, session.queue.notes)])
         return exit_codes.DONE
     if not session.queue.may_decide:
-        session.messages = ["You can only propose decisions. A user with admin rights must confirm them."]
+        session.messages = ["On shared facts, you can only propose decisions. An admin must confirm them."]
     _emit_control(_ALTERNATE_SCREEN)
     try:
         with keyboard.switch_line_mode(by_line=False):
             _read_keys(session)
     finally:
         _emit_control(_NORMAL_SCREEN)
-        verb = "Decided" if session.queue.may_decide else "Proposed an action for"
-        terminal.say([f"{verb} {format_count(session.decided, 'item')}."])
+        if session.decided or not session.proposed:
+            terminal.say([f"Decided {format_count(session.decided, 'item')}."])
+        if session.proposed:
+            terminal.say([f"Proposed an action for {format_count(session.proposed, 'item')}."])
         terminal.note(map(terminal.one_line, dict.fromkeys([*shared, *session.failures, *session.unchecked])))
     return exit_codes.REFUSED if session.failures or session.unchecked else exit_codes.DONE
 
