@@ -152,7 +152,8 @@ def test_mcp_starts_and_serves_private_facts(home: Home, team: Team, is_connecti
             text = ask("tools/call", name=tool, arguments={"query": "invoices"})["content"][0]["text"]
             assert "sandbox" in text
             assert "is incomplete" in text
-    assert shared["isError"]
+    assert "stays on this machine" in shared["content"][0]["text"]
+    assert "server is away" in shared["content"][0]["text"]
 
 
 def test_private_episode_needs_no_server_and_never_reaches_it(private_id: str, home: Home, team: Team) -> None:
