@@ -121,7 +121,7 @@ class Nothing(Request[LedgerHistory], frozen=True, kw_only=True):
     """A request that no database has to answer."""
 
 
-@operation("test.nothing", effect="read", order="local", method="nothing", file="unused")
+@operation("test.nothing", effect="read", runs_on="machine", order="local", method="nothing", file="unused")
 async def nothing(ctx: Context, request: Nothing) -> LedgerHistory:
     """Say who asks, and where."""
     return LedgerHistory(fact=f"{ctx.caller.face} {ctx.caller.project}", entries=[])

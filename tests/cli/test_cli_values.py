@@ -66,6 +66,7 @@ class Everything(Request[Echo], frozen=True, kw_only=True):
 @operation(
     "test.everything",
     effect="read",
+    runs_on="machine",
     order="local",
     method="everything",
     cli=(

@@ -39,7 +39,9 @@ class Break(Request[CountResult], frozen=True, kw_only=True):
     pass
 
 
-@operation("test.count", effect="read", order="local", method="count", mcp=Tool("memory", title="Count"))
+@operation(
+    "test.count", effect="read", runs_on="machine", order="local", method="count", mcp=Tool("memory", title="Count")
+)
 async def count(ctx: Context, request: Count) -> CountResult:
     """Count."""
     print("a stray print")
@@ -48,7 +50,9 @@ async def count(ctx: Context, request: Count) -> CountResult:
     return CountResult(done=request.steps)
 
 
-@operation("test.wait", effect="read", order="local", method="wait", mcp=Tool("memory", title="Wait"))
+@operation(
+    "test.wait", effect="read", runs_on="machine", order="local", method="wait", mcp=Tool("memory", title="Wait")
+)
 async def wait(ctx: Context, request: Wait) -> CountResult:
     """Run a query that never ends."""
     endless = "WITH RECURSIVE n(i) AS (SELECT begun() UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n"
@@ -66,14 +70,18 @@ async def wait(ctx: Context, request: Wait) -> CountResult:
     return await ctx.database.read(read)
 
 
-@operation("test.stuck", effect="read", order="local", method="stuck", mcp=Tool("memory", title="Hang"))
+@operation(
+    "test.stuck", effect="read", runs_on="machine", order="local", method="stuck", mcp=Tool("memory", title="Hang")
+)
 async def hang_forever(ctx: Context, request: HangRequest) -> CountResult:
     """Hang, and ignore cancellation."""
     ctx.progress(1, 0, "begun")
     return await ctx.database.read(lambda tx: threading.Event().wait() and CountResult(done=0))
 
 
-@operation("test.break", effect="read", order="local", method="break_down", mcp=Tool("memory", title="Fail"))
+@operation(
+    "test.break", effect="read", runs_on="machine", order="local", method="break_down", mcp=Tool("memory", title="Fail")
+)
 async def break_down(ctx: Context, request: Break) -> CountResult:
     """Raise an unexpected exception."""
     raise ZeroDivisionError("the inner secret")
@@ -86,7 +94,9 @@ class Hold(Request[CountResult], frozen=True, kw_only=True):
 PENDING_CALLS: list[asyncio.Future[None]] = []
 
 
-@operation("test.hold", effect="read", order="local", method="hold", mcp=Tool("memory", title="Hold"))
+@operation(
+    "test.hold", effect="read", runs_on="machine", order="local", method="hold", mcp=Tool("memory", title="Hold")
+)
 async def hold(ctx: Context, request: Hold) -> CountResult:
     """Wait to be released; with `release`, release and count the calls that still wait."""
     if request.release:

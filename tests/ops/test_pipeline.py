@@ -70,7 +70,7 @@ def test_each_step_is_declared_by_an_operation() -> None:
 
 def test_a_write_must_declare_its_order() -> None:
     with pytest.raises(AssertionError, match="must declare its order"):
-        Declaration("test.write", effect="write", method="write")(OPERATIONS[0].run)
+        Declaration("test.write", effect="write", runs_on="machine", method="write")(OPERATIONS[0].run)
 
 
 def test_routing_has_no_untyped_signature() -> None:

@@ -44,7 +44,7 @@ class Everything(Request[LedgerHistory], frozen=True, kw_only=True):
     step: Annotated[int, Meta(multiple_of=5)] = 5
 
 
-@operation("test.everything", effect="read", order="local", method="everything")
+@operation("test.everything", effect="read", runs_on="machine", order="local", method="everything")
 async def everything(ctx: Context, request: Everything) -> LedgerHistory:
     """Say nothing."""
     return LedgerHistory(fact="", entries=[])

@@ -18,6 +18,12 @@ FileUse = Literal["made", "needed", "unused", "beside"]
 # The ordering that a request needs in a cluster. "local": this machine only. "gossip": facts, in any order.
 # "consensus": one order for all nodes. "home": the node that holds the workspace.
 Order = Literal["local", "gossip", "consensus", "home"]
+# Where an operation or a command runs if its project is connected to a server.
+# "project": wherever the projects and facts that its request names are. That includes the private database.
+# "server": on the current project's server. It concerns that whole database, such as its API keys or its ledger.
+# "server_machine": nowhere. It concerns the server, but a connection must not run it, so it is refused.
+# "machine": on this machine.
+RunsOn = Literal["project", "server", "server_machine", "machine"]
 # The name or folder of a workspace or a tree.
 PlaceName = Annotated[
     str, Meta(min_length=1, max_length=4096, pattern=r"\A[^\x00]*\Z", extra={"form": "text without NUL"})

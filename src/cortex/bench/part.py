@@ -4,4 +4,6 @@ from cortex.cli.extra_commands import BENCH_EXTRAS, ExtraCommand
 
 
 def register(_group: str) -> None:
-    BENCH_EXTRAS.fill([ExtraCommand("benchmark", "cortex.bench.command:benchmark")])
+    BENCH_EXTRAS.fill(
+        [ExtraCommand("benchmark", "cortex.bench.command:benchmark", runs_on="machine", names_target=False)]
+    )

@@ -2,12 +2,16 @@
 
 from collections.abc import Callable, Container, Mapping
 from dataclasses import dataclass, field
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
 from cortex.cli import terminal
 from cortex.errors import Invalid
+
+if TYPE_CHECKING:
+    from cortex.cli.extra_commands import ExtraCommand
+    from cortex.ops.operation import Operation
 
 # The completion script sets this variable. The leading underscore keeps it from being read as a setting.
 COMPLETION_VARIABLE = "_CORTEX_COMPLETE"
@@ -128,6 +132,9 @@ def read_explicit_options(ctx: click.Context) -> dict[str, Any]:
 
 class CommandLine(click.Command):
     """A command that accepts the global options. Only a `remote` command accepts --url."""
+
+    # Says where the command runs. It is set when the command is loaded.
+    declaration: "Operation | ExtraCommand | None" = None
 
     def __init__(self, *args: Any, remote: bool = False, **kwargs: Any) -> None:
         kwargs.setdefault("context_settings", {"help_option_names": ["-h", "--help"]})

@@ -2,13 +2,18 @@
 
 from collections.abc import Mapping
 from types import MappingProxyType
+from typing import TYPE_CHECKING
 
+import click
 from msgspec import structs
 
 from cortex import settings
 from cortex.cli import terminal
-from cortex.cli.click_classes import Globals
+from cortex.cli.click_classes import CommandLine, Globals
 from cortex.errors import Forbidden, Invalid
+
+if TYPE_CHECKING:
+    from cortex.ops.operation import Operation
 
 
 def load(
@@ -18,6 +23,7 @@ def load(
     file: bool = False,
     is_installed: bool = False,
     accepts_postgres: bool = False,
+    operation: "Operation | None" = None,
 ) -> settings.Loaded:
     """Load the settings and print any warnings to standard error.
 
@@ -41,7 +47,20 @@ def load(
     if file:
         require_file(loaded)
     terminal.note(f"warning: {terminal.one_line(warning)}" for warning in loaded.warnings)
+    name_targets(loaded.settings, operation)
     return loaded
+
+
+def name_targets(loaded: settings.Settings, operation: "Operation | None" = None) -> None:
+    """In a connected clone, make the running command say where it acts. Pass `operation` if it is not its usual one."""
+    ctx = click.get_current_context(silent=True)
+    if ctx is None or not isinstance(ctx.command, CommandLine):
+        return
+    declaration = operation or ctx.command.declaration
+    if declaration is not None and declaration.names_target and loaded.has_connections:
+        from cortex.cli import targets  # most machines have no connections
+
+        targets.watch_targets(ctx, loaded, declaration)
 
 
 def require_file(loaded: settings.Loaded) -> None:

@@ -53,6 +53,7 @@ class OperationCommand(CommandLine):
 
     def __init__(self, operation: Operation, line: Cli) -> None:
         self.operation = operation
+        self.declaration = operation
         self.line = line
         self.fields = {field.name: field for field in values.list_fields(operation.request)}
         self.usage = _resolve_fields(parse_usage(line.usage), self.fields, line)

@@ -60,7 +60,7 @@ def run_operation(operation: Operation, data: dict[str, object], options: Global
     request.check()  # validate first, so that an invalid request does not create a database
     stream = _Stream()
     needs_no_file = operation.terminal.accepts_postgres or request.opens(operation.file) == "unused"
-    loaded = load(options, accepts_postgres=needs_no_file)
+    loaded = load(options, accepts_postgres=needs_no_file, operation=operation)
     settings = loaded.settings
     admit_operation(settings, operation, request)
     if named := getattr(request, "project", None):
@@ -91,8 +91,22 @@ def run_operation(operation: Operation, data: dict[str, object], options: Global
                 *note_shared_user_fact(settings, result),
             ]
         )
+    if operation.serving.changes_access and settings.has_connections:
+        _warn_of_lost_access(settings)
     resident.start_if_wanted(settings)
     return exit_codes.REFUSED if reading.outage else code
+
+
+def _warn_of_lost_access(settings: Settings) -> None:
+    """Warn if the command has revoked the connection's own API key or sign-in."""
+    from cortex.ops.node.api_keys import ReadKeyInfo  # few commands change access
+
+    try:
+        call_operation(settings, ReadKeyInfo())
+    except Unauthenticated as error:
+        terminal.note([terminal.one_line(f"warning: this machine has lost its own access: {error}")])
+    except CortexError as error:
+        terminal.note([terminal.one_line(f"warning: cannot check that this machine still has access: {error}")])
 
 
 def _print_as_requested(result: Struct, options: Globals, *, to_stderr: bool) -> int:

@@ -40,7 +40,7 @@ from cortex.ops import file_fields
 from cortex.ops.client import http, responses
 from cortex.ops.client.http import HttpCall
 from cortex.ops.consistency import is_following_suspended
-from cortex.ops.context import Caller, Context
+from cortex.ops.context import Caller, Context, report_target
 from cortex.ops.facts.projects import ListProjects, RenameProject
 from cortex.ops.node.api_keys import ReadKeyInfo
 from cortex.ops.node.health import health
@@ -277,6 +277,7 @@ class Client:
         operation = BY_REQUEST[type(request)]
         if self._settings.is_connection:  # Routing has chosen the server, but the pipeline's steps make requests too.
             refuse_unbound(self._settings, {self._project, *filter(None, request.list_projects())})
+            report_target(self._settings, operation)
         if self._is_interactive and time.monotonic() < _paused_until.get(self._url, 0):
             raise Unavailable(f"{self._host} is not responding", _CHECK_SERVER, reason="outage")
         http_call = http.to_http(operation, request)

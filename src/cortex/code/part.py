@@ -18,7 +18,8 @@ def register(group: str) -> None:
         case "commands":
             from cortex.cli.extra_commands import CODE_EXTRAS, ExtraCommand
 
-            CODE_EXTRAS.fill([ExtraCommand("merge-file", "cortex.code.cli.merge_file:merge_files", error_code=255)])
+            place = "cortex.code.cli.merge_file:merge_files"
+            CODE_EXTRAS.fill([ExtraCommand("merge-file", place, runs_on="machine", names_target=False, error_code=255)])
         case "keeping the worker":
             from cortex.code.worker import files, keeper
 

@@ -70,8 +70,11 @@ async def invoke(ctx: Context, operation: Operation, request: Struct, *, decoded
 
 
 def _follows_connections(ctx: Context, operation: Operation, request: Request[Struct]) -> bool:
-    is_routed = operation.follows_connections and ctx.caller.grant.is_owner and ctx.settings.has_connections
-    return is_routed and _uses_database(ctx, operation, request)
+    if operation.runs_on == "machine" or not (ctx.caller.grant.is_owner and ctx.settings.has_connections):
+        return False
+    if operation.runs_on != "project" and ctx.caller.face == "dashboard":
+        return False  # its pages of keys, agents and the ledger say that they are about this machine
+    return _uses_database(ctx, operation, request)
 
 
 def _uses_database(ctx: Context, operation: Operation, request: Request[Struct]) -> bool:

@@ -13,7 +13,7 @@ from cortex.errors import ClockAhead, CortexError, Forbidden
 from cortex.memory import projects
 from cortex.memory.private_record import PrivateLoss
 from cortex.ops import spelling
-from cortex.ops.context import Context
+from cortex.ops.context import Context, report_target
 from cortex.ops.operation import Operation
 
 R = TypeVar("R", bound=Struct)
@@ -67,6 +67,7 @@ class LocalBackend:
 
 async def run_on_database(ctx: Context, operation: Operation, request: Request[R]) -> R:
     """Run a valid request on the database of `ctx`, which may be the shared or the private one."""
+    report_target(ctx.settings, operation)
     request = await spelling.respell_labels(ctx, operation, request)
     try:
         return await _run(ctx, operation, request)

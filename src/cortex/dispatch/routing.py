@@ -13,7 +13,7 @@ from cortex.dispatch.local_backend import LocalBackend, run_on_database
 from cortex.errors import Corrupt, Internal, Invalid, NotFound
 from cortex.memory.sources import has_private_user_project
 from cortex.ops.calls import Backend
-from cortex.ops.context import Context
+from cortex.ops.context import Context, report_target
 from cortex.ops.operation import Operation, RouteName
 from cortex.ops.private.files import BothFiles
 
@@ -104,6 +104,7 @@ def load_route(name: RouteName) -> Callable[..., Awaitable[Struct]]:  # noqa: C9
 async def _route(backend: Backend, private: Context, operation: Operation, request: Request[R]) -> R:
     assert operation.steps.removes != "erase", "an erasure has no route, and would send a private id to the server"
     if operation.private.reads_sources and backend.local is None:
+        report_target(private.settings, operation)
         return cast("R", await operation.run(replace(private, server=backend.send), request))
     if operation.private.reads_sources or operation.private.route is None:
         return await backend.run_shared(operation, request)

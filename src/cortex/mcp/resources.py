@@ -29,6 +29,7 @@ from cortex.mcp.jsonrpc import format_error
 from cortex.mcp.project import Calling
 from cortex.mcp.session import ClientSession, to_protocol_error
 from cortex.ops.facts.read import FactPage, ListFacts, ShowFact
+from cortex.ops.ledger.checkpoints import ListCheckpoints
 from cortex.ops.ledger.ledger import MakeCheckpoint
 from cortex.ops.operation import Request, encode_custom
 
@@ -118,6 +119,8 @@ async def read_fingerprint(session: ClientSession, calling: Calling, uri: str) -
     """Return a value that changes whenever the resource does, or None if the caller cannot see it. Raises Invalid."""
     request = _build_request(uri)
     try:
+        if isinstance(request, MakeCheckpoint) and session.grant.is_owner and session.settings.has_connections:
+            request = ListCheckpoints(limit=1)  # The ledger may be a server's, and watching it must sign nothing.
         if isinstance(request, MakeCheckpoint):
             permit(session.grant, BY_REQUEST[MakeCheckpoint])
             log = await (await session.app()).context.database.read(chain.find_active_log)

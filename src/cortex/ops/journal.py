@@ -16,6 +16,7 @@ from cortex.ledger.node_key import NodeKey
 from cortex.memory import change_versions
 from cortex.memory.state_records import HubInfo
 from cortex.ops import clock_check
+from cortex.ops.context import report_target
 from cortex.ops.node_state import hub_state
 from cortex.ops.node_state.api_key_records import KeysChanged
 from cortex.ops.node_state.removed_member import MemberRemoved, is_removed
@@ -172,6 +173,7 @@ class LocalJournal:
         self._key = key
 
     async def commit(self, command: Command[R]) -> R:
+        report_target(self._settings)
         key_id = ACTING_KEY.get()
         result: R = await self._database.write_in_scope(
             self._open_ledger_writer, lambda end: end.apply(command, key_id)

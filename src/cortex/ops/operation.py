@@ -15,7 +15,7 @@ from typing import Any, Literal, TypeVar
 
 from msgspec import Struct, structs
 
-from cortex.base.request_base import FileUse, Instant, Order, Request, decode_custom, encode_custom
+from cortex.base.request_base import FileUse, Instant, Order, Request, RunsOn, decode_custom, encode_custom
 from cortex.ops.context import Context
 from cortex.ops.permissions import Scope
 
@@ -191,8 +191,6 @@ class Private(Struct, frozen=True, kw_only=True):
 class Remote(Struct, frozen=True, kw_only=True):
     """An operation's behaviour if the facts are on a server or a hub. A client or a device reads it."""
 
-    # True if it runs on the server that its project is connected to. Other operations concern this machine.
-    follows_connections: bool | None = None  # `Operation.follows_connections` adds the default
     # The step of `client/server_backend` that a server's client runs instead of only sending the request.
     on_client: ClientStep | None = None
     # If it can answer from this machine while its server is away: the response's field that is then true.
@@ -220,6 +218,10 @@ class Terminal(Struct, frozen=True, kw_only=True):
     local_server: Literal["unchanged", "store", "briefing", "audit"] | None = None
     # True if a user may ask their own cluster member for it without an API key.
     uses_member_secret: bool = False
+    # True if it only reads, but checks something. In a connected clone, it names its target as a change does.
+    verifies: bool = False
+    # True if its result says where the facts are, so that it needs no note about its target.
+    shows_target: bool = False
 
 
 class Declaration(Struct, frozen=True):
@@ -227,6 +229,8 @@ class Declaration(Struct, frozen=True):
 
     name: str
     effect: Effect
+    # It has no default, because a wrong guess would silently act on the wrong database.
+    runs_on: RunsOn
 
     # The interfaces are generated from these fields.
     method: str
@@ -299,10 +303,12 @@ class Operation(Declaration, frozen=True, kw_only=True):
         return self.steps.following or ("facts" if self.effect == "read" and self.file == "needed" else "none")
 
     @property
-    def follows_connections(self) -> bool:
-        if self.remote.follows_connections is None:
-            return self.access.confined and self.order != "home"
-        return self.remote.follows_connections
+    def names_target(self) -> bool:
+        """Whether its command says where it runs in a connected clone. Queries of facts and of code are quiet."""
+        if self.terminal.shows_target:
+            return False
+        is_query = self.effect == "read" and (self.runs_on == "project" or self.order == "home")
+        return self.terminal.verifies or not is_query
 
 
 operation = Declaration

@@ -89,6 +89,7 @@ def set_setting(ctx: click.Context, /, name: str, value: str | None, *, unset: b
     file = settings.home() / settings.CONFIG_FILE
     is_new = write_setting(file, setting.key, parsed)
     loaded = settings.resolve(accepts_postgres=True)
+    name_targets(loaded.settings)
     shown = _describe_setting(setting, loaded)
     if not unset and not shown.origin.startswith(str(file)):
         terminal.note([terminal.one_line(f"warning: saved in {file}, but {shown.origin} overrides it")])
@@ -150,7 +151,9 @@ def allow(ctx: click.Context) -> int:
     from cortex.cli.run import print_result
 
     options = read_globals(ctx)
-    project = settings.resolve(flags=options.flags, consents=True).settings.project
+    allowed = settings.resolve(flags=options.flags, consents=True).settings
+    name_targets(allowed)
+    project = allowed.project
     if options.json:
         return print_result(AllowedProject(project), as_json=True)
     terminal.say([terminal.one_line(f"This repository may now read and write the project {project!r}.")])

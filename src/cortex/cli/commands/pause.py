@@ -1,12 +1,15 @@
 """The `cortex pause` command, which turns the hooks off without changing a client's configuration."""
 
+from contextlib import suppress
+
 import click
 
 from cortex import settings
 from cortex.base.system import private_files
 from cortex.cli import terminal
 from cortex.cli.click_classes import CommandLine, read_globals
-from cortex.errors import Invalid, Unavailable
+from cortex.cli.load_settings import name_targets
+from cortex.errors import CortexError, Invalid, Unavailable
 from cortex.settings.settings import PAUSE_FILE
 
 
@@ -22,6 +25,8 @@ def pause(ctx: click.Context, *, undo: bool) -> None:
     options = read_globals(ctx)
     if options.flags:
         raise Invalid("a pause applies to all projects and databases", "omit --project and --db")
+    with suppress(CortexError):  # invalid settings must not prevent a pause
+        name_targets(settings.load())
     marker = settings.home() / PAUSE_FILE
     try:
         if undo:

@@ -13,11 +13,16 @@ from cortex.base.request_base import Request, Run
 from cortex.client.client import Client
 from cortex.client.connected import anchors
 from cortex.client.files import Emit
+from cortex.dispatch.invoke import require_operation
 from cortex.dispatch.local_backend import LocalBackend
+from cortex.errors import CortexError, Forbidden, Locked
 from cortex.importers.sources.collect import SourceFile
 from cortex.memory.anchors import gone
 from cortex.ops.activity.model import LookUpToldFacts, ToldFacts
 from cortex.ops.context import Context
+from cortex.ops.node.api_keys import ReadKeyInfo
+from cortex.ops.operation import Operation
+from cortex.ops.permissions import Permissions
 from cortex.ops.review.model import ListReview
 from cortex.server.headers import AGENT
 from cortex.settings.connections import Connection, apply_connection
@@ -55,7 +60,31 @@ class ConnectedClient(Client):
         if isinstance(request, ListReview) and request.gone:
             theirs = {one: names for one, names in request.gone.items() if one not in gone.UNCONNECTED.get()}
             request = cast("Request[R]", structs.replace(request, gone=theirs or None))
-        return await anchors.send_with_anchors(self._ctx, send, request)
+        try:
+            return await anchors.send_with_anchors(self._ctx, send, request)
+        except Locked as error:  # The command would ask for a passphrase, which is never sent to a server.
+            raise Forbidden(error.message, f"run it on the machine of {self._connection.url}") from None
+        except Forbidden as error:
+            error.hint = await self._advise_on_access(require_operation(request)) or error.hint
+            raise
+
+    async def _advise_on_access(self, operation: Operation) -> str | None:
+        """Say where to run an administrative operation. Return None if the connection's access is not the obstacle."""
+        if operation.scope != "admin" and operation.access.confined:
+            return None
+        try:
+            key = await super().send_request(ReadKeyInfo())
+        except CortexError:
+            return None
+        needs_key = self._connection.is_sign_in and not operation.access.allows_tokens
+        lacks_projects = key.projects is not None and not operation.access.confined
+        if Permissions(key.scope).allows(operation.scope) and not (needs_key or lacks_projects):
+            return None
+        url = self._connection.url
+        if self._connection.is_sign_in and not (needs_key or lacks_projects):
+            return f"run it on the server's machine, or sign in as an admin: `cortex connect {url} --admin`"
+        access = f"the scope {operation.scope!r}" + ("" if operation.access.confined else " for all projects")
+        return f"run it on the server's machine, or use an API key with {access}: `cortex connect {url} --key KEY`"
 
     async def _look_up(self, send: Run, request: LookUpToldFacts) -> ToldFacts:
         """Keep the ids of unconnected projects from the server. An agent sees them if it searches all projects."""

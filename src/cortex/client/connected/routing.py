@@ -7,7 +7,7 @@ from functools import partial
 from msgspec import Struct
 
 from cortex.base.ids import shorten_id, to_hex
-from cortex.base.request_base import Request
+from cortex.base.request_base import Request, get_project
 from cortex.client.connected.calling import ConnectedCaller, find_private, open_caller
 from cortex.client.connected.destinations import (
     LocatedFact,
@@ -32,6 +32,8 @@ from cortex.settings.project_detection import USER
 
 async def route_request(ctx: Context, operation: Operation, request: Request[Struct]) -> Struct:
     connections = list_connections(ctx.settings)
+    if operation.runs_on != "project":
+        return await _run_for_server(ctx, connections, operation, request)
     names = request.list_fact_ids()
     for name in names:
         ctx.caller.check_id(name)
@@ -46,6 +48,22 @@ async def route_request(ctx: Context, operation: Operation, request: Request[Str
         if outcome := await decide_in_parts(ctx, connections, request, located):
             return outcome
     return await _run_at_destination(ctx, connections, operation, request, located)
+
+
+async def _run_for_server(
+    ctx: Context, connections: list[Connection], operation: Operation, request: Request[Struct]
+) -> Struct:
+    """Run a request about a whole database on the current project's. An id in it may be a key's, so none decides."""
+    project, connection = find_destination(connections, get_project(request) or ctx.caller.project)
+    if connection is None:
+        return await run_locally(ctx, operation, request)
+    if operation.runs_on == "server_machine":
+        raise Invalid(
+            f"cannot run {operation.name} through a connection: {project!r} is on {connection.url}",
+            f"run it on the server's machine; for this machine's own database, pass --db {ctx.settings.db}",
+        )
+    async with open_caller(ctx, connection, project) as server:
+        return await server.call(request)
 
 
 async def _run_at_destination(

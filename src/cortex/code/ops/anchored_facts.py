@@ -179,6 +179,7 @@ def _format_anchored(result: AnchoredFacts) -> Iterator[str]:
 @operation(
     "code.facts",
     effect="read",
+    runs_on="machine",
     order="home",
     method="code_facts",
     cli=(Cli("code facts [AT]", rename={"states": "state"}),),

@@ -50,6 +50,7 @@ def declare(
     run.__annotations__ = {"request": job, "return": find_result_type(job)}
     defaults: dict[str, Any] = {
         "effect": "write" if job.writes else "read",
+        "runs_on": "machine",
         "order": "home",
         "method": name.replace(".", "_"),
         "cli": (Cli(cli),) if isinstance(cli, str) else cli,

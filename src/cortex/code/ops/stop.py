@@ -26,6 +26,7 @@ def _format_stopped(stopped: StoppedWorkers) -> list[str]:
 @operation(
     "code.stop",
     effect="write",
+    runs_on="machine",
     order="local",
     method="code_stop",
     cli=(Cli("code stop"),),

@@ -3,7 +3,7 @@
 from cortex.code.ops import workspace_output as output
 from cortex.code.ops.running import declare
 from cortex.code.workspaces import jobs
-from cortex.ops.operation import Cli, Output, Tool
+from cortex.ops.operation import Cli, Output, Terminal, Tool
 
 OPERATIONS = (
     declare(
@@ -65,5 +65,6 @@ OPERATIONS = (
         http="GET /v1/workspaces/{workspace}/verify",
         mcp=Tool("all", "Verify a workspace"),
         output=Output(output.format_verification),
+        terminal=Terminal(verifies=True),
     ),
 )

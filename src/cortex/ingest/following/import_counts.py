@@ -50,6 +50,7 @@ class CountImports(Request[ImportCounts], frozen=True, kw_only=True):
 @operation(
     "transfer.count_imports",
     effect="read",
+    runs_on="project",
     method="count_imports",
     http=("POST /v1/documents/imports",),
     access=Access(confined=True),

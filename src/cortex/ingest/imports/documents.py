@@ -65,6 +65,7 @@ class ListDocuments(Request[ImportedDocuments], frozen=True, kw_only=True):
 @operation(
     "transfer.documents",
     effect="read",
+    runs_on="project",
     method="documents",
     cli=(Cli("document list"),),
     http=("GET /v1/documents",),
@@ -143,6 +144,7 @@ def make_unfollowed_error(name: str) -> NotFound:
 @operation(
     "transfer.end_documents",
     effect="write",
+    runs_on="project",
     order="gossip",
     file="needed",
     method="end_documents",

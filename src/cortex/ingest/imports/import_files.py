@@ -39,6 +39,7 @@ _IS_KNOWN = (
 @operation(
     "transfer.import",
     effect="write",
+    runs_on="project",
     order="gossip",
     method="import_files",
     cli=(Cli("import PATHS...", rename={"columns": "column", "sheets": "sheet"}),),

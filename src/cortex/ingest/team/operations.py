@@ -77,6 +77,7 @@ class TeamFilesRead(Command[None], frozen=True, kw_only=True, tag="team_files_re
 @operation(
     "team.read",
     effect="read",
+    runs_on="project",
     method="team_memory",
     http=("GET /v1/team",),
     access=Access(confined=True),
@@ -106,6 +107,7 @@ async def read_team_memory(ctx: Context, request: ReadTeamMemory) -> TeamMemory:
 @operation(
     "team.link",
     effect="write",
+    runs_on="project",
     order="gossip",
     file="needed",
     method="link_team_files",
@@ -131,6 +133,7 @@ async def link_team_files(ctx: Context, request: LinkTeamFiles) -> TeamMemory:
 @operation(
     "team.update",
     effect="write",
+    runs_on="project",
     order="gossip",
     method="update_team_memory",
     http=("POST /v1/team/update",),

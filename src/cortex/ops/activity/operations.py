@@ -17,6 +17,7 @@ from cortex.ops.operation import Access, Cli, Operation, Remote, Terminal, opera
 @operation(
     "activity.list",
     effect="read",
+    runs_on="project",
     method="activity",
     cli=(Cli("activity [SESSION]"),),
     http=("GET /v1/activity",),

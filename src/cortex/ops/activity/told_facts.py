@@ -18,6 +18,7 @@ TOLD_CHARS_MAX = limits.RECALL_FACT_CHARS
 @operation(
     "activity.facts",
     effect="read",
+    runs_on="project",
     method="activity_facts",
     positional=("revisions",),
     http=("POST /v1/activity/facts",),

@@ -44,6 +44,7 @@ class ShowAdmin(Request[AdminStatus], frozen=True, kw_only=True):
 @operation(
     "admin.show",
     effect="read",
+    runs_on="server",
     method="show_admin",
     cli=(Cli("admin show"),),
     http=("GET /v1/vote-ledger/admin",),
@@ -88,6 +89,7 @@ class LockAdmin(Request[AdminStatus], frozen=True, kw_only=True):
 @operation(
     "admin.lock",
     effect="write",
+    runs_on="server_machine",
     order="local",
     file="needed",
     method="lock_admin",
@@ -110,6 +112,7 @@ class UnlockAdmin(Request[AdminStatus], frozen=True, kw_only=True):
 @operation(
     "admin.unlock",
     effect="write",
+    runs_on="server_machine",
     order="local",
     file="needed",
     method="unlock_admin",
@@ -157,6 +160,7 @@ class RotateAdmin(Request[AdminChange], frozen=True, kw_only=True):
 @operation(
     "admin.rotate",
     effect="write",
+    runs_on="server_machine",
     order="consensus",
     file="needed",
     method="rotate_admin",

@@ -52,6 +52,7 @@ class AddAgent(Request[AgentChange], frozen=True, kw_only=True):
 @operation(
     "agent.add",
     effect="write",
+    runs_on="server",
     order="consensus",
     method="add_agent",
     cli=(Cli("agent add NAME"),),
@@ -169,13 +170,14 @@ class ListAgents(Request[AgentList], frozen=True, kw_only=True):
 @operation(
     "agent.list",
     effect="read",
+    runs_on="server",
     method="list_agents",
     cli=(Cli("agent list"),),
     mcp=Tool("trust", title="List the agents that vote"),
     http=("GET /v1/agents",),
     access=Access(confined=True),
     steps=Steps(following="none"),
-    remote=Remote(follows_connections=False, on_device="ask_hub"),
+    remote=Remote(on_device="ask_hub"),
 )
 async def list_agents(ctx: Context, request: ListAgents) -> AgentList:
     """List agents with their trust, reputation and vote weight."""
@@ -264,6 +266,7 @@ class ShowAgent(Request[AgentView], frozen=True, kw_only=True):
 @operation(
     "agent.show",
     effect="read",
+    runs_on="server",
     method="show_agent",
     cli=(Cli("agent show NAME"),),
     mcp=Tool("trust", title="Show one agent and its keys"),

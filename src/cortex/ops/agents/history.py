@@ -28,6 +28,7 @@ class ReadAgentHistory(Request[AgentHistory], frozen=True, kw_only=True):
 @operation(
     "agent.history",
     effect="read",
+    runs_on="server",
     method="agent_history",
     http=("GET /v1/agents/{name}/history",),
     steps=Steps(following="none"),

@@ -49,6 +49,7 @@ class AddAgentKey(Request[AgentChange], frozen=True, kw_only=True):
 @operation(
     "agent.key",
     effect="write",
+    runs_on="server",
     order="consensus",
     file="needed",
     method="add_agent_key",
@@ -137,6 +138,7 @@ class RotateAgentKey(Request[AgentChange], frozen=True, kw_only=True):
 @operation(
     "agent.rotate",
     effect="write",
+    runs_on="server",
     order="consensus",
     file="needed",
     method="rotate_agent_key",

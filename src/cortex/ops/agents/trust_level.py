@@ -194,6 +194,7 @@ class TrustAgent(Request[AgentChange], frozen=True, kw_only=True):
 @operation(
     "agent.trust",
     effect="write",
+    runs_on="server",
     order="consensus",
     file="needed",
     method="trust_agent",
@@ -231,6 +232,7 @@ class RevokeAgent(Request[AgentChange], frozen=True, kw_only=True):
 @operation(
     "agent.revoke",
     effect="write",
+    runs_on="server",
     order="consensus",
     file="needed",
     method="revoke_agent",

@@ -44,6 +44,7 @@ class CheckCluster(Request[ClusterCheck], frozen=True, kw_only=True):
 @operation(
     "cluster.check",
     effect="read",
+    runs_on="server",
     method="check_cluster",
     cli=(Cli("cluster check"),),
     http=("GET /v1/cluster/check",),

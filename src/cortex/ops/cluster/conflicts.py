@@ -17,7 +17,7 @@ from cortex.memory.model import Fact, RevisionContent, get_fact_fields
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.journal import Command
-from cortex.ops.operation import Access, Cli, Order, Remote, Request, Steps, operation
+from cortex.ops.operation import Access, Cli, Order, Request, Steps, operation
 
 Choice = Literal["kept", "other"]
 
@@ -70,12 +70,12 @@ class ListConflicts(Request[ConflictList], frozen=True, kw_only=True):
 @operation(
     "cluster.conflicts",
     effect="read",
+    runs_on="server",
     method="cluster_conflicts",
     cli=(Cli("cluster conflicts"),),
     http=("GET /v1/cluster/conflicts",),
     access=Access(confined=True),
     steps=Steps(following="none"),
-    remote=Remote(follows_connections=False),
 )
 async def list_conflicts(ctx: Context, request: ListConflicts) -> ConflictList:
     """List facts that two nodes or devices changed concurrently, with both texts."""
@@ -231,6 +231,7 @@ class ConflictSettled(Command[SettledConflict], frozen=True, kw_only=True, tag="
 @operation(
     "cluster.settle",
     effect="write",
+    runs_on="server",
     order="gossip",
     file="needed",
     method="settle_conflict",
@@ -239,7 +240,6 @@ class ConflictSettled(Command[SettledConflict], frozen=True, kw_only=True, tag="
     http=("POST /v1/cluster/conflicts/{id}/settle",),
     example={"id": "4f3a9c2e", "keep": "other"},
     access=Access(confined=True),
-    remote=Remote(follows_connections=False),
 )
 async def settle_conflict(ctx: Context, request: SettleConflict) -> SettledConflict:
     """Resolve a conflict on all nodes by choosing one side. Both texts stay in the fact's history."""

@@ -122,6 +122,7 @@ def load_commands(ctx: Context) -> MembershipCommands:
 @operation(
     "cluster.init",
     effect="write",
+    runs_on="machine",
     order="local",
     method="cluster_init",
     cli=(Cli("cluster init"),),
@@ -140,6 +141,7 @@ async def init_cluster(ctx: Context, request: InitCluster) -> JoinToken:
 @operation(
     "cluster.token",
     effect="write",
+    runs_on="server_machine",
     order="local",
     method="cluster_token",
     file="needed",
@@ -157,6 +159,7 @@ async def create_token(ctx: Context, request: CreateJoinToken) -> JoinToken:
 @operation(
     "cluster.join",
     effect="write",
+    runs_on="machine",
     order="local",
     method="cluster_join",
     cli=(Cli("cluster join"),),
@@ -184,6 +187,7 @@ async def join_cluster(ctx: Context, request: JoinCluster) -> MembershipChange:
 @operation(
     "cluster.leave",
     effect="write",
+    runs_on="server_machine",
     order="local",
     method="cluster_leave",
     cli=(Cli("cluster leave [NODE_ID]", also=("node_id",)),),

@@ -34,6 +34,7 @@ class RejoinCluster(Request[Rejoined], frozen=True, kw_only=True):
 @operation(
     "cluster.rejoin",
     effect="write",
+    runs_on="server_machine",
     order="local",
     file="needed",
     method="rejoin_cluster",

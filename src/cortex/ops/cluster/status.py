@@ -24,6 +24,7 @@ class ListClusterNodes(Request[ClusterNodes], frozen=True, kw_only=True):
 @operation(
     "cluster.status",
     effect="read",
+    runs_on="server",
     method="cluster_status",
     cli=(Cli("cluster status"),),
     http=("GET /v1/cluster/status",),
@@ -42,6 +43,7 @@ async def show_status(ctx: Context, request: ReadClusterStatus) -> ClusterStatus
 @operation(
     "cluster.nodes",
     effect="read",
+    runs_on="server",
     method="cluster_nodes",
     cli=(Cli("cluster nodes"),),
     http=("GET /v1/cluster/nodes",),

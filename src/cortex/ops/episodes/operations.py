@@ -34,6 +34,7 @@ from cortex.ops.operation import Access, Cli, Output, Private, Remote, Serving, 
 @operation(
     "episode.record",
     effect="write",
+    runs_on="project",
     order="gossip",
     method="record_episode",
     cli=(Cli("episode record TASK", rename={"lessons": "lesson", "patterns": "pattern", "tags": "tag"}),),
@@ -86,6 +87,7 @@ async def store_episode(ctx: Context, request: messages.RecordEpisode, basis: Ou
 @operation(
     "episode.list",
     effect="read",
+    runs_on="project",
     method="list_episodes",
     returns="episodes",
     cli=(Cli("episode list [QUERY]"),),
@@ -116,6 +118,7 @@ async def list_episodes(ctx: Context, request: messages.ListEpisodes) -> message
 @operation(
     "pattern.list",
     effect="read",
+    runs_on="project",
     method="list_patterns",
     returns="patterns",
     cli=(Cli("pattern list [QUERY]"),),
@@ -141,6 +144,7 @@ async def list_patterns(ctx: Context, request: messages.ListPatterns) -> message
 @operation(
     "pattern.draw",
     effect="write",
+    runs_on="project",
     order="gossip",
     file="needed",
     method="draw_patterns",

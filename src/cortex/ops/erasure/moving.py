@@ -26,6 +26,7 @@ from cortex.ops.operation import Access, Private, Serving, operation
 @operation(
     "fact.move",
     effect="write",
+    runs_on="project",
     order="gossip",
     file="needed",
     method="move_fact",

@@ -46,6 +46,7 @@ async def _run_steps(stores: Stores, request: ErasureRequest) -> ForgetReceipt |
 @operation(
     "fact.forget",
     effect="write",
+    runs_on="project",
     order="gossip",
     file="needed",
     method="forget",
@@ -67,6 +68,7 @@ async def forget(ctx: Context, request: ForgetFact) -> ForgetReceipt:
 
 @bulk_removal(
     "fact.forget_tagged",
+    runs_on="project",
     method="forget_tagged",
     cli=(Cli("forget-tagged TAGS..."),),
     http=("POST /v1/forget-tagged",),
@@ -82,6 +84,7 @@ async def forget_tagged(ctx: Context, request: ForgetTagged) -> ForgottenFacts:
 
 @bulk_removal(
     "fact.forget_many",
+    runs_on="project",
     method="forget_many",
     cli=(Cli("forget-many [IDS...]", rename=SELECTOR_OPTIONS, completes="id"),),
     http=("POST /v1/forget",),
@@ -101,6 +104,7 @@ async def forget_many(ctx: Context, request: ForgetFacts) -> ForgottenFacts:
 
 @bulk_removal(
     "project.delete",
+    runs_on="project",
     method="delete_project",
     cli=(Cli("project delete NAME", completes="project"),),
     http=("POST /v1/projects/{name}/delete",),

@@ -38,7 +38,7 @@ from cortex.ops.facts.authors import require_own_text
 from cortex.ops.facts.learned_messages import build_record
 from cortex.ops.facts.threads import require_user
 from cortex.ops.journal import Command
-from cortex.ops.operation import Access, Order, Remote, Request
+from cortex.ops.operation import Access, Order, Request
 
 # The first time that has an earlier one.
 _EARLIEST = "0001-01-01T00:00:00.000001Z"
@@ -87,6 +87,7 @@ class ForgetMessages(Request[ForgottenFacts], frozen=True, kw_only=True):
 
 @selection.bulk_removal(
     "message.forget",
+    runs_on="project",
     method="forget_messages",
     http=("POST /v1/messages/forget",),
     access=Access(scope="admin", user_scope="write", confined=True),
@@ -128,10 +129,10 @@ class ExpireMessages(Request[ExpiredMessages], frozen=True, kw_only=True):
 
 @selection.bulk_removal(
     "message.expire",
+    runs_on="machine",  # like the users' views
     method="expire_messages",
     positional=("before",),
     http=("POST /v1/messages/expire",),
-    remote=Remote(follows_connections=False),  # like the users' views
     example={"before": "90d", "keep_learned": True},
 )
 async def expire_messages(ctx: Context, request: ExpireMessages) -> ExpiredMessages:

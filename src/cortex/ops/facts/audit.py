@@ -156,6 +156,7 @@ class AuditFacts(Request[AuditReport], frozen=True, kw_only=True):
 @operation(
     "memory.audit",
     effect="read",
+    runs_on="project",
     method="audit",
     cli=(Cli("audit [PATHS...]", rename={"kinds": "kind"}),),
     mcp=Tool("all", title="Audit the memory", hidden=("paths", "format", "sample")),
@@ -165,7 +166,7 @@ class AuditFacts(Request[AuditReport], frozen=True, kw_only=True):
     steps=Steps(repository="audit", following="audit"),
     private=Private(reads_sources=True),
     remote=Remote(outage_flag="incomplete"),
-    terminal=Terminal(local_server="audit"),
+    terminal=Terminal(local_server="audit", verifies=True),
 )
 async def audit(ctx: Context, request: AuditFacts) -> AuditReport:
     """Find secrets, contradictions, duplicates and other clutter.

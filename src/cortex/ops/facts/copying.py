@@ -155,6 +155,7 @@ class UnretractFact(Request[StoredFact], frozen=True, kw_only=True):
 @operation(
     "fact.unretract",
     effect="write",
+    runs_on="project",
     order="gossip",
     file="needed",
     method="unretract",

@@ -40,6 +40,7 @@ class CountDays(Request[DayCounts], frozen=True, kw_only=True):
 @operation(
     "memory.days",
     effect="read",
+    runs_on="project",
     method="days",
     http=("GET /v1/days",),
     access=Access(confined=True),

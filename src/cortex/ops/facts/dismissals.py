@@ -23,6 +23,7 @@ class ListDismissals(Request[DismissalList], frozen=True, kw_only=True):
 @operation(
     "fact.dismissals",
     effect="read",
+    runs_on="project",
     method="list_dismissals",
     http=("GET /v1/dismissals",),
     access=Access(confined=True),

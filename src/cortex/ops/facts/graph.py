@@ -93,6 +93,7 @@ class ListEntities(Request[EntityList], frozen=True, kw_only=True):
 @operation(
     "graph.entities",
     effect="read",
+    runs_on="project",
     method="entities",
     returns="entities",
     cli=(Cli("entities"),),
@@ -155,6 +156,7 @@ class ShowGraph(Request[Neighbourhood], frozen=True, kw_only=True):
 @operation(
     "graph.show",
     effect="read",
+    runs_on="project",
     method="graph",
     cli=(Cli("graph ENTITY"),),
     mcp=Tool("all", title="Show the graph around an entity"),
@@ -222,6 +224,7 @@ class FindPath(Request[EntityPath], frozen=True, kw_only=True):
 @operation(
     "graph.path",
     effect="read",
+    runs_on="project",
     method="path",
     cli=(Cli("path FROM TO", rename={"start": "from", "end": "to"}),),
     mcp=Tool("all", title="Find a path between entities"),
@@ -279,6 +282,7 @@ class RelateEntities(Request[StoredFact], frozen=True, kw_only=True):
 @operation(
     "memory.relate",
     effect="write",
+    runs_on="project",
     order="gossip",
     method="relate",
     cli=(Cli("relate SUBJECT PREDICATE OBJECT", rename={"tags": "tag"}),),

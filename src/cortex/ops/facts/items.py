@@ -88,6 +88,7 @@ class SearchItems(Request[ItemPage], frozen=True, kw_only=True):
 @operation(
     "item.search",
     effect="read",
+    runs_on="project",
     method="search_items",
     http=("POST /v1/items/search",),
     access=Access(confined=True),
@@ -167,6 +168,7 @@ class ListItemNamespaces(Request[ItemNamespaces], frozen=True, kw_only=True):
 @operation(
     "item.namespaces",
     effect="read",
+    runs_on="project",
     method="list_item_namespaces",
     http=("POST /v1/items/namespaces",),
     access=Access(confined=True),

@@ -65,6 +65,7 @@ class ListUnreadMessages(Request[UnreadMessages], frozen=True, kw_only=True):
 @operation(
     "message.unread",
     effect="read",
+    runs_on="project",
     method="list_unread_messages",
     http=("GET /v1/messages/unread",),
     access=Access(confined=True),
@@ -147,6 +148,7 @@ class MessagesLearned(Command[list[StoredFact]], frozen=True, kw_only=True, tag=
 @operation(
     "message.learn",
     effect="write",
+    runs_on="project",
     order="gossip",
     file="needed",
     method="store_learned",

@@ -82,6 +82,7 @@ class PinFact(Request[PinResult], frozen=True, kw_only=True):
 @operation(
     "fact.pin",
     effect="write",
+    runs_on="project",
     order="gossip",
     file="needed",
     method="pin",
@@ -108,6 +109,7 @@ class UnpinFact(Request[PinResult], frozen=True, kw_only=True):
 @operation(
     "fact.unpin",
     effect="write",
+    runs_on="project",
     order="gossip",
     file="needed",
     method="unpin",

@@ -70,6 +70,7 @@ class ListProjects(Request[Projects], frozen=True, kw_only=True):
 @operation(
     "project.list",
     effect="read",
+    runs_on="project",
     method="projects",
     returns="projects",
     cli=(Cli("projects"),),
@@ -131,6 +132,7 @@ class RenameProject(Request[ProjectSummary], frozen=True, kw_only=True):
 @operation(
     "project.rename",
     effect="write",
+    runs_on="project",
     order="gossip",
     file="needed",
     method="rename_project",

@@ -106,6 +106,7 @@ class ShowFact(Request[FactView], frozen=True, kw_only=True):
 @operation(
     "fact.show",
     effect="read",
+    runs_on="project",
     method="show",
     cli=(Cli("show ID", completes="id"),),
     mcp=Tool("memory", title="Show a fact", hidden=("by_prefix",)),
@@ -210,6 +211,7 @@ class ReadHistory(Request[FactHistory], frozen=True, kw_only=True):
 @operation(
     "fact.history",
     effect="read",
+    runs_on="project",
     method="history",
     cli=(Cli("history ID", completes="id"),),
     mcp=Tool("all", title="Read a fact's history"),
@@ -325,6 +327,7 @@ class _CursorState(Struct, frozen=True, array_like=True, omit_defaults=True):
 @operation(
     "fact.list",
     effect="read",
+    runs_on="project",
     method="list_facts",
     returns="facts",
     cli=(Cli("list", rename={"types": "type", "tags": "tag", "verdicts": "verdict"}),),

@@ -53,6 +53,7 @@ class RetractFacts(FactSelector, Request[RetractedFacts], frozen=True, kw_only=T
 
 @bulk_removal(
     "fact.retract_many",
+    runs_on="project",
     method="retract_many",
     cli=(Cli("retract-many [IDS...]", rename=SELECTOR_OPTIONS, completes="id"),),
     http=("POST /v1/retract",),

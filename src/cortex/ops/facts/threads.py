@@ -64,6 +64,7 @@ class ListMessages(Request[MessagePage], frozen=True, kw_only=True):
 @operation(
     "message.list",
     effect="read",
+    runs_on="project",
     method="list_messages",
     http=("POST /v1/messages/list",),
     access=Access(confined=True),
@@ -121,6 +122,7 @@ class ListThreads(Request[ThreadPage], frozen=True, kw_only=True):
 @operation(
     "message.threads",
     effect="read",
+    runs_on="project",
     method="list_threads",
     http=("GET /v1/messages/threads",),
     access=Access(confined=True),

@@ -112,6 +112,7 @@ class StoreFact(NewFact, Request[StoredFact], frozen=True, kw_only=True, forbid_
 @operation(
     "fact.store",
     effect="write",
+    runs_on="project",
     order="gossip",
     method="store",
     positional=("content",),
@@ -127,7 +128,7 @@ class StoreFact(NewFact, Request[StoredFact], frozen=True, kw_only=True, forbid_
     serving=Serving(growing=True),
     steps=Steps(labels="new"),
     private=Private(route="store"),
-    terminal=Terminal(is_store=True, local_server="store"),
+    terminal=Terminal(is_store=True, shows_target=True, local_server="store"),
     example={"content": "Invoices are sent on the 3rd", "project": "billing", "tags": ["dates"]},
 )
 async def store(ctx: Context, request: StoreFact) -> StoredFact:
@@ -221,6 +222,7 @@ class StoredFacts(Result, frozen=True, kw_only=True):
 @operation(
     "fact.store_batch",
     effect="write",
+    runs_on="project",
     order="gossip",
     method="store_batch",
     cli=(Cli("store-batch FACTS", stdin="facts"),),
@@ -328,6 +330,7 @@ class ReviseFact(Request[WrittenFact], frozen=True, kw_only=True):
 @operation(
     "fact.revise",
     effect="write",
+    runs_on="project",
     order="gossip",
     file="needed",
     method="revise",
@@ -414,6 +417,7 @@ class RetractFact(Request[ChangedFact], frozen=True, kw_only=True):
 @operation(
     "fact.retract",
     effect="write",
+    runs_on="project",
     order="gossip",
     file="needed",
     method="retract",

@@ -45,6 +45,7 @@ class ListCheckpoints(Request[CheckpointList], frozen=True, kw_only=True):
 @operation(
     "ledger.checkpoints",
     effect="read",
+    runs_on="server",
     method="checkpoints",
     http=("GET /v1/ledger/checkpoints",),
     steps=Steps(following="none"),

@@ -51,6 +51,7 @@ class MakeCheckpoint(Request[LedgerHead], frozen=True, kw_only=True):
 @operation(
     "ledger.checkpoint",
     effect="write",
+    runs_on="server",
     order="local",
     method="checkpoint",
     cli=(Cli("ledger checkpoint"), Cli("ledger init")),
@@ -91,6 +92,7 @@ class VerifyLedger(Request[Verification], frozen=True, kw_only=True):
 @operation(
     "ledger.verify",
     effect="read",
+    runs_on="server",
     method="verify",
     cli=(Cli("ledger verify"),),
     mcp=Tool("trust", title="Verify the ledger"),
@@ -117,6 +119,7 @@ class AcceptLedger(Request[Verification], frozen=True, kw_only=True):
 @operation(
     "ledger.accept",
     effect="read",
+    runs_on="server_machine",
     method="accept_ledger",
     cli=(Cli("ledger accept"),),
     access=Access(scope="admin"),
@@ -160,6 +163,7 @@ class ProveFact(Request[ProofOfFact], frozen=True, kw_only=True):
 @operation(
     "ledger.prove",
     effect="write",
+    runs_on="project",
     order="local",
     file="needed",
     method="prove",
@@ -267,6 +271,7 @@ class ExportLedger(Request[ExportedLedger], frozen=True, kw_only=True):
 @operation(
     "ledger.export",
     effect="write",
+    runs_on="server",
     order="local",
     file="needed",
     method="export_ledger",
@@ -344,6 +349,7 @@ class ReadLedgerHistory(Request[LedgerHistory], frozen=True, kw_only=True):
 @operation(
     "ledger.history",
     effect="read",
+    runs_on="project",
     method="ledger_history",
     cli=(Cli("ledger history FACT"),),
     mcp=Tool("trust", title="Read a fact's ledger entries"),

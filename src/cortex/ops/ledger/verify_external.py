@@ -50,6 +50,7 @@ class VerifyExternal(Request[ExternalReport], frozen=True, kw_only=True):
 @operation(
     "ledger.verify_external",
     effect="read",
+    runs_on="machine",
     file="unused",
     method="verify_external",
     cli=(Cli("ledger verify-external PATH"), Cli("vote-ledger verify-external PATH")),

@@ -20,7 +20,7 @@ from cortex.ops.node import disk_reserve
 from cortex.ops.node_state import grants
 from cortex.ops.node_state.api_key_expiry import has_expired, parse_expiry
 from cortex.ops.node_state.api_key_records import IS_API_KEY, ApiKeyRecord, KeysChanged, read_records
-from cortex.ops.operation import Access, Cli, Remote, Request, Serving, Steps, Terminal, operation
+from cortex.ops.operation import Access, Cli, Request, Serving, Steps, Terminal, operation
 from cortex.ops.permissions import SCOPES, Permissions, Scope
 
 FIRST_KEY = "first"
@@ -117,6 +117,7 @@ class CreateKey(Request[NewApiKey], frozen=True, kw_only=True):
 @operation(
     "key.create",
     effect="write",
+    runs_on="server",
     order="consensus",
     method="create_key",
     cli=(Cli("key create"),),
@@ -227,6 +228,7 @@ class ListKeys(Request[ApiKeys], frozen=True, kw_only=True):
 @operation(
     "key.list",
     effect="read",
+    runs_on="server",
     method="keys",
     cli=(Cli("key list"),),
     http=("GET /v1/keys",),
@@ -262,11 +264,11 @@ class ReadKeyInfo(Request[KeyInfo], frozen=True, kw_only=True):
 @operation(
     "key.info",
     effect="read",
+    runs_on="server",
     method="key_info",
     http=("GET /v1/key",),
     access=Access(confined=True),
     steps=Steps(following="none"),
-    remote=Remote(follows_connections=False),
 )
 async def read_key_info(ctx: Context, request: ReadKeyInfo) -> KeyInfo:
     """Show the permissions and expiry of your own API key."""
@@ -290,6 +292,7 @@ class RevokeKey(Request[ApiKey], frozen=True, kw_only=True):
 @operation(
     "key.revoke",
     effect="write",
+    runs_on="server",
     order="consensus",
     file="needed",
     method="revoke_key",

@@ -30,7 +30,7 @@ from cortex.ops.context import Context
 from cortex.ops.node import model_advice
 from cortex.ops.node.backup_status import BackupStatus, read_backup_status
 from cortex.ops.node_state import code_files
-from cortex.ops.operation import Access, Cli, Private, Remote, Request, Serving, Steps, Tool, operation
+from cortex.ops.operation import Access, Cli, Private, Remote, Request, Serving, Steps, Terminal, Tool, operation
 from cortex.ops.review.files import count_waiting
 from cortex.ops.sync.hub_status import HubStatus, read_device_status
 from cortex.ops.verification import run_history
@@ -71,6 +71,7 @@ class InitNode(Request[Initialized], frozen=True, kw_only=True):
 @operation(
     "node.init",
     effect="write",
+    runs_on="machine",
     order="local",
     method="init",
     cli=(Cli("init"),),
@@ -187,12 +188,14 @@ class ReadStatus(Request[Status], frozen=True, kw_only=True):
 @operation(
     "node.status",
     effect="read",
+    runs_on="machine",
     method="status",
     cli=(Cli("status"),),
     mcp=Tool("all", title="Show the memory's status"),
     http=("GET /v1/status",),
     private=Private(route="status"),
     remote=Remote(on_client="status"),
+    terminal=Terminal(shows_target=True),
 )
 async def status(ctx: Context, request: ReadStatus) -> Status:
     """Show the clients, the facts and the last activity.
@@ -305,6 +308,7 @@ class Backup(Request[BackedUp], frozen=True, kw_only=True):
 @operation(
     "node.backup",
     effect="read",
+    runs_on="machine",
     method="backup",
     cli=(Cli("backup [TARGET]"),),
     http=("POST /v1/backup",),
@@ -362,6 +366,7 @@ class Reindex(Request[Reindexed], frozen=True, kw_only=True):
 @operation(
     "node.reindex",
     effect="write",
+    runs_on="machine",
     order="local",
     file="needed",
     method="reindex",

@@ -36,7 +36,7 @@ from cortex.ops.node_state import code_files
 from cortex.ops.node_state.api_key_expiry import diagnose_expiry
 from cortex.ops.node_state.devices import diagnose_devices, diagnose_unseen_erasures
 from cortex.ops.node_state.offline_access import diagnose_offline_access
-from cortex.ops.operation import Access, Cli, Private, Remote, Request, Serving, Steps, operation
+from cortex.ops.operation import Access, Cli, Private, Remote, Request, Serving, Steps, Terminal, operation
 from cortex.ops.sync.hub import diagnose_hub
 from cortex.ops.verification import run_history
 from cortex.ops.votes.quiet_month import can_confirm
@@ -88,6 +88,7 @@ class Diagnose(Request[Diagnosis], frozen=True, kw_only=True):
 @operation(
     "node.doctor",
     effect="read",
+    runs_on="machine",
     method="doctor",
     cli=(Cli("doctor"),),
     http=("GET /v1/doctor",),
@@ -96,6 +97,7 @@ class Diagnose(Request[Diagnosis], frozen=True, kw_only=True):
     steps=Steps(following="doctor"),
     private=Private(route="doctor"),
     remote=Remote(on_client="doctor"),
+    terminal=Terminal(shows_target=True),
 )
 async def doctor(ctx: Context, request: Diagnose) -> Diagnosis:
     """Check for problems and suggest how to fix them.

@@ -44,6 +44,7 @@ class ReadEdgeHealth(Request[EdgeHealth], frozen=True, kw_only=True):
 @operation(
     "edge.health",
     effect="read",
+    runs_on="machine",
     method="edge_health",
     cli=(Cli("edge health"),),
     http=("GET /v1/edge/health",),
@@ -108,6 +109,7 @@ class ReadEdgeMetrics(Request[EdgeMetrics], frozen=True, kw_only=True):
 @operation(
     "edge.metrics",
     effect="read",
+    runs_on="machine",
     method="edge_metrics",
     cli=(Cli("edge metrics"),),
     http=("GET /v1/edge/metrics",),
@@ -157,6 +159,7 @@ class InvalidateCache(Request[Invalidated], frozen=True, kw_only=True):
 @operation(
     "edge.invalidate",
     effect="write",
+    runs_on="machine",
     order="local",
     file="needed",
     method="invalidate_cache",

@@ -11,7 +11,7 @@ from cortex.memory.background.embedder_handle import EmbedderHandle
 from cortex.memory.runtime.resource_guard import is_disk_full
 from cortex.ops.context import Context
 from cortex.ops.node_state.removed_member import is_removed
-from cortex.ops.operation import Access, Cli, Remote, Request, Steps, operation
+from cortex.ops.operation import Access, Cli, Request, Steps, operation
 from cortex.ops.verification import run_history
 from cortex.ops.verification.run_history import LastRun
 
@@ -50,12 +50,12 @@ class ReadHealth(Request[Health], frozen=True, kw_only=True):
 @operation(
     "node.health",
     effect="read",
+    runs_on="machine",
     method="health",
     cli=(Cli("health"),),
     http=("GET /health",),
     access=Access(confined=True),
     steps=Steps(following="none"),
-    remote=Remote(follows_connections=False),
 )
 async def health(ctx: Context, request: ReadHealth) -> Health:
     """Check the health of the database and the server.

@@ -12,7 +12,7 @@ from cortex.ops.context import Context
 from cortex.ops.node import disk_reserve
 from cortex.ops.node.api_keys import VALID
 from cortex.ops.node_state import grants
-from cortex.ops.operation import Access, Cli, Remote, Request, Serving, Steps, operation
+from cortex.ops.operation import Access, Cli, Request, Serving, Steps, operation
 from cortex.ops.permissions import HOLDER_ID_CHARS, Scope
 
 PEOPLE_LISTED_MAX = 10_000
@@ -61,12 +61,12 @@ class ListPeople(Request[People], frozen=True, kw_only=True):
 @operation(
     "people.list",
     effect="read",
+    runs_on="server",
     method="people",
     cli=(Cli("people list [PERSON]"),),
     http=("GET /v1/people",),
     access=Access(scope="admin"),
     steps=Steps(following="none"),
-    remote=Remote(follows_connections=True),
 )
 async def list_people(ctx: Context, request: ListPeople) -> People:
     """List the people who signed in, and their grants.
@@ -104,6 +104,7 @@ class RemovePerson(Request[RemovedPerson], frozen=True, kw_only=True):
 @operation(
     "people.remove",
     effect="write",
+    runs_on="server",
     order="local",
     file="needed",
     method="remove_person",
@@ -111,7 +112,6 @@ class RemovePerson(Request[RemovedPerson], frozen=True, kw_only=True):
     http=("POST /v1/people/remove",),
     access=Access(scope="admin"),
     serving=Serving(changes_access=True),
-    remote=Remote(follows_connections=True),
     example={"person": "ana@example.com"},
 )
 async def remove_person(ctx: Context, request: RemovePerson) -> RemovedPerson:
@@ -143,6 +143,7 @@ class AllowPerson(Request[Person], frozen=True, kw_only=True):
 @operation(
     "people.allow",
     effect="write",
+    runs_on="server",
     order="local",
     file="needed",
     method="allow_person",
@@ -150,7 +151,6 @@ class AllowPerson(Request[Person], frozen=True, kw_only=True):
     http=("POST /v1/people/allow",),
     access=Access(scope="admin"),
     serving=Serving(changes_access=True),
-    remote=Remote(follows_connections=True),
     example={"person": "ana@example.com"},
 )
 async def allow_person(ctx: Context, request: AllowPerson) -> Person:

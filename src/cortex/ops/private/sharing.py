@@ -60,6 +60,7 @@ _PRIVATE_META = (
 @operation(
     "private.share",
     effect="write",
+    runs_on="project",
     order="local",
     file="needed",
     method="share_private",
@@ -68,7 +69,7 @@ _PRIVATE_META = (
     access=Access(scope="admin"),
     serving=Serving(slow=True),
     private=Private(route="share"),
-    remote=Remote(follows_connections=True, on_client="share"),
+    remote=Remote(on_client="share"),
 )
 async def share_private(ctx: Context, request: SharePrivate) -> SharedFacts:
     """Move private facts to the shared database.

@@ -32,6 +32,7 @@ from cortex.ops.votes.person import cast_person_votes, check_passphrase, is_pers
 @operation(
     "review.decide",
     effect="write",
+    runs_on="project",
     order="gossip",
     file="needed",
     method="review_decide",
@@ -104,6 +105,7 @@ async def _decide(ctx: Context, request: DecideReview) -> ReviewOutcome:
 @operation(
     "review.propose",
     effect="write",
+    runs_on="project",
     order="gossip",
     file="needed",
     method="review_propose",

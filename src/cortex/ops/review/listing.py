@@ -39,6 +39,7 @@ from cortex.settings.project_detection import USER
 @operation(
     "review.list",
     effect="read",
+    runs_on="project",
     method="review",
     positional=(),
     mcp=Tool("all", title="List the review queue", hidden=("gone",)),

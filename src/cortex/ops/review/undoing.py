@@ -43,6 +43,7 @@ _NAME = re.compile(rf"[0-9a-f]{{{DECISION_DIGITS}}}|[0-9a-f]{{{ITEM_DIGITS}}}")
 @operation(
     "review.undo",
     effect="write",
+    runs_on="project",
     order="gossip",
     file="needed",
     method="review_undo",

@@ -27,6 +27,7 @@ class ReadCandidates(FactQuery[Candidates], frozen=True, kw_only=True):
 @operation(
     "memory.candidates",
     effect="read",
+    runs_on="project",
     method="search_candidates",
     positional=("query",),
     http=("POST /v1/search/candidates",),

@@ -43,6 +43,7 @@ class EmbedFacts(Request[Embedded], frozen=True, kw_only=True):
 @operation(
     "memory.embed",
     effect="write",
+    runs_on="machine",
     order="local",
     file="needed",
     method="embed",

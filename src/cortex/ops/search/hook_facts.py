@@ -35,6 +35,7 @@ _VECTOR_DIGITS = 4
 @operation(
     "memory.hook_facts",
     effect="read",
+    runs_on="project",
     method="hook_facts",
     positional=("prompt",),
     cli=(Cli("hook-facts"),),

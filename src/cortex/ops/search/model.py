@@ -49,6 +49,7 @@ class PullModel(Request[PulledModel], frozen=True, kw_only=True):
 @operation(
     "model.pull",
     effect="read",
+    runs_on="machine",
     file="unused",
     method="pull_model",
     cli=(Cli("model pull [MODEL]", rename={"source": "from"}),),
@@ -130,6 +131,7 @@ class ReadModelStatus(Request[ModelStatus], frozen=True, kw_only=True):
 @operation(
     "model.status",
     effect="read",
+    runs_on="machine",
     file="unused",
     method="model_status",
     cli=(Cli("model status"),),

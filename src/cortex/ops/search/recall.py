@@ -68,6 +68,7 @@ class Recall(_RecallWords, frozen=True, kw_only=True):
 @operation(
     "memory.recall",
     effect="read",
+    runs_on="project",
     method="recall",
     positional=("query",),
     cli=(Cli("recall [QUERY]", rename={"types": "type", "tags": "tag"}, also=("query",)),),

@@ -93,6 +93,7 @@ _NO_HITS = SearchResult(hits=[], terms=[], ignored=[], mode="text", pending=0, n
 @operation(
     "memory.search",
     effect="read",
+    runs_on="project",
     method="search",
     returns="hits",
     cli=(Cli("search QUERY", rename={"types": "type", "tags": "tag"}, stdin="query", aliases={"top_k": "limit"}),),

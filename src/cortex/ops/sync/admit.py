@@ -33,6 +33,7 @@ class AdmitEntries(Request[AdmittedEntries], frozen=True, kw_only=True):
 @operation(
     "hub.admit",
     effect="write",
+    runs_on="server",
     order="local",
     file="needed",
     method="admit_entries",

@@ -66,6 +66,7 @@ class SetHub(Request[HubStatus], frozen=True, kw_only=True):
 @operation(
     "hub.set",
     effect="write",
+    runs_on="machine",
     order="local",
     method="set_hub",
     cli=(Cli("hub set URL", stdin="key"),),
@@ -282,6 +283,7 @@ class UnsetHub(Request[HubStatus], frozen=True, kw_only=True):
 @operation(
     "hub.unset",
     effect="write",
+    runs_on="machine",
     order="local",
     file="needed",
     method="unset_hub",
@@ -337,6 +339,7 @@ class SyncHub(Request[HubSynced], frozen=True, kw_only=True):
 @operation(
     "hub.sync",
     effect="write",
+    runs_on="machine",
     order="local",
     file="needed",
     method="sync_hub",
@@ -377,6 +380,7 @@ class ReadHubStatus(Request[HubStatus], frozen=True, kw_only=True):
 @operation(
     "hub.status",
     effect="read",
+    runs_on="machine",
     method="hub_status",
     cli=(Cli("hub status"),),
     http=("GET /v1/hub/status",),
@@ -410,6 +414,7 @@ async def diagnose_hub(ctx: Context) -> tuple[str, str]:
 @operation(
     "private.enable",
     effect="write",
+    runs_on="machine",
     order="local",
     method="enable_private",
     cli=(Cli("private enable"),),
@@ -466,6 +471,7 @@ class ReadHubInfo(Request[HubInfo], frozen=True, kw_only=True):
 @operation(
     "hub.info",
     effect="read",
+    runs_on="machine",
     method="hub_info",
     http=("POST /v1/hub/info",),
     access=Access(scope="write", allows_tokens=False),

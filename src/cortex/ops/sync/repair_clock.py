@@ -33,6 +33,7 @@ class RepairClock(Request[RepairedClock], frozen=True, kw_only=True):
 @operation(
     "node.repair_clock",
     effect="write",
+    runs_on="machine",
     order="local",
     file="needed",
     method="repair_clock",

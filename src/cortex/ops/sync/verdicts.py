@@ -80,6 +80,7 @@ class ListHubVerdicts(Request[HubVerdicts], frozen=True, kw_only=True):
 @operation(
     "hub.verdicts",
     effect="read",
+    runs_on="machine",
     method="hub_verdicts",
     http=("GET /v1/hub/verdicts",),
     access=Access(allows_tokens=False),

@@ -98,6 +98,7 @@ class ExportFacts(Request[ExportReport], frozen=True, kw_only=True):
 @operation(
     "transfer.export",
     effect="read",
+    runs_on="project",
     method="export_facts",
     positional=("output",),
     cli=(Cli("export [OUTPUT]", rename={"types": "type", "tags": "tag"}, also=("output",)),),

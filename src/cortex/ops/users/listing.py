@@ -8,7 +8,7 @@ from cortex.errors import Invalid
 from cortex.memory.application_data import PROGRESS_TYPE
 from cortex.ops import fields
 from cortex.ops.context import Context
-from cortex.ops.operation import Access, Remote, Request, Steps, operation
+from cortex.ops.operation import Access, Request, Steps, operation
 from cortex.ops.users.requests import Prefix
 
 
@@ -47,11 +47,11 @@ class ListUsers(Request[UserPage], frozen=True, kw_only=True):
 @operation(
     "project.list_users",
     effect="read",
+    runs_on="machine",
     method="list_users",
     http=("GET /v1/users",),
     access=Access(confined=True),
     steps=Steps(following="none"),
-    remote=Remote(follows_connections=False),
 )
 async def list_users(ctx: Context, request: ListUsers) -> UserPage:
     """List a page of the users who have messages or facts.

@@ -18,7 +18,7 @@ from cortex.ops.erasure.requests import ForgetFacts, ForgottenFacts
 from cortex.ops.facts.messages import AddedMessages, add_messages
 from cortex.ops.facts.read import FactPage, ListFacts, ReadHistory
 from cortex.ops.facts.threads import MessagePage, ThreadPage
-from cortex.ops.operation import Access, Effect, Operation, Remote, Serving, Steps, operation
+from cortex.ops.operation import Access, Effect, Operation, Serving, Steps, operation
 from cortex.ops.search.search import SearchResult
 from cortex.ops.users import chains, requests
 from cortex.ops.users.requests import UserExportPage
@@ -36,13 +36,13 @@ def user_operation(name: str, effect: Effect, example: dict[str, Any], **serving
     return operation(
         f"user.{name}",
         effect=effect,
+        runs_on="machine",
         order="gossip" if effect == "write" else "local",
         method=f"user_{name}",
         http=(f"POST /v1/users/{name.replace('_', '/')}",),
         access=Access(confined=True, for_user=True),
         serving=Serving(**serving),
         steps=Steps(following="none"),
-        remote=Remote(follows_connections=False),
         example={"user": "ana", **example},
     )
 

@@ -88,6 +88,7 @@ class CastVote(NewVote, Request[CountedVote], frozen=True, kw_only=True, forbid_
 @operation(
     "vote.cast",
     effect="write",
+    runs_on="project",
     order="consensus",
     file="needed",
     method="vote",
@@ -148,6 +149,7 @@ class CountedVotes(Result, frozen=True, kw_only=True):
 @operation(
     "vote.cast_batch",
     effect="write",
+    runs_on="project",
     order="consensus",
     file="needed",
     method="vote_batch",

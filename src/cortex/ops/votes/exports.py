@@ -62,6 +62,7 @@ class ExportVotes(Request[ExportedVotes], frozen=True, kw_only=True):
 @operation(
     "vote_ledger.export",
     effect="write",
+    runs_on="server",
     order="local",
     file="needed",
     method="export_votes",
@@ -174,6 +175,7 @@ class ListVoteExports(Request[VoteExports], frozen=True, kw_only=True):
 @operation(
     "vote_ledger.exports",
     effect="read",
+    runs_on="server",
     method="vote_exports",
     cli=(Cli("vote-ledger exports"),),
     http=("GET /v1/vote-ledger/exports",),

@@ -54,6 +54,7 @@ class ReadVotes(Request[FactVotes], frozen=True, kw_only=True):
 @operation(
     "vote.read",
     effect="read",
+    runs_on="project",
     method="votes",
     cli=(Cli("votes ID", completes="id"),),
     mcp=Tool("trust", title="Read the votes on a fact"),

@@ -81,6 +81,7 @@ def _parse_cursor(cursor: str | None) -> int:
 @operation(
     "vote_ledger.history",
     effect="read",
+    runs_on="project",
     method="vote_history",
     cli=(Cli("vote-ledger history FACT"),),
     mcp=Tool("trust", title="Read a fact's entries in the votes log"),
@@ -168,6 +169,7 @@ class ProveVote(Request[ProofOfVote], frozen=True, kw_only=True):
 @operation(
     "vote_ledger.prove",
     effect="write",
+    runs_on="project",
     order="local",
     file="needed",
     method="prove_vote",

@@ -67,6 +67,7 @@ class InitVoteLog(Request[VoteLogHead], frozen=True, kw_only=True):
 @operation(
     "vote_ledger.init",
     effect="write",
+    runs_on="server",
     order="consensus",
     method="init_vote_ledger",
     cli=(Cli("vote-ledger init"),),
@@ -189,6 +190,7 @@ class MakeVoteCheckpoint(Request[VoteLogHead], frozen=True, kw_only=True):
 @operation(
     "vote_ledger.checkpoint",
     effect="write",
+    runs_on="server",
     order="local",
     file="needed",
     method="vote_checkpoint",
@@ -249,6 +251,7 @@ class VerifyVotes(Request[VotesReport], frozen=True, kw_only=True):
 @operation(
     "vote_ledger.verify",
     effect="read",
+    runs_on="server",
     method="verify_votes",
     cli=(Cli("vote-ledger verify"),),
     mcp=Tool("trust", title="Verify the votes log", hidden=("receipts",)),
@@ -283,6 +286,7 @@ class AcceptVotes(Request[VotesReport], frozen=True, kw_only=True):
 @operation(
     "vote_ledger.accept",
     effect="read",
+    runs_on="server_machine",
     method="accept_votes",
     cli=(Cli("vote-ledger accept"),),
     access=Access(scope="admin"),

@@ -54,6 +54,7 @@ class SetPolicy(Request[PolicyView], frozen=True, kw_only=True):
 @operation(
     "policy.set",
     effect="write",
+    runs_on="server",
     order="consensus",
     file="needed",
     method="policy",
@@ -205,6 +206,7 @@ class ConfirmClock(Request[ClockConfirmed], frozen=True, kw_only=True):
 @operation(
     "policy.confirm_clock",
     effect="write",
+    runs_on="server",
     order="consensus",
     file="needed",
     method="confirm_clock",

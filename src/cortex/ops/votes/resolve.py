@@ -53,6 +53,7 @@ _WORDS: dict[bool, Literal["true", "false"]] = {True: "true", False: "false"}
 @operation(
     "vote.resolve",
     effect="write",
+    runs_on="project",
     order="consensus",
     file="needed",
     method="resolve",
@@ -60,7 +61,7 @@ _WORDS: dict[bool, Literal["true", "false"]] = {True: "true", False: "false"}
     http=("POST /v1/facts/{id}/resolve",),
     access=Access(scope="admin"),
     private=Private(route="vote"),
-    remote=Remote(follows_connections=True, on_device="refuse"),
+    remote=Remote(on_device="refuse"),
 )
 async def resolve(ctx: Context, request: ResolveFact) -> Resolution:
     """Declare a fact true or false, or reopen it for voting.

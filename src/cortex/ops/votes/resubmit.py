@@ -74,6 +74,7 @@ class ResubmitVotes(Request[Resubmitted], frozen=True, kw_only=True):
 @operation(
     "vote_ledger.resubmit",
     effect="write",
+    runs_on="server",
     order="consensus",
     file="needed",
     method="resubmit_votes",

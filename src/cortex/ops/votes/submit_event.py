@@ -66,6 +66,7 @@ class SubmitEvent(Request[SubmittedEvent], frozen=True, kw_only=True):
 @operation(
     "event.submit",
     effect="write",
+    runs_on="server",
     order="consensus",
     file="needed",
     method="submit_event",
