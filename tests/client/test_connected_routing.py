@@ -109,7 +109,7 @@ def test_all_projects_name_the_servers_that_were_left_out(laptop):
         code, output = laptop.run(SHOP, *command.split())
         assert code == 0, output
         assert laptop.bank.url in output, command
-        assert laptop.acme.url not in output, command
+        assert laptop.acme.url not in output.replace(f"target: {laptop.acme.url}", ""), command
 
 
 @pytest.mark.usefixtures("ids")

@@ -348,6 +348,21 @@ def test_connected_projects_hook_runs_once_in_its_own_process(machine: Machine, 
     assert machine.hook_in_time("SessionStart").was_forwarded
 
 
+def test_connected_clone_names_each_target_once(machine: Machine, tmp_path: Path) -> None:
+    machine.run("store", FACT)
+    machine.start_resident()
+    with closing(Team(tmp_path / "server")) as team:
+        connection = Connection(url=team.url, key=team.key.secret, projects=("here",))
+        update_connections(load(environ=machine.environ, cwd=machine.work), lambda _: [connection])
+
+        verified = machine.run("ledger", "verify", "--project=here")
+        health = machine.run("health", "--project=here")
+
+    assert verified.err.count(b"target: ") == 1
+    assert team.url.encode() in verified.err
+    assert health.err == b"target: this machine\n"
+
+
 def test_hook_uses_the_resident_process_of_its_home(resident_machine: Machine, tmp_path: Path) -> None:
     outcome = resident_machine.hook_in_time(
         "SessionStart", f"--home={resident_machine.home}", env={"CORTEX_HOME": str(tmp_path)}

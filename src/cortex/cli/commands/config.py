@@ -13,6 +13,7 @@ from cortex.base.system import files
 from cortex.base.system.invocation import get_current_folder
 from cortex.cli import terminal
 from cortex.cli.click_classes import CommandLine, read_globals
+from cortex.cli.load_settings import load, name_targets
 from cortex.errors import Conflict, Invalid, Unavailable
 from cortex.settings import project_detection, toml_file
 from cortex.settings.settings import SETTINGS_FILE_BYTES_MAX, find_setting, parse_argument, parse_config
@@ -45,7 +46,6 @@ def show(ctx: click.Context, name: str) -> int:
 
     With NAME, show only the settings whose names contain it.
     """
-    from cortex.cli.load_settings import load
     from cortex.cli.run import print_result
 
     options = read_globals(ctx)

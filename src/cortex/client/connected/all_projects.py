@@ -24,7 +24,7 @@ from cortex.errors import CortexError, Invalid
 from cortex.memory.anchors import gone
 from cortex.memory.recall import briefings
 from cortex.ops.calls import OperationCall, add_notes
-from cortex.ops.context import Context, PrivateHandle
+from cortex.ops.context import Context, PrivateHandle, report_target
 from cortex.ops.episodes.messages import ListEpisodes, ListPatterns
 from cortex.ops.erasure.requests import ForgetFacts, ForgetTagged, ForgottenFacts
 from cortex.ops.facts.audit import AuditFacts
@@ -132,6 +132,7 @@ async def _join(ctx: Context, server: ConnectedCaller, request: Request[Struct])
         case RetractFacts() | ForgetFacts() | ForgetTagged():
             response = await _remove(ctx, server.call, request)
         case _:  # Searches, briefings, audits and reviews read all their sources at once.
+            report_target(ctx.settings, require_operation(request))
             private = server.private or await ctx.private.open(ctx)
             server.private = replace(private, local_projects=ctx)
             response = await server.call(request)

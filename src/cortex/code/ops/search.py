@@ -34,6 +34,7 @@ _PROSE = re.compile(r"(?<!\S)[^\W\d]+ [^\W\d]+ [^\W\d]")
 _search_operation = partial(
     operation,
     effect="read",
+    runs_on="machine",
     order="home",
     file="beside",
     access=Access(confined=True),
