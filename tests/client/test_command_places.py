@@ -4,6 +4,7 @@ import json
 import shlex
 import subprocess
 import sys
+from itertools import islice
 
 import httpx2
 import pytest
@@ -386,19 +387,21 @@ def test_dashboard_reads_the_servers_facts_but_this_machines_keys(clone, request
     assert request_log == []
 
 
-def test_mcp_tool_verifies_the_servers_ledger(clone, request_log):
+def test_mcp_uses_the_servers_ledger(clone, request_log):
     hello = {"protocolVersion": "2025-06-18", "capabilities": {}, "clientInfo": {"name": "test", "version": "1"}}
     messages = [
         {"id": 1, "method": "initialize", "params": hello},
         {"method": "notifications/initialized"},
         {"id": 2, "method": "tools/call", "params": {"name": "cortex_verify", "arguments": {}}},
+        {"id": 3, "method": "resources/subscribe", "params": {"uri": "cortex://ledger/checkpoint"}},
     ]
     with start("mcp", "start", "--tools", "trust") as process:
         process.stdin.writelines(json.dumps({"jsonrpc": "2.0", **message}) + "\n" for message in messages)
         process.stdin.flush()
-        reply = next(message for message in map(json.loads, process.stdout) if message.get("id") == 2)
+        replies = list(islice((message for message in map(json.loads, process.stdout) if "id" in message), 3))
         _, errors = process.communicate(timeout=TIMEOUT_SECONDS)
-    assert not reply["result"].get("isError"), reply
+    assert not any(reply["result"].get("isError") for reply in replies), replies
+    assert f"GET {clone.acme.url}/v1/ledger/checkpoints" in request_log
     assert f"GET {clone.acme.url}/v1/ledger/verify" in request_log
     assert "target:" not in errors
 

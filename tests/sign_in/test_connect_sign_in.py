@@ -124,6 +124,13 @@ def test_script_fails_at_once_unless_it_has_a_key(ana, node):
     assert ana.list_token_files() == []
 
 
+def test_administration_says_which_access_it_needs(ana, node):
+    ana.sign_in()
+
+    assert f"`cortex connect {node.url} --admin`" in ana.run("project", "delete", "acme/shop", exit_code=1)
+    assert f"`cortex connect {node.url} --key KEY`" in ana.run("key", "create", "--name", "ci", exit_code=1)
+
+
 def test_other_url_names_the_public_one(ana, node):
     output = ana.run("connect", node.url.replace("127.0.0.1", "localhost"), "--sign-in", exit_code=1)
     assert f"only at its public URL: run `cortex connect {node.url}`" in output

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Container, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Protocol
 
 import click
 
@@ -10,8 +10,7 @@ from cortex.cli import terminal
 from cortex.errors import Invalid
 
 if TYPE_CHECKING:
-    from cortex.cli.extra_commands import ExtraCommand
-    from cortex.ops.operation import Operation
+    from cortex.base.request_base import RunsOn
 
 # The completion script sets this variable. The leading underscore keeps it from being read as a setting.
 COMPLETION_VARIABLE = "_CORTEX_COMPLETE"
@@ -130,11 +129,23 @@ def read_explicit_options(ctx: click.Context) -> dict[str, Any]:
     return {name: value for name, value in ctx.params.items() if _is_explicit(ctx, name)}
 
 
+class DeclaredPlace(Protocol):
+    """The part of an operation or an extra command that concerns a connected clone."""
+
+    @property
+    def runs_on(self) -> "RunsOn":
+        """Where the command runs."""
+
+    @property
+    def names_target(self) -> bool:
+        """Whether it says so on standard error."""
+
+
 class CommandLine(click.Command):
     """A command that accepts the global options. Only a `remote` command accepts --url."""
 
-    # Says where the command runs. It is set when the command is loaded.
-    declaration: "Operation | ExtraCommand | None" = None
+    # Set when the command is loaded.
+    declaration: DeclaredPlace | None = None
 
     def __init__(self, *args: Any, remote: bool = False, **kwargs: Any) -> None:
         kwargs.setdefault("context_settings", {"help_option_names": ["-h", "--help"]})

@@ -2,18 +2,14 @@
 
 from collections.abc import Mapping
 from types import MappingProxyType
-from typing import TYPE_CHECKING
 
 import click
 from msgspec import structs
 
 from cortex import settings
 from cortex.cli import terminal
-from cortex.cli.click_classes import CommandLine, Globals
+from cortex.cli.click_classes import CommandLine, DeclaredPlace, Globals
 from cortex.errors import Forbidden, Invalid
-
-if TYPE_CHECKING:
-    from cortex.ops.operation import Operation
 
 
 def load(
@@ -23,7 +19,7 @@ def load(
     file: bool = False,
     is_installed: bool = False,
     accepts_postgres: bool = False,
-    operation: "Operation | None" = None,
+    operation: DeclaredPlace | None = None,
 ) -> settings.Loaded:
     """Load the settings and print any warnings to standard error.
 
@@ -51,7 +47,7 @@ def load(
     return loaded
 
 
-def name_targets(loaded: settings.Settings, operation: "Operation | None" = None) -> None:
+def name_targets(loaded: settings.Settings, operation: DeclaredPlace | None = None) -> None:
     """In a connected clone, make the running command say where it acts. Pass `operation` if it is not its usual one."""
     ctx = click.get_current_context(silent=True)
     if ctx is None or not isinstance(ctx.command, CommandLine):

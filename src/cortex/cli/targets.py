@@ -5,20 +5,16 @@ A target is named when a request reaches it, so the note is never a prediction, 
 
 import shlex
 from functools import partial
-from typing import TYPE_CHECKING
 
 import click
 
+from cortex.base.system.invocation import TARGET_LISTENER
 from cortex.cli import terminal
-from cortex.cli.click_classes import read_globals
+from cortex.cli.click_classes import DeclaredPlace, read_globals
 from cortex.errors import CortexError
-from cortex.ops.context import TARGET_LISTENER
 from cortex.ops.operation import Operation
 from cortex.settings import Settings, get_default_project
 from cortex.settings.connections import find_connection
-
-if TYPE_CHECKING:
-    from cortex.cli.extra_commands import ExtraCommand
 
 _THIS_MACHINE = "this machine"
 
@@ -26,7 +22,7 @@ _THIS_MACHINE = "this machine"
 class TargetNotes:
     """Names each target of one command once. Outside a connected clone, this machine goes without saying."""
 
-    def __init__(self, declaration: "Operation | ExtraCommand", *, is_connected: bool) -> None:
+    def __init__(self, declaration: DeclaredPlace, *, is_connected: bool) -> None:
         self._declaration = declaration
         self._is_connected = is_connected
         self._named: set[str] = set()
@@ -52,7 +48,7 @@ class TargetNotes:
         return f"{settings.url} (for this machine's own database, pass --db {shlex.quote(str(settings.db))})"
 
 
-def watch_targets(ctx: click.Context, settings: Settings, declaration: "Operation | ExtraCommand") -> None:
+def watch_targets(ctx: click.Context, settings: Settings, declaration: DeclaredPlace) -> None:
     """Name the targets of the command of `ctx` until it ends."""
     if TARGET_LISTENER.get() is not None:  # some commands load their settings twice
         return

@@ -22,6 +22,7 @@ from cortex.base.progress import Progress, ignore_progress
 from cortex.base.request_base import asks_for_private, get_project
 from cortex.base.system.http_client import open_client, read_body
 from cortex.base.system.http_post import is_loopback_url
+from cortex.base.system.invocation import report_target
 from cortex.base.user_projects import is_user_project
 from cortex.client import headers, retries
 from cortex.client.certificates import load_ssl_context
@@ -40,7 +41,7 @@ from cortex.ops import file_fields
 from cortex.ops.client import http, responses
 from cortex.ops.client.http import HttpCall
 from cortex.ops.consistency import is_following_suspended
-from cortex.ops.context import Caller, Context, report_target
+from cortex.ops.context import Caller, Context
 from cortex.ops.facts.projects import ListProjects, RenameProject
 from cortex.ops.node.api_keys import ReadKeyInfo
 from cortex.ops.node.health import health

@@ -8,12 +8,13 @@ from typing import TypeVar, cast
 from msgspec import Struct
 
 from cortex.base.request_base import Request
+from cortex.base.system.invocation import report_target
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.errors import ClockAhead, CortexError, Forbidden
 from cortex.memory import projects
 from cortex.memory.private_record import PrivateLoss
 from cortex.ops import spelling
-from cortex.ops.context import Context, report_target
+from cortex.ops.context import Context
 from cortex.ops.operation import Operation
 
 R = TypeVar("R", bound=Struct)

@@ -8,12 +8,13 @@ from typing import TypeVar, assert_never, cast
 from msgspec import Struct
 
 from cortex.base.request_base import Request, get_fact_id
+from cortex.base.system.invocation import report_target
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.dispatch.local_backend import LocalBackend, run_on_database
 from cortex.errors import Corrupt, Internal, Invalid, NotFound
 from cortex.memory.sources import has_private_user_project
 from cortex.ops.calls import Backend
-from cortex.ops.context import Context, report_target
+from cortex.ops.context import Context
 from cortex.ops.operation import Operation, RouteName
 from cortex.ops.private.files import BothFiles
 

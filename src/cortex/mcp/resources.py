@@ -29,9 +29,9 @@ from cortex.mcp.jsonrpc import format_error
 from cortex.mcp.project import Calling
 from cortex.mcp.session import ClientSession, to_protocol_error
 from cortex.ops.facts.read import FactPage, ListFacts, ShowFact
-from cortex.ops.ledger.checkpoints import ListCheckpoints
 from cortex.ops.ledger.ledger import MakeCheckpoint
 from cortex.ops.operation import Request, encode_custom
+from cortex.settings import holds_projects
 
 _SCHEME = "cortex"
 _CHECKPOINT = f"{_SCHEME}://ledger/checkpoint"
@@ -115,12 +115,20 @@ def _split_uri(uri: str) -> tuple[str, str]:
     return (parts.netloc, name) if parts.scheme == _SCHEME else ("", "")
 
 
+async def _is_connected(session: ClientSession, calling: Calling) -> bool:
+    if not (session.grant.is_owner and session.settings.has_connections):
+        return False
+    return not holds_projects(session.settings, (await session.identify_caller(calling)).project)
+
+
 async def read_fingerprint(session: ClientSession, calling: Calling, uri: str) -> bytes | None:
     """Return a value that changes whenever the resource does, or None if the caller cannot see it. Raises Invalid."""
     request = _build_request(uri)
     try:
-        if isinstance(request, MakeCheckpoint) and session.grant.is_owner and session.settings.has_connections:
-            request = ListCheckpoints(limit=1)  # The ledger may be a server's, and watching it must sign nothing.
+        if isinstance(request, MakeCheckpoint) and await _is_connected(session, calling):
+            from cortex.ops.ledger.checkpoints import ListCheckpoints  # only a connected project needs it
+
+            request = ListCheckpoints(limit=1)  # watching a server's ledger must sign nothing
         if isinstance(request, MakeCheckpoint):
             permit(session.grant, BY_REQUEST[MakeCheckpoint])
             log = await (await session.app()).context.database.read(chain.find_active_log)

@@ -5,7 +5,6 @@ import os
 import posixpath
 import threading
 from collections.abc import Awaitable, Callable, Mapping
-from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
@@ -39,17 +38,6 @@ if TYPE_CHECKING:
 R = TypeVar("R", bound=Struct)
 # Takes a context, an operation and its request.
 ConnectedRouter = Callable[["Context", Any, Request[Struct]], Awaitable[Struct]]
-# Takes the settings of a database or a server, and the operation that runs there. None stands for a journal's command.
-TargetListener = Callable[[Settings, Any], None]
-
-# Set while a command that names its targets runs (cli/targets.py).
-TARGET_LISTENER: ContextVar[TargetListener | None] = ContextVar("target_listener", default=None)
-
-
-def report_target(settings: Settings, operation: object = None) -> None:
-    """Tell the running command that a request or a change has reached the database or server of `settings`."""
-    if listener := TARGET_LISTENER.get():
-        listener(settings, operation)
 
 
 @dataclass(frozen=True)

@@ -8,6 +8,7 @@ from typing import ClassVar, Generic, Literal, Protocol, TypeVar, cast
 from msgspec import Struct
 
 from cortex.base.request_base import Order
+from cortex.base.system.invocation import report_target
 from cortex.db.connect import Tx, query_value
 from cortex.db.database import Database
 from cortex.errors import Unavailable
@@ -16,7 +17,6 @@ from cortex.ledger.node_key import NodeKey
 from cortex.memory import change_versions
 from cortex.memory.state_records import HubInfo
 from cortex.ops import clock_check
-from cortex.ops.context import report_target
 from cortex.ops.node_state import hub_state
 from cortex.ops.node_state.api_key_records import KeysChanged
 from cortex.ops.node_state.removed_member import MemberRemoved, is_removed

@@ -85,6 +85,8 @@ _parse_folder = lru_cache(maxsize=1)(Path)
 
 OWN = Invocation()
 CURRENT: ContextVar[Invocation] = ContextVar("invocation", default=OWN)
+# Set while a command that names its targets runs (cli/targets.py). It takes the arguments of `report_target`.
+TARGET_LISTENER: ContextVar[Callable[[Any, Any], None] | None] = ContextVar("target_listener", default=None)
 
 
 class _Environ(Mapping[str, str]):
@@ -136,6 +138,12 @@ def require_own_process() -> None:
     """Make the client rerun a forwarded command in its own process. Call this before making any change."""
     if CURRENT.get().is_forwarded:
         raise RunLocally
+
+
+def report_target(settings: object, operation: object = None) -> None:
+    """Tell the command that an operation, or else a journal's change, has reached the place that `settings` name."""
+    if listener := TARGET_LISTENER.get():
+        listener(settings, operation)
 
 
 def is_ci() -> bool:

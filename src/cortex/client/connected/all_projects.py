@@ -15,6 +15,7 @@ from msgspec import Struct, structs
 
 from cortex.base.request_base import Request, Run, get_project_prefix
 from cortex.base.system import files
+from cortex.base.system.invocation import report_target
 from cortex.client.connected.calling import ConnectedCaller, open_caller
 from cortex.client.connected.destinations import find_destination
 from cortex.db.connect import Tx
@@ -24,7 +25,7 @@ from cortex.errors import CortexError, Invalid
 from cortex.memory.anchors import gone
 from cortex.memory.recall import briefings
 from cortex.ops.calls import OperationCall, add_notes
-from cortex.ops.context import Context, PrivateHandle, report_target
+from cortex.ops.context import Context, PrivateHandle
 from cortex.ops.episodes.messages import ListEpisodes, ListPatterns
 from cortex.ops.erasure.requests import ForgetFacts, ForgetTagged, ForgottenFacts
 from cortex.ops.facts.audit import AuditFacts
