@@ -48,11 +48,11 @@ class Home:
         )
 
     def run(self, *words: str, stdin: bytes = b"", **environ: str) -> str:
-        """Run Cortex and return its output. It must exit with 0 and write nothing to standard error."""
+        """Run Cortex and return its output. It must exit with 0 and write only its targets to standard error."""
         process = self.start(*words, **environ)
         out, err = process.communicate(stdin, _TIMEOUT_SECONDS)
         assert process.returncode == 0, err
-        assert err == b"", err
+        assert all(line.startswith(b"target: ") for line in err.splitlines()), err
         return out.decode()
 
     def hook(self, host: str, event: str, **payload: Any) -> str:
