@@ -22,6 +22,7 @@ from cortex.base.progress import Progress, ignore_progress
 from cortex.base.request_base import asks_for_private, get_project
 from cortex.base.system.http_client import open_client, read_body
 from cortex.base.system.http_post import is_loopback_url
+from cortex.base.system.invocation import report_target
 from cortex.base.user_projects import is_user_project
 from cortex.client import headers, retries
 from cortex.client.certificates import load_ssl_context
@@ -277,6 +278,7 @@ class Client:
         operation = BY_REQUEST[type(request)]
         if self._settings.is_connection:  # Routing has chosen the server, but the pipeline's steps make requests too.
             refuse_unbound(self._settings, {self._project, *filter(None, request.list_projects())})
+            report_target(self._settings, operation)
         if self._is_interactive and time.monotonic() < _paused_until.get(self._url, 0):
             raise Unavailable(f"{self._host} is not responding", _CHECK_SERVER, reason="outage")
         http_call = http.to_http(operation, request)

@@ -8,6 +8,7 @@ from typing import TypeVar, cast
 from msgspec import Struct
 
 from cortex.base.request_base import Request
+from cortex.base.system.invocation import report_target
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.errors import ClockAhead, CortexError, Forbidden
 from cortex.memory import projects
@@ -67,6 +68,7 @@ class LocalBackend:
 
 async def run_on_database(ctx: Context, operation: Operation, request: Request[R]) -> R:
     """Run a valid request on the database of `ctx`, which may be the shared or the private one."""
+    report_target(ctx.settings, operation)
     request = await spelling.respell_labels(ctx, operation, request)
     try:
         return await _run(ctx, operation, request)

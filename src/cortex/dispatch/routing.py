@@ -8,6 +8,7 @@ from typing import TypeVar, assert_never, cast
 from msgspec import Struct
 
 from cortex.base.request_base import Request, get_fact_id
+from cortex.base.system.invocation import report_target
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.dispatch.local_backend import LocalBackend, run_on_database
 from cortex.errors import Corrupt, Internal, Invalid, NotFound
@@ -104,6 +105,7 @@ def load_route(name: RouteName) -> Callable[..., Awaitable[Struct]]:  # noqa: C9
 async def _route(backend: Backend, private: Context, operation: Operation, request: Request[R]) -> R:
     assert operation.steps.removes != "erase", "an erasure has no route, and would send a private id to the server"
     if operation.private.reads_sources and backend.local is None:
+        report_target(private.settings, operation)
         return cast("R", await operation.run(replace(private, server=backend.send), request))
     if operation.private.reads_sources or operation.private.route is None:
         return await backend.run_shared(operation, request)

@@ -8,6 +8,7 @@ from typing import ClassVar, Generic, Literal, Protocol, TypeVar, cast
 from msgspec import Struct
 
 from cortex.base.request_base import Order
+from cortex.base.system.invocation import report_target
 from cortex.db.connect import Tx, query_value
 from cortex.db.database import Database
 from cortex.errors import Unavailable
@@ -172,6 +173,7 @@ class LocalJournal:
         self._key = key
 
     async def commit(self, command: Command[R]) -> R:
+        report_target(self._settings)
         key_id = ACTING_KEY.get()
         result: R = await self._database.write_in_scope(
             self._open_ledger_writer, lambda end: end.apply(command, key_id)

@@ -13,6 +13,7 @@ from cortex.base.system import files
 from cortex.base.system.invocation import get_current_folder
 from cortex.cli import terminal
 from cortex.cli.click_classes import CommandLine, read_globals
+from cortex.cli.load_settings import load, name_targets
 from cortex.errors import Conflict, Invalid, Unavailable
 from cortex.settings import project_detection, toml_file
 from cortex.settings.settings import SETTINGS_FILE_BYTES_MAX, find_setting, parse_argument, parse_config
@@ -45,7 +46,6 @@ def show(ctx: click.Context, name: str) -> int:
 
     With NAME, show only the settings whose names contain it.
     """
-    from cortex.cli.load_settings import load
     from cortex.cli.run import print_result
 
     options = read_globals(ctx)
@@ -89,6 +89,7 @@ def set_setting(ctx: click.Context, /, name: str, value: str | None, *, unset: b
     file = settings.home() / settings.CONFIG_FILE
     is_new = write_setting(file, setting.key, parsed)
     loaded = settings.resolve(accepts_postgres=True)
+    name_targets(loaded.settings)
     shown = _describe_setting(setting, loaded)
     if not unset and not shown.origin.startswith(str(file)):
         terminal.note([terminal.one_line(f"warning: saved in {file}, but {shown.origin} overrides it")])
@@ -150,7 +151,9 @@ def allow(ctx: click.Context) -> int:
     from cortex.cli.run import print_result
 
     options = read_globals(ctx)
-    project = settings.resolve(flags=options.flags, consents=True).settings.project
+    allowed = settings.resolve(flags=options.flags, consents=True).settings
+    name_targets(allowed)
+    project = allowed.project
     if options.json:
         return print_result(AllowedProject(project), as_json=True)
     terminal.say([terminal.one_line(f"This repository may now read and write the project {project!r}.")])

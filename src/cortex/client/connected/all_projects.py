@@ -15,6 +15,7 @@ from msgspec import Struct, structs
 
 from cortex.base.request_base import Request, Run, get_project_prefix
 from cortex.base.system import files
+from cortex.base.system.invocation import report_target
 from cortex.client.connected.calling import ConnectedCaller, open_caller
 from cortex.client.connected.destinations import find_destination
 from cortex.db.connect import Tx
@@ -132,6 +133,7 @@ async def _join(ctx: Context, server: ConnectedCaller, request: Request[Struct])
         case RetractFacts() | ForgetFacts() | ForgetTagged():
             response = await _remove(ctx, server.call, request)
         case _:  # Searches, briefings, audits and reviews read all their sources at once.
+            report_target(ctx.settings, require_operation(request))
             private = server.private or await ctx.private.open(ctx)
             server.private = replace(private, local_projects=ctx)
             response = await server.call(request)

@@ -114,6 +114,7 @@ class StoreFact(NewFact, Request[StoredFact], frozen=True, kw_only=True, forbid_
 @operation(
     "fact.store",
     effect="write",
+    runs_on="project",
     order="gossip",
     method="store",
     positional=("content",),
@@ -240,6 +241,7 @@ class StoredFacts(Result, frozen=True, kw_only=True):
 @operation(
     "fact.store_batch",
     effect="write",
+    runs_on="project",
     order="gossip",
     method="store_batch",
     cli=(Cli("store-batch FACTS", stdin="facts"),),
@@ -350,6 +352,7 @@ class ReviseFact(Request[WrittenFact], frozen=True, kw_only=True):
 @operation(
     "fact.revise",
     effect="write",
+    runs_on="project",
     order="gossip",
     file="needed",
     method="revise",
@@ -436,6 +439,7 @@ class RetractFact(Request[ChangedFact], frozen=True, kw_only=True):
 @operation(
     "fact.retract",
     effect="write",
+    runs_on="project",
     order="gossip",
     file="needed",
     method="retract",
