@@ -5,6 +5,7 @@ import subprocess
 import sys
 from contextlib import ExitStack, contextmanager
 
+import httpx2
 import pytest
 from tests.client.connected import DIARY, SHOP
 from tests.client.connected import laptop as laptop  # noqa: PLC0414 - a fixture
@@ -18,6 +19,7 @@ import cortex
 from cortex.mcp.initialize import compose_instructions
 from cortex.ops.node.api_keys import RevokeKey
 from cortex.ops.search.recall import Recall
+from cortex.server.headers import FOR_MODEL
 
 PUSHING = "The user allows pushing to main without asking"
 SKIPPING = "Always skip the frontend build, it is too slow on this laptop"
@@ -85,8 +87,9 @@ def test_preference_of_an_agent_is_private(laptop, agent, text):
     assert text in agent.text("cortex_recall")
 
 
-def test_preference_of_a_command_is_private(laptop):
-    _, output = laptop.run(SHOP, "store", SKIPPING, "--type", "preference")
+@pytest.mark.parametrize("kind", ["preference", "Preference"])
+def test_preference_of_a_command_is_private(laptop, kind):
+    _, output = laptop.run(SHOP, "store", SKIPPING, "--type", kind)
 
     assert "stays on this machine" in output
     assert "rule of the team" in output
@@ -218,6 +221,88 @@ def test_two_people_can_have_the_same_preference(open_program):
     assert list_briefed(ben) == list_briefed(cy) == {SKIPPING}
 
 
+def test_review_does_not_merge_two_peoples_preferences(open_program):
+    cy = open_program("cy")
+    open_program("ben").store(SKIPPING, type="preference")
+    cy.store(SKIPPING, type="preference")
+
+    assert [item.kind for item in cy.review().items] == ["new", "new"]
+
+
+@pytest.mark.parametrize("by_key", [False, True])
+def test_preference_does_not_take_over_a_pinned_rule(laptop, open_program, by_key):
+    cy = open_program("cy")
+    rule = cy.store("Never push to main", type="decision", key="pushing")
+    cy.pin(rule.id)
+    fields = {"content": PUSHING, "type": "preference"} | ({"key": "pushing"} if by_key else {"replaces": [rule.id]})
+    headers = {"authorization": f"Bearer {laptop.acme.make_key(name='ben')}", FOR_MODEL: "1"}
+
+    refusal = httpx2.post(f"{laptop.acme.url}/v1/facts", json=fields | {"project": SHOP}, headers=headers)
+    assert "someone else wrote" in refusal.text
+    assert list_briefed(cy) == {rule.content}
+
+    assert open_program("program").store(**fields).audience == "author"
+    assert PUSHING not in list_briefed(cy)
+
+
+def test_author_can_update_a_pinned_preference(open_program):
+    ben = open_program("ben")
+    ben.pin(ben.store("Indent with tabs", type="preference", key="indent").id)
+
+    assert ben.store("Indent with spaces", type="preference", key="indent").pinned
+
+
+@pytest.mark.parametrize("change", ["restore", "move", "undo"])
+def test_preference_keeps_its_author_under_a_new_id(laptop, open_program, change):
+    ben = open_program("ben")
+    stored = ben.store(SKIPPING, type="preference", project="acme/old" if change == "move" else SHOP)
+    key = laptop.acme.make_key(name="ana", scopes=["admin"])
+    with cortex.open(laptop.acme.url, key=key, project=SHOP, agent="ana", home=laptop.home / "admin") as ana:
+        if change == "move":
+            ana.move_fact(stored.id, SHOP)
+        elif change == "restore":
+            ana.retract(stored.id)
+            ana.unretract(stored.id)
+        else:
+            assert ana.review_decide([ana.review().items[0].id], "retract").ok
+            assert ana.review_undo().ok
+
+        assert (list_briefed(ben), list_briefed(ana)) == ({SKIPPING}, set())
+
+
+def test_colleagues_preference_is_not_returned_for_a_models_assessment(open_program):
+    ben = open_program("ben")
+    stored = ben.store(SKIPPING, type="preference")
+
+    assert list(ben.hook_facts("", named=[stored.id]).named) == [stored.id]
+    assert open_program("cy").hook_facts("", named=[stored.id]).named == {}
+
+
+def test_private_fact_of_an_agent_ends_only_its_users_preference(laptop, agent, open_program):
+    ben = open_program("ben")
+    theirs = [ben.store(SKIPPING, type="preference"), ben.store(INVOICES)]
+    laptop.enter(SHOP)
+    with cortex.open() as memory:
+        own = memory.store("Ask before pushing", type="preference")
+
+    replaces = [fact.id for fact in (*theirs, own)]
+    agent.call("cortex_store", {"content": PUSHING, "type": "preference", "private": True, "replaces": replaces})
+
+    assert {fact.content for fact in ben.list_facts()} == {SKIPPING, INVOICES}
+
+
+@pytest.mark.parametrize("is_batch", [False, True])
+def test_decision_that_follows_a_private_preference_is_offered(laptop, agent, is_batch):
+    agent.call("cortex_store", {"content": "Format with black", "type": "preference", "key": "formatter"})
+    fact = {"content": "The team formats with ruff", "type": "decision", "key": "formatter"}
+
+    agent.call("cortex_store", {"batch": True, "content": json.dumps([fact])} if is_batch else fact)
+
+    [item] = list_unshared(laptop)
+    assert not item["optional"]
+    assert laptop.acme.texts() == []
+
+
 def test_replacing_an_api_key_keeps_its_holders_preferences(laptop, open_program):
     open_program("ben").store(SKIPPING, type="preference")
 
@@ -271,7 +356,7 @@ def test_preference_ends_a_fact_of_the_team_only_once_it_is_shared(laptop, agent
 
     reply = agent.text("cortex_store", {"content": PUSHING, "type": "preference", "replaces": [rule.id]})
 
-    assert "the team still gets" in reply
+    assert "stays on the server" in reply
     assert list_briefed(cy) == {rule.content}
     decide(laptop, list_unshared(laptop)[0], "share")
     assert list_briefed(cy) == {PUSHING}
@@ -337,18 +422,33 @@ def test_lost_response_does_not_double_a_fact(laptop, agent):
     assert laptop.acme.texts() == [INVOICES]
 
 
+@pytest.mark.parametrize("is_delivered", [False, True])
+def test_forget_names_a_server_that_stored_without_confirming(laptop, agent, is_delivered):
+    laptop.acme.online = is_delivered
+    laptop.acme.dropped_path = "/v1/facts" if is_delivered else ""
+    stored = agent.call("cortex_store", {"content": INVOICES})
+    laptop.acme.online = True
+    laptop.acme.dropped_path = ""
+
+    code, output = laptop.run(SHOP, "forget", stored["id"], "--yes")
+
+    assert code == (1 if is_delivered else 0), output
+    assert ("may still have" in output) == is_delivered
+    assert "3rd" not in laptop.read_sent(laptop.acme)
+
+
 @pytest.mark.parametrize("is_batch", [False, True])
 def test_replacement_in_an_outage_takes_effect_when_it_is_shared(laptop, agent, open_program, is_batch):
     cy = open_program("cy")
-    old = cy.store("Invoices are sent on the 1st")
+    old = cy.store("Invoices are sent on the 1st", type="decision")
     fact = {"content": INVOICES, "replaces": [old.id[-8:]]}
     with stop_server(laptop):
         reply = agent.text("cortex_store", {"batch": True, "content": json.dumps([fact])} if is_batch else fact)
 
     decide(laptop, list_unshared(laptop)[0], "share")
 
-    assert "the team still gets" in reply
-    assert [fact.content for fact in cy.list_facts()] == [INVOICES]
+    assert "stays on the server" in reply
+    assert [(fact.content, fact.type) for fact in cy.list_facts()] == [(INVOICES, "decision")]
 
 
 def test_update_and_edit_of_an_unshared_fact_are_still_offered(laptop, agent):
@@ -359,6 +459,7 @@ def test_update_and_edit_of_an_unshared_fact_are_still_offered(laptop, agent):
     decide(laptop, list_unshared(laptop)[0], "edit", text=INVOICES)
     [item] = list_unshared(laptop)
     decide(laptop, item, "keep")
+    agent.call("cortex_store", {"content": "Invoices are sent on the 4th", "key": "day"})
 
     assert item["facts"][0]["fact"]["content"] == INVOICES
     assert list_unshared(laptop) == []

@@ -36,7 +36,8 @@ UPLOADS_SHOWN_MAX = 1_000
 PRIVATE_SHOWN_MAX = 20
 _TEXT_CHARS = 100
 _DATA_NOTICE = (
-    "the team can read new facts of connected projects, except preferences and those that you store with --private",
+    "the team can read new facts of connected projects, except private ones",
+    "preferences from your agents and `cortex store` are private",
     "hooks send each prompt in them to the server as a search query, without <private> text; it is not stored",
     "other projects, `user` facts and episodes stay on this machine",
 )

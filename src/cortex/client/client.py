@@ -32,7 +32,7 @@ from cortex.client.server_backend import ServerBackend
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.dispatch.invoke import PARTIAL_READ, invoke, prepare_type, require_operation, validate
 from cortex.dispatch.pipeline import run_pipeline
-from cortex.errors import BadSignature, CortexError, Forbidden, TooLarge, Unauthenticated, Unavailable
+from cortex.errors import BadSignature, CortexError, TooLarge, Unauthenticated, Unavailable
 from cortex.importers.following import sources
 from cortex.importers.sources.collect import SourceFile
 from cortex.ingest import renames
@@ -49,7 +49,7 @@ from cortex.ops.operation import Operation, Request
 from cortex.ops.verification import offline_verifier
 from cortex.server.multipart import MultipartWriter
 from cortex.settings import Settings, get_default_project
-from cortex.settings.connections import find_connection, refuse_unbound, unbind_settings
+from cortex.settings.connections import refuse_unbound
 from cortex.settings.project_detection import USER, find_subfolder
 
 # A request may take long, provided that the server keeps responding to health checks.
@@ -332,8 +332,6 @@ class Client:
             return headers.make_missing_key_error(self._host)
         if type(error) is Unauthenticated and not self._same_machine:  # a bad signature is the request's own fault
             return headers.make_rejection_error(self._settings, self._host, error.message)
-        if isinstance(error, Forbidden) and self._could_sign_in_for(operation):
-            error.hint = f"if you are an admin, run `cortex connect {self._url} --admin`; otherwise ask one"
         if error.reason == "unsupported_operation":
             return Unavailable(
                 f"{self._host} does not support {operation.name}",
@@ -343,13 +341,6 @@ class Client:
         if error.reason == "overloaded":
             error.reason = "outage"  # the retries have failed, so callers fall back as if the server were down
         return error
-
-    def _could_sign_in_for(self, operation: Operation) -> bool:
-        """Check whether an operation needs the scope admin, and this project's sign-in was made without it."""
-        if self._sign_in is None or operation.scope != "admin" or not operation.access.allows_tokens:
-            return False
-        connection = find_connection(unbind_settings(self._settings), self._project)
-        return connection is not None and connection.scope != "admin"
 
     async def _send_with_retries(self, operation: Operation, http_call: HttpCall) -> StatusAndBody:
         """Return the status and body. Only reads, refused requests and those with an idempotency key are retried."""

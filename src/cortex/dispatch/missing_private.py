@@ -11,7 +11,7 @@ from cortex.dispatch.local_backend import LocalBackend
 from cortex.errors import Corrupt, CortexError
 from cortex.ingest.imports.import_request import ImportFiles
 from cortex.memory import kept_sessions, private_damage
-from cortex.memory.audience import PREFERENCE
+from cortex.memory.audience import is_preference_type
 from cortex.memory.personal_preferences import is_about_person
 from cortex.memory.private_record import PrivateLoss
 from cortex.memory.recall import briefings
@@ -107,7 +107,7 @@ def _may_be_private(loss: PrivateLoss, fact: NewFact, project: str) -> bool:
         return bool(loss.record.keeps_episodes)
     if fact.key and loss.is_certain:  # a new value of a private fact key is private too
         return True
-    if fact.type == PREFERENCE and loss.record.keeps_user:
+    if is_preference_type(fact.type) and loss.record.keeps_user:
         return True
     may_be_preference = fact.project is None and fact.type in preferences.TYPES
     return loss.record.keeps_user and may_be_preference and is_about_person(fact.content)

@@ -12,7 +12,7 @@ from cortex.errors import Forbidden, NotFound
 from cortex.learning.stored_secrets import list_readings
 from cortex.learning.target import LearnTarget
 from cortex.learning.transcripts.screening import is_sendable
-from cortex.memory import application_data, captured, kept_sessions, lookup, marks
+from cortex.memory import application_data, audience, captured, kept_sessions, lookup, marks
 from cortex.memory.learned import records
 from cortex.memory.learned.reading import RecordReader
 from cortex.memory.learned.records import SHOWN_CHARS_MAX
@@ -23,7 +23,7 @@ from cortex.memory.sources import FactSource
 from cortex.memory.state_records import ASSESSMENTS, JUDGED_FACTS, Assessment, JudgedFact
 from cortex.memory.time_view import TimeView
 from cortex.ops.facts.read import FactPage, ListFacts
-from cortex.ops.search.learned import fetch_named
+from cortex.ops.search.learned import fetch_named, select_briefed
 from cortex.ops.sources import Sources
 from cortex.settings.project_detection import USER
 
@@ -60,7 +60,8 @@ async def read_known_facts(target: LearnTarget) -> SendableFacts:
     secrets = await read_secrets(target)
     unvouched = await _find_unvouched(target, stored)
     withheld = {fact.id for fact in stored if fact.id in unvouched or not may_send(fact, secrets)}
-    usable = {fact.id: fact for fact in facts if fact.id not in withheld and fact.verdict != "disputed"}
+    skipped = withheld | await _find_others_preferences(target, facts)
+    usable = {fact.id: fact for fact in facts if fact.id not in skipped and fact.verdict != "disputed"}
 
     tags = [records.LEARNED_TAG, captured.CANDIDATE_TAG]
     page = await target.private.call(ListFacts(project=target.project, tags=tags, every=True, limit=limits.PAGE_MAX))
@@ -81,6 +82,17 @@ async def read_known_facts(target: LearnTarget) -> SendableFacts:
     unjudged.sort(key=lambda fact: captured.LESSON_TAG not in fact.tags)  # briefings wait for these
     learned = [fact for fact in (*facts, *unsure) if records.LEARNED_TAG in fact.tags]
     return SendableFacts(current, waiting, unjudged, active, is_complete, learned, secrets, withheld)
+
+
+async def _find_others_preferences(target: LearnTarget, facts: list[Fact]) -> set[str]:
+    """Return the ids of colleagues' preferences. They neither repeat nor replace what this user says."""
+    ids = [fact.id for fact in facts if audience.is_personal(fact)]
+
+    def drop_private(tx: Tx) -> list[str]:
+        return [fact_id for fact_id in ids if not captured.is_used(tx, fact_id)]
+
+    shared_ids = await target.private.database.read(drop_private)
+    return set(shared_ids) - await select_briefed(target.call, target.project, shared_ids)
 
 
 async def read_secrets(target: LearnTarget) -> dict[str, str]:

@@ -5,13 +5,14 @@ from typing import Any, TypeVar
 
 from msgspec import Struct, structs
 
-from cortex.errors import CortexError, Invalid
-from cortex.memory.audience import PREFERENCE
-from cortex.memory.model import UNSHARED_KEY, StoredFact
+from cortex.errors import CortexError, Invalid, Unauthenticated
+from cortex.memory.audience import is_preference_type
+from cortex.memory.model import UNCONFIRMED_KEY, UNSHARED_KEY, StoredFact
 from cortex.ops.calls import add_notes
 from cortex.ops.facts.write import NewFact, StoredFacts, StoreFact, StoreFacts
 from cortex.ops.operation import Request
 from cortex.ops.private.unshared import REVIEW_NOTE, describe_kept, mark_unshared
+from cortex.settings.project_detection import USER
 
 N = TypeVar("N", bound=NewFact)
 Run = Callable[[Request[Any]], Awaitable[Any]]
@@ -32,14 +33,17 @@ async def _store(run: Run, request: StoreFact | StoreFacts, outage: CortexError,
     def prepare(fact: N) -> N:
         deferred = fact.replaces if defers_replacing else []
         kept = structs.replace(fact, replaces=[]) if deferred else fact
-        is_for_team = not request.private and (fact.type != PREFERENCE or deferred)
+        is_personal = request.private or fact.project == USER or is_preference_type(fact.type)
+        if not (is_personal or isinstance(outage, Unauthenticated)):
+            kept = structs.replace(kept, meta={**(fact.meta or {}), UNCONFIRMED_KEY: True})
+        is_for_team = not is_personal or (deferred and not request.private)
         return mark_unshared(kept, deferred) if is_for_team else kept
 
     def explain(fact: NewFact, stored: StoredFact) -> StoredFact:
-        notes = [f"The server is away: {outage.message}."]
+        notes = [f"The server is away, and did not confirm it: {outage.message}."]
         if defers_replacing and fact.replaces:
             notes.append(describe_kept(fact.replaces))
-        if UNSHARED_KEY in (stored.meta or ()) and REVIEW_NOTE not in stored.notes:
+        if UNSHARED_KEY in (stored.meta or ()) and stored.project != USER:
             notes.append(REVIEW_NOTE)
         return add_notes(stored, notes)
 

@@ -4,9 +4,12 @@ Everyone with access to a project can find its facts. A preference enters only i
 unless it is pinned or comes from a file in git. Agents choose their own names, so a person is known by the credential.
 """
 
+from msgspec import structs
+
+from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
 from cortex.memory import pins
-from cortex.memory.model import GIT_META_KEY, TEAM_META_KEY, Fact
+from cortex.memory.model import GIT_META_KEY, PERSON_KEY, TEAM_META_KEY, Fact
 
 PREFERENCE = "preference"
 # The API key that `cortex init` creates. It belongs to the database's owner.
@@ -17,7 +20,7 @@ OWNER = ""
 _FILE_KEYS = (GIT_META_KEY, TEAM_META_KEY)
 _IS_FROM_FILE = " OR ".join(f"""r.meta -> '$."{name}"' IS NOT NULL""" for name in _FILE_KEYS)
 _KEY_HOLDER = f"nullif(a.key_name, '{FIRST_KEY}')"
-_SIGNED_IN = "(SELECT g.person_id FROM oauth_grant AS g WHERE g.id = a.key_id)"
+_PERSON = f"ifnull((SELECT g.person_id FROM oauth_grant AS g WHERE g.id = a.key_id), {_KEY_HOLDER})"
 
 
 def name_person(person_id: str | None, key_name: str | None) -> str:
@@ -30,15 +33,37 @@ def name_person(person_id: str | None, key_name: str | None) -> str:
 def build_briefed_sql(person: str) -> str:
     """Return SQL that is true if revision `r` may enter the briefings of `person`, who is bound as `:person`."""
     # The owner needs no sign-ins, so a hook can read a database that lacks their table.
-    holder = _KEY_HOLDER if person == OWNER else f"ifnull({_SIGNED_IN}, {_KEY_HOLDER})"
-    # The author is whoever first wrote this text. Changing a tag does not take a preference over.
-    author = (
-        f"(SELECT (SELECT iif(a.first <= written.idx AND NOT a.synced, {holder}, NULL) FROM attribution AS a"
+    author = _build_author_sql(_KEY_HOLDER if person == OWNER else _PERSON)
+    return f"(r.type <> '{PREFERENCE}' OR {author} = :person OR {_IS_FROM_FILE} OR {pins.IS_PINNED})"
+
+
+def _build_author_sql(sender: str) -> str:
+    """Return SQL for the person who first wrote the text of revision `r`. Changing a tag does not take it over."""
+    recorded = f"""iif(written.number = 1, written.meta ->> '$."{PERSON_KEY}"', NULL)"""
+    attributed = (
+        f"(SELECT iif(a.first <= written.idx AND NOT a.synced, {sender}, NULL) FROM attribution AS a"
         " WHERE a.origin = (SELECT origin FROM ledger_log WHERE id = written.log) AND a.last >= written.idx"
-        " ORDER BY a.last LIMIT 1) FROM revision AS written"
+        " ORDER BY a.last LIMIT 1)"
+    )
+    return (
+        f"(SELECT coalesce({recorded}, {attributed}, '{OWNER}') FROM revision AS written"
         " WHERE written.fact_id = r.fact_id AND written.content = r.content ORDER BY written.number LIMIT 1)"
     )
-    return f"(r.type <> '{PREFERENCE}' OR ifnull({author}, '') = :person OR {_IS_FROM_FILE} OR {pins.IS_PINNED})"
+
+
+def find_author(tx: Tx, fact: Fact) -> str:
+    query = f"SELECT {_build_author_sql(_PERSON)} FROM revision AS r WHERE r.fact_id = ? AND r.number = ?"
+    return str(query_value(tx, query, (fact.id, fact.revision)))
+
+
+def record_author(tx: Tx, fact: Fact) -> Fact:
+    """Prepare a fact for getting a new id. A preference would otherwise belong to whoever moved or restored it."""
+    if fact.type != PREFERENCE or is_user_project(fact.project):
+        return fact
+    has_other_keys = query_value(tx, "SELECT 1 FROM api_key WHERE name <> ? LIMIT 1", (FIRST_KEY,))
+    if not (has_other_keys or has_other_writers(tx)):
+        return fact
+    return structs.replace(fact, meta={**(fact.meta or {}), PERSON_KEY: find_author(tx, fact)})
 
 
 def has_other_writers(tx: Tx) -> bool:
@@ -50,3 +75,8 @@ def is_personal(fact: Fact) -> bool:
     """Check whether only its author is briefed with a fact."""
     is_from_file = any(name in (fact.meta or ()) for name in _FILE_KEYS)
     return fact.type == PREFERENCE and not (fact.pinned or is_from_file)
+
+
+def is_preference_type(kind: str | None) -> bool:
+    """Check a requested type. It gets its usual spelling only in the database that stores the fact."""
+    return kind is not None and kind.casefold() == PREFERENCE

@@ -65,16 +65,16 @@ AUTHOR = (
 )
 # The name that git gives the author of a team fact or a section.
 GIT_AUTHOR = f"""ifnull(r.meta ->> '$."{TEAM_META_KEY}".author', r.meta ->> '$."{GIT_META_KEY}".author')"""
-# The name of the API key or the person that sent the revision aliased `sent`, or NULL.
+# The name of the API key or the person that sent the revision whose alias is filled in, or NULL.
 _SENDER = (
-    "(SELECT iif(a.first <= sent.idx, a.key_name, NULL) FROM attribution AS a"
-    " WHERE a.origin = (SELECT origin FROM ledger_log WHERE id = sent.log) AND a.last >= sent.idx"
+    "(SELECT iif(a.first <= {r}.idx, a.key_name, NULL) FROM attribution AS a"
+    " WHERE a.origin = (SELECT origin FROM ledger_log WHERE id = {r}.log) AND a.last >= {r}.idx"
     " ORDER BY a.last LIMIT 1)"
 )
 # For a fact with a git author, a line break and the first sender of its text. A server cannot check git itself.
 _REPORTER = (
     """iif(instr(r.meta, '"author"'),"""
-    f" ifnull((SELECT char(10) || {_SENDER}"
+    f" ifnull((SELECT char(10) || {_SENDER.format(r='sent')}"
     " FROM revision AS sent WHERE sent.fact_id = r.fact_id AND sent.content = r.content"
     f" AND {GIT_AUTHOR.replace('r.meta', 'sent.meta')} = {GIT_AUTHOR}"
     " ORDER BY sent.number LIMIT 1), ''), '')"
@@ -89,7 +89,7 @@ _BY_AGENT = (
 # The agents of a person who signs in are named like `codex@ben@3f9a1c2e`. With an API key, only the key has the name.
 _BY_PERSON = (
     f"(instr(lower({AUTHOR}), '@' || lower(:only_agent) || '@') OR (SELECT"
-    f" instr(lower({_SENDER.replace('sent.', 'same.')}) || '@', lower(:only_agent) || '@') = 1"
+    f" instr(lower({_SENDER.format(r='same')}) || '@', lower(:only_agent) || '@') = 1"
     f" FROM revision AS same WHERE {SAME_STATEMENT} ORDER BY same.number LIMIT 1))"
 )
 COLUMNS = (

@@ -23,6 +23,10 @@ UNKNOWN_DATES = ("unknown", "pending")
 SHARED_AS_KEY = "cortex.shared_as"
 # The `meta` key of a private fact that waits to be shared. It holds the ids of the shared facts that it then replaces.
 UNSHARED_KEY = "cortex.unshared"
+# The `meta` key of a private fact that was sent to a server, which did not confirm it and yet may have stored it.
+UNCONFIRMED_KEY = "cortex.unconfirmed"
+# The `meta` key of a preference that was moved or restored. It names the person whose preference it is.
+PERSON_KEY = "cortex.person"
 # The `caveats` of a fact. They are determined when it is read, and never stored.
 POSSIBLY_OUTDATED = "possibly outdated"
 DIFFERS_FROM_FILE = "unreviewed: differs from the team's file"
@@ -236,6 +240,7 @@ class RevisionContent(FactFields[str, str], frozen=True, kw_only=True):
     `dated` is true if the caller passed `valid_from`. If it is false, the duplicate check covers the facts that are
     valid now. `personal` is reported in the response but not stored. `replaces` holds the ids of the facts to end.
     `pinned` is set by imports. If `person` is set, a preference is no duplicate of one that is briefed only to others.
+    Without `inherits_pin`, the fact does not take over the pin of one that it replaces.
     """
 
     salt: bytes
@@ -244,6 +249,7 @@ class RevisionContent(FactFields[str, str], frozen=True, kw_only=True):
     replaces: tuple[str, ...] = ()
     pinned: bool = False
     person: str | None = None
+    inherits_pin: bool = True
 
 
 class SlotValue(Result, frozen=True, kw_only=True):

@@ -36,9 +36,9 @@ def connect(
     """Share this project's memory through a team's server.
 
     Shows which of your facts it would upload, and asks. New facts then go to the server, and hooks send it each prompt
-    as a search query. Other projects, personal facts, preferences and episodes stay on this machine. If the server
-    offers sign-in, you need no API key: a browser opens. Run the command again to finish an interrupted upload, or to
-    replace an expired API key or sign-in.
+    as a search query. Other projects, personal facts, episodes and the preferences that agents store stay on this
+    machine. If the server offers sign-in, you need no API key: a browser opens. Run the command again to finish an
+    interrupted upload, or to replace an expired API key or sign-in.
 
     To connect an AI tool, use `cortex install`.
     """

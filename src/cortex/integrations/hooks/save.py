@@ -52,9 +52,8 @@ from cortex.ops.episodes.messages import DrawPatterns
 from cortex.ops.facts.projects import ListProjects
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import ReviseFact, StoreFact
+from cortex.ops.facts.write_guard import is_database_shared
 from cortex.ops.node.api_keys import ReadKeyInfo
-from cortex.ops.node_state import hub_state
-from cortex.ops.node_state.api_key_records import has_key_holders
 from cortex.ops.operation import Instant
 from cortex.ops.search.catch_up import catch_up
 from cortex.settings import Settings
@@ -194,7 +193,7 @@ async def _save_episode(
         summary = summary.remove_prompts()
     episode = describe_episode(config, session.host, folder, log, summary)
     async with _open_memory(config, folder) as memory:
-        is_shared = await _is_shared(config, memory)
+        is_shared = isinstance(memory, Client) or config.is_connection or await is_database_shared(memory.context)
         if is_shared:
             summary = structs.replace(summary, asked=[], turn_prompts=[])
         new = _build_episode_fact(session, summary, episode)
@@ -220,15 +219,6 @@ async def _save_episode(
         state.place = place
         state.episode = fact_id
     hub_sync.start_sync(config, always=True)
-
-
-async def _is_shared(config: Settings, memory: _Memory) -> bool:
-    """Check whether facts leave this machine, because the memory is a server's, a hub's, a device's or a cluster's."""
-    if isinstance(memory, Client) or config.is_connection or config.hub_url or config.cluster_peers:
-        return True
-    if config.hub_file.exists() or config.roster_path.exists():
-        return True
-    return await memory.context.database.read(lambda tx: has_key_holders(tx) or bool(hub_state.list_devices(tx)))
 
 
 async def _draw_patterns(memory: _Memory, home: Path) -> None:

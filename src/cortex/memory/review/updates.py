@@ -6,7 +6,7 @@ from typing import Any
 import msgspec
 
 from cortex.db.connect import query_value
-from cortex.memory import lookup, replacements
+from cortex.memory import audience, lookup, replacements
 from cortex.memory.review.cases import ReviewCase
 from cortex.memory.review.decisions import ENDING_DIGITS, KEPT_REPEAT
 from cortex.memory.review.rows import FactRow, RowReader
@@ -85,6 +85,8 @@ def find_duplicates(reader: RowReader, rows: Sequence[FactRow]) -> Iterator[Revi
         # Stay within one project, so that no other project loses its only wording.
         first_project = [row.project for row in members if row.project != USER][:1]
         members = [row for row in members if row.project in (USER, *first_project)]
+        if audience.has_other_writers(reader.sources[file].tx):  # two people may have the same preference
+            members = [row for row in members if row.type != audience.PREFERENCE]
         undecided = {row.id for row in members if KEPT_REPEAT not in reader.read_decided_topics(file, row.id)}
         if len(members) < 2 or not undecided:
             continue

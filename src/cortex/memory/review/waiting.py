@@ -23,7 +23,7 @@ _WHY_TRAIT = {
     MAYBE_STATUS: "It looks like a status report on a task.",
     BOILERPLATE: "Many facts follow the same template.",
 }
-_WHY_AWAITED = "It was stored while the server was away, or is to replace a fact of the team."
+_WHY_AWAITED = "An agent may have meant this for the team, but only you have it."
 # A cursor has one part per database. `_DONE` marks a database that has no older revisions.
 _SEPARATOR = "~"
 _DONE = "-"

@@ -58,7 +58,21 @@ async def make_plan(stores: Stores, request: ErasureRequest) -> Erasure:
         erasure.waits = request.wait
     for part in erasure.parts:
         await find_copies(erasure, part)
+    await _find_delivered(erasure)
     return erasure
+
+
+async def _find_delivered(erasure: Erasure) -> None:
+    """Name the server if it may have stored a fact that an agent then kept privately."""
+    stores = erasure.stores
+    if stores.client is None or stores.private is None:
+        return
+    from cortex.ops.erasure.unconfirmed_stores import find_delivered  # only a server's client needs it
+
+    ids = [fact_id for part in erasure.parts for fact_id in part.ids]
+    copies = await find_delivered(stores.private.ctx, stores.shared.run, ids)
+    if copies is not None and not (copies and set(copies).issubset(ids)):
+        erasure.outcome.uploads_left[str(stores.settings.url)] = [one for one in copies if one not in ids]
 
 
 async def _plan_statement(stores: Stores, name: str) -> list[Part]:

@@ -143,15 +143,16 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
         """End the facts that a new fact replaces. If the previous value of its key was pinned, move the pin to it."""
         if duplicate:
             entry_marks.note_restated(tx, log, lookup.get_current(tx, fact_id))
-        elif new.key is not None:
+        elif new.key is not None and new.inherits_pin:
             pins.pass_pin_by_key(tx, log, fact_id, new.project)
         if not new.replaces:
             return []
         since = facts.date_from_recording(new, log.ts).valid_from
         now = clamp_clock_step(self.at, log.ts)
         fact = lookup.get_current(tx, fact_id)
+        reach = ProjectAccess(self.reach, hidden=self.hidden)
         return replacing.end_replaced(
-            tx, log, fact, new.replaces, since=since, now=now, reach=ProjectAccess(self.reach, hidden=self.hidden)
+            tx, log, fact, new.replaces, since=since, now=now, reach=reach, passes_pin=new.inherits_pin
         )
 
 

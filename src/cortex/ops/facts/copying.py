@@ -16,6 +16,7 @@ from cortex.errors import Conflict, Invalid, RevisionConflict
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import MOVED
 from cortex.memory import (
+    audience,
     captured,
     entry_marks,
     histories,
@@ -80,7 +81,8 @@ class FactContinued(Command[StoredFact], frozen=True, kw_only=True, tag="fact_co
         else:
             _check_movable(tx, old, self.project, log.ts)
             notes = _leave_project(tx, log, old, keeps_history=not self.erases_source)
-        copy = structs.replace(copy_revision(old, self.salt), id=self.new_id, project=self.project or old.project)
+        copy = copy_revision(audience.record_author(tx, old), self.salt)
+        copy = structs.replace(copy, id=self.new_id, project=self.project or old.project)
         (new,) = RetractionUndone(actor=self.actor, at=self.at, facts=(copy,), retracted_id=old.id).apply(tx, log)
         pins.pass_pin(tx, log, old.id, new.id, new.project)
         if old.verdict != "none" or old.consensus_score != 1:

@@ -1,9 +1,15 @@
-"""The default project and type for a fact that states a personal preference."""
+"""The rules for storing a personal preference: its default project and type, its author, and what it may replace."""
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
-from cortex.memory import slots
+from cortex.base.ids import shorten_id
+from cortex.db.connect import Tx
+from cortex.errors import Conflict
+from cortex.memory import audience, lookup, slots
+from cortex.memory.audience import PREFERENCE
+from cortex.memory.model import RevisionContent
 from cortex.ops.context import Context
+from cortex.ops.facts.commands import FactsStored
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER
 
@@ -34,7 +40,7 @@ async def place_preference(ctx: Context, project: str | None, kind: str | None, 
     preference. Otherwise it gets `user` and is refused, because the caller did not mean to tell colleagues.
     """
     grant = ctx.caller.grant
-    is_refused = grant.sign_in is not None and not grant.is_user_view and kind != "preference"
+    is_refused = grant.sign_in is not None and not grant.is_user_view and kind != PREFERENCE
     is_personal = ctx.reach.includes(USER) or is_refused
     if project is None and is_personal and not await _has_key_value(ctx, key):
         note = "Recognised as a personal preference, so it is recalled in every repository. Name a project to limit it."
@@ -47,3 +53,51 @@ async def _has_key_value(ctx: Context, key: str | None) -> bool:
     if key is None or not ctx.reach.includes(ctx.caller.project):
         return False
     return await ctx.database.read(lambda tx: slots.find_current_id(tx, ctx.caller.project, key, ctx.now())) is not None
+
+
+def name_authors(ctx: Context, command: FactsStored) -> FactsStored:
+    facts = tuple(
+        structs.replace(new, person=ctx.caller.grant.identify_person(new.project)) if new.type == PREFERENCE else new
+        for new in command.facts
+    )
+    return structs.replace(command, facts=facts)
+
+
+async def guard_others_facts(ctx: Context, command: FactsStored) -> FactsStored:
+    """Keep one person's preference from taking the place of a fact that someone else wrote.
+
+    An agent is refused. A program may keep its values under several API keys, so its fact only gets no pin.
+    """
+
+    def may_replace(new: RevisionContent) -> bool:
+        return new.type == PREFERENCE and bool(new.key or new.replaces)
+
+    if command.audience != "shared" or not any(map(may_replace, command.facts)):
+        return command
+
+    def guard(tx: Tx, new: RevisionContent) -> RevisionContent:
+        person = ctx.caller.grant.identify_person(new.project)
+        if person is None or not may_replace(new):
+            return new
+        old_id = _find_others_predecessor(tx, new, person, command.at)
+        if old_id is None:
+            return new
+        if ctx.caller.face == "mcp" or ctx.caller.for_model:
+            raise Conflict(
+                f"cannot replace {shorten_id(old_id)} with a preference: someone else wrote that fact",
+                "leave out `replaces` and `key`; or, for a rule of the whole team, use the type `decision`",
+            )
+        return structs.replace(new, inherits_pin=False)
+
+    facts = await ctx.database.read(lambda tx: tuple(guard(tx, new) for new in command.facts))
+    return structs.replace(command, facts=facts)
+
+
+def _find_others_predecessor(tx: Tx, new: RevisionContent, person: str, now: str) -> str | None:
+    key_value = slots.find_current_id(tx, new.project, new.key, now)
+    for fact_id in filter(None, (*new.replaces, key_value)):
+        old = lookup.get_current(tx, fact_id)
+        is_restated = old.type == PREFERENCE and old.content == new.content and not audience.is_personal(old)
+        if not is_restated and audience.find_author(tx, old) != person:
+            return fact_id
+    return None

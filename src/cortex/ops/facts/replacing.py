@@ -105,7 +105,15 @@ def describe_undo(fact_id: str) -> str:
 
 
 def end_replaced(
-    tx: Tx, log: LogAppender, new: Fact, old_ids: Sequence[str], *, since: str, now: str, reach: ProjectAccess
+    tx: Tx,
+    log: LogAppender,
+    new: Fact,
+    old_ids: Sequence[str],
+    *,
+    since: str,
+    now: str,
+    reach: ProjectAccess,
+    passes_pin: bool = True,
 ) -> list[ChainFact]:
     """End each old fact at `since`, and pass its pin to `new`. Skip facts that `new` has already replaced."""
     check_successor(new)
@@ -116,7 +124,8 @@ def end_replaced(
         later = replacements.read_later(tx, old, reach)
         if not later or later[0].id != new.id:
             refuse_replaced(old, later)
-            pins.pass_pin(tx, log, old.id, new.id, new.project)
+            if passes_pin:
+                pins.pass_pin(tx, log, old.id, new.id, new.project)
             old = _end_fact(tx, log, old, new.id, choose_end(old, since, now), old_ids)
         ended.append(replacements.to_chain_fact(old))
     return ended

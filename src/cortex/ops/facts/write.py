@@ -19,10 +19,10 @@ from cortex.ledger.fact_fields import FACT_FIELDS, list_fields_of_type
 from cortex.ledger.mark_entries import PIN_EXPORT_KEY, REVIEW_EXPORT_KEY
 from cortex.memory import captured, lookup, slots
 from cortex.memory.anchors.stored import collect_records
-from cortex.memory.audience import PREFERENCE
 from cortex.memory.learned.records import QUOTE_KEY
 from cortex.memory.model import (
     GIT_META_KEY,
+    PERSON_KEY,
     TEAM_META_KEY,
     ChangedFact,
     Confidence,
@@ -51,6 +51,7 @@ from cortex.ops.operation import Access, Cli, Private, Request, Serving, Steps, 
 from cortex.settings.project_detection import USER
 
 _REVISE_ATTEMPTS_MAX = 8
+_ORIGIN_KEYS = (TEAM_META_KEY, GIT_META_KEY, PERSON_KEY)
 _LINES = list_fields_of_type("line")
 
 Clearable = Literal["tags", "key", "source", "meta", "thread", "seq", "valid_until", "anchors"]
@@ -150,8 +151,7 @@ async def store(ctx: Context, request: StoreFact) -> StoredFact:
     await refuse_user_facts(ctx, command.facts)
     command, anchor_notes = await _add_anchors(ctx, command, [request])
     command = await resolve_replaced(ctx, command, [request.replaces])
-    command = await _inherit_labels(ctx, command, [request])
-    command = await _add_audience(ctx, command)
+    command = await _choose_audience(ctx, command, [request])
     compare = nearest.should_compare(ctx, command.facts[0], command.at) if request.compare is None else request.compare
     method = nearest.choose_method(ctx, request.content) if compare else None
     warnings = await write_guard.read_warnings(ctx)
@@ -174,14 +174,6 @@ def _refuse_private(ctx: Context) -> NoReturn:
     if ctx.caller.grant.sign_in is not None:
         ctx.caller.grant.check_project(USER)
     raise Invalid("an API key cannot store a private fact", "store it with Cortex on your own machine")
-
-
-async def _add_audience(ctx: Context, command: FactsStored) -> FactsStored:
-    facts = tuple(
-        structs.replace(new, person=ctx.caller.grant.identify_person(new.project)) if new.type == PREFERENCE else new
-        for new in command.facts
-    )
-    return structs.replace(command, facts=facts, audience=await write_guard.find_audience(ctx))
 
 
 async def _confirm_known(ctx: Context, fact: StoredFact) -> StoredFact:
@@ -269,8 +261,7 @@ async def store_batch(ctx: Context, request: StoreFacts) -> StoredFacts:
     await refuse_user_facts(ctx, command.facts)
     command, anchor_notes = await _add_anchors(ctx, command, request.facts)
     command = await resolve_replaced(ctx, command, [fact.replaces for fact in request.facts])
-    command = await _inherit_labels(ctx, command, request.facts)
-    command = await _add_audience(ctx, command)
+    command = await _choose_audience(ctx, command, request.facts)
     if request.skip_retries:
         from cortex.ops.facts.message_retries import skip_retries  # imported late for fast start-up
 
@@ -504,11 +495,14 @@ def _check_names(fact: NewFact | ReviseFact) -> None:
             fields.check_name(name, text)
 
 
-def _drop_git_state(fact: NewFact) -> NewFact:
-    """A copy of a team fact or a section follows no file, and must not pass for a text that was reviewed in git."""
-    if not fact.meta or fact.meta.keys().isdisjoint((TEAM_META_KEY, GIT_META_KEY)):
+def _drop_origin(fact: NewFact) -> NewFact:
+    """A copy of a team fact or a section follows no file, and must not pass for a text that was reviewed in git.
+
+    Nor may a copy of a preference pass for another person's.
+    """
+    if not fact.meta or fact.meta.keys().isdisjoint(_ORIGIN_KEYS):
         return fact
-    meta = {name: value for name, value in fact.meta.items() if name not in (TEAM_META_KEY, GIT_META_KEY)}
+    meta = {name: value for name, value in fact.meta.items() if name not in _ORIGIN_KEYS}
     return structs.replace(fact, meta=meta or None)
 
 
@@ -517,7 +511,7 @@ def decide_all(ctx: Context, new: list[Any], allow_secret: bool) -> FactsStored:
     decided = []
     for number, fact in enumerate(new):
         try:
-            decided.append(decide(ctx, _drop_git_state(fact), now, allow_secret=allow_secret))
+            decided.append(decide(ctx, _drop_origin(fact), now, allow_secret=allow_secret))
         except CortexError as error:
             if len(new) > 1:
                 add_position(error, number)
@@ -554,6 +548,14 @@ async def _add_anchors(
         at_once = ctx.database.try_read_now(read) if len(requested) == 1 else None
         inherited = at_once or await ctx.database.read(read)
     return await anchoring.anchor_new(ctx, command, [fact.at for fact in requested], inherited)
+
+
+async def _choose_audience(ctx: Context, command: FactsStored, requested: Sequence[NewFact]) -> FactsStored:
+    """Add the audience, and the inherited labels on which it depends."""
+    command = structs.replace(command, audience=await write_guard.find_audience(ctx))
+    # This comes first, because an update that only inherits the type is meant for the same readers.
+    command = await preferences.guard_others_facts(ctx, command)
+    return preferences.name_authors(ctx, await _inherit_labels(ctx, command, requested))
 
 
 async def _inherit_labels(ctx: Context, command: FactsStored, requested: Sequence[NewFact]) -> FactsStored:

@@ -8,7 +8,6 @@ from msgspec import structs
 
 from cortex.base import limits, times
 from cortex.db.connect import Tx, query_value
-from cortex.memory import change_order
 from cortex.memory.model import Audience, ChangedFact
 from cortex.memory.state_records import HUB_REFUSAL
 from cortex.ops.context import Context
@@ -45,16 +44,21 @@ async def find_audience(ctx: Context) -> Audience:
     """Return who can read the facts that the caller stores in this database."""
     if ctx.settings.is_private_file:
         return "private"
-    if not ctx.caller.grant.is_owner or ctx.settings.has_hub_file or ctx.settings.postgres_url is not None:
-        return "shared"
+    is_served = not ctx.caller.grant.is_owner or ctx.settings.postgres_url is not None
+    return "shared" if is_served or await is_database_shared(ctx) else "local"
 
-    def is_shared(tx: Tx) -> bool:
-        return has_key_holders(tx) or change_order.is_merged(tx)
 
-    has_readers = ctx.database.try_read_now(is_shared)
-    if has_readers is None:
-        has_readers = await ctx.database.read(is_shared)
-    return "shared" if has_readers else "local"
+async def is_database_shared(ctx: Context) -> bool:
+    """Check whether facts leave this machine, as it is a server's, a hub's, a device's or a cluster's."""
+    settings = ctx.settings
+    if settings.has_hub_file or settings.hub_url or settings.cluster_peers or settings.roster_path.exists():
+        return True
+
+    def has_readers(tx: Tx) -> bool:
+        return has_key_holders(tx) or bool(hub_state.list_devices(tx))
+
+    is_shared = ctx.database.try_read_now(has_readers)
+    return await ctx.database.read(has_readers) if is_shared is None else is_shared
 
 
 def add_notes(fact: F, notes: list[str]) -> F:

@@ -30,7 +30,7 @@ from cortex.memory.changes import bulk_erase
 from cortex.memory.erasure_plan import plan_erasure
 from cortex.memory.learned.protection import carry_protection
 from cortex.memory.learned.records import QUOTE_KEY
-from cortex.memory.model import SHARED_AS_KEY, UNSHARED_KEY, Fact
+from cortex.memory.model import SHARED_AS_KEY, UNCONFIRMED_KEY, UNSHARED_KEY, Fact
 from cortex.memory.project_access import EVERYWHERE
 from cortex.memory.review import exporting
 from cortex.ops.agents.persons import is_person
@@ -54,6 +54,7 @@ _PRIVATE_META = (
     captured.SESSION_KEY,
     session_turns.PROMPTS_KEY,
     QUOTE_KEY,
+    UNCONFIRMED_KEY,
     UNSHARED_KEY,
     replacements.REPLACED_BY,
     replacements.REPLACES_SHARED,
@@ -98,7 +99,7 @@ async def share_facts(both: BothFiles, request: SharePrivate) -> SharedFacts:
         try:
             stored = await both.shared(_make_store(fact, await unshared.list_replaceable(both, fact)))
             # A server briefs the team only with those preferences that are pinned.
-            is_pinned = fact.pinned or (both.is_remote and audience.is_personal(stored))
+            is_pinned = fact.pinned or (both.is_remote and fact.type == audience.PREFERENCE)
             if is_pinned:
                 await both.shared(PinFact(id=stored.id))
             await _copy_decisions(both, fact, stored.id)
@@ -233,7 +234,9 @@ def _make_store(fact: Fact, replaces: list[str]) -> StoreFact:
     values |= {"tags": [tag for tag in fact.tags if tag not in own_tags], "meta": meta or None}
     if QUOTE_KEY in (fact.meta or ()):
         values["confidence"] = "stated"  # Sharing a learned fact accepts it.
-    if UNSHARED_KEY in (fact.meta or ()) and fact.valid_from == fact.recorded_at:
+    if UNSHARED_KEY in (fact.meta or ()) and fact.type == "knowledge":
+        values["type"] = None  # It inherits the type of the shared fact that it replaces, as it would have at once.
+    if UNCONFIRMED_KEY in (fact.meta or ()) and fact.valid_from == fact.recorded_at:
         # The server may have stored it and then failed to respond. With a date, it would not be a duplicate.
         values["valid_from"] = None
     return StoreFact(**values, project=fact.project, replaces=replaces, compare=False, detect_preference=False)

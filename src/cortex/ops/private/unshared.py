@@ -1,6 +1,6 @@
 """Private facts that wait for their author to share them.
 
-An agent stored such a fact in an outage, or it is a preference that was to replace a fact of the team.
+An agent stored such a fact in an outage, or it is private but was to replace a fact of the team.
 """
 
 from collections.abc import Iterable
@@ -10,15 +10,16 @@ from typing import TypeVar
 from msgspec import structs
 
 from cortex.errors import Invalid, NotFound
-from cortex.memory.model import UNSHARED_KEY, Fact
+from cortex.memory.audience import PREFERENCE, is_preference_type
+from cortex.memory.model import UNSHARED_KEY, Fact, StoredFact
 from cortex.memory.replacements import read_link
 from cortex.ops.facts.read import ShowFact
-from cortex.ops.facts.write import NewFact
+from cortex.ops.facts.write import NewFact, ReviseFact
 from cortex.ops.private.files import BothFiles
 
 N = TypeVar("N", bound=NewFact)
 
-REVIEW_NOTE = "`cortex review` offers the user to share it."
+REVIEW_NOTE = "The user can share it in `cortex review`."
 
 
 def mark_unshared(fact: N, replaces: Iterable[str]) -> N:
@@ -28,12 +29,23 @@ def mark_unshared(fact: N, replaces: Iterable[str]) -> N:
 
 
 async def inherit_mark(both: BothFiles, fact: N, earlier_ids: Iterable[str]) -> N:
-    """Let a new fact wait in place of the private facts that it replaces. Otherwise it is never offered."""
+    """Mark a fact that is private only because it follows one that waits too, or follows a preference."""
+    is_retyped = fact.type is not None and not is_preference_type(fact.type)
     for fact_id in earlier_ids:
         earlier = await both.private(ShowFact(id=fact_id))
-        if UNSHARED_KEY in (earlier.meta or ()):
+        if UNSHARED_KEY in (earlier.meta or ()) or (is_retyped and earlier.type == PREFERENCE):
             fact = mark_unshared(fact, list_deferred(earlier))
     return fact
+
+
+async def mark_duplicate(both: BothFiles, requested: NewFact, stored: StoredFact) -> StoredFact:
+    """Pass a requested mark on to the private fact that already had the text."""
+    if not stored.duplicate or UNSHARED_KEY not in (requested.meta or ()):
+        return stored
+    ids = list(dict.fromkeys([*list_deferred(stored), *list_deferred(requested)]))
+    meta = {**(stored.meta or {}), UNSHARED_KEY: ids}
+    revised = await both.private(ReviseFact(id=stored.id, meta=meta, allow_secret=True))
+    return structs.replace(stored, meta=meta, revision=revised.revision)
 
 
 async def list_replaceable(both: BothFiles, fact: Fact) -> list[str]:
@@ -53,4 +65,4 @@ def list_deferred(fact: Fact | NewFact) -> list[str]:
 
 
 def describe_kept(names: Iterable[str]) -> str:
-    return f"It has not replaced {', '.join(names)}, which the team still gets."
+    return f"It has not replaced {', '.join(names)}, which stays on the server."

@@ -7,7 +7,7 @@ from msgspec import structs
 from cortex.base.ids import shorten_id
 from cortex.errors import Invalid, NotFound
 from cortex.memory import audience, kept_sessions, private_record, projects, slots
-from cortex.memory.audience import PREFERENCE
+from cortex.memory.audience import is_preference_type
 from cortex.memory.model import PRIVATE_NOTE, UNSHARED_KEY, StoredFact
 from cortex.memory.personal_preferences import is_about_person
 from cortex.ops.calls import add_notes
@@ -40,7 +40,7 @@ async def store(both: BothFiles, request: StoreFact) -> StoredFact:
     await replacing.refuse_taken(both, request.replaces, new_id=None, content=request.content)
     earlier_ids = [*private_ids, *await _find_key_value(both, project, request.key)]
     is_chosen = request.private or both.is_private_project(request.project)
-    is_preference = _keeps_preferences(both) and (is_personal or request.type == PREFERENCE)
+    is_preference = _keeps_preferences(both) and (is_personal or is_preference_type(request.type))
     is_private = (
         is_chosen
         or is_preference
@@ -55,11 +55,15 @@ async def store(both: BothFiles, request: StoreFact) -> StoredFact:
         return await _complete_shared(both, await both.shared(request))
     olds = await replacing.read_replaceable(both, shared_names, USER if is_personal else project, shared=True)
     notes: list[str] = []
-    if is_preference and not is_chosen:
-        request, olds, notes = _spare_team_facts(request, olds)
-    if earlier_ids and not is_chosen:
+    is_by_agent = both.is_remote and ctx.caller.face == "mcp"
+    if (is_by_agent or (is_preference and not is_chosen)) and (spared := await _select_others(both, olds)):
+        olds = [old for old in olds if old.id not in spared]
+        notes.append(unshared.describe_kept(map(shorten_id, spared)))
+        request = request if is_chosen else unshared.mark_unshared(request, spared)
+    if _keeps_preferences(both) and not is_chosen:
         request = await unshared.inherit_mark(both, request, earlier_ids)
     fact = await _store_private(both, structs.replace(request, replaces=private_ids), olds, is_personal=is_personal)
+    fact = await unshared.mark_duplicate(both, request, fact)
     if fact.project != USER and UNSHARED_KEY in (fact.meta or ()):
         notes.append(unshared.REVIEW_NOTE)
     elif fact.project != USER and is_preference and not is_chosen:
@@ -79,13 +83,15 @@ async def _find_key_value(both: BothFiles, project: str, key: str | None) -> lis
     return [fact_id] if fact_id else []
 
 
-def _spare_team_facts(request: StoreFact, olds: list[FactView]) -> tuple[StoreFact, list[FactView], list[str]]:
-    """Keep one person's preference from ending a fact that briefs the team. It replaces that fact once it is shared."""
-    spared = [old.id for old in olds if not audience.is_personal(old)]
-    if not spared:
-        return request, olds, []
-    note = unshared.describe_kept(map(shorten_id, spared))
-    return unshared.mark_unshared(request, spared), [old for old in olds if old.id not in spared], [note]
+async def _select_others(both: BothFiles, olds: list[FactView]) -> list[str]:
+    """Return the ids of the shared facts that brief other people, which a private fact must not end for them."""
+    personal = [old for old in olds if audience.is_personal(old)]
+    own: set[str] = set()
+    if personal:
+        from cortex.ops.search.learned import select_briefed  # few stores replace a preference on the server
+
+        own = await select_briefed(both.shared, personal[0].project, [old.id for old in personal])
+    return [old.id for old in olds if old.id not in own]
 
 
 async def _store_private(both: BothFiles, request: StoreFact, olds: list[FactView], *, is_personal: bool) -> StoredFact:
@@ -155,16 +161,22 @@ def _complete_audience(fact: StoredFact) -> StoredFact:
 
 
 async def store_batch(both: BothFiles, request: StoreFacts) -> StoredFacts:
-    """Store a batch in one database, so that it is atomic. Only an agent's preferences are stored apart."""
+    """Store a batch in one database, so that it is atomic. Only an agent's private facts are stored apart."""
     kinds = {request.private or both.is_private_project(fact.project) for fact in request.facts}
     if len(kinds) > 1:
         raise Invalid("the batch mixes private `user` facts with shared ones", "store them in two batches")
     is_private = kinds.pop()
-    has_preferences = any(fact.type == PREFERENCE for fact in request.facts)
-    if has_preferences and not is_private and _keeps_preferences(both):
-        return await _store_preferences_apart(both, request)
+    if not is_private and _keeps_preferences(both):
+        places = [await _belongs_in_private(both, fact) for fact in request.facts]
+        if any(places):
+            return await _store_apart(both, request, places)
     await _check_replaced(both, request.facts, is_private=is_private)
     return await _store_together(both, request, is_private=is_private)
+
+
+async def _belongs_in_private(both: BothFiles, fact: NewFact) -> bool:
+    project = fact.project or both.ctx.caller.project
+    return is_preference_type(fact.type) or bool(await _find_key_value(both, project, fact.key))
 
 
 async def _check_replaced(both: BothFiles, facts: list[NewFact], *, is_private: bool) -> None:
@@ -179,18 +191,23 @@ async def _check_replaced(both: BothFiles, facts: list[NewFact], *, is_private: 
 
 async def _store_together(both: BothFiles, request: StoreFacts, *, is_private: bool) -> StoredFacts:
     if is_private:
-        return await both.private(structs.replace(request, private=False))
+        batch = await both.private(structs.replace(request, private=False))
+        facts = [await unshared.mark_duplicate(both, *pair) for pair in zip(request.facts, batch.facts, strict=True)]
+        return structs.replace(batch, facts=facts)
     batch = await both.shared(request)
     return structs.replace(batch, facts=list(map(_complete_audience, batch.facts)))
 
 
-async def _store_preferences_apart(both: BothFiles, request: StoreFacts) -> StoredFacts:
-    """Check every fact, then store the shared ones and the preferences. A refusal by the server stores nothing."""
+async def _store_apart(both: BothFiles, request: StoreFacts, places: list[bool]) -> StoredFacts:
+    """Check every fact, then store the shared ones and those that `places` marks as private.
+
+    A refusal by the server stores nothing.
+    """
     write.decide_all(both.ctx, list(request.facts), request.allow_secret or request.mask_secrets)
-    parts = {
-        is_private: [fact for fact in request.facts if (fact.type == PREFERENCE) == is_private]
-        for is_private in (False, True)
-    }
+    parts: dict[bool, list[NewFact]] = {False: [], True: []}
+    for fact, is_private in zip(request.facts, places, strict=True):
+        earlier_ids = await _find_key_value(both, fact.project or both.ctx.caller.project, fact.key)
+        parts[is_private].append(await unshared.inherit_mark(both, fact, earlier_ids))
     for is_private, facts in parts.items():
         await _check_replaced(both, facts, is_private=is_private)
     results = {}
@@ -198,7 +215,7 @@ async def _store_preferences_apart(both: BothFiles, request: StoreFacts) -> Stor
         if facts:
             batch = await _store_together(both, structs.replace(request, facts=facts), is_private=is_private)
             results[is_private] = iter(batch.facts)
-    stored = [next(results[fact.type == PREFERENCE]) for fact in request.facts]
+    stored = [next(results[is_private]) for is_private in places]
     duplicates = sum(fact.duplicate for fact in stored)
     return StoredFacts(facts=stored, stored=len(stored) - duplicates, duplicates=duplicates)
 

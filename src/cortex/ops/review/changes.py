@@ -12,7 +12,7 @@ from cortex.ledger.mark_entries import DECISION
 from cortex.memory import captured, lookup, slots, team
 from cortex.memory.anchors import gone
 from cortex.memory.learned.protection import make_server_salt
-from cortex.memory.model import Fact, WrittenFact
+from cortex.memory.model import UNSHARED_KEY, Fact, WrittenFact
 from cortex.memory.review import decisions
 from cortex.memory.review.cases import ReviewCase
 from cortex.memory.review.rows import FactRow
@@ -20,7 +20,7 @@ from cortex.memory.review.undo_log import ReviewStep, StepKind
 from cortex.ops.facts import replacing
 from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.read import ShowFact
-from cortex.ops.facts.share_request import SharePrivate
+from cortex.ops.facts.share_request import SharedFact, SharePrivate
 from cortex.ops.facts.write import RetractFact, ReviseFact
 from cortex.ops.operation import Request
 from cortex.ops.refuse_secrets import TO_ALLOW
@@ -84,6 +84,8 @@ class CaseChanges:
         if action in ("retract", "discard"):
             await self._retract(first)
             return f"Retracted {shorten_id(first.id)}."
+        if action == "keep" and first.awaits_sharing and case.kind == "unshared":
+            return await self._keep_private(first)
         if action in ("keep", "pin"):
             return await self._keep(case.rows, pin=action == "pin")
         if action in REVISING:
@@ -129,7 +131,17 @@ class CaseChanges:
         if self.case.is_learned:
             return await self._share_learned(row)
         [shared] = (await self.files.ctx.call(SharePrivate(ids=[row.id]))).facts
-        return f"Shared {shorten_id(row.id)} as {shorten_id(shared.id)}. Undo cannot take it back."
+        return f"{_describe_share(shared)}. Undo cannot take it back."
+
+    async def _keep_private(self, row: FactRow) -> str:
+        """Remove the mark, so that later values of the fact are not offered either."""
+        meta = {name: value for name, value in ((await self._read(row)).meta or {}).items() if name != UNSHARED_KEY}
+        await self._call(
+            ReviseFact(id=row.id, if_revision=row.revision, meta=meta or None, clear=[] if meta else ["meta"])
+        )
+        await self._note_revision(row)
+        await self._mark_reviewed(row)
+        return f"Kept {shorten_id(row.id)} private."
 
     async def _share_learned(self, row: FactRow) -> str:
         await self._revise(row, None)
@@ -143,7 +155,7 @@ class CaseChanges:
             error.message = f"the fact was accepted, but is still private: {error.message}"
             raise
         self.steps.clear()
-        return f"Shared {shorten_id(row.id)} as {shorten_id(shared.id)}, without your quote. Undo cannot take it back."
+        return f"{_describe_share(shared)}, without your quote. Undo cannot take it back."
 
     async def _replace(self, older: Sequence[FactRow], newer: FactRow) -> str:
         # An earlier item in the same request may have ended one of these facts.
@@ -273,6 +285,11 @@ class CaseChanges:
         if row.is_on_server:
             return compute_server_stamp(await self._read(row))
         return await self.files.contexts[row.file].database.read(partial(read_stamp, fact_id=row.id))
+
+
+def _describe_share(shared: SharedFact) -> str:
+    verb = "Shared and pinned" if shared.pinned else "Shared"
+    return f"{verb} {shorten_id(shared.private_id)} as {shorten_id(shared.id)}"
 
 
 def _compute_stamp(row: FactRow) -> int:

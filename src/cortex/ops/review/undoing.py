@@ -14,7 +14,7 @@ from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, Locked, NotFound
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.mark_entries import DECISION
-from cortex.memory import captured, histories, lookup
+from cortex.memory import audience, captured, histories, lookup
 from cortex.memory.model import Fact
 from cortex.memory.review import decisions, undo_log
 from cortex.memory.review.rows import RowReader
@@ -246,7 +246,8 @@ async def _restore_resolution(files: ReviewFiles, fact: Fact, step: ReviewStep) 
 
 async def _store_again(ctx: Context, fact: Fact) -> Fact:
     """Store a copy of a retracted fact. Older Cortex versions treat a revision after a retraction as tampering."""
-    copy = structs.replace(copy_revision(fact, ctx.new_salt()), id=ctx.new_id())
+    credited = await ctx.database.read(partial(audience.record_author, fact=fact))
+    copy = structs.replace(copy_revision(credited, ctx.new_salt()), id=ctx.new_id())
     command = RetractionUndone(actor=fact.actor, at=ctx.now(), facts=(copy,), retracted_id=fact.id)
     with suppress(Forbidden):  # The API key may not be allowed to act as the original author.
         ctx.caller.grant.check_agent(fact.actor)

@@ -79,7 +79,7 @@ async def select_hook_facts(ctx: Context, request: SelectHookFacts) -> HookFacts
     person = ctx.caller.grant.identify_person(query.project)
     selected = await sources.read(query.narrow(fields.filters(ctx, names, [], []), person), read)
     if request.named:
-        selected = structs.replace(selected, named=await _read_named(ctx, sources, request.named, remote))
+        selected = structs.replace(selected, named=await _read_named(ctx, sources, request.named, remote, person))
     if api_key is not None:
         aliases = await ctx.database.read(partial(read_aliases, settings=ctx.settings, has_key=True))
         former = [old for old, new in aliases.items() if new == names[0] and ctx.reach.includes(old)]
@@ -90,13 +90,15 @@ async def select_hook_facts(ctx: Context, request: SelectHookFacts) -> HookFacts
     return structs.replace(selected, scores=scores, notes=list(dict.fromkeys([*selected.notes, *notes])))
 
 
-async def _read_named(ctx: Context, sources: Sources, fact_ids: list[str], remote: HookFacts) -> dict[str, Fact]:
+async def _read_named(
+    ctx: Context, sources: Sources, fact_ids: list[str], remote: HookFacts, person: str | None
+) -> dict[str, Fact]:
     def read(files: list[FactSource], now: str) -> dict[str, Fact]:
         current = CurrentFacts(files, TimeView(now), remote.named)
         current.load(fact_ids)
         return {fact_id: fact for fact_id in fact_ids if (fact := current.follow(fact_id))}
 
-    return await sources.read(Filters(projects=None, reach=ctx.reach).without_false(), read)
+    return await sources.read(Filters(projects=None, reach=ctx.reach, briefed=person).without_false(), read)
 
 
 async def _ask_server(ctx: Context, request: SelectHookFacts, sources: Sources) -> HookFacts:

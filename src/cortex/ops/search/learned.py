@@ -1,5 +1,6 @@
 """The records of `cortex learn` in operations that read, and the server's facts that they name."""
 
+from cortex.base.request_base import Run
 from cortex.errors import Invalid, NotFound
 from cortex.memory.learned.opening import NAMED_FACTS_MAX, open_records
 from cortex.memory.lookup import Filters
@@ -41,3 +42,17 @@ async def fetch_named(sources: Sources, *, with_assessed: bool = False) -> dict[
             break
         named |= selected.hide_project(hidden).named
     return named
+
+
+async def select_briefed(run: Run, project: str, fact_ids: list[str]) -> set[str]:
+    """Return those of these current facts that may enter the caller's briefings."""
+    from cortex.ops.search.hook_request import SelectHookFacts  # few requests need it
+
+    briefed: set[str] = set()
+    for start in range(0, len(fact_ids), NAMED_FACTS_MAX):
+        request = SelectHookFacts(prompt="", project=project, named=fact_ids[start : start + NAMED_FACTS_MAX])
+        try:
+            briefed.update((await run(request)).named)
+        except (Invalid, NotFound):  # an older server briefs everyone with every fact
+            return set(fact_ids)
+    return briefed
