@@ -1,6 +1,7 @@
 """An agent's store while the server is away. The agent will not try again, so its facts are kept on this machine."""
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import Any, TypeVar
 
 from msgspec import Struct, structs
@@ -19,12 +20,10 @@ Run = Callable[[Request[Any]], Awaitable[Any]]
 
 async def store_privately(run: Run, request: StoreFact | StoreFacts, outage: CortexError) -> Struct:
     """Repeat a store in the private database. The response says why, and that the review offers to share the facts."""
-    try:
-        return await _store(run, request, outage, defers_replacing=False)
-    except CortexError as error:
-        # Replacing a shared fact needs the server, and a private batch cannot do it at all.
-        if error.reason != "outage" and not isinstance(error, Invalid):
-            raise
+    if isinstance(request, StoreFacts):
+        with suppress(Invalid):  # a private batch can replace only private facts
+            return await _store(run, request, outage, defers_replacing=False)
+    # Even if the server responds again by now, a private fact must not end a fact of the team.
     return await _store(run, request, outage, defers_replacing=True)
 
 

@@ -112,6 +112,15 @@ def end_version(tx: Tx, log: "LogAppender", fact_id: str) -> None:
             facts.retract(tx, log, fact_id, None)
 
 
+def end_earlier_values(tx: Tx, log: "LogAppender", fact_id: str) -> None:
+    """Keep the earlier values of a fact's key from becoming current when the fact leaves this database."""
+    now = compute_effective_now(tx, log.ts)
+    rows: list[Any] = tx.execute(_SAME_KEY, (fact_id,)).fetchall()
+    for other, *_ in rows:
+        if is_shadowed(tx, other, now, [fact_id]):
+            end_version(tx, log, other)
+
+
 def end_shadowed(tx: Tx, log: "LogAppender", fact_id: str) -> None:
     """Keep a fact's earlier versions from becoming current. Call this before retracting it."""
     for other in list_shadowed(tx, fact_id, compute_effective_now(tx, log.ts)):

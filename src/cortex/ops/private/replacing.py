@@ -18,10 +18,11 @@ from cortex.memory.model import ChainFact, Fact, WrittenFact
 from cortex.memory.replacements import CHAIN_MAX, PRIVATE, REPLACED_BY, REPLACES_SHARED
 from cortex.ops.facts import anchoring, replacing
 from cortex.ops.facts.pin import PinFact
-from cortex.ops.facts.read import FactHistory, FactView, ReadHistory, ShowFact
+from cortex.ops.facts.read import FactHistory, FactView, ListFacts, ReadHistory, ShowFact
 from cortex.ops.facts.write import ReviseFact
 from cortex.ops.private.files import BothFiles
 from cortex.ops.search.later_facts import find_in_sources
+from cortex.settings.project_detection import USER
 
 W = TypeVar("W", bound=WrittenFact)
 
@@ -35,6 +36,10 @@ async def split_names(both: BothFiles, names: list[str]) -> tuple[list[str], lis
 async def read_replaceable(both: BothFiles, names: list[str], project: str, *, shared: bool) -> list[FactView]:
     """Read the facts that will be replaced by a fact in the other database. Raises if any cannot be replaced."""
     views: list[FactView] = [await _choose_target(both, shared=shared)(ShowFact(id=name)) for name in names]
+    if shared and project != USER and any(old.project != project for old in views):
+        # A project that was renamed on its server is still listed under the name that its clones use.
+        listed = await both.shared(ListFacts(project=project, every=True, limit=1))
+        project = next((fact.project for fact in listed.facts), project)
     for old in views:
         replacing.check_replaceable(old, project)
         replacing.refuse_replaced(old, old.replaced_by)

@@ -130,6 +130,7 @@ class FactShared(Command[None], frozen=True, kw_only=True, tag="fact_shared"):
         if fact.revision != self.if_revision or versions.find_latest(tx, fact.id, log.ts) != fact.id:
             raise Conflict("it changed in the meantime, so it stays in the private database too", "share it again")
         versions.end_shadowed(tx, log, fact.id)
+        versions.end_earlier_values(tx, log, fact.id)
         # Inferred versions are only linked, so that forgetting the shared fact finds them.
         for private_id in plan_erasure(tx, [fact.id], EVERYWHERE, log.ts).erased:
             histories.record_share(tx, log, private_id, self.shared_id, fact.project)

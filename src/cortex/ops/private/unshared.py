@@ -10,10 +10,10 @@ from typing import TypeVar
 from msgspec import structs
 
 from cortex.errors import Invalid, NotFound
-from cortex.memory.model import UNSHARED_KEY, Fact
+from cortex.memory.model import UNSHARED_KEY, Fact, StoredFact
 from cortex.memory.replacements import read_link
 from cortex.ops.facts.read import ShowFact
-from cortex.ops.facts.write import NewFact
+from cortex.ops.facts.write import NewFact, ReviseFact
 from cortex.ops.private.files import BothFiles
 
 N = TypeVar("N", bound=NewFact)
@@ -34,6 +34,15 @@ async def inherit_mark(both: BothFiles, fact: N, earlier_ids: Iterable[str]) -> 
         if UNSHARED_KEY in (earlier.meta or ()):
             fact = mark_unshared(fact, list_deferred(earlier))
     return fact
+
+
+async def drop_deferred(both: BothFiles, fact: StoredFact) -> StoredFact:
+    """Keep a moved fact shareable. It cannot replace the facts of the project that it has left."""
+    if not list_deferred(fact):
+        return fact
+    meta = {**(fact.meta or {}), UNSHARED_KEY: []}
+    revised = await both.private(ReviseFact(id=fact.id, meta=meta, allow_secret=True))
+    return structs.replace(fact, meta=revised.meta, revision=revised.revision)
 
 
 async def list_replaceable(both: BothFiles, fact: Fact) -> list[str]:

@@ -116,7 +116,7 @@ async def _store_private(both: BothFiles, request: StoreFact, olds: list[FactVie
 async def move(both: BothFiles, request: "MoveFact") -> StoredFact:
     """Move a fact within its database. Only `private share` publishes a private fact."""
     if await both.resolve_private(request.id):
-        return _note_private(await both.private(request))
+        return _note_private(await unshared.drop_deferred(both, await both.private(request)))
     if both.is_private_project(request.project):
         raise Invalid(
             f"cannot move the shared fact {request.id}: the project `user` is private",
