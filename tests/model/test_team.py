@@ -54,6 +54,33 @@ SCRIPTS = {
         start(bo='url'); connect(); store(project='stock'); store(at='bo/shop', project='stock')
         list_facts(scope='all'); export(scope='all')
     """,
+    "a preference briefs only its author until it is shared": """
+        start(bo='url'); connect(); store_preference(); store_preference(at='bo/shop', by='hosted')
+        ask_for_preference(); ask_for_preference(way='prompt'); ask_for_preference(way='hosted')
+        ask_for_preference(at='bo/shop', way='prompt'); store_preference(by='command')
+        store_as_agent(kind='preference'); share_private(); ask_for_preference(at='bo/shop', way='agent')
+    """,
+    "a device is briefed as the owner of its hub": """
+        start(bo='device'); connect(); store_preference(at='bo/shop', by='hosted'); ask_for_preference(at='bo/shop')
+        store_as_agent(at='bo/shop', kind='preference'); ask_for_preference(at='bo/shop'); ask_for_preference()
+    """,
+    "an agent's facts outlast each kind of outage": """
+        start(); connect(); store(); store_as_agent(outage='refusing', replaces='shared')
+        store_as_agent(outage='rejecting', also='preference'); store_as_agent(outage='dropping', also='decision')
+    """,
+    "an agent's replacement is kept if only its response was lost": """
+        start(); connect(); store(); store_as_agent(outage='dropping', replaces='shared')
+    """,
+    "sharing a key's value does not bring back its earlier private value": """
+        start(); connect(); change_key_in_outage(count=2)
+    """,
+    "a fact that waits to replace another can be shared after a move": """
+        start(); connect(has_pattern=True); store(); store_as_agent(outage='refusing', replaces='shared')
+        move(project='stock')
+    """,
+    "an agent's preference can replace a fact of a project that was renamed on its server": """
+        start(); connect(); store(); rename_on_server(); store_as_agent(kind='preference', replaces='shared')
+    """,
 }
 
 

@@ -10,6 +10,7 @@ from tests.model.actions.agents import write_turn
 from tests.model.actions.registry import team_action
 from tests.model.expected import find_markers, write_sentence
 from tests.model.invariants import FACTS_MAX, require_absent, require_none, scan_folder
+from tests.model.team.audience import check_audience, check_briefing, is_briefed, name_reader, record_edit
 from tests.model.team.invariants import check_project, check_requests, check_rows, sync_device
 from tests.model.team.sharing import CLONES, require
 from tests.model.team.world import Note, Project, TeamWorld
@@ -25,16 +26,16 @@ SCOPES = (*PROJECTS, "all", "all")
 RECENT = (0, 0, 1, 2, 3, 5, 8)
 
 
-def _name_project(world: TeamWorld, label: str | None) -> str | None:
+def name_project(world: TeamWorld, label: str | None) -> str | None:
     project = world.person.projects.get(label)
     return project and project.usual_name
 
 
-def _expect_refusal(*, is_refused: bool) -> AbstractContextManager[object]:
+def expect_refusal(*, is_refused: bool) -> AbstractContextManager[object]:
     return pytest.raises(cortex.CortexError) if is_refused else nullcontext()
 
 
-def _choose_database(world: TeamWorld, project: Project, *, is_private: bool) -> str:
+def choose_database(world: TeamWorld, project: Project, *, is_private: bool) -> str:
     return world.person.private if is_private or project is world.user else world.person.locate_shared(project)
 
 
@@ -44,7 +45,7 @@ def _add_note(world: TeamWorld, project: Project, *, is_private: bool = False) -
     if not is_private:
         world.allow(project, marker)
     if is_private or not world.person.is_cut_off(project):
-        world.notes.insert(0, Note(project, {_choose_database(world, project, is_private=is_private): marker}))
+        world.notes.insert(0, Note(project, {choose_database(world, project, is_private=is_private): marker}))
     return marker
 
 
@@ -52,11 +53,12 @@ def _add_note(world: TeamWorld, project: Project, *, is_private: bool = False) -
 def store(world: TeamWorld, at: str, project: str | None, *, is_private: bool) -> None:
     target = world.enter(at).choose_project(project)
     marker = _add_note(world, target, is_private=is_private)
-    with _expect_refusal(is_refused=world.person.is_cut_off(target) and not is_private):
+    with expect_refusal(is_refused=world.person.is_cut_off(target) and not is_private):
         fact = world.memory.store(
-            write_sentence(marker), project=_name_project(world, project), private=is_private or None
+            write_sentence(marker), project=name_project(world, project), private=is_private or None
         )
         world.ids[world.person.locate(world.notes[0]), marker] = fact.id
+        check_audience(world, world.notes[0], fact.audience)
 
 
 @team_action(weight=2, at=DESKS, first=PROJECTS, second=PROJECTS)
@@ -66,15 +68,18 @@ def store_batch(world: TeamWorld, at: str, first: str | None, second: str | None
     targets = [desk.choose_project(label) for label in (first, second)]
     require(not any(map(world.person.is_cut_off, targets)))
     facts = [
-        {"content": write_sentence(_add_note(world, target)), "project": _name_project(world, label)}
+        {"content": write_sentence(_add_note(world, target)), "project": name_project(world, label)}
         for target, label in zip(targets, (first, second), strict=True)
     ]
     try:
-        world.memory.store_batch(facts)
+        batch = world.memory.store_batch(facts)
     except cortex.Invalid:
         if world.notes[0].copies.keys() == world.notes[1].copies.keys():
             raise
         del world.notes[:2]
+        return
+    for note, fact in zip(reversed(world.notes[:2]), batch.facts, strict=True):
+        check_audience(world, note, fact.audience)
 
 
 @team_action(weight=2, at=DESKS, project=PROJECTS, is_private=(False, False, True))
@@ -84,10 +89,10 @@ def import_file(world: TeamWorld, at: str, project: str | None, *, is_private: b
     path = world.name_file(".md")
     path.write_text(write_sentence(_add_note(world, target, is_private=is_private)) + "\n")
     world.notes[0].stays_private = True
-    world.memory.import_files([str(path)], project=_name_project(world, project), private=is_private)
+    world.memory.import_files([str(path)], project=name_project(world, project), private=is_private)
 
 
-def _can_change(world: TeamWorld, note: Note) -> bool:
+def can_change(world: TeamWorld, note: Note) -> bool:
     person = world.person
     database = person.locate(note)
     marker = note.copies[database]
@@ -102,19 +107,19 @@ def _can_change(world: TeamWorld, note: Note) -> bool:
 def _pick_note(world: TeamWorld, at: str, recent: int) -> tuple[Note, str]:
     """Return one of the notes that a person sees, and its database."""
     person = world.enter(at).person
-    notes = [note for note in world.list_visible(list(person.projects.values())) if _can_change(world, note)]
+    notes = [note for note in world.list_visible(list(person.projects.values())) if can_change(world, note)]
     require(notes)
     note = notes[recent % len(notes)]
     return note, person.locate(note)
 
 
-def _find_id(world: TeamWorld, note: Note, database: str) -> str:
+def find_id(world: TeamWorld, note: Note, database: str) -> str:
     if (database, note.copies[database]) not in world.ids:
         check_project(world, note.project)
     return world.ids[database, note.copies[database]]
 
 
-def _is_away(world: TeamWorld, database: str) -> bool:
+def is_away(world: TeamWorld, database: str) -> bool:
     return any(server.name == database and server.outage for server in world.servers)
 
 
@@ -128,7 +133,7 @@ def _call_by_id(world: TeamWorld, note: Note, database: str, call: Callable[[], 
     return call()
 
 
-def _send_change(world: TeamWorld, note: Note, database: str) -> None:
+def send_change(world: TeamWorld, note: Note, database: str) -> None:
     """Send a device's change of a shared note to its hub, where it replaces the hub's copy."""
     if world.person.role == "device" and database == world.person.local:
         note.copies.pop(world.servers[0].name, None)
@@ -140,29 +145,30 @@ def _send_change(world: TeamWorld, note: Note, database: str) -> None:
 @team_action(weight=4, at=DESKS, recent=RECENT)
 def revise(world: TeamWorld, at: str, recent: int) -> None:
     note, database = _pick_note(world, at, recent)
-    fact_id = _find_id(world, note, database)
+    fact_id = find_id(world, note, database)
     marker = world.expected.create_marker(edits=note.copies[database])
     if database != world.person.private:
         world.allow(note.project, marker)
-    with _expect_refusal(is_refused=_is_away(world, database)):
+    with expect_refusal(is_refused=is_away(world, database)):
         _call_by_id(world, note, database, lambda: world.memory.revise(fact_id, content=write_sentence(marker)))
+        record_edit(world, note.copies[database], marker)
         note.copies[database] = marker
         world.ids[database, marker] = fact_id
     if world.is_left_behind(note):  # the two texts are separate facts from now on
         world.notes.insert(0, Note(note.project, {database: note.copies.pop(database)}, stays_private=True))
-    _send_change(world, note, database)
+    send_change(world, note, database)
 
 
 @team_action(weight=2, at=DESKS, recent=RECENT)
 def forget(world: TeamWorld, at: str, recent: int) -> None:
     """Forget a fact, and with it the local copy that its upload left."""
     note, database = _pick_note(world, at, recent)
-    require(not _is_away(world, database))
-    fact_id = _find_id(world, note, database)
+    require(not is_away(world, database))
+    fact_id = find_id(world, note, database)
     _call_by_id(world, note, database, lambda: world.memory.forget(fact_id))
     markers = {note.copies.pop(place) for place in {database, world.person.local} & note.copies.keys()}
     markers |= {each.copies.pop(world.person.local) for each in note.earlier if world.person.local in each.copies}
-    _send_change(world, note, database)
+    send_change(world, note, database)
     require_absent("SURVIVES", markers, scan_folder(world, world.state_folder))
 
 
@@ -174,7 +180,7 @@ def move(world: TeamWorld, at: str, recent: int, project: str) -> None:
     target = world.desk.choose_project(project)
     require(note.project not in (target, world.user) and not world.is_left_behind(note) and not note.stays_private)
     require(not world.is_hindered(target) and not world.is_hindered(note.project))
-    fact_id = _find_id(world, note, database)
+    fact_id = find_id(world, note, database)
     try:
         fact = _call_by_id(world, note, database, lambda: world.memory.move_fact(fact_id, target.usual_name))
     except (cortex.Invalid, cortex.NotFound):
@@ -182,12 +188,15 @@ def move(world: TeamWorld, at: str, recent: int, project: str) -> None:
             raise
         return
     marker = note.copies.pop(database)
-    destination = _choose_database(world, target, is_private=database == person.private)
+    destination = choose_database(world, target, is_private=database == person.private)
     world.notes.insert(0, Note(target, {destination: marker}, earlier=[note, *note.earlier]))
     world.ids = {key: each for key, each in world.ids.items() if each != fact_id} | {(destination, marker): fact.id}
+    record_edit(world, marker, marker)
+    if marker in world.unshared:  # it cannot replace the facts of another project
+        world.unshared[marker] = set()
     if destination != person.private:
         world.allow(target, marker)
-    _send_change(world, note, database)
+    send_change(world, note, database)
 
 
 def _choose_scope(world: TeamWorld, at: str, scope: str | None) -> tuple[list[Project], list[str]]:
@@ -195,7 +204,7 @@ def _choose_scope(world: TeamWorld, at: str, scope: str | None) -> tuple[list[Pr
     desk = world.enter(at)
     person = world.person
     if scope != "all":
-        name = _name_project(world, scope)
+        name = name_project(world, scope)
         return [desk.choose_project(scope)], ["--project", name] if name else []
     servers = (None, person.find_server(desk.project))
     others = [each for each in person.projects.values() if person.find_server(each) in servers]
@@ -242,7 +251,7 @@ def export(world: TeamWorld, at: str, scope: str | None) -> None:
 def search(world: TeamWorld, at: str, scope: str | None, method: str) -> None:
     projects, options = _choose_scope(world, at, scope)
     person = world.person
-    notes = [note for note in world.list_visible(projects) if not _is_away(world, person.locate(note))]
+    notes = [note for note in world.list_visible(projects) if not is_away(world, person.locate(note))]
     notes = [note for note in notes if not note.is_episode]
     markers = [note.copies[person.locate(note)] for note in notes[:1]]
     # The query has a note's other words, because its marker may be private.
@@ -250,13 +259,16 @@ def search(world: TeamWorld, at: str, scope: str | None, method: str) -> None:
     if world.is_hindered(projects[0]):
         result = _read_json(world, projects[0], method, query, *options)
     else:
-        result = getattr(world.memory, method)(query, project=_name_project(world, scope), all_projects=scope == "all")
+        result = getattr(world.memory, method)(query, project=name_project(world, scope), all_projects=scope == "all")
     check_requests(world)  # a device's read may sync, and learn that the note was changed
     visible = {note.copies[person.locate(note)] for note in world.list_visible(projects)}
+    if method == "recall":
+        check_briefing(world, repr(result), name_reader(world), "in a recall")
+        visible = {marker for marker in visible if is_briefed(world, marker, name_reader(world))}
     require_none(f"LOST in a {method}", visible.intersection(markers) - set(find_markers(repr(result))))
 
 
-def _run_hook(world: TeamWorld, event: str, **fields: str) -> str:
+def run_hook(world: TeamWorld, event: str, **fields: str) -> str:
     logged = len(error_log.read_lines(world.state_folder))
     reply = world.call_hook(event, **fields)
     if not any(server.outage for server in world.person.bindings.values()):
@@ -269,13 +281,14 @@ def _check_quotes(world: TeamWorld, reply: str) -> None:
     notes = world.list_visible([world.desk.project, world.user])
     visible = {note.copies[world.person.locate(note)] for note in notes}
     require_none("REVIVED in a hook", set(find_markers(reply)) - visible - world.rules)
+    check_briefing(world, reply, name_reader(world), "in a hook")
 
 
 @team_action(weight=2, at=DESKS)
 def start_session(world: TeamWorld, at: str) -> None:
     """Check that the briefing has the project's newest private fact, with or without its server."""
     desk = world.enter(at)
-    briefing = _run_hook(world, "SessionStart", source="startup")
+    briefing = run_hook(world, "SessionStart", source="startup")
     _check_quotes(world, briefing)
     private = [
         note.copies.get(world.person.private) for note in world.list_visible([desk.project]) if not note.is_episode
@@ -288,7 +301,7 @@ def start_session(world: TeamWorld, at: str) -> None:
 def send_prompt(world: TeamWorld, at: str) -> None:
     query = write_sentence(world.create_query(world.enter(at).project))
     aside = f"<private>My locker is {world.expected.create_marker()}.</private>"
-    _check_quotes(world, _run_hook(world, "UserPromptSubmit", prompt=f"Is this still true? {query} {aside}"))
+    _check_quotes(world, run_hook(world, "UserPromptSubmit", prompt=f"Is this still true? {query} {aside}"))
 
 
 @team_action(at=DESKS)
@@ -299,4 +312,4 @@ def end_session(world: TeamWorld, at: str) -> None:
     transcript = world.name_file(".jsonl")
     lines = write_turn("Rename the flag.", f"The flag is now called {marker}.")
     transcript.write_text("".join(json.dumps(line) + "\n" for line in lines))
-    _run_hook(world, "SessionEnd", transcript_path=str(transcript))
+    run_hook(world, "SessionEnd", transcript_path=str(transcript))

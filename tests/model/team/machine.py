@@ -6,7 +6,7 @@ from hypothesis.stateful import initialize, rule
 from tests.model.actions.registry import TEAM_ACTIONS
 from tests.model.machine import SequenceMachine, build_arguments
 from tests.model.sequences import Sequence
-from tests.model.team import facts, invariants, sharing  # noqa: F401 - they register their actions
+from tests.model.team import facts, invariants, sharing, stores  # noqa: F401 - they register their actions
 from tests.model.team.world import TeamWorld
 
 # Every sequence starts with some of these steps in a random order, so that it soon has something to share.
@@ -31,6 +31,7 @@ class TeamSequence(Sequence):
 
     def check_end(self) -> None:
         invariants.check_at_end(self.world)
+        stores.check_at_end(self.world)
 
 
 class TeamMachine(SequenceMachine):

@@ -115,6 +115,10 @@ class TeamWorld(Sandbox):
         self.notes: list[Note] = []
         # The id of each marker's fact, by database.
         self.ids: dict[tuple[str, str], str] = {}
+        # By marker: each preference's author, the pinned facts, and the ids that a fact replaces once it is shared.
+        self.authors: dict[str, str] = {}
+        self.pinned: set[str] = set()
+        self.unshared: dict[str, set[str]] = {}
         # The markers of all rules in the repositories, and of those that were never pushed to the default branch.
         self.rules: set[str] = set()
         self.drafts: set[str] = set()
