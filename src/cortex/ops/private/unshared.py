@@ -48,6 +48,15 @@ async def mark_duplicate(both: BothFiles, requested: NewFact, stored: StoredFact
     return structs.replace(stored, meta=meta, revision=revised.revision)
 
 
+async def drop_deferred(both: BothFiles, fact: StoredFact) -> StoredFact:
+    """Keep a moved fact shareable. It cannot replace the facts of the project that it has left."""
+    if not list_deferred(fact):
+        return fact
+    meta = {**(fact.meta or {}), UNSHARED_KEY: []}
+    revised = await both.private(ReviseFact(id=fact.id, meta=meta, allow_secret=True))
+    return structs.replace(fact, meta=revised.meta, revision=revised.revision)
+
+
 async def list_replaceable(both: BothFiles, fact: Fact) -> list[str]:
     """List the shared facts that a fact was to replace, except those that have ended or are gone by now."""
     ids = []
