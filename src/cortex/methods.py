@@ -12,8 +12,14 @@ from cortex.base.anchors import AnchorRecord
 from cortex.base.rule_scopes import RuleScope
 from cortex.base.system.blocking import make_blocking
 from cortex.dispatch.catalog import BY_NAME
-from cortex.ingest.following.import_counts import CountImports, ImportCounts
-from cortex.ingest.imports.documents import EndDocuments, ImportedDocuments, ListDocuments
+from cortex.ingest.following.import_counts import (
+    CountImports,
+    FollowedRecord,
+    ImportCounts,
+    ReadFollowed,
+    UpdateFollowed,
+)
+from cortex.ingest.imports.documents import EndDocuments, FollowedEntry, ImportedDocuments, ListDocuments
 from cortex.ingest.imports.import_request import ImportFiles, ImportReport
 from cortex.ingest.team.files import TeamFile
 from cortex.ingest.team.model import (
@@ -333,6 +339,16 @@ class Methods:
     async def count_imports(self, *, names: list[str], project: str | None = None) -> ImportCounts:
         """Count the revisions that imports wrote to documents. Cortex calls this for followed files."""
         return await self.call(CountImports(**_drop_unset(locals())))
+
+    async def read_followed(
+        self, *, detail: Literal["stamp", "entries", "documents"] | None = None, project: str | None = None
+    ) -> FollowedRecord:
+        """Show the record of a project's followed documents. Cortex calls this to keep them up to date from a clone."""
+        return await self.call(ReadFollowed(**_drop_unset(locals())))
+
+    async def update_followed(self, *, entries: list[FollowedEntry], project: str | None = None) -> FollowedRecord:
+        """Record that a project follows paths, or has stopped. `cortex import` and `cortex document end` call this."""
+        return await self.call(UpdateFollowed(**_drop_unset(locals())))
 
     async def team_memory(self, *, repository: str | None = None, project: str | None = None) -> TeamMemory:
         """Show which facts were shared through git, and which commits were read."""
@@ -2556,6 +2572,8 @@ class SyncMethods:
     end_documents = make_blocking(Methods.end_documents)
     export_facts = make_blocking(Methods.export_facts)
     count_imports = make_blocking(Methods.count_imports)
+    read_followed = make_blocking(Methods.read_followed)
+    update_followed = make_blocking(Methods.update_followed)
     team_memory = make_blocking(Methods.team_memory)
     link_team_files = make_blocking(Methods.link_team_files)
     update_team_memory = make_blocking(Methods.update_team_memory)

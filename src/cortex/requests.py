@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 from cortex.base.anchors import AnchorRecord
 from cortex.base.rule_scopes import RuleScope
 from cortex.dispatch.catalog import load_operations
-from cortex.ingest.following.import_counts import CountImports
-from cortex.ingest.imports.documents import EndDocuments, ListDocuments
+from cortex.ingest.following.import_counts import CountImports, ReadFollowed, UpdateFollowed
+from cortex.ingest.imports.documents import EndDocuments, FollowedEntry, ListDocuments
 from cortex.ingest.imports.import_request import ImportFiles
 from cortex.ingest.team.files import TeamFile
 from cortex.ingest.team.model import LinkTeamFiles, ReadTeamMemory, TeamLink, TextOrigin, UpdateTeamMemory
@@ -249,6 +249,7 @@ __all__ = [
     "FindSimilarCode",
     "FindTests",
     "FindUnused",
+    "FollowedEntry",
     "ForgetFact",
     "ForgetFacts",
     "ForgetMessages",
@@ -323,6 +324,7 @@ __all__ = [
     "ReadEdgeHealth",
     "ReadEdgeMetrics",
     "ReadFile",
+    "ReadFollowed",
     "ReadHealth",
     "ReadHistory",
     "ReadHubInfo",
@@ -404,6 +406,7 @@ __all__ = [
     "UnsetCommand",
     "UnsetHub",
     "UpdateFile",
+    "UpdateFollowed",
     "UpdateSession",
     "UpdateTeamMemory",
     "UseSession",

@@ -16,7 +16,7 @@ from tests.mcp import client as mcp
 import cortex
 import nodes
 from cortex.dispatch.catalog import BY_REQUEST, MEMORY_OPERATIONS
-from cortex.ingest.following.import_counts import CountImports
+from cortex.ingest.following.import_counts import CountImports, ReadFollowed, UpdateFollowed
 from cortex.ingest.imports.documents import EndDocuments, ListDocuments
 from cortex.ingest.imports.import_files import ImportFiles
 from cortex.ingest.team.model import LinkTeamFiles, ReadTeamMemory, UpdateTeamMemory
@@ -166,6 +166,8 @@ STEPS: list[Step] = [
     lambda s: ImportFiles(paths=[str(s.folder / "missing.md")]),
     lambda s: ListDocuments(),
     lambda s: CountImports(names=["notes.md"]),
+    lambda s: ReadFollowed(),
+    lambda s: UpdateFollowed(entries=[]),
     lambda s: EndDocuments(names=["none.md"], project="mail", dry_run=True),
     lambda s: ReadTeamMemory(),
     lambda s: LinkTeamFiles(links=[]),

@@ -9,6 +9,14 @@ QUICK_SEEDS = range(3)
 SOAK_ACTIONS = 10_000
 
 SCRIPTS = {
+    "rules stay current after their first importer has left, through a force-push and a restore": """
+        start(layout='docs'); import_and_leave(); connect(); connect(at='bo/shop'); push(change='add'); read_rules()
+        force_push(at='bo/shop', change='delete'); read_rules(at='bo/shop'); fetch(at='ana/shop'); read_rules()
+        replace(); restore_server(at='bo/shop'); read_rules(at='bo/shop')
+    """,
+    "a clone repairs a server that was restored to before the first import": """
+        start(); connect(); restore_server(); read_rules()
+    """,
     "a device's read follows a rename that arrives during its import": """
         start(bo='device'); follow(at='bo/shop'); store(at='bo/shop'); store(at='bo/shop', is_private=True); sync()
         push(at='bo/shop'); rename_on_server(); read_rules(at='bo/shop')

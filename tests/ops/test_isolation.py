@@ -7,6 +7,7 @@ texts, keys, threads, entities and ids. For a caller limited to `billing*`, both
 import json
 import re
 import shutil
+import uuid
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
@@ -23,8 +24,8 @@ from hypothesis import strategies as st
 from cortex.base import limits, times
 from cortex.dispatch.catalog import MEMORY_OPERATIONS
 from cortex.errors import CortexError
-from cortex.ingest.following.import_counts import CountImports
-from cortex.ingest.imports.documents import EndDocuments, ListDocuments
+from cortex.ingest.following.import_counts import CountImports, ReadFollowed, UpdateFollowed
+from cortex.ingest.imports.documents import EndDocuments, FollowedEntry, ListDocuments
 from cortex.ingest.imports.import_files import ImportFiles
 from cortex.ingest.team.files import TeamFile
 from cortex.ingest.team.model import LinkTeamFiles, ReadTeamMemory, TeamLink, UpdateTeamMemory
@@ -266,6 +267,11 @@ ASKED: dict[str, list[Request[Any]]] = {
         ImportFiles(paths=["FOLDER/facts.jsonl"], project=project) for project in (None, "billing-eu", "secret", "user")
     ],
     "transfer.count_imports": [CountImports(names=["notes.md"], project=project) for project in PROJECTS],
+    "transfer.read_followed": [ReadFollowed(project=project) for project in PROJECTS],
+    "transfer.update_followed": [
+        UpdateFollowed(entries=[FollowedEntry(id=str(uuid.UUID(int=1)), is_followed=True)], project=project)
+        for project in PROJECTS
+    ],
     "transfer.documents": [ListDocuments(project=project) for project in PROJECTS],
     "transfer.end_documents": [EndDocuments(names=["day", "notes.md"], project=project) for project in PROJECTS],
     "team.read": [ReadTeamMemory(repository="acme/shop", project=project) for project in PROJECTS],

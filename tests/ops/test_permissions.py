@@ -23,7 +23,7 @@ IN_REACH: dict[Scope, str] = {
         flush.preview command.list command.results lock.list activity.list activity.facts review.list
         code.status workspace.list workspace.show workspace.verify
         vfs.read vfs.list vfs.history vfs.diff vfs.status
-        code.facts episode.list pattern.list team.read transfer.count_imports
+        code.facts episode.list pattern.list team.read transfer.count_imports transfer.read_followed
         session.list session.show session.status session.diff session.preview key.info
     """,
     "write": """
@@ -34,7 +34,7 @@ IN_REACH: dict[Scope, str] = {
         vfs.write vfs.create_file vfs.update_file vfs.edit vfs.move vfs.copy vfs.delete vfs.restore vfs.snapshot
         vfs.drop workspace.fork
         flush.run flush.resolve command.run lock.take lock.release
-        episode.record pattern.draw team.link team.update
+        episode.record pattern.draw team.link team.update transfer.update_followed
         session.use session.start session.extend session.update session.merge session.resolve session.abandon
         session.clean
     """,

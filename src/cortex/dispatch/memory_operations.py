@@ -48,6 +48,8 @@ OPERATIONS: tuple[Operation, ...] = (
     documents.end_documents,
     export.export_facts,
     import_counts.count_imports,
+    import_counts.read_followed,
+    import_counts.update_followed,
     *team.OPERATIONS,
     search.find,
     recall.brief,

@@ -120,15 +120,18 @@ class GitFiles(NamedTuple):
 
 
 def discover(
-    here: NamingContext, mark_shared: MarkShared = list, git_files: GitFiles | None = None
+    here: NamingContext, mark_shared: MarkShared = list, git_files: GitFiles | None = None, *, reads_home: bool = True
 ) -> tuple[list[Discovered], list[SkippedFile]]:
     """Return the files to import for this user and folder, in a stable order. Also return the skipped files.
 
     Without `git_files`, only rule files and decision records are found, by their exact names and usual places.
     """
-    candidates = [each for own in _USER_FILES for each in _find_user_files(here.home, *own, project_detection.USER)]
+    user_files = _USER_FILES if reads_home else ()
+    candidates = [each for own in user_files for each in _find_user_files(here.home, *own, project_detection.USER)]
     skipped = list[SkippedFile]()
-    if here.root is not None:
+    if here.root is not None and not reads_home:
+        candidates += _find_project_files(here.root, here.project, skipped)
+    elif here.root is not None:
         kind, client, pattern = _NOTES
         checkout = project_detection.find_checkout(here.root, home=here.home)
         for folder in dict.fromkeys((checkout.root if checkout else here.root, here.root, here.folder)):

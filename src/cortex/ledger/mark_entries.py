@@ -34,6 +34,7 @@ OVERRULES_KEY = "cortex.overrules"
 RESTATED = f"{PREFIX}20"  #: A fact from a file was also stored by hand
 ENTRY_GONE = f"{PREFIX}21"  #: The fact has outlived its entry in the file
 FROM_COMMIT = f"{PREFIX}22"  #: The other entries of its batch were imported from a published commit
+FOLLOWED = f"{PREFIX}23"  #: A project follows a path, or has stopped. It holds only a hash of the path
 # The marks of `ops/sync/forgotten_imports.py`.
 RESTORED = f"{PREFIX}28"  #: A device imported the fact with `--restore-forgotten`
 HELD_BACK = f"{PREFIX}29"  #: An imported fact was erased as forgotten text or a draft, but not its other versions

@@ -1,4 +1,4 @@
-"""The records that link facts to the files of a team memory (`ingest/team/DESIGN.md`)."""
+"""The records of a team's files: its team memory (`ingest/team/DESIGN.md`), and the paths that a project follows."""
 
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
@@ -8,7 +8,7 @@ import msgspec
 from cortex.base import ids
 from cortex.base.quoting import quote
 from cortex.db.connect import Tx, query_value
-from cortex.ledger.mark_entries import ENTRY_KIND, TEAM_LINK, TEAM_VERSION, is_of_kind_sql
+from cortex.ledger.mark_entries import ENTRY_KIND, FOLLOWED, FROM_COMMIT, TEAM_LINK, TEAM_VERSION, is_of_kind_sql
 from cortex.memory import marks, projects
 from cortex.memory.model import DIFFERS_FROM_FILE, TEAM_META_KEY, Fact, get_git_state
 
@@ -163,3 +163,44 @@ def read_version(tx: Tx, project: str, repository: str) -> bytes | None:
 
 def _name_version(repository: str) -> str:
     return TEAM_VERSION + ids.uuid8(repository)[8:]
+
+
+def is_from_commit(tx: Tx, log: int, idx: int) -> bool:
+    """Check whether a ledger entry was written by an import of published documents or of team files."""
+    query = (
+        "SELECT 1 FROM transactions AS t JOIN transactions AS m ON m.log = t.log"
+        " AND m.idx IN (t.batch, t.batch + t.batch_n - 1)"
+        f" WHERE t.log = ? AND t.idx = ? AND substr(m.subject, 1, 8) IN ('{FROM_COMMIT}', '{TEAM_VERSION}')"
+    )
+    return query_value(tx, query, (log, idx)) is not None
+
+
+def write_followed(log: "LogAppender", project: str, entry_id: str, micros: int, *, is_followed: bool) -> None:
+    digest = bytes.fromhex(ids.to_hex(entry_id)) + micros.to_bytes(8) + is_followed.to_bytes(8)
+    log.add(ENTRY_KIND, subject=FOLLOWED + entry_id[8:], project=project, digest=digest)
+
+
+def read_followed(tx: Tx, project: str) -> dict[str, tuple[int, bool]]:
+    """Return, by entry id, the time of the latest decision on a path, and whether that was to follow it."""
+    digests = sorted(digest for (digest,) in _select_marks(tx, project, FOLLOWED, "m.digest"))
+    return {marks.read_fact_id(digest): (int.from_bytes(digest[16:24]), any(digest[24:])) for digest in digests}
+
+
+def stamp_followed(tx: Tx, project: str) -> str:
+    """Return a value that changes with each import of published files, and with a restore. It is empty without any."""
+    rows = [
+        row
+        for mark in (FOLLOWED, FROM_COMMIT, TEAM_VERSION)
+        for row in _select_marks(tx, project, mark, "count(*), max(m.ts)", "GROUP BY m.project")
+    ]
+    return compute_sum(rows) if rows else ""
+
+
+def _select_marks(tx: Tx, project: str, mark: str, columns: str, grouping: str = "") -> list[Any]:
+    names = [project, *(rename.old for rename in projects.list_renames(tx))]
+    own = [name for name in names if projects.follow_renames(tx, name) == project]
+    query = (
+        f"SELECT {columns} FROM transactions AS m WHERE {is_of_kind_sql(mark)}"
+        f" AND m.project IN (SELECT value FROM json_each(?)) {grouping}"
+    )
+    return tx.execute(query, (msgspec.json.encode(own).decode(),)).fetchall()

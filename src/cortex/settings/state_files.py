@@ -181,6 +181,12 @@ STATE_FILES: tuple[StateFile, ...] = (
         backup="every",
     ),
     StateFile(
+        "adopted clones",
+        ("<home>/remote-*.followed/adopted.json",),
+        "The clones that keep their project's followed documents up to date.",
+        _REBUILT,
+    ),
+    StateFile(
         "followed state",
         ("<db>.followed/*.state", "<home>/remote-*.followed/*.state"),
         "The files that each followed source had at its last import. The name of a team file repeats part of its text.",

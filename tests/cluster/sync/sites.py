@@ -7,11 +7,14 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, TypeVar
+from urllib.parse import urlsplit
 
+import pytest
 import uvicorn
 from msgspec import Struct
 from starlette.responses import Response
 from starlette.types import ASGIApp
+from tests.cli.argv import drive
 
 from cortex import settings
 from cortex.app import open_app
@@ -19,6 +22,7 @@ from cortex.db.connect import create_file
 from cortex.memory.model import StoredFact
 from cortex.ops.facts.write import StoreFact
 from cortex.ops.node.api_keys import CreateKey
+from cortex.ops.node.database_file import Backup
 from cortex.ops.operation import Request
 from cortex.ops.sync.hub import HubSynced, SetHub, SyncHub
 from cortex.server.authentication import Authenticator
@@ -44,6 +48,7 @@ class Site:
             flags=flags, environ={"HOME": str(folder), "CORTEX_HOME": str(folder)}, cwd=folder
         )
         self.app = open_app(self.settings, face=face, embedder=embedder)
+        self._face = face
         self.url = ""
         self.online = True
         # Requests to this path are processed, but their responses are dropped.
@@ -94,6 +99,23 @@ class Site:
 
     def texts(self) -> list[str]:
         return self.column("SELECT content FROM revision WHERE retired_at IS NULL ORDER BY 1")
+
+    def back_up(self, path: Path) -> Path:
+        self.call(Backup(target=str(path)))
+        return path
+
+    def restore(self, backup: Path) -> None:
+        """Stop the server, restore a backup as its operator would, and serve on the same port."""
+        self.stop_serving()
+        self.app.close()
+        with pytest.MonkeyPatch.context() as patch:
+            for name in ("HOME", "USERPROFILE", "CORTEX_HOME"):
+                patch.setenv(name, str(self.folder))
+            patch.chdir(self.folder)
+            code, out, err = drive(["restore", str(backup), "--db", str(self.db)])
+        assert code == 0, (out + err).decode()
+        self.app = open_app(self.settings, face=self._face)
+        self.serve(urlsplit(self.url).port)
 
     def stop_serving(self) -> None:
         if self._server is not None:

@@ -35,7 +35,7 @@ WRITE = """
     vfs.create_file vfs.update_file vfs.edit vfs.move vfs.copy vfs.delete vfs.restore vfs.snapshot vfs.drop
     workspace.fork session.use session.start session.extend session.update session.merge session.resolve
     session.abandon session.clean flush.run flush.resolve command.run lock.take lock.release review.decide review.propose
-    team.link team.update
+    team.link team.update transfer.update_followed
 """
 ADMIN = """
     node.init node.reindex memory.embed edge.invalidate key.create key.revoke vote.resolve agent.add agent.trust

@@ -10,6 +10,8 @@ from tests.model.team.repositories import Remote
 from tests.model.team.server import TeamServer
 from tests.model.team.world import Project, TeamWorld
 
+from cortex.memory.model import POSSIBLY_OUTDATED, Fact
+
 # A fact's id, project and text.
 Row = tuple[str, str, str]
 
@@ -67,6 +69,11 @@ def _check_history(remote: Remote, rules: set[str]) -> None:
     assert matches, f"MIXED: {details}"
     assert matches[-1] >= remote.shared, f"ROLLBACK: {details}"
     assert matches[-1] >= remote.due, f"STALE: commit {remote.due} is due, but {details}"
+    before = [
+        position for position, each in enumerate(remote.history) if set(each) == set(remote.history[remote.shared])
+    ]
+    is_descendant = remote.shared < 0 or any(remote.descends(new, old) for new in matches for old in before)
+    assert is_descendant, f"REWRITTEN without --replace: {details}"
     remote.shared = next(position for position in matches if position >= max(remote.shared, remote.due))
 
 
@@ -88,10 +95,32 @@ def check_servers(world: TeamWorld) -> None:
 
 def expect_published(world: TeamWorld) -> None:
     """After a read in a clone, expect its server to have at least the commit that the clone has fetched."""
-    desk = world.desk
-    server = world.person.find_server(desk.project)
-    if server and not server.outage and desk.clone and desk.clone.is_followed:
-        desk.clone.remote.due = max(desk.clone.remote.due, desk.clone.fetched)
+    clone = world.desk.clone
+    if _keeps_up_to_date(world) and not clone.remote.may_be_held:
+        clone.remote.due = max(clone.remote.due, clone.fetched)
+
+
+def _keeps_up_to_date(world: TeamWorld) -> bool:
+    """Check whether a read in the current folder imports the published rules into its server."""
+    clone = world.desk.clone
+    server = world.person.find_server(world.desk.project)
+    if not (server and clone) or server.outage:
+        return False
+    # A program that has only a server's URL adopts no documents.
+    clone.has_adopted |= world.has_documents and world.person.role == "connected" and clone.remote.shared >= 0
+    return clone.is_followed or clone.has_adopted
+
+
+def _check_marks(world: TeamWorld, facts: list[Fact]) -> None:
+    """Check that a person gets no rule that is older than their clone, unless it is marked."""
+    clone = world.desk.clone
+    if not (world.has_documents and _keeps_up_to_date(world)):
+        return
+    history = clone.remote.history
+    older = {marker for rules in history[: clone.fetched] for marker in rules}
+    older -= {marker for rules in history[clone.fetched :] for marker in rules}
+    unmarked = (fact.content for fact in facts if POSSIBLY_OUTDATED not in fact.caveats and not fact.private)
+    require_none("UNMARKED older rules", older.intersection(find_markers(" ".join(unmarked))))
 
 
 def check_rows(world: TeamWorld, rows: list[Row], projects: list[Project], place: str) -> None:
@@ -136,8 +165,10 @@ def check_project(world: TeamWorld, project: Project) -> None:
     if world.is_hindered(project):
         return
     is_own = project is world.desk.project
-    check_rows(world, _list_rows(world, None if is_own else project.usual_name), [project], "in a list")
+    facts = list(world.memory.list_facts(project=None if is_own else project.usual_name, limit=FACTS_MAX))
+    check_rows(world, [(fact.id, fact.project, fact.content) for fact in facts], [project], "in a list")
     if is_own:
+        _check_marks(world, facts)
         expect_published(world)
 
 
@@ -162,7 +193,7 @@ def check_at_end(world: TeamWorld) -> None:
             desk.clone.fetch()
             check_project(world, desk.project)
             sync_device(world)
-            if desk.clone.is_followed and desk.project in world.person.bindings:
+            if desk.clone.is_followed and desk.project in world.person.bindings and not desk.clone.remote.may_be_held:
                 desk.clone.remote.due = desk.clone.fetched
             if world.person.role == "device":
                 _compare_rules(world, _list_rows(world, None), desk.project, "on the device")

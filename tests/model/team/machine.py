@@ -38,11 +38,14 @@ class TeamMachine(SequenceMachine):
     steps = 150
     roles = ("connected", "url", "device")
 
-    @initialize(opening=st.permutations(_OPENING), layout=_LAYOUT, has_pattern=st.booleans())
-    def start(self, opening: list[tuple[str, str]], layout: str, *, has_pattern: bool) -> None:
+    @initialize(opening=st.permutations(_OPENING), layout=_LAYOUT, has_pattern=st.booleans(), has_left=st.booleans())
+    def start(self, opening: list[tuple[str, str]], layout: str, *, has_pattern: bool, has_left: bool) -> None:
         # This rejects the simplest example, with which Hypothesis begins whatever the seed.
         hypothesis.assume(tuple(opening) != _OPENING)
         self.sequence.start(bo=self.role, layout=layout)
+        if has_left and self.sequence.world.has_documents:
+            self.sequence.perform("import_and_leave")
+            opening = [(name, at) for name, at in opening if name != "follow"]
         for name, at in opening[:-1]:
             self.sequence.check_step()
             options = {"has_pattern": has_pattern} if name == "connect" else {}

@@ -7,6 +7,8 @@ from tests.model.expected import Markers, write_sentence
 from tests.model.sources import stamp_exactly
 
 GIT_CONFIG = "[maintenance]\nauto = false\n[receive]\nautogc = false\n[init]\ndefaultBranch = main\n"
+# Each push is a second later, since a clone tells by the date whether it is behind or its branch was rewritten.
+_FIRST_COMMIT_SECONDS = 1_700_000_000
 
 
 class Remote:
@@ -17,12 +19,25 @@ class Remote:
         # The position in `history` of the rules that the server has, and of those that it must at least have.
         self.shared = -1
         self.due = -1
+        # The position of each commit's parent. A force-push gives two commits the same one.
+        self.parents: list[int] = []
+        # True while the server may have a commit that a force-push dropped, so that only `--replace` updates it.
+        self.may_be_held = False
         path.mkdir(parents=True)
         run_git(path, "init", "--template=", "--bare")
 
     @property
     def newest(self) -> int:
         return len(self.history) - 1
+
+    @property
+    def was_rewritten(self) -> bool:
+        return len(set(self.parents)) < len(self.parents)
+
+    def descends(self, position: int, ancestor: int) -> bool:
+        while position > ancestor:
+            position = self.parents[position]
+        return position == ancestor
 
 
 class Clone:
@@ -36,6 +51,8 @@ class Clone:
         self.rules: Markers = remote.history[-1] if remote.history else ()
         self.has_draft = False
         self.is_followed = False
+        # True once it has read the project's documents from the server, which it then remembers through a restore.
+        self.has_adopted = False
         run_git(path.parent, "clone", "--template=", remote.path.as_uri(), path.name)
 
     def write(self, rules: Markers) -> None:
@@ -56,13 +73,17 @@ class Clone:
         for path in (self._source, *self._source.glob("*.md")):
             stamp_exactly(path)
 
-    def commit(self) -> None:
+    def commit(self, *options: str) -> None:
+        date = f"{_FIRST_COMMIT_SECONDS + len(self.remote.history)} +0000"
         run_git(self.path, "add", str(self._source))
-        run_git(self.path, "commit", "--allow-empty", "-m", "Change the rules")
+        run_git(self.path, "commit", "--allow-empty", "-m", "Change the rules", *options, GIT_COMMITTER_DATE=date)
 
-    def push(self) -> None:
-        self.commit()
-        run_git(self.path, "push", "origin", "HEAD:main")
+    def push(self, *, is_forced: bool = False) -> None:
+        """Publish the working tree. A forced push takes the place of the newest commit."""
+        self.commit(*["--amend"] * is_forced)
+        run_git(self.path, "push", "origin", "+HEAD:main" if is_forced else "HEAD:main")
+        self.remote.parents.append(self.remote.parents[-1] if is_forced else self.remote.newest)
+        self.remote.may_be_held |= is_forced
         self.remote.history.append(self.rules)
         self.fetched = self.remote.newest
         self.pulled = self.remote.newest

@@ -76,6 +76,11 @@ class TeamServer(Site):
             self.serve(urlsplit(self.url).port)
         self.outage = None
 
+    def restore(self, backup: Path) -> None:
+        self._reader.close()
+        super().restore(backup)
+        self._reader = connect_reader(self.db, busy_timeout_ms=60_000)
+
     def list_facts(self) -> list[tuple[str, str, str]]:
         """Return the id, project and text of each current fact. Reading the file also works during an outage."""
         return self._reader.execute(_CURRENT_FACTS).fetchall()

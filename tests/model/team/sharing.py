@@ -1,8 +1,8 @@
-"""Actions that decide what is shared: git, connections, syncs, outages and renames."""
+"""Actions that decide what is shared: git, connections, syncs, outages, restores and renames."""
 
 from tests.cli.teams import run_git
 from tests.model.actions.registry import NothingToDoError, team_action
-from tests.model.team.invariants import check_project, check_requests, expect_published, sync_device
+from tests.model.team.invariants import check_project, check_requests, check_servers, expect_published, sync_device
 from tests.model.team.server import TeamServer
 from tests.model.team.world import Project, TeamWorld
 
@@ -61,6 +61,64 @@ def push(world: TeamWorld, at: str, change: str, section: int) -> None:
     world.publish(desk)
 
 
+@team_action(when=lambda world: world.has_documents, at=BUSY_CLONES, change=CHANGES, section=(0, 1))
+def force_push(world: TeamWorld, at: str, change: str, section: int) -> None:
+    desk = world.enter(at)
+    desk.clone.pull()
+    _change_rules(world, change, section)
+    world.publish(desk, is_forced=True)
+
+
+@team_action(when=lambda world: world.has_documents, weight=3, at=CLONES)
+def replace(world: TeamWorld, at: str) -> None:
+    """Run the command that the warning after a force-push names."""
+    desk = world.enter(at)
+    remote = desk.clone.remote
+    require(remote.may_be_held and remote.shared >= 0 and world.person.find_server(desk.project))
+    require(not desk.project.server.outage)
+    desk.clone.fetch()
+    command = FOLLOW_COMMANDS[world.layout] if desk.clone.is_followed else ("import", "--refresh")
+    world.run_command(*command, "--replace")
+    remote.shared = remote.newest
+    remote.due = remote.newest
+    remote.may_be_held = False
+
+
+@team_action(when=lambda world: world.has_documents, at=CLONES, change=CHANGES)
+def restore_server(world: TeamWorld, at: str, change: str) -> None:
+    """Back up a server, publish and import a change, and lose it in a restore. That may be the first import."""
+    desk = world.enter(at)
+    server = desk.project.server
+    remote = desk.clone.remote
+    # A device would send the lost entries to its hub again, which the tests of sync cover.
+    require(desk.project in world.person.bindings and not server.outage)
+    require(world.bo.role != "device" or server not in world.bo.keys)
+    backup = server.back_up(world.name_file(".db"))
+    shared = remote.shared
+    push(world, at, change, 0)
+    if shared < 0:
+        follow(world, at)
+    check_project(world, desk.project)
+    check_servers(world)
+    server.restore(backup)
+    remote.shared = shared
+    remote.due = shared
+    remote.may_be_held = remote.was_rewritten
+
+
+@team_action(when=lambda world: world.has_documents)
+def import_and_leave(world: TeamWorld) -> None:
+    """Let a third person be the first to import the rules, and never return."""
+    project = world.ana.projects["shop"]
+    require(project.remote.shared < 0 and len(project.names) == 1 and not project.server.outage)
+    at = world.add_visitor(project)
+    connect(world, at, has_pattern=False)
+    follow(world, at)
+    check_servers(world)
+    world.desks.pop(at).close_memory()
+    world.enter("ana/shop")
+
+
 @team_action(weight=2, at=("bo/shop", "ana/shop"))
 def fetch(world: TeamWorld, at: str) -> None:
     clone = world.enter(at).clone
@@ -79,7 +137,7 @@ def pull(world: TeamWorld, at: str) -> None:
 def follow(world: TeamWorld, at: str) -> None:
     desk = world.enter(at)
     require(not world.person.is_cut_off(desk.project))
-    is_behind = desk.clone.fetched < desk.clone.remote.newest
+    is_behind = desk.clone.fetched < desk.clone.remote.newest or desk.clone.remote.may_be_held
     must_wait = desk.project in world.person.bindings and (is_behind or desk.project.server.outage)
     world.run_command(*FOLLOW_COMMANDS[world.layout], exit_codes=(0, 1) if must_wait else (0,))
     desk.clone.is_followed = True
@@ -108,7 +166,8 @@ def connect(world: TeamWorld, at: str, *, has_pattern: bool) -> None:
     require(person.role == "connected" and desk.project not in person.bindings and not server.outage)
     options = ["--projects", f"{server.name}/*"] if has_pattern else []
     # A clone that is behind connects, but may report that its files were not imported.
-    exit_codes = (0, 1) if desk.clone.fetched < desk.clone.remote.newest else (0,)
+    may_wait = desk.clone.fetched < desk.clone.remote.newest or desk.clone.remote.may_be_held
+    exit_codes = (0, 1) if may_wait else (0,)
     world.run_command("connect", server.url, "--key", person.keys[server], "--yes", *options, exit_codes=exit_codes)
     for project in person.projects.values():
         if project is desk.project or (has_pattern and project.server is server):
@@ -126,6 +185,7 @@ def disconnect(world: TeamWorld, at: str) -> None:
     require(person.role == "connected" and desk.project in person.bindings)
     world.run_command("disconnect", *desk.connect_options)
     check_requests(world)
+    desk.clone.has_adopted = False
     person.bindings = {project: each for project, each in person.bindings.items() if each is not desk.project.server}
     check_project(world, desk.project)
 

@@ -206,8 +206,19 @@ class TeamWorld(Sandbox):
         self.drafts.add(marker)
         return marker
 
-    def publish(self, desk: Desk) -> None:
-        desk.clone.push()
+    @property
+    def has_documents(self) -> bool:
+        """Whether the rules are followed documents, which belong to the project. Each person agrees to team files."""
+        return self.layout != ".cortex/team"
+
+    def add_visitor(self, project: Project) -> str:
+        """Give one more person a clone of a team's project, and return the name of their desk."""
+        name = f"cy{self.expected.take_number()}"
+        self._add_person(name, "connected", {"shop": project, "user": self.user})
+        return f"{name}/shop"
+
+    def publish(self, desk: Desk, *, is_forced: bool = False) -> None:
+        desk.clone.push(is_forced=is_forced)
         self.drafts -= set(desk.clone.rules)
 
     def allow(self, project: Project, marker: str) -> None:

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 _FLAGS_META_KEY = "cortex.discover"
 _OPTIONS = {
     "--discover": "Import and follow the agent rules, notes and decision records of this project and your home.",
+    "--refresh": "Bring the documents that a server's project follows up to date from this clone, as in a CI job.",
     "--yes": "Import a large folder or the discovered files without asking.",
     "--watch": "Keep running: import files when they change, and end the facts of deleted files.",
 }
@@ -35,6 +36,12 @@ class ImportCommand(OperationCommand):
         ctx = click.get_current_context()
         passphrase_file = ctx.params.pop("passphrase_file")
         flags: frozenset[str] = frozenset(ctx.meta.get(_FLAGS_META_KEY, ()))
+        if "--refresh" in flags:
+            if flags - {"--refresh", "--yes"} or any(value for name, value in ctx.params.items() if name != "replace"):
+                raise Invalid("cannot combine --refresh with paths or other options", "pass at most --replace")
+            from cortex.cli.commands.import_refresh import refresh  # only --refresh needs it
+
+            return refresh(read_globals(ctx), replaces=bool(ctx.params["replace"]))
         if "--discover" not in flags:
             from cortex.cli.commands import encrypted_transfer, import_folders  # help does not need the runner
 

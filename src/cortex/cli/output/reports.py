@@ -194,6 +194,7 @@ def render_documents(result: "ImportedDocuments", screen: Screen) -> Iterator[st
     for each in result.followed:
         pause = f"; paused: {one_line(each.paused)}" if each.paused else ""
         kind = "a client's notes, while the hooks have --follow-memory" if each.kind == "notes" else each.kind
+        kind += ", for the project" if each.is_adopted else ""
         project = f" into {one_line(each.project)}" if each.project != result.project else ""
         yield f"following {one_line(each.path)} ({kind}){project}{pause}"
         yield from (f"  failed: {one_line(path)}: {one_line(problem)}" for path, problem in each.problems.items())

@@ -106,9 +106,11 @@ async def disconnect_projects(settings: Settings, patterns: Sequence[str]) -> di
             remote = apply_connection(settings, connection)
             aliases[connection] = await _restore_former_names(settings, remote, connection)
             for source in sources.list_sources(remote):
-                if connection.binds(source.project):
+                if not connection.binds(source.project):
+                    continue
+                if source.kind != "project":  # nobody asked to import these documents into the local database
                     handover.resume_source(settings, remote, source, record.get(connection.url, ServerUploads()))
-                    await handover.remove_source(remote, source)
+                await handover.remove_source(remote, source)
         update_connections(settings, partial(_remove_patterns, patterns=patterns))
         if not _record_connected(settings, record) and not removed:
             raise NotFound(f"{patterns[0]!r} is not connected", "`cortex status` says where a project's facts go")

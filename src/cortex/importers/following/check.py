@@ -97,7 +97,8 @@ def explain_pause(source: FollowedSource) -> str | None:
         return None
     from cortex.importers.following import checkouts  # not needed while nothing changes
 
-    if reason := checkouts.explain_unreadable(root, source.branch):
+    # The state of the working tree does not matter to a source that never reads it.
+    if source.kind != "project" and (reason := checkouts.explain_unreadable(root, source.branch)):
         return reason
     if source.clone_project:
         known = {fold_case(source.clone_project), fold_case(source.project)}

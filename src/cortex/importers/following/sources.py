@@ -1,7 +1,7 @@
 """The sources that this machine follows for one memory, stored in a folder next to the database.
 
 The list is never in the database. It would otherwise reach other machines, which would then read paths that someone
-else chose.
+else chose. A source of the kind `project` reads only the Markdown of a published commit.
 """
 
 import os
@@ -22,6 +22,8 @@ from cortex.settings import Settings
 FOLLOWED_SOURCES_MAX = 5_000
 _RECORD_BYTES_MAX = 64 << 20
 _LIST = "sources.json"
+# The sources of the kind `project`. An earlier release may share the folder, and must not see them.
+_ADOPTED = "adopted.json"
 
 T = TypeVar("T")
 
@@ -30,10 +32,11 @@ class FollowedSource(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Files that are imported into `project` again, with the author `actor`, whenever they change.
 
     The kinds are a `file` or `folder` from `import --follow`, the `rules` that discovery finds for `path`, the `team`
-    memory of the checkout at `path`, and a folder of `notes` that a client keeps about the project.
+    memory of the checkout at `path`, and a folder of `notes` that a client keeps about the project. The
+    kind `project` stands for the documents that a server's project follows in the clone at `path`.
     """
 
-    kind: Literal["file", "folder", "rules", "team", "notes"]
+    kind: Literal["file", "folder", "rules", "team", "notes", "project"]
     path: str
     project: str
     actor: str
@@ -87,6 +90,14 @@ class FollowedFile(Struct, frozen=True, kw_only=True, omit_defaults=True):
     read_with: int = 0
 
 
+class AdoptedPath(Struct, frozen=True):
+    """A path that the project follows, and the files of its documents by name."""
+
+    kind: Literal["file", "folder", "rules"]
+    path: str
+    files: dict[str, str]
+
+
 class SourceState(Struct):
     """The files of a source by document name, and the reasons why some could not be imported, by path."""
 
@@ -111,6 +122,19 @@ class SourceState(Struct):
     # True once a device has made sure that it sends no drafts that it imported earlier.
     is_screened: bool = False
     awaits_hub: bool = False
+    # Why the last run could not change the shared memory.
+    hold: str = ""
+    # The range of commits, in git's notation, that the shared memory may lack after the next fetch.
+    unshared_range: str = ""
+    # The project's decisions by entry id, each with its time and whether it was to follow. A restore may lose them.
+    entries: dict[str, tuple[int, bool]] = {}
+    # For the kind `project`, the paths that no other source of this clone covers.
+    adopted: list[AdoptedPath] = []
+
+    def locate_files(self) -> dict[str, str]:
+        """Return the paths of the followed documents by name, including those that this clone does not import."""
+        imported = {name: file.path for name, file in self.files.items()}
+        return imported | {name: path for each in self.adopted for name, path in each.files.items()}
 
 
 def locate_folder(settings: Settings) -> Path:
@@ -122,7 +146,12 @@ def locate_folder(settings: Settings) -> Path:
 
 def list_sources(settings: Settings) -> list[FollowedSource]:
     """Return the followed sources. Raises Unavailable if the list is damaged."""
-    path = locate_folder(settings) / _LIST
+    folder = locate_folder(settings)
+    own = _read_list(folder / _LIST)
+    return own if settings.url is None else own + _read_list(folder / _ADOPTED)
+
+
+def _read_list(path: Path) -> list[FollowedSource]:
     try:
         return msgspec.json.decode(files.read_start(path, _RECORD_BYTES_MAX), type=list[FollowedSource])
     except OSError:  # nothing is followed, or the list belongs to another user
@@ -227,7 +256,10 @@ def _edit_list(settings: Settings) -> Iterator[list[FollowedSource]]:
         with os.fdopen(lock, "rb"), file_lock.hold_lock(lock, path):
             listed = list_sources(settings)
             yield listed
-            files.replace_atomically(path, msgspec.json.encode(listed))
+            files.replace_atomically(path, msgspec.json.encode([each for each in listed if each.kind != "project"]))
+            if settings.url is not None:
+                adopted = [each for each in listed if each.kind == "project"]
+                files.replace_atomically(path.with_name(_ADOPTED), msgspec.json.encode(adopted))
     except OSError as error:
         raise Unavailable(f"cannot write {path} ({error.strerror})", "check the folder's permissions") from None
     except UnicodeEncodeError:

@@ -36,7 +36,7 @@ def hold_back(settings: Settings, discovered: Sequence[Discovered]) -> list[Skip
     """Return the discovered files whose facts would be doubled, or published against the user's choice."""
     listed = sources.list_sources(settings)
     projects = {each.project for each in discovered}
-    listed = [source for source in listed if source.project in projects]
+    listed = [source for source in listed if source.project in projects and source.kind != "project"]
     hooked = {Path(source.path).resolve() for source in listed if source.kind == "notes" and not source.excluded}
     known = {
         (source.kind == "rules", source.project, file.path): bool(file.is_private)

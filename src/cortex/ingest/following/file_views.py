@@ -13,6 +13,7 @@ from msgspec import structs
 
 from cortex.base import limits
 from cortex.base.rule_scopes import AGENT_FOLDERS
+from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.base.system import files
 from cortex.errors import Conflict, RevisionConflict, Unavailable
 from cortex.importers import discovery
@@ -134,7 +135,9 @@ class BranchView(DiskView):
             local = (self._name(path) for path in on_disk if path.is_relative_to(self._root))
             names = {*self._blobs, *(name for name in local if (self._copy / name).exists())}
             git_files = GitFiles(names, lambda notes: self._copy_files(notes, []))
-        discovered, skipped = discovery.discover(self.adapt_naming(naming), self._mark_tracked, git_files)
+        discovered, skipped = discovery.discover(
+            self.adapt_naming(naming), self._mark_tracked, git_files, reads_home=self._run.source.kind != "project"
+        )
         own = [each for each in discovered if each.path.is_relative_to(self._copy)]
         return (
             [structs.replace(each, path=self._root / each.path.relative_to(self._copy)) for each in own],
@@ -173,8 +176,7 @@ class BranchView(DiskView):
         committed = {*names, *(str(folder / ".gitignore") for folder in above)} & self._blobs.keys()
         local += [self._root / name for name in committed & self._edited]
         for folder in above:
-            local += (self._root / folder / ".obsidian").glob("*.json")
-            local += (self._root / folder / ".obsidian").glob("plugins/templater-obsidian/data.json")
+            local += self._list_vault_settings(self._root / folder)
             for name in _APP_FOLDERS:
                 if (self._root / folder / name).is_dir() and (target := self._prepare(str(folder / name))):
                     target.mkdir()
@@ -185,6 +187,10 @@ class BranchView(DiskView):
                 self._copy_blob(git, name, size)
         for path in local:
             self._copy_local(path)
+
+    def _list_vault_settings(self, folder: Path) -> list[Path]:
+        settings = folder / ".obsidian"
+        return [*settings.glob("*.json"), *settings.glob("plugins/templater-obsidian/data.json")]
 
     def _is_local(self, path: Path, known: Collection[str]) -> bool:
         """Check whether a file counts as it is on disk."""
@@ -263,6 +269,36 @@ class PublishedView(BranchView):
         return super()._is_local(path, self._private)
 
 
+class AdoptedView(PublishedView):
+    """A copy of the published Markdown, and of the files that say which of it to skip. Nothing comes from the disk."""
+
+    def __init__(self, run: SourceRun, root: Path, publication: "Publication", copy: Path) -> None:
+        super().__init__(run, root, publication, copy)
+        regular = {name for name, (mode, _) in self._blobs.items() if mode != _LINK}
+        self.names = set(self._blobs)
+        self.documents = set(filter(is_adoptable, regular))
+        # A link passes scopes on to its target, which discovery takes only if it is in the copy.
+        self._settings = {name for name in regular if ".obsidian" in name.split("/") and name.endswith(".json")}
+        ignore_files = {name for name in regular if PurePosixPath(name).name == ".gitignore"}
+        kept = self.documents | self._settings | ignore_files | (self.names - regular)
+        self._blobs = {name: blob for name, blob in self._blobs.items() if name in kept}
+
+    def copy_documents(self, names: Collection[str]) -> None:
+        self._copy_files({*names, *self._settings}, [])
+
+    def has_copied(self, path: Path) -> bool:
+        """Check whether a located path is the copy of a published document, and neither a link nor behind one."""
+        return str(path) in self._stamps and path.relative_to(self._copy).as_posix() in self.documents
+
+    def _list_vault_settings(self, folder: Path) -> list[Path]:
+        return []
+
+
+def is_adoptable(name: str) -> bool:
+    """Check whether a clone may send a file of this name without its user having asked for it."""
+    return folders.is_markdown(PurePosixPath(name).name) and not is_secret_file(name)
+
+
 def _read_lines(path: Path) -> list[bytes] | None:
     try:
         return files.read_start(path, limits.IMPORT_MARKDOWN_BYTES_MAX).splitlines() if path.is_file() else None
@@ -314,13 +350,15 @@ async def open_view(run: SourceRun) -> AsyncIterator[DiskView]:
 
 @asynccontextmanager
 async def _open_published(run: SourceRun, root: Path) -> AsyncIterator[PublishedView]:
-    from cortex.ingest.following.publication import Publication, describe_drafts  # only a shared memory needs them
+    from cortex.ingest.following import project_record  # only a shared memory needs these modules
+    from cortex.ingest.following.publication import Publication, describe_drafts
     from cortex.ingest.team import clone
     from cortex.ingest.team.refresh import run_git_work
 
     git = await run_git_work(clone.open_git, root)
     with closing(git), tempfile.TemporaryDirectory(prefix="cortex-import-") as folder:
         publication = Publication(run, git)
+        record = await project_record.apply_stops(run)
         await publication.open()
         run.state.commit = publication.commit if publication.has_branch else ""
         view = await asyncio.to_thread(PublishedView, run, root, publication, resolve_path(Path(folder)))
@@ -331,5 +369,10 @@ async def _open_published(run: SourceRun, root: Path) -> AsyncIterator[Published
             raise
         if run.state.problems and await publication.is_overtaken():
             run.is_complete = False
+        if publication.hold and run.is_synced:
+            shared = {name: file.path for name, file in run.state.files.items() if not file.is_private}
+            await run_git_work(publication.mark_differing, shared)
+        if record is not None and record.may_publish and not run.is_preview:
+            await project_record.register_source(run, is_held=publication.hold is not None)
         if drafts := await run_git_work(lambda: view.select_differing(publication.list_drafts())):
             run.state.notes.append(describe_drafts(drafts))

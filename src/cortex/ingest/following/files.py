@@ -105,7 +105,7 @@ async def _import_path(run: SourceRun, view: DiskView, fate: moves.Fate | None) 
     shown = escape_name(source.path)
     path = view.locate(Path(source.path))
     request = msgspec.convert(source.options | {"paths": [str(path)]}, ImportFiles)
-    target = _ChangedFiles(run, view)
+    target = ChangedFiles(run, view)
     if source.kind == "file":
         run.state.file_identity = moves.identify_file(source.path) or run.state.file_identity
     if source.repository and any(resolve_path(each) != each for each in (path, Path(source.path))):
@@ -136,23 +136,8 @@ async def _import_rules(run: SourceRun, view: DiskView) -> ImportReport:
     discovered = await destinations.select_importable(run, discovered, skipped)
     discovered = [each for each in discovered if not (run.is_preview and each.is_private)]
     run.discovered = {escape_name(str(each.path)): each for each in discovered}
-    target = _ChangedFiles(run, view)
-    reports = []
-    target.included = {str(view.locate(each.path)) for each in discovered if each.imported_by}
-    get_batch_key = attrgetter("format", "is_private")
-    for (form, is_private), group in itertools.groupby(sorted(discovered, key=get_batch_key), get_batch_key):
-        similar = list(group)
-        for start in range(0, len(similar), limits.IMPORT_FILES_MAX):
-            batch = similar[start : start + limits.IMPORT_FILES_MAX]
-            request = ImportFiles(
-                paths=[str(view.locate(each.path)) for each in batch],
-                scopes=discovery.map_scopes(batch, build_naming(run.source, shared=False)),
-                format=form,
-                private=is_private,
-                allow_secret="allow_secret" in run.source.options,
-            )
-            reports += (await target.import_changes(request)).files
-    result = await target.finish(reports, skipped)
+    target = ChangedFiles(run, view)
+    result = await target.finish(await target.import_discovered(discovered), skipped)
     for report in result.files:
         if run.is_preview and (report.stored or report.revised):
             file = run.discovered[report.path]
@@ -161,7 +146,7 @@ async def _import_rules(run: SourceRun, view: DiskView) -> ImportReport:
     return result
 
 
-class _ChangedFiles:
+class ChangedFiles:
     """An import target that passes on only the files that changed, and that the source may import."""
 
     def __init__(self, run: SourceRun, view: DiskView) -> None:
@@ -183,6 +168,7 @@ class _ChangedFiles:
             for other in sources.list_sources(run.access.settings)
             if other.id != run.source.id and other.project == run.source.project and other.kind in {"file", "folder"}
             if run.source.kind == "rules" or Path(run.source.path) in Path(other.path).parents
+            if run.source.kind != "project"
         ]
 
     def narrow_to_edits(self) -> list[str]:
@@ -200,6 +186,24 @@ class _ChangedFiles:
             return []
         self._seen.update(run.state.files)
         return edited
+
+    async def import_discovered(self, discovered: Sequence[Discovered]) -> list[FileImported]:
+        reports = []
+        self.included = {str(self._view.locate(each.path)) for each in discovered if each.imported_by}
+        get_batch_key = attrgetter("format", "is_private")
+        for (form, is_private), group in itertools.groupby(sorted(discovered, key=get_batch_key), get_batch_key):
+            similar = list(group)
+            for start in range(0, len(similar), limits.IMPORT_FILES_MAX):
+                batch = similar[start : start + limits.IMPORT_FILES_MAX]
+                request = ImportFiles(
+                    paths=[str(self._view.locate(each.path)) for each in batch],
+                    scopes=discovery.map_scopes(batch, build_naming(self._source, shared=False)),
+                    format=form,
+                    private=is_private,
+                    allow_secret="allow_secret" in self._source.options,
+                )
+                reports += (await self.import_changes(request)).files
+        return reports
 
     async def import_changes(self, request: ImportFiles) -> ImportReport:
         def adapt(target: ImportTarget, naming: NamingContext) -> tuple[ImportTarget, NamingContext]:
@@ -261,9 +265,12 @@ class _ChangedFiles:
         return await self._target.list_documents() if self._run.is_requested and not await self._check_shared() else ()
 
     async def end_document(self, name: str) -> int:
-        if name in self._source.excluded or not self._run.may_continue():
+        if self._is_excluded(name) or not self._run.may_continue():
             return 0
         return await self._target.end_document(name) if self._request.private or await self._claim() else 0
+
+    def _is_excluded(self, name: str) -> bool:
+        return name in self._source.excluded or (not self._request.private and self._run.is_stopped(name))
 
     async def _claim(self) -> bool:
         return self._publication is None or await self._publication.claim()
@@ -363,7 +370,7 @@ class _ChangedFiles:
     def _select_changed(self, listed: Sequence[SourceFile]) -> list[SourceFile]:
         own = []
         for file in listed:
-            if file.name in self._source.excluded or any(map(Path(file.path).is_relative_to, self._others)):
+            if self._is_excluded(file.name) or any(map(Path(file.path).is_relative_to, self._others)):
                 self._run.state.files.pop(file.name, None)
             else:
                 own.append(file)
@@ -375,7 +382,8 @@ class _ChangedFiles:
             unchanged = (file.name for file in own if file.name not in changed)
             self._read_again.update(name for name in unchanged if known[name].read_with != check.STAMPS_VERSION)
         for name in {file.name for file in own} & self._counts.keys() - changed:
-            if not shared_versions.is_last_importer(self._run.state.files[name], self._counts[name]):
+            # More imports are another clone's. Fewer mean that the memory was restored from a backup.
+            if self._run.state.files[name].imports != (self._counts[name].revisions, self._counts[name].last_at):
                 self._read_again.add(name)
         commit = self._view.commit or "HEAD"
         return [

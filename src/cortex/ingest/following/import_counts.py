@@ -1,22 +1,24 @@
-"""The operation with which a checkout learns whether another one has imported its documents."""
+"""The operations with which a checkout learns what other checkouts have imported, and what the project follows."""
 
-from typing import Annotated, Any
+from typing import Annotated, Any, Literal
 
 from msgspec import Meta, json
 
 from cortex.base import limits
 from cortex.base.result import Result
 from cortex.db.connect import Tx
-from cortex.ingest.imports.document_facts import DocumentIndex
+from cortex.ingest.imports.document_facts import DocumentIndex, count_documents
+from cortex.ingest.imports.documents import FollowedChanged, FollowedEntry
 from cortex.ledger.mark_entries import FROM_COMMIT
-from cortex.memory import file_parts
+from cortex.memory import file_parts, team
+from cortex.memory.time_view import compute_effective_now
 from cortex.ops import fields
 from cortex.ops.context import Context
-from cortex.ops.operation import Access, Private, Request, operation
+from cortex.ops.operation import Access, Private, Request, Steps, operation
 
-# SQLite takes the last column from the row with the greatest time.
+# SQLite takes the last columns from the row with the greatest time.
 _IMPORTS = (
-    f"SELECT count(*), ifnull(max(r.recorded_at), ''), m.subject LIKE '{FROM_COMMIT}%'"
+    f"SELECT count(*), ifnull(max(r.recorded_at), ''), m.subject LIKE '{FROM_COMMIT}%', m.digest"
     " FROM json_each(?) AS j CROSS JOIN revision AS r ON r.fact_id = j.value"
     " CROSS JOIN transactions AS own ON own.log = r.log AND own.idx = r.idx"
     " CROSS JOIN transactions AS m ON m.log = own.log AND m.idx = own.batch"
@@ -60,9 +62,99 @@ async def count_imports(ctx: Context, request: CountImports) -> ImportCounts:
     index = DocumentIndex(fields.project_name(ctx, request.project))
 
     def count(tx: Tx, name: str) -> ImportCount:
-        rows: list[Any] = tx.execute(_IMPORTS, (json.encode(index.list_ids(tx, name)).decode(),)).fetchall()
-        revisions, last_at, is_published = rows[0]
+        revisions, last_at, is_published, _ = _read_imports(tx, index, name)
         return ImportCount(name=name, revisions=revisions, last_at=last_at, is_published=bool(is_published))
 
     counts = await ctx.database.read(lambda tx: [count(tx, name) for name in request.names])
     return ImportCounts(documents=counts, accepts_published=True)
+
+
+def _read_imports(tx: Tx, index: DocumentIndex, name: str) -> Any:
+    return tx.execute(_IMPORTS, (json.encode(index.list_ids(tx, name)).decode(),)).fetchall()[0]
+
+
+class PublishedDocument(Result, frozen=True, kw_only=True):
+    """A document whose facts last changed with an import of `commit`."""
+
+    name: str
+    commit: str
+    format: str | None
+
+
+class FollowedRecord(Result, frozen=True, kw_only=True):
+    """What a project follows. `stamp` changes with it and with each import, and is empty if there never was any."""
+
+    stamp: str
+    may_publish: Annotated[bool, Meta(description="Whether the caller may bring the documents up to date.")]
+    entries: list[FollowedEntry] = []
+    documents: list[PublishedDocument] = []
+
+
+class ReadFollowed(Request[FollowedRecord], frozen=True, kw_only=True):
+    """Read what a project follows."""
+
+    detail: Annotated[
+        Literal["stamp", "entries", "documents"], Meta(description="How much to return. Each includes those before it.")
+    ] = "documents"
+    project: fields.Project | None = None
+
+
+@operation(
+    "transfer.read_followed",
+    effect="read",
+    method="read_followed",
+    http=("GET /v1/documents/followed",),
+    access=Access(confined=True),
+    steps=Steps(following="none"),
+)
+async def read_followed(ctx: Context, request: ReadFollowed) -> FollowedRecord:
+    """Show the record of a project's followed documents. Cortex calls this to keep them up to date from a clone."""
+    project = fields.project_name(ctx, request.project)
+
+    def read(tx: Tx) -> FollowedRecord:
+        entries = {} if request.detail == "stamp" else team.read_followed(tx, project)
+        now = compute_effective_now(tx, ctx.now())
+        return FollowedRecord(
+            stamp=team.stamp_followed(tx, project),
+            may_publish=ctx.caller.grant.allows("write"),
+            entries=[
+                FollowedEntry(id=key, micros=micros, is_followed=is_on) for key, (micros, is_on) in entries.items()
+            ],
+            documents=_list_published(tx, project, now) if request.detail == "documents" else [],
+        )
+
+    return await ctx.database.read(read)
+
+
+def _list_published(tx: Tx, project: str, now: str) -> list[PublishedDocument]:
+    index = DocumentIndex(project)
+    documents = []
+    for name in count_documents(tx, project, now):
+        *_, is_published, version = _read_imports(tx, index, name)
+        if is_published:
+            form = index.find_last_format(tx, name)
+            documents.append(PublishedDocument(name=name, commit=version[-20:].hex(), format=form))
+    return documents
+
+
+class UpdateFollowed(Request[FollowedRecord], frozen=True, kw_only=True):
+    """Change what a project follows."""
+
+    entries: Annotated[list[FollowedEntry], Meta(description="The decisions.", max_length=limits.IMPORT_FILES_MAX)]
+    project: fields.Project | None = None
+
+
+@operation(
+    "transfer.update_followed",
+    effect="write",
+    order="gossip",
+    method="update_followed",
+    http=("POST /v1/documents/followed",),
+    access=Access(confined=True),
+)
+async def update_followed(ctx: Context, request: UpdateFollowed) -> FollowedRecord:
+    """Record that a project follows paths, or has stopped. `cortex import` and `cortex document end` call this."""
+    project = fields.project_name(ctx, request.project)
+    entries = tuple(request.entries)
+    await ctx.journal.commit(FollowedChanged(actor=ctx.caller.actor, at=ctx.now(), project=project, entries=entries))
+    return await ctx.call(ReadFollowed(detail="entries", project=project))

@@ -5,11 +5,14 @@ import shlex
 from datetime import UTC, datetime
 from pathlib import Path
 
+from msgspec import structs
+
 from cortex.base import times
 from cortex.base.plurals import format_count
 from cortex.errors import CortexError
 from cortex.importers import document_names
 from cortex.importers.following import check, checkouts, sources
+from cortex.importers.following.sources import FollowedSource, SourceState
 from cortex.ingest import privacy
 from cortex.ingest.imports import documents
 from cortex.ingest.imports.documents import FollowedPath, ImportedDocument
@@ -37,8 +40,12 @@ def list_followed(settings: Settings, project: str | None) -> tuple[list[Followe
     names: set[str] = set()
     for source in check.select_sources(sources.list_sources(settings), None if project is None else [project, USER]):
         state = sources.read_state(settings, source)
-        names.update(state.files.keys() - source.excluded if source.project != USER or project == USER else ())
         pause = check.explain_pause(source)
+        if source.project != USER or project == USER:
+            names.update(state.locate_files().keys() - source.excluded)
+        if source.kind == "project":
+            paths += [] if pause else _list_adopted(source, state)
+            continue
         paths.append(
             FollowedPath(
                 path=escape_name(source.path),
@@ -51,6 +58,18 @@ def list_followed(settings: Settings, project: str | None) -> tuple[list[Followe
     if settings.is_connection and project is not None:  # the files of `user` are on the local list
         paths += list_followed(unbind_settings(settings), USER)[0]
     return paths, names
+
+
+def _list_adopted(source: FollowedSource, state: SourceState) -> list[FollowedPath]:
+    """List the paths that a clone follows for its project. The last one carries the problems of all."""
+    places = [(each.path, each.kind) for each in state.adopted]
+    if state.problems and not places:
+        places = [(source.path, "folder")]
+    paths = [
+        FollowedPath(path=escape_name(path), kind=kind, project=source.project, is_adopted=True)
+        for path, kind in places
+    ]
+    return [*paths[:-1], *(structs.replace(last, problems=state.problems) for last in paths[-1:])]
 
 
 def diagnose_followed(settings: Settings) -> list[Check]:
@@ -79,7 +98,7 @@ def diagnose_followed(settings: Settings) -> list[Check]:
 def list_followed_files(settings: Settings, project: str) -> set[str]:
     """Return the paths of the files that any source of a project follows."""
     listed = check.select_sources(sources.list_sources(settings), [project])
-    return {file.path for source in listed for file in sources.read_state(settings, source).files.values()}
+    return {path for source in listed for path in sources.read_state(settings, source).locate_files().values()}
 
 
 def diagnose_notes(settings: Settings) -> list[Check]:

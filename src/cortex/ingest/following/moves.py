@@ -36,7 +36,7 @@ def follow_move(run: SourceRun, commit: str) -> Fate:
         return "unknown"
     was_committed = read_git(root, "rev-list", "-1", commit or "HEAD", "--", old)
     start = old if was_committed else source.moved_from or old
-    fate, new = _trace(root, commit, start)
+    fate, new = trace_path(root, commit, start)
     if fate != "moved":
         return fate
     if sources.find_source(run.access.settings, structs.replace(source, path=str(root / new))):
@@ -119,7 +119,7 @@ def _rename_document(name: str, old: str, new: str) -> str:
     return f":{name}".replace(f":{escape_name(old)}/", f":{escape_name(new)}/", 1)[1:]
 
 
-def _trace(root: Path, commit: str, path: str) -> tuple[Fate, str]:
+def trace_path(root: Path, commit: str, path: str) -> tuple[Fate, str]:
     for _ in range(MOVES_MAX):
         if _exists(root, commit, path):
             return "moved", path

@@ -1,5 +1,6 @@
 """Marks the facts of followed files that could not be brought up to date. Hooks import this module."""
 
+import os
 from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING, Any
 
@@ -8,7 +9,7 @@ from msgspec import Struct, structs
 from cortex.base import rule_scopes
 from cortex.errors import Unavailable
 from cortex.importers.following import check, sources
-from cortex.importers.following.sources import FollowedSource
+from cortex.importers.following.sources import FollowedSource, SourceState
 from cortex.importers.following.stamps import Stamps
 from cortex.memory.model import DIFFERS_FROM_FILE, NOT_IN_CLONE, POSSIBLY_OUTDATED, TEAM_META_KEY, Fact
 from cortex.memory.team import TEAM_FOLDER, compute_sum, normalize_text
@@ -19,6 +20,7 @@ if TYPE_CHECKING:
 
 UNFINISHED_NOTE = "some followed files changed and are not imported yet, so their facts may be outdated"
 FAILED_NOTE = "some followed files cannot be imported, so their facts may be outdated; `cortex document list` says why"
+PROJECT_NOTE = "some of the project's documents differ in this clone's default branch, so their facts may be outdated"
 TEAM_NOTE = "the team's facts may be outdated, because they cannot be updated; `cortex document list` says why"
 
 
@@ -99,7 +101,9 @@ def find_outdated(
     for source in listed:
         if not holds_projects(settings, source.project):
             continue
-        note = TEAM_NOTE if source.kind == "team" else FAILED_NOTE
+        if source.kind == "project" and source.id in left_ids and check.explain_pause(source):
+            continue  # the clone is gone, and others keep the documents up to date
+        note = {"team": TEAM_NOTE, "project": PROJECT_NOTE}.get(source.kind, FAILED_NOTE)
         failures = sources.read_record(sources.locate_record(settings, source, "state"), _Failures) or _Failures()
         outdated.add(source, failures.outdated, note)
         outdated.notes += [each for each in failures.notes if each not in outdated.notes]
@@ -120,7 +124,20 @@ def _list_edited(settings: Settings, source: FollowedSource) -> list[str]:
     state = sources.read_state(settings, source)
     # Editing a published file does not outdate its facts.
     local = {name: file for name, file in state.files.items() if file.is_private or not state.remote}
-    return [name for name, file in local.items() if stamps.has_changed(file.path)]
+    return [name for name, file in local.items() if stamps.has_changed(file.path)] + _list_fetched(source, state)
+
+
+def _list_fetched(source: FollowedSource, state: SourceState) -> list[str]:
+    """List the documents whose published files have changed since the commit that the memory last had."""
+    root = check.locate_repository(source)
+    if root is None or not (state.remote and state.unshared_range):
+        return []
+    from cortex.importers.following import checkouts  # these are not needed while nothing changes
+    from cortex.settings.document_naming import escape_name
+
+    listing = checkouts.run_git(root, "diff", "--name-only", "--no-renames", "-z", state.unshared_range, "--")
+    changed = {escape_name(str(root / name)) for name in os.fsdecode(listing or b"").split("\0")}
+    return [name for name, path in state.locate_files().items() if path in changed]
 
 
 def _list_origins(fact: Fact) -> list[str]:

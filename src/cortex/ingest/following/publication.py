@@ -2,7 +2,7 @@
 
 import os
 import shlex
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -35,6 +35,7 @@ class Publication:
         self._git = git
         self._name = name_version(run.source, git.root)
         self._version: TeamVersion | None = None
+        self._reference = ""
         self.commit = ""
         self.hold: ImportHold | None = None
         # False if `commit` is only the checkout's, which then serves to tell tracked files from private ones.
@@ -42,21 +43,32 @@ class Publication:
         # The field `published` of the run's requests. It is None for a server that does not know it.
         self.fence: dict[str, str] | None = None
 
+    @property
+    def recorded(self) -> str | None:
+        """The commit that the memory has recorded."""
+        return self._version.commit if self._version else None
+
     async def open(self) -> None:
-        run = self._run
+        await self.compare()
+        if not self.hold:
+            await self.begin(await shared_versions.read_documents(self._run.access.call, self._run.source.project))
+
+    async def compare(self) -> None:
+        """Choose the commit, and find out whether it may replace the memory's text. This changes nothing."""
         await run_git_work(self._choose_commit)
-        if not self.has_branch:
-            return
-        await self._compare()
-        if not run.is_synced:
+        if self.has_branch:
+            await self._compare()
+        if not self._run.is_synced:
             self.hold = self.hold or ordering.OFFLINE
-        if self.hold:
-            return
+        self._run.state.hold = self.hold.reason if self.hold else ""
+
+    async def begin(self, stored: Iterable[str]) -> None:
+        """Prepare to write. `stored` has the names of the memory's documents."""
+        run = self._run
         with suppress(NotFound):
             if (await run.access.call(CountImports(names=[], project=run.source.project))).accepts_published:
                 self.fence = {self._name: self.commit[:40]}
-        stored = await shared_versions.read_documents(run.access.call, run.source.project)
-        await run_git_work(self._adopt_deleted, list(stored))
+        await run_git_work(self._adopt_deleted, [name for name in stored if not run.is_stopped(name)])
         # After a change and its revert the files are the same, but a clone between the two must not import its own.
         if run.replaces or await run_git_work(self._has_new_commits):
             await self.claim()
@@ -66,7 +78,7 @@ class Publication:
         run = self._run
         commit = self.commit[:40]
         for _ in range(_CLAIMS_MAX):
-            recorded = self._version.commit if self._version else None
+            recorded = self.recorded
             if self.hold or run.is_preview or recorded == commit:
                 return self.hold is None
             seconds = await run_git_work(clone.read_seconds, self._git, self.commit)
@@ -90,9 +102,28 @@ class Publication:
     def describe_override(self) -> str:
         source = self._run.source
         words = ["--discover", "--yes"]
-        if source.kind != "rules":
+        if source.kind == "project":
+            words = ["--refresh"]
+        elif source.kind != "rules":
             words = [escape_name(source.path), "--follow", "--project", source.project]
         return shlex.join(["cortex", "import", *words, "--replace"])
+
+    def mark_differing(self, files: Mapping[str, str], commit: str | None = None) -> list[str]:
+        """Mark the documents whose files differ in `commit`, by default the recorded one. `files` has their paths."""
+        state = self._run.state
+        commit = commit or self.recorded
+        if not (files and commit and self.has_branch) or (self.hold and self.hold.is_behind):
+            return []
+        if self.hold and self.hold.reason not in state.notes:
+            state.notes.append(self.hold.reason)
+        if self._git.find_commit(commit):
+            listing = self._git.run("diff-tree", "-r", "-z", "--name-only", commit, self.commit)
+            changed = {escape_name(str(self._git.root / name)) for name in listing.split("\0")}
+            names = [name for name, path in files.items() if path in changed]
+        else:
+            names = list(files) if self.hold else []
+        state.outdated += names
+        return names
 
     def list_drafts(self) -> list[Path]:
         """List the source's files that were changed here since the checkout left the published history."""
@@ -123,6 +154,7 @@ class Publication:
         if branch is not None:
             self.has_branch = True
             self.commit = branch.commit
+            self._reference = branch.reference
             return
         self.hold = self.hold or ImportHold("only pushed files are shared: run `git push`, or `git fetch`")
         self.commit = git.find_commit("HEAD") or git.run("hash-object", "-t", "tree", os.devnull).strip()
@@ -134,6 +166,7 @@ class Publication:
     async def _compare(self) -> None:
         state = self._run.state
         self._version = await self._read_version()
+        state.unshared_range = f"{self.recorded}...{self._reference}" if self.recorded else ""
         if self._run.replaces:
             state.version = None
         elif self._version is not None:
@@ -196,6 +229,8 @@ def covers(source: FollowedSource, root: Path, path: Path) -> bool:
     within = path.relative_to(root).as_posix()
     if source.kind == "rules":
         return discovery.classify_path(within) is not None or (source.finds_notes and note_paths.may_be_note(within))
+    if source.kind == "project":
+        return folders.is_markdown(path.name)
     return source.kind == "file" or folders.may_hold_notes(within)
 
 

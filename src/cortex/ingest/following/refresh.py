@@ -35,6 +35,7 @@ _IMPORTERS = {
     "file": "cortex.ingest.following.files:import_path",
     "folder": "cortex.ingest.following.files:import_path",
     "rules": "cortex.ingest.following.files:import_rules",
+    "project": "cortex.ingest.following.project_documents:import_documents",
     "team": "cortex.ingest.following.team:import_team_memory",
 }
 
@@ -48,6 +49,7 @@ async def refresh_sources(
     *,
     is_for_hook: bool = False,
     may_sync: bool = True,
+    replaces: bool = False,
 ) -> list[FollowedSource]:
     """Import sources again. Return those that stay due, because time ran out or the memory could not be written."""
     deadline = time.monotonic() + seconds
@@ -61,7 +63,9 @@ async def refresh_sources(
     left = []
     for source in due:
         try:
-            is_complete = await _refresh_source(access, source, deadline, is_for_hook=is_for_hook, is_synced=is_synced)
+            is_complete = await _refresh_source(
+                access, source, deadline, is_for_hook=is_for_hook, is_synced=is_synced, replaces=replaces
+            )
         except (Forbidden, Unauthenticated):
             is_complete = source.kind == "team"  # the teammates who may write keep a server's team memory current
         except (Unavailable, OSError):
@@ -74,7 +78,7 @@ async def refresh_sources(
 
 
 async def _refresh_source(
-    access: MemoryAccess, source: FollowedSource, deadline: float, *, is_for_hook: bool, is_synced: bool
+    access: MemoryAccess, source: FollowedSource, deadline: float, *, is_for_hook: bool, is_synced: bool, replaces: bool
 ) -> bool:
     settings = access.settings
     async with lock_source(settings, source, deadline) as is_locked:
@@ -89,6 +93,7 @@ async def _refresh_source(
         with begin_run(access, latest, deadline, is_for_hook=is_for_hook) as run:
             run.is_published = await sharing.is_published(access, latest)
             run.is_synced = is_synced
+            run.replaces = replaces
             try:
                 await pkgutil.resolve_name(_IMPORTERS[latest.kind])(run)
             except (Forbidden, Unauthenticated, Unavailable):
@@ -97,6 +102,8 @@ async def _refresh_source(
                 if not isinstance(error, CortexError):
                     _log.exception("cannot import a followed source")
                 run.state.problems[escape_name(run.source.path)] = str(error) or type(error).__name__
+        if run.has_ended:
+            sources.remove_source(settings, run.source)
         return run.is_complete
 
 

@@ -1,6 +1,7 @@
 """The state of one import of a followed source."""
 
 import time
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -40,6 +41,10 @@ class SourceRun:
     replaces: bool = False
     # True for a dry run of the published files.
     is_preview: bool = False
+    # Tells whether the project has stopped following a shared document of the source.
+    is_stopped: Callable[[str], bool] = lambda _name: False
+    # True if the project has stopped following the whole source, which then leaves the list.
+    has_ended: bool = False
     # The rule files that were found, by the path in their reports. In a preview, also the start of their facts.
     discovered: dict[str, Discovered] = field(default_factory=dict)
     previews: dict[str, list[str]] = field(default_factory=dict)

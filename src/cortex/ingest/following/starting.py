@@ -149,7 +149,7 @@ async def follow_source(access: MemoryAccess, source: FollowedSource, *, replace
 
 
 def describe_source(
-    kind: Literal["file", "folder", "rules"], path: Path, naming: NamingContext, actor: str
+    kind: Literal["file", "folder", "rules", "project"], path: Path, naming: NamingContext, actor: str
 ) -> FollowedSource:
     """Describe a resolved path as a source of the project `naming.project`."""
     folder = path.parent if kind == "file" else path

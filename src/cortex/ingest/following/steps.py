@@ -93,6 +93,8 @@ async def _refresh(
 ) -> OutdatedFiles:
     """Import the changed files of these projects, and return those that are still outdated."""
     grant = call.caller.grant
+    if may_wait and call.backend.local is None and (projects is None or call.caller.project in projects):
+        await _ask_for_stamp(call)
     left = await asyncio.to_thread(check.list_changed_sources, call.settings, projects)
     left = [source for source in left if grant.reach.includes(source.project)]
     unfinished = []
@@ -110,6 +112,24 @@ async def _refresh(
     if unfinished and UNFINISHED_NOTE not in found.notes:
         found.notes.append(UNFINISHED_NOTE)
     return found
+
+
+async def _ask_for_stamp(call: FollowedCall) -> None:
+    """Find out whether the server has news of the documents that the project follows in the caller's clone."""
+    from cortex.ingest.following import adoption  # only a server's client needs these modules
+    from cortex.ingest.following.import_counts import ReadFollowed
+
+    project = call.caller.project
+    if call.folder is None or adoption.find_clone(call.folder) is None:
+        return
+    # An application that has only a server's URL may happen to run in a clone.
+    if call.caller.face == "python" and not (
+        call.settings.is_connection or sources.locate_folder(call.settings).exists()
+    ):
+        return
+    with suppress(CortexError):  # an older server has no record, and the read itself reports an outage
+        record = await call.backend.send(ReadFollowed(detail="stamp", project=project))
+        await asyncio.to_thread(adoption.notice_stamp, call.settings, project, call.folder, record.stamp)
 
 
 async def refresh_user_files(call: OperationCall) -> None:
@@ -225,7 +245,9 @@ async def _end_documents(call: FollowedCall, request: "EndDocuments") -> "Import
 
     project = call.name_project(request)
     call.caller.grant.check_project(project)
-    return await stopping.end_followed(call.settings, request, project, call.folder, call.proceed)
+    if call.backend.local is None:  # the clone may not know yet what the project follows
+        await _refresh(call, (project,))
+    return await stopping.end_followed(call.access, request, project, call.folder, call.proceed)
 
 
 async def _rename_project(call: FollowedCall, request: "RenameProject") -> "ProjectSummary":

@@ -1,7 +1,7 @@
 """Stopping to follow files, with or without ending their facts."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
 
 from msgspec import structs
@@ -9,15 +9,17 @@ from msgspec import structs
 from cortex.base import limits
 from cortex.errors import Invalid
 from cortex.importers.following import sources
-from cortex.importers.following.sources import FollowedSource
+from cortex.importers.following.sources import FollowedFile, FollowedSource, SourceState
+from cortex.ingest.following import project_record
 from cortex.ingest.imports.documents import EndDocuments, ImportedDocuments, make_unfollowed_error
+from cortex.ingest.imports.memory_access import MemoryAccess
 from cortex.settings import Settings
 from cortex.settings.document_naming import escape_name
 from cortex.settings.project_detection import resolve_path
 
 
 async def end_followed(
-    settings: Settings,
+    access: MemoryAccess,
     request: EndDocuments,
     project: str,
     folder: Path | None,
@@ -26,11 +28,14 @@ async def end_followed(
     """Stop following the named documents and paths, then end their facts unless the request keeps them.
 
     Only a caller with a `folder` on this machine can name a path, which stands for all its documents.
+    Published files are no longer followed by any clone.
     """
-    changes, names, unfollowed = await asyncio.to_thread(_plan_changes, settings, request.names, project, folder)
+    settings = access.settings
+    changes, names, unfollowed, stops = await asyncio.to_thread(_plan_changes, settings, request.names, project, folder)
     if request.keep_facts and (others := [name for name in request.names if name not in unfollowed]):
         raise make_unfollowed_error(others[0])
     if not request.dry_run:
+        await project_record.stop_following(access, project, stops)
         await asyncio.to_thread(sources.change_sources, settings, lambda each: changes.get(each.id, each))
     result = ImportedDocuments(project=project, documents=[], unfollowed=[] if request.dry_run else unfollowed)
     for start in range(0, 0 if request.keep_facts else len(names), limits.IMPORT_FILES_MAX):
@@ -41,28 +46,42 @@ async def end_followed(
 
 def _plan_changes(
     settings: Settings, arguments: list[str], project: str, folder: Path | None
-) -> tuple[dict[str, FollowedSource | None], list[str], list[str]]:
-    """Return the changed sources by id, the documents to end, and the arguments that were followed."""
+) -> tuple[dict[str, FollowedSource | None], list[str], list[str], list[str]]:
+    """Return the changed sources by id, the documents to end, the followed arguments, and the project's stops."""
+    stops: list[str] = []
     changes: dict[str, FollowedSource | None] = {}
     documents = {argument: [argument] for argument in arguments}
     followed: set[str] = set()
     paths = {} if folder is None else {escape_name(str(resolve_path(folder / each))): each for each in arguments}
-    for source in sources.list_sources(settings):
-        if source.project != project:
-            continue
-        state = sources.read_state(settings, source)
+    for source, state in _list_sources(settings, project):
+        shared = {name for name, file in state.files.items() if state.remote and not file.is_private}
         if (argument := paths.get(escape_name(source.path))) is not None:
             if source.kind == "notes":
                 raise Invalid(f"{argument!r} is followed by the hooks", "run `cortex install --no-follow-memory`")
             documents[argument] = [*(documents[argument] if argument in followed else ()), *state.files]
             followed.add(argument)
             changes[source.id] = None
+            stops += [*shared, *project_record.list_entry_names(source)[:1]] if state.entries or shared else []
             continue
         named = {name: name if name in documents else paths.get(file.path) for name, file in state.files.items()}
         if excluded := {name: argument for name, argument in named.items() if argument is not None}:
             documents |= {argument: [name] for name, argument in excluded.items()}
             followed.update(excluded.values())
+            stops += shared & excluded.keys()
             remaining = structs.replace(source, excluded=tuple(dict.fromkeys((*source.excluded, *excluded))))
             changes[source.id] = None if source.kind == "file" else remaining
     names = dict.fromkeys(name for each in documents.values() for name in each)
-    return changes, list(names), [argument for argument in documents if argument in followed]
+    return changes, list(names), [argument for argument in documents if argument in followed], stops
+
+
+def _list_sources(settings: Settings, project: str) -> Iterator[tuple[FollowedSource, SourceState]]:
+    """List a project's sources. Each adopted path counts as one. It has no id, because it is not on the list."""
+    for source in sources.list_sources(settings):
+        if source.project != project:
+            continue
+        state = sources.read_state(settings, source)
+        if source.kind != "project":
+            yield source, state
+        for each in state.adopted:
+            files = {name: FollowedFile(path=path) for name, path in each.files.items()}
+            yield structs.replace(source, id="", kind=each.kind, path=each.path), structs.replace(state, files=files)

@@ -1,20 +1,23 @@
 """Operations that list imported documents and end their facts."""
 
 from collections.abc import Awaitable, Callable
-from typing import Annotated
+from typing import Annotated, ClassVar
 
 from msgspec import Meta
 
-from cortex.base import limits
+from cortex.base import ids, limits, times
 from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.errors import Invalid, NotFound
 from cortex.ingest.imports import document_endings, document_facts
 from cortex.ingest.imports.commit_fence import Published, fence_writes
+from cortex.ledger.chain import LogAppender
+from cortex.memory import team
 from cortex.memory.time_view import compute_effective_now
 from cortex.ops import fields
 from cortex.ops.context import Context
-from cortex.ops.operation import Access, Cli, Private, Remote, Request, Steps, operation
+from cortex.ops.journal import Command
+from cortex.ops.operation import Access, Cli, Order, Private, Remote, Request, Steps, operation
 
 
 class ImportedDocument(Result, frozen=True, kw_only=True):
@@ -32,6 +35,7 @@ class FollowedPath(Result, frozen=True, kw_only=True):
 
     `kind` is `file`, `folder`, `rules` (found by discovery), `team` (shared through git) or `notes` (kept by clients).
     `paused` says why changes do not count at present. `problems` says, by path, why files could not be imported.
+    If `is_adopted`, this clone follows the path because the project does.
     """
 
     path: str
@@ -39,6 +43,33 @@ class FollowedPath(Result, frozen=True, kw_only=True):
     project: str
     paused: str | None = None
     problems: dict[str, str] = {}
+    is_adopted: bool = False
+
+
+class FollowedEntry(Result, frozen=True, kw_only=True):
+    """A project's decision to follow a path, or to stop. The id is a hash of its name. The latest decision counts."""
+
+    id: Annotated[str, Meta(pattern=r"\A[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}\Z", extra={"form": "a UUID"})]
+    is_followed: bool
+    micros: Annotated[int, Meta(description="Its Unix time in microseconds. 0 means now.", ge=0)] = 0
+
+
+class FollowedChanged(Command[None], frozen=True, kw_only=True, tag="followed_changed"):
+    """The command that records decisions, except those that a later one has overruled."""
+
+    order: ClassVar[Order] = "gossip"
+
+    project: str
+    entries: tuple[FollowedEntry, ...]
+
+    def apply(self, tx: Tx, log: LogAppender) -> None:
+        known = team.read_followed(tx, self.project)
+        for entry in self.entries:
+            last, _ = known.get(entry.id, (0, False))
+            now = max(times.to_micros(self.at), last + 1)
+            micros = min(entry.micros or now, now)
+            if micros > last:
+                team.write_followed(log, self.project, entry.id, micros, is_followed=entry.is_followed)
 
 
 class ImportedDocuments(Result, frozen=True, kw_only=True):
@@ -165,8 +196,12 @@ async def end_documents(ctx: Context, request: EndDocuments) -> ImportedDocument
         raise Invalid("an API key cannot end a private document", "end it with Cortex on your own machine")
     if request.keep_facts:  # `ingest/following` handles the request if anything is followed
         raise make_unfollowed_error(request.names[0])
-    ctx = fence_writes(ctx, project, request.published)
     now = ctx.now()
+    is_stop = not (request.missing or request.dry_run)
+    if is_stop and await ctx.database.read(lambda tx: team.stamp_followed(tx, project)):
+        stops = tuple(FollowedEntry(id=ids.uuid8(name), is_followed=False) for name in dict.fromkeys(request.names))
+        await ctx.journal.commit(FollowedChanged(actor=ctx.caller.actor, at=now, project=project, entries=stops))
+    ctx = fence_writes(ctx, project, request.published)
     ended = [
         ImportedDocument(
             name=name,

@@ -173,6 +173,8 @@ class HookRun:
         self.refusal: CortexError | None = None
         # The URLs of the servers that this hook may wait for.
         self.admitted: set[str] = set()
+        # The stamp of the project's followed documents, if the server sent it with a briefing.
+        self.followed_stamp: str | None = None
 
 
 RUN: ContextVar[HookRun] = ContextVar("hook_run")

@@ -3,6 +3,7 @@
 import contextvars
 import threading
 import time
+from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 
@@ -15,7 +16,7 @@ from cortex.ingest.following import outdated
 from cortex.integrations.hooks import error_log, events, save_queue
 from cortex.integrations.hooks.recall_from_file import HookFiles
 from cortex.memory.project_location import locate_project
-from cortex.memory.prompts.hook_query import HookQuery
+from cortex.memory.prompts.hook_query import HookFacts, HookQuery
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER
 
@@ -25,6 +26,26 @@ _POLL_SECONDS = 0.01
 # The time for embedding in the background after a session starts. Later turns and sessions continue the work.
 _EMBED_MS = 120_000
 _UNFINISHED = "Some imported files have just changed, and their facts below may be outdated. A search has the new text."
+
+
+def select_current(
+    config: Settings,
+    flags: dict[str, str],
+    project: str,
+    folder: Path,
+    started: float | None,
+    select: Callable[[], HookFacts],
+) -> tuple[HookFacts, list[str]]:
+    """Select a briefing's facts after importing the changed files. Also return the notes of that import."""
+    notes = refresh_for_briefing(config, flags, project, folder, started)
+    found = select()
+    if (stamp := events.RUN.get().followed_stamp) is not None:
+        from cortex.ingest.following import adoption  # only a server's client needs it
+
+        if adoption.notice_stamp(config, project, folder, stamp):
+            notes = refresh_for_briefing(config, flags, project, folder, started)
+            found = select()
+    return found, notes
 
 
 def refresh_for_briefing(

@@ -61,23 +61,27 @@ def answer_start(
     if not ((unsaved or has_memory(config)) and _begin_session(home, event)):
         return []
     budget = min(config.recall_tokens, limits.HOOK_RECALL_TOKENS)
+    activity.note_use(config, event, location.name)
+    query = HookQuery(project=location.name, former_projects=location.elsewhere, max_tokens=budget)
+
+    def select() -> HookFacts:
+        if not unsaved:
+            return _select(config, event, query, files)
+        files.close()  # the snapshot must be newer than the list of changes
+        return _select_with_unsaved(config, event, query, unsaved)
+
     outdated = None
     if may_follow_files(config):
         from cortex.integrations.hooks import followed_files  # most memories follow no files
 
         files.close()  # the briefing must include the imported changes
-        doubts = followed_files.refresh_for_briefing(config, flags, location.name, event.folder, started)
+        found, doubts = followed_files.select_current(config, flags, location.name, event.folder, started, select)
         notes = [*notes, *doubts]
         outdated = followed_files.read_results(config, location.name, has_doubts=bool(doubts))
+    else:
+        found = select()
     if (location.unconnected or location.left_local) and location.notice:
         notes = [*notes, location.notice]
-    activity.note_use(config, event, location.name)
-    query = HookQuery(project=location.name, former_projects=location.elsewhere, max_tokens=budget)
-    if unsaved:
-        files.close()  # the snapshot must be newer than the list of changes
-        found = _select_with_unsaved(config, event, query, unsaved)
-    else:
-        found = _select(config, event, query, files)
     if event.source in {"resume", "fork"}:
         with sessions.open_session_state(home, event.context) as state:
             conversation = Conversation(event, state)

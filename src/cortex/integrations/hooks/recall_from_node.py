@@ -41,12 +41,15 @@ def select_shared_facts(settings: Settings, query: HookQuery) -> HookFacts:
     if run.outage is None:
         is_optional = _is_optional(settings, query)
         try:
-            return select_facts(settings, query, None)
+            selected = select_facts(settings, query, None)
         except CortexError as error:
             if is_optional or (query.anchored and isinstance(error, Invalid)):  # an older server has no anchors
                 raise
             error_log.write_line(settings.home, f"the shared facts were left out: {error.message}")
             run.outage = error
+        else:
+            run.followed_stamp = selected.followed_stamp
+            return selected
     notes = [] if query.anchored else [f"This briefing is incomplete, and has no shared facts: {run.outage.message}."]
     return HookFacts(facts=[], notes=notes)
 

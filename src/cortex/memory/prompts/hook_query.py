@@ -80,6 +80,7 @@ class HookFacts(Selection, frozen=True, kw_only=True):
     For a briefing, `loaded` holds the sections of `without_documents`. The hook checks them, but does not show them.
     `note_parts` maps the section that leads a note to the note's other sections, which are shown only after it.
     `aliases` are the project's former names, under which a client may still have private facts.
+    For a briefing, `followed_stamp` is the stamp of the record of the project's followed documents.
     """
 
     passages: dict[str, str] = {}
@@ -87,6 +88,7 @@ class HookFacts(Selection, frozen=True, kw_only=True):
     scores: PromptScores | None = None
     loaded: list[Fact] = []
     aliases: list[str] = []
+    followed_stamp: str | None = None
 
     def list_part_ids(self) -> set[str]:
         return {part for parts in self.note_parts.values() for part in parts}

@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from cortex.base import times
 from cortex.ledger.mark_entries import PROPOSAL
-from cortex.memory import captured, lookup
+from cortex.memory import captured, lookup, team
 from cortex.memory.checks import junk
 from cortex.memory.recall import fading
 from cortex.memory.review import decisions, undo_log, updates
@@ -180,6 +180,8 @@ def _find_change(reader: RowReader, row: FactRow, reviewer: str) -> ReviewCase |
     """Return a case if another agent changed the fact's text or end time since the last review."""
     if any(row.has_tag(captured.make_memory_tag(client)) for client in captured.FOLLOWED_CLIENTS):
         return None  # the fact mirrors a client's memory file
+    if team.is_from_commit(reader.sources[row.file].tx, row.log, row.idx):
+        return None  # people merged this change, and an agent only happened to import it
     reviewed = reader.read_decided_topics(row.file, row.id).get(decisions.REVIEWED)
     history = select_latest_revisions(reader.sources[row.file].tx, row.id, _HISTORY_MAX)
     stamps = [decisions.stamp_revision(salt, until) for *_, salt, until in history]

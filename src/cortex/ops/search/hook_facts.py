@@ -17,6 +17,7 @@ from cortex.memory.prompts import meaning_match, selection, terms
 from cortex.memory.prompts.hook_query import NO_FACTS, HookFacts, HookQuery, PromptEmbedding
 from cortex.memory.prompts.meaning_match import PromptSearches
 from cortex.memory.sources import FactSource
+from cortex.memory.team import stamp_followed
 from cortex.memory.time_view import TimeView
 from cortex.ops import fields
 from cortex.ops.context import Context
@@ -82,6 +83,9 @@ async def select_hook_facts(ctx: Context, request: SelectHookFacts) -> HookFacts
         aliases = await ctx.database.read(partial(read_aliases, settings=ctx.settings, has_key=True))
         former = [old for old, new in aliases.items() if new == names[0] and ctx.reach.includes(old)]
         selected = structs.replace(selected, aliases=former)
+        if prompt is None and not request.anchored:
+            stamp = await ctx.database.read(partial(stamp_followed, project=names[0]))
+            selected = structs.replace(selected, followed_stamp=stamp)
     scores = selected.scores
     if scores is not None and searches is not None and not searches.is_foreign:
         scores = structs.replace(scores, embedding=await _export_embedding(ctx, subject, searches))

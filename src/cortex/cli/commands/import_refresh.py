@@ -1,0 +1,105 @@
+"""The `cortex import --refresh` command, which brings a project's followed documents up to date from a clone."""
+
+import asyncio
+from contextlib import closing
+from pathlib import Path
+
+from msgspec import Struct
+
+from cortex.base.plurals import format_count
+from cortex.base.system.git_runner import run_git
+from cortex.base.system.invocation import get_current_folder
+from cortex.cli import terminal
+from cortex.cli.click_classes import Globals
+from cortex.cli.load_settings import load
+from cortex.cli.run import follow_project, print_result
+from cortex.client.following import open_access
+from cortex.errors import Forbidden, Invalid, NotFound
+from cortex.importers.following import check, checkouts, sources
+from cortex.importers.following.sources import SourceState
+from cortex.ingest import git_origins
+from cortex.ingest.following import adoption
+from cortex.ingest.following.import_counts import ReadFollowed
+from cortex.ingest.following.publication import choose_remote
+from cortex.ingest.following.refresh import refresh_sources
+from cortex.ingest.team import clone
+from cortex.memory.project_aliases import load_server_aliases, resolve_alias
+from cortex.settings import Settings
+from cortex.settings.connections import bind_settings
+
+FETCH_SECONDS = 600
+
+
+class Refreshed(Struct, frozen=True, kw_only=True):
+    """The followed documents of a clone, its published commit, and the reasons why some are not up to date."""
+
+    project: str
+    commit: str
+    documents: list[str]
+    problems: list[str]
+
+
+def refresh(options: Globals, *, replaces: bool) -> int:
+    local = load(options).settings
+    project = follow_project(local)
+    settings = bind_settings(local, project)
+    folder = get_current_folder()
+    if settings.url is None:
+        raise Invalid(f"{project!r} is not on a server", "run `cortex connect`, or set CORTEX_URL and CORTEX_KEY")
+    if (root := adoption.find_clone(folder)) is None:
+        raise NotFound("this folder is not in a clone with a remote", "run this in the project's repository")
+    result = asyncio.run(_refresh_clone(settings, project, folder, root, replaces=replaces))
+    if options.json:
+        print_result(result, as_json=True)
+    elif result.problems:
+        terminal.note(map(terminal.one_line, ["some documents are not up to date:", *result.problems]))
+    else:
+        count = format_count(len(result.documents), "document")
+        terminal.say([terminal.one_line(f"{result.project}: {count} up to date at commit {result.commit[:8]}")])
+    return 1 if result.problems else 0
+
+
+async def _refresh_clone(settings: Settings, project: str, folder: Path, root: Path, *, replaces: bool) -> Refreshed:
+    async with open_access(settings, folder) as access:
+        record = await access.call(ReadFollowed(detail="stamp", project=project))
+        if not record.may_publish:
+            raise Forbidden("cannot update the documents: the API key is read-only", "use a key with the scope `write`")
+        project = resolve_alias(load_server_aliases(settings), project)
+        source = adoption.describe_clone(settings, project, folder)
+        _complete_clone(root, source)
+        source = sources.add_source(settings, sources.find_source(settings, source) or source)
+        listed = check.select_sources(sources.list_sources(settings), [project])
+        own = [
+            each for each in listed if each.repository == source.repository and each.kind in {"file", "folder", "rules"}
+        ]
+        due = [*(each for each in own if sources.read_state(settings, each).remote), source]
+        for each in due:
+            sources.expire_source(settings, each)
+        left = await refresh_sources(access, due, replaces=replaces)
+    states = [sources.read_state(settings, each) for each in due]
+    problems = [f"{each.path}: the import did not finish; try again" for each in left]
+    problems += [f"{each.path}: {pause}" for each in due if (pause := check.explain_pause(each))]
+    problems += [f"{path}: {problem}" for state in states for path, problem in state.problems.items()]
+    problems = problems or list(filter(None, (state.hold for state in states)))[:1]
+    problems = problems or [f"{name}: only a clone that follows it can import it" for name in states[-1].outdated]
+    private = {name for state in states for name, file in state.files.items() if file.is_private}
+    documents = sorted({name for state in states for name in state.locate_files()} - private)
+    if not (documents or problems):
+        raise NotFound(f"{project!r} follows no documents of this repository", "run `cortex import --discover` once")
+    return Refreshed(project=project, commit=states[-1].commit, documents=documents, problems=problems)
+
+
+def _complete_clone(root: Path, source: sources.FollowedSource) -> None:
+    """Fetch what a CI job's checkout leaves out: the history that orders commits, and the default branch's name."""
+    with closing(clone.open_git(root)) as git:
+        remote = choose_remote(git, source, SourceState())
+    common = git.folders.common
+    if remote is None or not git_origins.read_cut_off(common):
+        return
+    branches = f"+refs/heads/*:refs/remotes/{remote.name}/*"
+    commands = [("fetch", "--quiet", "--no-tags", "--unshallow", "--", remote.name, branches)]
+    if not checkouts.read_remote_head(common, remote.name):
+        commands.append(("remote", "set-head", "--auto", "--", remote.name))
+    for command in commands:
+        if run_git(root, *command, timeout_seconds=FETCH_SECONDS, ok_codes=None).returncode:
+            terminal.note([f"warning: `git {command[0]}` failed, so this shallow clone may lack the needed history"])

@@ -1,0 +1,237 @@
+"""Importing the documents that a project follows, from a clone whose user only connected.
+
+The server's names are only compared with those in the published commit. They never lead to a file on the disk.
+"""
+
+import asyncio
+import tempfile
+from collections.abc import Collection
+from contextlib import closing
+from pathlib import Path, PurePosixPath
+from typing import Literal
+
+from msgspec import structs
+
+from cortex.base import ids, limits
+from cortex.git.program import Git
+from cortex.importers import discovery
+from cortex.importers.discovery import Discovered
+from cortex.importers.following import sources
+from cortex.importers.following.sources import AdoptedPath
+from cortex.importers.sources.folders import SkippedFile
+from cortex.ingest.following import moves, project_record
+from cortex.ingest.following.file_views import AdoptedView, is_adoptable
+from cortex.ingest.following.files import ChangedFiles
+from cortex.ingest.following.import_counts import FollowedRecord
+from cortex.ingest.following.project_record import NOTES, RULES, find_start, find_stop
+from cortex.ingest.following.publication import Publication
+from cortex.ingest.following.source_run import RETRY_SECONDS, SourceRun, build_naming
+from cortex.ingest.imports.documents import FollowedEntry
+from cortex.ingest.imports.import_request import ImportFiles
+from cortex.ingest.team import clone
+from cortex.ingest.team.refresh import run_git_work
+from cortex.settings.document_naming import escape_name
+from cortex.settings.project_detection import resolve_path
+
+
+async def import_documents(run: SourceRun) -> None:
+    """Bring the project's documents up to date, and mark those for which this clone cannot do so."""
+    record = await project_record.read_record(run, "documents") if run.is_published else None
+    if record is None:
+        run.state.adopted = []
+        return
+    git = await run_git_work(clone.open_git, Path(run.source.path))
+    with closing(git), tempfile.TemporaryDirectory(prefix="cortex-import-") as folder:
+        publication = Publication(run, git)
+        await publication.compare()
+        run.state.commit = publication.commit if publication.has_branch else ""
+        # Only a commit that the memory has, or had before a restore, shows that this is the project's repository.
+        if publication.has_branch and not (publication.recorded or run.state.adopted):
+            return
+        view = await asyncio.to_thread(AdoptedView, run, git.root, publication, resolve_path(Path(folder)))
+        documents = _ProjectDocuments(run, git, publication, view, record)
+        may_import = record.may_publish and not publication.hold
+        if may_import:
+            await project_record.write_entries(run, await run_git_work(documents.trace_moves))
+        await run_git_work(documents.select)
+        if may_import:
+            await documents.import_selected()
+        documents.record_paths()
+        await run_git_work(documents.mark_outdated)
+        if not record.may_publish:  # the API key may be replaced
+            run.stamps.expire_after(RETRY_SECONDS)
+        if run.state.problems and await publication.is_overtaken():
+            run.is_complete = False
+
+
+class _ProjectDocuments:
+    """The project's documents in one commit. A file is known by its path `within` the repository."""
+
+    def __init__(
+        self, run: SourceRun, git: Git, publication: Publication, view: AdoptedView, record: FollowedRecord
+    ) -> None:
+        self._run = run
+        self._git = git
+        self._publication = publication
+        self._view = view
+        self._prefix = project_record.find_prefix(run.source, git.root)
+        self._stored = {document.name: document for document in record.documents}
+        by_name = {self._name(within): within for within in view.names}
+        named = (name for name in (*self._stored, *run.state.files) if name.startswith(self._prefix))
+        known = {by_name.get(name, name.removeprefix(self._prefix)) for name in named}
+        # The files that the project has or had documents of. The commit may lack them.
+        self._known = set(filter(_is_plain_path, known))
+        self._own = [each for each in sources.list_sources(run.access.settings) if self._is_own(each)]
+        # The documents that the user's own sources import, with their options.
+        self._left = {
+            name
+            for source in (self._own if record.may_publish else ())
+            for name, file in sources.read_state(run.access.settings, source).files.items()
+            if not (file.is_private or name in source.excluded)
+        }
+        self._discovered: dict[str, Discovered] = {}
+        self._skipped: list[SkippedFile] = []
+        # The followed files, each with the kind and path of what makes the project follow it.
+        self._selected: dict[str, tuple[Literal["file", "folder", "rules"], str]] = {}
+        self._has_imported = False
+
+    def trace_moves(self) -> list[FollowedEntry]:
+        """Return entries for the new paths of the followed folders and single files that git has moved."""
+        missing = self._known - self._view.names
+        folders = self._list_folders(missing) - self._list_folders(self._view.names)
+        places = dict.fromkeys(folders, "/")
+        for within in missing:
+            is_rule = self._start(RULES) and discovery.classify_path(within)
+            if not (self._list_folders([within]) or is_rule or find_stop(self._run.state, self._name(within))):
+                places[within] = ""
+        entries = []
+        for old, ending in places.items():
+            fate, new = moves.trace_path(self._git.root, self._publication.commit, old)
+            entry_id = ids.uuid8(self._name(new + ending))
+            if fate == "moved" and entry_id not in self._run.state.entries:
+                entries.append(FollowedEntry(id=entry_id, is_followed=True, micros=self._start(old + ending) or 1))
+        return entries
+
+    def select(self) -> None:
+        """Choose the followed files, and drop the others from the state, so that their facts stay as they are."""
+        run = self._run
+        if self._start(RULES) or self._known:
+            self._discover()
+        for within in sorted(self._view.documents | self._known):
+            if self._name(within) not in self._left and (origin := self._find_origin(within)):
+                self._selected[within] = origin
+        followed = {self._name(within) for within in self._selected}
+        stopped = {name for name in run.state.files.keys() - followed if find_stop(run.state, name)}
+        run.state.files = {name: file for name, file in run.state.files.items() if name not in stopped | self._left}
+        run.is_stopped = lambda name: name not in followed
+
+    def record_paths(self) -> None:
+        """Record the selected files that have documents, for listings and for `document end`."""
+        state = self._run.state
+        paths: dict[tuple[str, str], AdoptedPath] = {}
+        for within, (kind, place) in self._selected.items():
+            name = self._name(within)
+            if name in state.files or (name in self._stored and not self._was_read(within)):
+                adopted = paths.setdefault((kind, place), AdoptedPath(kind, str(self._git.root / place), {}))
+                adopted.files[name] = escape_name(str(self._git.root / within))
+        state.adopted = list(paths.values())
+
+    async def import_selected(self) -> None:
+        if not (self._selected or self._run.state.files):
+            return
+        self._has_imported = True
+        view = self._view
+        root = self._git.root
+        await self._publication.begin(self._name(within) for within in self._selected if is_adoptable(within))
+        present = [within for within in self._selected if within in view.documents]
+        await asyncio.to_thread(view.copy_documents, present)
+        present = [within for within in present if view.has_copied(view.locate(root / within))]
+        rules = [self._discovered[within] for within in present if self._is_discovered(within)]
+        target = ChangedFiles(self._run, view)
+        reports = await target.import_discovered(rules)
+        origins = {self._selected[within] for within in present if not self._is_discovered(within)}
+        for kind in ("folder", "file"):
+            # A folder's import skips the same files as the import of the clone that followed it first.
+            paths = sorted(str(view.locate(root / place)) for each, place in origins if each == kind)
+            for start in range(0, len(paths), limits.IMPORT_FILES_MAX):
+                request = ImportFiles(paths=paths[start : start + limits.IMPORT_FILES_MAX])
+                report = await target.import_changes(request)
+                reports += report.files
+                self._skipped += report.passed_over
+        await target.finish(reports, self._skipped)
+
+    def mark_outdated(self) -> None:
+        """Record the documents whose files differ between this clone and the commit that their facts are from."""
+        publication = self._publication
+        by_commit: dict[str | None, dict[str, str]] = {}
+        for within in self._selected:
+            document = self._stored.get(self._name(within))
+            if document and not self._was_read(within):
+                # A clone records its commit without importing the files that it may not send.
+                commit = None if is_adoptable(within) else document.commit
+                by_commit.setdefault(commit, {})[document.name] = escape_name(str(self._git.root / within))
+        for commit, files in by_commit.items():
+            names = publication.mark_differing(files, commit)
+            if publication.hold:
+                self._run.state.problems |= {files[name]: publication.hold.reason for name in names}
+        if by_commit and publication.hold and not publication.has_branch:
+            self._run.state.notes.append(publication.hold.reason)
+
+    def _was_read(self, within: str) -> bool:
+        return self._has_imported and is_adoptable(within)
+
+    def _discover(self) -> None:
+        run = self._run
+        if self._start(NOTES) or not self._start(RULES):
+            run.source = structs.replace(run.source, options={"notes": True})
+        naming = structs.replace(build_naming(run.source, shared=False), root=self._git.root)
+        discovered, skipped = self._view.discover(naming, [])
+        shared = (each for each in discovered if not each.is_private)
+        self._discovered = {each.path.relative_to(self._git.root).as_posix(): each for each in shared}
+        self._skipped = skipped if self._start(RULES) else []
+
+    def _find_origin(self, within: str) -> tuple[Literal["file", "folder", "rules"], str] | None:
+        """Return the kind and path of the most specific entry that covers a file, unless it was stopped later."""
+        name = self._name(within)
+        stop = find_stop(self._run.state, name)
+        if self._start(within):
+            return "file", within
+        for folder in map(str, PurePosixPath(within).parents):
+            if self._start(f"{folder}/") > stop:
+                return "folder", folder
+        if self._start(RULES) > stop and within in self._discovered:
+            return "rules", "."
+        if stop or within not in self._known:
+            return None
+        file = self._run.state.files.get(name)
+        if self._start(RULES) and (discovery.classify_path(within) or (file and file.format)):
+            return "rules", "."  # discovery no longer takes it, so its facts end
+        return "file", within  # an earlier release follows it, and records no entries
+
+    def _is_discovered(self, within: str) -> bool:
+        """Check whether to read a file as discovery does, which takes only the decisions from a README."""
+        kind, _ = self._selected[within]
+        if within not in self._discovered or kind == "folder" or self._start(within):
+            return False
+        document = self._stored.get(self._name(within))
+        was_whole = kind == "file" and document and document.format and not document.format.startswith("decisions")
+        return not (was_whole and self._discovered[within].format == "decisions")
+
+    def _list_folders(self, files: Collection[str]) -> set[str]:
+        folders = {str(folder) for within in files for folder in PurePosixPath(within).parents}
+        return {folder for folder in folders if self._start(f"{folder}/")}
+
+    def _is_own(self, other: sources.FollowedSource) -> bool:
+        source = self._run.source
+        return other.id != source.id and (other.project, other.repository) == (source.project, source.repository)
+
+    def _name(self, within: str) -> str:
+        return self._prefix + escape_name(within)
+
+    def _start(self, within: str) -> int:
+        return find_start(self._run.state, self._name(within))
+
+
+def _is_plain_path(within: str) -> bool:
+    """Check that a name is a path inside this repository. Names from elsewhere have a colon, or begin with a root."""
+    return ":" not in within and "\\" not in within and {"", ".", "..", "~"}.isdisjoint(within.split("/"))

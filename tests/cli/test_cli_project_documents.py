@@ -1,0 +1,440 @@
+"""Any connected clone keeps the documents of its project up to date, from the published commit alone."""
+
+import json
+import os
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from starlette.types import ASGIApp, Receive, Scope, Send
+from tests.cli.teams import Team, Teammate, run_git
+from tests.cli.test_cli_published import DISCOVER, NEW, OLD, OLD_TEXTS, follow_advice, publish, shorten, write
+from tests.cluster.sync.sites import Site
+
+import forked
+from cortex.base import ids
+from cortex.ingest.following import import_counts
+from cortex.ingest.following.import_counts import PublishedDocument, UpdateFollowed
+from cortex.ingest.imports.documents import EndDocuments, FollowedEntry
+from cortex.memory.model import POSSIBLY_OUTDATED
+from cortex.ops.facts.read import ListFacts
+from earlier_releases import use_release
+from hook_timeouts import PATIENT_CORTEX
+
+SHOP = "acme/shop"
+NEW_TEXTS = ["Use Node 22."]
+REFRESH = ("import", "--refresh")
+LATER = {"GIT_COMMITTER_DATE": "2099-01-01T00:00:00Z"}
+
+
+class CountingSite(Site):
+    paths: list[str]
+
+    def build_handler(self) -> ASGIApp:
+        handle = super().build_handler()
+        self.paths = []
+
+        async def record(scope: Scope, receive: Receive, send: Send) -> None:
+            self.paths.append(scope["path"])
+            await handle(scope, receive, send)
+
+        return record
+
+
+class Company:
+    def __init__(self, folder: Path) -> None:
+        self.team = Team(folder)
+        self.server = CountingSite(folder / "server").serve()
+        self.keys = {name: self.server.make_key(name=name) for name in ("ana", "ben", "cy", "ci")}
+        self.keys["reader"] = self.server.make_key(name="reader", scopes=["read"])
+
+    def join(self, name: str) -> Teammate:
+        mate = self.team.join(name, follow=False, CORTEX_AGENT=name)
+        mate.run("connect", self.server.url, "--key", self.keys[name], "--yes")
+        return mate
+
+    def check_out(self, name: str, *fetch: str) -> Teammate:
+        """Make a checkout as a CI service does, for a job that has only a URL and an API key."""
+        home = self.team.folder / name
+        job = Teammate(home, home / "build", {"CORTEX_URL": self.server.url, "CORTEX_KEY": self.keys["ci"]})
+        job.clone.mkdir(parents=True)
+        job.git("init")
+        job.git("remote", "add", "origin", self.team.remote.as_uri())
+        job.git("fetch", "--no-tags", "--depth=1", "origin", *fetch)
+        job.git("checkout", "--detach", "FETCH_HEAD")
+        return job
+
+    def list_texts(self) -> list[str]:
+        return shorten([fact.content for fact in self.server.call(ListFacts(project=SHOP)).facts])
+
+
+@pytest.fixture
+def company(tmp_path: Path) -> Iterator[Company]:
+    company = Company(tmp_path)
+    yield company
+    company.server.close()
+
+
+@pytest.fixture
+def ana(company: Company) -> Teammate:
+    mate = company.join("ana")
+    publish(mate, OLD)
+    mate.run(*DISCOVER)
+    return mate
+
+
+@pytest.fixture
+def ben(company: Company, ana: Teammate) -> Teammate:
+    return company.join("ben")
+
+
+def read(mate: Teammate) -> str:
+    return mate.run("search", "Node")
+
+
+def run_hook(mate: Teammate, event: str, session: str, **fields: str) -> str:
+    body = {"session_id": session, "cwd": str(mate.clone), "hook_event_name": event, **fields}
+    with mate.at_work():
+        command = [*PATIENT_CORTEX, "hook", "gemini", event]
+        done = forked.run(command, input=json.dumps(body).encode(), capture_output=True, check=True, env=os.environ)
+    return done.stdout.decode()
+
+
+def brief(mate: Teammate, session: str) -> str:
+    return run_hook(mate, "SessionStart", session, source="startup")
+
+
+def prompt(mate: Teammate, session: str) -> str:
+    return run_hook(mate, "BeforeAgent", session, prompt="Which Node version do we use?")
+
+
+def list_followed(mate: Teammate) -> list[tuple[str, str]]:
+    paths = mate.ask("document", "list")["followed"]
+    return sorted((os.path.relpath(each["path"], mate.clone), each["kind"]) for each in paths)
+
+
+def test_clone_that_only_connected_imports_edits_new_rules_and_deletions(company: Company, ben: Teammate) -> None:
+    publish(ben, NEW)
+    publish(ben, "Use tabs.\n", "CLAUDE.md")
+    assert "Node 22" in read(ben)
+    assert company.list_texts() == ["Use Node 22.", "Use tabs."]
+    assert list_followed(ben) == [(".", "rules")]
+    assert {each["followed"] for each in ben.ask("document", "list")["documents"]} == {True}
+    assert "following" in ben.run("document", "list")
+    assert "followed files" in ben.run("doctor")
+
+    ben.git("rm", "AGENTS.md")
+    ben.push()
+    read(company.join("cy"))
+    assert company.list_texts() == ["Use tabs."]
+
+
+def test_first_briefing_has_the_merged_text(ben: Teammate) -> None:
+    publish(ben, NEW)
+    briefing = brief(ben, "first")
+    assert "Node 22" in briefing
+    assert "Node 18" not in briefing
+
+
+@pytest.mark.parametrize(("old", "new"), [("docs", "handbook"), ("docs/a.md", "docs/b.md")])
+def test_followed_path_is_followed_through_a_rename(company: Company, old: str, new: str) -> None:
+    ana = company.join("ana")
+    publish(ana, OLD, "docs/a.md")
+    ana.run("import", "--follow", old)
+    ana.git("mv", old, new)
+    ana.push()
+    ben = company.join("ben")
+    name = "handbook/a.md" if old == "docs" else new
+    assert {fact["key"].partition("#")[0] for fact in ben.list_facts()} == {name}
+    publish(ben, NEW, name)
+    publish(ben, "Use tabs.\n", f"{Path(name).parent}/c.md")
+    read(ben)
+    assert company.list_texts() == NEW_TEXTS + ["Use tabs."] * (old == "docs")
+    assert list_followed(ben) == [(new, "folder" if old == "docs" else "file")]
+
+
+def test_readme_keeps_only_its_decisions(company: Company, ben: Teammate) -> None:
+    publish(ben, "# Shop\n\nIt sells hats.\n\n## Decisions\n\nPrices are in cents.\n", "README.md")
+    read(ben)
+    assert company.list_texts() == sorted([*OLD_TEXTS, "Prices are in cents."])
+
+
+@pytest.mark.parametrize("reader", ["ana", "ben"])
+@pytest.mark.parametrize("is_before_import", [False, True])
+def test_clone_repairs_a_restored_server(company: Company, reader: str, is_before_import: bool) -> None:
+    mates = {name: company.join(name) for name in ("ana", "ben")}
+    publish(mates["ana"], OLD)
+    if not is_before_import:
+        mates["ana"].run(*DISCOVER)
+    backup = company.server.back_up(company.team.folder / "backup.db")
+    publish(mates["ana"], NEW)
+    mates["ana"].run(*DISCOVER)
+    if reader == "ben":
+        mates["ben"].pull()
+        read(mates["ben"])
+    company.server.restore(backup)
+    assert company.list_texts() == ([] if is_before_import else OLD_TEXTS)
+    assert "Node 22" in read(mates[reader])
+    assert company.list_texts() == NEW_TEXTS
+
+    cy = company.join("cy")
+    publish(cy, "Use tabs.\n", "CLAUDE.md")
+    assert "Use tabs." in shorten(cy.list_texts())
+
+
+def test_reader_with_a_newer_clone_sees_the_old_text_marked(company: Company, ana: Teammate) -> None:
+    reader = company.join("reader")
+    assert POSSIBLY_OUTDATED not in brief(reader, "first")
+    assert "Node 18" in prompt(reader, "before")
+    publish(ana, NEW)
+    reader.git("fetch")
+    for output in (prompt(reader, "after"), brief(reader, "second"), read(reader), prompt(reader, "later")):
+        assert "Node 18" in output
+        assert POSSIBLY_OUTDATED in output
+    assert "read-only" in reader.run(*REFRESH, code=1)
+    assert company.list_texts() == OLD_TEXTS
+
+    read(ana)
+    assert "outdated" not in read(reader)
+
+
+def test_clone_that_is_behind_sees_the_new_text_unmarked(company: Company, ana: Teammate, ben: Teammate) -> None:
+    read(ben)
+    publish(ana, NEW)
+    read(ana)
+    output = read(ben)
+    assert "Node 22" in output
+    assert "outdated" not in output
+    assert company.list_texts() == NEW_TEXTS
+
+
+def test_prompt_hook_makes_one_request(company: Company, ben: Teammate) -> None:
+    brief(ben, "first")
+    for session in ("unchanged", "changed"):
+        company.server.paths.clear()
+        assert "Node 18" in prompt(ben, session)
+        assert company.server.paths == ["/v1/hook-facts"]
+        publish(ben, NEW)
+
+
+def test_force_push_warns_every_clone_and_needs_replace(company: Company, ben: Teammate) -> None:
+    write(ben, NEW)
+    ben.git("commit", "--amend", "-am", "Rewrite", **LATER)
+    ben.git("push", "--force", "origin", "HEAD")
+    for mate in (company.join("reader"), company.join("cy"), ben):
+        output = read(mate)
+        assert "force-push" in output
+        assert POSSIBLY_OUTDATED in output
+    assert "force-push" in ben.run("doctor", code=1)
+    assert "force-push" in ben.run(*REFRESH, code=1)
+    assert company.list_texts() == OLD_TEXTS
+    follow_advice(ben, output)
+    assert company.list_texts() == NEW_TEXTS
+    assert "force-push" not in read(ben)
+
+
+@pytest.mark.parametrize("stopper", ["ana", "ben"])
+@pytest.mark.parametrize("argument", ["docs", "docs/a.md"])
+def test_stop_holds_for_every_clone(company: Company, stopper: str, argument: str) -> None:
+    mates = {"ana": company.join("ana")}
+    publish(mates["ana"], OLD, "docs/a.md")
+    mates["ana"].run("import", "--follow", "docs")
+    mates["ben"] = company.join("ben")
+    assert "no longer following" in mates[stopper].run("document", "end", argument, "--keep-facts")
+    publish(mates["ben"], NEW, "docs/a.md")
+    publish(mates["ben"], "Use tabs.\n", "docs/b.md")
+    for mate in mates.values():
+        mate.pull()
+        assert "outdated" not in read(mate)
+        assert list_followed(mate) == ([] if argument == "docs" else list_followed(mates["ana"]))
+    assert company.list_texts() == OLD_TEXTS + ["Use tabs."] * (argument != "docs")
+
+    mates["ben"].run("import", "--follow", "docs")
+    publish(mates["ana"], "Use Node 24.\n", "docs/a.md")
+    read(mates["ana"])
+    assert company.list_texts() == ["Use Node 24.", "Use tabs."]
+
+
+def test_document_that_the_operator_ended_stays_ended(company: Company, ana: Teammate, ben: Teammate) -> None:
+    read(ben)
+    company.server.call(EndDocuments(names=["AGENTS.md"], project=SHOP))
+    publish(ana, NEW)
+    ben.pull()
+    read(ana)
+    read(ben)
+    assert company.list_texts() == []
+
+
+def test_reader_cannot_stop_following(company: Company, ana: Teammate) -> None:
+    reader = company.join("reader")
+    reader.run("document", "end", "AGENTS.md", "--keep-facts", code=1)
+    assert list_followed(reader) == [(".", "rules")]
+
+
+def test_disconnect_imports_nothing_locally_and_stops_nobody(company: Company, ana: Teammate, ben: Teammate) -> None:
+    read(ben)
+    ben.run("disconnect")
+    assert ben.list_texts() == []
+    assert list_followed(ben) == []
+    ana.run("disconnect")
+    cy = company.join("cy")
+    publish(cy, NEW)
+    read(cy)
+    assert company.list_texts() == NEW_TEXTS
+
+
+def test_deleted_clone_marks_nothing(company: Company, ben: Teammate) -> None:
+    read(ben)
+    first = ben.clone
+    ben.clone = ben.home / "second"
+    run_git(ben.home, "clone", company.team.remote.as_uri(), "second")
+    shutil.rmtree(first)
+    assert "outdated" not in prompt(ben, "first") + read(ben)
+    ben.run("doctor")
+
+
+def test_other_formats_stay_with_their_follower_and_are_marked(company: Company) -> None:
+    ana = company.join("ana")
+    publish(ana, "id,content\n1,Use Node 18.\n", "docs/table.csv")
+    publish(ana, "Use tabs.\n", "docs/a.md")
+    ana.run("import", "--follow", "docs")
+    ben = company.join("ben")
+    assert "outdated" not in read(ben)
+    write(ben, "Use spaces.\n", "docs/a.md")
+    publish(ben, "id,content\n1,Use Node 22.\n", "docs/table.csv")
+    assert POSSIBLY_OUTDATED in read(ben)
+    assert company.list_texts() == ["Use Node 18.", "Use spaces."]
+    assert "docs/table.csv" in ben.run(*REFRESH, code=1)
+    ana.pull()
+    read(ana)
+    assert "outdated" not in read(ben)
+
+
+def test_clone_sends_only_published_markdown(company: Company, ben: Teammate, monkeypatch: pytest.MonkeyPatch) -> None:
+    secret = "The quokka stays here.\n"
+    (ben.home / "outside.md").write_text(secret)
+    (ben.home / ".claude").mkdir()
+    (ben.home / ".claude/CLAUDE.md").write_text(secret)
+    tracked = ["docs/table.csv", "docs/notes.txt", "docs/page.html", "docs/.env.md", ".env", "docs/adr/0001-a.rst"]
+    (ben.clone / "docs/adr").mkdir(parents=True)
+    for name in tracked:
+        write(ben, secret, name)
+    (ben.clone / "docs/link.md").symlink_to(ben.home / "outside.md")
+    (ben.clone / "GEMINI.md").symlink_to("docs/notes.txt")
+    (ben.clone / "linked").symlink_to(ben.home)
+    write(ben, "ignored.md\n", ".gitignore")
+    write(ben, "Use tabs.\n\n@../outside.md\n@docs/ignored.md\n@docs/notes.txt\n", "CLAUDE.md")
+    publish(ben, "Use cents.\n", "docs/fine.md")
+    write(ben, secret, "docs/unpushed.md")
+    ben.commit()
+    local = ["docs/ignored.md", "docs/untracked.md", "CLAUDE.local.md", "docs/fine.md", "AGENTS.md"]
+    for name in local:
+        write(ben, secret, name)
+    outside = ["../outside.md", str(ben.home / "outside.md"), "~/outside.md", "linked/outside.md", "other/repo:a.md"]
+    names = [*tracked, *local, *outside, "docs/link.md", "GEMINI.md", "docs/unpushed.md", ".git/config"]
+    places = [*names, "docs/", "./", "../", "linked/", ".git/"]
+    entries = [FollowedEntry(id=ids.uuid8(name), is_followed=True) for name in places]
+    company.server.call(UpdateFollowed(entries=entries, project=SHOP))
+    commit = ben.git("rev-parse", "origin/main")
+    documents = [PublishedDocument(name=name, commit=commit, format=None) for name in names]
+    monkeypatch.setattr(import_counts, "_list_published", lambda *_: documents)
+
+    read(ben)
+    assert {"Use cents.", *OLD_TEXTS} <= set(company.list_texts())
+    stores = [*company.server.folder.glob("memory.db*"), *(ben.home / ".cortex").rglob("*")]
+    assert [path for path in stores if path.is_file() and b"quokka" in path.read_bytes()] == []
+
+
+def test_clone_of_another_repository_sends_nothing(company: Company, ben: Teammate, tmp_path: Path) -> None:
+    read(ben)
+    fork = tmp_path / "ben" / "fork.git"
+    run_git(tmp_path, "clone", "--bare", str(company.team.remote), str(fork))
+    ben.git("remote", "set-url", "origin", fork.as_uri())
+    publish(ben, NEW)
+    ben.variables["CORTEX_PROJECT"] = SHOP
+    read(ben)
+    ben.clone = ben.home / "other"
+    run_git(ben.home, "clone", fork.as_uri(), "other")
+    read(ben)
+    ben.run(*REFRESH, code=1)
+    assert company.list_texts() == OLD_TEXTS
+
+
+@pytest.mark.parametrize("extra", [(), ("+refs/heads/main:refs/pipelines/7",)], ids=["github", "gitlab"])
+def test_ci_job_needs_one_command(company: Company, ana: Teammate, extra: tuple[str, ...]) -> None:
+    publish(ana, NEW)
+    publish(ana, "print()\n", "main.py")
+    job = company.check_out("job", "+refs/heads/main:refs/remotes/origin/main", *extra)
+    assert "1 document up to date" in job.run(*REFRESH)
+    assert company.list_texts() == NEW_TEXTS
+
+
+def test_ci_job_of_a_pull_request_publishes_nothing(company: Company, ana: Teammate) -> None:
+    write(ana, NEW)
+    ana.commit()
+    ana.git("push", "origin", "HEAD:refs/pull/1/merge")
+    company.check_out("job", "+refs/pull/1/merge:refs/remotes/pull/1/merge").run(*REFRESH)
+    assert company.list_texts() == OLD_TEXTS
+
+
+def test_ci_job_fails_if_it_cannot_update(company: Company) -> None:
+    branch = "+refs/heads/main:refs/remotes/origin/main"
+    assert "follows no documents" in company.check_out("early", branch).run(*REFRESH, code=1)
+    ana = company.join("ana")
+    publish(ana, OLD)
+    ana.run(*DISCOVER)
+    publish(ana, NEW)
+    ana.push()
+    job = company.check_out("job", branch)
+    company.team.remote.rename(company.team.remote.with_name("away.git"))
+    assert "--unshallow" in job.run(*REFRESH, code=1)
+
+
+@pytest.mark.parametrize("text", [NEW, "Use Node 22.\n"], ids=["sections", "paragraph"])
+def test_review_does_not_blame_an_agent_for_a_merged_edit(company: Company, text: str) -> None:
+    ana = company.join("ana")
+    publish(ana, text.replace("22", "18"))
+    ana.run(*DISCOVER)
+    ben = company.join("ben")
+    publish(ben, text)
+    read(ben)
+    assert company.list_texts() == NEW_TEXTS
+    assert [item["kind"] for item in ana.ask("review")["items"]] == []
+
+    ben.run("revise", ben.list_facts()[0]["id"], "Use Node 8.")
+    ben.run("revise", ana.store("Deploy on Fridays."), "Deploy on Mondays.")
+    assert "changed" in [item["kind"] for item in ana.ask("review")["items"]]
+
+
+def run_earlier(mate: Teammate, *words: str) -> None:
+    with mate.at_work():
+        command = [sys.executable, "-m", "cortex", *words]
+        done = subprocess.run(command, env=os.environ | use_release("2f9b56ae"), capture_output=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+def test_documents_that_the_last_release_follows_need_no_new_import(company: Company) -> None:
+    ana = company.join("ana")
+    readme = "# Shop\n\nIt sells hats.\n\n## Decisions\n\nPrices are in {}.\n"
+    write(ana, readme.format("euros"), "README.md")
+    write(ana, "Use tabs.\n", "docs/a.md")
+    publish(ana, OLD)
+    run_earlier(ana, *DISCOVER)
+    run_earlier(ana, "import", "--follow", "docs")
+    ben = company.join("ben")
+    write(ben, readme.format("cents"), "README.md")
+    write(ben, "Use spaces.\n", "docs/a.md")
+    write(ben, "Use hooks.\n", "docs/b.md")
+    publish(ben, NEW)
+    read(ben)
+    assert company.list_texts() == ["Prices are in cents.", "Use Node 22.", "Use spaces."]
+    run_earlier(ben, "document", "list")
+
+    ana.pull()
+    read(ana)  # after the upgrade, her clone tells the project about the folder
+    publish(ben, "Use types.\n", "docs/c.md")
+    read(ben)
+    assert {"Use hooks.", "Use types."} <= set(company.list_texts())
