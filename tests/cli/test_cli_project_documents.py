@@ -23,6 +23,7 @@ from cortex.memory.model import POSSIBLY_OUTDATED
 from cortex.ops.facts.read import ListFacts
 from earlier_releases import use_release
 from hook_timeouts import PATIENT_CORTEX
+from nodes import run_server
 
 SHOP = "acme/shop"
 NEW_TEXTS = ["Use Node 22."]
@@ -438,3 +439,17 @@ def test_documents_that_the_last_release_follows_need_no_new_import(company: Com
     publish(ben, "Use types.\n", "docs/c.md")
     read(ben)
     assert {"Use hooks.", "Use types."} <= set(company.list_texts())
+
+
+def test_server_of_the_last_release_still_gets_followed_files(tmp_path: Path) -> None:
+    team = Team(tmp_path)
+    with run_server(tmp_path, fresh=True, **use_release("2f9b56ae")) as node:
+        ana = team.join("ana", follow=False, CORTEX_URL=node.url, CORTEX_KEY=node.key)
+        publish(ana, OLD)
+        ana.run(*DISCOVER)
+        publish(ana, NEW)
+        assert "Node 22" in brief(ana, "first")
+        assert shorten(ana.list_texts()) == NEW_TEXTS
+        assert "does not support" in ana.run(*REFRESH, code=3)
+        ana.run("document", "end", "AGENTS.md")
+        assert ana.list_texts() == []

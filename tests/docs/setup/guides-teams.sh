@@ -9,6 +9,9 @@ become() {
 }
 
 create_shop
+echo "Prices are in cents." >AGENTS.md
+git add AGENTS.md
+git commit -qm "Add the rules"
 for project in acme/shop acme/site bank/pay; do
   git clone -q --bare . "$top/$project.git"
   for person in ana ben cy; do
@@ -39,6 +42,17 @@ cortex() {
       [ "$(command cortex list --ids | wc -l)" = 4 ]
       ;;
     *ctx_OTHER_KEY) command cortex "${@/ctx_OTHER_KEY/$(cat "$top/bank.key")}" --yes ;;
+    "import --refresh")
+      become ben acme/shop
+      echo "Prices are in euros." >AGENTS.md
+      git commit -qam "Change the rules"
+      git push -q
+      become ci
+      git clone -q --depth 1 "file://$top/acme/shop.git" .
+      become ci-home
+      cd "$top/ci"
+      CORTEX_URL=http://127.0.0.1:8484 CORTEX_KEY=$(cat "$top/ben.key") command cortex "$@" | grep '1 document up to date'
+      ;;
     search*) command cortex "$@" | grep -E 'on the 3rd|on Tuesdays' ;;
     *) command cortex "$@" ;;
   esac

@@ -119,7 +119,8 @@ def _check_marks(world: TeamWorld, facts: list[Fact]) -> None:
     history = clone.remote.history
     older = {marker for rules in history[: clone.fetched] for marker in rules}
     older -= {marker for rules in history[clone.fetched :] for marker in rules}
-    unmarked = (fact.content for fact in facts if POSSIBLY_OUTDATED not in fact.caveats and not fact.private)
+    older &= _list_rules(world, world.desk.project.server.list_facts(), world.desk.project)
+    unmarked = (fact.content for fact in facts if POSSIBLY_OUTDATED not in fact.caveats)
     require_none("UNMARKED older rules", older.intersection(find_markers(" ".join(unmarked))))
 
 

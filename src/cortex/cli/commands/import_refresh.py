@@ -94,12 +94,12 @@ def _complete_clone(root: Path, source: sources.FollowedSource) -> None:
     with closing(clone.open_git(root)) as git:
         remote = choose_remote(git, source, SourceState())
     common = git.folders.common
-    if remote is None or not git_origins.read_cut_off(common):
+    depth = ["--unshallow"] if git_origins.read_cut_off(common) else []
+    if remote is None or (not depth and checkouts.read_remote_head(common, remote.name)):
         return
-    branches = f"+refs/heads/*:refs/remotes/{remote.name}/*"
-    commands = [("fetch", "--quiet", "--no-tags", "--unshallow", "--", remote.name, branches)]
-    if not checkouts.read_remote_head(common, remote.name):
-        commands.append(("remote", "set-head", "--auto", "--", remote.name))
-    for command in commands:
+    fetch = ("fetch", "--quiet", "--no-tags", *depth, "--", remote.name, f"+refs/heads/*:refs/remotes/{remote.name}/*")
+    for command in (fetch, ("remote", "set-head", "--auto", "--", remote.name)):
         if run_git(root, *command, timeout_seconds=FETCH_SECONDS, ok_codes=None).returncode:
-            terminal.note([f"warning: `git {command[0]}` failed, so this shallow clone may lack the needed history"])
+            terminal.note(
+                [f"warning: `git {command[0]}` failed, so this clone may lack the default branch or its history"]
+            )
