@@ -453,3 +453,15 @@ def test_server_of_the_last_release_still_gets_followed_files(tmp_path: Path) ->
         assert "does not support" in ana.run(*REFRESH, code=3)
         ana.run("document", "end", "AGENTS.md")
         assert ana.list_texts() == []
+
+
+def test_clones_come_to_rest_although_a_section_keeps_failing(company: Company, ana: Teammate, ben: Teammate) -> None:
+    publish(ana, f"{NEW}\n# Token\n\nUse ghp_{'a1B2c3' * 6} to push.\n")
+    ben.pull()
+    for mate in (ana, ben) * 3:
+        read(mate)
+    assert "secret" in ben.run("doctor", code=1)
+    company.server.paths.clear()
+    for mate in (ana, ben):
+        read(mate)
+    assert "/v1/team" not in company.server.paths

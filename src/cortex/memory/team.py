@@ -188,19 +188,18 @@ def read_followed(tx: Tx, project: str) -> dict[str, tuple[int, bool]]:
 
 def stamp_followed(tx: Tx, project: str) -> str:
     """Return a value that changes with each import of published files, and with a restore. It is empty without any."""
-    rows = [
-        row
-        for mark in (FOLLOWED, FROM_COMMIT, TEAM_VERSION)
-        for row in _select_marks(tx, project, mark, "count(*), max(m.ts)", "GROUP BY m.project")
-    ]
+    rows = []
+    # An import that changes no fact writes only its mark and its own entry. It must not make other clones import.
+    for mark, condition in ((FOLLOWED, ""), (TEAM_VERSION, ""), (FROM_COMMIT, "AND m.batch_n > 2")):
+        rows += _select_marks(tx, project, mark, "count(*), max(m.ts)", f"{condition} GROUP BY m.project")
     return compute_sum(rows) if rows else ""
 
 
-def _select_marks(tx: Tx, project: str, mark: str, columns: str, grouping: str = "") -> list[Any]:
+def _select_marks(tx: Tx, project: str, mark: str, columns: str, clauses: str = "") -> list[Any]:
     names = [project, *(rename.old for rename in projects.list_renames(tx))]
     own = [name for name in names if projects.follow_renames(tx, name) == project]
     query = (
         f"SELECT {columns} FROM transactions AS m WHERE {is_of_kind_sql(mark)}"
-        f" AND m.project IN (SELECT value FROM json_each(?)) {grouping}"
+        f" AND m.project IN (SELECT value FROM json_each(?)) {clauses}"
     )
     return tx.execute(query, (msgspec.json.encode(own).decode(),)).fetchall()

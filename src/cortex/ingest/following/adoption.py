@@ -43,6 +43,15 @@ def notice_stamp(settings: Settings, project: str, folder: Path, stamp: str) -> 
     return False
 
 
+def forget_stamp(settings: Settings, project: str) -> None:
+    """Forget the stamp from before an import. A restore could bring it back, and would then go unnoticed."""
+
+    def forget(source: FollowedSource) -> FollowedSource:
+        return structs.replace(source, options={}) if (source.kind, source.project) == ("project", project) else source
+
+    sources.change_sources(settings, forget)
+
+
 def describe_clone(settings: Settings, project: str, folder: Path) -> FollowedSource:
     from cortex.app import get_default_actor  # these modules are slow to import, and needed once for each clone
     from cortex.ingest.following import starting

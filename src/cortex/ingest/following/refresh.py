@@ -16,9 +16,9 @@ from msgspec import structs
 from cortex.base.system import file_lock
 from cortex.errors import CortexError, Forbidden, Unauthenticated, Unavailable
 from cortex.importers.following import check, sources
-from cortex.importers.following.sources import FollowedSource
+from cortex.importers.following.sources import FollowedSource, SourceState
 from cortex.importers.following.stamps import Stamps
-from cortex.ingest.following import sharing
+from cortex.ingest.following import adoption, sharing
 from cortex.ingest.following.source_run import RETRY_SECONDS, SourceRun
 from cortex.ingest.imports.memory_access import MemoryAccess
 from cortex.memory.team import TEAM_FOLDER
@@ -132,6 +132,7 @@ def begin_run(
     state = structs.replace(sources.read_state(settings, source), problems={}, outdated=[], notes=[])
     run = SourceRun(access, source, state, Stamps(only_rules=source.kind == "rules"), deadline)
     run.postpones_blame = is_for_hook
+    seen = _describe_shared(state)
     # A hook does not wait behind a run with this marker. If the run is killed, the next one removes it.
     marker = sources.locate_record(settings, source, "blame")
     if not is_for_hook and source.kind != "team" and check.locate_repository(source):
@@ -147,11 +148,18 @@ def begin_run(
         state.remote = ""
         state.is_screened = False
     run.save_state()
+    if run.is_published and _describe_shared(state) != seen:
+        adoption.forget_stamp(settings, source.project)
     # The files of a commit never change, so only a failure of a team memory as a whole is worth retrying.
     if state.problems and (source.kind != "team" or escape_name(source.path) in state.problems):
         run.stamps.expire_after(RETRY_SECONDS)
     if run.is_complete:
         check.mark_current(settings, source, run.stamps)
+
+
+def _describe_shared(state: SourceState) -> object:
+    """Return a value that changes when a run has changed the shared memory, or has seen a change of it."""
+    return state.version, dict(state.entries), {name: file.imports for name, file in state.files.items()}
 
 
 def _list_failed(run: SourceRun) -> list[str]:

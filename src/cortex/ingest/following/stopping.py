@@ -7,8 +7,8 @@ from pathlib import Path
 from msgspec import structs
 
 from cortex.base import limits
-from cortex.errors import Invalid
-from cortex.importers.following import sources
+from cortex.errors import Forbidden, Invalid
+from cortex.importers.following import check, sources
 from cortex.importers.following.sources import FollowedFile, FollowedSource, SourceState
 from cortex.ingest.following import project_record
 from cortex.ingest.imports.documents import EndDocuments, ImportedDocuments, make_unfollowed_error
@@ -34,10 +34,18 @@ async def end_followed(
     changes, names, unfollowed, stops = await asyncio.to_thread(_plan_changes, settings, request.names, project, folder)
     if request.keep_facts and (others := [name for name in request.names if name not in unfollowed]):
         raise make_unfollowed_error(others[0])
+    notes = []
     if not request.dry_run:
-        await project_record.stop_following(access, project, stops)
+        try:
+            await project_record.stop_following(access, project, stops)
+        except Forbidden:
+            if not any(changes):  # the user has no source of their own to stop
+                raise
+            notes.append("other clones keep following these files, because your API key is read-only")
         await asyncio.to_thread(sources.change_sources, settings, lambda each: changes.get(each.id, each))
-    result = ImportedDocuments(project=project, documents=[], unfollowed=[] if request.dry_run else unfollowed)
+    result = ImportedDocuments(
+        project=project, documents=[], unfollowed=[] if request.dry_run else unfollowed, notes=notes
+    )
     for start in range(0, 0 if request.keep_facts else len(names), limits.IMPORT_FILES_MAX):
         part = await end(structs.replace(request, names=names[start : start + limits.IMPORT_FILES_MAX]))
         result = structs.replace(result, documents=[*result.documents, *part.documents], ended=part.ended)
@@ -61,7 +69,8 @@ def _plan_changes(
             documents[argument] = [*(documents[argument] if argument in followed else ()), *state.files]
             followed.add(argument)
             changes[source.id] = None
-            stops += [*shared, *project_record.list_entry_names(source)[:1]] if state.entries or shared else []
+            if state.remote and check.locate_repository(source):
+                stops += [*shared, project_record.list_entry_names(source)[0]]
             continue
         named = {name: name if name in documents else paths.get(file.path) for name, file in state.files.items()}
         if excluded := {name: argument for name, argument in named.items() if argument is not None}:
