@@ -220,6 +220,15 @@ def expire_imports(settings: Settings) -> None:
             expire_source(settings, source)
 
 
+def forget_stamp(settings: Settings, project: str) -> None:
+    """Forget the server's stamp from before an import. A restore could bring it back, and would then go unnoticed."""
+
+    def forget(source: FollowedSource) -> FollowedSource:
+        return structs.replace(source, options={}) if (source.kind, source.project) == ("project", project) else source
+
+    change_sources(settings, forget)
+
+
 def erase_team_problems(settings: Settings) -> None:
     """Erase the reports on team files until the next import, because a file's name repeats the start of its text."""
     for source in list_sources(settings):

@@ -43,22 +43,11 @@ def notice_stamp(settings: Settings, project: str, folder: Path, stamp: str) -> 
     return False
 
 
-def forget_stamp(settings: Settings, project: str) -> None:
-    """Forget the stamp from before an import. A restore could bring it back, and would then go unnoticed."""
-
-    def forget(source: FollowedSource) -> FollowedSource:
-        return structs.replace(source, options={}) if (source.kind, source.project) == ("project", project) else source
-
-    sources.change_sources(settings, forget)
-
-
 def describe_clone(settings: Settings, project: str, folder: Path) -> FollowedSource:
-    from cortex.app import get_default_actor  # these modules are slow to import, and needed once for each clone
-    from cortex.ingest.following import starting
+    from cortex.ingest.following import starting  # these modules are slow to import, and needed once for each clone
     from cortex.ingest.imports.renamed_folders import build_folder_naming
 
     naming = build_folder_naming(settings, folder, project, shared=False)
     assert naming.root is not None, "the folder is in a clone"
-    return starting.locate_in_main(
-        starting.describe_source("project", naming.root, naming, get_default_actor(settings))
-    )
+    # The source has no author of its own, because a server's client imports as its caller.
+    return starting.locate_in_main(starting.describe_source("project", naming.root, naming, actor=""))

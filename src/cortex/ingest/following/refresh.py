@@ -18,7 +18,7 @@ from cortex.errors import CortexError, Forbidden, Unauthenticated, Unavailable
 from cortex.importers.following import check, sources
 from cortex.importers.following.sources import FollowedSource, SourceState
 from cortex.importers.following.stamps import Stamps
-from cortex.ingest.following import adoption, sharing
+from cortex.ingest.following import sharing
 from cortex.ingest.following.source_run import RETRY_SECONDS, SourceRun
 from cortex.ingest.imports.memory_access import MemoryAccess
 from cortex.memory.team import TEAM_FOLDER
@@ -149,7 +149,7 @@ def begin_run(
         state.is_screened = False
     run.save_state()
     if run.is_published and _describe_shared(state) != seen:
-        adoption.forget_stamp(settings, source.project)
+        sources.forget_stamp(settings, source.project)
     # The files of a commit never change, so only a failure of a team memory as a whole is worth retrying.
     if state.problems and (source.kind != "team" or escape_name(source.path) in state.problems):
         run.stamps.expire_after(RETRY_SECONDS)

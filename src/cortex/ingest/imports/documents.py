@@ -198,7 +198,7 @@ async def end_documents(ctx: Context, request: EndDocuments) -> ImportedDocument
         raise make_unfollowed_error(request.names[0])
     now = ctx.now()
     is_stop = not (request.missing or request.dry_run)
-    if is_stop and await ctx.database.read(lambda tx: team.stamp_followed(tx, project)):
+    if is_stop and await ctx.database.read(lambda tx: bool(team.stamp_followed(tx, project))):
         stops = tuple(FollowedEntry(id=ids.uuid8(name), is_followed=False) for name in dict.fromkeys(request.names))
         await ctx.journal.commit(FollowedChanged(actor=ctx.caller.actor, at=now, project=project, entries=stops))
     ctx = fence_writes(ctx, project, request.published)
