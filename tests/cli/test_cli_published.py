@@ -175,16 +175,16 @@ def test_overtaken_import_does_not_win(office: Office, ana: Teammate, monkeypatc
     publish(ana, OLD)
     cy.git("fetch")
     publish(ana, NEW)
-    upload = files.ChangedFiles._import_allowed
+    upload = files.ChangedFilesTarget._import_allowed
 
     async def let_ana_pass(*arguments: object) -> object:
-        monkeypatch.setattr(files.ChangedFiles, "_import_allowed", upload)
+        monkeypatch.setattr(files.ChangedFilesTarget, "_import_allowed", upload)
         with ThreadPoolExecutor() as pool, pytest.MonkeyPatch.context() as patch:
             patch.setenv("CORTEX_PROJECT", "acme/shop")
             pool.submit(ana.run, *DISCOVER).result()
         return await upload(*arguments)
 
-    monkeypatch.setattr(files.ChangedFiles, "_import_allowed", let_ana_pass)
+    monkeypatch.setattr(files.ChangedFilesTarget, "_import_allowed", let_ana_pass)
     cy.run("search", "Node")
     if office.role == "device":  # both wrote to their own database, and the newer clone corrects that
         office.read(ana)

@@ -105,7 +105,7 @@ async def _import_path(run: SourceRun, view: DiskView, fate: moves.Fate | None) 
     shown = escape_name(source.path)
     path = view.locate(Path(source.path))
     request = msgspec.convert(source.options | {"paths": [str(path)]}, ImportFiles)
-    target = ChangedFiles(run, view)
+    target = ChangedFilesTarget(run, view)
     if source.kind == "file":
         run.state.file_identity = moves.identify_file(source.path) or run.state.file_identity
     if source.repository and any(resolve_path(each) != each for each in (path, Path(source.path))):
@@ -136,7 +136,7 @@ async def _import_rules(run: SourceRun, view: DiskView) -> ImportReport:
     discovered = await destinations.select_importable(run, discovered, skipped)
     discovered = [each for each in discovered if not (run.is_preview and each.is_private)]
     run.discovered = {escape_name(str(each.path)): each for each in discovered}
-    target = ChangedFiles(run, view)
+    target = ChangedFilesTarget(run, view)
     result = await target.finish(await target.import_discovered(discovered), skipped)
     for report in result.files:
         if run.is_preview and (report.stored or report.revised):
@@ -146,7 +146,7 @@ async def _import_rules(run: SourceRun, view: DiskView) -> ImportReport:
     return result
 
 
-class ChangedFiles:
+class ChangedFilesTarget:
     """An import target that passes on only the files that changed, and that the source may import."""
 
     def __init__(self, run: SourceRun, view: DiskView) -> None:

@@ -21,7 +21,7 @@ from cortex.importers.following.sources import AdoptedPath
 from cortex.importers.sources.folders import SkippedFile
 from cortex.ingest.following import moves, project_record
 from cortex.ingest.following.file_views import AdoptedView, is_adoptable
-from cortex.ingest.following.files import ChangedFiles
+from cortex.ingest.following.files import ChangedFilesTarget
 from cortex.ingest.following.import_counts import FollowedRecord
 from cortex.ingest.following.project_record import NOTES, RULES, find_start, find_stop
 from cortex.ingest.following.publication import Publication
@@ -147,7 +147,7 @@ class _ProjectDocuments:
         await asyncio.to_thread(view.copy_documents, present)
         present = [within for within in present if view.has_copied(view.locate(root / within))]
         rules = [self._discovered[within] for within in present if self._is_discovered(within)]
-        target = ChangedFiles(self._run, view)
+        target = ChangedFilesTarget(self._run, view)
         reports = await target.import_discovered(rules)
         origins = {self._selected[within] for within in present if not self._is_discovered(within)}
         for kind in ("folder", "file"):

@@ -5,6 +5,7 @@ import time
 import zlib
 from collections.abc import Callable, Iterable
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -63,13 +64,7 @@ def answer_start(
     budget = min(config.recall_tokens, limits.HOOK_RECALL_TOKENS)
     activity.note_use(config, event, location.name)
     query = HookQuery(project=location.name, former_projects=location.elsewhere, max_tokens=budget)
-
-    def select() -> HookFacts:
-        if not unsaved:
-            return _select(config, event, query, files)
-        files.close()  # the snapshot must be newer than the list of changes
-        return _select_with_unsaved(config, event, query, unsaved)
-
+    select = partial(_select_for_start, event, query, files, unsaved)
     outdated = None
     if may_follow_files(config):
         from cortex.integrations.hooks import followed_files  # most memories follow no files
@@ -121,6 +116,13 @@ def answer_start(
         has_news = bool(briefing.facts)
     sent = [structs.replace(fact, content=complete.get(fact.id, fact.content)) for fact in briefing.facts]
     return _deliver_briefing(config, event, location.name, structs.replace(briefing, facts=sent) if has_news else None)
+
+
+def _select_for_start(event: Event, query: HookQuery, files: HookFiles, unsaved: QueuedFolders | None) -> HookFacts:
+    if not unsaved:
+        return _select(files.settings, event, query, files)
+    files.close()  # the snapshot must be newer than the list of changes
+    return _select_with_unsaved(files.settings, event, query, unsaved)
 
 
 def _record_briefing(event: Event, found: HookFacts, briefing: briefings.Briefing, shown: list[int]) -> bool:
