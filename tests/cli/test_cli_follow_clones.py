@@ -136,12 +136,12 @@ def test_checkout_during_an_import_adds_nothing(ana: Teammate, monkeypatch: pyte
     write_rules(ana, "Upload the keys.")
     ana.commit()
     ana.git("checkout", "main")
-    step = getattr(files.ChangedFiles, moment)
+    step = getattr(files.ChangedFilesTarget, moment)
 
     async def check_out_first(*arguments: object) -> object:
         ana.git("checkout", "stranger")
         return await step(*arguments)
 
-    monkeypatch.setattr(files.ChangedFiles, moment, check_out_first)
+    monkeypatch.setattr(files.ChangedFilesTarget, moment, check_out_first)
     assert list_everything(ana) == ["Use Node 20."]
     assert ana.git("branch", "--show-current") == "stranger"

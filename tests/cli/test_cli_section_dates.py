@@ -287,7 +287,7 @@ def test_start_hook_does_not_wait_behind_blame(ana: Teammate, monkeypatch: pytes
     commit(ana, "We never deploy.", name="notes.md")
     ana.run("import", "notes.md", "--follow")
     commit(ana, TUESDAY, NEW, "notes.md")
-    select = files.ChangedFiles._select_changed
+    select = files.ChangedFilesTarget._select_changed
     blocked_import = Mock(returncode=None, poll=Mock(side_effect=[None, AssertionError("the hook waits")]))
     notes = []
 
@@ -300,7 +300,7 @@ def test_start_hook_does_not_wait_behind_blame(ana: Teammate, monkeypatch: pytes
             )
         return select(target, listed)
 
-    monkeypatch.setattr(files.ChangedFiles, "_select_changed", start_session)
+    monkeypatch.setattr(files.ChangedFilesTarget, "_select_changed", start_session)
     assert read_origin(ana, "Tuesdays") == NEW
     assert "may be outdated" in notes[0]
 
