@@ -14,6 +14,9 @@ SCRIPTS = {
         force_push(at='bo/shop', change='delete'); read_rules(at='bo/shop'); fetch(at='ana/shop'); read_rules()
         replace(); restore_server(at='bo/shop'); read_rules(at='bo/shop')
     """,
+    "older rules are marked before a running client has learned of a rename": """
+        start(bo='url'); follow(at='bo/shop'); read_rules(at='bo/shop'); rename_on_server(); force_push()
+    """,
     "a clone repairs a server that was restored to before the first import": """
         start(); connect(); restore_server(); read_rules()
     """,

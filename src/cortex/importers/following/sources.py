@@ -124,6 +124,8 @@ class SourceState(Struct):
     awaits_hub: bool = False
     # Why the last run could not change the shared memory.
     hold: str = ""
+    # The project's name in the shared memory. After a rename, the source has the old one until its client asks.
+    shared_project: str = ""
     # The range of commits, in git's notation, that the shared memory may lack after the next fetch.
     unshared_range: str = ""
     # The project's decisions by entry id, each with its time and whether it was to follow. A restore may lose them.

@@ -84,6 +84,7 @@ class PublishedDocument(Result, frozen=True, kw_only=True):
 class FollowedRecord(Result, frozen=True, kw_only=True):
     """What a project follows. `stamp` changes with it and with each import, and is empty if there never was any."""
 
+    project: str
     stamp: str
     may_publish: Annotated[bool, Meta(description="Whether the caller may bring the documents up to date.")]
     entries: list[FollowedEntry] = []
@@ -115,6 +116,7 @@ async def read_followed(ctx: Context, request: ReadFollowed) -> FollowedRecord:
         entries = {} if request.detail == "stamp" else team.read_followed(tx, project)
         now = compute_effective_now(tx, ctx.now())
         return FollowedRecord(
+            project=project,
             stamp=team.stamp_followed(tx, project),
             may_publish=ctx.caller.grant.allows("write"),
             entries=[

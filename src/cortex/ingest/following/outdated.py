@@ -30,6 +30,7 @@ class _Failures(Struct):
     outdated: list[str] = []
     team_sums: list[str] | None = None
     notes: list[str] = []
+    shared_project: str = ""
 
 
 class OutdatedFiles(Struct):
@@ -105,7 +106,8 @@ def find_outdated(
             continue  # the clone is gone, and others keep the documents up to date
         note = {"team": TEAM_NOTE, "project": PROJECT_NOTE}.get(source.kind, FAILED_NOTE)
         failures = sources.read_record(sources.locate_record(settings, source, "state"), _Failures) or _Failures()
-        outdated.add(source, failures.outdated, note)
+        for project in {source.project, failures.shared_project} - {""}:
+            outdated.add(structs.replace(source, project=project), failures.outdated, note)
         outdated.notes += [each for each in failures.notes if each not in outdated.notes]
         if failures.team_sums is not None and (settings.url or settings.hub_file.exists()):
             outdated.team_sums.setdefault(source.project, set()).update(failures.team_sums)

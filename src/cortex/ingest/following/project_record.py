@@ -61,6 +61,7 @@ async def read_record(run: SourceRun, detail: Literal["entries", "documents"]) -
     stored = {entry.id: (entry.micros, entry.is_followed) for entry in record.entries}
     lost = {key: known for key, known in run.state.entries.items() if known[0] > stored.get(key, (0, False))[0]}
     run.state.entries = stored | lost
+    run.state.shared_project = record.project
     if record.may_publish and not run.is_preview:
         entries = [FollowedEntry(id=key, micros=micros, is_followed=is_on) for key, (micros, is_on) in lost.items()]
         await write_entries(run, entries)
