@@ -17,7 +17,7 @@ from tests.cluster.sync.sites import Site
 import forked
 from cortex.base import ids
 from cortex.ingest.following import import_counts
-from cortex.ingest.following.import_counts import PublishedDocument, UpdateFollowed
+from cortex.ingest.following.import_counts import PublishedDocument, ReadFollowed, UpdateFollowed
 from cortex.ingest.imports.documents import EndDocuments, FollowedEntry
 from cortex.memory.model import POSSIBLY_OUTDATED
 from cortex.ops.facts.read import ListFacts
@@ -184,6 +184,20 @@ def test_clone_repairs_a_restored_server(company: Company, reader: str, is_befor
     cy = company.join("cy")
     publish(cy, "Use tabs.\n", "CLAUDE.md")
     assert "Use tabs." in shorten(cy.list_texts())
+
+
+def test_fresh_clone_repairs_a_restore_that_kept_a_deletion(company: Company, ana: Teammate) -> None:
+    publish(ana, "# Node\n\nUse Node 18.\n\n# Tabs\n\nUse tabs.\n\n# Deploys\n\nDeploy on Fridays.\n")
+    read(ana)
+    backup = company.server.back_up(company.team.folder / "backup.db")
+    publish(ana, OLD)
+    read(ana)
+    company.server.restore(backup)
+    assert company.list_texts() == OLD_TEXTS
+    assert [document.name for document in company.server.call(ReadFollowed(project=SHOP)).documents] == ["AGENTS.md"]
+    publish(ana, NEW)
+    read(company.join("ben"))
+    assert company.list_texts() == NEW_TEXTS
 
 
 def test_reader_with_a_newer_clone_sees_the_old_text_marked(company: Company, ana: Teammate) -> None:

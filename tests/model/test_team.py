@@ -17,6 +17,10 @@ SCRIPTS = {
     "older rules are marked before a running client has learned of a rename": """
         start(bo='url'); follow(at='bo/shop'); read_rules(at='bo/shop'); rename_on_server(); force_push()
     """,
+    "a document stays published although a restore repeats the end of a section": """
+        start(bo='url'); connect(); follow(at='bo/shop'); restore_server(at='bo/shop', change='delete'); force_push()
+        read_rules(); replace()
+    """,
     "a clone repairs a server that was restored to before the first import": """
         start(); connect(); restore_server(); read_rules()
     """,

@@ -64,6 +64,9 @@ def _list_rules(world: TeamWorld, rows: Iterable[Row], project: Project) -> set[
 
 def _check_history(remote: Remote, rules: set[str]) -> None:
     """Check that a server has the rules of exactly one commit, and that this commit only ever advances."""
+    if rules == remote.restored and remote.due <= remote.shared:
+        return
+    remote.restored = None
     matches = [position for position, each in enumerate([(), *remote.history], -1) if set(each) == rules]
     details = f"the server had commit {remote.shared} of {remote.history}, and now has {sorted(rules)}"
     assert matches, f"MIXED: {details}"
@@ -75,6 +78,16 @@ def _check_history(remote: Remote, rules: set[str]) -> None:
     is_descendant = remote.shared < 0 or any(remote.descends(new, old) for new in matches for old in before)
     assert is_descendant, f"REWRITTEN without --replace: {details}"
     remote.shared = next(position for position in matches if position >= max(remote.shared, remote.due))
+
+
+def expect_restored(world: TeamWorld, project: Project, position: int) -> None:
+    """Expect a server to be back at the commit of its backup."""
+    remote = project.remote
+    remote.restored = _list_rules(world, project.server.list_facts(), project)
+    require_none("SURVIVES a restore", remote.restored.difference([(), *remote.history][position + 1]))
+    remote.shared = position
+    remote.due = position
+    remote.may_be_held = remote.was_rewritten
 
 
 def check_servers(world: TeamWorld) -> None:

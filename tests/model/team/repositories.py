@@ -23,6 +23,8 @@ class Remote:
         self.parents: list[int] = []
         # True while the server may have a commit that a force-push dropped, so that only `--replace` updates it.
         self.may_be_held = False
+        # The rules that a restore has left, until they change. It repeats deletions, so they may match no commit.
+        self.restored: set[str] | None = None
         path.mkdir(parents=True)
         run_git(path, "init", "--template=", "--bare")
 

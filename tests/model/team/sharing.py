@@ -2,7 +2,14 @@
 
 from tests.cli.teams import run_git
 from tests.model.actions.registry import NothingToDoError, team_action
-from tests.model.team.invariants import check_project, check_requests, check_servers, expect_published, sync_device
+from tests.model.team.invariants import (
+    check_project,
+    check_requests,
+    check_servers,
+    expect_published,
+    expect_restored,
+    sync_device,
+)
 from tests.model.team.server import TeamServer
 from tests.model.team.world import Project, TeamWorld
 
@@ -82,6 +89,7 @@ def replace(world: TeamWorld, at: str) -> None:
     remote.shared = remote.newest
     remote.due = remote.newest
     remote.may_be_held = False
+    remote.restored = None
 
 
 @team_action(when=lambda world: world.has_documents, at=CLONES, change=CHANGES)
@@ -101,9 +109,7 @@ def restore_server(world: TeamWorld, at: str, change: str) -> None:
     check_project(world, desk.project)
     check_servers(world)
     server.restore(backup)
-    remote.shared = shared
-    remote.due = shared
-    remote.may_be_held = remote.was_rewritten
+    expect_restored(world, desk.project, shared)
 
 
 @team_action(when=lambda world: world.has_documents)

@@ -16,13 +16,12 @@ from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.operation import Access, Private, Request, Steps, operation
 
-# SQLite takes the last columns from the row with the greatest time.
 _IMPORTS = (
-    f"SELECT count(*), ifnull(max(r.recorded_at), ''), m.subject LIKE '{FROM_COMMIT}%', m.digest"
+    f"SELECT r.recorded_at, r.valid_until IS NULL, iif(m.subject LIKE '{FROM_COMMIT}%', m.digest, NULL)"
     " FROM json_each(?) AS j CROSS JOIN revision AS r ON r.fact_id = j.value"
     " CROSS JOIN transactions AS own ON own.log = r.log AND own.idx = r.idx"
     " CROSS JOIN transactions AS m ON m.log = own.log AND m.idx = own.batch"
-    f" WHERE ({file_parts.build_is_import_sql('r.log', 'r.idx')})"
+    f" WHERE ({file_parts.build_is_import_sql('r.log', 'r.idx')}) ORDER BY r.recorded_at"
 )
 
 
@@ -62,15 +61,20 @@ async def count_imports(ctx: Context, request: CountImports) -> ImportCounts:
     index = DocumentIndex(fields.project_name(ctx, request.project))
 
     def count(tx: Tx, name: str) -> ImportCount:
-        revisions, last_at, is_published, _ = _read_imports(tx, index, name)
-        return ImportCount(name=name, revisions=revisions, last_at=last_at, is_published=bool(is_published))
+        revisions, last_at, commit = _read_imports(tx, index, name)
+        return ImportCount(name=name, revisions=revisions, last_at=last_at, is_published=commit is not None)
 
     counts = await ctx.database.read(lambda tx: [count(tx, name) for name in request.names])
     return ImportCounts(documents=counts, accepts_published=True)
 
 
-def _read_imports(tx: Tx, index: DocumentIndex, name: str) -> Any:
-    return tx.execute(_IMPORTS, (json.encode(index.list_ids(tx, name)).decode(),)).fetchall()[0]
+def _read_imports(tx: Tx, index: DocumentIndex, name: str) -> tuple[int, str, str | None]:
+    """Return the number of a document's imported revisions, the time of the last, and the commit that it came from."""
+    rows: list[Any] = tx.execute(_IMPORTS, (json.encode(index.list_ids(tx, name)).decode(),)).fetchall()
+    # A restore repeats an import's endings without their commit. The remaining text is still the published one.
+    versions = [version for _, is_current, version in rows if is_current or version]
+    commit = versions[-1][-20:].hex() if versions and versions[-1] else None
+    return len(rows), rows[-1][0] if rows else "", commit
 
 
 class PublishedDocument(Result, frozen=True, kw_only=True):
@@ -132,10 +136,10 @@ def _list_published(tx: Tx, project: str, now: str) -> list[PublishedDocument]:
     index = DocumentIndex(project)
     documents = []
     for name in count_documents(tx, project, now):
-        *_, is_published, version = _read_imports(tx, index, name)
-        if is_published:
+        *_, commit = _read_imports(tx, index, name)
+        if commit is not None:
             form = index.find_last_format(tx, name)
-            documents.append(PublishedDocument(name=name, commit=version[-20:].hex(), format=form))
+            documents.append(PublishedDocument(name=name, commit=commit, format=form))
     return documents
 
 

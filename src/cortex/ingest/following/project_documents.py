@@ -159,6 +159,10 @@ class _ProjectDocuments:
                 reports += report.files
                 self._skipped += report.passed_over
         await target.finish(reports, self._skipped)
+        # A file that was refused at its first reading is not in the state, although it may have facts.
+        new = (within for within in present if self._name(within) not in self._run.state.files)
+        refused = (within for within in new if escape_name(str(root / within)) in self._run.state.problems)
+        self._run.state.outdated += map(self._name, refused)
 
     def mark_outdated(self) -> None:
         """Record the documents whose files differ between this clone and the commit that their facts are from."""
