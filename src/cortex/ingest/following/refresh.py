@@ -16,7 +16,7 @@ from msgspec import structs
 from cortex.base.system import file_lock
 from cortex.errors import CortexError, Forbidden, Unauthenticated, Unavailable
 from cortex.importers.following import check, sources
-from cortex.importers.following.sources import FollowedSource
+from cortex.importers.following.sources import FollowedSource, SourceState
 from cortex.importers.following.stamps import Stamps
 from cortex.ingest.following import sharing
 from cortex.ingest.following.source_run import RETRY_SECONDS, SourceRun
@@ -35,6 +35,7 @@ _IMPORTERS = {
     "file": "cortex.ingest.following.files:import_path",
     "folder": "cortex.ingest.following.files:import_path",
     "rules": "cortex.ingest.following.files:import_rules",
+    "project": "cortex.ingest.following.project_documents:import_documents",
     "team": "cortex.ingest.following.team:import_team_memory",
 }
 
@@ -48,6 +49,7 @@ async def refresh_sources(
     *,
     is_for_hook: bool = False,
     may_sync: bool = True,
+    replaces: bool = False,
 ) -> list[FollowedSource]:
     """Import sources again. Return those that stay due, because time ran out or the memory could not be written."""
     deadline = time.monotonic() + seconds
@@ -61,7 +63,9 @@ async def refresh_sources(
     left = []
     for source in due:
         try:
-            is_complete = await _refresh_source(access, source, deadline, is_for_hook=is_for_hook, is_synced=is_synced)
+            is_complete = await _refresh_source(
+                access, source, deadline, is_for_hook=is_for_hook, is_synced=is_synced, replaces=replaces
+            )
         except (Forbidden, Unauthenticated):
             is_complete = source.kind == "team"  # the teammates who may write keep a server's team memory current
         except (Unavailable, OSError):
@@ -74,7 +78,7 @@ async def refresh_sources(
 
 
 async def _refresh_source(
-    access: MemoryAccess, source: FollowedSource, deadline: float, *, is_for_hook: bool, is_synced: bool
+    access: MemoryAccess, source: FollowedSource, deadline: float, *, is_for_hook: bool, is_synced: bool, replaces: bool
 ) -> bool:
     settings = access.settings
     async with lock_source(settings, source, deadline) as is_locked:
@@ -89,6 +93,7 @@ async def _refresh_source(
         with begin_run(access, latest, deadline, is_for_hook=is_for_hook) as run:
             run.is_published = await sharing.is_published(access, latest)
             run.is_synced = is_synced
+            run.replaces = replaces
             try:
                 await pkgutil.resolve_name(_IMPORTERS[latest.kind])(run)
             except (Forbidden, Unauthenticated, Unavailable):
@@ -97,6 +102,8 @@ async def _refresh_source(
                 if not isinstance(error, CortexError):
                     _log.exception("cannot import a followed source")
                 run.state.problems[escape_name(run.source.path)] = str(error) or type(error).__name__
+        if run.has_ended:
+            sources.remove_source(settings, run.source)
         return run.is_complete
 
 
@@ -125,6 +132,7 @@ def begin_run(
     state = structs.replace(sources.read_state(settings, source), problems={}, outdated=[], notes=[])
     run = SourceRun(access, source, state, Stamps(only_rules=source.kind == "rules"), deadline)
     run.postpones_blame = is_for_hook
+    seen = _describe_shared(state)
     # A hook does not wait behind a run with this marker. If the run is killed, the next one removes it.
     marker = sources.locate_record(settings, source, "blame")
     if not is_for_hook and source.kind != "team" and check.locate_repository(source):
@@ -140,11 +148,18 @@ def begin_run(
         state.remote = ""
         state.is_screened = False
     run.save_state()
+    if run.is_published and _describe_shared(state) != seen:
+        sources.forget_stamp(settings, source.project)
     # The files of a commit never change, so only a failure of a team memory as a whole is worth retrying.
     if state.problems and (source.kind != "team" or escape_name(source.path) in state.problems):
         run.stamps.expire_after(RETRY_SECONDS)
     if run.is_complete:
         check.mark_current(settings, source, run.stamps)
+
+
+def _describe_shared(state: SourceState) -> object:
+    """Return a value that changes when a run has changed the shared memory, or has seen a change of it."""
+    return state.version, dict(state.entries), {name: file.imports for name, file in state.files.items()}
 
 
 def _list_failed(run: SourceRun) -> list[str]:
