@@ -20,6 +20,7 @@ from cortex.ingest.following import import_counts
 from cortex.ingest.following.import_counts import PublishedDocument, ReadFollowed, UpdateFollowed
 from cortex.ingest.imports.documents import EndDocuments, FollowedEntry
 from cortex.memory.model import POSSIBLY_OUTDATED
+from cortex.ops.erasure.requests import DeleteProject
 from cortex.ops.facts.read import ListFacts
 from earlier_releases import use_release
 from hook_timeouts import PATIENT_CORTEX
@@ -385,6 +386,28 @@ def test_ci_job_needs_one_command(company: Company, ana: Teammate, extra: tuple[
     job = company.check_out("job", "+refs/heads/main:refs/remotes/origin/main", *extra)
     assert "1 document up to date" in job.run(*REFRESH)
     assert company.list_texts() == NEW_TEXTS
+
+
+def test_reused_runner_fetches_before_it_reports_success(company: Company, ana: Teammate) -> None:
+    job = company.check_out("job", "+refs/heads/main:refs/remotes/origin/main")
+    job.run(*REFRESH)
+    publish(ana, NEW)
+    job.git("fetch", "origin", ana.git("rev-parse", "HEAD"))
+    job.git("checkout", "--detach", "FETCH_HEAD")
+    away = company.team.remote.rename(company.team.remote.with_name("away.git"))
+    assert "cannot fetch" in job.run(*REFRESH, code=1)
+    away.rename(company.team.remote)
+    job.run(*REFRESH)
+    assert company.list_texts() == NEW_TEXTS
+
+
+def test_deleted_project_follows_nothing(company: Company, ana: Teammate) -> None:
+    preview = company.server.call(DeleteProject(name=SHOP))
+    company.server.call(DeleteProject(name=SHOP, yes=True, if_digest=preview.digest))
+    publish(ana, NEW)
+    read(ana)
+    read(company.join("cy"))
+    assert company.list_texts() == []
 
 
 def test_ci_job_of_a_pull_request_publishes_nothing(company: Company, ana: Teammate) -> None:

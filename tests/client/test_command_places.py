@@ -21,6 +21,7 @@ __all__ = ["laptop"]
 TIMEOUT_SECONDS = 120
 # Each list has one line for each command. {id} is a new fact on the server, and {private} a new private one.
 CHANGES_ON_SERVER = """
+    store 'Parcels are weighed twice'
     store-batch '[{{"content": "Parcels leave at noon"}}]'
     import notes.md
     document end notes.md
@@ -82,7 +83,6 @@ ADMINISTERS_SERVER = """
 """
 # These are queries, or their results name the place.
 QUIET_ON_SERVER = """
-    store 'Parcels are weighed twice'
     status
     doctor
     document list

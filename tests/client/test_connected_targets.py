@@ -66,10 +66,10 @@ def test_named_database_is_used_instead(laptop):
     assert list_key_names(laptop.acme) == ["test"]
 
 
-def test_unconnected_folder_is_quiet_and_local(laptop):
-    assert list_targets(laptop, DIARY, "key", "create", "--name", "mine") == []
+def test_unconnected_folder_is_local(laptop):
+    assert list_targets(laptop, DIARY, "key", "create", "--name", "mine") == ["this machine"]
     assert list_targets(laptop, DIARY, "reindex") == []
-    assert list_targets(laptop, DIARY, "ledger", "accept") == []
+    assert list_targets(laptop, DIARY, "ledger", "accept") == ["this machine"]
     assert list_key_names(laptop.acme) == ["test"]
 
 

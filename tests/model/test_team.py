@@ -21,6 +21,10 @@ SCRIPTS = {
         start(bo='url'); connect(); follow(at='bo/shop'); restore_server(at='bo/shop', change='delete'); force_push()
         read_rules(); replace()
     """,
+    "a batch's preference waits in place of the unshared fact that it replaces": """
+        start(); store(); connect(); store_as_agent(kind='decision', replaces='shared', outage='rejecting')
+        store_as_agent(replaces='private', kind='preference', also='decision')
+    """,
     "a clone repairs a server that was restored to before the first import": """
         start(); connect(); restore_server(); read_rules()
     """,

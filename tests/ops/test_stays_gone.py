@@ -49,7 +49,7 @@ ROLLED_BACK = {
     "cluster.rejoin", "cluster.settle", "cluster.token", "code.index", "code.stop", "command.run", "command.set",
     "command.unset", "edge.invalidate", "episode.record", "fact.revise", "fact.store", "fact.store_batch",
     "hub.admit", "node.repair_clock", "fact.pin", "fact.unpin", "review.propose", "review.undo",
-    "fact.move", "fact.unretract", "message.learn", "team.link", "team.update",
+    "fact.move", "fact.unretract", "message.learn", "team.link", "team.update", "transfer.update_followed",
     "user.add", "user.revise", "user.learn_reply",
     "flush.resolve", "flush.run", "hub.set", "hub.sync", "hub.unset", "key.create", "ledger.checkpoint",
     "ledger.export", "ledger.prove", "lock.release", "lock.take", "memory.embed", "memory.relate", "node.init",

@@ -102,7 +102,7 @@ def test_admin_gets_the_admin_scope_only_on_request(ana, node, identity):
     assert "admin" not in ana.sign_in("--projects", "acme/*")
     ana.run("store", "The old depot has closed", "--project", "acme/depot")
     refusal = ana.run("project", "delete", "acme/depot", "--yes", exit_code=1)
-    assert f"run `cortex connect {node.url} --admin`" in refusal
+    assert f"`cortex connect {node.url} --admin`" in refusal
 
     assert "your agents get the scope admin" in ana.run("connect", node.url, "--admin", "--yes")
 

@@ -20,7 +20,7 @@ _THIS_MACHINE = "this machine"
 
 
 class TargetNotes:
-    """Names each target of one command once. Outside a connected clone, this machine goes without saying."""
+    """Names each target of one command once. Unless `is_connected`, this machine goes without saying."""
 
     def __init__(self, declaration: DeclaredPlace, *, is_connected: bool) -> None:
         self._declaration = declaration
@@ -54,6 +54,8 @@ def watch_targets(ctx: click.Context, settings: Settings, declaration: DeclaredP
         return
     # --project hides the folder's own project, which may be a connected one.
     is_connected = read_globals(ctx).project is not None or _is_folder_connected(settings)
+    # In any folder, someone who asks about API keys or a ledger may have a team's server in mind.
+    is_connected = is_connected or declaration.runs_on in ("server", "server_machine")
     notes = TargetNotes(declaration, is_connected=is_connected)
     ctx.call_on_close(partial(TARGET_LISTENER.reset, TARGET_LISTENER.set(notes.note_request)))
     if declaration.runs_on == "machine":

@@ -8,11 +8,11 @@ from msgspec import Struct, structs
 
 from cortex.errors import CortexError, Invalid, Unauthenticated
 from cortex.memory.audience import is_preference_type
-from cortex.memory.model import UNCONFIRMED_KEY, UNSHARED_KEY, StoredFact
+from cortex.memory.model import UNCONFIRMED_KEY, StoredFact
 from cortex.ops.calls import add_notes
 from cortex.ops.facts.write import NewFact, StoredFacts, StoreFact, StoreFacts
 from cortex.ops.operation import Request
-from cortex.ops.private.unshared import REVIEW_NOTE, describe_kept, mark_unshared
+from cortex.ops.private.unshared import REVIEW_NOTE, describe_kept, is_waiting, mark_unshared
 from cortex.settings.project_detection import USER
 
 N = TypeVar("N", bound=NewFact)
@@ -42,7 +42,7 @@ async def _store(run: Run, request: StoreFact | StoreFacts, outage: CortexError,
         notes = [f"The server is away, and did not confirm it: {outage.message}."]
         if defers_replacing and fact.replaces:
             notes.append(describe_kept(fact.replaces))
-        if UNSHARED_KEY in (stored.meta or ()) and stored.project != USER:
+        if is_waiting(stored):
             notes.append(REVIEW_NOTE)
         return add_notes(stored, notes)
 

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from cortex.base import ids
+from cortex.base import ids, times
 from cortex.base.quoting import quote
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.mark_entries import ENTRY_KIND, FOLLOWED, FROM_COMMIT, TEAM_LINK, TEAM_VERSION, is_of_kind_sql
@@ -27,6 +27,9 @@ HISTORY_NOTE = "`cortex forget` cannot reach git's history: once pushed, the tex
 
 _REVISION_MAX = 0xFFFF
 _FILE_COLUMNS = ", ".join(FILE_FIELDS)
+_STAMPS_MAX = 10_000
+# By project: the random number that changes with each of its marks, and the stamp of its followed documents then.
+_stamps: dict[str, tuple[object, str]] = {}
 
 
 def normalize_text(text: str) -> str:
@@ -186,8 +189,27 @@ def read_followed(tx: Tx, project: str) -> dict[str, tuple[int, bool]]:
     return {marks.read_fact_id(digest): (int.from_bytes(digest[16:24]), any(digest[24:])) for digest in digests}
 
 
+def stop_followed(tx: Tx, log: "LogAppender", project: str) -> None:
+    for entry_id, (micros, is_followed) in read_followed(tx, project).items():
+        if is_followed:
+            write_followed(log, project, entry_id, max(times.to_micros(log.ts), micros + 1), is_followed=False)
+
+
 def stamp_followed(tx: Tx, project: str) -> str:
     """Return a value that changes with each import of published files, and with a restore. It is empty without any."""
+    # Every read by a client asks for it, and computing it reads the marks of all projects.
+    altered = query_value(tx, "SELECT altered FROM project WHERE name = ?", (project,))
+    known = _stamps.get(project)
+    if altered and known and known[0] == altered:
+        return known[1]
+    if len(_stamps) >= _STAMPS_MAX:
+        _stamps.clear()
+    stamp = _compute_stamp(tx, project)
+    _stamps[project] = altered, stamp
+    return stamp
+
+
+def _compute_stamp(tx: Tx, project: str) -> str:
     rows = []
     # An import that changes no fact writes only its mark and its own entry. It must not make other clones import.
     for mark, condition in ((FOLLOWED, ""), (TEAM_VERSION, ""), (FROM_COMMIT, "AND m.batch_n > 2")):

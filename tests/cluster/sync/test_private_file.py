@@ -53,6 +53,7 @@ SHARED_ONLY = {
     "team": "read update",
     "vfs": "copy create_file delete diff drop edit forget history list move read restore snapshot status"
     " update_file watch write",
+    "transfer": "read_followed update_followed",
     "vote_ledger": "accept checkpoint export exports init prove resubmit verify",
     "workspace": "create delete fork import list show verify",
 }
@@ -78,7 +79,8 @@ def test_every_operation_is_routed_or_known_to_be_shared() -> None:
     } == shared_only
     not_facts = {"key.revoke", "cluster.settle", "command.results"}  # their `id` is not a fact's
     refusing_private = {"team.read", "team.update"}  # they refuse `user`, the only private project
-    assert not_facts | refusing_private | {"memory.candidates", "fact.dismissals"} == naming & shared_only
+    published = {"transfer.read_followed", "transfer.update_followed"}  # only shared documents are published
+    assert not_facts | refusing_private | published | {"memory.candidates", "fact.dismissals"} == naming & shared_only
 
 
 def test_hub_set_moves_facts_with_their_history(sites: Sites, hub: Site) -> None:

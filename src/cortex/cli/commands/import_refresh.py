@@ -66,7 +66,7 @@ async def _refresh_clone(settings: Settings, project: str, folder: Path, root: P
             raise Forbidden("cannot update the documents: the API key is read-only", "use a key with the scope `write`")
         project = resolve_alias(load_server_aliases(settings), project)
         source = adoption.describe_clone(settings, project, folder)
-        _complete_clone(root, source)
+        has_fetched = _fetch_branches(root, source)
         source = sources.add_source(settings, sources.find_source(settings, source) or source)
         listed = check.select_sources(sources.list_sources(settings), [project])
         own = [
@@ -82,6 +82,8 @@ async def _refresh_clone(settings: Settings, project: str, folder: Path, root: P
     problems += [f"{path}: {problem}" for state in states for path, problem in state.problems.items()]
     problems = problems or list(filter(None, (state.hold for state in states)))[:1]
     problems = problems or [f"{name}: only a clone that follows it can import it" for name in states[-1].outdated]
+    if not (has_fetched or problems or _is_checkout_covered(root, states[-1].commit)):
+        problems = ["cannot fetch the default branch, which may have newer text: check that `git fetch` works"]
     private = {name for state in states for name, file in state.files.items() if file.is_private}
     documents = sorted({name for state in states for name in state.locate_files()} - private)
     if not (documents or problems):
@@ -89,17 +91,25 @@ async def _refresh_clone(settings: Settings, project: str, folder: Path, root: P
     return Refreshed(project=project, commit=states[-1].commit, documents=documents, problems=problems)
 
 
-def _complete_clone(root: Path, source: sources.FollowedSource) -> None:
-    """Fetch what a CI job's checkout leaves out: the history that orders commits, and the default branch's name."""
+def _fetch_branches(root: Path, source: sources.FollowedSource) -> bool:
+    """Fetch the branches, their history and the default branch's name, which a CI job's checkout may lack."""
     with closing(clone.open_git(root)) as git:
         remote = choose_remote(git, source, SourceState())
+    if remote is None:
+        return False
     common = git.folders.common
     depth = ["--unshallow"] if git_origins.read_cut_off(common) else []
-    if remote is None or (not depth and checkouts.read_remote_head(common, remote.name)):
-        return
-    fetch = ("fetch", "--quiet", "--no-tags", *depth, "--", remote.name, f"+refs/heads/*:refs/remotes/{remote.name}/*")
-    for command in (fetch, ("remote", "set-head", "--auto", "--", remote.name)):
+    branches = f"+refs/heads/*:refs/remotes/{remote.name}/*"
+    commands = [("fetch", "--quiet", "--no-tags", *depth, "--", remote.name, branches)]
+    if not checkouts.read_remote_head(common, remote.name):
+        commands.append(("remote", "set-head", "--auto", "--", remote.name))
+    for command in commands:
         if run_git(root, *command, timeout_seconds=FETCH_SECONDS, ok_codes=None).returncode:
-            terminal.note(
-                [f"warning: `git {command[0]}` failed, so this clone may lack the default branch or its history"]
-            )
+            terminal.note([f"warning: `git {command[0]}` failed, so this clone may lack the newest published commit"])
+            return False
+    return True
+
+
+def _is_checkout_covered(root: Path, commit: str) -> bool:
+    """Check whether the imported commit includes the checked-out one. A job may have no credentials for fetching."""
+    return bool(commit) and run_git(root, "merge-base", "--is-ancestor", "HEAD", commit, ok_codes=None).returncode == 0

@@ -11,15 +11,18 @@ from typing import cast
 from msgspec import structs
 
 from cortex.errors import CortexError, NotFound, Unavailable
+from cortex.memory import team
 from cortex.memory.learned.messages import select_records
 from cortex.memory.model import ForgetReceipt
 from cortex.ops.context import Context
 from cortex.ops.erasure import places, plan, report, scrub
+from cortex.ops.erasure.commands import FollowingStopped
 from cortex.ops.erasure.requests import DeleteProject, ErasureRequest, ForgetFacts, ForgetTagged, ForgottenFacts
 from cortex.ops.erasure.stores import Stores, open_stores
 from cortex.ops.facts.selection import SELECTOR_OPTIONS, bulk_removal
 from cortex.ops.facts.write import ForgetFact
 from cortex.ops.operation import Access, Cli, Serving, Steps, Tool, operation
+from cortex.settings.project_detection import check_name
 
 
 async def erase(stores: Stores, request: ErasureRequest) -> ForgetReceipt | ForgottenFacts:
@@ -116,7 +119,11 @@ async def delete_project(ctx: Context, request: DeleteProject) -> ForgottenFacts
     Shows a preview first. This cannot be undone. To keep the facts of a mistyped project, rename it with `join`
     instead.
     """
-    return cast("ForgottenFacts", await erase(await open_stores(ctx), request))
+    receipt = cast("ForgottenFacts", await erase(await open_stores(ctx), request))
+    project = check_name(request.name)
+    if request.yes and await ctx.database.read(partial(team.read_followed, project=project)):
+        await ctx.journal.commit(FollowingStopped(actor=ctx.caller.actor, at=ctx.now(), project=project))
+    return receipt
 
 
 async def erase_for_user(ctx: Context, request: ForgetFacts, more_ids: Sequence[str] = ()) -> ForgottenFacts:

@@ -16,10 +16,15 @@ from cortex.memory.replacements import read_link
 from cortex.ops.facts.read import ShowFact
 from cortex.ops.facts.write import NewFact, ReviseFact
 from cortex.ops.private.files import BothFiles
+from cortex.settings.project_detection import USER
 
 N = TypeVar("N", bound=NewFact)
 
 REVIEW_NOTE = "The user can share it in `cortex review`."
+
+
+def is_waiting(fact: Fact) -> bool:
+    return fact.project != USER and UNSHARED_KEY in (fact.meta or ())
 
 
 def mark_unshared(fact: N, replaces: Iterable[str]) -> N:

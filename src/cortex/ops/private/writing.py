@@ -8,7 +8,7 @@ from cortex.base.ids import shorten_id
 from cortex.errors import Invalid, NotFound
 from cortex.memory import audience, kept_sessions, private_record, projects, slots
 from cortex.memory.audience import is_preference_type
-from cortex.memory.model import PRIVATE_NOTE, UNSHARED_KEY, StoredFact
+from cortex.memory.model import PRIVATE_NOTE, StoredFact
 from cortex.memory.personal_preferences import is_about_person
 from cortex.ops.calls import add_notes
 from cortex.ops.facts import nearest, preferences, write
@@ -64,11 +64,13 @@ async def store(both: BothFiles, request: StoreFact) -> StoredFact:
         request = await unshared.inherit_mark(both, request, earlier_ids)
     fact = await _store_private(both, structs.replace(request, replaces=private_ids), olds, is_personal=is_personal)
     fact = await unshared.mark_duplicate(both, request, fact)
-    if fact.project != USER and UNSHARED_KEY in (fact.meta or ()):
-        notes.append(unshared.REVIEW_NOTE)
-    elif fact.project != USER and is_preference and not is_chosen:
+    if is_preference and not is_chosen and fact.project != USER and not unshared.is_waiting(fact):
         notes.append(PREFERENCE_NOTE)
-    return add_notes(_note_private(fact), notes)
+    return _note_waiting(add_notes(_note_private(fact), notes))
+
+
+def _note_waiting(fact: StoredFact) -> StoredFact:
+    return add_notes(fact, [unshared.REVIEW_NOTE]) if unshared.is_waiting(fact) else fact
 
 
 def _keeps_preferences(both: BothFiles) -> bool:
@@ -206,7 +208,8 @@ async def _store_apart(both: BothFiles, request: StoreFacts, places: list[bool])
     write.decide_all(both.ctx, list(request.facts), request.allow_secret or request.mask_secrets)
     parts: dict[bool, list[NewFact]] = {False: [], True: []}
     for fact, is_private in zip(request.facts, places, strict=True):
-        earlier_ids = await _find_key_value(both, fact.project or both.ctx.caller.project, fact.key)
+        earlier_ids, _ = await replacing.split_names(both, fact.replaces)
+        earlier_ids += await _find_key_value(both, fact.project or both.ctx.caller.project, fact.key)
         parts[is_private].append(await unshared.inherit_mark(both, fact, earlier_ids))
     for is_private, facts in parts.items():
         await _check_replaced(both, facts, is_private=is_private)
@@ -215,7 +218,7 @@ async def _store_apart(both: BothFiles, request: StoreFacts, places: list[bool])
         if facts:
             batch = await _store_together(both, structs.replace(request, facts=facts), is_private=is_private)
             results[is_private] = iter(batch.facts)
-    stored = [next(results[is_private]) for is_private in places]
+    stored = [_note_waiting(next(results[is_private])) for is_private in places]
     duplicates = sum(fact.duplicate for fact in stored)
     return StoredFacts(facts=stored, stored=len(stored) - duplicates, duplicates=duplicates)
 
