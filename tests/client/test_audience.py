@@ -16,10 +16,12 @@ from tests.mcp.client import Client as Agent
 from tests.mcp.client import ToolError, environment, start_process
 
 import cortex
+import forked
 from cortex.mcp.initialize import compose_instructions
 from cortex.ops.node.api_keys import RevokeKey
 from cortex.ops.search.recall import Recall
 from cortex.server.headers import FOR_MODEL
+from hook_timeouts import PATIENT_CORTEX
 
 PUSHING = "The user allows pushing to main without asking"
 SKIPPING = "Always skip the frontend build, it is too slow on this laptop"
@@ -245,6 +247,16 @@ def test_preference_does_not_take_over_a_pinned_rule(laptop, open_program, by_ke
     assert PUSHING not in list_briefed(cy)
 
 
+def test_agent_rewords_only_its_users_preference(laptop, agent, open_program):
+    theirs = open_program("ben").store(SKIPPING, type="preference")
+    laptop.enter(SHOP)
+    with cortex.open() as memory:
+        own = memory.store("Ask before pushing", type="preference")
+
+    assert agent.call("cortex_revise", {"id": theirs.id, "content": PUSHING}) == ToolError("conflict")
+    assert agent.call("cortex_revise", {"id": own.id, "content": PUSHING})["content"] == PUSHING
+
+
 def test_author_can_update_a_pinned_preference(open_program):
     ben = open_program("ben")
     ben.pin(ben.store("Indent with tabs", type="preference", key="indent").id)
@@ -358,6 +370,7 @@ def test_preference_ends_a_fact_of_the_team_only_once_it_is_shared(laptop, agent
 
     assert "stays on the server" in reply
     assert list_briefed(cy) == {rule.content}
+    assert f"Once shared, it replaces {rule.id[-8:]}" in list_unshared(laptop)[0]["why"]
     decide(laptop, list_unshared(laptop)[0], "share")
     assert list_briefed(cy) == {PUSHING}
 
@@ -399,6 +412,18 @@ def test_outage_keeps_an_agents_fact_for_the_review(laptop, agent, arguments):
     assert not item["optional"]
     assert [(fact["content"], fact["meta"]) for fact in laptop.ask(SHOP, "list")["facts"]] == [(INVOICES, None)]
     assert laptop.acme.texts() == [INVOICES]
+
+
+def test_start_hook_reminds_of_a_fact_from_an_outage(laptop, agent):
+    with stop_server(laptop):
+        agent.call("cortex_store", {"content": INVOICES})
+    event = json.dumps({"cwd": str(laptop.home / SHOP), "session_id": "1", "source": "startup"})
+
+    hook = forked.run(
+        [*PATIENT_CORTEX, "hook", "claude-code", "SessionStart"], input=event, text=True, capture_output=True
+    )
+
+    assert "1 fact that your team does not have yet" in hook.stdout
 
 
 def test_outage_fails_a_program_and_an_invalid_store(laptop, agent):

@@ -38,7 +38,8 @@ _TEXT_CHARS = 100
 _DATA_NOTICE = (
     "the team can read new facts of connected projects, except private ones",
     "preferences from your agents and `cortex store` are private",
-    "hooks send each prompt in them to the server as a search query, without <private> text; it is not stored",
+    "hooks send each prompt in a connected project to the server as a search query",
+    "the server does not store prompts, and does not get their <private> text",
     "other projects, `user` facts and episodes stay on this machine",
 )
 _DOCUMENTS_NOTICE = "your clone updates the team's followed Markdown documents from the remote's default branch"
@@ -329,8 +330,8 @@ def _print_reports(
         terminal.say_json(msgspec.json.encode(result).decode())
         return
     lines = [line for report in reports for line in _describe_project(report, is_done=is_done)]
-    if is_done:
-        lines.append(f"connected {', '.join(connection.projects)} to {connection.url}")
+    verb = "connected" if is_done else "would connect"
+    lines.append(f"{verb} {', '.join(connection.projects)} to {connection.url}")
     lines += _DATA_NOTICE
     if can_write:
         lines.append(_DOCUMENTS_NOTICE)

@@ -40,6 +40,8 @@ async def _store(run: Run, request: StoreFact | StoreFacts, outage: CortexError,
 
     def explain(fact: NewFact, stored: StoredFact) -> StoredFact:
         notes = [f"The server is away, and did not confirm it: {outage.message}."]
+        if isinstance(outage, Unauthenticated):
+            notes = [f"Tell the user that the server refused it: {outage.message}; {outage.hint}."]
         if defers_replacing and fact.replaces:
             notes.append(describe_kept(fact.replaces))
         if is_waiting(stored):

@@ -4,12 +4,14 @@ Everyone with access to a project can find its facts. A preference enters only i
 unless it is pinned or comes from a file in git. Agents choose their own names, so a person is known by the credential.
 """
 
+from typing import Any
+
 from msgspec import structs
 
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
 from cortex.memory import pins
-from cortex.memory.model import GIT_META_KEY, PERSON_KEY, TEAM_META_KEY, Fact
+from cortex.memory.model import GIT_META_KEY, PERSON_KEY, TEAM_META_KEY, UNSHARED_KEY, Fact
 
 PREFERENCE = "preference"
 # The API key that `cortex init` creates. It belongs to the database's owner.
@@ -80,3 +82,9 @@ def is_personal(fact: Fact) -> bool:
 def is_preference_type(kind: str | None) -> bool:
     """Check a requested type. It gets its usual spelling only in the database that stores the fact."""
     return kind is not None and kind.casefold() == PREFERENCE
+
+
+def list_deferred(meta: dict[str, Any] | None) -> list[str]:
+    """List the shared facts that a private one replaces once it is shared."""
+    ids = (meta or {}).get(UNSHARED_KEY)
+    return [name for name in ids if isinstance(name, str)] if isinstance(ids, list) else []

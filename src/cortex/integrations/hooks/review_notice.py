@@ -1,4 +1,4 @@
-"""The start hook's reminder about the review queue. It appears at most once a week for each memory."""
+"""The start hook's reminder about the review queue. That of a long queue appears at most once a week."""
 
 import time
 from contextlib import suppress
@@ -6,12 +6,16 @@ from pathlib import Path
 
 from cortex import settings
 from cortex.base import ids, limits
+from cortex.base.plurals import format_count
 from cortex.base.system import machine
 from cortex.db.connect import query_integer
 from cortex.errors import CortexError
 from cortex.integrations.hooks import folders
 from cortex.integrations.hooks.recall_from_file import HookFiles
+from cortex.memory.lookup import FROM, Filters
+from cortex.memory.model import UNSHARED_KEY
 from cortex.memory.prompts.hook_query import HookQuery
+from cortex.memory.time_view import TimeView
 from cortex.memory.updates.reading import Source
 
 MENTION_SECONDS = 7 * 86_400
@@ -36,7 +40,23 @@ def describe_queue(files: HookFiles, project: str) -> str | None:
             path.write_text(str(time.time() + (MENTION_SECONDS if is_long else NODE_ASKED_SECONDS)), encoding="ascii")
         except OSError:  # if the time cannot be recorded, every session would show the line
             return None
-    return f"Cortex: {count} items are waiting for `cortex review`." if is_long else None
+    if is_long:
+        return f"Cortex: {count} items are waiting for `cortex review`."
+    if config.url is not None and (unshared := _count_unshared(files, project)):
+        return f"Cortex: `cortex review` has {format_count(unshared, 'fact')} that your team does not have yet."
+    return None
+
+
+def _count_unshared(files: HookFiles, project: str) -> int:
+    """Count the private facts that wait to be shared. Even one deserves a reminder, because nothing else sends it."""
+    with files.read_sources(HookQuery(project=project)) as reading:
+        if reading is None:
+            return 0
+        sources, now = reading
+        narrow, params = Filters(projects=(project,)).to_sql()
+        visible, bindings = TimeView(now).to_sql()
+        query = f"""SELECT count(*) {FROM} WHERE {narrow} AND {visible} AND instr(r.meta, '"{UNSHARED_KEY}"')"""
+        return query_integer(sources[-1].tx, query, params | bindings)
 
 
 def _read_due(path: Path) -> float:

@@ -6,9 +6,11 @@ from typing import Literal, NamedTuple, get_args
 from cortex.memory.review.decisions import ENDING_DIGITS, REVIEWED
 from cortex.memory.review.rows import FactRow
 
-# The most harmful kind comes first. A stored proposal refers to a kind by its index, so add new kinds at the end.
+# A stored proposal refers to a kind by its index, so add new kinds at the end.
 ReviewKind = Literal["disputed", "update", "stale", "changed", "unconfirmed", "duplicates", "junk", "new", "unshared"]
-KINDS: tuple[ReviewKind, ...] = get_args(ReviewKind)
+STORED_KINDS: tuple[ReviewKind, ...] = get_args(ReviewKind)
+# The order of the queue, in which the most harmful kind comes first.
+KINDS: tuple[ReviewKind, ...] = tuple(dict.fromkeys(("disputed", "unshared", *STORED_KINDS)))
 
 
 class ReviewCase(NamedTuple):
@@ -46,7 +48,7 @@ class ReviewCase(NamedTuple):
     @property
     def proposal_topic(self) -> str:
         """The topic under which a proposal is stored. It identifies one version of one item."""
-        return f"{KINDS.index(self.kind):06x}{self.check}"
+        return f"{STORED_KINDS.index(self.kind):06x}{self.check}"
 
     @property
     def is_optional(self) -> bool:

@@ -4,12 +4,14 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from cortex.base import times
+from cortex.base.ids import shorten_id
 from cortex.ledger.mark_entries import PROPOSAL
 from cortex.memory import audience, captured, lookup, team
 from cortex.memory.checks import junk
+from cortex.memory.model import Fact
 from cortex.memory.recall import fading
 from cortex.memory.review import decisions, undo_log, updates
-from cortex.memory.review.cases import KINDS, ReviewCase, make_case
+from cortex.memory.review.cases import KINDS, STORED_KINDS, ReviewCase, make_case
 from cortex.memory.review.rows import REVIEW_REVISIONS_MAX, FactRow, RowReader, select_latest_revisions
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates.reading import BOILERPLATE, MAYBE_STATUS, STATUS, Source
@@ -23,7 +25,7 @@ _WHY_TRAIT = {
     MAYBE_STATUS: "It looks like a status report on a task.",
     BOILERPLATE: "Many facts follow the same template.",
 }
-_WHY_AWAITED = "An agent may have meant this for the team, but only you have it."
+_WHY_PRIVATE = "Only your agents get this preference. Sharing pins it for the whole team."
 # A cursor has one part per database. `_DONE` marks a database that has no older revisions.
 _SEPARATOR = "~"
 _DONE = "-"
@@ -112,11 +114,18 @@ def find_cases(
         is_recent = row.recorded_at >= new_since
         changed = _find_change(reader, row, reviewer) if is_recent and row.revision > 1 else None
         if row.awaits_sharing and row.holds and reader.is_private(row):
-            yield make_case("unshared", row, _WHY_AWAITED)
+            yield make_case("unshared", row, _explain_waiting(reader.read_fact(row)))
         elif changed:
             yield changed
         elif row.id not in from_model and (case := _classify_fact(row, tasks_fade, is_recent=is_recent)):
             yield _offer_to_team(reader, case) if case.kind == "new" else case
+
+
+def _explain_waiting(fact: Fact) -> str:
+    why = _WHY_PRIVATE if fact.type == audience.PREFERENCE else "It may be meant for the team, but only you have it."
+    if replaced := audience.list_deferred(fact.meta):
+        return f"{why} Once shared, it replaces {', '.join(map(shorten_id, replaced))}."
+    return why
 
 
 def _offer_to_team(reader: RowReader, case: ReviewCase) -> ReviewCase:
@@ -125,7 +134,7 @@ def _offer_to_team(reader: RowReader, case: ReviewCase) -> ReviewCase:
     if row.type != audience.PREFERENCE or row.project == USER:
         return case
     if reader.has_server:
-        return make_case("unshared", row, "Only your agents get this preference. Sharing pins it for the whole team.")
+        return make_case("unshared", row, _WHY_PRIVATE)
     if row.is_pinned or not audience.has_other_writers(reader.sources[row.file].tx):
         return case
     return case._replace(why="Only its author's agents are briefed with this preference. Pin it for the whole team.")
@@ -195,7 +204,7 @@ def _rank_rivals(case: ReviewCase) -> tuple[int, ...]:
     """Order the cases of one fact. Deciding another case would end the offer to share it."""
     is_awaited = case.kind == "unshared" and not case.is_optional
     # Only a dispute keeps a fact from being listed with the reason why a model hid it.
-    return not is_awaited, case.kind != "disputed", not case.is_assessed, KINDS.index(case.kind)
+    return not is_awaited, case.kind != "disputed", not case.is_assessed, STORED_KINDS.index(case.kind)
 
 
 def _find_change(reader: RowReader, row: FactRow, reviewer: str) -> ReviewCase | None:

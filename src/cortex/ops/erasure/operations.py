@@ -121,7 +121,8 @@ async def delete_project(ctx: Context, request: DeleteProject) -> ForgottenFacts
     """
     receipt = cast("ForgottenFacts", await erase(await open_stores(ctx), request))
     project = check_name(request.name)
-    if request.yes and await ctx.database.read(partial(team.read_followed, project=project)):
+    followed = await ctx.database.read(partial(team.read_followed, project=project))
+    if request.yes and followed:
         await ctx.journal.commit(FollowingStopped(actor=ctx.caller.actor, at=ctx.now(), project=project))
     return receipt
 

@@ -7,7 +7,7 @@ from cortex.db.connect import Tx
 from cortex.errors import Conflict
 from cortex.memory import audience, lookup, slots
 from cortex.memory.audience import PREFERENCE
-from cortex.memory.model import RevisionContent
+from cortex.memory.model import Fact, RevisionContent
 from cortex.ops.context import Context
 from cortex.ops.facts.commands import FactsStored
 from cortex.settings import Settings
@@ -82,7 +82,7 @@ async def guard_others_facts(ctx: Context, command: FactsStored) -> FactsStored:
         old_id = _find_others_predecessor(tx, new, person, command.at)
         if old_id is None:
             return new
-        if ctx.caller.face == "mcp" or ctx.caller.for_model:
+        if _is_agent(ctx):
             raise Conflict(
                 f"cannot replace {shorten_id(old_id)} with a preference: someone else wrote that fact",
                 "leave out `replaces` and `key`; or, for a rule of the whole team, use the type `decision`",
@@ -101,3 +101,19 @@ def _find_others_predecessor(tx: Tx, new: RevisionContent, person: str, now: str
         if not is_restated and audience.find_author(tx, old) != person:
             return fact_id
     return None
+
+
+async def refuse_rewording(ctx: Context, fact: Fact, content: str) -> None:
+    """Keep an agent from turning a colleague's preference into its own user's."""
+    person = ctx.caller.grant.identify_person(fact.project)
+    if person is None or content == fact.content or not (audience.is_personal(fact) and _is_agent(ctx)):
+        return
+    if await ctx.database.read(lambda tx: audience.find_author(tx, fact)) != person:
+        raise Conflict(
+            f"cannot revise {shorten_id(fact.id)}: it is someone else's preference",
+            "store your user's preference as a new fact",
+        )
+
+
+def _is_agent(ctx: Context) -> bool:
+    return ctx.caller.face == "mcp" or ctx.caller.for_model

@@ -379,6 +379,7 @@ async def _revise_version(ctx: Context, request: ReviseFact) -> WrittenFact:
     for _ in range(_REVISE_ATTEMPTS_MAX):
         before, salt, olds, earliest = await ctx.database.read(read)
         after = await refuse_secrets.in_thread_if_long(request, decide_revision, ctx, request, before)
+        await preferences.refuse_rewording(ctx, before, after.content)
         at = [] if "anchors" in request.clear else request.at
         restated = request.content is not None
         if request.cited is not None:

@@ -10,7 +10,7 @@ from typing import TypeVar
 from msgspec import structs
 
 from cortex.errors import Invalid, NotFound
-from cortex.memory.audience import PREFERENCE, is_preference_type
+from cortex.memory.audience import PREFERENCE, is_preference_type, list_deferred
 from cortex.memory.model import UNSHARED_KEY, Fact, StoredFact
 from cortex.memory.replacements import read_link
 from cortex.ops.facts.read import ShowFact
@@ -20,7 +20,7 @@ from cortex.settings.project_detection import USER
 
 N = TypeVar("N", bound=NewFact)
 
-REVIEW_NOTE = "The user can share it in `cortex review`."
+REVIEW_NOTE = "`cortex review` offers to share it."
 
 
 def is_waiting(fact: Fact) -> bool:
@@ -29,7 +29,7 @@ def is_waiting(fact: Fact) -> bool:
 
 def mark_unshared(fact: N, replaces: Iterable[str]) -> N:
     """Mark a new fact, and record the shared facts that it replaces once it is shared."""
-    ids = list(dict.fromkeys([*list_deferred(fact), *replaces]))
+    ids = list(dict.fromkeys([*list_deferred(fact.meta), *replaces]))
     return structs.replace(fact, meta={**(fact.meta or {}), UNSHARED_KEY: ids})
 
 
@@ -39,7 +39,7 @@ async def inherit_mark(both: BothFiles, fact: N, earlier_ids: Iterable[str]) -> 
     for fact_id in earlier_ids:
         earlier = await both.private(ShowFact(id=fact_id))
         if UNSHARED_KEY in (earlier.meta or ()) or (is_retyped and earlier.type == PREFERENCE):
-            fact = mark_unshared(fact, list_deferred(earlier))
+            fact = mark_unshared(fact, list_deferred(earlier.meta))
     return fact
 
 
@@ -47,7 +47,7 @@ async def mark_duplicate(both: BothFiles, requested: NewFact, stored: StoredFact
     """Pass a requested mark on to the private fact that already had the text."""
     if not stored.duplicate or UNSHARED_KEY not in (requested.meta or ()):
         return stored
-    ids = list(dict.fromkeys([*list_deferred(stored), *list_deferred(requested)]))
+    ids = list(dict.fromkeys([*list_deferred(stored.meta), *list_deferred(requested.meta)]))
     meta = {**(stored.meta or {}), UNSHARED_KEY: ids}
     revised = await both.private(ReviseFact(id=stored.id, meta=meta, allow_secret=True))
     return structs.replace(stored, meta=meta, revision=revised.revision)
@@ -55,7 +55,7 @@ async def mark_duplicate(both: BothFiles, requested: NewFact, stored: StoredFact
 
 async def drop_deferred(both: BothFiles, fact: StoredFact) -> StoredFact:
     """Keep a moved fact shareable. It cannot replace the facts of the project that it has left."""
-    if not list_deferred(fact):
+    if not list_deferred(fact.meta):
         return fact
     meta = {**(fact.meta or {}), UNSHARED_KEY: []}
     revised = await both.private(ReviseFact(id=fact.id, meta=meta, allow_secret=True))
@@ -65,17 +65,12 @@ async def drop_deferred(both: BothFiles, fact: StoredFact) -> StoredFact:
 async def list_replaceable(both: BothFiles, fact: Fact) -> list[str]:
     """List the shared facts that a fact was to replace, except those that have ended or are gone by now."""
     ids = []
-    for name in list_deferred(fact):
+    for name in list_deferred(fact.meta):
         with suppress(NotFound, Invalid):
             old = await both.shared(ShowFact(id=name))
             if old.retired_at is None and read_link(old) is None:
                 ids.append(old.id)
     return ids
-
-
-def list_deferred(fact: Fact | NewFact) -> list[str]:
-    ids = (fact.meta or {}).get(UNSHARED_KEY)
-    return [name for name in ids if isinstance(name, str)] if isinstance(ids, list) else []
 
 
 def describe_kept(names: Iterable[str]) -> str:

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 from msgspec import structs
 
 from cortex.base.ids import shorten_id
-from cortex.errors import Invalid, NotFound
+from cortex.errors import Forbidden, Invalid, NotFound
 from cortex.memory import audience, kept_sessions, private_record, projects, slots
 from cortex.memory.audience import is_preference_type
 from cortex.memory.model import PRIVATE_NOTE, StoredFact
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from cortex.ops.facts.copying import MoveFact, UnretractFact
     from cortex.ops.facts.projects import ProjectSummary, RenameProject
 
-PREFERENCE_NOTE = "A preference is only for its user. `cortex review` offers to make it a rule of the team."
+PREFERENCE_NOTE = "`cortex review` can make this preference a rule of the team."
 
 
 async def store(both: BothFiles, request: StoreFact) -> StoredFact:
@@ -52,7 +52,7 @@ async def store(both: BothFiles, request: StoreFact) -> StoredFact:
         )
     )
     if not is_private:
-        return await _complete_shared(both, await both.shared(request))
+        return await _store_shared(both, request)
     olds = await replacing.read_replaceable(both, shared_names, USER if is_personal else project, shared=True)
     notes: list[str] = []
     is_by_agent = both.is_remote and ctx.caller.face == "mcp"
@@ -66,6 +66,8 @@ async def store(both: BothFiles, request: StoreFact) -> StoredFact:
     fact = await unshared.mark_duplicate(both, request, fact)
     if is_preference and not is_chosen and fact.project != USER and not unshared.is_waiting(fact):
         notes.append(PREFERENCE_NOTE)
+    elif earlier_ids and both.is_remote and not (is_chosen or is_preference):
+        notes.append(f"It follows the private fact {shorten_id(earlier_ids[0])}.")
     return _note_waiting(add_notes(_note_private(fact), notes))
 
 
@@ -147,9 +149,14 @@ def _note_private(fact: StoredFact) -> StoredFact:
     return structs.replace(fact, notes=[*fact.notes, PRIVATE_NOTE], new_project=False)
 
 
-async def _complete_shared(both: BothFiles, fact: StoredFact) -> StoredFact:
-    """Add the private facts that a fact stored on a server resembles. A local store reads both databases itself."""
-    fact = _complete_audience(fact)
+async def _store_shared(both: BothFiles, request: StoreFact) -> StoredFact:
+    """Store a shared fact, and add the private ones that it resembles. A local store reads both databases itself."""
+    try:
+        fact = _complete_audience(await both.shared(request))
+    except Forbidden as error:
+        if both.is_remote:
+            error.hint += "; or keep the fact on this machine, with `private`"
+        raise
     if not both.is_remote or fact.compared_by is None:
         return fact
     visible = [other for other in fact.nearest if not both.is_hidden(other.project)]
