@@ -24,6 +24,7 @@ SCRIPTS = {
     "a batch's preference waits in place of the unshared fact that it replaces": """
         start(); store(); connect(); store_as_agent(kind='decision', replaces='shared', outage='rejecting')
         store_as_agent(replaces='private', kind='preference', also='decision')
+        store_as_agent(replaces='private', kind='preference', also='decision', outage='dropping')
     """,
     "a clone repairs a server that was restored to before the first import": """
         start(); connect(); restore_server(); read_rules()

@@ -12,7 +12,7 @@ from cortex.memory.model import UNCONFIRMED_KEY, StoredFact
 from cortex.ops.calls import add_notes
 from cortex.ops.facts.write import NewFact, StoredFacts, StoreFact, StoreFacts
 from cortex.ops.operation import Request
-from cortex.ops.private.unshared import REVIEW_NOTE, describe_kept, is_waiting, mark_unshared
+from cortex.ops.private.unshared import describe_kept, mark_unshared
 from cortex.settings.project_detection import USER
 
 N = TypeVar("N", bound=NewFact)
@@ -44,8 +44,6 @@ async def _store(run: Run, request: StoreFact | StoreFacts, outage: CortexError,
             notes = [f"Tell the user that the server refused it: {outage.message}; {outage.hint}."]
         if defers_replacing and fact.replaces:
             notes.append(describe_kept(fact.replaces))
-        if is_waiting(stored):
-            notes.append(REVIEW_NOTE)
         return add_notes(stored, notes)
 
     if isinstance(request, StoreFact):

@@ -117,7 +117,8 @@ def _expect_store(world: TeamWorld, project: Project, kind: str, old: Note | Non
             world.unshared[marker] = set()
         return note
     old_marker = old.copies[old_database]
-    if not follows_private and (is_away or (is_kept and not is_personal(world, old_marker))):
+    is_own = is_personal(world, old_marker) and world.authors[old_marker] == name_reader(world)
+    if not follows_private and (is_away or (is_kept and not is_own)):
         world.unshared[marker] = {world.ids[old_database, old_marker]}
         return note
     del old.copies[old_database]
@@ -126,6 +127,8 @@ def _expect_store(world: TeamWorld, project: Project, kind: str, old: Note | Non
         note.stays_private = False
     if follows_private and old_marker in world.unshared:
         world.unshared[marker] = world.unshared[old_marker]
+    elif follows_private and old_marker in world.authors and kind != PREFERENCE and person.find_server(project):
+        world.unshared[marker] = set()  # it is private only because it follows a preference
     return note
 
 

@@ -199,12 +199,20 @@ async def _check_replaced(both: BothFiles, facts: list[NewFact], *, is_private: 
 
 
 async def _store_together(both: BothFiles, request: StoreFacts, *, is_private: bool) -> StoredFacts:
-    if is_private:
-        batch = await both.private(structs.replace(request, private=False))
-        facts = [await unshared.mark_duplicate(both, *pair) for pair in zip(request.facts, batch.facts, strict=True)]
-        return structs.replace(batch, facts=facts)
-    batch = await both.shared(request)
-    return structs.replace(batch, facts=list(map(_complete_audience, batch.facts)))
+    if not is_private:
+        batch = await both.shared(request)
+        return structs.replace(batch, facts=list(map(_complete_audience, batch.facts)))
+    facts = request.facts
+    if _keeps_preferences(both):
+        facts = [await _inherit_mark(both, fact) for fact in facts]
+    batch = await both.private(structs.replace(request, facts=facts, private=False))
+    marked = [await unshared.mark_duplicate(both, *pair) for pair in zip(facts, batch.facts, strict=True)]
+    return structs.replace(batch, facts=list(map(_note_waiting, marked)))
+
+
+async def _inherit_mark(both: BothFiles, fact: NewFact) -> NewFact:
+    key_values = await _find_key_value(both, fact.project or both.ctx.caller.project, fact.key)
+    return await unshared.inherit_mark(both, fact, [*fact.replaces, *key_values])
 
 
 async def _store_apart(both: BothFiles, request: StoreFacts, places: list[bool]) -> StoredFacts:
@@ -215,9 +223,7 @@ async def _store_apart(both: BothFiles, request: StoreFacts, places: list[bool])
     write.decide_all(both.ctx, list(request.facts), request.allow_secret or request.mask_secrets)
     parts: dict[bool, list[NewFact]] = {False: [], True: []}
     for fact, is_private in zip(request.facts, places, strict=True):
-        earlier_ids, _ = await replacing.split_names(both, fact.replaces)
-        earlier_ids += await _find_key_value(both, fact.project or both.ctx.caller.project, fact.key)
-        parts[is_private].append(await unshared.inherit_mark(both, fact, earlier_ids))
+        parts[is_private].append(fact)
     for is_private, facts in parts.items():
         await _check_replaced(both, facts, is_private=is_private)
     results = {}
@@ -225,7 +231,7 @@ async def _store_apart(both: BothFiles, request: StoreFacts, places: list[bool])
         if facts:
             batch = await _store_together(both, structs.replace(request, facts=facts), is_private=is_private)
             results[is_private] = iter(batch.facts)
-    stored = [_note_waiting(next(results[is_private])) for is_private in places]
+    stored = [next(results[is_private]) for is_private in places]
     duplicates = sum(fact.duplicate for fact in stored)
     return StoredFacts(facts=stored, stored=len(stored) - duplicates, duplicates=duplicates)
 
