@@ -424,6 +424,185 @@ def test_review_does_not_blame_an_agent_for_a_merged_edit(company: Company, text
     assert "changed" in [item["kind"] for item in ana.ask("review")["items"]]
 
 
+def assert_at_rest(company: Company, *mates: Teammate) -> None:
+    query = "SELECT count(*) FROM revision"
+    before = company.server.column(query)
+    for mate in mates:
+        read(mate)
+    assert company.server.column(query) == before
+
+
+@pytest.mark.parametrize("is_moved", [False, True])
+def test_clone_of_a_checkout_publishes_nothing(company: Company, ana: Teammate, ben: Teammate, is_moved: bool) -> None:
+    checkout = ben.home / "acme/shop"
+    checkout.parent.mkdir()
+    ben.clone = ben.clone.rename(checkout)
+    ben.git("checkout", "-b", "draft")
+    write(ben, "# Node\n\nUse Bun.\n")
+    ben.commit()
+    run_git(ben.home, "clone", str(checkout), "scratch")
+    ben.clone = ben.home / "scratch"
+    if is_moved:
+        checkout.rename(ben.home / "moved")
+    assert "outdated" not in read(ben)
+    assert "not a bare repository" in ben.run(*REFRESH, code=1)
+    assert company.list_texts() == OLD_TEXTS
+    publish(ana, NEW)
+    assert "Node 22" in read(ana)
+
+
+def test_unrelated_repository_of_the_same_name_changes_nothing(company: Company, tmp_path: Path) -> None:
+    ana = company.join("ana")
+    backup = company.server.back_up(tmp_path / "backup.db")
+    publish(ana, OLD)
+    ana.run(*DISCOVER)
+    (tmp_path / "elsewhere").mkdir()
+    ben = Team(tmp_path / "elsewhere", is_empty=True).join("ben", follow=False)
+    ben.run("connect", company.server.url, "--key", company.keys["ben"], "--yes")
+    publish(ben, "Use Bun.\n", "CLAUDE.md")
+    read(ben)
+    ben.run(*REFRESH, code=1)
+    assert company.list_texts() == OLD_TEXTS
+    company.server.restore(backup)
+    read(ben)
+    assert company.list_texts() == []
+
+
+@pytest.mark.parametrize("is_committed", [False, True])
+def test_vault_is_read_as_its_follower_reads_it(company: Company, is_committed: bool) -> None:
+    note = "Use Node {}. %%quokka%%\n"
+    ana = company.join("ana")
+    write(ana, "" if is_committed else ".obsidian\n", ".gitignore")
+    write(ana, note.format(18), "docs/a.md")
+    publish(ana, "{}", "docs/.obsidian/app.json")
+    ana.run("import", "--follow", "docs")
+    ben = company.join("ben")
+    assert_at_rest(company, ben, ana)
+    write(ben, "Use tabs. %%quokka%%\n", "docs/b.md")
+    publish(ben, note.format(22), "docs/a.md")
+    read(ben)
+    assert company.list_texts() == NEW_TEXTS + ["Use tabs."] * is_committed
+    ana.pull()
+    read(ana)
+    assert company.list_texts() == ["Use Node 22.", "Use tabs."]
+    assert_at_rest(company, ben, ana)
+
+    ben.git("mv", "docs", "handbook")
+    ben.push()
+    read(ben)
+    assert company.list_texts() == ["Use Node 22.", "Use tabs."]
+    assert company.server.column("SELECT content FROM revision WHERE instr(content, 'quokka')") == []
+
+
+def test_adopting_clone_ignores_its_own_vault_folder(company: Company) -> None:
+    ana = company.join("ana")
+    publish(ana, OLD, "docs/a.md")
+    ana.run("import", "--follow", "docs")
+    ben = company.join("ben")
+    (ben.clone / "docs/.obsidian").mkdir()
+    publish(ben, "Use tabs.\n", "docs/b.md")
+    read(ben)
+    ana.pull()
+    assert "Use tabs." in company.list_texts()
+    assert_at_rest(company, ana, ben)
+
+
+@pytest.mark.parametrize("was_whole", [False, True])
+def test_document_keeps_the_format_that_its_follower_chose(company: Company, was_whole: bool) -> None:
+    text = "# Shop\n\nIt sells hats.\n\n## Decisions\n\nPrices are in {}.\n"
+    ana = company.join("ana")
+    publish(ana, text.format("euros"), "docs/a.md")
+    if was_whole:
+        ana.run("import", "--follow", "docs")
+    ana.run("import", "--follow", "docs", "--format", "decisions")
+    ben = company.join("ben")
+    assert_at_rest(company, ben, ana)
+    write(ben, "It sells shoes.\n", "docs/b.md")
+    publish(ben, text.format("cents").replace("hats", "caps"), "docs/a.md")
+    read(ben)
+    assert company.list_texts() == ["It sells hats."] * was_whole + ["Prices are in cents."]
+
+
+def test_fresh_clone_ends_a_file_that_is_no_longer_included(company: Company) -> None:
+    ana = company.join("ana")
+    write(ana, "Deploy on Fridays.\n", "extra/x.md")
+    publish(ana, "Use tabs.\n\n@extra/x.md\n", "CLAUDE.md")
+    ana.run(*DISCOVER)
+    ben = company.join("ben")
+    write(ben, "Use hooks.\n", "extra/y.md")
+    publish(ben, "Use tabs.\n\n@extra/x.md\n@extra/y.md\n", "CLAUDE.md")
+    read(ben)
+    assert {"Deploy on Fridays.", "Use hooks."} <= set(company.list_texts())
+    publish(ben, "Use tabs.\n", "CLAUDE.md")
+    assert "1 document up to date" in company.check_out("job", "main").run(*REFRESH)
+    assert company.list_texts() == ["Use tabs."]
+    ana.pull()
+    assert_at_rest(company, ana, ben, company.join("cy"))
+
+
+def test_fresh_clone_keeps_one_of_two_identical_rule_files(company: Company) -> None:
+    ana = company.join("ana")
+    publish(ana, OLD, "CLAUDE.md")
+    ana.run(*DISCOVER)
+    publish(ana, OLD, "AGENTS.md")
+    company.check_out("job", "main").run(*REFRESH)
+    assert company.list_texts() == OLD_TEXTS
+    assert_at_rest(company, company.join("ben"), ana)
+
+
+@pytest.mark.parametrize("path", ["docs/a.md", "docs"])
+def test_document_with_another_name_is_marked_and_not_counted(company: Company, ana: Teammate, path: str) -> None:
+    publish(ana, "Use Node 16 for scripts.\n", "docs/a.md")
+    ana.run("import", "--follow", path, "--name", "handbook")
+    ben = company.join("ben")
+    publish(ben, "print()\n", "main.py")
+    assert "outdated" not in read(ben)
+    assert "1 document up to date" in ben.run(*REFRESH)
+    publish(ben, "Use Node 20 for scripts.\n", "docs/a.md")
+    assert POSSIBLY_OUTDATED in read(ben)
+    assert "handbook" in ben.run(*REFRESH, code=1)
+    ana.pull()
+    read(ana)
+    assert "outdated" not in read(ben)
+
+
+def test_personal_rule_file_is_updated_but_not_added(company: Company, ana: Teammate, ben: Teammate) -> None:
+    write(ben, "Skip the build.\n", "extra/mine.md")
+    publish(ben, "Use my laptop.\n\n@extra/mine.md\n", "CLAUDE.local.md")
+    read(ben)
+    assert company.list_texts() == OLD_TEXTS
+    ana.pull()
+    ana.run(*DISCOVER)
+    publish(ben, "Use any laptop.\n", "CLAUDE.local.md")
+    read(ben)
+    assert company.list_texts() == sorted([*OLD_TEXTS, "Use any laptop."])
+
+
+@pytest.mark.parametrize("includer", ["CLAUDE.local.md", ".clinerules/own.txt"])
+def test_file_stays_while_a_rule_that_is_never_sent_includes_it(company: Company, includer: str) -> None:
+    ana = company.join("ana")
+    write(ana, "Use tabs.\n", "extra/x.md")
+    publish(ana, f"@{'../' * includer.count('/')}extra/x.md\n", includer)
+    ana.run(*DISCOVER)
+    read(company.join("ben"))
+    assert company.list_texts() == ["Use tabs."]
+
+
+def test_allowed_secret_is_a_problem_only_once_its_section_changes(company: Company) -> None:
+    token = f"\n# Token\n\nUse ghp_{'a1B2c3' * 6} to push.\n"
+    ana = company.join("ana")
+    publish(ana, OLD + token)
+    ana.run(*DISCOVER, "--allow-secret")
+    ben = company.join("ben")
+    ben.run(*REFRESH)
+    publish(ben, NEW + token)
+    ben.run(*REFRESH)
+    assert len(company.list_texts()) == 2
+    assert "Use Node 22." in company.list_texts()
+    publish(ben, NEW + token.replace("push", "pull"))
+    assert "secret" in ben.run(*REFRESH, code=1)
+
+
 def run_earlier(mate: Teammate, *words: str) -> None:
     with mate.at_work():
         command = [sys.executable, "-m", "cortex", *words]

@@ -140,10 +140,26 @@ def _shorten_url(url: str) -> str:
     return re.sub(r"^(?:\w+://)?(?:[^/]*@)?", "", url).rstrip("/").removesuffix(".git")
 
 
+def is_working_copy(git_dir: Path, remote: str) -> bool:
+    """Check whether a remote is a checkout on this machine, whose branches may never have been pushed."""
+    url = _read_url(git_dir, remote)
+    if (folder := _locate_local_path(git_dir, url)) is None:
+        return False
+    if os.access(folder, os.F_OK):
+        return not _is_bare(folder)
+    # `git clone PATH` records an absolute path, which may lack its suffix. The checkout may have moved since.
+    return Path(url).is_absolute() and not _is_bare(Path(f"{url}.git"))
+
+
 def _locate_local_remote(git_dir: Path, remote: str) -> Path | None:
-    url = _read_url(git_dir, remote).removeprefix("file://")
+    folder = _locate_local_path(git_dir, _read_url(git_dir, remote))
+    return folder if folder and _is_bare(folder) else None
+
+
+def _locate_local_path(git_dir: Path, url: str) -> Path | None:
+    url = url.removeprefix("file://")
     is_local = url and not url.startswith(("//", "\\\\"))  # looking at a network path would contact its host
-    return git_dir.parent / url if is_local and _is_bare(git_dir.parent / url) else None
+    return git_dir.parent / url if is_local else None
 
 
 def _is_bare(git_dir: Path) -> bool:

@@ -178,7 +178,7 @@ class BranchView(DiskView):
         for folder in above:
             local += self._list_vault_settings(self._root / folder)
             for name in _APP_FOLDERS:
-                if (self._root / folder / name).is_dir() and (target := self._prepare(str(folder / name))):
+                if self.has_folder(folder / name) and (target := self._prepare(str(folder / name))):
                     target.mkdir()
         with _open_git(self._root) as git:
             ordered = sorted(committed - self._edited)
@@ -187,6 +187,9 @@ class BranchView(DiskView):
                 self._copy_blob(git, name, size)
         for path in local:
             self._copy_local(path)
+
+    def has_folder(self, name: PurePosixPath) -> bool:
+        return (self._root / name).is_dir()
 
     def _list_vault_settings(self, folder: Path) -> list[Path]:
         settings = folder / ".obsidian"
@@ -277,11 +280,24 @@ class AdoptedView(PublishedView):
         regular = {name for name, (mode, _) in self._blobs.items() if mode != _LINK}
         self.names = set(self._blobs)
         self.documents = set(filter(is_adoptable, regular))
+        self._folders = {folder for name in self.names for folder in PurePosixPath(name).parents}
         # A link passes scopes on to its target, which discovery takes only if it is in the copy.
         self._settings = {name for name in regular if ".obsidian" in name.split("/") and name.endswith(".json")}
         ignore_files = {name for name in regular if PurePosixPath(name).name == ".gitignore"}
-        kept = self.documents | self._settings | ignore_files | (self.names - regular)
+        # These are never sent, but they decide which Markdown discovery takes.
+        text_rules = {name for name in regular if name.endswith(".txt") and discovery.classify_path(name)}
+        kept = self.documents | self._settings | ignore_files | text_rules | (self.names - regular)
         self._blobs = {name: blob for name, blob in self._blobs.items() if name in kept}
+
+    @contextmanager
+    def hide(self, names: Collection[str]) -> Iterator[None]:
+        """Keep files out of the copy for a while."""
+        hidden = {name: self._blobs.pop(name) for name in names if name in self._blobs}
+        yield
+        self._blobs |= hidden
+
+    def has_folder(self, name: PurePosixPath) -> bool:
+        return name in self._folders
 
     def copy_documents(self, names: Collection[str]) -> None:
         self._copy_files({*names, *self._settings}, [])

@@ -156,6 +156,8 @@ class ChangedFilesTarget:
         self._counts: dict[str, ImportCount] = {}
         self._endings: list[FileImported] = []
         self.included: Collection[str] = ()
+        # By document name, the formats that replace the detected ones.
+        self.formats: dict[str, str] = {}
         self._run = run
         self._source = run.source
         self._seen: set[str] = set()
@@ -225,6 +227,7 @@ class ChangedFilesTarget:
             IMPORT_ADAPTER.reset(token)
 
     async def import_files(self, sources: Sequence[SourceFile]) -> list[FileImported]:
+        sources = [structs.replace(file, format=self.formats.get(file.name, file.format)) for file in sources]
         reports = {file.name: report_unread(file.path, file.format or "") for file in sources}
         self._seen.update(reports)
         is_published = self._run.is_published and not self._request.private

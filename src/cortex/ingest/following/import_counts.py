@@ -140,7 +140,7 @@ def _list_published(tx: Tx, project: str, now: str) -> list[PublishedDocument]:
     for name in count_documents(tx, project, now):
         *_, commit = _read_imports(tx, index, name)
         if commit is not None:
-            form = index.find_last_format(tx, name)
+            form = index.find_reader(tx, name)
             documents.append(PublishedDocument(name=name, commit=commit, format=form))
     return documents
 

@@ -7,6 +7,7 @@ import asyncio
 import tempfile
 from collections.abc import Collection
 from contextlib import closing
+from functools import cache
 from pathlib import Path, PurePosixPath
 from typing import Literal
 
@@ -14,16 +15,15 @@ from msgspec import structs
 
 from cortex.base import ids, limits
 from cortex.git.program import Git
-from cortex.importers import discovery
 from cortex.importers.discovery import Discovered
 from cortex.importers.following import sources
-from cortex.importers.following.sources import AdoptedPath
+from cortex.importers.following.sources import AdoptedPath, FollowedFile
 from cortex.importers.sources.folders import SkippedFile
 from cortex.ingest.following import moves, project_record
 from cortex.ingest.following.file_views import AdoptedView, is_adoptable
 from cortex.ingest.following.files import ChangedFilesTarget
 from cortex.ingest.following.import_counts import FollowedRecord
-from cortex.ingest.following.project_record import NOTES, RULES, find_start, find_stop
+from cortex.ingest.following.project_record import FOUND, NAMED, NOTES, RULES, find_start, find_stop
 from cortex.ingest.following.publication import Publication
 from cortex.ingest.following.source_run import RETRY_SECONDS, SourceRun, build_naming
 from cortex.ingest.imports.documents import FollowedEntry
@@ -32,6 +32,9 @@ from cortex.ingest.team import clone
 from cortex.ingest.team.refresh import run_git_work
 from cortex.settings.document_naming import escape_name
 from cortex.settings.project_detection import resolve_path
+
+# The formats that read a Markdown file without the files around it, which a clone may lack.
+_PLAIN_FORMATS = frozenset({"markdown", "obsidian", "decisions"})
 
 
 async def import_documents(run: SourceRun) -> None:
@@ -46,7 +49,7 @@ async def import_documents(run: SourceRun) -> None:
         await publication.compare()
         run.state.commit = publication.commit if publication.has_branch else ""
         # Only a commit that the memory has, or had before a restore, shows that this is the project's repository.
-        if publication.has_branch and not (publication.recorded or run.state.adopted):
+        if publication.is_scratch or (publication.has_branch and not (publication.recorded or run.state.version)):
             return
         view = await asyncio.to_thread(AdoptedView, run, git.root, publication, resolve_path(Path(folder)))
         documents = _ProjectDocuments(run, git, publication, view, record)
@@ -81,6 +84,13 @@ class _ProjectDocuments:
         known = {by_name.get(name, name.removeprefix(self._prefix)) for name in named}
         # The files that the project has or had documents of. The commit may lack them.
         self._known = set(filter(_is_plain_path, known))
+        # The formats of their Markdown. The clone's own state has those that a restore has lost.
+        formats = {name: file.format for name, file in run.state.files.items()}
+        formats |= {name: document.format for name, document in self._stored.items()}
+        self._formats = {
+            within: form for within in filter(is_adoptable, self._known) if (form := formats.get(self._name(within)))
+        }
+        self._personal = {within for within in view.names if within.lower().endswith(".local.md")}
         self._own = [each for each in sources.list_sources(run.access.settings) if self._is_own(each)]
         # The documents that the user's own sources import, with their options.
         self._left = {
@@ -96,13 +106,17 @@ class _ProjectDocuments:
         self._has_imported = False
 
     def trace_moves(self) -> list[FollowedEntry]:
-        """Return entries for the new paths of the followed folders and single files that git has moved."""
+        """Pass formats on to the files that git has moved. Return entries for moved folders and single files."""
         missing = self._known - self._view.names
+        for old in missing:
+            if self._formats.get(old, "markdown") != "markdown" and not self._was_found(old):
+                _, new = moves.trace_path(self._git.root, self._publication.commit, old)
+                self._formats.setdefault(new, self._formats[old])
         folders = self._list_folders(missing) - self._list_folders(self._view.names)
         places = dict.fromkeys(folders, "/")
         for within in missing:
-            is_rule = self._start(RULES) and discovery.classify_path(within)
-            if not (self._list_folders([within]) or is_rule or find_stop(self._run.state, self._name(within))):
+            is_stopped = find_stop(self._run.state, self._name(within))
+            if not (self._list_folders([within]) or self._was_found(within) or is_stopped):
                 places[within] = ""
         entries = []
         for old, ending in places.items():
@@ -117,13 +131,21 @@ class _ProjectDocuments:
         run = self._run
         if self._start(RULES) or self._known:
             self._discover()
+        # Only the follower knows how to read the new files of these folders.
+        reserved = self._list_folders(list(filter(self._has_chosen_format, self._formats)))
         for within in sorted(self._view.documents | self._known):
-            if self._name(within) not in self._left and (origin := self._find_origin(within)):
+            is_new = within not in self._known and within not in self._formats
+            is_reserved = within in self._personal or reserved & self._list_folders([within])
+            if self._name(within) in self._left or (is_new and is_reserved):
+                continue
+            if origin := self._find_origin(within):
                 self._selected[within] = origin
         followed = {self._name(within) for within in self._selected}
         stopped = {name for name in run.state.files.keys() - followed if find_stop(run.state, name)}
-        run.state.files = {name: file for name, file in run.state.files.items() if name not in stopped | self._left}
-        run.is_stopped = lambda name: name not in followed
+        dropped = stopped | self._left | {self._name(within) for within in self._known if not self._may_read(within)}
+        run.state.files = {name: file for name, file in run.state.files.items() if name not in dropped}
+        readable = {self._name(within) for within in self._selected if self._may_read(within)}
+        run.is_stopped = lambda name: name not in readable
 
     def record_paths(self) -> None:
         """Record the selected files that have documents, for listings and for `document end`."""
@@ -131,7 +153,8 @@ class _ProjectDocuments:
         paths: dict[tuple[str, str], AdoptedPath] = {}
         for within, (kind, place) in self._selected.items():
             name = self._name(within)
-            if name in state.files or (name in self._stored and not self._was_read(within)):
+            is_unread = name in self._stored and within in self._view.names and not self._was_read(within)
+            if name in state.files or is_unread:
                 adopted = paths.setdefault((kind, place), AdoptedPath(kind, str(self._git.root / place), {}))
                 adopted.files[name] = escape_name(str(self._git.root / within))
         state.adopted = list(paths.values())
@@ -142,12 +165,21 @@ class _ProjectDocuments:
         self._has_imported = True
         view = self._view
         root = self._git.root
-        await self._publication.begin(self._name(within) for within in self._selected if is_adoptable(within))
-        present = [within for within in self._selected if within in view.documents]
+        await self._publication.begin(self._name(within) for within in self._selected if self._may_read(within))
+        present = [within for within in self._selected if within in view.documents and self._may_read(within)]
+        found = [within for within in present if self._selected[within][0] == "rules"]
+        for within in set(found) - self._discovered.keys():  # the run ends the documents that it knows and does not see
+            file = FollowedFile(path=escape_name(str(root / within)), is_private=False)
+            self._run.state.files.setdefault(self._name(within), file)
+        await project_record.declare_origins(self._run, (FOUND.format(name=self._name(within)) for within in found))
         await asyncio.to_thread(view.copy_documents, present)
         present = [within for within in present if view.has_copied(view.locate(root / within))]
         rules = [self._discovered[within] for within in present if self._is_discovered(within)]
         target = ChangedFilesTarget(self._run, view)
+        target.formats = {self._name(within): form for within, form in self._formats.items()}
+        for within in found:
+            if within.lower() == "readme.md":  # discovery takes all of it only while a rule file includes it
+                target.formats.pop(self._name(within), None)
         reports = await target.import_discovered(rules)
         origins = {self._selected[within] for within in present if not self._is_discovered(within)}
         for kind in ("folder", "file"):
@@ -172,8 +204,15 @@ class _ProjectDocuments:
             document = self._stored.get(self._name(within))
             if document and not self._was_read(within):
                 # A clone records its commit without importing the files that it may not send.
-                commit = None if is_adoptable(within) else document.commit
+                commit = None if self._may_read(within) else document.commit
                 by_commit.setdefault(commit, {})[document.name] = escape_name(str(self._git.root / within))
+        list_changed = cache(publication.list_changed)
+        pathless = self._stored.keys() - self._left - set(map(self._name, self._view.names))
+        for name in sorted(name for name in pathless if not find_stop(self._run.state, name)):
+            commit = self._stored[name].commit
+            for within in list_changed(commit):
+                if find_start(self._run.state, NAMED.format(name=name, path=escape_name(within))):
+                    by_commit.setdefault(commit, {})[name] = escape_name(str(self._git.root / within))
         for commit, files in by_commit.items():
             names = publication.mark_differing(files, commit)
             if publication.hold:
@@ -182,14 +221,32 @@ class _ProjectDocuments:
             self._run.state.notes.append(publication.hold.reason)
 
     def _was_read(self, within: str) -> bool:
-        return self._has_imported and is_adoptable(within)
+        return self._has_imported and self._may_read(within)
+
+    def _may_read(self, within: str) -> bool:
+        return is_adoptable(within) and self._formats.get(within, "markdown") in _PLAIN_FORMATS
+
+    def _has_chosen_format(self, within: str) -> bool:
+        """Check whether a document's format is from an option, or from a folder that only its follower has."""
+        form = self._formats[within]
+        if form == "obsidian":
+            return not any(self._view.has_folder(folder / ".obsidian") for folder in PurePosixPath(within).parents)
+        return form != "markdown"
+
+    def _was_found(self, within: str) -> bool:
+        return bool(self._start(RULES) and find_start(self._run.state, FOUND.format(name=self._name(within))))
 
     def _discover(self) -> None:
         run = self._run
         if self._start(NOTES) or not self._start(RULES):
             run.source = structs.replace(run.source, options={"notes": True})
         naming = structs.replace(build_naming(run.source, shared=False), root=self._git.root)
-        discovered, skipped = self._view.discover(naming, [])
+        with self._view.hide(self._personal):
+            discovered, skipped = self._view.discover(naming, [])
+        if self._personal:  # these keep the documents that someone has shared, but lead to no new ones
+            allowed = {each.path for each in discovered} | {self._git.root / within for within in self._known}
+            discovered, skipped = self._view.discover(naming, [])
+            discovered = [each for each in discovered if each.path in allowed]
         shared = (each for each in discovered if not each.is_private)
         self._discovered = {each.path.relative_to(self._git.root).as_posix(): each for each in shared}
         self._skipped = skipped if self._start(RULES) else []
@@ -207,19 +264,14 @@ class _ProjectDocuments:
             return "rules", "."
         if stop or within not in self._known:
             return None
-        file = self._run.state.files.get(name)
-        if self._start(RULES) and (discovery.classify_path(within) or (file and file.format)):
+        if self._was_found(within):
             return "rules", "."  # discovery no longer takes it, so its facts end
         return "file", within  # an earlier release follows it, and records no entries
 
     def _is_discovered(self, within: str) -> bool:
-        """Check whether to read a file as discovery does, which takes only the decisions from a README."""
+        """Check whether to import a file as discovery does, with the scopes that it inherits."""
         kind, _ = self._selected[within]
-        if within not in self._discovered or kind == "folder" or self._start(within):
-            return False
-        document = self._stored.get(self._name(within))
-        was_whole = kind == "file" and document and document.format and not document.format.startswith("decisions")
-        return not (was_whole and self._discovered[within].format == "decisions")
+        return within in self._discovered and kind != "folder" and not self._start(within)
 
     def _list_folders(self, files: Collection[str]) -> set[str]:
         folders = {str(folder) for within in files for folder in PurePosixPath(within).parents}

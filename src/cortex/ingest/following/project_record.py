@@ -1,6 +1,6 @@
 """A clone's side of the record of what a project follows. The record names a path only by a hash."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Literal
 
@@ -18,6 +18,9 @@ from cortex.settings.uploads import HandedSource, ServerUploads, read_uploads
 # The entries for discovery. No document's path begins with a slash.
 RULES = "/rules"
 NOTES = "/notes"
+# The entries that say where a document came from: discovery found it, or `--name` gave its name to a path.
+FOUND = "/found/{name}"
+NAMED = "/named/{name}//{path}"
 # The times of what a source brought along, from an earlier release or the local database. Any other decision wins.
 _FOLLOWED_EARLIER = 1
 _STOPPED_EARLIER = 2
@@ -91,6 +94,14 @@ async def apply_stops(run: SourceRun) -> FollowedRecord | None:
 async def register_source(run: SourceRun, *, is_held: bool) -> None:
     """Tell the project about a user's own source, unless other clones would read its files differently."""
     source = run.source
+    shared = {name: file for name, file in run.state.files.items() if not file.is_private}
+    if source.kind == "rules":
+        await declare_origins(run, (FOUND.format(name=name) for name in shared))
+    elif "name" in source.options:
+        root = escape_name(str(check.locate_repository(source)))
+        paths = {name: Path(file.path) for name, file in shared.items() if Path(file.path).is_relative_to(root)}
+        named = (NAMED.format(name=name, path=path.relative_to(root).as_posix()) for name, path in paths.items())
+        await declare_origins(run, named)
     if source.options.keys() - {"notes", "allow_secret"}:
         return
     names = list_entry_names(source)
@@ -101,6 +112,11 @@ async def register_source(run: SourceRun, *, is_held: bool) -> None:
         stopped = map(ids.uuid8, source.excluded)
         entries += [FollowedEntry(id=key, is_followed=False, micros=_STOPPED_EARLIER) for key in stopped]
         await write_entries(run, [entry for entry in entries if entry.id not in run.state.entries])
+
+
+async def declare_origins(run: SourceRun, names: Iterable[str]) -> None:
+    new = [key for key in map(ids.uuid8, names) if key not in run.state.entries]
+    await write_entries(run, [FollowedEntry(id=key, is_followed=True) for key in new])
 
 
 async def stop_following(access: MemoryAccess, project: str, names: Sequence[str]) -> None:

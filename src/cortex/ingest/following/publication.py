@@ -11,6 +11,7 @@ from cortex.base.plurals import format_count
 from cortex.errors import Invalid, NotFound, RevisionConflict, Unavailable
 from cortex.git.program import Git
 from cortex.importers import discovery, note_paths
+from cortex.importers.following import checkouts
 from cortex.importers.following.sources import FollowedFile, FollowedSource, SourceState
 from cortex.importers.items import sanitize_label
 from cortex.importers.sources import folders
@@ -40,6 +41,8 @@ class Publication:
         self.hold: ImportHold | None = None
         # False if `commit` is only the checkout's, which then serves to tell tracked files from private ones.
         self.has_branch = False
+        # True if the clone was made from a checkout, and its user did not ask to follow anything.
+        self.is_scratch = False
         # The field `published` of the run's requests. It is None for a server that does not know it.
         self.fence: dict[str, str] | None = None
 
@@ -117,13 +120,18 @@ class Publication:
         if self.hold and self.hold.reason not in state.notes:
             state.notes.append(self.hold.reason)
         if self._git.find_commit(commit):
-            listing = self._git.run("diff-tree", "-r", "-z", "--name-only", commit, self.commit)
-            changed = {escape_name(str(self._git.root / name)) for name in listing.split("\0")}
+            changed = {escape_name(str(self._git.root / name)) for name in self.list_changed(commit)}
             names = [name for name, path in files.items() if path in changed]
         else:
             names = list(files) if self.hold else []
         state.outdated += names
         return names
+
+    def list_changed(self, commit: str) -> list[str]:
+        """List the files that differ in another commit, or none if the clone lacks it."""
+        if not self._git.find_commit(commit):
+            return []
+        return self._git.run("diff-tree", "-r", "-z", "--name-only", commit, self.commit).split("\0")[:-1]
 
     def list_drafts(self) -> list[Path]:
         """List the source's files that were changed here since the checkout left the published history."""
@@ -146,6 +154,9 @@ class Publication:
                     f"no remote points to {run.state.remote or run.source.clone_project} any more",
                     f"add one, or run `{self.describe_override()}` to share this clone's files instead",
                 )
+            if run.source.kind == "project" and checkouts.is_working_copy(git.folders.common, remote.name):
+                self.is_scratch = True
+                raise Invalid(f"the remote {remote.name!r} is not a bare repository", "clone the team's repository")
             run.state.remote = remote.repository
             branch = watch_branch(git, remote, run.state, run.stamps.add_file)
         except (NotFound, Invalid) as error:

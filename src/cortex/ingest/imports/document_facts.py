@@ -32,6 +32,11 @@ _RUNS = (
     " AND (:name IS NULL OR i.name = :name)"
     " AND i.stored > 0 AND i.name <> '' AND i.format NOT LIKE 'cortex-markdown:%'"
 )
+# A run that only ends facts has read no file, and has no digest.
+_FORMATS = (
+    f"SELECT name, format FROM import_run WHERE project_id = {_PROJECT} AND (stored > 0 OR length(digest) > 0)"
+    " ORDER BY started_at, idx"
+)
 _STORED_SINCE = (
     "SELECT r.fact_id, r.idx, r.recorded_at, r.actor, r.source, r.key,"
     f""" instr(r.meta, '"{file_parts.META_KEY}"') FROM revision AS r INDEXED BY revision_entry"""
@@ -79,6 +84,7 @@ class DocumentIndex:
         self._only_name = only_name
         self._project = project
         self._runs: dict[str, list[_Run]] | None = None
+        self._formats: dict[str, str] | None = None
         self._marked: dict[str, dict[str, None]] | None = None
         self._records: dict[int, str] = {}
         self._arrivals: dict[str, int] | None = None
@@ -125,6 +131,13 @@ class DocumentIndex:
         """Return the `format` of the last run that stored facts from a file."""
         runs = self._read_runs(tx).get(name)
         return max(runs, key=lambda run: (run.log, run.idx)).format if runs else None
+
+    def find_reader(self, tx: Tx, name: str) -> str | None:
+        """Return the name of the format in which a file was last read, even if that stored nothing."""
+        if self._formats is None:
+            rows: Any = tx.execute(_FORMATS, {"project": self._project})
+            self._formats = {document: form.partition(":")[0] for document, form in rows}
+        return self._formats.get(name)
 
     def find_record(self, tx: Tx, key_ending: str, content: str) -> str | None:
         """Return the key of a fact that any file has under this record id, with this text."""

@@ -223,9 +223,12 @@ class DocumentUpdate:
     def accept(self, entries: Iterable[Entry], now: str) -> list[Part]:
         """Build the facts for a batch of entries, and mark each with the file that it comes from."""
         parts = []
+        # Another clone may have allowed a secret. Nothing is lost while that section stays the same.
+        stored = set(map(_hash_entry, self._unchanged.values() if self._task.request.published else ()))
         for entry in entries:
-            new = self._task.accept(entry, now)
-            if isinstance(entry, Item) and new is None:
+            is_stored = isinstance(entry, Item) and _hash_entry(entry) in stored
+            new = self._task.accept(entry, now, is_stored=is_stored)
+            if isinstance(entry, Item) and new is None and not is_stored:
                 self._failed_keys.add(entry.key)
             elif isinstance(entry, Item) and new is not None:
                 parts.append((entry, self._add_provenance(entry, new)))

@@ -138,6 +138,9 @@ async def _import_entries(task: ImportTask) -> None:
     task.open_line = await asyncio.to_thread(suspect_files.read_open_line, task.path, task.format)
     document = await document_updates.begin_update(task)
     writer = _BatchWriter(task, await _begin_run(task), document)
+    if task.request.published:  # other clones read the file in the format of its last run
+        before = await task.ctx.database.read(lambda tx: task.index.find_reader(tx, task.name))
+        writer.must_record |= before not in {None, task.format}
     damage = None if task.request.dry_run else await _read_trust(task)
     await writer.write_all(await document.compare(entries, partial(_open_entries, task)))
     if damage is not None:
@@ -187,7 +190,7 @@ class _BatchWriter:
         self.run = run
         self._task = task
         self._document = document
-        self._recorded = run.position > 0
+        self.must_record = run.position > 0
         self._project_names: dict[str, list[str]] = {}
         # The entries of the present batch that continue earlier facts.
         self._versions: tuple[NewVersion, ...] = ()
@@ -232,7 +235,7 @@ class _BatchWriter:
             self.run = await ctx.journal.commit(command)
         else:
             self.run = await ctx.journal.commit(ImportAdvanced(actor=actor, at=now, run=run, facts=new))
-        self._recorded = True
+        self.must_record = True
 
     async def _replay(self, entries: Iterator[Entry]) -> None:
         """Skip the entries imported before the interruption. Recount their losses, which were never reported."""
@@ -272,7 +275,7 @@ class _BatchWriter:
             await read(lambda tx: self._rehearsed.update(map(_hash_fact, self._filter_new(tx, counted, now))))
             stored = len(self._rehearsed) - before
         # A file with nothing new writes nothing, not even a ledger entry.
-        elif self._recorded or await read(lambda tx: any(self._filter_new(tx, new, now))):
+        elif self.must_record or await read(lambda tx: any(self._filter_new(tx, new, now))):
             await self.commit(run, new, now)
             if self._task.request.restore_forgotten:
                 ctx = self._task.ctx

@@ -128,7 +128,7 @@ class ImportTask:
         if notice := self.reviews.collect(self.ctx, item, self.choose_project(item)):
             self.notice(notice)
 
-    def accept(self, entry: Entry, now: str) -> RevisionContent | None:
+    def accept(self, entry: Entry, now: str, *, is_stored: bool = False) -> RevisionContent | None:
         """Convert an entry to a fact. If that fails, count the entry as skipped and return None."""
         if isinstance(entry, Skip):
             self.skip(entry.where, entry.reason, loss=entry.loss)
@@ -137,7 +137,7 @@ class ImportTask:
         try:
             fact = _decide_history(self.ctx, entry, lambda item: self.decide(item, now), self.skip)
         except CortexError as error:
-            self.skip(entry.where, error.message)
+            self.skip(entry.where, error.message, loss=not is_stored)
             return None
         self.projects.add(fact.project)
         self.personal += bool(fact.personal)
