@@ -603,6 +603,22 @@ def test_allowed_secret_is_a_problem_only_once_its_section_changes(company: Comp
     assert "secret" in ben.run(*REFRESH, code=1)
 
 
+def test_clones_come_to_rest_although_only_one_allows_a_secret_link(company: Company) -> None:
+    link = f"\n# Link\n\nSee https://example.org/a?token={'a1B2c3' * 6} now.\n"
+    ana = company.join("ana")
+    publish(ana, OLD + link)
+    ana.run(*DISCOVER, "--allow-secret")
+    ben = company.join("ben")
+    assert_at_rest(company, ben, ana)
+    assert "1 document up to date" in ben.run(*REFRESH)
+    publish(ben, NEW + link)
+    assert "Node 22" in read(ben)
+    ana.pull()
+    read(ana)
+    assert_at_rest(company, ben, ana)
+    assert "outdated" not in read(ben)
+
+
 def run_earlier(mate: Teammate, *words: str) -> None:
     with mate.at_work():
         command = [sys.executable, "-m", "cortex", *words]

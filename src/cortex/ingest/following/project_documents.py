@@ -18,6 +18,7 @@ from cortex.git.program import Git
 from cortex.importers.discovery import Discovered
 from cortex.importers.following import sources
 from cortex.importers.following.sources import AdoptedPath, FollowedFile
+from cortex.importers.notes import link_secrets
 from cortex.importers.sources.folders import SkippedFile
 from cortex.ingest.following import moves, project_record
 from cortex.ingest.following.file_views import AdoptedView, is_adoptable
@@ -103,6 +104,7 @@ class _ProjectDocuments:
         self._skipped: list[SkippedFile] = []
         # The followed files, each with the kind and path of what makes the project follow it.
         self._selected: dict[str, tuple[Literal["file", "folder", "rules"], str]] = {}
+        self._untouched: set[str] = set()
         self._has_imported = False
 
     def trace_moves(self) -> list[FollowedEntry]:
@@ -145,7 +147,7 @@ class _ProjectDocuments:
         dropped = stopped | self._left | {self._name(within) for within in self._known if not self._may_read(within)}
         run.state.files = {name: file for name, file in run.state.files.items() if name not in dropped}
         readable = {self._name(within) for within in self._selected if self._may_read(within)}
-        run.is_stopped = lambda name: name not in readable
+        run.is_stopped = lambda name: name not in readable or name in self._untouched
 
     def record_paths(self) -> None:
         """Record the selected files that have documents, for listings and for `document end`."""
@@ -174,6 +176,8 @@ class _ProjectDocuments:
         await project_record.declare_origins(self._run, (FOUND.format(name=self._name(within)) for within in found))
         await asyncio.to_thread(view.copy_documents, present)
         present = [within for within in present if view.has_copied(view.locate(root / within))]
+        wanted = [within for within in present if within in self._discovered or within not in found]
+        self._untouched = await run_git_work(lambda: set(map(self._name, filter(self._has_settled_links, wanted))))
         rules = [self._discovered[within] for within in present if self._is_discovered(within)]
         target = ChangedFilesTarget(self._run, view)
         target.formats = {self._name(within): form for within, form in self._formats.items()}
@@ -221,7 +225,15 @@ class _ProjectDocuments:
             self._run.state.notes.append(publication.hold.reason)
 
     def _was_read(self, within: str) -> bool:
-        return self._has_imported and self._may_read(within)
+        return self._has_imported and self._may_read(within) and self._name(within) not in self._untouched
+
+    def _has_settled_links(self, within: str) -> bool:
+        """Check for an unchanged document with links that this clone would mask. Its follower may have allowed them."""
+        document = self._stored.get(self._name(within))
+        text = self._view.locate(self._git.root / within).read_text(encoding="utf-8", errors="replace")
+        if document is None or link_secrets.mask_links(text) == text or not self._git.find_commit(document.commit):
+            return False
+        return within not in self._publication.list_changed(document.commit)
 
     def _may_read(self, within: str) -> bool:
         return is_adoptable(within) and self._formats.get(within, "markdown") in _PLAIN_FORMATS
