@@ -15,13 +15,16 @@ from tests.cli.test_cli_published import DISCOVER, NEW, OLD, OLD_TEXTS, follow_a
 from tests.cluster.sync.sites import Site
 
 import forked
+from cortex import settings
 from cortex.base import ids
-from cortex.ingest.following import import_counts
+from cortex.importers.following import check, sources
+from cortex.ingest.following import adoption, import_counts
 from cortex.ingest.following.import_counts import PublishedDocument, ReadFollowed, UpdateFollowed
 from cortex.ingest.imports.documents import EndDocuments, FollowedEntry
 from cortex.memory.model import POSSIBLY_OUTDATED
 from cortex.ops.erasure.requests import DeleteProject
 from cortex.ops.facts.read import ListFacts
+from cortex.settings.connections import bind_settings
 from earlier_releases import use_release
 from hook_timeouts import PATIENT_CORTEX
 from nodes import run_server
@@ -399,6 +402,24 @@ def test_reused_runner_fetches_before_it_reports_success(company: Company, ana: 
     away.rename(company.team.remote)
     job.run(*REFRESH)
     assert company.list_texts() == NEW_TEXTS
+
+
+def test_start_hook_does_not_wait_after_connect_or_a_colleagues_import(
+    company: Company, ana: Teammate, ben: Teammate
+) -> None:
+    def needs_waiting() -> bool:
+        with ben.at_work():
+            bound = bind_settings(settings.load(), SHOP)
+            [source] = sources.list_sources(bound)
+            return not check.is_current(bound, source, may_be_expired=True)
+
+    assert not needs_waiting()
+    publish(ana, NEW)
+    read(ana)
+    with ben.at_work():
+        bound = bind_settings(settings.load(), SHOP)
+        assert adoption.notice_stamp(bound, SHOP, ben.clone, company.server.call(ReadFollowed(project=SHOP)).stamp)
+    assert not needs_waiting()
 
 
 def test_deleted_project_follows_nothing(company: Company, ana: Teammate) -> None:

@@ -26,6 +26,10 @@ SCRIPTS = {
         store_as_agent(replaces='private', kind='preference', also='decision')
         store_as_agent(replaces='private', kind='preference', also='decision', outage='dropping')
     """,
+    "the review offers a preference in a project that was just renamed": """
+        start(bo='url', layout='docs'); push(change='delete'); follow(at='bo/shop'); rename_on_server()
+        fetch(at='bo/shop'); store_preference(by='command', at='bo/shop'); share_private(at='bo/shop', way='review')
+    """,
     "a clone repairs a server that was restored to before the first import": """
         start(); connect(); restore_server(); read_rules()
     """,

@@ -4,6 +4,7 @@ import asyncio
 import shlex
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from typing import NoReturn
 from urllib.parse import urlsplit
 
@@ -18,10 +19,11 @@ from cortex.cli import browser_sign_in, exit_codes, terminal
 from cortex.cli.click_classes import Globals
 from cortex.cli.load_settings import load
 from cortex.cli.progress import show_progress
-from cortex.cli.run import follow_project
+from cortex.cli.run import call_operation, follow_project
 from cortex.client.connecting import authorization, binding, checks
 from cortex.client.connecting.upload import ConnectedFact, ProjectReport
-from cortex.errors import Conflict, Forbidden, Invalid, Unauthenticated
+from cortex.errors import Conflict, CortexError, Forbidden, Invalid, Unauthenticated
+from cortex.ops.facts.read import ListFacts
 from cortex.settings import Loaded, Settings, get_default_project, resolve
 from cortex.settings.connections import (
     Connection,
@@ -119,7 +121,15 @@ def _confirm_and_connect(
             binding.connect_projects(settings, connection, approved, progress, uploads=uploads, drops_admin=drops_admin)
         )
     _print_reports(options, connection, reports, is_done=True, can_write=can_write)
+    _read_documents(settings, connection)
     return exit_codes.REFUSED if lacks_admin or any(report.problems for report in reports) else exit_codes.DONE
+
+
+def _read_documents(settings: Settings, connection: Connection) -> None:
+    """Compare the project's documents with this clone now. That takes longer than the first session's hook may wait."""
+    if connection.binds(get_default_project(settings, None)):
+        with suppress(CortexError):  # the next read tries again, and reports the fault
+            call_operation(settings, ListFacts(limit=1))
 
 
 def _describe_admin_scope(connection: Connection) -> Iterator[str]:

@@ -79,7 +79,7 @@ async def _refresh_clone(settings: Settings, project: str, folder: Path, root: P
     states = [sources.read_state(settings, each) for each in due]
     problems = [f"{each.path}: the import did not finish; try again" for each in left]
     problems += [f"{each.path}: {pause}" for each in due if (pause := check.explain_pause(each))]
-    problems += [f"{path}: {problem}" for state in states for path, problem in state.problems.items()]
+    problems += _group_problems(states)
     problems = problems or list(filter(None, (state.hold for state in states)))[:1]
     problems = problems or [f"{name}: only a clone that follows it can import it" for name in states[-1].outdated]
     if not (has_fetched or problems or _is_checkout_covered(root, states[-1].commit)):
@@ -89,6 +89,18 @@ async def _refresh_clone(settings: Settings, project: str, folder: Path, root: P
     if not (documents or problems):
         raise NotFound(f"{project!r} follows no documents of this repository", "run `cortex import --discover` once")
     return Refreshed(project=project, commit=states[-1].commit, documents=documents, problems=problems)
+
+
+def _group_problems(states: list[SourceState]) -> list[str]:
+    """Give each reason once. After a force-push, all documents have the same."""
+    paths_by_problem: dict[str, list[str]] = {}
+    for state in states:
+        for path, problem in state.problems.items():
+            paths_by_problem.setdefault(problem, []).append(path)
+    return [
+        f"{first} and {format_count(len(others), 'other file')}: {problem}" if others else f"{first}: {problem}"
+        for problem, (first, *others) in paths_by_problem.items()
+    ]
 
 
 def _fetch_branches(root: Path, source: sources.FollowedSource) -> bool:

@@ -73,6 +73,14 @@ def mark_current(settings: Settings, source: FollowedSource, stamps: Stamps) -> 
     _write_stamps(settings, source, stamps)
 
 
+def ask_for_check(settings: Settings, source: FollowedSource) -> None:
+    """Make a source due as for a retry, so that no hook waits for its import."""
+    if stamps := sources.read_record(sources.locate_record(settings, source, "stamps"), Stamps):
+        stamps.expire_after(-1)
+        with suppress(OSError):
+            _write_stamps(settings, source, stamps)
+
+
 def _write_stamps(settings: Settings, source: FollowedSource, stamps: Stamps) -> None:
     files.replace_atomically(sources.locate_record(settings, source, "stamps"), msgspec.msgpack.encode(stamps))
 

@@ -222,13 +222,20 @@ def expire_imports(settings: Settings) -> None:
             expire_source(settings, source)
 
 
-def forget_stamp(settings: Settings, project: str) -> None:
-    """Forget the server's stamp from before an import. A restore could bring it back, and would then go unnoticed."""
+def doubt_stamp(settings: Settings, project: str) -> None:
+    """Expect a later stamp than that from before an import. A restore could bring it back, and would go unnoticed."""
 
-    def forget(source: FollowedSource) -> FollowedSource:
-        return structs.replace(source, options={}) if (source.kind, source.project) == ("project", project) else source
+    def doubt(source: FollowedSource) -> FollowedSource:
+        if (source.kind, source.project) != ("project", project):
+            return source
+        return structs.replace(source, options=source.options | {"has_imported": True})
 
-    change_sources(settings, forget)
+    change_sources(settings, doubt)
+
+
+def record_stamp(settings: Settings, adopted: FollowedSource, stamp: str) -> None:
+    options = {"stamp": stamp}
+    change_sources(settings, lambda each: structs.replace(each, options=options) if each.id == adopted.id else each)
 
 
 def erase_team_problems(settings: Settings) -> None:

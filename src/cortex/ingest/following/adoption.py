@@ -34,6 +34,12 @@ def notice_stamp(settings: Settings, project: str, folder: Path, stamp: str) -> 
             return False
         # Without a stamp, the server may have been restored to a time before the first import.
         published = [each for each in listed if sources.read_state(settings, each).remote]
+        if adopted is not None and stamp > str(adopted.options.get("stamp") or stamp):
+            # A clone has imported since, so the server's text is at least as new as it was.
+            for each in {each.id: each for each in (*published, adopted)}.values():
+                check.ask_for_check(settings, each)
+            sources.record_stamp(settings, adopted, stamp)
+            return True
         if stamp or published:
             for each in published:
                 sources.expire_source(settings, each)

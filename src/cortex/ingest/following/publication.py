@@ -26,6 +26,7 @@ from cortex.ingest.team.refresh import run_git_work, watch_branch
 from cortex.settings.document_naming import escape_name, get_project_prefix
 
 _CLAIMS_MAX = 3
+_REFRESH = "cortex import --refresh --replace"
 
 
 class Publication:
@@ -104,10 +105,10 @@ class Publication:
 
     def describe_override(self) -> str:
         source = self._run.source
-        words = ["--discover", "--yes"]
         if source.kind == "project":
-            words = ["--refresh"]
-        elif source.kind != "rules":
+            return _REFRESH
+        words = ["--discover", "--yes"]
+        if source.kind != "rules":
             words = [escape_name(source.path), "--follow", "--project", source.project]
         return shlex.join(["cortex", "import", *words, "--replace"])
 
@@ -181,7 +182,8 @@ class Publication:
         if self._run.replaces:
             state.version = None
         elif self._version is not None:
-            override = self.describe_override()
+            # Once the project follows the documents, one command repairs all of a clone's sources.
+            override = _REFRESH if state.entries and self._run.access.settings.url else self.describe_override()
             self.hold = await run_git_work(ordering.find_hold, self._git, self.commit, self._version, state, override)
 
     def _has_new_commits(self) -> bool:

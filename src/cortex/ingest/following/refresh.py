@@ -104,7 +104,20 @@ async def _refresh_source(
                 run.state.problems[escape_name(run.source.path)] = str(error) or type(error).__name__
         if run.has_ended:
             sources.remove_source(settings, run.source)
+        elif latest.kind == "project" and run.is_complete:
+            await _update_stamp(access, latest)
         return run.is_complete
+
+
+async def _update_stamp(access: MemoryAccess, source: FollowedSource) -> None:
+    """Record the server's stamp after the run's own imports, which are no reason to look again."""
+    from cortex.ingest.following.import_counts import ReadFollowed  # only a server's client needs it
+
+    current = sources.find_source(access.settings, source)
+    if current is not None and "has_imported" in current.options:
+        with suspend_following():
+            record = await access.call(ReadFollowed(detail="stamp", project=source.project))
+        sources.record_stamp(access.settings, source, record.stamp)
 
 
 @asynccontextmanager
@@ -149,7 +162,7 @@ def begin_run(
         state.is_screened = False
     run.save_state()
     if run.is_published and _describe_shared(state) != seen:
-        sources.forget_stamp(settings, source.project)
+        sources.doubt_stamp(settings, source.project)
     # The files of a commit never change, so only a failure of a team memory as a whole is worth retrying.
     if state.problems and (source.kind != "team" or escape_name(source.path) in state.problems):
         run.stamps.expire_after(RETRY_SECONDS)

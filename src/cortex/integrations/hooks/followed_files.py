@@ -25,7 +25,7 @@ _WAITING_SHARE = 0.7
 _POLL_SECONDS = 0.01
 # The time for embedding in the background after a session starts. Later turns and sessions continue the work.
 _EMBED_MS = 120_000
-_UNFINISHED = "Some imported files have just changed, and their facts below may be outdated. A search has the new text."
+_UNFINISHED = "Some followed files are still being checked for changes, so their facts below may be outdated."
 
 
 def select_current(
@@ -44,7 +44,8 @@ def select_current(
 
         if adoption.notice_stamp(config, project, folder, stamp):
             notes = refresh_for_briefing(config, flags, project, folder, started)
-            found = select()
+            if _UNFINISHED not in notes:  # otherwise the hook's time is nearly used up
+                found = select()
     return found, notes
 
 

@@ -45,7 +45,7 @@ from cortex.settings.project_detection import USER
     mcp=Tool("all", title="List the review queue", hidden=("gone",)),
     http=("GET /v1/review", "POST /v1/review"),
     access=Access(confined=True),
-    steps=Steps(repository="review_queue"),
+    steps=Steps(follows_renames=True, repository="review_queue"),
     private=Private(route="review"),
     remote=Remote(on_client="review"),
 )
