@@ -30,6 +30,9 @@ SCRIPTS = {
         start(bo='url', layout='docs'); push(change='delete'); follow(at='bo/shop'); rename_on_server()
         fetch(at='bo/shop'); store_preference(by='command', at='bo/shop'); share_private(at='bo/shop', way='review')
     """,
+    "a fact still waits after it was replaced in a disconnected project": """
+        start(); connect(); store_as_agent(outage='refusing'); disconnect(); store_as_agent(replaces='private')
+    """,
     "a clone repairs a server that was restored to before the first import": """
         start(); connect(); restore_server(); read_rules()
     """,

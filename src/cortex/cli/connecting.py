@@ -121,7 +121,7 @@ def _confirm_and_connect(
             binding.connect_projects(settings, connection, approved, progress, uploads=uploads, drops_admin=drops_admin)
         )
     _print_reports(options, connection, reports, is_done=True, can_write=can_write)
-    _read_documents(settings, connection)
+    _read_documents(loaded.settings, connection)
     return exit_codes.REFUSED if lacks_admin or any(report.problems for report in reports) else exit_codes.DONE
 
 

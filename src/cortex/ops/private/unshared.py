@@ -35,7 +35,7 @@ def mark_unshared(fact: N, replaces: Iterable[str]) -> N:
 
 async def inherit_mark(both: BothFiles, fact: N, earlier_ids: Iterable[str]) -> N:
     """Mark a fact that is private only because it follows one that waits too, or follows a preference."""
-    is_retyped = fact.type is not None and not is_preference_type(fact.type)
+    is_retyped = both.is_remote and fact.type is not None and not is_preference_type(fact.type)
     for fact_id in earlier_ids:
         earlier = await both.private(ShowFact(id=fact_id))
         if UNSHARED_KEY in (earlier.meta or ()) or (is_retyped and earlier.type == PREFERENCE):

@@ -60,7 +60,7 @@ async def store(both: BothFiles, request: StoreFact) -> StoredFact:
         olds = [old for old in olds if old.id not in spared]
         notes.append(unshared.describe_kept(map(shorten_id, spared)))
         request = request if is_chosen else unshared.mark_unshared(request, spared)
-    if _keeps_preferences(both) and not is_chosen:
+    if not is_chosen:
         request = await unshared.inherit_mark(both, request, earlier_ids)
     fact = await _store_private(both, structs.replace(request, replaces=private_ids), olds, is_personal=is_personal)
     fact = await unshared.mark_duplicate(both, request, fact)
