@@ -33,6 +33,11 @@ SCRIPTS = {
     "a fact still waits after it was replaced in a disconnected project": """
         start(); connect(); store_as_agent(outage='refusing'); disconnect(); store_as_agent(replaces='private')
     """,
+    "a device is briefed although its start hook receives a rename": """
+        start(bo='device', layout='docs'); import_file(project='shop', at='bo/personal', is_private=True)
+        follow(at='bo/shop'); push(at='bo/shop', change='edit', section=1); rename_on_server()
+        start_session(at='bo/shop')
+    """,
     "a clone repairs a server that was restored to before the first import": """
         start(); connect(); restore_server(); read_rules()
     """,

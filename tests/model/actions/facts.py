@@ -136,7 +136,10 @@ def delete_other_project(world: World, *, is_private: bool) -> None:
     select_current(lambda each: each.state.is_private and not each.is_personal and each.origin != "episode"), weight=2
 )
 def share_private(world: World, statement: Statement) -> None:
+    is_preference = world.memory.show(statement.id).type == "preference"
     world.memory.share_private([statement.id])
+    if world.is_client and is_preference:  # a server briefs the team only with pinned preferences
+        statement.change(is_pinned=True)
     saved = world.backup and world.backup.states.get(statement)
     if not saved or saved.markers != statement.state.markers or saved.ids != statement.state.ids:
         world.decisions += 1  # without the private database, only a version that the backup has can be recognized

@@ -119,6 +119,8 @@ def answer_start(
 
 
 def _select_for_start(event: Event, query: HookQuery, files: HookFiles, unsaved: QueuedFolders | None) -> HookFacts:
+    if files.settings.has_hub_file:  # the import's sync may have just renamed the project
+        query = structs.replace(query, project=files.locate_project(event.folder).name)
     if not unsaved:
         return _select(files.settings, event, query, files)
     files.close()  # the snapshot must be newer than the list of changes
