@@ -70,6 +70,8 @@ def record_author(tx: Tx, fact: Fact) -> Fact:
 
 def has_other_writers(tx: Tx) -> bool:
     """Check whether anything was written with an API key. If not, every preference is the owner's."""
+    if not tx.table_exists("main", "attribution"):  # a hook reads a database without migrating it
+        return False
     return query_value(tx, "SELECT 1 FROM attribution LIMIT 1") is not None
 
 
