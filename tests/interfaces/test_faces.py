@@ -532,9 +532,8 @@ def test_server_and_local_database_agree(folder: Path) -> None:
     for face in ("client", "url"):
         found = perform(face, folder / face, only=remote)
         # An agent that registers with a key of another machine is vouched for by an event of its own.
-        assert_same_responses(
-            expected, found, frozenset({"entry", "entries", "size", "idx", "checked_from", "vote_entries"})
-        )
+        positions = frozenset({"entry", "entries", "size", "idx", "checked_from", "vote_entries"})
+        assert_same_responses(expected, found, positions | {"audience"})  # only a server's facts are shared
 
 
 @pytest.mark.parametrize("request_type", sorted(ON_ITS_MACHINE, key=lambda kind: kind.__name__))

@@ -361,6 +361,7 @@ def test_an_api_key_sees_no_records(node: Node, tmp_path: Path) -> None:
 def test_a_team_fact_is_protected_and_has_no_quote(learned_memory: LearnedMemory) -> None:
     memory = learned_memory.memory
     fact = memory.show(memory.share_private([learned_memory.learn(RULE).id]).facts[0].id)
+    memory.unpin(fact.id)  # sharing with a server pins a preference, which would protect it already
     learned_memory.assess(fact, "passing")
     assert learned_memory.brief() == []
     learned_memory.home /= "shop"
