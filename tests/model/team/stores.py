@@ -164,6 +164,9 @@ def store_as_agent(world: TeamWorld, at: str, project: str | None, **choices: st
         replaces = "private" if server and kind == PREFERENCE else "shared"
     old = _pick_replaced(world, target, replaces) if replaces else None
     old_database = old and world.person.locate(old)
+    if kind == PREFERENCE and world.person.role == "device" and old_database == world.person.local:
+        # It is refused if someone else wrote the old fact, and the model knows only the authors of preferences.
+        require(world.authors.get(old.copies[old_database]) == name_reader(world))
     old_ids = [world.ids[old_database, old.copies[old_database]]] if old else []
     kinds = list(filter(None, (kind, choices["also"])))
     # Only these facts are meant for the server. A store that sends none loses no response.
