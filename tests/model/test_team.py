@@ -38,6 +38,10 @@ SCRIPTS = {
         follow(at='bo/shop'); push(at='bo/shop', change='edit', section=1); rename_on_server()
         start_session(at='bo/shop')
     """,
+    "rules that were marked after a force-push stay marked when their project is renamed": """
+        start(bo='url'); follow(at='bo/shop'); force_push(at='bo/shop', change='edit', section=1)
+        change_key_in_outage(at='bo/shop', outage='rejecting'); rename_on_server()
+    """,
     "a clone repairs a server that was restored to before the first import": """
         start(); connect(); restore_server(); read_rules()
     """,

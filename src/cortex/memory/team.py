@@ -196,7 +196,7 @@ def stop_followed(tx: Tx, log: "LogAppender", project: str) -> None:
 
 
 def stamp_followed(tx: Tx, project: str) -> str:
-    """Return a value that changes with each import of published files, and with a restore. It is empty without any.
+    """Return a value that changes with each import of published files, a rename or a restore, or "" without any.
 
     It begins with the time of the last import, so only a restore makes it sort earlier.
     """
@@ -217,7 +217,7 @@ def _compute_stamp(tx: Tx, project: str) -> str:
     # An import that changes no fact writes only its mark and its own entry. It must not make other clones import.
     for mark, condition in ((FOLLOWED, ""), (TEAM_VERSION, ""), (FROM_COMMIT, "AND m.batch_n > 2")):
         rows += _select_marks(tx, project, mark, "count(*), max(m.ts)", f"{condition} GROUP BY m.project")
-    return f"{max(latest for _, latest in rows)} {compute_sum(rows)}" if rows else ""
+    return f"{max(latest for _, latest in rows)} {compute_sum([project, rows])}" if rows else ""
 
 
 def _select_marks(tx: Tx, project: str, mark: str, columns: str, clauses: str = "") -> list[Any]:
