@@ -134,7 +134,7 @@ class DeclaredPlace(Protocol):
 
     @property
     def runs_on(self) -> "RunsOn":
-        """Where the command runs."""
+        """The place in which the command runs."""
 
     @property
     def names_target(self) -> bool:

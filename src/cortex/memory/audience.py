@@ -59,7 +59,7 @@ def find_author(tx: Tx, fact: Fact) -> str:
 
 
 def record_author(tx: Tx, fact: Fact) -> Fact:
-    """Prepare a fact for getting a new id. A preference would otherwise belong to whoever moved or restored it."""
+    """Record the author of a preference before it gets a new id, so that moving or restoring it keeps them."""
     if fact.type != PREFERENCE or is_user_project(fact.project):
         return fact
     has_other_keys = query_value(tx, "SELECT 1 FROM api_key WHERE name <> ? LIMIT 1", (FIRST_KEY,))

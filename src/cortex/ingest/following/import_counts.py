@@ -87,7 +87,7 @@ class PublishedDocument(Result, frozen=True, kw_only=True):
 
 
 class FollowedRecord(Result, frozen=True, kw_only=True):
-    """What a project follows. `stamp` changes with it and with each import, and is empty if there never was any."""
+    """A project's followed paths. `stamp` changes with them and with each import, and is empty if there are none."""
 
     project: str
     stamp: str
