@@ -38,6 +38,9 @@ FOLLOWED = f"{PREFIX}23"  #: A project follows a path, or has stopped. It holds 
 # The marks of `ops/sync/forgotten_imports.py`.
 RESTORED = f"{PREFIX}28"  #: A device imported the fact with `--restore-forgotten`
 HELD_BACK = f"{PREFIX}29"  #: An imported fact was erased as forgotten text or a draft, but not its other versions
+# The marks of reviewed projects (`memory/admission/DESIGN.md`). Only a server writes them, and it sets their actor.
+ADMITTED = f"{PREFIX}30"  #: The fact's latest revision was admitted: 1 by a maintainer, 2 by a publisher, 3 by votes
+POLICY_SET = f"{PREFIX}31"  #: A project became reviewed (1), which admits the facts that it had, or open (0)
 # The `meta` key for the ids of the previous and the next version of a fact in an export. Either can be null.
 VERSIONS_EXPORT_KEY = "cortex.versions"
 

@@ -1,0 +1,72 @@
+"""The policy that decides whether a project is open or reviewed."""
+
+from typing import Any, Literal
+
+import msgspec
+
+from cortex.base.project_patterns import to_glob
+from cortex.base.result import Result
+from cortex.base.user_projects import USER_PROJECT_GLOB
+from cortex.db.connect import Tx, query_value
+from cortex.settings.project_detection import USER
+
+Admit = Literal["open", "reviewed"]
+
+HAS_REVIEWED = "EXISTS (SELECT 1 FROM admission_policy WHERE admit = 'reviewed')"
+_LATEST_RULE = "FROM admission_policy AS rule WHERE {} GLOB rule.glob ORDER BY rule.set_at DESC, rule.pattern LIMIT 1"
+_SAVE = (
+    "INSERT INTO admission_policy VALUES (?, ?, ?, ?, ?, ?) ON CONFLICT DO UPDATE SET admit = excluded.admit,"
+    " publishers = excluded.publishers, set_at = excluded.set_at, set_by = excluded.set_by"
+    " WHERE excluded.set_at > set_at"
+)
+
+
+class AdmissionRule(Result, frozen=True, kw_only=True):
+    """The policy for the projects that match a pattern. `publishers` are the API keys that may publish files."""
+
+    pattern: str
+    admit: Admit
+    publishers: list[str] = []
+    set_at: str
+    set_by: str
+
+
+def build_is_reviewed_sql(name: str) -> str:
+    """Return SQL that is true if a project is reviewed. `name` is an SQL expression for its name.
+
+    The project `user` is part of every briefing, so it is reviewed if any project is. Only one person reads the project
+    of an application's user, so that is never reviewed.
+    """
+    admit = f"(SELECT rule.admit {_LATEST_RULE.format(name)})"
+    return (
+        f"({HAS_REVIEWED} AND ({name} = '{USER}' OR {admit} IS 'reviewed' AND {name} NOT GLOB '{USER_PROJECT_GLOB}'))"
+    )
+
+
+def has_reviewed(tx: Tx) -> bool:
+    # A hook reads a database without migrating it.
+    return tx.table_exists("main", "admission_policy") and bool(query_value(tx, f"SELECT {HAS_REVIEWED}"))
+
+
+def is_reviewed(tx: Tx, project: str) -> bool:
+    return has_reviewed(tx) and bool(query_value(tx, f"SELECT {build_is_reviewed_sql('?1')}", (project,)))
+
+
+def list_publishers(tx: Tx, project: str) -> list[str]:
+    names = query_value(tx, f"SELECT rule.publishers {_LATEST_RULE.format('?')}", (project,))
+    return [] if names is None else msgspec.json.decode(str(names), type=list[str])
+
+
+def list_rules(tx: Tx) -> list[AdmissionRule]:
+    """List the rules, oldest first."""
+    rows: Any = tx.execute("SELECT pattern, admit, publishers, set_at, set_by FROM admission_policy ORDER BY set_at")
+    return [
+        AdmissionRule(pattern=pattern, admit=admit, publishers=msgspec.json.decode(names), set_at=at, set_by=actor)
+        for pattern, admit, names, at, actor in rows
+    ]
+
+
+def save_rule(tx: Tx, rule: AdmissionRule) -> None:
+    """Store a rule, unless its pattern has a later one. Rules can therefore be merged in any order."""
+    publishers = msgspec.json.encode(rule.publishers).decode()
+    tx.execute(_SAVE, (rule.pattern, to_glob(rule.pattern), rule.admit, publishers, rule.set_at, rule.set_by))
