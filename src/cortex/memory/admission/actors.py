@@ -1,0 +1,15 @@
+"""The actors of the ledger's admission marks. The server derives them from the credential.
+
+An agent's name cannot contain a colon, so no caller can act under one of these.
+"""
+
+from typing import Literal
+
+BY_VOTES = "server:votes"
+
+
+def name_admitter(role: Literal["maintainer", "publisher"], person_id: str | None, key_name: str | None) -> str:
+    """Name the caller who admits facts. Both ids are None for the database's owner."""
+    if person_id is not None:
+        return f"{role}:person:{key_name}:{person_id[:8]}"
+    return f"{role}:owner" if key_name is None else f"{role}:key:{key_name}"
