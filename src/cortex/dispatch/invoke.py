@@ -3,7 +3,7 @@
 import asyncio
 import os
 import typing
-from contextvars import ContextVar
+from contextvars import ACTING_CALLER, ActingCaller, ContextVar
 from dataclasses import replace
 from functools import cache
 
@@ -36,6 +36,7 @@ async def invoke(ctx: Context, operation: Operation, request: Struct, *, decoded
     """
     result = "internal"
     acting = ACTING_KEY.set(ctx.caller.grant.key)
+    acting_caller = ACTING_CALLER.set(ActingCaller(ctx.caller, operation.access.publishes))
     try:
         ctx = confine(ctx)
         permit(ctx.caller.grant, operation)
@@ -66,6 +67,7 @@ async def invoke(ctx: Context, operation: Operation, request: Struct, *, decoded
         raise
     finally:
         ACTING_KEY.reset(acting)
+        ACTING_CALLER.reset(acting_caller)
         metrics.OPERATIONS.labels(operation.name, ctx.caller.face, result).inc()
 
 

@@ -74,7 +74,9 @@ class EntryPosition(Struct, frozen=True):
     rev: str | None
 
 
-class _Entry(Struct, frozen=True):
+class PendingEntry(Struct, frozen=True):
+    """An entry that is not stored yet."""
+
     kind: str
     subject: str | None
     project: str | None
@@ -183,8 +185,8 @@ class LogAppender:
         self.actor = ""
         self.ts = state.ts
         self._micros = ""
-        self.entries: list[_Entry] = []
-        self._split_off: list[_Entry] = []
+        self.entries: list[PendingEntry] = []
+        self._split_off: list[PendingEntry] = []
         # The leaves and the roots of complete subtrees that `flush` will write.
         # The subjects of all entries that were added, so that most lookups need not scan them.
         self._subjects: set[str | None] = set()
@@ -207,15 +209,15 @@ class LogAppender:
         self.entries = []
         self._split_off = []
 
-    def split_batch(self) -> None:
+    def split_batch(self, actor: str | None = None) -> None:
         """Continue the command in a new batch. A peer may receive the batches apart, and a hub judges each alone."""
         earlier = self._split_off
         earlier += self.entries
         self.end()
-        self.begin(self.ts, self.actor)
+        self.begin(self.ts, actor or self.actor)
         self._split_off = earlier
 
-    def list_command_entries(self) -> list[_Entry]:
+    def list_command_entries(self) -> list[PendingEntry]:
         return self._split_off + self.entries
 
     def add(
@@ -235,7 +237,7 @@ class LogAppender:
         if versioned:
             rev = f"{self._micros}-{self._next + len(self.entries):06x}-{self._incarnation}"
         placed = EntryPosition(self._state.id, self._size + len(self.entries), self.ts, rev)
-        self.entries.append(_Entry(kind, subject, project, digest, parent, placed))
+        self.entries.append(PendingEntry(kind, subject, project, digest, parent, placed))
         self._subjects.add(subject)
         return placed
 
@@ -279,7 +281,7 @@ class LogAppender:
         self._nodes = []
         return after
 
-    def _encode(self, entry: _Entry, prev: bytes) -> bytes:
+    def _encode(self, entry: PendingEntry, prev: bytes) -> bytes:
         # Only these two fields come from callers. The others are already in canonical form.
         for name, text in (("subject", entry.subject), ("project", entry.project)):
             if text is not None:
@@ -293,7 +295,7 @@ class LogAppender:
             )
         )  # fmt: skip
 
-    def _build_row(self, entry: _Entry, prev: bytes, hashed: bytes) -> tuple[object, ...]:
+    def _build_row(self, entry: PendingEntry, prev: bytes, hashed: bytes) -> tuple[object, ...]:
         place = entry.placed
         return (
             place.log, place.idx, encoding.VERSION, entry.kind, entry.subject, entry.project, place.rev, entry.parent,

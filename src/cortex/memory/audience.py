@@ -11,13 +11,18 @@ from msgspec import structs
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
 from cortex.memory import pins
-from cortex.memory.model import GIT_META_KEY, PERSON_KEY, TEAM_META_KEY, UNSHARED_KEY, Fact
+from cortex.memory.model import GIT_META_KEY, PERSON_KEY, PROPOSAL_KEY, TEAM_META_KEY, UNSHARED_KEY, Fact
 
 PREFERENCE = "preference"
 # The API key that `cortex init` creates. It belongs to the database's owner.
 FIRST_KEY = "first"
 # The person who opens the database directly, or on one of its devices.
 OWNER = ""
+
+# True if revision `r` waits for admission to a reviewed project.
+IS_PROPOSAL = f"""(r.meta -> '$."{PROPOSAL_KEY}"' IS NOT NULL)"""
+# True unless it is a proposal by someone other than `:person`.
+_IS_ADMITTED_FOR = f"""(NOT {IS_PROPOSAL} OR r.meta ->> '$."{PROPOSAL_KEY}".by' IS :person)"""
 
 _FILE_KEYS = (GIT_META_KEY, TEAM_META_KEY)
 _IS_FROM_FILE = " OR ".join(f"""r.meta -> '$."{name}"' IS NOT NULL""" for name in _FILE_KEYS)
@@ -36,7 +41,8 @@ def build_briefed_sql(person: str) -> str:
     """Return SQL that is true if revision `r` may enter the briefings of `person`, who is bound as `:person`."""
     # The owner needs no sign-ins, so a hook can read a database that lacks their table.
     author = _build_author_sql(_KEY_HOLDER if person == OWNER else _PERSON)
-    return f"(r.type <> '{PREFERENCE}' OR {author} = :person OR {_IS_FROM_FILE} OR {pins.IS_PINNED})"
+    is_for_person = f"(r.type <> '{PREFERENCE}' OR {author} = :person OR {_IS_FROM_FILE} OR {pins.IS_PINNED})"
+    return f"({_IS_ADMITTED_FOR} AND {is_for_person})"
 
 
 def _build_author_sql(sender: str) -> str:

@@ -44,7 +44,7 @@ from cortex.memory.file_parts import FilePart, hash_words
 from cortex.memory.learned.messages import LEARNED_FROM
 from cortex.memory.marks import was_marked
 from cortex.memory.messages.rules import identify_message
-from cortex.memory.model import Fact, RevisionContent
+from cortex.memory.model import PROPOSAL_KEY, PROPOSED, Fact, RevisionContent
 from cortex.memory.text_lines import PHRASE_WORDS_MAX, PHRASE_WORDS_MIN, Line, Words
 from cortex.memory.time_view import TimeView
 from cortex.retrieval.index import full_text
@@ -85,6 +85,8 @@ def hash_forgotten(tx: Tx, key: "NodeKey", fact_ids: Iterable[str]) -> None:
         parts = [FilePart(*row[2:]) for row in rows]
         if was_marked(tx, SOURCE_ERASED, fact_id):
             continue
+        if parts and PROPOSAL_KEY in (parts[-1].meta or "") and PROPOSED in lookup.get_current(tx, fact_id).caveats:
+            continue  # or anyone could keep a line from being published, by proposing and forgetting it
         if parts and was_marked(tx, HELD_BACK, fact_id):
             _hash_held_back(tx, secret, fact_id, parts)
             continue

@@ -18,7 +18,7 @@ from cortex.errors import Conflict, Invalid, NotFound
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory import audience, change_order, fact_numbers, kept_sessions, pins
 from cortex.memory.application_data import MESSAGE_ID
-from cortex.memory.model import GIT_META_KEY, SHARED_AS_KEY, TEAM_META_KEY, Fact, NearbyFact, Objection, get_git_state
+from cortex.memory.model import GIT_META_KEY, PROPOSAL_KEY, PROPOSED, SHARED_AS_KEY, TEAM_META_KEY, Fact, NearbyFact, Objection, get_git_state
 from cortex.memory.project_access import EVERYWHERE, ProjectAccess
 from cortex.memory.staleness import Staleness
 from cortex.memory.tally_sql import SAME_STATEMENT, select_tally
@@ -129,6 +129,8 @@ def decode_row(row: tuple[Any, ...], *, credits_git: bool = True) -> dict[str, A
         fields["actor"], _, reporter = fields["actor"].partition("\n")
         if SHARED_AS_KEY in fields["meta"] and _HEX.fullmatch(ending := str(fields["meta"][SHARED_AS_KEY])[-8:]):
             fields["caveats"] = [f"unshared edit of the shared fact {ending}"]
+        if PROPOSAL_KEY in fields["meta"]:
+            fields["caveats"] = [PROPOSED]
         author = None
         if TEAM_META_KEY in fields["meta"]:
             from cortex.memory import team  # most memories have no team facts
@@ -171,13 +173,13 @@ def shorten_nearby(content: str) -> str:
 def read_nearby(tx: Tx, fact_ids: Iterable[str]) -> list[NearbyFact]:
     """Return these facts with shortened texts. Omit any that are not current or were resolved as false."""
     read = (
-        f"SELECT p.name, substr(r.content, 1, {limits.RECALL_FACT_CHARS}) {FROM}"
+        f"SELECT p.name, substr(r.content, 1, {limits.RECALL_FACT_CHARS}), {audience.IS_PROPOSAL} {FROM}"
         f" WHERE r.fact_id = ? AND r.retired_at IS NULL AND {_NOT_FALSE}"
     )
     return [
-        NearbyFact(id=fact_id, project=project, content=shorten_nearby(content))
+        NearbyFact(id=fact_id, project=project, content=shorten_nearby(content), proposed=bool(is_proposal))
         for fact_id in fact_ids
-        for project, content in tx.execute(read, (fact_id,))
+        for project, content, is_proposal in tx.execute(read, (fact_id,))
     ]
 
 
@@ -319,7 +321,7 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
     `vouched` excludes facts that a briefing sets apart. `hide_false` excludes facts that a person resolved as false.
     `without_documents` excludes those documents' uncorrected sections. `agent` matches the author, ignoring
     case. Without an `@`, it matches that agent on every machine. `viewpoint` excludes rules that do not apply there.
-    `briefed` is the person whom a briefing or a prompt is for. It excludes other people's preferences.
+    `briefed` is the person whom a briefing or a prompt is for. It excludes others' preferences and proposals.
     """
 
     projects: tuple[str, ...] | None

@@ -27,11 +27,14 @@ UNSHARED_KEY = "cortex.unshared"
 UNCONFIRMED_KEY = "cortex.unconfirmed"
 # The `meta` key of a preference that was moved or restored. It names the person whose preference it is.
 PERSON_KEY = "cortex.person"
+# The `meta` key of a fact that waits for admission to a reviewed project (`admission/proposals.py`).
+PROPOSAL_KEY = "cortex.proposal"
 # The `caveats` of a fact. They are determined when it is read, and never stored.
 POSSIBLY_OUTDATED = "possibly outdated"
 DIFFERS_FROM_FILE = "unreviewed: differs from the team's file"
 NOT_IN_CLONE = "not in your clone's team files"
 ENDED = "ended"
+PROPOSED = "proposed, not admitted"
 USER_REPEATED = "user repeated"
 KNOWN_TYPES = frozenset({"knowledge", "decision", "error", "preference", "task", "episode", "pattern"})
 
@@ -192,6 +195,7 @@ class NearbyFact(Result, frozen=True, kw_only=True):
     id: str
     project: str
     content: str
+    proposed: Annotated[bool, Meta(description="True if it waits for admission to a reviewed project.")] = False
 
 
 ComparedBy = Literal["meaning", "words"]

@@ -5,9 +5,10 @@ import os
 import posixpath
 import threading
 from collections.abc import Awaitable, Callable, Mapping
+from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeVar
 
 from msgspec import Struct
 
@@ -70,6 +71,23 @@ class Caller:
     # The tree in which anchors are resolved and checked, if it is not the one of `folder`.
     tree: str | None = None
 
+    @property
+    def is_model(self) -> bool:
+        """Whether the caller is a model or an AI tool's hook."""
+        from cortex.memory.activity.client_names import is_client_agent  # few requests ask
+
+        return self.face == "mcp" or self.for_model or is_client_agent(self.declared_agent or self.actor)
+
+    @property
+    def is_person(self) -> bool:
+        """Whether the caller is the database's owner or has an admin API key, and is not a model or a hook."""
+        if self.is_model or not self.grant.allows("admin"):
+            return False
+        if self.grant.key is not None:
+            return self.grant.agent is None
+        # Hooks also call the local server as the owner, but only CLI commands set `alone`.
+        return self.face != "rest" or self.alone
+
     def describe(self) -> str:
         """Name the caller for the log, by the credential instead of the name that the caller chose."""
         if self.grant.key is None:
@@ -94,6 +112,19 @@ class Caller:
             return place
         path = project_detection.find_subfolder(Path(place))
         return f"/{path}" if path else place
+
+
+class ActingCaller(NamedTuple):
+    """The caller of the running operation, by whose rights the journal guards reviewed projects."""
+
+    caller: Caller
+    is_publishing: bool = False
+    # True while the server admits verified proposals on its own authority.
+    is_counting_votes: bool = False
+
+
+# `invoke` sets it. It is None for the work that a process does by itself.
+ACTING_CALLER: ContextVar[ActingCaller | None] = ContextVar("acting_caller", default=None)
 
 
 class CodeHandle:

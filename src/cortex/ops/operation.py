@@ -139,6 +139,8 @@ class Access(Struct, frozen=True, kw_only=True):
     allows_tokens: bool = True
     # True if its request names a user of an application. It runs confined to that user, and Python has it in the view.
     for_user: bool = False
+    # True if it imports files. In a reviewed project, a publisher may run it without being a maintainer.
+    publishes: bool = False
 
 
 class Serving(Struct, frozen=True, kw_only=True):

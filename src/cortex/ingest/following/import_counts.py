@@ -13,6 +13,7 @@ from cortex.ledger.mark_entries import FROM_COMMIT
 from cortex.memory import file_parts, team
 from cortex.memory.time_view import compute_effective_now
 from cortex.ops import fields
+from cortex.ops.admission.writers import may_publish, require_publisher
 from cortex.ops.context import Context
 from cortex.ops.operation import Access, Private, Request, Steps, operation
 
@@ -124,7 +125,7 @@ async def read_followed(ctx: Context, request: ReadFollowed) -> FollowedRecord:
         return FollowedRecord(
             project=project,
             stamp=team.stamp_followed(tx, project),
-            may_publish=ctx.caller.grant.allows("write"),
+            may_publish=may_publish(tx, ctx.caller.grant, project),
             entries=[
                 FollowedEntry(id=key, micros=micros, is_followed=is_on) for key, (micros, is_on) in entries.items()
             ],
@@ -159,11 +160,12 @@ class UpdateFollowed(Request[FollowedRecord], frozen=True, kw_only=True):
     order="gossip",
     method="update_followed",
     http=("POST /v1/documents/followed",),
-    access=Access(confined=True),
+    access=Access(confined=True, publishes=True),
 )
 async def update_followed(ctx: Context, request: UpdateFollowed) -> FollowedRecord:
     """Record that a project follows paths, or has stopped. `cortex import` and `cortex document end` call this."""
     project = fields.project_name(ctx, request.project)
+    await require_publisher(ctx, project)
     entries = tuple(request.entries)
     await ctx.journal.commit(FollowedChanged(actor=ctx.caller.actor, at=ctx.now(), project=project, entries=entries))
     return await ctx.call(ReadFollowed(detail="entries", project=project))

@@ -182,7 +182,7 @@ def make_unfollowed_error(name: str) -> NotFound:
     positional=(),
     cli=(Cli("document end NAMES..."),),
     http=("POST /v1/documents/end",),
-    access=Access(confined=True),
+    access=Access(confined=True, publishes=True),
     steps=Steps(following="end_documents"),
     private=Private(route="end_documents"),
     remote=Remote(on_client="end_documents"),

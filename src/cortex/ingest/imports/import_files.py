@@ -23,6 +23,7 @@ from cortex.ingest.imports.memory_access import run_import
 from cortex.ingest.imports.renamed_folders import build_folder_naming, find_own_prefix, refuse_second_names
 from cortex.memory import first_share, projects
 from cortex.ops import fields
+from cortex.ops.admission.writers import require_publisher
 from cortex.ops.context import Context
 from cortex.ops.facts.write_guard import is_device_owner
 from cortex.ops.operation import Access, Cli, Private, Remote, Serving, Steps, Terminal, operation
@@ -44,7 +45,7 @@ _IS_KNOWN = (
     method="import_files",
     cli=(Cli("import PATHS...", rename={"columns": "column", "sheets": "sheet"}),),
     http=("POST /v1/import",),
-    access=Access(confined=True),
+    access=Access(confined=True, publishes=True),
     serving=Serving(heavy=True, growing=True),
     steps=Steps(waits_for="hub", following="import"),
     private=Private(route="import"),
@@ -62,6 +63,8 @@ async def import_files(ctx: Context, request: ImportFiles) -> ImportReport:
         raise Invalid("an API key cannot import private facts", "import the files with Cortex on your own machine")
     request = structs.replace(request, private=ctx.settings.is_private_file)
     project = fields.project_name(ctx, request.project)
+    if request.end_missing or request.published:
+        await require_publisher(ctx, project)
     settings = ctx.shared_settings or ctx.settings
     naming = await asyncio.to_thread(build_folder_naming, settings, get_current_folder(), project, shared=False)
     if not ctx.called:  # A client checks its files before it uploads them.

@@ -14,6 +14,7 @@ from cortex.ledger.mark_entries import RESTATED
 from cortex.memory import entry_marks, histories, lookup, team
 from cortex.memory.model import Fact
 from cortex.memory.time_view import TimeView
+from cortex.memory.audience import IS_PROPOSAL
 from cortex.memory.unvouched import APART
 
 # `current`: it follows a file. `awaited`: it was shared here, but its file was not seen yet. `overruled`: it follows a
@@ -152,7 +153,7 @@ def find_twins(tx: Tx, project: str, now: str, statements: list[FileGroup], owne
     visible, bindings = TimeView(now).to_sql()
     rows: Any = tx.execute(
         f"SELECT r.fact_id, r.content FROM revision AS r WHERE {IN_PROJECT} AND r.thread IS NULL"
-        f" AND length(r.content) <= :chars AND {visible} AND NOT {APART}",
+        f" AND length(r.content) <= :chars AND {visible} AND NOT {APART} AND NOT {IS_PROPOSAL}",
         {**bindings, "project": project, "chars": 2 * max(map(len, wanted)) + 100},
     )
     for fact_id, content in rows:

@@ -21,9 +21,11 @@ from cortex.ingest.team.planning import TeamPlan
 from cortex.ledger.chain import LogAppender
 from cortex.memory import captured, lookup, team
 from cortex.memory.changes import facts
+from cortex.memory.model import PROPOSED
 from cortex.memory.state_records import ASSESSMENTS
 from cortex.memory.time_view import compute_effective_now
 from cortex.ops import fields
+from cortex.ops.admission.writers import may_publish, require_publisher
 from cortex.ops.context import Context
 from cortex.ops.facts.write_guard import note_first_shares
 from cortex.ops.journal import Command
@@ -112,7 +114,7 @@ async def read_team_memory(ctx: Context, request: ReadTeamMemory) -> TeamMemory:
     file="needed",
     method="link_team_files",
     http=("POST /v1/team/links",),
-    access=Access(confined=True),
+    access=Access(confined=True, publishes=True),
     private=Private(route="team_links"),
 )
 async def link_team_files(ctx: Context, request: LinkTeamFiles) -> TeamMemory:
@@ -125,7 +127,14 @@ async def link_team_files(ctx: Context, request: LinkTeamFiles) -> TeamMemory:
             raise NotFound(f"no fact {link.fact} in the project {project!r}", "pass the fact's own project")
         return TeamLink(fact=fact.id, file=link.file, revision=link.revision)
 
-    if links := await ctx.database.read(lambda tx: tuple(resolve(tx, link) for link in request.links)):
+    def read(tx: Tx) -> tuple[TeamLink, ...]:
+        links = tuple(resolve(tx, link) for link in request.links)
+        # A link lets a file end its fact. Without one, the publisher matches the merged file by its text.
+        if not may_publish(tx, ctx.caller.grant, project):
+            return ()
+        return tuple(link for link in links if PROPOSED not in lookup.get_current(tx, link.fact).caveats)
+
+    if links := await ctx.database.read(read):
         await ctx.journal.commit(TeamFilesLinked(actor=ctx.caller.actor, at=ctx.now(), project=project, links=links))
     return await ctx.call(ReadTeamMemory(project=project))
 
@@ -137,7 +146,7 @@ async def link_team_files(ctx: Context, request: LinkTeamFiles) -> TeamMemory:
     order="gossip",
     method="update_team_memory",
     http=("POST /v1/team/update",),
-    access=Access(confined=True),
+    access=Access(confined=True, publishes=True),
     # It lists the files of forgotten facts, whose names contain their first words.
     serving=Serving(growing=True, secret=True),
     steps=Steps(waits_for="hub"),
@@ -145,6 +154,7 @@ async def link_team_files(ctx: Context, request: LinkTeamFiles) -> TeamMemory:
 async def update_team_memory(ctx: Context, request: UpdateTeamMemory) -> TeamUpdate:
     """Store, revise and end facts to match the team files of a commit. Cortex calls this for a followed clone."""
     project = _name_project(ctx, request.project)
+    await require_publisher(ctx, project)
     before, plan = await ctx.database.read(
         lambda tx: (_read_version(tx, project, request.repository), TeamPlan(tx, ctx, request, project))
     )

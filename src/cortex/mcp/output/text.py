@@ -15,6 +15,7 @@ from cortex.memory.anchors.lines import format_anchors, summarize_anchors
 from cortex.memory.anchors.stored import strip_records
 from cortex.memory.model import (
     CONFIRMS_NOTE,
+    PROPOSED,
     NAMED_FIELDS,
     ChainFact,
     ChangedFact,
@@ -163,6 +164,8 @@ def _format_changed(fact: ChangedFact, now: datetime) -> list[str]:
 
 def _format_nearby(other: NearbyFact | ChainFact, fact: Fact) -> str:
     where = "" if other.project == fact.project else f" in {format_label(other.project)}"
+    if isinstance(other, NearbyFact) and other.proposed:
+        where += f" ({PROPOSED})"
     return f"[{shorten_id(other.id)}{where}] {quote_lines(other.content)}"
 
 

@@ -9,12 +9,21 @@ from typing import Any
 import msgspec
 from msgspec import Struct
 
-PROPOSAL_KEY = "cortex.proposal"
+from cortex.db.connect import Tx, query_integer
+from cortex.memory import audience, lookup, replacements, slots
+from cortex.memory.model import PROPOSAL_KEY, Fact
+from cortex.memory.project_access import EVERYWHERE
+from cortex.settings.project_detection import USER
 
-# An SQL condition on `revision` that can use the index of proposals. Other text can contain the key too.
-MAY_BE_PROPOSAL = f"""instr(meta, '"{PROPOSAL_KEY}"') AND retired_at IS NULL"""
-# The person who proposed revision `r`, or NULL if it is no proposal.
-PROPOSER = f"""r.meta ->> '$."{PROPOSAL_KEY}".by'"""
+# An SQL condition for the proposals (`r`) that have neither been retracted nor ended at `:now`. It uses their index.
+IS_UNDECIDED = (
+    f"""instr(r.meta, '"{PROPOSAL_KEY}"') AND r.retired_at IS NULL AND {audience.IS_PROPOSAL}"""
+    " AND ifnull(r.valid_until, '~') > :now"
+)
+# Nobody waits for a decision on a record of a session, or on something personal.
+_PERSONAL_TYPES = (audience.PREFERENCE, "episode")
+_NEEDS_DECISION = f"r.type NOT IN {_PERSONAL_TYPES} AND p.name <> '{USER}'"
+_INDEXED = "FROM revision AS r INDEXED BY revision_proposed JOIN project AS p ON p.id = r.project_id"
 
 
 class Proposed(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -32,5 +41,58 @@ def read_proposed(meta: dict[str, Any] | None) -> Proposed | None:
         return None
     try:
         return msgspec.convert(meta[PROPOSAL_KEY], Proposed)
-    except msgspec.ValidationError:
-        return None
+    except msgspec.ValidationError:  # an imported file can have any `meta`
+        return Proposed(by="?")
+
+
+def needs_decision(kind: str, project: str) -> bool:
+    return kind not in _PERSONAL_TYPES and project != USER
+
+
+def is_private_to(tx: Tx, fact: Fact, person: str) -> bool:
+    """Check whether a revision enters only this person's briefings. They may then change it without review."""
+    if (record := read_proposed(fact.meta)) is not None:
+        return record.by == person
+    return audience.is_personal(fact) and audience.find_author(tx, fact) == person
+
+
+def count_waiting(tx: Tx, filters: lookup.Filters, now: str) -> int:
+    """Count the proposals that wait for a decision."""
+    if not tx.table_exists("main", "admission_policy"):  # a hook reads a database without migrating it
+        return 0
+    narrow, bindings = lookup.Filters(projects=filters.projects, reach=filters.reach, hide_false=True).to_sql()
+    query = f"SELECT count(*) {_INDEXED} WHERE {IS_UNDECIDED} AND {_NEEDS_DECISION} AND {narrow}"
+    return query_integer(tx, query, {**bindings, "now": now})
+
+
+def list_undecided(tx: Tx, now: str, condition: str, bindings: dict[str, Any]) -> list[str]:
+    """List the ids of the proposals that meet an SQL condition on `r` and `p`, oldest first."""
+    query = f"SELECT r.fact_id {_INDEXED} WHERE {IS_UNDECIDED} AND {condition} ORDER BY r.id"
+    return [str(fact_id) for (fact_id,) in tx.execute(query, {**bindings, "now": now})]
+
+
+def list_replaced(tx: Tx, proposal: Fact, record: Proposed, now: str) -> list[Fact]:
+    """Return the facts that a proposal's `replaces` would end. One that has been replaced stands for its successor."""
+    facts = {}
+    for fact_id in record.replaces:
+        history = lookup.read_history(tx, fact_id)
+        if not history:
+            continue
+        later = replacements.read_later(tx, history[-1], EVERYWHERE)
+        fact = lookup.get_current(tx, later[-1].id) if later else history[-1]
+        is_in_force = fact.retired_at is None and (fact.valid_until or "~") > now
+        if is_in_force and fact.id != proposal.id and fact.project == proposal.project:
+            facts[fact.id] = fact
+    return list(facts.values())
+
+
+def list_displaced(tx: Tx, proposal: Fact, now: str) -> list[Fact]:
+    """Return the facts that would leave briefings if a proposal were admitted."""
+    record = read_proposed(proposal.meta)
+    if record is None:
+        return []
+    facts = list_replaced(tx, proposal, record, now)
+    holder = slots.find_current_id(tx, proposal.project, record.key, max(now, proposal.valid_from))
+    if holder is not None and all(fact.id != holder for fact in facts):
+        facts.append(lookup.get_current(tx, holder))
+    return facts

@@ -16,7 +16,7 @@ from cortex.ledger.encoding import compute_fact_digest
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory import audience, change_versions, lookup, projects, unvouched
 from cortex.memory.changes import derived_data
-from cortex.memory.model import GIT_META_KEY, Fact, RevisionContent, get_fact_fields, get_git_state
+from cortex.memory.model import GIT_META_KEY, PROPOSAL_KEY, Fact, RevisionContent, get_fact_fields, get_git_state
 from cortex.memory.search import near_duplicates
 from cortex.memory.time_view import TimeView, clamp_clock_step, compute_effective_now
 from cortex.retrieval.index import full_text
@@ -305,6 +305,8 @@ _HAS_LABELS = (
     """ AND :meta -> '$."cortex.import"' IS NULL"""
     " EXCEPT SELECT key, type, value FROM json_each(r.meta))"
 )
+# A proposal repeats only the same person's same proposal, and no other fact repeats one.
+_IS_SAME_PROPOSAL = f"""r.meta -> '$."{PROPOSAL_KEY}"' IS :meta -> '$."{PROPOSAL_KEY}"'"""
 # The API keys of a transaction's entries are recorded only at its end.
 _IS_JUST_WRITTEN = "r.actor = :actor AND r.idx >= (SELECT size FROM ledger_log WHERE id = r.log)"
 
@@ -323,7 +325,7 @@ def _select_duplicate_row(
         "SELECT r.id FROM revision AS r INDEXED BY revision_fingerprint WHERE r.fingerprint = :fingerprint "
         f"AND {FINGERPRINTED} AND r.project_id = :project_id "
         "AND r.content = :content AND r.type = :type AND r.key IS :key AND r.thread IS :thread AND r.seq IS :seq "
-        f"AND r.valid_until IS :valid_until {dated} {labelled} {briefed} AND {visible} "
+        f"AND r.valid_until IS :valid_until {dated} {labelled} {briefed} AND {visible} AND {_IS_SAME_PROPOSAL} "
         f"AND (NOT {unvouched.APART} OR {unvouched.build_unvouched_sql(':actor')}) ORDER BY r.id LIMIT 1",
         {
             **bindings, "fingerprint": duplicate_key, "project_id": project_id, "content": new.content,

@@ -4,6 +4,7 @@ from typing import Any
 
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.memory.application_data import TYPES as ADAPTER_TYPES
+from cortex.memory.audience import IS_PROPOSAL
 from cortex.memory.model import GIT_META_KEY, UNKNOWN_DATES
 from cortex.memory.updates import status
 from cortex.memory.updates.reading import HAS_CURRENT_RULES, REPLACED_SCORE, RULES_NAME, RULES_VERSION, STATUS
@@ -17,8 +18,11 @@ BULK_FACTS = 200
 _BRIDGED_MAX = 4
 
 # SQL that excludes dialogue turns and the adapters' items (`r`). Document sections also have a thread, but their key
-# keeps them in.
-LINKABLE = f"r.retired_at IS NULL AND (r.thread IS NULL OR instr(r.key, '#')) AND r.type NOT IN {ADAPTER_TYPES}"
+# keeps them in. A proposal is linked only once it is admitted, because a link can move another fact down.
+LINKABLE = (
+    f"r.retired_at IS NULL AND (r.thread IS NULL OR instr(r.key, '#')) AND r.type NOT IN {ADAPTER_TYPES}"
+    f" AND NOT {IS_PROPOSAL}"
+)
 
 GIT_DATE = f"""(r.meta ->> '$."{GIT_META_KEY}".date')"""
 
@@ -29,7 +33,7 @@ HAS_OLD_LINKS = (
 _STATUS_FIELDS = f"substr(r.content, 1, {status.STATUS_CHARS_MAX + 1}), r.type, r.key, r.thread"
 _ADDED = (
     f"SELECT r.fact_id, {LINKABLE}, o.id, (o.content, o.valid_from) IS NOT (r.content, r.valid_from)"
-    f" OR r.type IN {ADAPTER_TYPES} OR {GIT_DATE} IN {UNKNOWN_DATES}, {_STATUS_FIELDS}"
+    f" OR r.type IN {ADAPTER_TYPES} OR {GIT_DATE} IN {UNKNOWN_DATES} OR {IS_PROPOSAL}, {_STATUS_FIELDS}"
     " FROM revision AS r LEFT JOIN revision AS o ON o.id ="
     " (SELECT id FROM revision WHERE fact_id = r.fact_id AND id <> r.id ORDER BY number DESC LIMIT 1) WHERE r.id = ?"
 )

@@ -31,15 +31,7 @@ _LEVEL_HISTORY = (
 
 
 def is_person(ctx: Context) -> bool:
-    """Check whether the caller is the database's owner or has an admin API key, and is not a model or a hook."""
-    caller = ctx.caller
-    grant = ctx.caller.grant
-    if caller.face == "mcp" or caller.for_model or is_client_agent(caller.declared_agent or caller.actor):
-        return False
-    if grant.key is not None:
-        return grant.allows("admin") and grant.agent is None
-    # Hooks also call the local server as the owner, but only CLI commands set `alone`.
-    return grant.allows("admin") and (caller.face != "rest" or caller.alone)
+    return ctx.caller.is_person
 
 
 def is_person_name(tx: Tx, name: str) -> bool:

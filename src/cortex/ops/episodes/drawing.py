@@ -13,7 +13,8 @@ from cortex.memory.episodes.evidence import select_evidence
 from cortex.memory.episodes.model import EPISODE, PATTERN, Episode, read_episode, read_pattern
 from cortex.memory.episodes.patterns import EpisodeGroup, group_episodes, recount_pattern, summarize_group
 from cortex.memory.lookup import Filters
-from cortex.memory.model import Fact
+from cortex.memory.admission.policy import is_reviewed
+from cortex.memory.model import PROPOSED, Fact
 from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops.context import Context
 from cortex.ops.facts import write
@@ -24,7 +25,9 @@ DRAWING_ATTEMPTS_MAX = 4
 
 
 async def update_patterns(ctx: Context, project: str) -> None:
-    """Store the new patterns, and revise those whose evidence changed."""
+    """Store the new patterns, and revise those whose evidence changed. A reviewed project needs a maintainer."""
+    if not ctx.caller.is_person and await ctx.database.read(lambda tx: is_reviewed(tx, project)):
+        return
     for _ in range(DRAWING_ATTEMPTS_MAX):
         try:
             for change in await ctx.database.read(lambda tx: _plan_changes(tx, project, ctx.now())):
@@ -41,6 +44,7 @@ def read_evidence(tx: Tx, project: str, now: str) -> tuple[list[Episode], dict[s
     # Exclude untrusted agents. Otherwise their text could reach briefings inside a pattern with a trusted author.
     filters = Filters(projects=(project,), vouched=True).without_false()
     facts = list(queries.read_facts(tx, EPISODE, filters, TimeView(compute_effective_now(tx, now))))
+    facts = [fact for fact in facts if PROPOSED not in fact.caveats]
     return select_evidence(map(read_episode, facts)), queries.map_imported_ids(facts)
 
 

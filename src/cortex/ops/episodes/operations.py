@@ -14,6 +14,8 @@ from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx
 from cortex.errors import Invalid, NotFound
 from cortex.memory import lookup
+from cortex.errors import Forbidden
+from cortex.memory.admission.policy import is_reviewed
 from cortex.memory.episodes import changes, model, queries
 from cortex.memory.episodes.evidence import list_stems
 from cortex.memory.episodes.model import Episode, EpisodeData, OutcomeBasis, PatternData, WorkPattern
@@ -163,6 +165,8 @@ async def draw_patterns(ctx: Context, request: messages.DrawPatterns) -> message
     Recording an episode does this too. Run it after importing, retracting or forgetting episodes.
     """
     project = fields.project_name(ctx, request.project)
+    if not ctx.caller.is_person and await ctx.database.read(lambda tx: is_reviewed(tx, project)):
+        raise Forbidden(f"cannot derive patterns: the project {project} is reviewed", "ask a maintainer")
     await update_patterns(ctx, project)
     return messages.PatternList(patterns=(await _read_patterns(ctx, (project,)))[: limits.PAGE_DEFAULT])
 

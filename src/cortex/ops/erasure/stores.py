@@ -11,6 +11,7 @@ from cortex.base.request_base import Run
 from cortex.db.connect import Tx
 from cortex.errors import CortexError, Invalid, NotFound
 from cortex.memory import histories, lookup, moves, slots, team
+from cortex.memory.admission.policy import has_reviewed
 from cortex.memory.episodes.queries import find_citing_patterns
 from cortex.memory.erasure import Sample
 from cortex.memory.erasure_plan import ErasurePlan, ForgottenText, plan_erasure
@@ -111,6 +112,10 @@ class LocalStore(Struct, eq=False):
         patterns = find_citing_patterns(tx, plan.erased, reach)
         # Refuse before anything changes. Each transaction checks again, since a colleague may write meanwhile.
         require_own_text(tx, self.ctx.caller.grant.erases_only_for, [*plan.erased, *patterns])
+        if has_reviewed(tx):
+            from cortex.ops.admission.guard import require_erasable  # most databases have only open projects
+
+            require_erasable(tx, self.ctx.caller, [*plan.erased, *patterns, *plan.shadowed])
         return LocalPart(
             self, role, plan.erased, plan.text, plan.projects, plan.first_recorded_at, selected, plan, patterns
         )

@@ -11,10 +11,12 @@ from cortex.db.connect import Tx, query_integer
 from cortex.errors import CortexError, Invalid, RevisionConflict
 from cortex.ledger.chain import LogAppender
 from cortex.memory import entry_marks, lookup, pins, projects, slots, team
+from cortex.memory.admission import policy
 from cortex.memory.audience import is_personal
 from cortex.memory.changes import bulk_insert, facts, import_runs, merge_projects, thread_numbers
 from cortex.memory.model import (
     NEAREST_MAX,
+    PROPOSED,
     Audience,
     ChainFact,
     ChangedFact,
@@ -58,6 +60,7 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
     `audience` goes into the response, and so do `compared_by` and `notes` when a single fact is stored. They are here
     because an idempotent request saves its response in the same transaction. `reach` holds the caller's project
     patterns. An error names other facts only if they are in those projects, and not in a `hidden` one.
+    With a `proposer`, the facts of reviewed projects become that person's proposals.
     """
 
     order: ClassVar[Order] = "gossip"
@@ -68,10 +71,21 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
     reach: tuple[str, ...] | None = None
     hidden: tuple[str, ...] = ()
     audience: Audience | None = None
+    proposer: str | None = None
 
     def apply(self, tx: Tx, log: LogAppender) -> list[StoredFact]:
+        if self.proposer is None:
+            return self._store(tx, log)
+        from cortex.ops.admission import proposing  # most databases have only open projects
+
+        proposed = proposing.propose_facts(tx, self.facts, self.proposer, actor=log.actor, now=log.ts)
+        stored = structs.replace(self, facts=proposed)._store(tx, log)  # noqa: SLF001 - a copy of this command
+        return [structs.replace(one, notes=[*proposing.describe_waiting(tx, one, log.ts), *one.notes]) for one in stored]
+
+    def _store(self, tx: Tx, log: LogAppender) -> list[StoredFact]:
         if any(map(thread_numbers.lacks_number, self.facts)):
-            return structs.replace(self, facts=tuple(thread_numbers.number_turns(tx, self.facts))).apply(tx, log)
+            numbered = structs.replace(self, facts=tuple(thread_numbers.number_turns(tx, self.facts)))
+            return numbered._store(tx, log)  # noqa: SLF001 - a copy of this command
         # Bulk loads skip comparison and fingerprinting, for speed.
         store = self._store_bulk if len(self.facts) > STORED_COMPARED_MAX else self._store_compared
         return list(map(self._add_audience, self.facts, store(tx, log)))
@@ -141,9 +155,10 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
         self, tx: Tx, log: LogAppender, new: RevisionContent, fact_id: str, *, duplicate: bool
     ) -> list[ChainFact]:
         """End the facts that a new fact replaces. If the previous value of its key was pinned, move the pin to it."""
-        if duplicate:
+        # The mark lets a fact outlive its file, which needs a maintainer in a reviewed project.
+        if duplicate and not (self.proposer is not None and policy.is_reviewed(tx, new.project)):
             entry_marks.note_restated(tx, log, lookup.get_current(tx, fact_id))
-        elif new.key is not None and new.inherits_pin:
+        if not duplicate and new.key is not None and new.inherits_pin:
             pins.pass_pin_by_key(tx, log, fact_id, new.project)
         if not new.replaces:
             return []
@@ -256,6 +271,10 @@ class FactRevised(Command[WrittenFact], frozen=True, kw_only=True, tag="fact_rev
         )
         notes = [] if self.is_unchanged else team.describe_revision(tx, fact, log.ts)
         notes += team.describe_endings(tx, [one.id for one in ended], fact.id)
+        if PROPOSED in fact.caveats:
+            from cortex.ops.admission.proposing import describe_waiting  # few facts are proposals
+
+            notes += describe_waiting(tx, fact, log.ts)
         return structs.replace(answer, replaced=ended, pinned=pins.is_pinned(tx, log, fact.id), notes=notes)
 
 

@@ -30,7 +30,7 @@ from cortex.memory import (
 )
 from cortex.memory.changes import facts
 from cortex.memory.file_parts import FilePart
-from cortex.memory.model import Fact, RevisionContent, StoredFact, is_resolved_false
+from cortex.memory.model import PROPOSED, Fact, RevisionContent, StoredFact, is_resolved_false
 from cortex.memory.project_access import EVERYWHERE, ProjectAccess
 from cortex.ops import fields, refuse_secrets
 from cortex.ops.anchor_states import attach_anchors
@@ -124,6 +124,8 @@ def _check_movable(tx: Tx, fact: Fact, project: str, now: str) -> None:
     part = FilePart.from_revision(copy_revision(fact, b""))
     if part.list_files() or captured.ORIGIN_KEY in meta or team.is_team_fact(tx, fact.id):
         raise Conflict(f"{fault}: it belongs to a file of {fact.project!r}", by_hand)
+    if PROPOSED in fact.caveats:
+        raise Conflict(f"{fault}: it is a proposal", by_hand)
     if fact.thread is not None or fact.type in ("episode", "pattern") or captured.SESSION_KEY in meta:
         raise Conflict(f"{fault}: it belongs to a conversation or an episode", by_hand)
     if not versions.is_current(tx, fact.id, now):

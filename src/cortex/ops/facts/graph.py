@@ -24,7 +24,7 @@ from cortex.memory.graph.entity_graph import (
     Node,
     build_source,
 )
-from cortex.memory.model import Fact, StoredFact
+from cortex.memory.model import PROPOSED, Fact, StoredFact
 from cortex.memory.sources import FactSource
 from cortex.ops import fields, refuse_secrets
 from cortex.ops.context import Context
@@ -32,6 +32,7 @@ from cortex.ops.facts.commands import FactsStored
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.server_facts import fetch_facts, find_server
 from cortex.ops.facts.write import NewFact, decide
+from cortex.ops.facts.write_guard import find_proposer
 from cortex.ops.operation import Access, Cli, Private, Remote, Request, Steps, Tool, operation
 from cortex.ops.sources import open_sources
 
@@ -301,9 +302,9 @@ async def relate(ctx: Context, request: RelateEntities) -> StoredFact:
     now = ctx.now()
     fact = _build_relation_fact(request)
     decided = decide(ctx, fact, now, allow_secret=request.allow_secret)
-    command = FactsStored(actor=ctx.caller.actor, at=now, facts=(decided,))
+    command = FactsStored(actor=ctx.caller.actor, at=now, facts=(decided,), proposer=await find_proposer(ctx))
     stored = (await ctx.journal.commit(command))[0]
-    if stored.duplicate and strip_records(stored.meta) != fact.meta:
+    if stored.duplicate and PROPOSED not in stored.caveats and strip_records(stored.meta) != fact.meta:
         raise Conflict(
             f"fact {stored.id} has the same text but different metadata",
             f"change its relation with `cortex revise {stored.id} --meta JSON`",

@@ -9,7 +9,7 @@ from cortex.db.connect import Tx
 from cortex.errors import Conflict, Forbidden
 from cortex.ledger.chain import LogAppender
 from cortex.memory import lookup, marks, pins, slots, unvouched
-from cortex.memory.model import ChangedFact, Fact, is_resolved_false
+from cortex.memory.model import PROPOSED, ChangedFact, Fact, is_resolved_false
 from cortex.memory.project_access import EVERYWHERE
 from cortex.ops import fields
 from cortex.ops.anchor_states import attach_anchors
@@ -45,6 +45,10 @@ class PinChanged(Command[PinResult], frozen=True, kw_only=True, tag="pin_changed
         if self.pinned and fact.retired_at is not None:
             raise Conflict(
                 f"cannot pin fact {shorten_id(fact.id)}: it was retracted", "`cortex retract ID --undo` brings it back"
+            )
+        if self.pinned and PROPOSED in fact.caveats:
+            raise Conflict(
+                f"cannot pin fact {shorten_id(fact.id)}: it is a proposal", "a maintainer accepts it in `cortex review`"
             )
         changed = pins.set_pinned(tx, log, fact.id, fact.project, pinned=self.pinned)
         holder = slots.find_current_id(tx, fact.project, fact.key, log.ts)

@@ -15,6 +15,7 @@ from cortex.memory import lookup, pins, replacements
 from cortex.memory.changes import facts
 from cortex.memory.model import (
     GIT_META_KEY,
+    PROPOSAL_KEY,
     TEAM_META_KEY,
     ChainFact,
     Fact,
@@ -178,7 +179,8 @@ def carry_links(before: Fact, after: Fact, now: str) -> Fact:
     """Preserve the replacement links when a revision sets `meta`. Drop the successor link if the fact is reopened."""
     meta = carry_git_state(before, after)
     meta.pop(TEAM_META_KEY, None)  # otherwise a revision could pass its text off as reviewed
-    for name in (TEAM_META_KEY, REPLACED_BY, REPLACES_SHARED):
+    meta.pop(PROPOSAL_KEY, None)
+    for name in (TEAM_META_KEY, PROPOSAL_KEY, REPLACED_BY, REPLACES_SHARED):
         if name in (before.meta or {}):
             meta.setdefault(name, (before.meta or {})[name])
     end = None if after.valid_until is None else str(after.valid_until)

@@ -23,6 +23,7 @@ from cortex.memory.learned.records import QUOTE_KEY
 from cortex.memory.model import (
     GIT_META_KEY,
     PERSON_KEY,
+    PROPOSAL_KEY,
     TEAM_META_KEY,
     ChangedFact,
     Confidence,
@@ -51,7 +52,7 @@ from cortex.ops.operation import Access, Cli, Private, Request, Serving, Steps, 
 from cortex.settings.project_detection import USER
 
 _REVISE_ATTEMPTS_MAX = 8
-_ORIGIN_KEYS = (TEAM_META_KEY, GIT_META_KEY, PERSON_KEY)
+_ORIGIN_KEYS = (TEAM_META_KEY, GIT_META_KEY, PERSON_KEY, PROPOSAL_KEY)
 _LINES = list_fields_of_type("line")
 
 Clearable = Literal["tags", "key", "source", "meta", "thread", "seq", "valid_until", "anchors"]
@@ -389,10 +390,17 @@ async def _revise_version(ctx: Context, request: ReviseFact) -> WrittenFact:
             if at is None and collect_records(olds):
                 has_votes = await ctx.database.read(partial(replacing.has_votes, fact=before))
                 after = await anchoring.inherit_in_revision(ctx, before, after, olds, has_votes=has_votes)
+        after = structs.replace(after, replaces=tuple(old.id for old in olds))
+        if PROPOSAL_KEY in (before.meta or ()) or await write_guard.find_proposer(ctx) is not None:
+            from cortex.ops.admission import revising  # most databases have only open projects
+
+            if proposed := await revising.propose_revision(ctx, request, before, after):
+                return proposed
+            after = await ctx.database.read(partial(revising.keep_proposed, request=request, before=before, after=after))
         is_same = request.if_revision in {None, before.revision} and is_unchanged(after, before)
         if request.confirm and ctx.settings.is_private_file and before.revision == 1:
             is_same = False  # A private fact takes no votes, so only a revision records that it is still true.
-        if is_same and not olds:
+        if is_same and not after.replaces:
             slot = await ctx.database.read(
                 partial(slots.find_current_id, project=before.project, key=before.key, now=ctx.now())
             )
@@ -402,7 +410,7 @@ async def _revise_version(ctx: Context, request: ReviseFact) -> WrittenFact:
         command = FactRevised(
             actor=ctx.caller.actor,
             at=max(ctx.now(), earliest),
-            new=structs.replace(after, replaces=tuple(old.id for old in olds)),
+            new=after,
             if_revision=request.if_revision or before.revision,
             is_unchanged=is_same,
             reach=ctx.reach.patterns,
@@ -499,7 +507,7 @@ def _check_names(fact: NewFact | ReviseFact) -> None:
 def _drop_origin(fact: NewFact) -> NewFact:
     """A copy of a team fact or a section follows no file, and must not pass for a text that was reviewed in git.
 
-    Nor may a copy of a preference pass for another person's.
+    Nor may a copy of a preference or a proposal pass for another person's.
     """
     if not fact.meta or fact.meta.keys().isdisjoint(_ORIGIN_KEYS):
         return fact
@@ -553,7 +561,8 @@ async def _add_anchors(
 
 async def _choose_audience(ctx: Context, command: FactsStored, requested: Sequence[NewFact]) -> FactsStored:
     """Add the audience, and the inherited labels on which it depends."""
-    command = structs.replace(command, audience=await write_guard.find_audience(ctx))
+    audience = await write_guard.find_audience(ctx)
+    command = structs.replace(command, audience=audience, proposer=await write_guard.find_proposer(ctx))
     # This comes first, because an update that only inherits the type is meant for the same readers.
     command = await preferences.guard_others_facts(ctx, command)
     return preferences.name_authors(ctx, await _inherit_labels(ctx, command, requested))

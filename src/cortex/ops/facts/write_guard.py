@@ -8,6 +8,8 @@ from msgspec import structs
 
 from cortex.base import limits, times
 from cortex.db.connect import Tx, query_value
+from cortex.memory.admission.policy import has_reviewed
+from cortex.memory.audience import name_person
 from cortex.memory.model import Audience, ChangedFact
 from cortex.memory.state_records import HUB_REFUSAL
 from cortex.ops.context import Context
@@ -46,6 +48,16 @@ async def find_audience(ctx: Context) -> Audience:
         return "private"
     is_served = not ctx.caller.grant.is_owner or ctx.settings.postgres_url is not None
     return "shared" if is_served or await is_database_shared(ctx) else "local"
+
+
+async def find_proposer(ctx: Context) -> str | None:
+    """Return the person whose proposals the caller's facts become in reviewed projects. None if it makes none."""
+    is_needed = ctx.database.try_read_now(has_reviewed)
+    if is_needed is None:
+        is_needed = await ctx.database.read(has_reviewed)
+    if not is_needed or ctx.caller.is_person:
+        return None
+    return name_person(ctx.caller.grant.person_id, ctx.caller.grant.key_name)
 
 
 async def is_database_shared(ctx: Context) -> bool:

@@ -1,0 +1,1 @@
+"""The operations and checks of reviewed projects (`memory/admission/DESIGN.md`)."""

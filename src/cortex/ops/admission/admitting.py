@@ -1,0 +1,104 @@
+"""The admission of a proposal, by a maintainer or by votes."""
+
+from contextlib import suppress
+from typing import Any, ClassVar
+
+from msgspec import structs
+
+from cortex.base.ids import shorten_id
+from cortex.db.connect import Tx
+from cortex.errors import Conflict, NotFound
+from cortex.ledger.chain import LogAppender
+from cortex.memory import lookup, pins, slots
+from cortex.memory.admission import actors, people, proposals
+from cortex.memory.model import PROPOSAL_KEY, Fact
+from cortex.memory.project_access import EVERYWHERE
+from cortex.memory.time_view import compute_effective_now
+from cortex.ops.context import ACTING_CALLER, ActingCaller, Context
+from cortex.ops.facts import replacing
+from cortex.ops.journal import Command
+from cortex.ops.operation import Order
+
+# The number of people, other than its author, whose votes admit a verified proposal.
+SUPPORTERS_MIN = 2
+_HAS_VERIFIED_REVISION = "EXISTS (SELECT 1 FROM vote_tally WHERE fact = r.fact_id AND verdict = 'verified')"
+_VERIFIED_DIGEST = (
+    "SELECT v.digest FROM revision AS r JOIN transactions AS t ON t.log = r.log AND t.idx = r.idx"
+    " JOIN vote_tally AS v ON v.fact = r.fact_id AND v.digest = t.digest"
+    " WHERE r.fact_id = ? AND r.retired_at IS NULL AND v.verdict = 'verified' AND v.resolved >= 0"
+)
+
+
+class ProposalAdmitted(Command[Fact], frozen=True, kw_only=True, tag="proposal_admitted"):
+    """The command that gives a proposal its effects, if it and the facts that it displaces are as expected.
+
+    `displaced` has the id and revision of each of those facts.
+    """
+
+    order: ClassVar[Order] = "gossip"
+
+    fact_id: str
+    if_revision: int
+    displaced: frozenset[tuple[str, int]]
+
+    def apply(self, tx: Tx, log: LogAppender) -> Fact:
+        proposal = lookup.get_current(tx, lookup.resolve(tx, self.fact_id, EVERYWHERE))
+        record = proposals.read_proposed(proposal.meta)
+        displaced = {(old.id, old.revision) for old in proposals.list_displaced(tx, proposal, log.ts)}
+        if record is None or proposal.revision != self.if_revision or displaced != self.displaced:
+            raise Conflict(
+                f"cannot admit {shorten_id(proposal.id)}: it has changed, or a fact that it replaces has",
+                "list the queue again",
+            )
+        replaced = [old.id for old in proposals.list_replaced(tx, proposal, record, log.ts)]
+        meta = {name: value for name, value in (proposal.meta or {}).items() if name != PROPOSAL_KEY}
+        fact = structs.replace(proposal, key=record.key, thread=record.thread, seq=record.seq, meta=meta or None)
+        values = slots.list_values(tx, fact.project, fact.key) if fact.key else []
+        if any(fact.valid_from <= value.since <= log.ts for value in values):  # or the key would not change
+            fact = structs.replace(fact, valid_from=log.ts)
+        # Reusing the salt keeps the author and the votes.
+        fact = replacing.record_again(tx, log, fact)
+        pins.pass_pin_by_key(tx, log, fact.id, fact.project)
+        since = max(log.ts, fact.valid_from)
+        replacing.end_replaced(tx, log, fact, replaced, since=since, now=log.ts, reach=EVERYWHERE)
+        return lookup.get_current(tx, fact.id)
+
+
+async def admit_verified(ctx: Context) -> list[str]:
+    """Admit the proposals that votes have verified, and return their ids."""
+    commands = await ctx.database.read(lambda tx: _plan_admissions(tx, compute_effective_now(tx, ctx.now())))
+    admitted = []
+    acting = ACTING_CALLER.set(ActingCaller(ctx.caller, is_counting_votes=True))
+    try:
+        for command in commands:
+            with suppress(Conflict, NotFound):  # another request has changed it first
+                admitted.append((await ctx.journal.commit(command)).id)
+    finally:
+        ACTING_CALLER.reset(acting)
+    return admitted
+
+
+def _plan_admissions(tx: Tx, now: str) -> list[ProposalAdmitted]:
+    commands = []
+    for fact_id in proposals.list_undecided(tx, now, _HAS_VERIFIED_REVISION, {}):
+        fact = lookup.get_current(tx, fact_id)
+        record = proposals.read_proposed(fact.meta)
+        digest: Any = tx.execute(_VERIFIED_DIGEST, (fact_id,)).get
+        if record is None or digest is None or explain_need_of_maintainer(tx, fact, now):
+            continue
+        if people.count_people(tx, fact_id, digest, 1, besides=record.by) >= SUPPORTERS_MIN:
+            displaced = frozenset((old.id, old.revision) for old in proposals.list_displaced(tx, fact, now))
+            commands.append(
+                ProposalAdmitted(
+                    actor=actors.BY_VOTES, at=now, fact_id=fact_id, if_revision=fact.revision, displaced=displaced
+                )
+            )
+    return commands
+
+
+def explain_need_of_maintainer(tx: Tx, proposal: Fact, now: str) -> str | None:
+    """Say why votes cannot admit a proposal. They may replace only a fact that a dispute has already withdrawn."""
+    if proposal.valid_from > now:
+        return "it begins in the future"
+    in_force = [old for old in proposals.list_displaced(tx, proposal, now) if not people.is_withheld(tx, old)]
+    return f"it replaces {', '.join(shorten_id(old.id) for old in in_force)}" if in_force else None
