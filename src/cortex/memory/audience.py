@@ -18,6 +18,8 @@ PREFERENCE = "preference"
 FIRST_KEY = "first"
 # The person who opens the database directly, or on one of its devices.
 OWNER = ""
+# The number of digits of a person's or API key's id that end the names of their agents.
+HOLDER_ID_CHARS = 8
 
 _FILE_KEYS = (GIT_META_KEY, TEAM_META_KEY)
 _IS_FROM_FILE = " OR ".join(f"""r.meta -> '$."{name}"' IS NOT NULL""" for name in _FILE_KEYS)

@@ -1,7 +1,8 @@
 """The names under which the agents of signed-in people act, such as `claude-code@ana@3f9a1c2e`.
 
 Votes, trust, locks and the review all go by an agent's name. Two people's agents must therefore never share one, and
-no caller may choose such a name. The id keeps people apart whose names are alike, or were reassigned.
+no caller may choose such a name. The id keeps people apart whose names are alike, or were reassigned. The holder of
+an API key gets such a name only for some votes (ops/votes/voters.py).
 """
 
 import re
@@ -9,7 +10,8 @@ import re
 from cortex.base import limits
 from cortex.errors import Forbidden
 from cortex.memory.activity.client_names import is_client_agent
-from cortex.ops.permissions import HOLDER_ID_CHARS, Permissions
+from cortex.memory.audience import HOLDER_ID_CHARS
+from cortex.ops.permissions import Permissions
 
 _HOLDER_NAME_CHARS_MAX = 20
 _QUALIFIED = re.compile(rf"[^@]+@[^@]+@([0-9a-f]{{{HOLDER_ID_CHARS}}})", re.IGNORECASE)
@@ -25,8 +27,10 @@ def qualify_agent(grant: Permissions, name: str) -> str:
         if suffix and name.endswith(suffix):
             return name
         raise Forbidden(f"cannot act as agent {name}: that name belongs to someone who signs in", "use another name")
-    if not suffix:
-        return name
+    return add_suffix(name, suffix) if suffix else name
+
+
+def add_suffix(name: str, suffix: str) -> str:
     if is_client_agent(name):
         name = name.partition("@")[0]  # a person's AI tool is one voter on all their machines
     return name.replace("@", ".")[: limits.AGENT_CHARS_MAX - len(suffix)] + suffix
@@ -47,5 +51,9 @@ def _build_suffix(grant: Permissions) -> str:
         return ""
     # An API key's id begins with its time of creation.
     holder_id = grant.person_id or str(grant.sign_in.parent_key)[-HOLDER_ID_CHARS:]
-    name = _NOT_PLAIN.sub("-", str(grant.key_name).partition("@")[0]).strip("-") or "person"
+    return format_suffix(str(grant.key_name), holder_id)
+
+
+def format_suffix(holder_name: str, holder_id: str) -> str:
+    name = _NOT_PLAIN.sub("-", holder_name.partition("@")[0]).strip("-") or "person"
     return f"@{name[:_HOLDER_NAME_CHARS_MAX]}@{holder_id[:HOLDER_ID_CHARS]}"

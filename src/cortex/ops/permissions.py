@@ -18,8 +18,6 @@ SCOPES: tuple[Scope, ...] = ("read", "write", "admin")
 
 # A server has one project `user` for everyone, so an access token may neither read nor write it, however it is spelled.
 USER_SPELLINGS = tuple(map("".join, itertools.product(*zip(USER, USER.upper(), strict=True))))
-# The number of digits of a person's or API key's id that end the names of their agents.
-HOLDER_ID_CHARS = 8
 
 
 @dataclass(frozen=True)

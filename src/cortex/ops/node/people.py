@@ -8,12 +8,13 @@ from msgspec import Meta, structs
 from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, NotFound, Unauthenticated
+from cortex.memory.audience import HOLDER_ID_CHARS
 from cortex.ops.context import Context
 from cortex.ops.node import disk_reserve
 from cortex.ops.node_state import grants
 from cortex.ops.node_state.api_key_records import VALID
 from cortex.ops.operation import Access, Cli, Request, Serving, Steps, operation
-from cortex.ops.permissions import HOLDER_ID_CHARS, Scope
+from cortex.ops.permissions import Scope
 
 PEOPLE_LISTED_MAX = 10_000
 _NAME_CHARS_MAX = 512

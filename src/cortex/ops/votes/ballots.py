@@ -19,6 +19,7 @@ from cortex.ops.context import Context
 from cortex.ops.journal import EventsOrdered, OutcomeUnknown, Proposal
 from cortex.ops.operation import Access, Cli, Private, Remote, Request, Serving, Steps, Tool, operation
 from cortex.ops.sync_handle import Syncing
+from cortex.ops.votes import voters
 from cortex.ops.votes.tally import Tally, to_tally_fields
 from cortex.ops.votes.vote_checker import (
     DecidedVote,
@@ -215,13 +216,16 @@ async def _append_votes(
     at = ctx.now()
     ids_and_salts = [(vote.vote_id or ctx.new_id(), ctx.new_salt() if vote.reason else b"") for vote in votes]
     names = name_voters(ctx, votes, ballots, key)
+    is_by_maintainer = needs_trust or persons.is_by_hand(ctx)
+    if key is None and not is_by_maintainer:
+        names = await voters.add_key_holder(ctx, votes, names)
     stand_ins = await persons.find_stand_ins(ctx, names, ballots, key)
     names = [stand_ins.get(name, name) if ballot is None else name for name, ballot in zip(names, ballots, strict=True)]
     local_voters = [name for name, ballot in zip(names, ballots, strict=True) if ballot is None]
     signing_keys = await load_signing_keys(ctx, local_voters, key)
     promotion = None
     caller_votes = ctx.caller.actor in local_voters and any(vote.vote for vote in votes)
-    if (needs_trust or persons.is_by_hand(ctx)) and caller_votes:
+    if is_by_maintainer and caller_votes:
         promotion = await persons.plan_promotion(ctx, required=needs_trust)
     decided_votes: list[DecidedVote] = []
     leaves: list[bytes] = []

@@ -81,5 +81,5 @@ async def _repeat_confirmations(ctx: Context, name: str) -> None:
 
 def act_as(ctx: Context, agent: str) -> Context:
     """Return the context for an automatic vote on an agent's behalf. The caller's project access still applies."""
-    grant = replace(ctx.caller.grant, agent=None, taken=frozenset())
+    grant = replace(ctx.caller.grant, agent=agent, taken=frozenset())
     return replace(ctx, caller=replace(ctx.caller, actor=agent, claimed=False, for_model=True, grant=grant))

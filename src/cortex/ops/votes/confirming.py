@@ -18,6 +18,8 @@ from cortex.ledger import attribution
 from cortex.memory import captured, kept_sessions, lookup
 from cortex.memory.activity import shown
 from cortex.memory.activity.client_names import identify_client, is_client_agent
+from cortex.memory.admission.policy import is_reviewed
+from cortex.memory.admission.proposals import read_proposed
 from cortex.memory.model import CONFIRMS_NOTE, Fact, NearbyFact, StoredFact, is_resolved_false
 from cortex.memory.recall import ranks
 from cortex.memory.statements.identity import are_identical
@@ -72,7 +74,8 @@ async def _confirm(ctx: Context, stored: StoredFact) -> StoredFact:
     counted = await _vote(ctx, target, "stored the same fact without having been shown it")
     note = f"{CONFIRMS_NOTE} {'it' if target.id == stored.id else f'[{shorten_id(target.id)}]'} independently: +1."
     # Only the first wording is known to be original. A later author may just have repeated what they read.
-    if is_by_agent and target is same[0] and identify_client(author) not in decided:
+    is_original = is_by_agent and target is same[0]
+    if is_original and identify_client(author) not in decided and not await _counts_people(ctx, target):
         try:
             if await _may_sign_for(ctx, author, has_api_key=has_api_key):
                 why = f"wrote this fact, and {agent} stored the same independently"
@@ -114,6 +117,11 @@ async def _list_clients_that_voted(ctx: Context, same: Sequence[Fact], target: F
         for voter, vote in (await read_held_votes(ctx, fact.id)).items()
         if vote <= 0 or fact is target
     }
+
+
+async def _counts_people(ctx: Context, fact: Fact) -> bool:
+    """Check whether votes on a fact can admit it. If so, one person's request must not cast another's vote."""
+    return read_proposed(fact.meta) is not None or await ctx.database.read(lambda tx: is_reviewed(tx, fact.project))
 
 
 async def _vote(ctx: Context, fact: Fact, why: str) -> CountedVote:
