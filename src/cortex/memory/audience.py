@@ -18,6 +18,8 @@ PREFERENCE = "preference"
 FIRST_KEY = "first"
 # The person who opens the database directly, or on one of its devices.
 OWNER = ""
+# The number of digits of a person's or API key's id that end the names of their agents.
+HOLDER_ID_CHARS = 8
 
 # True if revision `r` waits for admission to a reviewed project.
 IS_PROPOSAL = f"""(r.meta -> '$."{PROPOSAL_KEY}"' IS NOT NULL)"""
