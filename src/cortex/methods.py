@@ -61,6 +61,7 @@ from cortex.ops.facts.graph import EntityPath, FindPath, ListEntities, Neighbour
 from cortex.ops.facts.items import ItemNamespaces, ItemPage, ListItemNamespaces, SearchItems
 from cortex.ops.facts.learned_messages import FactFromMessage, ListUnreadMessages, StoreLearned, UnreadMessages
 from cortex.ops.facts.pin import PinFact, PinResult, UnpinFact
+from cortex.ops.facts.project_policy import ProjectPolicy, SetProject
 from cortex.ops.facts.projects import ListProjects, ProjectSummary, RenameProject
 from cortex.ops.facts.read import FactHistory, FactView, ListFacts, ReadHistory, ShowFact
 from cortex.ops.facts.retract_many import RetractedFacts, RetractFacts
@@ -874,6 +875,22 @@ class Methods:
         new name in .cortex.toml.
         """
         return await self.call(RenameProject(**_drop_unset(locals())))
+
+    async def set_project(
+        self,
+        project: str,
+        *,
+        admit: Literal["open", "reviewed"],
+        publishers: list[str] | None = None,
+        yes: bool | None = None,
+    ) -> ProjectPolicy:
+        """Require review for a project's new facts, or stop requiring it.
+
+        In a reviewed project, a new fact reaches other people's agents only after a maintainer accepts it or votes
+        verify it. The existing facts are admitted. The latest matching rule applies to a project. Shows a preview
+        first.
+        """
+        return await self.call(SetProject(**_drop_unset(locals())))
 
     async def delete_project(
         self, name: str, *, yes: bool | None = None, if_digest: str | None = None
@@ -2616,6 +2633,7 @@ class SyncMethods:
     path = make_blocking(Methods.path)
     projects = make_blocking(Methods.projects)
     rename_project = make_blocking(Methods.rename_project)
+    set_project = make_blocking(Methods.set_project)
     delete_project = make_blocking(Methods.delete_project)
     review = make_blocking(Methods.review)
     review_decide = make_blocking(Methods.review_decide)

@@ -36,6 +36,7 @@ CHANGES_ON_SERVER = """
     forget-tagged old --yes
     relate shop uses postgres
     project rename acme/old acme/new
+    project set acme/new --admit open --yes
     project delete acme/new --yes
     vote {id} +1
     vote-batch '[{{"id": "{id}", "vote": 1}}]'

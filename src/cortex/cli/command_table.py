@@ -34,6 +34,7 @@ OPERATION_COMMANDS: dict[str, str] = {
     "path": "cortex.ops.facts.graph",
     "projects": "cortex.ops.facts.projects",
     "project rename": "cortex.ops.facts.projects",
+    "project set": "cortex.ops.facts.project_policy",
     "project delete": "cortex.ops.erasure.operations",
     "activity": "cortex.ops.activity.operations",
     "vote": "cortex.ops.votes.ballots",

@@ -83,6 +83,7 @@ _COMMAND_CLASSES = {
     "forget-tagged": "cortex.cli.commands.forget:RemoveManyCommand",
     "project delete": "cortex.cli.commands.forget:RemoveManyCommand",
     "project rename": "cortex.cli.commands.rename_project:RenameCommand",
+    "project set": "cortex.cli.commands.set_project:SetProjectCommand",
     "import": "cortex.cli.commands.import_files:ImportCommand",
     "export": "cortex.cli.commands.export:ExportCommand",
     "status": "cortex.cli.status:StatusCommand",

@@ -141,6 +141,7 @@ EXAMPLES = {
     "review": ("", "--all-projects"),
     "share": ("7f3a9c2e", "--follow"),
     "project rename": ("biling billing --join",),
+    "project set": ("acme/shop --admit reviewed", "'acme/*' --admit reviewed --publisher ci --yes"),
     "code search": ('"retry a failed payment"', "'open($PATH, $$$)' --language python"),
     "code show": ("charge_card",),
     "code callers": ("charge_card --depth 2",),

@@ -50,7 +50,7 @@ def load_everyday_operations() -> tuple[Operation, ...]:
 
 def load_journal_commands() -> "tuple[type[Command[Any]], ...]":
     from cortex.ops.erasure.commands import FactsErased
-    from cortex.ops.facts import commands, retract_many  # imported late: reads do not need them
+    from cortex.ops.facts import commands, project_policy, retract_many  # imported late: reads do not need them
 
     return (
         commands.FactsStored,
@@ -60,6 +60,7 @@ def load_journal_commands() -> "tuple[type[Command[Any]], ...]":
         FactsErased,
         retract_many.FactsRetracted,
         commands.ProjectRenamed,
+        project_policy.PolicyMarked,
         commands.ImportAdvanced,
     )
 

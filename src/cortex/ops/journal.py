@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
-from typing import ClassVar, Generic, Literal, Protocol, TypeVar, cast
+from typing import TYPE_CHECKING, ClassVar, Generic, Literal, Protocol, TypeVar, cast
 
 from msgspec import Struct
 
@@ -30,6 +30,9 @@ from cortex.votes.apply import Applied
 from cortex.votes.checkpoint_signing import CheckpointState
 from cortex.votes.events import Genesis, LogRestored, Signed
 from cortex.votes.log import Log
+
+if TYPE_CHECKING:
+    from cortex.memory.admission.policy import PolicyChanged
 
 # How long a caller waits for a cluster to order its command.
 ORDER_SECONDS = 5.0
@@ -109,7 +112,7 @@ class EventsOrdered(Struct, frozen=True, kw_only=True, tag="events_ordered"):
 class Proposal(Generic[R]):
     """A command and a callback. Once the command is applied, the callback saves local data and builds the response."""
 
-    command: EventsOrdered | KeysChanged
+    command: "EventsOrdered | KeysChanged | PolicyChanged"
     answer: Callable[[Tx, list[Applied]], R]
 
 
@@ -221,7 +224,7 @@ class LocalJournal:
         if ordering == "cluster":
             raise NeedsClusterOrder
         proposal = decide(tx)
-        if isinstance(proposal.command, KeysChanged):
+        if not isinstance(proposal.command, EventsOrdered):
             proposal.command.apply(tx)
             if ordering == "forming":
                 tx.execute("UPDATE consensus_state SET unshared_keys = 1")

@@ -102,7 +102,7 @@ class RemoveCommand(OperationCommand):
         if len(ids) <= 1 and not selector:
             return (
                 super()._run(**options)
-                if yes or not _can_prompt(global_options)
+                if yes or not can_prompt(global_options)
                 else self._remove_one(self.read(ctx), global_options)
             )
         if ctx.params.get("if_revision") is not None:
@@ -111,7 +111,7 @@ class RemoveCommand(OperationCommand):
             **selector,
             "ids": ids,
             "project": global_options.project,
-            "yes": yes or bool(ids and not _can_prompt(global_options)),
+            "yes": yes or bool(ids and not can_prompt(global_options)),
         }
         if ctx.params.get("wait") is False:
             data["wait"] = False
@@ -194,7 +194,7 @@ def _remove_many(operation: Operation, data: dict[str, object], options: Globals
         return code
     removal = _choose_removal(operation)
     count = format_count(result.facts, "fact")
-    if not _can_prompt(options):
+    if not can_prompt(options):
         flags = "--all --yes" if data.get("whole_project") else "--yes"
         terminal.note([f"{removal.declined}: pass {flags} to {removal.with_yes.format(count)}"])
         return exit_codes.REFUSED
@@ -216,7 +216,7 @@ def _choose_removal(operation: Operation) -> _Removal:
     return _RETRACT if operation.steps.removes == "retract" else _ERASE
 
 
-def _can_prompt(options: Globals) -> bool:
+def can_prompt(options: Globals) -> bool:
     """Check whether to prompt. Never prompt if a script reads the output, even one started from a terminal."""
     return terminal.is_interactive() and terminal.is_terminal(sys.stdout) and not options.json
 

@@ -11,7 +11,7 @@ def render_new_key(key: NewApiKey, screen: Screen) -> Iterator[str]:
     yield key.secret
     yield f"  {_format_key(key)}"
     yield "  This key is shown only once. Clients send it as `Authorization: Bearer …`."
-    yield from _format_confirmations(key)
+    yield from format_confirmations(key.confirmed)
     yield from (f"  warning: {warning}" for warning in key.warnings)
 
 
@@ -24,13 +24,13 @@ def render_keys(result: ApiKeys, screen: Screen) -> Iterator[str]:
 
 def render_revoked_key(key: ApiKey, screen: Screen) -> Iterator[str]:
     yield _format_key(key)
-    yield from _format_confirmations(key)
+    yield from format_confirmations(key.confirmed)
 
 
-def _format_confirmations(key: ApiKey) -> Iterator[str]:
-    if done := [node for node, confirmed in key.confirmed.items() if confirmed]:
+def format_confirmations(members: dict[str, bool]) -> Iterator[str]:
+    if done := [node for node, confirmed in members.items() if confirmed]:
         yield f"  Applied on {one_line(', '.join(done))}."
-    if waiting := [node for node, confirmed in key.confirmed.items() if not confirmed]:
+    if waiting := [node for node, confirmed in members.items() if not confirmed]:
         yield f"  Pending on {one_line(', '.join(waiting))} until the member can reach a majority of the cluster."
 
 

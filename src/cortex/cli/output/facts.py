@@ -51,6 +51,7 @@ from cortex.memory.replacements import read_link, strip_links
 from cortex.ops.facts.replacing import describe_undo
 
 if TYPE_CHECKING:  # a command imports only the operation that it runs
+    from cortex.memory.admission.policy import AdmissionRule
     from cortex.memory.recall.briefings import Briefing
     from cortex.memory.search.search import Hit
     from cortex.ops.facts.authors import FactChange
@@ -421,7 +422,13 @@ def render_projects(result: "Projects", screen: Screen) -> Iterator[str]:
         yield mark + _format_project(summary, screen)
     if result.current is not None and not any(summary.name == result.current for summary in result.projects):
         yield f"* {one_line(result.current)}  facts: 0"
+    yield from (f"rule: {format_rule(rule)}" for rule in result.rules)
     yield from (f"note: {one_line(note)}" for note in result.notes)
+
+
+def format_rule(rule: "AdmissionRule") -> str:
+    publishers = f", published by {', '.join(rule.publishers)}" if rule.publishers else ""
+    return one_line(f"{rule.pattern} is {rule.admit}{publishers}")
 
 
 def render_project(summary: "ProjectSummary", screen: Screen) -> Iterator[str]:
@@ -431,7 +438,7 @@ def render_project(summary: "ProjectSummary", screen: Screen) -> Iterator[str]:
 def _format_project(summary: "ProjectSummary", screen: Screen) -> str:
     changed_at = f"  changed {format_age(summary.changed_at, screen.now)} ago" if summary.changed_at else ""
     count = f"{summary.facts} (current or not)" if summary.current_facts is None else summary.current_facts
-    return f"{one_line(summary.name)}  facts: {count}{changed_at}"
+    return f"{one_line(summary.name)}  facts: {count}{changed_at}{'  reviewed' * summary.reviewed}"
 
 
 def _format_time(stored: str, screen: Screen) -> str:

@@ -20,6 +20,7 @@ from cortex.cli.output import (
     imports,
     ledger,
     people,
+    project_policy,
     reports,
     review,
     votes,
@@ -39,6 +40,7 @@ from cortex.ops.cluster.rejoin import Rejoined
 from cortex.ops.erasure.requests import ForgottenFacts
 from cortex.ops.facts.audit import AuditReport
 from cortex.ops.facts.graph import EntityList, EntityPath, Neighbourhood
+from cortex.ops.facts.project_policy import ProjectPolicy
 from cortex.ops.facts.retract_many import RetractedFacts
 from cortex.ops.facts.share_request import SharedFacts
 from cortex.ops.ledger.ledger import ExportedLedger, LedgerHead, LedgerHistory, ProofOfFact
@@ -143,6 +145,7 @@ RENDERERS: dict[type[Struct], Callable[[Any, Screen], Iterable[str]]] = {
     AdminStatus: votes.render_admin_status,
     AdminChange: votes.render_admin_change,
     PolicyView: votes.render_policy,
+    ProjectPolicy: project_policy.render_policy,
     ClockConfirmed: votes.render_clock_confirmation,
     ClusterStatus: cluster.render_status,
     ClusterNodes: cluster.render_nodes,

@@ -145,7 +145,8 @@ def _join_projects(local: Projects, remote: Projects) -> Projects:
     for project in local.projects:
         by_name[project.name] = add_summaries(by_name[project.name], project) if project.name in by_name else project
     projects = [by_name[name] for name in sorted(by_name)]
-    return structs.replace(remote, projects=projects, renames=[*local.renames, *remote.renames])
+    renames = [*local.renames, *remote.renames]
+    return structs.replace(remote, projects=projects, renames=renames, rules=[*local.rules, *remote.rules])
 
 
 def _join_days(local: DayCounts, remote: DayCounts, limit: int) -> DayCounts:

@@ -7,6 +7,7 @@ from msgspec import Raw, Struct
 
 from cortex.db.connect import Tx, query_integer
 from cortex.errors import Conflict, Invalid, TooLarge, Unavailable
+from cortex.memory.admission.policy import AdmissionRule, PolicyChanged
 from cortex.ops import clock_check
 from cortex.ops.journal import EventsOrdered
 from cortex.ops.node_state.api_key_records import ApiKeyRecord, KeysChanged
@@ -48,6 +49,11 @@ class _Keys(Struct, tag="api_keys", forbid_unknown_fields=True, omit_defaults=Tr
     changes: int | None = None
 
 
+class _Policy(Struct, tag="policy", forbid_unknown_fields=True):
+    rules: tuple[AdmissionRule, ...]
+    changes: int
+
+
 class OrderedCommand(Struct, frozen=True):
     """A command, and the state that it was prepared against.
 
@@ -55,19 +61,21 @@ class OrderedCommand(Struct, frozen=True):
     entries in the votes log that are not votes.
     """
 
-    command: EventsOrdered | KeysChanged
+    command: EventsOrdered | KeysChanged | PolicyChanged
     changes: int | None
     non_votes: int | None
 
 
 _decode_batch = msgspec.json.Decoder(CommandBatch).decode
-_decode_command = msgspec.json.Decoder(_Events | _Keys).decode
+_decode_command = msgspec.json.Decoder(_Events | _Keys | _Policy).decode
 
 
-def encode_command(tx: Tx, command: EventsOrdered | KeysChanged) -> bytes:
-    wire: _Events | _Keys
+def encode_command(tx: Tx, command: EventsOrdered | KeysChanged | PolicyChanged) -> bytes:
+    wire: _Events | _Keys | _Policy
     if isinstance(command, KeysChanged):
         wire = _Keys(command.keys, _count_changes(tx))
+    elif isinstance(command, PolicyChanged):
+        wire = _Policy(command.rules, _count_changes(tx))
     else:
         clock_check.check_sane(command.at)
         kinds = {type(one.event) for one in command.events}
@@ -99,6 +107,8 @@ def decode_command(encoded: bytes | Raw) -> OrderedCommand:
         ) from None
     if isinstance(wire, _Keys):
         return OrderedCommand(KeysChanged(wire.keys), wire.changes, None)
+    if isinstance(wire, _Policy):
+        return OrderedCommand(PolicyChanged(wire.rules), wire.changes, None)
     signed = tuple(Signed(events.decode(kind, bytes(event)), sigs) for kind, event, sigs in wire.events)
     return OrderedCommand(EventsOrdered(at=wire.at, events=signed, loose=wire.loose), wire.changes, wire.non_votes)
 

@@ -3,8 +3,9 @@
 from typing import Any, Literal
 
 import msgspec
+from msgspec import Struct
 
-from cortex.base.project_patterns import to_glob
+from cortex.base import letter_case
 from cortex.base.result import Result
 from cortex.base.user_projects import USER_PROJECT_GLOB
 from cortex.db.connect import Tx, query_value
@@ -14,11 +15,6 @@ Admit = Literal["open", "reviewed"]
 
 HAS_REVIEWED = "EXISTS (SELECT 1 FROM admission_policy WHERE admit = 'reviewed')"
 _LATEST_RULE = "FROM admission_policy AS rule WHERE {} GLOB rule.glob ORDER BY rule.set_at DESC, rule.pattern LIMIT 1"
-_SAVE = (
-    "INSERT INTO admission_policy VALUES (?, ?, ?, ?, ?, ?) ON CONFLICT DO UPDATE SET admit = excluded.admit,"
-    " publishers = excluded.publishers, set_at = excluded.set_at, set_by = excluded.set_by"
-    " WHERE excluded.set_at > set_at"
-)
 
 
 class AdmissionRule(Result, frozen=True, kw_only=True):
@@ -29,6 +25,21 @@ class AdmissionRule(Result, frozen=True, kw_only=True):
     publishers: list[str] = []
     set_at: str
     set_by: str
+
+
+class PolicyChanged(Struct, frozen=True):
+    """The command that saves rules. Cluster members apply it in the same order as changes of API keys."""
+
+    rules: tuple[AdmissionRule, ...]
+
+    def apply(self, tx: Tx) -> None:
+        for rule in self.rules:
+            save_rule(tx, rule)
+
+
+def build_glob(pattern: str) -> str:
+    """Return a rule's pattern for SQLite's GLOB. It ignores case, because a request may reach another spelling."""
+    return "*".join(map(letter_case.build_glob, pattern.split("*")))
 
 
 def build_is_reviewed_sql(name: str) -> str:
@@ -46,6 +57,12 @@ def build_is_reviewed_sql(name: str) -> str:
 def has_reviewed(tx: Tx) -> bool:
     # A hook reads a database without migrating it.
     return tx.table_exists("main", "admission_policy") and bool(query_value(tx, f"SELECT {HAS_REVIEWED}"))
+
+
+def has_reviewed_outside(tx: Tx, pattern: str) -> bool:
+    """Check for a rule of reviewed projects that a new rule with this pattern would not replace."""
+    query = "SELECT 1 FROM admission_policy WHERE admit = 'reviewed' AND pattern NOT GLOB ?"
+    return query_value(tx, f"{query} LIMIT 1", (build_glob(pattern),)) is not None
 
 
 def is_reviewed(tx: Tx, project: str) -> bool:
@@ -67,6 +84,17 @@ def list_rules(tx: Tx) -> list[AdmissionRule]:
 
 
 def save_rule(tx: Tx, rule: AdmissionRule) -> None:
-    """Store a rule, unless its pattern has a later one. Rules can therefore be merged in any order."""
+    """Store a rule in place of the earlier ones that it covers, unless a later one covers it.
+
+    Rules can therefore be merged in any order.
+    """
+    is_covered = "SELECT 1 FROM admission_policy WHERE ? GLOB glob AND set_at >= ? LIMIT 1"
+    if query_value(tx, is_covered, (rule.pattern, rule.set_at)):
+        return
+    glob = build_glob(rule.pattern)
+    tx.execute("DELETE FROM admission_policy WHERE pattern GLOB ? AND set_at < ?", (glob, rule.set_at))
     publishers = msgspec.json.encode(rule.publishers).decode()
-    tx.execute(_SAVE, (rule.pattern, to_glob(rule.pattern), rule.admit, publishers, rule.set_at, rule.set_by))
+    row = (rule.pattern, glob, rule.admit, publishers, rule.set_at, rule.set_by)
+    tx.execute("INSERT INTO admission_policy VALUES (?, ?, ?, ?, ?, ?)", row)
+    # Cached results may depend on the policy.
+    tx.execute("UPDATE project SET version = random(), altered = random() WHERE name GLOB ? OR name = ?", (glob, USER))

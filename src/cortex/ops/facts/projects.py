@@ -4,13 +4,14 @@ import asyncio
 from functools import partial
 from typing import Annotated
 
-from msgspec import Meta
+from msgspec import Meta, structs
 
 from cortex.base import limits
 from cortex.base.result import Incomplete, Result
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
 from cortex.memory import lookup, recent_sessions
+from cortex.memory.admission import policy
 from cortex.memory.application_data import PROGRESS_TYPE
 from cortex.memory.model import CurrentFacts
 from cortex.memory.project_aliases import read_renames
@@ -31,6 +32,7 @@ class ProjectSummary(Result, frozen=True, kw_only=True):
     facts: int
     changed_at: str | None
     current_facts: CurrentFacts = None
+    reviewed: bool = False
 
 
 def add_summaries(shared: ProjectSummary, private: ProjectSummary) -> ProjectSummary:
@@ -39,9 +41,7 @@ def add_summaries(shared: ProjectSummary, private: ProjectSummary) -> ProjectSum
     if shared.current_facts is not None and private.current_facts is not None:
         current = shared.current_facts + private.current_facts
     changed_at = max(filter(None, (shared.changed_at, private.changed_at)), default=None)
-    return ProjectSummary(
-        name=shared.name, facts=shared.facts + private.facts, changed_at=changed_at, current_facts=current
-    )
+    return structs.replace(shared, facts=shared.facts + private.facts, changed_at=changed_at, current_facts=current)
 
 
 class Projects(Result, frozen=True, kw_only=True, omit_defaults=True):
@@ -50,6 +50,10 @@ class Projects(Result, frozen=True, kw_only=True, omit_defaults=True):
     projects: list[ProjectSummary]
     current: str | None
     renames: list[ProjectRename] = []
+    rules: Annotated[
+        list[policy.AdmissionRule],
+        Meta(description="For admins: the rules of `project set`. The last match applies."),
+    ] = []
     notes: list[str] = []
     incomplete: Incomplete = False
 
@@ -96,17 +100,20 @@ async def list_projects(ctx: Context, request: ListProjects) -> Projects:
     def read(tx: Tx) -> Projects:
         visible, bindings = TimeView(compute_effective_now(tx, ctx.now())).to_sql()
         rows = tx.execute(
-            f"SELECT p.name, count(r.id) FILTER (WHERE {visible}), count(r.id), max(r.recorded_at)"
+            f"SELECT p.name, count(r.id) FILTER (WHERE {visible}), count(r.id), max(r.recorded_at),"
+            f" {policy.build_is_reviewed_sql('p.name')}"
             " FROM project AS p LEFT JOIN revision AS r"
             f" ON r.project_id = p.id AND r.retired_at IS NULL AND r.type <> '{PROGRESS_TYPE}'"
             f" WHERE {within} AND {IN_USE} GROUP BY p.name ORDER BY p.name",
             patterns | bindings,
         )
+        rules = policy.list_rules(tx) if ctx.caller.grant.allows("admin") else []
         return Projects(
             projects=[
-                ProjectSummary(name=name, facts=total, changed_at=at, current_facts=count)
-                for name, count, total, at in rows
+                ProjectSummary(name=name, facts=total, changed_at=at, current_facts=count, reviewed=bool(is_reviewed))
+                for name, count, total, at, is_reviewed in rows
             ],
+            rules=[rule for rule in rules if reach.includes(rule.pattern)],
             current=ctx.caller.project if ctx.reach.includes(ctx.caller.project) else None,
         )
 

@@ -1,0 +1,224 @@
+"""`cortex project set`, which makes projects reviewed or open."""
+
+from functools import partial
+from typing import Annotated, Any, ClassVar
+
+from msgspec import Meta, structs
+
+from cortex.base import ids, limits, times
+from cortex.base.result import Result
+from cortex.base.user_projects import is_user_project
+from cortex.db.connect import Tx, query_integer, query_value
+from cortex.errors import Forbidden, Invalid, NotFound
+from cortex.ledger.chain import LogAppender
+from cortex.ledger.mark_entries import POLICY_SET
+from cortex.memory import marks
+from cortex.memory.admission import policy
+from cortex.memory.admission.actors import name_admitter
+from cortex.memory.admission.policy import AdmissionRule, Admit, PolicyChanged
+from cortex.memory.admission.proposals import PROPOSER
+from cortex.memory.application_data import PROGRESS_TYPE
+from cortex.memory.projects import IN_USE
+from cortex.memory.time_view import TimeView, compute_effective_now
+from cortex.ops.agents.persons import is_person
+from cortex.ops.context import Context
+from cortex.ops.journal import Command, Proposal
+from cortex.ops.node_state.api_key_records import IS_API_KEY, VALID
+from cortex.ops.operation import Access, Cli, Order, Remote, Request, operation
+from cortex.settings.project_detection import USER, check_name
+
+PUBLISHERS_MAX = 32
+
+
+class PolicyEffect(Result, frozen=True, kw_only=True):
+    """An existing project whose policy changes. `facts` counts its current facts other than the waiting `proposals`."""
+
+    name: str
+    admit: Admit
+    facts: int
+    proposals: int
+
+
+class ProjectPolicy(Result, frozen=True, kw_only=True):
+    """A rule and its effect. Unless `applied` is true, it is a preview and nothing has changed."""
+
+    rule: AdmissionRule
+    applied: bool = False
+    projects: list[PolicyEffect]
+    notes: list[str] = []
+    warnings: Annotated[list[str], Meta(description="The ways in which the policy could be bypassed.")] = []
+    confirmed: Annotated[dict[str, bool], Meta(description="In a cluster: which members have confirmed it.")] = {}
+
+
+class SetProject(Request[ProjectPolicy], frozen=True, kw_only=True):
+    """Set the policy of projects."""
+
+    project: Annotated[
+        str,
+        Meta(description="A project's name, or a pattern with `*`.", min_length=1, max_length=limits.NAME_CHARS_MAX),
+    ]
+    admit: Annotated[
+        Admit, Meta(description="Whether a new fact reaches colleagues' agents at once (open), or after review.")
+    ]
+    publishers: Annotated[
+        list[str],
+        Meta(
+            description="The name of a write key that may publish the repository's files. Replaces the earlier names.",
+            max_length=PUBLISHERS_MAX,
+        ),
+    ] = []
+    yes: Annotated[bool, Meta(description="Make the change. Without it, only show a preview.")] = False
+
+    def check(self) -> None:
+        if check_name(self.project).lower() == USER:
+            raise Invalid(
+                f"cannot set the policy of {USER!r}: it is reviewed if any project is", "name another project"
+            )
+        if is_user_project(self.project):
+            raise Invalid("cannot set the policy of a user's project: only that user reads it", "name another project")
+        if self.publishers and self.admit == "open":
+            raise Invalid("an open project has no publishers: every write key may publish", "leave them out")
+
+    def list_projects(self) -> list[str | None]:
+        # A pattern may cover more than a connection binds, so the current project chooses the server.
+        return [None if "*" in self.project else self.project]
+
+
+class PolicyMarked(Command[None], frozen=True, kw_only=True, tag="policy_marked"):
+    """The command that records in the ledger who made projects reviewed or open."""
+
+    order: ClassVar[Order] = "gossip"
+
+    projects: tuple[str, ...]
+
+    def apply(self, tx: Tx, log: LogAppender) -> None:
+        for project in self.projects:
+            write_policy_mark(tx, log, project)
+            log.split_batch()
+
+
+@operation(
+    "project.set",
+    effect="write",
+    runs_on="project",
+    order="consensus",
+    method="set_project",
+    cli=(Cli("project set PROJECT", rename={"publishers": "publisher"}, completes="project"),),
+    http=("POST /v1/projects/{project}/policy",),
+    example={"admit": "reviewed", "publishers": ["ci"], "yes": True},
+    access=Access(scope="admin", confined=True),
+    remote=Remote(on_device="refuse"),
+)
+async def set_project(ctx: Context, request: SetProject) -> ProjectPolicy:
+    """Require review for a project's new facts, or stop requiring it.
+
+    In a reviewed project, a new fact reaches other people's agents only after a maintainer accepts it or votes verify
+    it. The existing facts are admitted. The latest matching rule applies to a project. Shows a preview first.
+    """
+    require_maintainer(ctx, "set a project's policy")
+    pattern = check_name(request.project)
+    # Only a wildcard of the caller's own patterns can match a `*`, so this covers every name that `pattern` matches.
+    ctx.caller.grant.check_project(pattern)
+
+    def plan(tx: Tx) -> ProjectPolicy:
+        _check_publishers(tx, request.publishers, ctx.now())
+        return _describe_rule(tx, ctx, build_rule(tx, ctx, pattern, request.admit, request.publishers))
+
+    def decide(tx: Tx) -> Proposal[ProjectPolicy]:
+        planned = plan(tx)
+        return Proposal(PolicyChanged((planned.rule,)), lambda tx, applied: planned)
+
+    if request.yes:
+        result = await ctx.journal.commit_events(decide)
+        if projects := await ctx.database.read(partial(_list_unmarked, result=result)):
+            await ctx.journal.commit(PolicyMarked(actor=result.rule.set_by, at=ctx.now(), projects=projects))
+        result = structs.replace(result, applied=True, confirmed=await ctx.journal.await_members())
+    else:
+        result = await ctx.database.read(plan)
+    return structs.replace(result, projects=[each for each in result.projects if ctx.reach.includes(each.name)])
+
+
+def require_maintainer(ctx: Context, action: str) -> None:
+    if not is_person(ctx):
+        raise Forbidden(
+            f"only a maintainer can {action}: not an agent, and not an API key that is bound to one",
+            "ask an admin to run the command",
+        )
+
+
+def name_maintainer(ctx: Context) -> str:
+    return name_admitter("maintainer", ctx.caller.grant.person_id, ctx.caller.grant.key_name)
+
+
+def build_rule(tx: Tx, ctx: Context, pattern: str, admit: Admit, publishers: list[str]) -> AdmissionRule:
+    """Build a rule that is later than all others, even if the clock was set back."""
+    at = max([ctx.now(), *(times.from_micros(times.to_micros(rule.set_at) + 1) for rule in policy.list_rules(tx))])
+    actor = name_maintainer(ctx)
+    return AdmissionRule(pattern=pattern, admit=admit, publishers=sorted(set(publishers)), set_at=at, set_by=actor)
+
+
+def write_policy_mark(tx: Tx, log: LogAppender, project: str) -> None:
+    marks.write_mark(tx, log, POLICY_SET, _identify_project(project), project, int(policy.is_reviewed(tx, project)))
+
+
+def _identify_project(project: str) -> str:
+    """Return the id that takes the place of a fact's in a project's mark."""
+    return ids.uuid8(f"project\n{project}")
+
+
+def _check_publishers(tx: Tx, names: list[str], now: str) -> None:
+    query = f"SELECT 1 FROM api_key WHERE name = ? AND scope <> 'read' AND {VALID} AND {IS_API_KEY}"
+    for name in names:
+        if query_value(tx, query, (name, now)) is None:
+            raise NotFound(f"no valid API key named {name[:60]!r} may write", "`cortex key list` shows the keys")
+
+
+def _list_covered(tx: Tx, rule: AdmissionRule) -> list[str]:
+    """List the existing projects whose policy a rule can change."""
+    query = f"SELECT name FROM project AS p WHERE (name GLOB ? OR name = '{USER}') AND {IN_USE} ORDER BY name"
+    rows: Any = tx.execute(query, (policy.build_glob(rule.pattern),))
+    return [name for (name,) in rows if not is_user_project(name)]
+
+
+def _describe_rule(tx: Tx, ctx: Context, rule: AdmissionRule) -> ProjectPolicy:
+    """Describe the effect of a rule that is not saved yet."""
+    is_reviewed = rule.admit == "reviewed"
+    will_have_reviewed = is_reviewed or policy.has_reviewed_outside(tx, rule.pattern)
+    effects = []
+    for name in _list_covered(tx, rule):
+        will_be_reviewed = will_have_reviewed if name == USER else is_reviewed
+        if will_be_reviewed != policy.is_reviewed(tx, name):
+            if name != USER:
+                ctx.caller.grant.check_project(name)  # rules ignore letter case, but API keys do not
+            effects.append(_count_facts(tx, name, "reviewed" if will_be_reviewed else "open", ctx.now()))
+    notes = []
+    if is_reviewed:
+        notes.append(f"the shared project {USER!r} is part of every briefing, so it is reviewed too")
+    else:
+        notes.append("waiting proposals are not admitted: they stay in `cortex review`")
+        if will_have_reviewed:
+            notes.append(f"the shared project {USER!r} stays reviewed, because other projects are")
+    return ProjectPolicy(rule=rule, projects=effects, notes=notes)
+
+
+def _count_facts(tx: Tx, project: str, admit: Admit, now: str) -> PolicyEffect:
+    visible, bindings = TimeView(compute_effective_now(tx, now)).to_sql()
+    query = (
+        "SELECT count(*) FROM project AS p JOIN revision AS r ON r.project_id = p.id"
+        f" WHERE p.name = :project AND r.type <> '{PROGRESS_TYPE}' AND {visible} AND {PROPOSER}"
+    )
+    facts = query_integer(tx, f"{query} IS NULL", bindings | {"project": project})
+    proposals = query_integer(tx, f"{query} IS NOT NULL", bindings | {"project": project})
+    return PolicyEffect(name=project, admit=admit, facts=facts, proposals=proposals)
+
+
+def _list_unmarked(tx: Tx, result: ProjectPolicy) -> tuple[str, ...]:
+    """List the projects that need a mark. A repeated command thus adds the marks that an interrupted one left out."""
+    changed = {effect.name for effect in result.projects}
+    query = "SELECT substr(max(digest), 25) > zeroblob(8) FROM transactions WHERE subject = ?"
+    unmarked = []
+    for name in _list_covered(tx, result.rule):
+        is_marked = bool(query_value(tx, query, (POLICY_SET + _identify_project(name)[8:],)))
+        if name in changed or is_marked != policy.is_reviewed(tx, name):
+            unmarked.append(name)
+    return tuple(unmarked)
