@@ -6,6 +6,7 @@ from tests.sign_in.people_tokens import ISSUER, issue_token
 from tests.votes.voting_team import TOOLS
 from tests.votes.voting_team import team as team  # noqa: PLC0414 - a fixture
 
+from cortex.errors import Forbidden
 from cortex.memory.audience import OWNER
 from cortex.ops.agents.agents import AddAgent
 from cortex.ops.node.api_keys import ListKeys, RevokeKey
@@ -123,7 +124,7 @@ def test_device_votes_as_its_key(team, fact, tmp_path):
     team.review()
 
     vote = device.call(CastVote(id=fact, vote=1, agent=TOOLS[0]))
-    with pytest.raises(Exception, match="bound to another API key"):
+    with pytest.raises(Forbidden, match="bound to another API key"):
         device.call(CastVote(id=fact, vote=1, key=str(tmp_path / "ci.key")))
     device.close()
 

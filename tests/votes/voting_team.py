@@ -12,7 +12,7 @@ from cortex.base import times
 from cortex.memory import vote_target
 from cortex.memory.admission import people, policy
 from cortex.memory.project_access import EVERYWHERE
-from cortex.ops.agents.trust_level import TrustAgent
+from cortex.ops.agents.trust_level import AgentChange, Level, TrustAgent
 from cortex.server.headers import AGENT
 
 TOOLS = ("claude-code@laptop", "codex@laptop", "cursor@laptop")
@@ -28,6 +28,13 @@ class VotingTeam:
 
     def add_key(self, name: str, **fields) -> None:
         self.secrets[name] = self.site.make_key(name=name, **fields)
+
+    def trust(self, name: str, level: Level = "standard") -> AgentChange:
+        return self.site.call(TrustAgent(name=name, level=level))
+
+    def vouch(self, person: str) -> AgentChange:
+        self.add_key(person)
+        return self.trust(person)
 
     def review(self, admit: policy.Admit = "reviewed") -> None:
         rule = policy.AdmissionRule(pattern="work", admit=admit, set_at=times.now(), set_by="lead")
@@ -48,7 +55,7 @@ class VotingTeam:
         """Vouch for the single agent that this vote is counted under, and vote."""
         first = self.vote(person, agent, fact_id, vote)
         if first["level"] == "untrusted":
-            self.site.call(TrustAgent(name=first["agent"], level="standard"))
+            self.trust(first["agent"])
         return self.vote(person, agent, fact_id, vote, **fields)
 
     def count(self, fact_id: str, vote: int = 1, besides: str | None = None) -> int:

@@ -5,7 +5,7 @@ import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal
 
 import msgspec
 
@@ -18,12 +18,22 @@ from cortex.errors import Conflict, Invalid, NotFound
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory import audience, change_order, fact_numbers, kept_sessions, pins
 from cortex.memory.application_data import MESSAGE_ID
-from cortex.memory.model import GIT_META_KEY, PROPOSAL_KEY, PROPOSED, SHARED_AS_KEY, TEAM_META_KEY, Fact, NearbyFact, Objection, get_git_state
+from cortex.memory.model import (
+    GIT_META_KEY,
+    PROPOSAL_KEY,
+    PROPOSED,
+    SHARED_AS_KEY,
+    TEAM_META_KEY,
+    Fact,
+    NearbyFact,
+    Objection,
+    get_git_state,
+)
 from cortex.memory.project_access import EVERYWHERE, ProjectAccess
 from cortex.memory.staleness import Staleness
-from cortex.memory.tally_sql import SAME_STATEMENT, select_tally
+from cortex.memory.tally_sql import DISPUTED, DISPUTED_AT_HUB, SAME_STATEMENT, select_tally
 from cortex.memory.time_view import TimeView
-from cortex.memory.unvouched import APART, build_unvouched_sql
+from cortex.memory.unvouched import APART, build_apart_sql, build_unvouched_sql
 from cortex.votes import tally
 
 if TYPE_CHECKING:
@@ -52,6 +62,9 @@ _VOTES = select_tally(
     f"{_SUMS} || '|' || ifnull(iif(v.counted_con, {OBJECTION}, NULL), '')", f"{_SUMS} || '|' || ifnull(v.objection, '')"
 )
 _NOT_FALSE = f"ifnull({select_tally('v.resolved')}, 0) >= 0"
+_IS_DISPUTED = select_tally(
+    f"iif(v.resolved, v.resolved < 0, {DISPUTED})", f"iif(v.resolved, v.resolved < 0, {DISPUTED_AT_HUB})"
+)
 # The verdict that readers see. This must match `tally.get_effective_verdict`.
 _VERDICT = select_tally("iif(v.resolved, iif(v.resolved > 0, 'verified', 'disputed'), v.verdict)")
 
@@ -322,6 +335,7 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
     `without_documents` excludes those documents' uncorrected sections. `agent` matches the author, ignoring
     case. Without an `@`, it matches that agent on every machine. `viewpoint` excludes rules that do not apply there.
     `briefed` is the person whom a briefing or a prompt is for. It excludes others' preferences and proposals.
+    With it, `hide_false` also excludes the facts that vouched agents have made disputed.
     """
 
     projects: tuple[str, ...] | None
@@ -349,6 +363,8 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
     meta: "MetaFilter | None" = None
     viewpoint: rule_scopes.Viewpoint | None = None
     briefed: str | None = None
+    # For a briefing, whether the database may have reviewed projects. `build_sources` sets it.
+    admit: Literal["open", "reviewed"] | None = None
 
     def with_dates(self, since: str | None, until: str | None) -> "Filters":
         return msgspec.structs.replace(self, since=since and str(since), until=until and str(until))
@@ -403,10 +419,11 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
         if self.source is not None:
             bindings["only_source"] = self.source
             yield "instr(lower(r.source), lower(:only_source))"
+        admit = self.admit or (None if self.briefed is None else "reviewed")
         if self.vouched:
-            yield f"NOT {APART}"
+            yield f"NOT {build_apart_sql(may_be_reviewed=admit == 'reviewed')}"
         if self.hide_false:
-            yield _NOT_FALSE
+            yield _NOT_FALSE if admit is None else f"{_get_disputed_sql(admit)} IS NOT 1"
         if self.without_tag is not None:
             bindings["without_tag"] = self.without_tag
             yield "NOT EXISTS (SELECT 1 FROM json_each(r.tags) WHERE value = :without_tag)"
@@ -425,6 +442,14 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
         if self.without_documents:
             names = _bind_placeholders("document", self.without_documents, bindings)
             yield f"(r.key IS NULL OR {_IS_REWRITTEN} OR substr(r.key, 1, instr(r.key, '#') - 1) NOT IN ({names}))"
+
+
+def _get_disputed_sql(admit: str) -> str:
+    if admit == "open":
+        return _IS_DISPUTED
+    from cortex.memory.admission import disputes  # most databases have no reviewed project
+
+    return disputes.IS_DISPUTED
 
 
 def _build_tag_glob(tag: str) -> str:

@@ -129,3 +129,11 @@ def would_change_access(tx: Tx, old: str, new: str) -> bool:
     rows = tx.execute("SELECT projects FROM api_key WHERE revoked_at IS NULL AND projects IS NOT NULL").fetchall()
     reaches = (ProjectAccess(msgspec.json.decode(str(patterns), type=tuple[str, ...])) for (patterns,) in rows)
     return any(reach.includes(old) != reach.includes(new) for reach in reaches)
+
+
+def may_be_reviewed(tx: Tx) -> bool:
+    """Check for any admission rule. Commands and hooks import the package `admission` only if there is one."""
+    # A hook reads a database without migrating it.
+    return tx.table_exists("main", "admission_policy") and bool(
+        query_value(tx, "SELECT 1 FROM admission_policy LIMIT 1")
+    )

@@ -11,6 +11,7 @@ from msgspec import structs
 from cortex.db.connect import Tx
 from cortex.memory import audience, projects
 from cortex.memory.lookup import Filters
+from cortex.memory.model import Fact
 from cortex.memory.state_records import KEEPS_USER
 from cortex.memory.time_view import compute_effective_now
 from cortex.settings.project_detection import USER
@@ -34,6 +35,8 @@ def build_sources(shared: Tx | None, private: Tx | None, filters: Filters) -> li
         visible = structs.replace(filters, without_tag=None)
         if private is not None and has_private_user_project(private):
             visible = hide_user(shared, visible)
+        if filters.briefed is not None:
+            visible = structs.replace(visible, admit="reviewed" if projects.may_be_reviewed(shared) else "open")
         if filters.briefed == audience.OWNER and not audience.has_other_writers(shared):
             visible = structs.replace(visible, briefed=None)  # preparing the condition would only cost time
         sources.append(FactSource(shared, visible))
@@ -48,6 +51,16 @@ def build_sources(shared: Tx | None, private: Tx | None, filters: Filters) -> li
 def narrow_sources(sources: Sequence[FactSource], **changes: Any) -> list[FactSource]:
     """Change the same fields in the filters of every source."""
     return [FactSource(tx, structs.replace(filters, **changes)) for tx, filters in sources]
+
+
+def withhold_reasons(sources: Sequence[FactSource], facts: list[Fact]) -> list[Fact]:
+    """Remove the text of objections from the facts of reviewed projects, if the sources are for a briefing."""
+    databases = [tx for tx, filters in sources if filters.admit == "reviewed"]
+    if not databases:
+        return facts
+    from cortex.memory.admission import disputes  # most databases have no reviewed project
+
+    return disputes.withhold_reasons(databases, facts)
 
 
 def compute_now(sources: Sequence[FactSource], wall: str) -> str:

@@ -1,6 +1,7 @@
 """SQL for a revision's vote tally. It reads the local votes log, or on a device the copy of the hub's tallies."""
 
 from cortex.memory.model import PROPOSAL_KEY
+from cortex.votes.tally import LINEAR_DISPUTED, LINEAR_START
 
 # Matches the revisions (aliased `same`) that make the same statement as `r`. A revision that only ends or reopens a
 # replaced fact reuses the previous salt. It inherits that revision's author and votes, unless it extends the validity.
@@ -19,6 +20,14 @@ _TALLY = (
 )
 # On a device, the hub's tally has priority. SQLite runs the EXISTS once per statement, so other databases lose no time.
 _HUB_TALLY = _TALLY.replace("vote_tally", "hub_verdict")
+
+# True if vouched agents have made tally `v` disputed. The linear rule counts every agent, so it needs its own check.
+DISPUTED = (
+    "(v.verdict = 'disputed'"
+    f" AND (v.tenths IS NULL OR v.vouched_con - v.vouched_pro >= {LINEAR_START - LINEAR_DISPUTED}))"
+)
+# A device's copy of a tally has no counts.
+DISPUTED_AT_HUB = "(v.verdict = 'disputed' AND v.vouched_sum < 0)"
 
 
 def select_tally(local: str, from_hub: str | None = None) -> str:

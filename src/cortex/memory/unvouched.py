@@ -8,13 +8,23 @@ from collections.abc import Iterable
 import msgspec
 
 from cortex.db.connect import Tx
+from cortex.memory import projects
 from cortex.memory.model import Fact
 from cortex.memory.tally_sql import select_tally
 
 
 def find_unvouched_ids(tx: Tx, facts: Iterable[Fact]) -> frozenset[str]:
     revisions = msgspec.json.encode([(fact.id, fact.revision) for fact in facts]).decode()
-    return frozenset(str(fact_id) for (fact_id,) in tx.execute(_AMONG, (revisions,)))
+    query = _AMONG + build_apart_sql(may_be_reviewed=projects.may_be_reviewed(tx))
+    return frozenset(str(fact_id) for (fact_id,) in tx.execute(query, (revisions,)))
+
+
+def build_apart_sql(*, may_be_reviewed: bool) -> str:
+    if not may_be_reviewed:
+        return APART
+    from cortex.memory.admission import disputes  # most databases have no reviewed project
+
+    return f"({APART} AND {disputes.IS_SUPPORTED} IS NOT 1)"
 
 
 def build_unvouched_sql(name: str) -> str:
@@ -48,5 +58,5 @@ _VOUCHED = select_tally(
 APART = f"(iif(r.number = 1, {build_unvouched_sql('r.actor')}, {_WROTE}) AND {_VOUCHED} IS NOT 1)"
 _AMONG = (
     "SELECT r.fact_id FROM json_each(?) AS j CROSS JOIN revision AS r"
-    f" ON r.fact_id = j.value ->> 0 AND r.number = j.value ->> 1 WHERE {APART}"
+    " ON r.fact_id = j.value ->> 0 AND r.number = j.value ->> 1 WHERE "
 )

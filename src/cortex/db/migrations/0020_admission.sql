@@ -13,3 +13,11 @@ CREATE TABLE admission_policy (
 ) STRICT, WITHOUT ROWID;
 
 CREATE INDEX revision_proposed ON revision (project_id) WHERE instr(meta, '"cortex.proposal"') AND retired_at IS NULL;
+
+-- The groups that the identity provider reported for a person. A row stays when they leave the group.
+CREATE TABLE person_group (
+    person_id TEXT NOT NULL,
+    name      TEXT NOT NULL,
+    is_member INTEGER NOT NULL,
+    PRIMARY KEY (person_id, name)
+) STRICT, WITHOUT ROWID;

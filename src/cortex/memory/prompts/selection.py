@@ -13,7 +13,7 @@ from cortex.memory.model import Fact
 from cortex.memory.prompts.hook_query import HookFacts, HookQuery
 from cortex.memory.recall import arranging, ranks
 from cortex.memory.recall.arranging import Arrangement
-from cortex.memory.sources import FactSource, narrow_sources
+from cortex.memory.sources import FactSource, narrow_sources, withhold_reasons
 from cortex.memory.time_view import TimeView
 from cortex.settings import known_folders
 
@@ -105,7 +105,7 @@ def _list_loaded(sources: Sequence[FactSource], query: HookQuery, view: TimeView
         for document in query.without_documents:
             room = LOADED_SECTIONS_MAX - len(sections)
             sections += lookup.list_by_key_prefix(tx, query.project, f"{document}#", view, room)
-    return sections
+    return withhold_reasons(sources, sections)
 
 
 def _select_anchored(sources: Sequence[FactSource], view: TimeView, remote: HookFacts) -> HookFacts:

@@ -9,6 +9,7 @@ from cortex.memory.anchors import stored
 from cortex.memory.learned.opening import open_records
 from cortex.memory.model import Fact
 from cortex.memory.recall import fading, ranks
+from cortex.memory.sources import withhold_reasons
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates import reading
 from cortex.memory.updates.reading import Source
@@ -54,7 +55,7 @@ def finish_arrangement(
     arranged = _add_links(arranged, remote)
     records = open_records(sources, view, remote.named)
     if records is None:
-        return arranged
+        return structs.replace(arranged, facts=withhold_reasons(sources, arranged.facts))
     facts = records.prepare_facts(arranged.facts)
     guesses = resolve_later(arranged.facts, arranged.later)
     later = {}
@@ -67,7 +68,8 @@ def finish_arrangement(
         facts=[one for group in later.values() for one in group],
         later={fact_id: [group[0].id] for fact_id, group in later.items() if group},
     )
-    return Arrangement(facts=insert_later(facts, links), later=links.later, repeats=arranged.repeats)
+    facts = withhold_reasons(sources, insert_later(facts, links))
+    return Arrangement(facts=facts, later=links.later, repeats=arranged.repeats)
 
 
 def _add_links(arranged: Arrangement, remote: Arrangement) -> Arrangement:

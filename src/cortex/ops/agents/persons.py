@@ -12,7 +12,6 @@ from typing import Any
 from cortex.base import ids, limits
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Forbidden, Unavailable
-from cortex.memory.activity.client_names import is_client_agent
 from cortex.ops.agents import key_rotation
 from cortex.ops.context import Context
 from cortex.votes import events
@@ -22,7 +21,7 @@ from cortex.votes.keys.keyring import EventSigner, sign
 from cortex.votes.log import Log
 
 _STAND_IN_SUFFIX = "-agent"
-_LEVELS = ("revoked", "untrusted", "standard", "trusted")
+LEVELS = ("revoked", "untrusted", "standard", "trusted")
 # `kind <> 'vote'` makes SQLite use the partial index of non-vote events.
 _LEVEL_HISTORY = (
     "SELECT event ->> '$.trust' FROM vote_ledger WHERE kind <> 'vote' AND kind IN ('agent', 'trust')"
@@ -87,7 +86,7 @@ def read_level(tx: Tx, name: str) -> str | None:
 
 def was_lowered(tx: Tx, name: str) -> bool:
     """Check whether the admin ever lowered or revoked an agent's trust. Only `cortex agent trust` undoes that."""
-    ranks = [_LEVELS.index(str(level)) for (level,) in tx.execute(_LEVEL_HISTORY, (name,))]
+    ranks = [LEVELS.index(str(level)) for (level,) in tx.execute(_LEVEL_HISTORY, (name,))]
     return any(after < before for before, after in pairwise(ranks))
 
 

@@ -7,7 +7,7 @@ key more projects than it has itself.
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
-from msgspec import Meta
+from msgspec import Meta, structs
 
 from cortex.base import limits
 from cortex.base.project_patterns import match_globs
@@ -185,9 +185,16 @@ def build_change_notes(change: Change, name: str, level: str, *, valid: bool) ->
 
 
 class TrustAgent(Request[AgentChange], frozen=True, kw_only=True):
-    """Set an agent's trust level."""
+    """Set the trust level of an agent, a person or a sign-in group."""
 
-    name: Name
+    name: Annotated[
+        str,
+        fields.pattern(
+            rf"(?:{fields.AGENT}|(?:person|group):[^\x00-\x1f\x7f-\x9f]{{1,512}})",
+            f"{fields.AGENT_FORM}, or person:NAME or group:NAME",
+            "An agent, or else an API key or a person. Also person:NAME or group:NAME.",
+        ),
+    ]
     level: Annotated[Level, Meta(description="The new level.")]
 
 
@@ -204,12 +211,23 @@ class TrustAgent(Request[AgentChange], frozen=True, kw_only=True):
     remote=Remote(on_device="refuse"),
 )
 async def trust(ctx: Context, request: TrustAgent) -> AgentChange:
-    """Set an agent's trust level, using the admin key.
+    """Set the trust level of an agent, a person or a sign-in group, using the admin key.
 
-    Raising the level does not change the weight of earlier votes. Lowering it caps their weight at the initial weight
-    of the new level.
+    The level of a person or group applies to their present and future agents. Raising a level does not change the
+    weight of earlier votes. Lowering it caps their weight at the initial weight of the new level.
     """
-    return await _set_trust(ctx, request.name, request.level, "trust set")
+    from cortex.ops.agents import trust_people  # it imports this module
+
+    name = request.name
+    if ":" in name:
+        return await trust_people.set_level(ctx, name, request.level)
+    if not await ctx.database.read(lambda tx: trust_people.is_known_person(tx, name, ctx.now())):
+        return await _set_trust(ctx, name, request.level, "trust set")
+    if await ctx.database.read(lambda tx: verdicts.find_agent_like(tx, name)) != name:
+        return await trust_people.set_level(ctx, f"person:{name}", request.level)
+    change = await _set_trust(ctx, name, request.level, "trust set")
+    note = f"this changed only the agent {name}; for all agents of the person, pass person:{name}"
+    return structs.replace(change, notes=[*change.notes, note])
 
 
 class RevokeAgent(Request[AgentChange], frozen=True, kw_only=True):

@@ -78,7 +78,7 @@ async def list_people(ctx: Context, request: ListPeople) -> People:
 
     def read(tx: Tx) -> People:
         if request.person is not None:
-            return People(people=[_find_person(tx, request.person, now)])
+            return People(people=[find_person(tx, request.person, now)])
         people = _read_people(tx, "1", (), now)
         key_grants = _read_grants(tx, None, now)
         return People(
@@ -124,7 +124,7 @@ async def remove_person(ctx: Context, request: RemovePerson) -> RemovedPerson:
     admin = ctx.caller.describe()
 
     def write(tx: Tx) -> RemovedPerson:
-        person = _find_person(tx, request.person, now)
+        person = find_person(tx, request.person, now)
         removed = structs.replace(person, removed_at=person.removed_at or now, grants=[])
         tx.execute("UPDATE person SET removed_at = ? WHERE id = ?", (removed.removed_at, person.id))
         grants.record_change(tx, "person removed", person=person.name, by=admin, at=now)
@@ -166,7 +166,7 @@ async def allow_person(ctx: Context, request: AllowPerson) -> Person:
         caller = ctx.caller.grant
         if caller.sign_in is not None and grants.find_grant(tx, "id", str(caller.key), now) is None:
             raise Unauthenticated("this sign-in has ended", "ask the server's admin")
-        person = _find_person(tx, request.person, now)
+        person = find_person(tx, request.person, now)
         tx.execute("UPDATE person SET removed_at = NULL WHERE id = ?", (person.id,))
         grants.record_change(tx, "person allowed", person=person.name, by=ctx.caller.describe(), at=now)
         return structs.replace(person, removed_at=None)
@@ -175,10 +175,14 @@ async def allow_person(ctx: Context, request: AllowPerson) -> Person:
         return await ctx.database.write(write)
 
 
-def _find_person(tx: Tx, name: str, now: str) -> Person:
-    """Find a person. The full id wins, because a person may have chosen another's id as their name."""
+def match_people(tx: Tx, name: str, now: str) -> list[Person]:
+    """Find people by name or id. The full id wins, because a person may have chosen another's id as their name."""
     by_name = f"lower(?) IN (lower(name), substr(id, 1, {HOLDER_ID_CHARS}))"
-    people = _read_people(tx, "id = ?", (name,), now) or _read_people(tx, by_name, (name,), now)
+    return _read_people(tx, "id = ?", (name,), now) or _read_people(tx, by_name, (name,), now)
+
+
+def find_person(tx: Tx, name: str, now: str) -> Person:
+    people = match_people(tx, name, now)
     if not people:
         raise NotFound(f"unknown person {name[:80]!r}", "`cortex people list` shows everyone who has signed in")
     if len(people) > 1:

@@ -78,6 +78,11 @@ def save_person(tx: Tx, issuer: str, subject: str, name: str, now: str, *, is_ve
     return name
 
 
+def save_groups(tx: Tx, person_id: str, groups: tuple[str, ...]) -> None:
+    tx.execute("UPDATE person_group SET is_member = 0 WHERE person_id = ?", (person_id,))
+    tx.executemany("INSERT OR REPLACE INTO person_group VALUES (?, ?, 1)", [(person_id, name) for name in groups])
+
+
 def insert_grant(tx: Tx, grant: OAuthGrant, access: GrantAccess) -> None:
     key = ApiKeyRecord(
         id=grant.id,

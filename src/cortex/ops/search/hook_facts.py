@@ -16,7 +16,7 @@ from cortex.memory.project_aliases import read_aliases
 from cortex.memory.prompts import meaning_match, selection, terms
 from cortex.memory.prompts.hook_query import NO_FACTS, HookFacts, HookQuery, PromptEmbedding
 from cortex.memory.prompts.meaning_match import PromptSearches
-from cortex.memory.sources import FactSource
+from cortex.memory.sources import FactSource, withhold_reasons
 from cortex.memory.team import stamp_followed
 from cortex.memory.time_view import TimeView
 from cortex.ops import fields
@@ -100,7 +100,8 @@ async def _read_named(
     def read(files: list[FactSource], now: str) -> dict[str, Fact]:
         current = CurrentFacts(files, TimeView(now), remote.named)
         current.load(fact_ids)
-        return {fact_id: fact for fact_id in fact_ids if (fact := current.follow(fact_id))}
+        named = {fact_id: fact for fact_id in fact_ids if (fact := current.follow(fact_id))}
+        return dict(zip(named, withhold_reasons(files, list(named.values())), strict=True))
 
     return await sources.read(Filters(projects=None, reach=ctx.reach, briefed=person).without_false(), read)
 

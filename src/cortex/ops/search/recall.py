@@ -17,7 +17,7 @@ from cortex.memory.recall.arranging import NOTHING, Selection
 from cortex.memory.runtime.answer_cache import CachedResult, read_last_row
 from cortex.memory.search import cache_revalidate, search
 from cortex.memory.search.cache_revalidate import CachedAnswer
-from cortex.memory.search.query import ServerMatches
+from cortex.memory.search.query import Boost, ServerMatches
 from cortex.memory.search.ranking import find_recency_expiry
 from cortex.memory.sources import FactSource
 from cortex.memory.time_view import Period, TimeView
@@ -211,7 +211,9 @@ def _read_briefing(
         briefing = structs.replace(briefing, period=period, notes=plan.notes)
     elif words:
         # Do not boost recent facts if the query names a period.
-        boosts = ("consensus",) if period else ("recency", "consensus")
+        boosts: tuple[Boost, ...] = () if period else ("recency",)
+        if not _reads_reviewed(files[0]):  # one person's votes could push an admitted fact out of the budget
+            boosts += ("consensus",)
         wanted = plan.make_query(words, limits.RECALL_FACTS_MAX, now, boosts=boosts)
         own_notes = plan.notes if query.request.mode == "deep" else []
         notes = list(dict.fromkeys([*remote.notes, *own_notes, *_describe_period(period)]))
@@ -230,6 +232,15 @@ def _read_briefing(
     has_notes = any("#" in (fact.source or "") for fact in briefing.facts)
     last = read_last_row(files[0].tx) if _can_revalidate(query, plan) and not has_notes else None
     return structs.replace(entry, until=until, last=last)
+
+
+def _reads_reviewed(source: FactSource) -> bool:
+    if source.filters.admit != "reviewed":
+        return False
+    from cortex.memory.admission import policy  # most databases have no reviewed project
+
+    names = source.filters.projects
+    return policy.is_reviewed(source.tx, names[0]) if names else policy.has_reviewed(source.tx)
 
 
 def _find_changes(files: list[FactSource], query: OpenQuery, view: TimeView) -> list[SessionChange]:

@@ -8,6 +8,7 @@ from msgspec import Meta
 from cortex.base.result import Result
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.memory import change_versions, lookup
+from cortex.memory.admission import disputes
 from cortex.memory.state_records import EARLY_OBJECTIONS, VERDICT_CURSOR
 from cortex.memory.unvouched import build_unvouched_sql
 from cortex.ops import fields
@@ -17,18 +18,29 @@ from cortex.votes.tally import Verdict
 
 PAGE_EVENTS = 2_000
 
-# A cursor is `<last reweighing event>-<position>-<hash at that position>`.
+# A cursor is `<last reweighing event>-<position>-<hash at that position>`. The time of the last admission rule
+# is added to the first part, since a rule changes the tallies too.
 _FIRST_CURSOR = "0-0-"
 
+# A device cannot count people, so the hub applies the rules of reviewed projects to the tallies that it sends.
+_VERDICT = (
+    f"iif(v.verdict = 'disputed' AND {disputes.IN_REVIEWED} AND {disputes.HAS_FEW_OPPONENTS}, 'contested', v.verdict)"
+)
+_VOUCHED_SUM = f"iif({_VERDICT} <> 'disputed' AND {disputes.KEEPS_SUPPORT}, max(v.vouched_sum, 1), v.vouched_sum)"
+_OBJECTION = (
+    f"iif({disputes.IN_REVIEWED}, json_replace({lookup.OBJECTION},"
+    f" '$[0]', '{disputes.WITHHELD_AGENT}', '$[1]', '{disputes.WITHHELD_REASON}'), {lookup.OBJECTION})"
+)
 _TALLIES = (
-    "SELECT v.fact, lower(hex(v.digest)), v.verdict, v.resolved, v.sigma_e6, v.tenths, v.vouched_sum,"
-    f" iif(v.counted_con, {lookup.OBJECTION}, NULL) FROM vote_tally AS v WHERE v.fact IN"
+    f"SELECT v.fact, lower(hex(v.digest)), {_VERDICT}, v.resolved, v.sigma_e6, v.tenths, {_VOUCHED_SUM},"
+    f" iif(v.counted_con, {_OBJECTION}, NULL) FROM vote_tally AS v WHERE v.fact IN"
     " (SELECT ifnull(fact_id, event ->> '$.fact') FROM vote_ledger WHERE id > ? AND id <= ?)"
 )
 # The last event that may have changed the tallies of other facts too, such as a change of trust.
 _LAST_REWEIGHING = (
     "SELECT ifnull(max(id), 0) FROM vote_ledger WHERE kind <> 'vote' AND kind IN ('trust', 'policy', 'key')"
 )
+_LAST_RULE_MS = "SELECT ifnull(CAST(unixepoch(max(set_at), 'subsec') * 1000 AS INTEGER), 0) FROM admission_policy"
 
 
 class HubObjection(Result, frozen=True):
@@ -97,7 +109,7 @@ async def list_verdicts(ctx: Context, request: ListHubVerdicts) -> HubVerdicts:
 
 def _read_page(tx: Tx, cursor: str) -> HubVerdicts:
     reweighed_then, position, hashed = cursor.split("-")
-    reweighed = query_integer(tx, _LAST_REWEIGHING)
+    reweighed = query_integer(tx, _LAST_REWEIGHING) + query_integer(tx, _LAST_RULE_MS)
     size = query_integer(tx, "SELECT ifnull(max(id), 0) FROM vote_ledger")
     reset = int(position) > size or _read_hash(tx, int(position)) != hashed
     start = 0 if reset or int(reweighed_then) != reweighed else int(position)

@@ -12,9 +12,10 @@ from cortex.base import limits
 from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.errors import Corrupt, CortexError, Invalid, KeyNotValid, NotFound
+from cortex.memory.admission.policy import has_reviewed
 from cortex.ops import fields, refuse_secrets
 from cortex.ops.agent_names import qualify_agent
-from cortex.ops.agents import key_rotation, persons, registration_notes
+from cortex.ops.agents import key_rotation, persons, registration_notes, vouching
 from cortex.ops.context import Context
 from cortex.ops.journal import EventsOrdered, OutcomeUnknown, Proposal
 from cortex.ops.operation import Access, Cli, Private, Remote, Request, Serving, Steps, Tool, operation
@@ -223,10 +224,11 @@ async def _append_votes(
     names = [stand_ins.get(name, name) if ballot is None else name for name, ballot in zip(names, ballots, strict=True)]
     local_voters = [name for name, ballot in zip(names, ballots, strict=True) if ballot is None]
     signing_keys = await load_signing_keys(ctx, local_voters, key)
-    promotion = None
+    promotion: persons.Promotion | vouching.NewAgents | None = None
     caller_votes = ctx.caller.actor in local_voters and any(vote.vote for vote in votes)
     if is_by_maintainer and caller_votes:
         promotion = await persons.plan_promotion(ctx, required=needs_trust)
+    promotion = promotion or await vouching.plan_new_agents(ctx, local_voters)
     decided_votes: list[DecidedVote] = []
     leaves: list[bytes] = []
     registered: list[Signed] = []
@@ -253,7 +255,8 @@ async def _append_votes(
         def build_response(tx: Tx, applied: list[Applied]) -> list[CountedVote]:
             vote_entries = applied[-len(decided) :]
             leaves[:] = [one.data for one in vote_entries]
-            first, *others = _build_responses(tx, log, decided, vote_entries)
+            responses = _build_responses(tx, log, decided, vote_entries)
+            first, *others = responses if is_by_maintainer else _add_people_notes(tx, responses)
             return [msgspec.structs.replace(first, notes=[*notes, *first.notes]) if notes else first, *others]
 
         return Proposal(EventsOrdered(at=at, events=signed_events, loose=loose), build_response)
@@ -326,6 +329,13 @@ def _build_responses(tx: Tx, log: Log, decided: list[DecidedVote], applied: list
             store_reason(tx, event.id, event.fact, vote.salt, vote.reason)
         responses.append(_build_response(tx, log, vote, event, entry))
     return responses
+
+
+def _add_people_notes(tx: Tx, votes: list[CountedVote]) -> list[CountedVote]:
+    if not has_reviewed(tx):
+        return votes
+    notes = (voters.list_people_notes(tx, vote, vote.agent, vote.vote, vote.at) for vote in votes)
+    return [msgspec.structs.replace(vote, notes=vote.notes + more) for vote, more in zip(votes, notes, strict=True)]
 
 
 def _build_response(tx: Tx, log: Log, vote: DecidedVote, event: Ballot, entry: Applied) -> CountedVote:

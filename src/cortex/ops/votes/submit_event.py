@@ -7,8 +7,9 @@ from msgspec import Meta
 
 from cortex.base.result import Result
 from cortex.db.connect import Tx
-from cortex.errors import Invalid
+from cortex.errors import Forbidden, Invalid
 from cortex.memory import vote_target
+from cortex.memory.admission.policy import has_reviewed
 from cortex.memory.project_access import EVERYWHERE
 from cortex.ops import clock_check, fields, refuse_secrets
 from cortex.ops.agent_names import qualify_agent
@@ -98,12 +99,23 @@ async def submit(ctx: Context, request: SubmitEvent) -> SubmittedEvent:
         log = logs.require_log(tx)
         known = tx.execute("SELECT 1 FROM vote_ledger WHERE event_id = ?", (signed.event.id,)).fetchone()
         if known is None:
+            if not proven and ctx.caller.grant.agent is None:
+                _refuse_if_reviewed(tx, by)
             _check_external_event(tx, log, signed, at)
         return Proposal(
             EventsOrdered(at=at, events=(signed,)), lambda tx, applied: _build_response(tx, request, signed, applied[0])
         )
 
     return await ctx.journal.commit_events(decide)
+
+
+def _refuse_if_reviewed(tx: Tx, agent: str) -> None:
+    """Refuse a registration that could hide admitted facts. It makes everything written under that name unvouched."""
+    if has_reviewed(tx):
+        raise Forbidden(
+            f"cannot register agent {agent} with its own key: this server has reviewed projects",
+            "ask an admin to add it, or just vote, which registers it",
+        )
 
 
 def _decode_and_verify(request: SubmitEvent) -> Signed:

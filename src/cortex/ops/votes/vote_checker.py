@@ -236,7 +236,7 @@ class VoteChecker:
                 "pass its file with --key, sign the ballot on the machine that has the key, or vote as another agent",
             )
         if name not in self._new and key.register is not None and not _is_agent(self._tx, name):
-            self.registered.append(sign(_build_registration(key, self._log.origin, self._at), key.signer))
+            self.registered.append(sign(build_registration(key, self._log.origin, self._at), key.signer))
         self._new[name] = key.signer
         return key.signer
 
@@ -286,7 +286,7 @@ def _is_same_reason(reason: str | None, stored: str | None, *, recorded: bool) -
     return stored in {None, reason}
 
 
-def _build_registration(key: SigningKey, origin: str, at: str) -> AgentRegistered:
+def build_registration(key: SigningKey, origin: str, at: str) -> AgentRegistered:
     assert key.register is not None
     return AgentRegistered(
         admin=None,

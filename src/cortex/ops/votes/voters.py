@@ -1,58 +1,89 @@
-"""The names under which the holder of an API key votes, if it matters who they are."""
+"""The people behind a request's votes: the names that they vote under, and the people that a fact still needs."""
 
 from collections.abc import Sequence
 
+from cortex.base.plurals import format_count
 from cortex.db.connect import Tx, query_value
 from cortex.errors import CortexError
-from cortex.memory import vote_target
-from cortex.memory.admission import policy
-from cortex.memory.audience import HOLDER_ID_CHARS
-from cortex.ops.agent_names import add_suffix, format_suffix
+from cortex.memory import lookup, vote_target
+from cortex.memory.admission import people, policy
+from cortex.memory.admission.proposals import read_proposed
+from cortex.ops.agent_names import add_suffix
+from cortex.ops.agents import persons, vouching
 from cortex.ops.context import Context
-from cortex.ops.node_state.api_key_records import IS_API_KEY
+from cortex.ops.votes.tally import Tally
 from cortex.ops.votes.vote_checker import NewVote
+from cortex.votes.policy import VOUCHED
 
+_HOLDS_VOTE = "SELECT 1 FROM vote_current WHERE fact = ? AND digest = ? AND agent = ? AND vote <> 0"
 _HAS_CAST = "SELECT 1 FROM vote_ledger WHERE event_id = ? AND agent_id = ?"
+_HOLDER = f"SELECT {people.build_holder_sql('?1', '?2')}"
 
 
 async def add_key_holder(ctx: Context, votes: Sequence[NewVote], names: list[str]) -> list[str]:
-    """Add the holder of an unbound API key to the voters' names, for facts in reviewed projects.
+    """Add the holder of an unbound API key to the voters' names, in a reviewed project or if they are vouched for.
 
     A signed ballot keeps its name, so it counts for no person unless its agent is bound to the sender's API key.
     """
     grant = ctx.caller.grant
-    if grant.key is None or grant.agent is not None:
+    if grant.key is None or grant.agent is not None or ctx.database.try_read_cached(_people_matter) is False:
         return names
 
     def rename(tx: Tx) -> list[str]:
-        if not policy.has_reviewed(tx):
-            return names
-        return [_choose_name(ctx, tx, vote, name) for vote, name in zip(votes, names, strict=True)]
+        holder = vouching.read_caller(tx, grant)
+        return [_choose_name(ctx, tx, holder, vote, name) for vote, name in zip(votes, names, strict=True)]
 
-    return await ctx.database.read(rename) if _may_matter(ctx) else names
-
-
-def _may_matter(ctx: Context) -> bool:
-    return ctx.database.try_read_cached(policy.has_reviewed) is not False
+    return await ctx.database.read(rename)
 
 
-def build_key_suffix(tx: Tx, key_name: str) -> str:
-    """Use the id of the first key with this name, so that replacing a key keeps its agents."""
-    first_id = query_value(tx, f"SELECT min(id) FROM api_key WHERE name = ? AND {IS_API_KEY}", (key_name,))
-    return format_suffix(key_name, str(first_id)[-HOLDER_ID_CHARS:])
+def _people_matter(tx: Tx) -> bool:
+    return policy.has_reviewed(tx) or vouching.has_records(tx)
 
 
-def _choose_name(ctx: Context, tx: Tx, vote: NewVote, name: str) -> str:
-    grant = ctx.caller.grant
+def _choose_name(ctx: Context, tx: Tx, holder: vouching.Holder, vote: NewVote, name: str) -> str:
     try:
         target = vote_target.find_target(tx, vote.id, ctx.reach, retracted=True)
     except CortexError:
         return name  # the vote's own check reports this
-    if not policy.is_reviewed(tx, target.project):
+    is_reviewed = policy.is_reviewed(tx, target.project)
+    if vote.ballot is not None and is_reviewed:
+        ctx.caller.grant.check_agent(name)
+    is_retry = query_value(tx, _HAS_CAST, (vote.vote_id, name))
+    if vote.ballot is not None or ctx.caller.grant.sign_in is not None or is_retry:
         return name
-    if vote.ballot is not None:
-        grant.check_agent(name)
+    qualified = add_suffix(name, holder.suffix)
+    if is_reviewed or query_value(tx, _HOLDS_VOTE, (target.fact, target.digest, qualified)):
+        return qualified
+    # In an open project, a name that has its own trust, or a vote to withdraw, stays in use.
+    if vote.vote == 0 or persons.read_level(tx, name) in VOUCHED:
         return name
-    if grant.sign_in is not None or query_value(tx, _HAS_CAST, (vote.vote_id, name)):
-        return name
-    return add_suffix(name, build_key_suffix(tx, str(grant.key_name)))
+    return qualified if vouching.read_level(tx, holder) in VOUCHED else name
+
+
+def list_people_notes(tx: Tx, tally: Tally, agent: str, vote: int, at: str) -> list[str]:
+    """Say what the votes in a reviewed project still lack in order to admit or hide a fact."""
+    fact = lookup.get_current(tx, tally.fact)
+    if vote == 0 or tally.resolved or not policy.is_reviewed(tx, fact.project):
+        return []
+    digest = bytes.fromhex(tally.digest)
+    notes = []
+    if query_value(tx, _HOLDER, (agent, at)) is None:
+        notes.append(f"this vote counts for no person, because {agent} is not tied to one sign-in or API key")
+    proposed = read_proposed(fact.meta)
+    if proposed is not None:
+        supporters = people.count_people(tx, fact.id, digest, 1, besides=proposed.by)
+        if needs := _list_needs(tally, "verified", supporters, " besides its author"):
+            notes.append(f"unless a maintainer accepts it, this proposal needs {needs}")
+    elif vote < 0:
+        opponents = people.count_people(tx, fact.id, digest, -1, besides=None)
+        if needs := _list_needs(tally, "disputed", opponents, ""):
+            notes.append(f"unless a maintainer retracts it, this fact stays in briefings until it has {needs}")
+    return notes
+
+
+def _list_needs(tally: Tally, verdict: str, count: int, remark: str) -> str:
+    needs = [] if tally.verdict == verdict else [f"the verdict {verdict}"]
+    if count < people.PEOPLE_MIN:
+        lacking = format_count(people.PEOPLE_MIN - count, "more vouched person", "more vouched people")
+        needs.append(f"a vote {'for' if verdict == 'verified' else 'against'} it by {lacking}{remark}")
+    return " and ".join(needs)

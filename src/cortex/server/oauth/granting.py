@@ -179,6 +179,8 @@ class Grantor:
         name = grants.save_person(
             tx, self._issuer, person.subject, person.name, self._context.now(), is_verified=person.email is not None
         )
+        if person.groups or person.has_id_token:  # userinfo alone may omit them
+            grants.save_groups(tx, grants.derive_person_id(self._issuer, person.subject), person.groups)
         return access._replace(name=name)
 
     def _issue(self, tx: Tx, grant: OAuthGrant, refresh_token: str, scope: Scope) -> OAuthToken:

@@ -1,0 +1,127 @@
+"""The part of `agent trust` that sets the level of a person or a sign-in group. See vouching.py."""
+
+import asyncio
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from msgspec import structs
+
+from cortex.base.plurals import format_count
+from cortex.db.connect import Tx, query_integer
+from cortex.errors import Conflict, NotFound
+from cortex.ops.agents import key_rotation, persons, registration_notes, signing, vouching
+from cortex.ops.agents.trust_level import AgentChange, build_agent_change
+from cortex.ops.agents.vouching import AGENTS_PER_PERSON_MAX, Holder
+from cortex.ops.context import Context
+from cortex.ops.journal import EventsOrdered, Proposal
+from cortex.ops.node import people
+from cortex.ops.node_state.api_key_records import read_records
+from cortex.ops.votes.vote_checker import SigningKey, build_registration
+from cortex.votes.apply import Applied
+from cortex.votes.keys.keyring import sign
+from cortex.votes.policy import VOUCHED
+
+_WEIGHTLESS_VOTES = "SELECT count(*) FROM vote_current WHERE agent = ? AND vote <> 0 AND NOT vouched"
+_LOCKED = (
+    "the admin key is locked: unless the server has CORTEX_ADMIN_PASSPHRASE, an agent that votes for the first time"
+    " stays untrusted until you run this again"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class _Subject:
+    """A person or group: its record, and the people whose agents it may cover."""
+
+    label: str
+    record: str
+    holders: list[Holder]
+    has_left: bool = False
+
+
+async def set_level(ctx: Context, name: str, level: str) -> AgentChange:
+    """Set the level of `person:NAME` or `group:NAME`, and of the agents that it covers."""
+    subject = await ctx.database.read(lambda tx: _find_subject(tx, name, ctx.now()))
+    if subject.has_left and level in VOUCHED:
+        raise Conflict(f"cannot vouch for {subject.label}, who has no access", "allow them again, or create a new key")
+    async with registration_notes.ensure_votes_log(ctx) as first_use_notes:
+        log, admin = await key_rotation.load_admin_key(ctx)
+    record_key = await asyncio.to_thread(ctx.keyring.ensure_server_key, log.origin, subject.record)
+    is_locked = signing.get_admin_key_file(ctx.settings, log.origin).state == "locked"
+    at = ctx.now()
+
+    def decide(tx: Tx) -> Proposal[AgentChange]:
+        changes = dict(_list_changes(tx, subject, level))
+        notes = [*first_use_notes, *_describe_changes(tx, subject, level, changes)]
+        if is_locked and level in VOUCHED:
+            notes.append(_LOCKED)
+        signed = []
+        if persons.read_level(tx, subject.record) is None:
+            signed.append(sign(build_registration(SigningKey(record_key, ctx.new_id()), log.origin, at), record_key))
+        for agent, new_level in (*changes.items(), (subject.record, level)):
+            signed.append(vouching.sign_trust(admin, log, agent, new_level, at=at, event_id=ctx.new_id()))
+
+        def build_response(tx: Tx, applied: list[Applied]) -> AgentChange:
+            change = build_agent_change(tx, "trust set", subject.record, None, None, applied[-1].idx)
+            return structs.replace(change, notes=notes)
+
+        return Proposal(EventsOrdered(at=at, events=tuple(signed)), build_response)
+
+    return await ctx.journal.commit_events(decide)
+
+
+def is_known_person(tx: Tx, name: str, now: str) -> bool:
+    return vouching.read_key_holder(tx, name) is not None or bool(people.match_people(tx, name, now))
+
+
+def _find_subject(tx: Tx, name: str, now: str) -> _Subject:
+    kind, _, name = name.partition(":")
+    if kind == "group":
+        # Former members are included, so that lowering the group also lowers the agents that it once covered.
+        rows = tx.execute("SELECT person_id FROM person_group WHERE name = ?", (name,)).fetchall()
+        members = [vouching.read_signed_in(tx, str(person_id)) for (person_id,) in rows]
+        return _Subject(f"the group {name}", vouching.name_group_record(name), members)
+    signed_in = people.match_people(tx, name, now)
+    # Anyone may take an API key's name at the provider. A key has no other name, so it has priority.
+    if holder := vouching.read_key_holder(tx, name):
+        has_left = all(key.revoked_at is not None for key in read_records(tx, name))
+        return _Subject(f"the API key {name}", vouching.name_person_record(tx, holder), [holder], has_left)
+    if not signed_in:
+        raise NotFound(f"unknown person {name[:80]!r}", "`cortex key list` and `cortex people list` show the names")
+    person = people.find_person(tx, name, now)
+    holder = vouching.read_signed_in(tx, person.id)
+    return _Subject(person.name, vouching.name_person_record(tx, holder), [holder], person.removed_at is not None)
+
+
+def _list_changes(tx: Tx, subject: _Subject, level: str) -> Iterator[tuple[str, str]]:
+    """Yield the agents whose level changes. One that the admin set separately keeps its level, unless it is lowered."""
+    rank = persons.LEVELS.index
+    is_lowering = level == "untrusted" or rank(level) < rank(persons.read_level(tx, subject.record) or level)
+    for holder in subject.holders:
+        before = _as_agent_level(vouching.read_level(tx, holder))
+        after = _as_agent_level(vouching.read_level(tx, holder, {subject.record: level}))
+        agents = vouching.list_agents(tx, holder)
+        room = AGENTS_PER_PERSON_MAX - sum(each in VOUCHED for each in agents.values())
+        for agent, current in agents.items():
+            if rank(current) > rank(after) and is_lowering:
+                yield agent, after
+            elif rank(current) < rank(after) and (current == before or vouching.is_waiting(tx, agent)):
+                if current not in VOUCHED:
+                    room -= 1
+                if current in VOUCHED or room >= 0:
+                    yield agent, after
+
+
+def _as_agent_level(level: str | None) -> str:
+    return level if level is not None and level in VOUCHED else "untrusted"
+
+
+def _describe_changes(tx: Tx, subject: _Subject, level: str, changes: dict[str, str]) -> Iterator[str]:
+    yield f"this covers the present and future agents of {subject.label}, up to {AGENTS_PER_PERSON_MAX} a person"
+    yield from (f"{agent} is now {new_level}" for agent, new_level in changes.items())
+    if not subject.holders:
+        yield "nobody has signed in as a member of this group yet; check its spelling"
+    raised = [agent for agent, new_level in changes.items() if new_level in VOUCHED]
+    if weightless := sum(query_integer(tx, _WEIGHTLESS_VOTES, (agent,)) for agent in raised):
+        yield f"{format_count(weightless, 'earlier vote')} will have weight only if cast again"
+    if len(raised) < len(changes):
+        yield "an untrusted agent's votes lose their weight, and recall lists its facts separately"
