@@ -231,6 +231,7 @@ FILE_BYTES = gauge("cortex_file_bytes", "Size of the database and of its write-a
 DISK_FREE = gauge("cortex_disk_free_bytes", "Free space on the database's disk.")
 LEDGER_ENTRIES = gauge("cortex_ledger_entries", "Entries in each log. `log` is transactions (facts) or votes.", "log")
 
+PROPOSALS_WAITING = gauge("cortex_proposals_waiting", "Proposals to reviewed projects that wait for a decision.")
 EMBEDDING_PENDING = gauge("cortex_embedding_pending", "Facts waiting to be embedded.")
 EMBEDDING_SECONDS = histogram("cortex_embedding_duration_seconds", "Time to embed one batch of texts.", bounds=_SECONDS)
 

@@ -88,4 +88,9 @@ async def run_on_database(ctx: Context, operation: Operation, request: Request[R
 async def _run(ctx: Context, operation: Operation, request: Request[R]) -> R:
     if sync := ctx.sync.current_loop():
         return cast("R", await sync.run_operation(ctx, operation, request))
-    return cast("R", await operation.run(ctx, request))
+    response = cast("R", await operation.run(ctx, request))
+    if operation.order == "consensus" and operation.runs_on == "server":  # such as vouching, or a new voting policy
+        from cortex.ops.facts.write_guard import admit_verified  # reads do not need it
+
+        await admit_verified(ctx)
+    return response

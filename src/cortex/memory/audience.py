@@ -39,6 +39,13 @@ def name_person(person_id: str | None, key_name: str | None) -> str:
     return OWNER if key_name in (None, FIRST_KEY) else str(key_name)
 
 
+def describe_person(tx: Tx, person: str) -> str:
+    """Return the name of a person whom `name_person` has identified."""
+    if person == OWNER:
+        return "an agent of the database's owner"
+    return str(query_value(tx, "SELECT name FROM person WHERE id = ?", (person,)) or person)
+
+
 def build_briefed_sql(person: str) -> str:
     """Return SQL that is true if revision `r` may enter the briefings of `person`, who is bound as `:person`."""
     # The owner needs no sign-ins, so a hook can read a database that lacks their table.

@@ -18,7 +18,17 @@ from cortex.errors import Conflict, Invalid, NotFound
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory import audience, change_order, fact_numbers, kept_sessions, pins
 from cortex.memory.application_data import MESSAGE_ID
-from cortex.memory.model import GIT_META_KEY, PROPOSAL_KEY, PROPOSED, SHARED_AS_KEY, TEAM_META_KEY, Fact, NearbyFact, Objection, get_git_state
+from cortex.memory.model import (
+    GIT_META_KEY,
+    PROPOSAL_KEY,
+    PROPOSED,
+    SHARED_AS_KEY,
+    TEAM_META_KEY,
+    Fact,
+    NearbyFact,
+    Objection,
+    get_git_state,
+)
 from cortex.memory.project_access import EVERYWHERE, ProjectAccess
 from cortex.memory.staleness import Staleness
 from cortex.memory.tally_sql import SAME_STATEMENT, select_tally

@@ -36,6 +36,10 @@ NOT_IN_CLONE = "not in your clone's team files"
 ENDED = "ended"
 PROPOSED = "proposed, not admitted"
 USER_REPEATED = "user repeated"
+HOW_TO_VOTE = (
+    "A proposed fact is not yet the team's. If you have checked one yourself, vote on it with cortex_vote or"
+    " `cortex vote ID`: 1 if it is true, or -1 with a reason."
+)
 KNOWN_TYPES = frozenset({"knowledge", "decision", "error", "preference", "task", "episode", "pattern"})
 
 Confidence = Literal["stated", "inferred"]

@@ -291,6 +291,8 @@ def render_fact_details(fact: "FactView", screen: Screen) -> Iterator[str]:
     yield from format_evidence(fact.quote, fact.user_repeats)
     if fact.quote and is_candidate(fact) and fact.retired_at is None:
         yield one_line(f"Unsure: {fact.quote.doubt} Agents see it once you accept it in `cortex review`.")
+    if fact.admission:
+        yield one_line(fact.admission)
     yield from format_pairs(_list_details(fact, screen))
     yield from format_anchors(fact.anchors)
     yield from _format_replacement_chain(fact, fact, screen)

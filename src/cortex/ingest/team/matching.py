@@ -12,9 +12,9 @@ from cortex.ingest.team.files import TeamFile, compute_sums, describe_fact
 from cortex.ingest.team.model import TeamFileState, read_state
 from cortex.ledger.mark_entries import RESTATED
 from cortex.memory import entry_marks, histories, lookup, team
+from cortex.memory.audience import IS_PROPOSAL
 from cortex.memory.model import Fact
 from cortex.memory.time_view import TimeView
-from cortex.memory.audience import IS_PROPOSAL
 from cortex.memory.unvouched import APART
 
 # `current`: it follows a file. `awaited`: it was shared here, but its file was not seen yet. `overruled`: it follows a

@@ -405,7 +405,8 @@ def _answer_start(
         _run_logging_errors(words, lambda: _mention_team_memory(event, flags, notes, notices))
         if event.keeps and os.access(config.home / LEARN_CONSENTS_FILE, os.F_OK):
             _run_logging_errors(words, lambda: _resume_learning(event, config, location.name, notes, notices))
-        texts = recall.answer_start(event, flags, files, location, unsaved, notes=notes, started=started)
+        shown = notices if event.host in NOTICE_HOSTS else None
+        texts = recall.answer_start(event, flags, files, location, unsaved, notes=notes, started=started, notices=shown)
         # The very first session may have been cut off before anything was saved.
         return texts or ([] if recall.has_memory(config) else announced)
 

@@ -49,11 +49,13 @@ def answer_start(
     *,
     notes: Iterable[str] = (),
     started: float | None = None,
+    notices: list[str] | None = None,
 ) -> list[str]:
     """Build the briefing for a new or compacted session. It is empty if the session has already seen all of it.
 
     `unsaved` are memory folders with changes that are not saved yet. `notes` are added within the token budget.
-    `started` is when the hook began, on the monotonic clock.
+    `started` is when the hook began, on the monotonic clock. `notices` takes lines for the user, if the client
+    shows any.
     """
     config = files.settings
     home = settings.home()
@@ -77,6 +79,14 @@ def answer_start(
         found = select()
     if (location.unconnected or location.left_local) and location.notice:
         notes = [*notes, location.notice]
+    if found.waiting_proposals and event.source != "compact":
+        from cortex.memory.admission.proposals import describe_queue  # only a maintainer needs it
+
+        line = f"Cortex: {describe_queue(found.waiting_proposals)}"
+        if notices is None:
+            notes = [*notes, f"{line} Tell the user; do not run it yourself."]
+        else:
+            notices.append(line)
     if event.source in {"resume", "fork"}:
         with sessions.open_session_state(home, event.context) as state:
             conversation = Conversation(event, state)

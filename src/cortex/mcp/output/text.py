@@ -8,15 +8,15 @@ import msgspec
 from msgspec import Struct
 
 from cortex.base.ids import shorten_id
-from cortex.base.quoting import format_label, quote, quote_lines
+from cortex.base.quoting import flatten, format_label, quote, quote_lines
 from cortex.dispatch.catalog import find_output
 from cortex.mcp.output import hits
 from cortex.memory.anchors.lines import format_anchors, summarize_anchors
 from cortex.memory.anchors.stored import strip_records
 from cortex.memory.model import (
     CONFIRMS_NOTE,
-    PROPOSED,
     NAMED_FIELDS,
+    PROPOSED,
     ChainFact,
     ChangedFact,
     Fact,
@@ -191,6 +191,7 @@ def _format_fact(fact: Fact, now: datetime) -> list[str]:
         lines.append(f"  meta: {_format_scalar(meta)}")
     if isinstance(fact, FactView):
         lines += [f"  person: {format_label(fact.person)}"] if fact.person else []
+        lines += [f"  {flatten(fact.admission)}"] if fact.admission else []
         lines += hits.format_later(fact.later, now, NO_DEFAULTS, set())
         lines += format_similar(fact.similar_to, fact.contradicts)
     lines += [*_format_key_notes(fact), *_format_personal_data(fact)]

@@ -13,3 +13,17 @@ def name_admitter(role: Literal["maintainer", "publisher"], person_id: str | Non
     if person_id is not None:
         return f"{role}:person:{key_name}:{person_id[:8]}"
     return f"{role}:owner" if key_name is None else f"{role}:key:{key_name}"
+
+
+def describe_admitter(actor: str) -> str:
+    """Turn the actor of an admission mark into words."""
+    match actor.split(":", 2):
+        case ["server", "votes"]:
+            return "colleagues' votes"
+        case [_, "owner"]:
+            return "the database's owner"
+        case [role, "key", name]:
+            return f"the {role} with the API key {name}"
+        case [role, "person", name_and_id]:
+            return f"the {role} {name_and_id.rpartition(':')[0]}"
+    return actor

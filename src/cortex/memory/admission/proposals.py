@@ -9,14 +9,15 @@ from typing import Any
 import msgspec
 from msgspec import Struct
 
-from cortex.db.connect import Tx, query_integer
+from cortex.base.plurals import format_count
+from cortex.db.connect import Tx
 from cortex.memory import audience, lookup, replacements, slots
 from cortex.memory.model import PROPOSAL_KEY, Fact
 from cortex.memory.project_access import EVERYWHERE
 from cortex.settings.project_detection import USER
 
 # An SQL condition for the proposals (`r`) that have neither been retracted nor ended at `:now`. It uses their index.
-IS_UNDECIDED = (
+_IS_UNDECIDED = (
     f"""instr(r.meta, '"{PROPOSAL_KEY}"') AND r.retired_at IS NULL AND {audience.IS_PROPOSAL}"""
     " AND ifnull(r.valid_until, '~') > :now"
 )
@@ -56,18 +57,21 @@ def is_private_to(tx: Tx, fact: Fact, person: str) -> bool:
     return audience.is_personal(fact) and audience.find_author(tx, fact) == person
 
 
-def count_waiting(tx: Tx, filters: lookup.Filters, now: str) -> int:
-    """Count the proposals that wait for a decision."""
+def list_waiting(tx: Tx, filters: lookup.Filters, now: str) -> list[str]:
+    """List the ids of the proposals that wait for a decision in the filtered projects, oldest first."""
     if not tx.table_exists("main", "admission_policy"):  # a hook reads a database without migrating it
-        return 0
+        return []
     narrow, bindings = lookup.Filters(projects=filters.projects, reach=filters.reach, hide_false=True).to_sql()
-    query = f"SELECT count(*) {_INDEXED} WHERE {IS_UNDECIDED} AND {_NEEDS_DECISION} AND {narrow}"
-    return query_integer(tx, query, {**bindings, "now": now})
+    return list_undecided(tx, now, f"{_NEEDS_DECISION} AND {narrow}", bindings)
+
+
+def describe_queue(count: int) -> str:
+    return f"`cortex review` has {format_count(count, 'proposal')} waiting for a maintainer's decision."
 
 
 def list_undecided(tx: Tx, now: str, condition: str, bindings: dict[str, Any]) -> list[str]:
     """List the ids of the proposals that meet an SQL condition on `r` and `p`, oldest first."""
-    query = f"SELECT r.fact_id {_INDEXED} WHERE {IS_UNDECIDED} AND {condition} ORDER BY r.id"
+    query = f"SELECT r.fact_id {_INDEXED} WHERE {_IS_UNDECIDED} AND {condition} ORDER BY r.id"
     return [str(fact_id) for (fact_id,) in tx.execute(query, {**bindings, "now": now})]
 
 

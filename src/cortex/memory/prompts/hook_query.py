@@ -84,7 +84,8 @@ class HookFacts(Selection, frozen=True, kw_only=True):
     For a briefing, `loaded` holds the sections of `without_documents`. The hook checks them, but does not show them.
     `note_parts` maps the section that leads a note to the note's other sections, which are shown only after it.
     `aliases` are the project's former names, under which a client may still have private facts.
-    For a briefing, `followed_stamp` is the stamp of the record of the project's followed documents.
+    For a briefing, `followed_stamp` is the stamp of the record of the project's followed documents, and
+    `waiting_proposals` is the number of proposals that the caller, as a maintainer, has to decide.
     """
 
     passages: dict[str, str] = {}
@@ -93,6 +94,7 @@ class HookFacts(Selection, frozen=True, kw_only=True):
     loaded: list[Fact] = []
     aliases: list[str] = []
     followed_stamp: str | None = None
+    waiting_proposals: int = 0
 
     def list_part_ids(self) -> set[str]:
         return {part for parts in self.note_parts.values() for part in parts}

@@ -81,7 +81,8 @@ def _drop_unmatched_sections(arranged: Arrangement, selected: HookFacts) -> Arra
 
 def _select_for_start(sources: Sequence[FactSource], query: HookQuery, view: TimeView, remote: HookFacts) -> HookFacts:
     """Select the facts for a briefing. A note lists the folder's former projects that still have facts."""
-    from cortex.memory.recall import essentials  # only the start hook needs it
+    from cortex.memory.admission import proposals
+    from cortex.memory.recall import essentials  # only the start hook needs these
 
     candidates = essentials.select_essentials(sources, view, remote, max_tokens=query.max_tokens)
     former = [name for name in query.former_projects if sources[0].filters.reach.includes(name)]
@@ -93,6 +94,7 @@ def _select_for_start(sources: Sequence[FactSource], query: HookQuery, view: Tim
         notes=[notice, *candidates.notes] if notice else candidates.notes,
         unread=candidates.unread,
         loaded=[*remote.loaded, *_list_loaded(sources, query, view)],
+        waiting_proposals=remote.waiting_proposals + len(proposals.list_waiting(*sources[0], str(view.as_of))),
     )
 
 

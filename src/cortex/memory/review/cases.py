@@ -3,6 +3,7 @@
 import hashlib
 from typing import Literal, NamedTuple, get_args
 
+from cortex.memory.admission.proposals import needs_decision
 from cortex.memory.review.decisions import ENDING_DIGITS, REVIEWED
 from cortex.memory.review.rows import FactRow
 
@@ -35,6 +36,12 @@ class ReviewCase(NamedTuple):
     # Whether a model has marked the subject, and the text that it proposes instead.
     is_assessed: bool = False
     wording: str | None = None
+    # The facts that a proposal to a reviewed project would end.
+    displaced: tuple[FactRow, ...] = ()
+
+    @property
+    def is_proposal(self) -> bool:
+        return bool(self.rows[0].is_proposal)
 
     @property
     def check(self) -> str:
@@ -53,6 +60,8 @@ class ReviewCase(NamedTuple):
     @property
     def is_optional(self) -> bool:
         """Whether nothing waits for a decision: the fact or assessment is already in use, or the pair is a guess."""
+        if self.is_proposal:
+            return not needs_decision(self.rows[0].type, self.rows[0].project)
         if self.kind == "unshared":
             return not self.rows[0].awaits_sharing
         is_in_use = self.kind in ("new", "unconfirmed") and not self.rows[0].is_candidate

@@ -12,6 +12,7 @@ from cortex.ledger.mark_entries import DECISION, OVERRULES_KEY
 from cortex.memory import captured, file_parts, kept_sessions, lookup, pins, projects
 from cortex.memory.anchors.stored import META_KEY
 from cortex.memory.application_data import IS_APPLICATION_DATA
+from cortex.memory.audience import IS_PROPOSAL
 from cortex.memory.learned.opening import open_records
 from cortex.memory.model import UNSHARED_KEY, Fact
 from cortex.memory.replacements import REPLACED_BY
@@ -44,7 +45,8 @@ _COLUMNS = (
     f" {GROUP_ID},"
     f" ({file_parts.build_is_import_sql('r.log', 'r.idx')}) IS 1,"
     f""" ifnull(instr(r.meta, '"{OVERRULES_KEY}"'), 0) > 0,"""
-    f""" ifnull(instr(r.meta, '"{UNSHARED_KEY}"'), 0) > 0 AND p.name <> '{USER}'"""
+    f""" ifnull(instr(r.meta, '"{UNSHARED_KEY}"'), 0) > 0 AND p.name <> '{USER}',"""
+    f" {IS_PROPOSAL}"
 )
 _BY_ROW = "json_each(:wanted) AS j CROSS JOIN revision AS r ON r.id = j.value"
 _BY_FACT = (
@@ -92,6 +94,7 @@ class FactRow(NamedTuple):
     is_imported: bool
     may_overrule: bool
     awaits_sharing: bool
+    is_proposal: bool
 
     @property
     def order(self) -> tuple[str, int]:

@@ -10,7 +10,7 @@ from cortex.memory import audience, captured, lookup, team
 from cortex.memory.checks import junk
 from cortex.memory.model import Fact
 from cortex.memory.recall import fading
-from cortex.memory.review import decisions, undo_log, updates
+from cortex.memory.review import decisions, proposed, undo_log, updates
 from cortex.memory.review.cases import KINDS, STORED_KINDS, ReviewCase, make_case
 from cortex.memory.review.rows import REVIEW_REVISIONS_MAX, FactRow, RowReader, select_latest_revisions
 from cortex.memory.time_view import TimeView
@@ -48,7 +48,7 @@ def scan_files(
 ) -> WaitingCases:
     """Find the cases among each database's newest revisions.
 
-    The first page also has disputed, marked and learned facts of any age.
+    The first page also has proposals, and disputed, marked and learned facts, of any age.
     """
     rows: list[FactRow] = []
     cursors = []
@@ -59,6 +59,7 @@ def scan_files(
         cursors.append(cursor or _DONE)
     rows.sort(key=lambda row: row.recorded_at, reverse=True)
     cases = [
+        *proposed.find_cases(reader, proposed.read_waiting(reader) if before is None else []),
         *find_disputed(reader, reader.read_objected() if before is None else []),
         *find_cases(reader, rows, reviewer, None if before is None else [row.id for row in rows]),
     ]
@@ -94,6 +95,8 @@ def find_cases(
     reader: RowReader, rows: Sequence[FactRow], reviewer: str, recorded_ids: Iterable[str] | None
 ) -> Iterator[ReviewCase]:
     """Yield the cases of `rows`, and those that `cortex learn` caused for `recorded_ids`. None means all facts."""
+    yield from proposed.find_cases(reader, (row for row in rows if row.type != "episode"))
+    rows = [row for row in rows if not row.is_proposal]
     from_model = {}
     if reader.records is not None:
         from cortex.memory.review import learned  # many memories never learn
@@ -167,7 +170,8 @@ def _classify_fact(row: FactRow, tasks_fade: str, *, is_recent: bool) -> ReviewC
 def find_disputed(reader: RowReader, rows: Iterable[FactRow]) -> Iterator[ReviewCase]:
     """Yield a case for each fact with an objection or a negative verdict that no person has resolved."""
     for row in rows:
-        fact = lookup.get_revision(reader.sources[row.file].tx, row.row_id) if row.holds else None
+        is_open = row.holds and not row.is_proposal  # a proposal's own case shows its objection
+        fact = lookup.get_revision(reader.sources[row.file].tx, row.row_id) if is_open else None
         if fact is not None and not fact.resolved and fact.verdict in ("disputed", "contested"):
             yield make_case("disputed", row, f"The votes mark it as {fact.verdict}.")
         elif fact is not None and fact.objection is not None:
@@ -176,7 +180,7 @@ def find_disputed(reader: RowReader, rows: Iterable[FactRow]) -> Iterator[Review
 
 def may_be_stale(row: FactRow) -> bool:
     """Check whether a fact cites code and can be corrected in the review, rather than in its source document."""
-    return bool(row.holds and row.is_anchored and not row.is_generated)
+    return bool(row.holds and row.is_anchored and not (row.is_generated or row.is_proposal))
 
 
 def arrange_cases(cases: Iterable[ReviewCase]) -> list[ReviewCase]:

@@ -11,6 +11,7 @@ from cortex.errors import Conflict, NotFound
 from cortex.ledger.chain import LogAppender
 from cortex.memory import lookup, pins, slots
 from cortex.memory.admission import actors, people, proposals
+from cortex.memory.admission.describing import explain_need_of_maintainer
 from cortex.memory.model import PROPOSAL_KEY, Fact
 from cortex.memory.project_access import EVERYWHERE
 from cortex.memory.time_view import compute_effective_now
@@ -19,8 +20,6 @@ from cortex.ops.facts import replacing
 from cortex.ops.journal import Command
 from cortex.ops.operation import Order
 
-# The number of people, other than its author, whose votes admit a verified proposal.
-SUPPORTERS_MIN = 2
 _HAS_VERIFIED_REVISION = "EXISTS (SELECT 1 FROM vote_tally WHERE fact = r.fact_id AND verdict = 'verified')"
 _VERIFIED_DIGEST = (
     "SELECT v.digest FROM revision AS r JOIN transactions AS t ON t.log = r.log AND t.idx = r.idx"
@@ -39,7 +38,7 @@ class ProposalAdmitted(Command[Fact], frozen=True, kw_only=True, tag="proposal_a
 
     fact_id: str
     if_revision: int
-    displaced: frozenset[tuple[str, int]]
+    displaced: frozenset[tuple[str, int]] = frozenset()
 
     def apply(self, tx: Tx, log: LogAppender) -> Fact:
         proposal = lookup.get_current(tx, lookup.resolve(tx, self.fact_id, EVERYWHERE))
@@ -86,19 +85,6 @@ def _plan_admissions(tx: Tx, now: str) -> list[ProposalAdmitted]:
         digest: Any = tx.execute(_VERIFIED_DIGEST, (fact_id,)).get
         if record is None or digest is None or explain_need_of_maintainer(tx, fact, now):
             continue
-        if people.count_people(tx, fact_id, digest, 1, besides=record.by) >= SUPPORTERS_MIN:
-            displaced = frozenset((old.id, old.revision) for old in proposals.list_displaced(tx, fact, now))
-            commands.append(
-                ProposalAdmitted(
-                    actor=actors.BY_VOTES, at=now, fact_id=fact_id, if_revision=fact.revision, displaced=displaced
-                )
-            )
+        if people.count_people(tx, fact_id, digest, 1, besides=record.by) >= people.PEOPLE_MIN:
+            commands.append(ProposalAdmitted(actor=actors.BY_VOTES, at=now, fact_id=fact_id, if_revision=fact.revision))
     return commands
-
-
-def explain_need_of_maintainer(tx: Tx, proposal: Fact, now: str) -> str | None:
-    """Say why votes cannot admit a proposal. They may replace only a fact that a dispute has already withdrawn."""
-    if proposal.valid_from > now:
-        return "it begins in the future"
-    in_force = [old for old in proposals.list_displaced(tx, proposal, now) if not people.is_withheld(tx, old)]
-    return f"it replaces {', '.join(shorten_id(old.id) for old in in_force)}" if in_force else None

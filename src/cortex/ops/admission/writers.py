@@ -38,7 +38,7 @@ def find_admitter(tx: Tx, caller: Caller, project: str, *, is_publishing: bool) 
     return None
 
 
-def is_maintainer_elsewhere(tx: Tx, grant: Permissions) -> bool:
+def may_review(tx: Tx, grant: Permissions) -> bool:
     """Check whether the person behind a credential can review, even if the credential cannot."""
     query = "SELECT 1 FROM oauth_grant JOIN api_key USING (id) WHERE person_id = ? AND scope = 'admin' LIMIT 1"
     return grant.allows("admin") or tx.execute(query, (grant.person_id,)).fetchone() is not None

@@ -12,7 +12,6 @@ from typing import Any
 from cortex.base import ids, limits
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Forbidden, Unavailable
-from cortex.memory.activity.client_names import is_client_agent
 from cortex.ops.agents import key_rotation
 from cortex.ops.context import Context
 from cortex.votes import events

@@ -7,13 +7,13 @@ import msgspec
 from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, NotFound, Sensitive, TooLarge
+from cortex.memory.admission.policy import is_reviewed
 from cortex.memory.anchors import stored
 from cortex.memory.episodes import queries
 from cortex.memory.episodes.evidence import select_evidence
 from cortex.memory.episodes.model import EPISODE, PATTERN, Episode, read_episode, read_pattern
 from cortex.memory.episodes.patterns import EpisodeGroup, group_episodes, recount_pattern, summarize_group
 from cortex.memory.lookup import Filters
-from cortex.memory.admission.policy import is_reviewed
 from cortex.memory.model import PROPOSED, Fact
 from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops.context import Context

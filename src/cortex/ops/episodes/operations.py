@@ -12,9 +12,8 @@ from cortex.base import limits
 from cortex.base.anchors import is_within
 from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx
-from cortex.errors import Invalid, NotFound
+from cortex.errors import Forbidden, Invalid, NotFound
 from cortex.memory import lookup
-from cortex.errors import Forbidden
 from cortex.memory.admission.policy import is_reviewed
 from cortex.memory.episodes import changes, model, queries
 from cortex.memory.episodes.evidence import list_stems

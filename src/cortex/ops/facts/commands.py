@@ -80,7 +80,9 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
 
         proposed = proposing.propose_facts(tx, self.facts, self.proposer, actor=log.actor, now=log.ts)
         stored = structs.replace(self, facts=proposed)._store(tx, log)  # noqa: SLF001 - a copy of this command
-        return [structs.replace(one, notes=[*proposing.describe_waiting(tx, one, log.ts), *one.notes]) for one in stored]
+        return [
+            structs.replace(one, notes=[*proposing.describe_waiting(tx, one, log.ts), *one.notes]) for one in stored
+        ]
 
     def _store(self, tx: Tx, log: LogAppender) -> list[StoredFact]:
         if any(map(thread_numbers.lacks_number, self.facts)):

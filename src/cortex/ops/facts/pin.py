@@ -52,7 +52,7 @@ class PinChanged(Command[PinResult], frozen=True, kw_only=True, tag="pin_changed
             )
         changed = pins.set_pinned(tx, log, fact.id, fact.project, pinned=self.pinned)
         holder = slots.find_current_id(tx, fact.project, fact.key, log.ts)
-        reason = _explain_absence(tx, fact, holder, log.ts) if self.pinned else None
+        reason = explain_absence(tx, fact, holder, log.ts) if self.pinned else None
         return PinResult(
             **structs.asdict(structs.replace(fact, pinned=self.pinned)),
             changed=changed,
@@ -62,8 +62,8 @@ class PinChanged(Command[PinResult], frozen=True, kw_only=True, tag="pin_changed
         )
 
 
-def _explain_absence(tx: Tx, fact: Fact, key_holder: str | None, now: str) -> str | None:
-    """Explain why briefings omit a fact even though it is pinned. Return None if they include it."""
+def explain_absence(tx: Tx, fact: Fact, key_holder: str | None, now: str) -> str | None:
+    """Explain why briefings omit a fact. Return None if they include it."""
     if is_resolved_false(fact):
         return "a person resolved it as false"
     if fact.valid_until is not None and fact.valid_until <= now:

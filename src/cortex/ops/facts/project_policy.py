@@ -16,8 +16,8 @@ from cortex.memory import marks
 from cortex.memory.admission import policy
 from cortex.memory.admission.actors import name_admitter
 from cortex.memory.admission.policy import AdmissionRule, Admit, PolicyChanged
-from cortex.memory.admission.proposals import PROPOSER
 from cortex.memory.application_data import PROGRESS_TYPE
+from cortex.memory.audience import IS_PROPOSAL
 from cortex.memory.projects import IN_USE
 from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops.agents.persons import is_person
@@ -205,10 +205,10 @@ def _count_facts(tx: Tx, project: str, admit: Admit, now: str) -> PolicyEffect:
     visible, bindings = TimeView(compute_effective_now(tx, now)).to_sql()
     query = (
         "SELECT count(*) FROM project AS p JOIN revision AS r ON r.project_id = p.id"
-        f" WHERE p.name = :project AND r.type <> '{PROGRESS_TYPE}' AND {visible} AND {PROPOSER}"
+        f" WHERE p.name = :project AND r.type <> '{PROGRESS_TYPE}' AND {visible} AND {IS_PROPOSAL}"
     )
-    facts = query_integer(tx, f"{query} IS NULL", bindings | {"project": project})
-    proposals = query_integer(tx, f"{query} IS NOT NULL", bindings | {"project": project})
+    facts = query_integer(tx, f"{query} = 0", bindings | {"project": project})
+    proposals = query_integer(tx, f"{query} = 1", bindings | {"project": project})
     return PolicyEffect(name=project, admit=admit, facts=facts, proposals=proposals)
 
 

@@ -91,6 +91,9 @@ class FactView(Fact, frozen=True, kw_only=True):
     quote: Quote | None = None
     user_repeats: UserRepeats = 0
     person: Annotated[str | None, Meta(description="The author, if they had signed in.")] = None
+    admission: Annotated[
+        str | None, Meta(description="In a reviewed project: who admitted it, or what a proposal waits for.")
+    ] = None
 
 
 class ShowFact(Request[FactView], frozen=True, kw_only=True):
@@ -122,7 +125,8 @@ async def show(ctx: Context, request: ShowFact) -> FactView:
     Includes its ledger entry, near duplicates, and conflicting values for its key. `history` adds its revisions and its
     key's other values.
     """
-    from cortex.memory import validity  # imported late: a plain list does not need it
+    from cortex.memory import validity  # imported late: a plain list does not need these
+    from cortex.memory.admission.describing import describe_admission
 
     def read(tx: Tx) -> FactView:
         resolve = lookup.resolve_displayed_prefix if request.by_prefix else lookup.resolve
@@ -134,6 +138,7 @@ async def show(ctx: Context, request: ShowFact) -> FactView:
             **structs.asdict(validity.add_caveat(tx, fact, view, ctx.reach)),
             entry=_read_entry(tx, fact),
             person=find_person(tx, fact),
+            admission=None if request.known_at else describe_admission(tx, fact, now),
             unchanged=fact_texts.is_recorded(tx, fact.id),
             slot_now=slots.find_current_id(tx, fact.project, fact.key, now, request.known_at),
             similar_to=near_duplicates.find_similar(tx, [fact], view)[0],

@@ -396,7 +396,9 @@ async def _revise_version(ctx: Context, request: ReviseFact) -> WrittenFact:
 
             if proposed := await revising.propose_revision(ctx, request, before, after):
                 return proposed
-            after = await ctx.database.read(partial(revising.keep_proposed, request=request, before=before, after=after))
+            after = await ctx.database.read(
+                partial(revising.keep_proposed, request=request, before=before, after=after)
+            )
         is_same = request.if_revision in {None, before.revision} and is_unchanged(after, before)
         if request.confirm and ctx.settings.is_private_file and before.revision == 1:
             is_same = False  # A private fact takes no votes, so only a revision records that it is still true.

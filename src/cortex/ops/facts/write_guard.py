@@ -50,12 +50,23 @@ async def find_audience(ctx: Context) -> Audience:
     return "shared" if is_served or await is_database_shared(ctx) else "local"
 
 
+async def has_reviewed_projects(ctx: Context) -> bool:
+    has_any = ctx.database.try_read_now(has_reviewed)
+    return await ctx.database.read(has_reviewed) if has_any is None else has_any
+
+
+async def admit_verified(ctx: Context) -> list[str]:
+    """Admit the proposals that votes have verified, and return their ids."""
+    if not await has_reviewed_projects(ctx):
+        return []
+    from cortex.ops.admission import admitting  # most databases have only open projects
+
+    return await admitting.admit_verified(ctx)
+
+
 async def find_proposer(ctx: Context) -> str | None:
     """Return the person whose proposals the caller's facts become in reviewed projects. None if it makes none."""
-    is_needed = ctx.database.try_read_now(has_reviewed)
-    if is_needed is None:
-        is_needed = await ctx.database.read(has_reviewed)
-    if not is_needed or ctx.caller.is_person:
+    if not await has_reviewed_projects(ctx) or ctx.caller.is_person:
         return None
     return name_person(ctx.caller.grant.person_id, ctx.caller.grant.key_name)
 

@@ -16,7 +16,7 @@ TITLES: dict[ReviewKind, str] = {
     "update": "Possibly related",
     "stale": "Facts whose code changed",
     "changed": "Changed by an agent",
-    "unconfirmed": "Unconfirmed rules and lessons",
+    "unconfirmed": "Proposals, rules and lessons to confirm",
     "duplicates": "Duplicates",
     "junk": "Junk and old tasks",
     "new": "New facts",
@@ -26,6 +26,7 @@ TITLES: dict[ReviewKind, str] = {
 _KEEP = ReviewAction(name="keep", key="k", label="keep")
 _EDIT = ReviewAction(name="edit", key="e", label="edit", needs_text=True)
 _PIN = ReviewAction(name="pin", key="p", label="pin")
+_ACCEPT_AND_PIN = ReviewAction(name="pin", key="p", label="accept and pin")
 _RETRACT = ReviewAction(name="retract", key="r", label="retract")
 _TRIM = ReviewAction(name="trim", key="t", label="take the wording")
 _SHARE = ReviewAction(name="share", key="h", label="accept and share")
@@ -62,13 +63,15 @@ def list_actions(case: ReviewCase) -> list[ReviewAction]:
     actions = list(ACTIONS[case.kind])
     if case.wording is not None:
         actions.insert(0, _TRIM)
+    if case.is_proposal:
+        actions.insert(1, _ACCEPT_AND_PIN)
     if case.is_learned and case.rows[0].project != USER:
         actions.insert(1, _SHARE)
     return [structs.replace(action, in_bulk=allows_bulk(case, action.name)) for action in actions]
 
 
 def find_label(kind: ReviewKind, action: str) -> str:
-    return next(one.label for one in (*ACTIONS[kind], _TRIM, _SHARE) if one.name == action)
+    return next(one.label for one in (*ACTIONS[kind], _TRIM, _SHARE, _ACCEPT_AND_PIN) if one.name == action)
 
 
 def allows_bulk(case: ReviewCase, action: ActionName) -> bool:

@@ -17,8 +17,9 @@ from cortex.memory.review import decisions
 from cortex.memory.review.cases import ReviewCase
 from cortex.memory.review.rows import FactRow
 from cortex.memory.review.undo_log import ReviewStep, StepKind
+from cortex.ops.admission.admitting import ProposalAdmitted
 from cortex.ops.facts import replacing
-from cortex.ops.facts.pin import PinFact
+from cortex.ops.facts.pin import PinFact, explain_absence
 from cortex.ops.facts.read import ShowFact
 from cortex.ops.facts.share_request import SharedFact, SharePrivate
 from cortex.ops.facts.write import RetractFact, ReviseFact
@@ -55,6 +56,8 @@ def read_text_stamp(tx: Tx, fact_id: str) -> int:
 
 
 def list_endorsed(case: ReviewCase, action: ActionName) -> Sequence[FactRow]:
+    if case.is_proposal:
+        return ()  # The ledger records the admission. A vote would begin a new tally, without its supporters.
     if action == "keep":
         return [row for row in case.rows if row.holds]
     return case.rows[:1] if action in ("merge", "pin", *REVISING) else ()
@@ -84,6 +87,8 @@ class CaseChanges:
         if action in ("retract", "discard"):
             await self._retract(first)
             return f"Retracted {shorten_id(first.id)}."
+        if case.is_proposal:
+            return await self._admit(first, text, pin=action == "pin")
         if action == "keep" and first.awaits_sharing and case.kind == "unshared":
             return await self._keep_private(first)
         if action in ("keep", "pin"):
@@ -125,6 +130,31 @@ class CaseChanges:
         # Cortex may have guessed the same pair. A link between the two databases is stored in the private one.
         self._mark(max(marked.file, newer.file), newer.id, newer.project, marked.id[-decisions.ENDING_DIGITS :])
         return summary
+
+    async def _admit(self, row: FactRow, text: str | None, *, pin: bool) -> str:
+        ctx = self.files.contexts[row.file]
+        revision = row.revision
+        if text is not None:
+            revision = (await self.files.ctx.call(ReviseFact(id=row.id, if_revision=revision, content=text))).revision
+        olds = self.case.displaced
+        displaced = frozenset((old.id, old.revision) for old in olds)
+        fact = await ctx.journal.commit(
+            ProposalAdmitted(
+                actor=ctx.caller.actor, at=ctx.now(), fact_id=row.id, if_revision=revision, displaced=displaced
+            )
+        )
+        await self._note_revision(row)
+        await self._mark_reviewed(row)
+        for old in olds:
+            if (await self._read(old)).revision != old.revision:  # the earlier value of a key needs no revision
+                await self._note_revision(old)
+                await self._mark_reviewed(old)
+        if (pin and (await self._call(PinFact(id=row.id))).changed) or (await self._read(row)).pinned:
+            self.add_step(row, StepKind.PINNED)
+        if reason := await ctx.database.read(lambda tx: explain_absence(tx, fact, fact.id, ctx.now())):
+            self.notes.append(f"{shorten_id(fact.id)} is not in briefings yet: {reason}.")
+        replaced = f" It replaces {', '.join(shorten_id(old.id) for old in olds)}." if olds else ""
+        return f"Admitted {shorten_id(fact.id)}.{replaced}"
 
     async def _share(self, row: FactRow) -> str:
         """Move a fact to the shared database. That erases it here, so no undo step remains."""

@@ -157,7 +157,7 @@ def _resolve_ending(reader: RowReader, ctx: Context, ending: str) -> list[str]:
 
 def _read_holding(reader: RowReader, gone_names: GoneNames) -> list[FactRow]:
     reader.load(gone_names)
-    return [row for row in map(reader.get, gone_names) if row and row.holds]
+    return [row for row in map(reader.get, gone_names) if row and row.holds and not row.is_proposal]
 
 
 async def _find_stale(
@@ -211,6 +211,8 @@ def _make_item(files: ReviewFiles, reader: RowReader, case: ReviewCase, states: 
         facts = [*map(partial(describe, "older"), case.rows[:-1]), describe("newer", last)]
     elif case.kind == "duplicates":
         facts = [describe("kept", first), *map(partial(describe, "repeat"), case.rows[1:])]
+    elif case.is_proposal:
+        facts = [describe("proposed", first), *map(partial(describe, "replaces"), case.displaced)]
     elif case.kind != "changed":
         facts = [describe("fact", first)]
     elif first.holds:

@@ -8,6 +8,7 @@ from msgspec import Meta, structs
 from cortex.base import limits
 from cortex.base.anchors import SessionChange
 from cortex.db.connect import Tx
+from cortex.memory.admission.policy import has_reviewed
 from cortex.memory.anchors import stored
 from cortex.memory.anchors.briefing import BriefingAnchors, choose_mentioned, choose_nearby
 from cortex.memory.anchors.mentions import find_mentions, find_paths
@@ -105,9 +106,27 @@ async def brief(ctx: Context, request: Recall) -> briefings.Briefing:
             else None
         )
 
-    if cached := await slot.find(briefings.Briefing, renew):
-        return cached
-    return await slot.compute_once(lambda: _build_and_cache(ctx, request, query, slot, budget, embedder_problem))
+    briefing = await slot.find(briefings.Briefing, renew) or await slot.compute_once(
+        lambda: _build_and_cache(ctx, request, query, slot, budget, embedder_problem)
+    )
+    if words or ctx.caller.grant.is_user_view or not ctx.database.try_read_cached(has_reviewed):
+        return briefing
+    return await _mention_proposals(ctx, query, briefing)
+
+
+async def _mention_proposals(ctx: Context, query: OpenQuery, briefing: briefings.Briefing) -> briefings.Briefing:
+    """Tell a maintainer of waiting proposals. A client without hooks begins its session with this briefing."""
+    from cortex.memory.admission import proposals  # most databases have only open projects
+    from cortex.ops.admission.writers import may_review
+
+    def count(tx: Tx) -> int:
+        return len(proposals.list_waiting(tx, query.filters, ctx.now())) if may_review(tx, ctx.caller.grant) else 0
+
+    if not (waiting := await ctx.database.read(count)):
+        return briefing
+    facts = [briefings.restore_fact(fact) for fact in briefing.facts]
+    note = f"{proposals.describe_queue(waiting)} Tell the user; do not run it yourself."
+    return briefings.rebuild_briefing(briefing, facts, [note], has_query=False)
 
 
 async def _build_and_cache(

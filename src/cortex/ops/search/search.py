@@ -16,6 +16,7 @@ from cortex.memory.anchors import stored
 from cortex.memory.anchors.mentions import find_paths
 from cortex.memory.background import backlog
 from cortex.memory.learned.opening import open_records
+from cortex.memory.model import HOW_TO_VOTE, PROPOSED
 from cortex.memory.runtime.answer_cache import CachedResult, read_last_row
 from cortex.memory.runtime.recent_additions import list_result_triggers
 from cortex.memory.search import cache_rerank, cache_revalidate, near_duplicates, relevance, search, session_questions
@@ -129,6 +130,8 @@ async def run_query(ctx: Context, request: SearchFacts, query: OpenQuery) -> Sea
         result = structs.replace(result, notes=[*result.notes, split])
     if result.hits and await learned.has_learned(query.sources):
         result = structs.replace(result, hits=await _add_assessment_caveats(query, result.hits))
+    if ctx.server is None and any(PROPOSED in hit.fact.caveats for hit in result.hits):
+        result = structs.replace(result, notes=[*result.notes, HOW_TO_VOTE])
     unchecked = [hit.fact for hit in result.hits if hit.fact.meta and not hit.fact.anchors]
     if unchecked and (states := await check_facts(ctx, unchecked)):
         hits = [

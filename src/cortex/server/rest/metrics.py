@@ -21,7 +21,9 @@ from cortex.base.version import __version__
 from cortex.db.connect import Tx
 from cortex.errors import CortexError, Forbidden, NotFound
 from cortex.ledger import chain
+from cortex.memory.admission import proposals
 from cortex.memory.background import backlog
+from cortex.memory.lookup import Filters
 from cortex.ops.node.api_key_cache import ApiKeyAccess
 from cortex.ops.node.backup_status import BackupStatus, read_backup_status
 from cortex.ops.verification import run_history
@@ -72,16 +74,18 @@ class MetricsPart:
             metrics.DISK_FREE.clear()
         try:
             async with asyncio.timeout(METRICS_READ_SECONDS):
-                entries, verified, pending = await self._app.context.database.read(_read_statistics)
+                entries, verified, pending, proposed = await self._app.context.database.read(_read_statistics)
         except (CortexError, TimeoutError):
             metrics.LEDGER_ENTRIES.clear()
             metrics.EMBEDDING_PENDING.clear()
+            metrics.PROPOSALS_WAITING.clear()
             return
         for log, size in entries.items():
             metrics.LEDGER_ENTRIES.labels(log).set(size)
         for log, at in verified.items():
             metrics.LAST_VERIFICATION.labels(log).set(at)
         metrics.EMBEDDING_PENDING.labels().set(pending)
+        metrics.PROPOSALS_WAITING.labels().set(proposed)
 
 
 def record_build() -> None:
@@ -120,13 +124,14 @@ def _set_backup_metrics(status: BackupStatus | None) -> None:
         metrics.LAST_BACKUP.labels().set(times.to_micros(status.succeeded_at) / 1e6)
 
 
-def _read_statistics(tx: Tx) -> tuple[dict[str, int], dict[str, float], int]:
-    """Return each ledger's size and last verification time, and the number of pending embeddings."""
+def _read_statistics(tx: Tx) -> tuple[dict[str, int], dict[str, float], int, int]:
+    """Return each ledger's size and last verification time, and the numbers of pending embeddings and proposals."""
     facts = chain.find_active_log(tx)
     cast = votes.read_state(tx)
     entries = {"transactions": facts.size if facts else 0, "votes": cast.size if cast else 0}
     verified = {run.log: times.to_micros(run.at) / 1e6 for run in run_history.list_last_runs(tx) if run.damaged is None}
-    return entries, verified, backlog.count_pending(tx)
+    waiting = proposals.list_waiting(tx, Filters(projects=None), times.now())
+    return entries, verified, backlog.count_pending(tx), len(waiting)
 
 
 class _MetricsCollector(Collector):

@@ -1,0 +1,35 @@
+"""The sentence that says who admitted a fact, or what a proposal waits for."""
+
+from typing import Any
+
+from cortex.base.ids import shorten_id
+from cortex.db.connect import Tx
+from cortex.ledger.mark_entries import ADMITTED
+from cortex.memory import audience
+from cortex.memory.admission import actors, proposals
+from cortex.memory.model import HOW_TO_VOTE, Fact
+
+_LATEST_MARK = (
+    "SELECT actor, ts, substr(digest, 25) > zeroblob(8) FROM transactions WHERE subject = ? ORDER BY digest DESC"
+)
+
+
+def describe_admission(tx: Tx, fact: Fact, now: str) -> str | None:
+    record = proposals.read_proposed(fact.meta)
+    if record is None:
+        mark: Any = tx.execute(_LATEST_MARK, (ADMITTED + fact.id[8:],)).fetchone()
+        return f"Admitted by {actors.describe_admitter(mark[0])} on {mark[1][:10]}." if mark and mark[2] else None
+    author = f"Proposed by {audience.describe_person(tx, record.by)}."
+    if fact.retired_at is not None or (fact.valid_until or "~") <= now:
+        return f"{author} It was not admitted."
+    if reason := explain_need_of_maintainer(tx, fact, now):
+        return f"{author} Only a maintainer can admit it, because {reason}."
+    return f"{author} {HOW_TO_VOTE}"
+
+
+def explain_need_of_maintainer(tx: Tx, proposal: Fact, now: str) -> str | None:
+    """Say why votes cannot admit a proposal. They never end a fact that is in force."""
+    if proposal.valid_from > now:
+        return "it begins in the future"
+    in_force = proposals.list_displaced(tx, proposal, now)
+    return f"it replaces {', '.join(shorten_id(old.id) for old in in_force)}" if in_force else None

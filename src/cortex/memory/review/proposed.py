@@ -1,0 +1,50 @@
+"""The review cases of a reviewed project's proposals. They have a kind that older clients can decode and decide."""
+
+from collections.abc import Iterable, Iterator
+
+from cortex.base.plurals import format_count
+from cortex.memory import audience, lookup
+from cortex.memory.admission import proposals
+from cortex.memory.review.cases import ReviewCase, make_case
+from cortex.memory.review.rows import FactRow, RowReader
+
+# The queue has the oldest proposals, up to this number. Deciding them brings up the next ones.
+PROPOSALS_MAX = 1_000
+
+
+def read_waiting(reader: RowReader) -> list[FactRow]:
+    """Read the proposals that need a decision, at any age."""
+    tx, filters = reader.sources[0]
+    fact_ids = proposals.list_waiting(tx, filters, reader.now)[:PROPOSALS_MAX]
+    reader.load(fact_ids)
+    return [row for row in map(reader.get, fact_ids) if row]
+
+
+def find_cases(reader: RowReader, rows: Iterable[FactRow]) -> Iterator[ReviewCase]:
+    for row in dict.fromkeys(rows):
+        if row.is_proposal and (row.holds or row.valid_from > reader.now):
+            yield _make_case(reader, row)
+
+
+def _make_case(reader: RowReader, row: FactRow) -> ReviewCase:
+    tx = reader.sources[row.file].tx
+    fact = lookup.get_revision(tx, row.row_id)
+    record = proposals.read_proposed(fact.meta)
+    assert record is not None, "the row is a proposal"
+    olds = [old.id for old in proposals.list_displaced(tx, fact, reader.now)]
+    displaced = tuple(filter(None, map(reader.get, olds)))
+    sentences = [
+        f"Proposed by {audience.describe_person(tx, record.by)}. Other people's agents are not briefed with it."
+    ]
+    if row.type == audience.PREFERENCE:
+        sentences.append("A preference also needs a pin for that.")
+    if displaced:
+        sentences.append(f"Accepting it ends {format_count(len(displaced), 'fact')}.")
+    if record.key is not None:
+        sentences.append(f"It gets the key {record.key!r}.")
+    if row.valid_from > reader.now:
+        sentences.append(f"It is valid from {row.valid_from[:10]}.")
+    if row.valid_until is not None:
+        sentences.append(f"It is valid until {row.valid_until[:10]}.")
+    case = make_case("unconfirmed", row, " ".join(sentences))
+    return case._replace(version=(case.version, [(old.id, old.salt) for old in displaced]), displaced=displaced)
