@@ -1,6 +1,7 @@
 """Offline verifier for Cortex ledger bundles and proofs. It needs only Python 3.9 or later.
 
     python verify.py PATH [--trust FILE] [--checkpoint NOTE_FILE]... [--receipts FILE]... [--verdicts] [--json]
+                          [--fact ID]
 
 Tampering is detected by comparing PATH with evidence from elsewhere: trusted keys, an agent's receipts, and saved
 checkpoints (a note, or a witness's file of {"note": ...} lines). In a finding, `id` is the index of a leaf.
@@ -924,13 +925,65 @@ def _follow_proof(hashed: bytes, index: int, size: int, proof: list[bytes]) -> b
     return hashed
 
 
+_CHANGES = {"fact": "stored", "revise": "revised", "retract": "retracted", "erase": "erased"}
+# The subjects of the marks with which a server records admissions. It derives their actor from the credential.
+_ADMITTED = "fffffc30"
+_POLICY_SET = "fffffc31"
+
+
+class _FactTrace:
+    """Reports the entries that concern one fact: its changes, its admission to a reviewed project, and its votes."""
+
+    def __init__(self, name: str) -> None:
+        _require(re.fullmatch("[0-9a-f-]{8,36}", name), "a fact is named by its id, or at least its last 8 digits")
+        self.name = name
+        # The present project of each matching fact.
+        self.projects = dict[str, str]()
+        self.lines = list[str]()
+
+    def add_entry(self, entry: Row) -> None:
+        kind = entry["kind"]
+        subject = entry["subject"] or ""
+        is_set = bool(int((entry["digest"] or "0")[-16:], 16))
+        if kind in _CHANGES and subject.endswith(self.name):
+            self.projects[subject] = entry["project"]
+            digest = f", digest {entry['digest'][:12]}" if entry["digest"] else ""
+            self._add(entry, subject, f"{_CHANGES[kind]} by {entry['actor']}{digest}")
+        elif kind == "rename":
+            self.projects = {
+                fact: entry["project"] if name == subject else name for fact, name in self.projects.items()
+            }
+        elif kind == "import" and subject.startswith(_ADMITTED):
+            fact = entry["digest"][:8] + subject[8:] if entry["digest"] else ""
+            if fact.endswith(self.name):
+                self._add(entry, fact, f"{'admitted' if is_set else 'admission undone'} by {entry['actor']}")
+        elif kind == "import" and subject.startswith(_POLICY_SET):
+            change = "reviewed, which admits every fact but a proposal," if is_set else "open"
+            for fact in [fact for fact, name in self.projects.items() if name == entry["project"]]:
+                self._add(entry, fact, f"its project was made {change} by {entry['actor']}")
+
+    def add_event(self, leaf: Row) -> None:
+        event = leaf["event"]
+        if leaf["kind"] == "vote" and event["fact"].endswith(self.name):
+            vote = f"vote {event['vote']:+d} by {event['agent']}, weight {leaf['weight_e6'] / _UNIT:.3f}"
+            self._add(leaf, event["fact"], f"{vote}, on digest {event['fact_digest'][:12]}")
+
+    def _add(self, leaf: Row, fact: str, text: str) -> None:
+        self.lines.append(f"fact {fact}: {ascii(text)[1:-1]} (entry {leaf['idx']}, {leaf['ts'][:19]}Z)")
+
+    def finish(self, report: Report) -> None:
+        for line in self.lines or [f"fact {self.name}: this log has no entry about it"]:
+            report.say(line, "--")
+
+
 class _Transactions:
     """The checks that are specific to the transactions log: its batches."""
 
     name = "transactions"
     opening = b'{"actor":'
 
-    def __init__(self) -> None:
+    def __init__(self, trace: _FactTrace | None = None) -> None:
+        self.trace = trace
         self.keys = list[tuple[int, Key]]()
         self.batch = (0, 0)
 
@@ -948,6 +1001,8 @@ class _Transactions:
         follows = batch == self.batch or batch[0] == idx == sum(self.batch)
         report.fail("GAP", idx, "a batch is incomplete", unless=follows or idx != log.next or not leaf)
         self.batch = batch
+        if self.trace and leaf:
+            self.trace.add_entry(json.loads(line))
 
     def finish(self, log: _Log, report: Report) -> None:
         report.fail("GAP", log.next, "the last batch is incomplete", unless=sum(self.batch) == log.next)
@@ -991,6 +1046,8 @@ class _Votes:
         event = leaf["event"]
         idx = leaf["idx"]
         _check_signed(line, leaf, self.signatures, report)
+        if self.options.trace:
+            self.options.trace.add_event(leaf)
         if self.rules is None or kind == "genesis":
             return
         ts = _to_micros(leaf["ts"])
@@ -1090,6 +1147,7 @@ class _Options(NamedTuple):
     jobs: int
     signatures: bool
     verdicts: bool
+    trace: _FactTrace | None = None
 
     def make_key_lookup(self, own: list[tuple[int, Key]], origin: str) -> Callable[[int], list[Key]]:
         """Return a function that maps a log size to the valid keys: the trusted ones, or else the log's own."""
@@ -1155,7 +1213,9 @@ def _choose_checker(
     name = document["log"] if "format" in document else (openings or ["transactions"])[0]
     _require(name in ("transactions", "votes"), f"unknown kind of log: {ascii(name)[:80]}")
     report.fail("REFUSED", "-", f"a {name} bundle has leaves of another log", unless=not openings or name in openings)
-    return _Votes(options, signatures if options.signatures else None) if name == "votes" else _Transactions()
+    if name == "votes":
+        return _Votes(options, signatures if options.signatures else None)
+    return _Transactions(options.trace)
 
 
 def _check_log(document: dict[str, Any], options: _Options, report: Report) -> None:
@@ -1184,6 +1244,8 @@ def _check_log(document: dict[str, Any], options: _Options, report: Report) -> N
     evidence += f", {_pluralize(len(options.receipts), 'receipt')}" * bool(options.receipts)
     report.say(f"outside evidence: {evidence}", "ok" if options.notes or options.receipts else "--")
     report.say(f"leaves under a checkpoint: {covered} of {log.size}", "ok" if log.size == covered else "--")
+    if options.trace:
+        options.trace.finish(report)
 
 
 class _Receipt(NamedTuple):
@@ -1509,15 +1571,17 @@ def verify_path(
     jobs: int = 1,
     signatures: bool = True,
     verdicts: bool = False,
+    fact: str | None = None,
 ) -> Report:
     """Check a bundle or proof against the caller's trust file and saved evidence. Never raises for bad input.
 
-    With `jobs` above 1, the signatures of a large votes log are checked in that many processes.
+    With `jobs` above 1, the signatures of a large votes log are checked in that many processes. With `fact`, the
+    report of a valid bundle lists the entries about that fact.
     """
     report = Report()
     try:
         evidence = _read_outside(path, trust, list(checkpoints), list(receipts), report)
-        options = _Options(*evidence, jobs, signatures, verdicts)
+        options = _Options(*evidence, jobs, signatures, verdicts, _FactTrace(fact.lower()) if fact else None)
         with ExitStack() as stack:
             document = _open_bundle(path, stack, report)
             if "log" in document:
@@ -1544,9 +1608,10 @@ def main(argv: list[str] | None = None) -> int:
     parser.add_argument("--jobs", type=int, default=min(4, os.cpu_count() or 1), help="processes that check signatures")
     parser.add_argument("--no-signatures", action="store_true", help="skip the signatures of events")
     parser.add_argument("--verdicts", action="store_true", help="print verdicts and each agent's evidence")
+    parser.add_argument("--fact", metavar="ID", help="list who wrote, admitted or voted on this fact")
     parser.add_argument("--json", action="store_true", help="print the report as JSON")
     args = parser.parse_args(argv)
-    options = {"receipts": args.receipts, "jobs": args.jobs, "verdicts": args.verdicts}
+    options = {"receipts": args.receipts, "jobs": args.jobs, "verdicts": args.verdicts, "fact": args.fact}
     report = verify_path(args.path, args.trust, args.checkpoint, signatures=not args.no_signatures, **options)
     print(json.dumps({"exit": report.exit_code, **vars(report)}) if args.json else report)
     return report.exit_code

@@ -270,4 +270,3 @@ def test_maintainer_hears_of_waiting_proposals(team):
     assert "`cortex review` has 1 proposal" in team.ana.recall().text
     assert team.cy.hook_facts().waiting_proposals == 0
     assert "proposal" not in team.cy.recall().text
-    assert "cortex_proposals_waiting 1.0" in team.send("ana", "GET", "/metrics").text

@@ -45,6 +45,9 @@ class VerifyExternal(Request[ExternalReport], frozen=True, kw_only=True):
     receipts: Annotated[
         list[fields.FilePath], Meta(description="Files with vote receipts that you saved.", max_length=100)
     ] = []
+    fact: Annotated[str, Meta(description="List who wrote, admitted or voted on this fact.", max_length=36)] | None = (
+        None
+    )
 
 
 @operation(
@@ -74,6 +77,7 @@ async def verify_external(ctx: Context, request: VerifyExternal) -> ExternalRepo
         [fields.parse_path(name) for name in request.checkpoint],
         receipts=[fields.parse_path(name) for name in request.receipts],
         jobs=jobs,
+        fact=request.fact,
     )
     status = {0: "valid", 1: "tampered"}.get(report.exit_code, "unchecked")
     return ExternalReport(
