@@ -14,6 +14,7 @@ from cortex.memory.activity import keeping
 from cortex.memory.activity.client_names import identify_client
 from cortex.memory.activity.events import FactRef, RecordedEvent
 from cortex.memory.activity.record import ActivityRecord
+from cortex.memory.admission.policy import AdmissionRule, save_rule
 from cortex.memory.model import StoredFact
 from cortex.ops.agents.agents import AddAgent, ListAgents
 from cortex.ops.agents.trust_level import RevokeAgent, TrustAgent
@@ -69,6 +70,16 @@ def keep(memory: Memory, fact_id: str) -> list[str]:
     notes: list[str] = []
     asyncio.run(cast_person_votes(memory.app.context, {fact_id: 1}, notes=notes))
     return notes
+
+
+def test_store_in_a_reviewed_project_casts_no_vote_of_the_author(memory: Memory) -> None:
+    first = store(memory, CLAUDE)
+    rule = AdmissionRule(pattern="work", admit="reviewed", set_at=times.now(), set_by="lead")
+    asyncio.run(memory.app.context.database.write(lambda tx: save_rule(tx, rule)))
+
+    store(memory, CODEX)
+
+    assert votes(memory, first.id) == {CODEX: 1}
 
 
 def test_duplicate_is_a_vote_of_both_agents(memory: Memory) -> None:

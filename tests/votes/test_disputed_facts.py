@@ -1,6 +1,5 @@
 """Disputed facts leave briefings and prompts. In a reviewed project, one person can neither hide a fact nor add text."""
 
-
 import pytest
 from tests.cluster.sync.sites import Site
 from tests.votes.voting_team import TOOLS
@@ -149,6 +148,7 @@ def test_device_follows_its_hub(team, fact, tmp_path):
     in_open = device.call(Recall()).text
 
     team.review()
+    team.vote("ben", TOOLS[0], team.site.store("Backups run at night").id)  # or the device would fetch no verdicts
     device.sync()
     in_reviewed = device.call(Recall()).text
     device.close()
@@ -170,4 +170,4 @@ def test_reply_says_what_a_proposal_needs(team):
     assert "the verdict verified and a vote for it by 2 more vouched people besides its author" in notes[0]
     assert "by 1 more vouched person besides its author" in notes[1]
     assert last["verdict"] == "verified"
-    assert not any("needs" in note for note in last["notes"])
+    assert last["notes"] == ["These votes have admitted the proposal."]

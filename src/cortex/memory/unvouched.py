@@ -24,7 +24,7 @@ def build_apart_sql(*, may_be_reviewed: bool) -> str:
         return APART
     from cortex.memory.admission import disputes  # most databases have no reviewed project
 
-    return f"({APART} AND {disputes.IS_SUPPORTED} IS NOT 1)"
+    return f"({APART} AND NOT {disputes.IS_SUPPORTED})"
 
 
 def build_unvouched_sql(name: str) -> str:

@@ -20,14 +20,19 @@ IN_REVIEWED = (
 )
 HAS_FEW_OPPONENTS = f"{people.build_count_sql('v.fact', 'v.digest', '-1')} < {people.PEOPLE_MIN}"
 # Votes against a fact do not cancel the support that keeps an unvouched author's fact among the others.
-KEEPS_SUPPORT = f"(NOT v.resolved AND v.vouched_pro AND {IN_REVIEWED})"
+KEEPS_SUPPORT = f"(v.resolved >= 0 AND v.vouched_pro AND {IN_REVIEWED})"
 
 # These conditions are on a revision aliased `r`.
 IS_DISPUTED = select_tally(
     f"iif(v.resolved, v.resolved < 0, {DISPUTED} AND NOT ({IN_REVIEWED} AND {HAS_FEW_OPPONENTS}))",
     f"iif(v.resolved, v.resolved < 0, {DISPUTED_AT_HUB})",
 )
-IS_SUPPORTED = select_tally(KEEPS_SUPPORT, "0")
+# Admission records a text again, so its support may be on an earlier revision than a later objection.
+IS_SUPPORTED = (
+    "EXISTS (SELECT 1 FROM vote_tally AS v CROSS JOIN revision AS same ON same.fact_id = v.fact"
+    " CROSS JOIN transactions AS t ON t.log = same.log AND t.idx = same.idx AND t.digest = v.digest"
+    f" WHERE v.fact = r.fact_id AND same.salt = r.salt AND {KEEPS_SUPPORT})"
+)
 
 
 def withhold_reasons(databases: Sequence[Tx], facts: Sequence[Fact]) -> list[Fact]:

@@ -15,7 +15,7 @@ import msgspec
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Forbidden, NotFound
 from cortex.memory.audience import HOLDER_ID_CHARS
-from cortex.ops.agent_names import format_suffix
+from cortex.ops.agent_names import format_suffix, is_agent_of
 from cortex.ops.agents import key_rotation, persons
 from cortex.ops.context import Context
 from cortex.ops.node_state.api_key_records import read_records
@@ -162,7 +162,7 @@ async def plan_new_agents(ctx: Context, voters: Sequence[str]) -> NewAgents | No
 
     def select(tx: Tx) -> list[str]:
         waiting = [name for name in dict.fromkeys(voters) if is_waiting(tx, name)]
-        if not waiting:
+        if not (waiting and has_records(tx)):
             return []
         holder = read_caller(tx, grant)
         return [name for name in waiting if _is_agent_of(holder, name)] if read_level(tx, holder) in VOUCHED else []
@@ -178,9 +178,10 @@ async def plan_new_agents(ctx: Context, voters: Sequence[str]) -> NewAgents | No
 
 
 def _is_agent_of(holder: Holder, agent: str) -> bool:
-    parts = agent.split("@")
-    is_own = len(parts) == 3 and all(parts) and parts[2] in holder.endings and parts[0] != _PERSON_RECORD
-    return is_own or agent in holder.bound_agents
+    if agent in holder.bound_agents:
+        return True
+    is_record = agent.startswith(f"{_PERSON_RECORD}@")
+    return not is_record and any(is_agent_of(ending, agent) for ending in holder.endings)
 
 
 def _encode(names: Sequence[str]) -> str:

@@ -7,6 +7,7 @@ from cortex.db.connect import Tx, query_value
 from cortex.errors import CortexError
 from cortex.memory import lookup, vote_target
 from cortex.memory.admission import people, policy
+from cortex.memory.admission.describing import explain_need_of_maintainer
 from cortex.memory.admission.proposals import read_proposed
 from cortex.ops.agent_names import add_suffix
 from cortex.ops.agents import persons, vouching
@@ -30,6 +31,8 @@ async def add_key_holder(ctx: Context, votes: Sequence[NewVote], names: list[str
         return names
 
     def rename(tx: Tx) -> list[str]:
+        if not _people_matter(tx):
+            return names
         holder = vouching.read_caller(tx, grant)
         return [_choose_name(ctx, tx, holder, vote, name) for vote, name in zip(votes, names, strict=True)]
 
@@ -70,7 +73,9 @@ def list_people_notes(tx: Tx, tally: Tally, agent: str, vote: int, at: str) -> l
     if query_value(tx, _HOLDER, (agent, at)) is None:
         notes.append(f"this vote counts for no person, because {agent} is not tied to one sign-in or API key")
     proposed = read_proposed(fact.meta)
-    if proposed is not None:
+    if proposed is not None and (obstacle := explain_need_of_maintainer(tx, fact, at)):
+        notes.append(f"only a maintainer can admit this proposal, because {obstacle}")
+    elif proposed is not None:
         supporters = people.count_people(tx, fact.id, digest, 1, besides=proposed.by)
         if needs := _list_needs(tally, "verified", supporters, " besides its author"):
             notes.append(f"unless a maintainer accepts it, this proposal needs {needs}")
