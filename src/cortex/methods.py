@@ -1347,6 +1347,7 @@ class Methods:
         trust: str | None = None,
         checkpoint: list[str] | None = None,
         receipts: list[str] | None = None,
+        fact: str | None = None,
     ) -> ExternalReport:
         """Verify an exported ledger, votes log or proof.
 

@@ -39,12 +39,13 @@ class Attempt:
         self.notes.write_text(f"# Parcels\n\n{WRONG}\n\n# Invoices\n\n{WRONG}\n")
         return self.ben.import_files([str(self.notes)], name="notes.md", **options)
 
-    def import_export(self, **options):
-        """Import an export in which the rule has a later revision."""
+    def import_export(self, project=SHOP, **options):
+        """Import an export in which the rule has another text."""
         path = self.team.root / "export.jsonl"
+        path.unlink(missing_ok=True)
         self.ben.export_facts(str(path))
         path.write_text(path.read_text().replace(RULE, WRONG))
-        return self.ben.import_files([str(path)], **options)
+        return self.team.open("ben", project=project).import_files([str(path)], **options)
 
     def import_edited_markdown(self):
         folder = self.team.root / "exported"
@@ -57,6 +58,10 @@ class Attempt:
         self.team.ana.trust_agent("ben", level="trusted")
         for tool in ("one", "two", "three", "four"):
             self.ben.vote(fact_id, vote, agent=tool, reason=WRONG)
+
+    def link_to_a_deleted_file(self):
+        self.ben.link_team_files(links=[TeamLink(fact=self.rule, file=FILE, revision=1)])
+        self.team.ci.update_team_memory(repository=SHOP, commit=COMMIT, seconds=1, files=[], deleted=[FILE])
 
     def decide(self, call):
         [item] = self.team.list_proposals()
@@ -117,7 +122,7 @@ ATTEMPTS = {
         refused(lambda a: a.ben.forget(a.rule)),
         refused(lambda a: a.ben.forget(a.proposal)),
         refused(lambda a: a.team.ci.forget(a.section.id)),
-        lambda a: a.ben.forget(a.ben.store(RULE, key="invoices.old").id),
+        lambda a: a.ben.forget(a.ben.store(RULE).id),
     ],
     "memory.relate": [lambda a: a.ben.relate("old invoices", "are", "deleted after a year")],
     "transfer.import": [
@@ -125,7 +130,7 @@ ATTEMPTS = {
         Attempt.import_export,
         Attempt.import_edited_markdown,
         lambda a: a.import_export(all_projects=True),
-        lambda a: a.team.open("ben", project=WIKI).import_files([_export_changed(a)], all_projects=True),
+        lambda a: a.import_export(WIKI, all_projects=True),
         refused(lambda a: a.import_edit(end_missing=True)),
         refused(lambda a: a.import_edit(published={SHOP: COMMIT})),
     ],
@@ -133,7 +138,7 @@ ATTEMPTS = {
     "transfer.update_followed": [
         refused(lambda a: a.ben.update_followed(entries=[FollowedEntry(id=ids.uuid8("notes.md"), is_followed=False)]))
     ],
-    "team.link": [lambda a: _link_and_publish_without_the_file(a)],  # noqa: PLW0108 - it is defined below
+    "team.link": [Attempt.link_to_a_deleted_file],
     "team.update": [
         refused(
             lambda a: a.ben.update_team_memory(
@@ -171,18 +176,6 @@ ATTEMPTS = {
 }
 # A device's uploads are tested in tests/cluster/sync/test_project_policy.py.
 SYNC_OPERATIONS = {"hub.sync"}
-
-
-def _export_changed(attempt):
-    path = attempt.team.root / "export.jsonl"
-    attempt.ben.export_facts(str(path))
-    path.write_text(path.read_text().replace(RULE, WRONG))
-    return str(path)
-
-
-def _link_and_publish_without_the_file(attempt):
-    attempt.ben.link_team_files(links=[TeamLink(fact=attempt.rule, file=FILE, revision=1)])
-    attempt.team.ci.update_team_memory(repository=SHOP, commit=COMMIT, seconds=1, files=[], deleted=[FILE])
 
 
 def read_told(memory):

@@ -110,9 +110,9 @@ def test_labels_contain_no_client_input(node: InProcessNode) -> None:
 
 
 def test_waiting_proposals_are_counted(node: InProcessNode) -> None:
-    node.post("/v1/projects/shop/policy", json={"admit": "reviewed", "yes": True}).raise_for_status()
+    node.ask("POST", "/v1/projects/shop/policy", json={"admit": "reviewed", "yes": True}).raise_for_status()
     writer = node.key(name="ben", scopes=["write"])
 
-    node.post("/v1/facts", json={"content": "Refunds need approval", "project": "shop"}, headers=writer)
+    node.ask("POST", "/v1/facts", json={"content": "Refunds need approval", "project": "shop"}, headers=writer)
 
     assert read_metrics(node)["cortex_proposals_waiting[]"] == 1

@@ -1,5 +1,6 @@
 """The conversion of writes to proposals, for callers who are not maintainers."""
 
+from collections import defaultdict
 from collections.abc import Sequence
 from functools import cache
 from typing import Any
@@ -35,17 +36,20 @@ def propose_facts(
     is_reviewed = cache(lambda project: policy.is_reviewed(tx, project))
 
     @cache
-    def map_own_keys(project: str) -> dict[str | None, Fact]:
-        ids = proposals.list_undecided(tx, now, _OWN_KEYED, {"project": project, "person": person})
-        own = (lookup.get_current(tx, fact_id) for fact_id in ids)
-        return {record.key: fact for fact in own if (record := proposals.read_proposed(fact.meta))}
+    def map_own_keys(project: str) -> dict[str | None, list[Fact]]:
+        by_key = defaultdict(list)
+        for fact_id in proposals.list_undecided(tx, now, _OWN_KEYED, {"project": project, "person": person}):
+            fact = lookup.get_current(tx, fact_id)
+            if record := proposals.read_proposed(fact.meta):
+                by_key[record.key].append(fact)
+        return by_key
 
     def propose(new: RevisionContent) -> RevisionContent:
         if not is_reviewed(new.project) or (not new.replaces and facts.find_duplicate(tx, new, now, actor)):
             return new
         olds = [lookup.get_current(tx, fact_id) for fact_id in new.replaces]
-        if new.key is not None and (earlier := map_own_keys(new.project).get(new.key)):
-            olds.append(earlier)
+        if new.key is not None:  # a fact is replaced only once, even if a batch has several values of its key
+            olds += map_own_keys(new.project).pop(new.key, [])
         return _defer_effects(tx, new, Proposed(by=person), olds)
 
     return tuple(map(propose, all_new))
