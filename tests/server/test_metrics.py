@@ -110,7 +110,8 @@ def test_labels_contain_no_client_input(node: InProcessNode) -> None:
 
 
 def test_waiting_proposals_are_counted(node: InProcessNode) -> None:
-    node.ask("POST", "/v1/projects/shop/policy", json={"admit": "reviewed", "yes": True}).raise_for_status()
+    admin = node.key(name="ana", scopes=["admin"])
+    node.ask("POST", "/v1/projects/shop/policy", json={"admit": "reviewed", "yes": True}, headers=admin)
     writer = node.key(name="ben", scopes=["write"])
 
     node.ask("POST", "/v1/facts", json={"content": "Refunds need approval", "project": "shop"}, headers=writer)
