@@ -6,6 +6,7 @@ from msgspec import structs
 
 from cortex.db.connect import Tx
 from cortex.memory.admission import people, policy
+from cortex.memory.admission.support import IN_REVIEWED, KEEPS_SUPPORT
 from cortex.memory.model import Fact
 from cortex.memory.tally_sql import DISPUTED, DISPUTED_AT_HUB, select_tally
 
@@ -13,26 +14,22 @@ from cortex.memory.tally_sql import DISPUTED, DISPUTED_AT_HUB, select_tally
 WITHHELD_AGENT = "someone"
 WITHHELD_REASON = "see the votes on this fact"
 
-# These conditions are on a tally aliased `v`.
-IN_REVIEWED = (
-    f"(SELECT {policy.build_is_reviewed_sql('place.name')} FROM fact AS voted"
-    " CROSS JOIN project AS place ON place.id = voted.project_id WHERE voted.id = v.fact)"
-)
-HAS_FEW_OPPONENTS = f"{people.build_count_sql('v.fact', 'v.digest', '-1')} < {people.PEOPLE_MIN}"
-# Votes against a fact do not cancel the support that keeps an unvouched author's fact among the others.
-KEEPS_SUPPORT = f"(v.resolved >= 0 AND v.vouched_pro AND {IN_REVIEWED})"
+# True if too few people voted against tally `v`.
+_HAS_FEW_OPPONENTS = f"{people.build_count_sql('v.fact', 'v.digest', '-1')} < {people.PEOPLE_MIN}"
 
-# These conditions are on a revision aliased `r`.
+# True if revision `r` is left out of briefings.
 IS_DISPUTED = select_tally(
-    f"iif(v.resolved, v.resolved < 0, {DISPUTED} AND NOT ({IN_REVIEWED} AND {HAS_FEW_OPPONENTS}))",
+    f"iif(v.resolved, v.resolved < 0, {DISPUTED} AND NOT ({IN_REVIEWED} AND {_HAS_FEW_OPPONENTS}))",
     f"iif(v.resolved, v.resolved < 0, {DISPUTED_AT_HUB})",
 )
-# Admission records a text again, so its support may be on an earlier revision than a later objection.
-IS_SUPPORTED = (
-    "EXISTS (SELECT 1 FROM vote_tally AS v CROSS JOIN revision AS same ON same.fact_id = v.fact"
-    " CROSS JOIN transactions AS t ON t.log = same.log AND t.idx = same.idx AND t.digest = v.digest"
-    f" WHERE v.fact = r.fact_id AND same.salt = r.salt AND {KEEPS_SUPPORT})"
-)
+
+
+def build_device_columns(objection: str) -> tuple[str, str, str]:
+    """Apply these rules to the verdict, vouched sum and objection that a hub sends. A device cannot count people."""
+    verdict = f"iif(v.verdict = 'disputed' AND {IN_REVIEWED} AND {_HAS_FEW_OPPONENTS}, 'contested', v.verdict)"
+    vouched_sum = f"iif({verdict} <> 'disputed' AND {KEEPS_SUPPORT}, max(v.vouched_sum, 1), v.vouched_sum)"
+    withheld = f"json_replace({objection}, '$[0]', '{WITHHELD_AGENT}', '$[1]', '{WITHHELD_REASON}')"
+    return verdict, vouched_sum, f"iif({IN_REVIEWED}, {withheld}, {objection})"
 
 
 def withhold_reasons(databases: Sequence[Tx], facts: Sequence[Fact]) -> list[Fact]:

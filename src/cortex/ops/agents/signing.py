@@ -13,7 +13,7 @@ from cortex.settings import Settings
 from cortex.votes import events, policy
 from cortex.votes import log as logs
 from cortex.votes.apply import Applied
-from cortex.votes.events import Genesis
+from cortex.votes.events import AgentRegistered, Genesis, Signed
 from cortex.votes.keys import agent_keys
 from cortex.votes.keys.admin_key import AdminKeyFile, read_origin
 from cortex.votes.keys.keyring import EventSigner, make_signer, sign
@@ -84,6 +84,23 @@ def _open_matching_key(file: AdminKeyFile, settings: Settings, log: Log) -> Even
             f"copy the right key to that path, or next to it as {file.path.name}.1; a locked key needs its passphrase",
         )
     return make_signer(old_key[1], "agent", old_key[0])
+
+
+def sign_registration(key: EventSigner, event_id: str, origin: str, at: str) -> Signed:
+    """Sign the event that registers a new agent as untrusted."""
+    event = AgentRegistered(
+        admin=None,
+        agent=key.name,
+        at=at,
+        custody=key.custody,
+        id=event_id,
+        key=key.public,
+        log=origin,
+        projects=["*"],
+        trust="untrusted",
+        v=events.VERSION,
+    )
+    return sign(event, key)
 
 
 async def ensure_log(ctx: Context) -> bool:

@@ -216,18 +216,20 @@ async def trust(ctx: Context, request: TrustAgent) -> AgentChange:
     The level of a person or group applies to their present and future agents. Raising a level does not change the
     weight of earlier votes. Lowering it caps their weight at the initial weight of the new level.
     """
-    from cortex.ops.agents import trust_people  # it imports this module
+    from cortex.ops.agents import trust_people  # few commands need it
 
     name = request.name
-    if ":" in name:
-        return await trust_people.set_level(ctx, name, request.level)
-    if not await ctx.database.read(lambda tx: trust_people.is_known_person(tx, name, ctx.now())):
+    if ":" not in name and await ctx.database.read(lambda tx: trust_people.is_known_person(tx, name)):
+        if await ctx.database.read(lambda tx: verdicts.find_agent_like(tx, name)) == name:
+            change = await _set_trust(ctx, name, request.level, "trust set")
+            note = f"this changed only the agent {name}; for all agents of the person, pass person:{name}"
+            return structs.replace(change, notes=[*change.notes, note])
+        name = f"person:{name}"
+    if ":" not in name:
         return await _set_trust(ctx, name, request.level, "trust set")
-    if await ctx.database.read(lambda tx: verdicts.find_agent_like(tx, name)) != name:
-        return await trust_people.set_level(ctx, f"person:{name}", request.level)
-    change = await _set_trust(ctx, name, request.level, "trust set")
-    note = f"this changed only the agent {name}; for all agents of the person, pass person:{name}"
-    return structs.replace(change, notes=[*change.notes, note])
+    record, entry, notes = await trust_people.set_level(ctx, name, request.level)
+    change = await ctx.database.read(lambda tx: build_agent_change(tx, "trust set", record, None, None, entry))
+    return structs.replace(change, notes=notes)
 
 
 class RevokeAgent(Request[AgentChange], frozen=True, kw_only=True):

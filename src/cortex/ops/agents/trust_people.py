@@ -3,22 +3,17 @@
 import asyncio
 from collections.abc import Iterator
 from dataclasses import dataclass
-
-from msgspec import structs
+from typing import NamedTuple
 
 from cortex.base.plurals import format_count
-from cortex.db.connect import Tx, query_integer
-from cortex.errors import Conflict, NotFound
+from cortex.db.connect import Tx, query_integer, query_value
+from cortex.errors import Conflict
 from cortex.ops.agents import key_rotation, persons, registration_notes, signing, vouching
-from cortex.ops.agents.trust_level import AgentChange, build_agent_change
 from cortex.ops.agents.vouching import AGENTS_PER_PERSON_MAX, Holder
 from cortex.ops.context import Context
 from cortex.ops.journal import EventsOrdered, Proposal
-from cortex.ops.node import people
+from cortex.ops.node_state import grants
 from cortex.ops.node_state.api_key_records import read_records
-from cortex.ops.votes.vote_checker import SigningKey, build_registration
-from cortex.votes.apply import Applied
-from cortex.votes.keys.keyring import sign
 from cortex.votes.policy import VOUCHED
 
 _WEIGHTLESS_VOTES = "SELECT count(*) FROM vote_current WHERE agent = ? AND vote <> 0 AND NOT vouched"
@@ -38,9 +33,17 @@ class _Subject:
     has_left: bool = False
 
 
-async def set_level(ctx: Context, name: str, level: str) -> AgentChange:
+class LevelSet(NamedTuple):
+    """The record of a person or group, and the entry of the votes log that set its level."""
+
+    record: str
+    entry: int
+    notes: list[str]
+
+
+async def set_level(ctx: Context, name: str, level: str) -> LevelSet:
     """Set the level of `person:NAME` or `group:NAME`, and of the agents that it covers."""
-    subject = await ctx.database.read(lambda tx: _find_subject(tx, name, ctx.now()))
+    subject = await ctx.database.read(lambda tx: _find_subject(tx, name))
     if subject.has_left and level in VOUCHED:
         raise Conflict(f"cannot vouch for {subject.label}, who has no access", "allow them again, or create a new key")
     async with registration_notes.ensure_votes_log(ctx) as first_use_notes:
@@ -49,47 +52,41 @@ async def set_level(ctx: Context, name: str, level: str) -> AgentChange:
     is_locked = signing.get_admin_key_file(ctx.settings, log.origin).state == "locked"
     at = ctx.now()
 
-    def decide(tx: Tx) -> Proposal[AgentChange]:
+    def decide(tx: Tx) -> Proposal[LevelSet]:
         changes = dict(_list_changes(tx, subject, level))
         notes = [*first_use_notes, *_describe_changes(tx, subject, level, changes)]
         if is_locked and level in VOUCHED:
             notes.append(_LOCKED)
         signed = []
         if persons.read_level(tx, subject.record) is None:
-            signed.append(sign(build_registration(SigningKey(record_key, ctx.new_id()), log.origin, at), record_key))
+            signed.append(signing.sign_registration(record_key, ctx.new_id(), log.origin, at))
         for agent, new_level in (*changes.items(), (subject.record, level)):
             signed.append(vouching.sign_trust(admin, log, agent, new_level, at=at, event_id=ctx.new_id()))
-
-        def build_response(tx: Tx, applied: list[Applied]) -> AgentChange:
-            change = build_agent_change(tx, "trust set", subject.record, None, None, applied[-1].idx)
-            return structs.replace(change, notes=notes)
-
-        return Proposal(EventsOrdered(at=at, events=tuple(signed)), build_response)
+        command = EventsOrdered(at=at, events=tuple(signed))
+        return Proposal(command, lambda tx, applied: LevelSet(subject.record, applied[-1].idx, notes))
 
     return await ctx.journal.commit_events(decide)
 
 
-def is_known_person(tx: Tx, name: str, now: str) -> bool:
-    return vouching.read_key_holder(tx, name) is not None or bool(people.match_people(tx, name, now))
+def is_known_person(tx: Tx, name: str) -> bool:
+    return vouching.read_key_holder(tx, name) is not None or bool(grants.match_person_ids(tx, name))
 
 
-def _find_subject(tx: Tx, name: str, now: str) -> _Subject:
+def _find_subject(tx: Tx, name: str) -> _Subject:
     kind, _, name = name.partition(":")
     if kind == "group":
         # Former members are included, so that lowering the group also lowers the agents that it once covered.
         rows = tx.execute("SELECT person_id FROM person_group WHERE name = ?", (name,)).fetchall()
         members = [vouching.read_signed_in(tx, str(person_id)) for (person_id,) in rows]
         return _Subject(f"the group {name}", vouching.name_group_record(name), members)
-    signed_in = people.match_people(tx, name, now)
     # Anyone may take an API key's name at the provider. A key has no other name, so it has priority.
     if holder := vouching.read_key_holder(tx, name):
         has_left = all(key.revoked_at is not None for key in read_records(tx, name))
         return _Subject(f"the API key {name}", vouching.name_person_record(tx, holder), [holder], has_left)
-    if not signed_in:
-        raise NotFound(f"unknown person {name[:80]!r}", "`cortex key list` and `cortex people list` show the names")
-    person = people.find_person(tx, name, now)
-    holder = vouching.read_signed_in(tx, person.id)
-    return _Subject(person.name, vouching.name_person_record(tx, holder), [holder], person.removed_at is not None)
+    person_id = grants.find_person_id(tx, name)
+    holder = vouching.read_signed_in(tx, person_id)
+    has_left = query_value(tx, "SELECT removed_at FROM person WHERE id = ?", (person_id,)) is not None
+    return _Subject(holder.name, vouching.name_person_record(tx, holder), [holder], has_left)
 
 
 def _list_changes(tx: Tx, subject: _Subject, level: str) -> Iterator[tuple[str, str]]:

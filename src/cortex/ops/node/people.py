@@ -7,8 +7,7 @@ from msgspec import Meta, structs
 
 from cortex.base.result import Result
 from cortex.db.connect import Tx
-from cortex.errors import Conflict, NotFound, Unauthenticated
-from cortex.memory.audience import HOLDER_ID_CHARS
+from cortex.errors import Unauthenticated
 from cortex.ops.context import Context
 from cortex.ops.node import disk_reserve
 from cortex.ops.node_state import grants
@@ -78,7 +77,7 @@ async def list_people(ctx: Context, request: ListPeople) -> People:
 
     def read(tx: Tx) -> People:
         if request.person is not None:
-            return People(people=[find_person(tx, request.person, now)])
+            return People(people=[_find_person(tx, request.person, now)])
         people = _read_people(tx, "1", (), now)
         key_grants = _read_grants(tx, None, now)
         return People(
@@ -124,7 +123,7 @@ async def remove_person(ctx: Context, request: RemovePerson) -> RemovedPerson:
     admin = ctx.caller.describe()
 
     def write(tx: Tx) -> RemovedPerson:
-        person = find_person(tx, request.person, now)
+        person = _find_person(tx, request.person, now)
         removed = structs.replace(person, removed_at=person.removed_at or now, grants=[])
         tx.execute("UPDATE person SET removed_at = ? WHERE id = ?", (removed.removed_at, person.id))
         grants.record_change(tx, "person removed", person=person.name, by=admin, at=now)
@@ -166,7 +165,7 @@ async def allow_person(ctx: Context, request: AllowPerson) -> Person:
         caller = ctx.caller.grant
         if caller.sign_in is not None and grants.find_grant(tx, "id", str(caller.key), now) is None:
             raise Unauthenticated("this sign-in has ended", "ask the server's admin")
-        person = find_person(tx, request.person, now)
+        person = _find_person(tx, request.person, now)
         tx.execute("UPDATE person SET removed_at = NULL WHERE id = ?", (person.id,))
         grants.record_change(tx, "person allowed", person=person.name, by=ctx.caller.describe(), at=now)
         return structs.replace(person, removed_at=None)
@@ -175,20 +174,8 @@ async def allow_person(ctx: Context, request: AllowPerson) -> Person:
         return await ctx.database.write(write)
 
 
-def match_people(tx: Tx, name: str, now: str) -> list[Person]:
-    """Find people by name or id. The full id wins, because a person may have chosen another's id as their name."""
-    by_name = f"lower(?) IN (lower(name), substr(id, 1, {HOLDER_ID_CHARS}))"
-    return _read_people(tx, "id = ?", (name,), now) or _read_people(tx, by_name, (name,), now)
-
-
-def find_person(tx: Tx, name: str, now: str) -> Person:
-    people = match_people(tx, name, now)
-    if not people:
-        raise NotFound(f"unknown person {name[:80]!r}", "`cortex people list` shows everyone who has signed in")
-    if len(people) > 1:
-        ids = ", ".join(person.id for person in people)
-        raise Conflict(f"several people match {name[:80]!r}", f"pass one of these ids: {ids}")
-    return people[0]
+def _find_person(tx: Tx, name: str, now: str) -> Person:
+    return _read_people(tx, "id = ?", (grants.find_person_id(tx, name),), now)[0]
 
 
 def _read_people(tx: Tx, condition: str, values: tuple[str, ...], now: str) -> list[Person]:

@@ -9,7 +9,8 @@ import msgspec
 from msgspec import Struct, structs
 
 from cortex.db.connect import Tx, query_value
-from cortex.errors import Forbidden
+from cortex.errors import Conflict, Forbidden, NotFound
+from cortex.memory.audience import HOLDER_ID_CHARS
 from cortex.ops.node_state.api_key_records import ApiKeyRecord, KeysChanged
 from cortex.ops.permissions import Scope
 
@@ -76,6 +77,24 @@ def save_person(tx: Tx, issuer: str, subject: str, name: str, now: str, *, is_ve
         (person_id, issuer, subject, name, now),
     )
     return name
+
+
+def match_person_ids(tx: Tx, name: str) -> list[str]:
+    """Find people by name or id. The full id wins, because a person may have chosen another's id as their name."""
+    if query_value(tx, "SELECT 1 FROM person WHERE id = ?", (name,)):
+        return [name]
+    by_name = f"lower(?) IN (lower(name), substr(id, 1, {HOLDER_ID_CHARS}))"
+    rows = tx.execute(f"SELECT id FROM person WHERE {by_name} ORDER BY lower(name), id", (name,))
+    return [str(person_id) for (person_id,) in rows]
+
+
+def find_person_id(tx: Tx, name: str) -> str:
+    ids = match_person_ids(tx, name)
+    if not ids:
+        raise NotFound(f"unknown person {name[:80]!r}", "`cortex people list` shows everyone who has signed in")
+    if len(ids) > 1:
+        raise Conflict(f"several people match {name[:80]!r}", f"pass one of these ids: {', '.join(ids)}")
+    return ids[0]
 
 
 def save_groups(tx: Tx, person_id: str, groups: tuple[str, ...]) -> None:

@@ -7,8 +7,7 @@ from msgspec import Meta
 
 from cortex.base.result import Result
 from cortex.db.connect import Tx, query_integer, query_value
-from cortex.memory import change_versions, lookup
-from cortex.memory.admission import disputes
+from cortex.memory import change_versions, lookup, projects
 from cortex.memory.state_records import EARLY_OBJECTIONS, VERDICT_CURSOR
 from cortex.memory.unvouched import build_unvouched_sql
 from cortex.ops import fields
@@ -22,18 +21,9 @@ PAGE_EVENTS = 2_000
 # is added to the first part, since a rule changes the tallies too.
 _FIRST_CURSOR = "0-0-"
 
-# A device cannot count people, so the hub applies the rules of reviewed projects to the tallies that it sends.
-_VERDICT = (
-    f"iif(v.verdict = 'disputed' AND {disputes.IN_REVIEWED} AND {disputes.HAS_FEW_OPPONENTS}, 'contested', v.verdict)"
-)
-_VOUCHED_SUM = f"iif({_VERDICT} <> 'disputed' AND {disputes.KEEPS_SUPPORT}, max(v.vouched_sum, 1), v.vouched_sum)"
-_OBJECTION = (
-    f"iif({disputes.IN_REVIEWED}, json_replace({lookup.OBJECTION},"
-    f" '$[0]', '{disputes.WITHHELD_AGENT}', '$[1]', '{disputes.WITHHELD_REASON}'), {lookup.OBJECTION})"
-)
 _TALLIES = (
-    f"SELECT v.fact, lower(hex(v.digest)), {_VERDICT}, v.resolved, v.sigma_e6, v.tenths, {_VOUCHED_SUM},"
-    f" iif(v.counted_con, {_OBJECTION}, NULL) FROM vote_tally AS v WHERE v.fact IN"
+    "SELECT v.fact, lower(hex(v.digest)), {}, v.resolved, v.sigma_e6, v.tenths, {}, iif(v.counted_con, {}, NULL)"
+    " FROM vote_tally AS v WHERE v.fact IN"
     " (SELECT ifnull(fact_id, event ->> '$.fact') FROM vote_ledger WHERE id > ? AND id <= ?)"
 )
 # The last event that may have changed the tallies of other facts too, such as a change of trust.
@@ -114,7 +104,7 @@ def _read_page(tx: Tx, cursor: str) -> HubVerdicts:
     reset = int(position) > size or _read_hash(tx, int(position)) != hashed
     start = 0 if reset or int(reweighed_then) != reweighed else int(position)
     end = min(size, start + PAGE_EVENTS)
-    rows: Any = tx.execute(_TALLIES, (start, end))
+    rows: Any = tx.execute(_TALLIES.format(*_choose_columns(tx)), (start, end))
     tallies: list[Any] = [[*row[:-1], row[-1] and HubObjection(*msgspec.json.decode(row[-1]))] for row in rows]
     unvouched = tx.execute(f"SELECT g.name FROM vote_agent AS g WHERE {build_unvouched_sql('g.name')}")
     return HubVerdicts(
@@ -124,6 +114,15 @@ def _read_page(tx: Tx, cursor: str) -> HubVerdicts:
         more=end < size,
         reset=reset,
     )
+
+
+def _choose_columns(tx: Tx) -> tuple[str, str, str]:
+    """Return SQL for the verdict, the vouched agents' sum and the objection of tally `v`."""
+    if not projects.may_be_reviewed(tx):
+        return "v.verdict", "v.vouched_sum", lookup.OBJECTION
+    from cortex.memory.admission import disputes  # most databases have no reviewed project
+
+    return disputes.build_device_columns(lookup.OBJECTION)
 
 
 def _read_hash(tx: Tx, position: int) -> str:

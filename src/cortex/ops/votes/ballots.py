@@ -12,16 +12,14 @@ from cortex.base import limits
 from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.errors import Corrupt, CortexError, Invalid, KeyNotValid, NotFound
-from cortex.memory.admission.policy import has_reviewed
 from cortex.ops import fields, refuse_secrets
 from cortex.ops.agent_names import qualify_agent
-from cortex.ops.agents import key_rotation, persons, registration_notes, vouching
+from cortex.ops.agents import key_rotation, persons, registration_notes
 from cortex.ops.context import Context
 from cortex.ops.facts import write_guard
 from cortex.ops.journal import EventsOrdered, OutcomeUnknown, Proposal
 from cortex.ops.operation import Access, Cli, Private, Remote, Request, Serving, Steps, Tool, operation
 from cortex.ops.sync_handle import Syncing
-from cortex.ops.votes import voters
 from cortex.ops.votes.tally import Tally, to_tally_fields
 from cortex.ops.votes.vote_checker import (
     DecidedVote,
@@ -224,6 +222,8 @@ async def _append_votes(
     ctx: Context, votes: Sequence[NewVote], key_file: str | None, needs_trust: bool
 ) -> tuple[list[CountedVote], list[Signed]]:
     """Append the votes to the log. Return them, and the events that registered new agents as untrusted."""
+    from cortex.ops.votes import voters  # every MCP server imports this module, and few of them vote
+
     key = None if key_file is None else await asyncio.to_thread(load_key_file, key_file, votes[0].agent)
     ballots = [decode_ballot(vote) for vote in votes]
     at = ctx.now()
@@ -236,11 +236,8 @@ async def _append_votes(
     names = [stand_ins.get(name, name) if ballot is None else name for name, ballot in zip(names, ballots, strict=True)]
     local_voters = [name for name, ballot in zip(names, ballots, strict=True) if ballot is None]
     signing_keys = await load_signing_keys(ctx, local_voters, key)
-    promotion: persons.Promotion | vouching.NewAgents | None = None
-    caller_votes = ctx.caller.actor in local_voters and any(vote.vote for vote in votes)
-    if is_by_maintainer and caller_votes:
-        promotion = await persons.plan_promotion(ctx, required=needs_trust)
-    promotion = promotion or await vouching.plan_new_agents(ctx, local_voters)
+    may_promote = is_by_maintainer and any(vote.vote for vote in votes)
+    promotion = await voters.plan_trust(ctx, local_voters, may_promote=may_promote, required=needs_trust)
     decided_votes: list[DecidedVote] = []
     leaves: list[bytes] = []
     registered: list[Signed] = []
@@ -268,7 +265,7 @@ async def _append_votes(
             vote_entries = applied[-len(decided) :]
             leaves[:] = [one.data for one in vote_entries]
             responses = _build_responses(tx, log, decided, vote_entries)
-            first, *others = responses if is_by_maintainer else _add_people_notes(tx, responses)
+            first, *others = responses if is_by_maintainer else [_add_people_notes(tx, one) for one in responses]
             return [msgspec.structs.replace(first, notes=[*notes, *first.notes]) if notes else first, *others]
 
         return Proposal(EventsOrdered(at=at, events=signed_events, loose=loose), build_response)
@@ -343,11 +340,11 @@ def _build_responses(tx: Tx, log: Log, decided: list[DecidedVote], applied: list
     return responses
 
 
-def _add_people_notes(tx: Tx, votes: list[CountedVote]) -> list[CountedVote]:
-    if not has_reviewed(tx):
-        return votes
-    notes = (voters.list_people_notes(tx, vote, vote.agent, vote.vote, vote.at) for vote in votes)
-    return [msgspec.structs.replace(vote, notes=vote.notes + more) for vote, more in zip(votes, notes, strict=True)]
+def _add_people_notes(tx: Tx, vote: CountedVote) -> CountedVote:
+    from cortex.ops.votes import voters  # see _append_votes
+
+    notes = voters.list_people_notes(tx, vote, vote.agent, vote.vote, vote.at)
+    return msgspec.structs.replace(vote, notes=[*vote.notes, *notes]) if notes else vote
 
 
 def _build_response(tx: Tx, log: Log, vote: DecidedVote, event: Ballot, entry: Applied) -> CountedVote:

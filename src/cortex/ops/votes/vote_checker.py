@@ -16,11 +16,11 @@ from cortex.memory import vote_target
 from cortex.memory.project_access import ProjectAccess
 from cortex.memory.vote_target import VoteTarget
 from cortex.ops import clock_check, consistency, fields, refuse_secrets
-from cortex.ops.agents import derived_keys
+from cortex.ops.agents import derived_keys, signing
 from cortex.ops.context import Context
 from cortex.votes import events, verdicts
 from cortex.votes import log as logs
-from cortex.votes.events import AgentRegistered, Ballot, Signed
+from cortex.votes.events import Ballot, Signed
 from cortex.votes.keys import agent_keys
 from cortex.votes.keys.keyring import EventSigner, make_signer, sign
 from cortex.votes.log import Log
@@ -236,7 +236,7 @@ class VoteChecker:
                 "pass its file with --key, sign the ballot on the machine that has the key, or vote as another agent",
             )
         if name not in self._new and key.register is not None and not _is_agent(self._tx, name):
-            self.registered.append(sign(build_registration(key, self._log.origin, self._at), key.signer))
+            self.registered.append(signing.sign_registration(key.signer, key.register, self._log.origin, self._at))
         self._new[name] = key.signer
         return key.signer
 
@@ -284,22 +284,6 @@ def _is_same_reason(reason: str | None, stored: str | None, *, recorded: bool) -
     if reason is None or not recorded:
         return (reason is not None) == recorded
     return stored in {None, reason}
-
-
-def build_registration(key: SigningKey, origin: str, at: str) -> AgentRegistered:
-    assert key.register is not None
-    return AgentRegistered(
-        admin=None,
-        agent=key.signer.name,
-        at=at,
-        custody=key.signer.custody,
-        id=key.register,
-        key=key.signer.public,
-        log=origin,
-        projects=["*"],
-        trust="untrusted",
-        v=events.VERSION,
-    )
 
 
 async def load_signing_keys(

@@ -63,10 +63,21 @@ def _choose_name(ctx: Context, tx: Tx, holder: vouching.Holder, vote: NewVote, n
     return qualified if vouching.read_level(tx, holder) in VOUCHED else name
 
 
+async def plan_trust(
+    ctx: Context, voters: list[str], *, may_promote: bool, required: bool
+) -> persons.Promotion | vouching.NewAgents | None:
+    """Plan the trust events that precede the votes: for a maintainer who votes by hand, or for new agents."""
+    if may_promote and ctx.caller.actor in voters:
+        return await persons.plan_promotion(ctx, required=required)
+    return await vouching.plan_new_agents(ctx, voters)
+
+
 def list_people_notes(tx: Tx, tally: Tally, agent: str, vote: int, at: str) -> list[str]:
     """Say what the votes in a reviewed project still lack in order to admit or hide a fact."""
+    if vote == 0 or tally.resolved or not policy.has_reviewed(tx):
+        return []
     fact = lookup.get_current(tx, tally.fact)
-    if vote == 0 or tally.resolved or not policy.is_reviewed(tx, fact.project):
+    if not policy.is_reviewed(tx, fact.project):
         return []
     digest = bytes.fromhex(tally.digest)
     notes = []
