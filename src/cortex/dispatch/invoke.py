@@ -5,7 +5,7 @@ import os
 import typing
 from contextvars import ContextVar
 from dataclasses import replace
-from functools import cache
+from functools import cache, partial
 
 import msgspec
 from msgspec import Struct
@@ -20,9 +20,9 @@ from cortex.dispatch.pipeline import run_pipeline
 from cortex.errors import CortexError, Forbidden, Internal, Invalid
 from cortex.memory.state_records import HUB_INFO
 from cortex.ops import consistency, spelling
-from cortex.ops.context import ACTING_CALLER, ActingCaller, Context
+from cortex.ops.context import Context
 from cortex.ops.operation import Operation, Request, decode_custom, encode_custom
-from cortex.ops.permissions import ACTING_KEY, Permissions
+from cortex.ops.permissions import ACTING_KEY, ACTING_WRITER, Permissions
 
 R = typing.TypeVar("R", bound=Struct)
 
@@ -36,7 +36,7 @@ async def invoke(ctx: Context, operation: Operation, request: Struct, *, decoded
     """
     result = "internal"
     acting = ACTING_KEY.set(ctx.caller.grant.key)
-    acting_caller = ACTING_CALLER.set(ActingCaller(ctx.caller, operation.access.publishes))
+    writer = ACTING_WRITER.set(partial(ctx.caller.describe_writer, is_publishing=operation.access.publishes))
     try:
         ctx = confine(ctx)
         permit(ctx.caller.grant, operation)
@@ -67,7 +67,7 @@ async def invoke(ctx: Context, operation: Operation, request: Struct, *, decoded
         raise
     finally:
         ACTING_KEY.reset(acting)
-        ACTING_CALLER.reset(acting_caller)
+        ACTING_WRITER.reset(writer)
         metrics.OPERATIONS.labels(operation.name, ctx.caller.face, result).inc()
 
 

@@ -14,6 +14,7 @@ from cortex.errors import ClockAhead, CortexError, Forbidden
 from cortex.memory import projects
 from cortex.memory.private_record import PrivateLoss
 from cortex.ops import spelling
+from cortex.ops.consistency import has_reviewed_projects
 from cortex.ops.context import Context
 from cortex.ops.operation import Operation
 
@@ -89,8 +90,9 @@ async def _run(ctx: Context, operation: Operation, request: Request[R]) -> R:
     if sync := ctx.sync.current_loop():
         return cast("R", await sync.run_operation(ctx, operation, request))
     response = cast("R", await operation.run(ctx, request))
-    if operation.order == "consensus" and operation.runs_on == "server":  # such as vouching, or a new voting policy
-        from cortex.ops.facts.write_guard import admit_verified  # reads do not need it
+    if operation.order == "consensus" and await has_reviewed_projects(ctx):
+        from cortex.ops.facts import admitting  # most databases have only open projects
 
-        await admit_verified(ctx)
+        # Not only a vote can verify a proposal, but also vouching, or a new voting policy.
+        return cast("R", admitting.report_admissions(response, await admitting.admit_verified(ctx)))
     return response

@@ -57,20 +57,30 @@ def build_briefed_sql(person: str) -> str:
 def _build_author_sql(sender: str) -> str:
     """Return SQL for the person who first wrote the text of revision `r`. Changing a tag does not take it over."""
     recorded = f"""iif(written.number = 1, written.meta ->> '$."{PERSON_KEY}"', NULL)"""
-    attributed = (
+    return (
+        f"(SELECT coalesce({recorded}, {_build_sender_sql(sender)}, '{OWNER}') FROM revision AS written"
+        " WHERE written.fact_id = r.fact_id AND written.content = r.content ORDER BY written.number LIMIT 1)"
+    )
+
+
+def _build_sender_sql(sender: str) -> str:
+    """Return SQL for the person whose credential wrote the ledger entry of `written`, or NULL."""
+    return (
         f"(SELECT iif(a.first <= written.idx AND NOT a.synced, {sender}, NULL) FROM attribution AS a"
         " WHERE a.origin = (SELECT origin FROM ledger_log WHERE id = written.log) AND a.last >= written.idx"
         " ORDER BY a.last LIMIT 1)"
-    )
-    return (
-        f"(SELECT coalesce({recorded}, {attributed}, '{OWNER}') FROM revision AS written"
-        " WHERE written.fact_id = r.fact_id AND written.content = r.content ORDER BY written.number LIMIT 1)"
     )
 
 
 def find_author(tx: Tx, fact: Fact) -> str:
     query = f"SELECT {_build_author_sql(_PERSON)} FROM revision AS r WHERE r.fact_id = ? AND r.number = ?"
     return str(query_value(tx, query, (fact.id, fact.revision)))
+
+
+def find_first_writer(tx: Tx, fact_id: str) -> str:
+    """Return the person who stored a fact. The ledger shows this even after the fact is erased."""
+    query = f"SELECT {_build_sender_sql(_PERSON)} FROM transactions AS written WHERE subject = ? AND kind = 'fact'"
+    return str(query_value(tx, query, (fact_id,)) or OWNER)
 
 
 def record_author(tx: Tx, fact: Fact) -> Fact:

@@ -8,6 +8,7 @@ from typing import Annotated, Literal
 from msgspec import Meta, Struct
 
 from cortex.errors import Unavailable
+from cortex.memory.admission.policy import has_reviewed
 from cortex.memory.state_records import UNSYNCED_RESTORE
 from cortex.ops import journal
 from cortex.ops.context import Context
@@ -98,3 +99,8 @@ def suspend_following() -> Iterator[None]:
         yield
     finally:
         _IS_FOLLOWING_SUSPENDED.reset(token)
+
+
+async def has_reviewed_projects(ctx: Context) -> bool:
+    has_any = ctx.database.try_read_now(has_reviewed)
+    return await ctx.database.read(has_reviewed) if has_any is None else has_any

@@ -5,10 +5,9 @@ import os
 import posixpath
 import threading
 from collections.abc import Awaitable, Callable, Mapping
-from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from msgspec import Struct
 
@@ -33,6 +32,7 @@ from cortex.settings import Settings, project_detection
 from cortex.votes.keys.keyring import Keyring
 
 if TYPE_CHECKING:
+    from cortex.memory.admission.writers import Writer
     from cortex.ops.journal import Journal
     from cortex.ops.node_state.cluster import RunningMember
 
@@ -88,6 +88,14 @@ class Caller:
         # Hooks also call the local server as the owner, but only CLI commands set `alone`.
         return self.face != "rest" or self.alone
 
+    def describe_writer(self, *, is_publishing: bool = False) -> "Writer":
+        from cortex.memory.admission.writers import Writer  # most databases have only open projects
+
+        grant = self.grant
+        return Writer(
+            grant.person_id, grant.key_name, grant.allows("admin"), self.is_model, self.is_person, is_publishing
+        )
+
     def describe(self) -> str:
         """Name the caller for the log, by the credential instead of the name that the caller chose."""
         if self.grant.key is None:
@@ -112,19 +120,6 @@ class Caller:
             return place
         path = project_detection.find_subfolder(Path(place))
         return f"/{path}" if path else place
-
-
-class ActingCaller(NamedTuple):
-    """The caller of the running operation, by whose rights the journal guards reviewed projects."""
-
-    caller: Caller
-    is_publishing: bool = False
-    # True while the server admits verified proposals on its own authority.
-    is_counting_votes: bool = False
-
-
-# `invoke` sets it. It is None for the work that a process does by itself.
-ACTING_CALLER: ContextVar[ActingCaller | None] = ContextVar("acting_caller", default=None)
 
 
 class CodeHandle:

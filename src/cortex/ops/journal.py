@@ -18,11 +18,10 @@ from cortex.memory import change_versions
 from cortex.memory.admission.policy import has_reviewed
 from cortex.memory.state_records import HubInfo
 from cortex.ops import clock_check
-from cortex.ops.context import ACTING_CALLER, ActingCaller
 from cortex.ops.node_state import hub_state
 from cortex.ops.node_state.api_key_records import KeysChanged
 from cortex.ops.node_state.removed_member import MemberRemoved, is_removed
-from cortex.ops.permissions import ACTING_KEY
+from cortex.ops.permissions import ACTING_KEY, ACTING_WRITER
 from cortex.retrieval.index import full_text
 from cortex.settings import Settings
 from cortex.votes import apply
@@ -35,6 +34,9 @@ from cortex.votes.log import Log
 
 if TYPE_CHECKING:
     from cortex.memory.admission.policy import PolicyChanged
+
+if TYPE_CHECKING:
+    from cortex.memory.admission.writers import Writer
 
 # How long a caller waits for a cluster to order its command.
 ORDER_SECONDS = 5.0
@@ -180,9 +182,9 @@ class LocalJournal:
     async def commit(self, command: Command[R]) -> R:
         report_target(self._settings)
         key_id = ACTING_KEY.get()
-        acting = ACTING_CALLER.get()
+        describe_writer = ACTING_WRITER.get()
         result: R = await self._database.write_in_scope(
-            self._open_ledger_writer, lambda end: end.apply(command, key_id, acting)
+            self._open_ledger_writer, lambda end: end.apply(command, key_id, describe_writer)
         )
         self._committed()
         return result
@@ -272,7 +274,7 @@ class _LedgerWriter:
         self._altered: set[str] = set()
         self._spans: list[attribution.KeySpan] = []
 
-    def apply(self, command: Command[R], key_id: str | None, acting: ActingCaller | None) -> R:
+    def apply(self, command: Command[R], key_id: str | None, describe_writer: "Callable[[], Writer] | None") -> R:
         """Make the change and append its entries. `key_id` is the caller's API key, if it has one."""
         if self._hub_key is not None:
             hub_state.check_actor(self._hub_key, command.actor)
@@ -286,10 +288,10 @@ class _LedgerWriter:
         result = command.apply(self._tx, log)
         if self._hub_key is not None:
             hub_state.check_texts(self._tx, self._hub_key, log)
-        if acting is not None and has_reviewed(self._tx):
-            from cortex.ops.admission.guard import guard_command  # most databases have only open projects
+        if describe_writer is not None and has_reviewed(self._tx):
+            from cortex.memory.admission.guard import guard_command  # most databases have only open projects
 
-            guard_command(self._tx, log, acting)
+            guard_command(self._tx, log, describe_writer())
         log.end()
         entries = log.list_command_entries()
         if key_id is not None and entries:

@@ -1,15 +1,19 @@
 """The permissions of a caller: its scope, its project access and the agent that it may act as."""
 
 import itertools
+from collections.abc import Callable
 from contextvars import ContextVar
 from dataclasses import dataclass, replace
-from typing import Literal
+from typing import TYPE_CHECKING, Literal
 
 from cortex.base.user_projects import is_user_project
 from cortex.errors import Forbidden
 from cortex.memory.audience import name_person
 from cortex.memory.project_access import EVERYWHERE, ProjectAccess
 from cortex.settings.project_detection import USER
+
+if TYPE_CHECKING:
+    from cortex.memory.admission.writers import Writer
 
 Scope = Literal["read", "write", "admin"]
 
@@ -158,3 +162,6 @@ EVERYTHING = Permissions()
 # The id of the API key of the running operation. `invoke` sets it and the journal records it, so operations need not
 # pass it on.
 ACTING_KEY: ContextVar[str | None] = ContextVar("acting_key", default=None)
+# Describes the caller of the running operation, for the guard of reviewed projects. It is None for the work that a
+# process does by itself.
+ACTING_WRITER: "ContextVar[Callable[[], Writer] | None]" = ContextVar("acting_writer", default=None)

@@ -13,8 +13,8 @@ from cortex.ledger.mark_entries import FROM_COMMIT
 from cortex.memory import file_parts, team
 from cortex.memory.time_view import compute_effective_now
 from cortex.ops import fields
-from cortex.ops.admission.writers import may_publish, require_publisher
 from cortex.ops.context import Context
+from cortex.ops.facts.write_guard import may_publish, require_publisher
 from cortex.ops.operation import Access, Private, Request, Steps, operation
 
 _IMPORTS = (
@@ -118,6 +118,7 @@ class ReadFollowed(Request[FollowedRecord], frozen=True, kw_only=True):
 async def read_followed(ctx: Context, request: ReadFollowed) -> FollowedRecord:
     """Show the record of a project's followed documents. Cortex calls this to keep them up to date from a clone."""
     project = fields.project_name(ctx, request.project)
+    is_publisher = ctx.caller.grant.allows("write") and await may_publish(ctx, project)
 
     def read(tx: Tx) -> FollowedRecord:
         entries = {} if request.detail == "stamp" else team.read_followed(tx, project)
@@ -125,7 +126,7 @@ async def read_followed(ctx: Context, request: ReadFollowed) -> FollowedRecord:
         return FollowedRecord(
             project=project,
             stamp=team.stamp_followed(tx, project),
-            may_publish=may_publish(tx, ctx.caller.grant, project),
+            may_publish=is_publisher,
             entries=[
                 FollowedEntry(id=key, micros=micros, is_followed=is_on) for key, (micros, is_on) in entries.items()
             ],

@@ -42,7 +42,6 @@ from cortex.memory.changes import facts, import_runs, restored_facts
 from cortex.memory.changes.import_runs import ImportRun
 from cortex.memory.model import RevisionContent
 from cortex.ops import fields, spelling
-from cortex.ops.admission.writers import identify, may_publish
 from cortex.ops.facts import holding_back, write_guard
 from cortex.ops.facts.commands import FactsStored, ImportAdvanced
 
@@ -63,7 +62,7 @@ async def import_file(task: ImportTask) -> FileImported:
             if task.ended:
                 return task.report()
         task.format = await asyncio.to_thread(choose_format, task.path, task.format, task.request.read_options())
-        if not await task.ctx.database.read(lambda tx: may_publish(tx, task.ctx.caller.grant, task.project)):
+        if not await write_guard.may_publish(task.ctx, task.project):
             await _import_proposals(task)
         else:
             await (import_edits.import_edits if task.format == exported.FORMAT else _import_entries)(task)
@@ -140,13 +139,14 @@ async def _open_entries(task: ImportTask) -> Iterator[Entry]:
 async def _import_proposals(task: ImportTask) -> None:
     """Import a file as proposals. That ends no fact, and leaves the record of the project's documents as it is."""
     ctx = task.ctx
+    person = ctx.caller.describe_writer().person
     entries = task.count_remarks(task.read_entries())
     while batch := await asyncio.to_thread(take_batch, entries):
         now = ctx.now()
-        new = tuple(filter(None, await asyncio.to_thread(list, map(partial(_accept_proposal, task, now=now), batch))))
+        new = await asyncio.to_thread(tuple, _accept_proposals(task, batch, person, now))
         duplicates = 0
         if new and not task.request.dry_run:
-            command = FactsStored(actor=ctx.caller.actor, at=now, facts=new, proposer=identify(ctx.caller.grant))
+            command = FactsStored(actor=ctx.caller.actor, at=now, facts=new, proposer=person)
             duplicates = sum(fact.duplicate for fact in await ctx.journal.commit(command))
         task.duplicates += duplicates
         task.stored += len(new) - duplicates
@@ -154,18 +154,17 @@ async def _import_proposals(task: ImportTask) -> None:
         task.notice(f"{task.project} is reviewed, so these facts are proposals until they are admitted")
 
 
-def _accept_proposal(task: ImportTask, entry: Entry, *, now: str) -> RevisionContent | None:
-    new = task.accept(entry, now)
-    if new is None or not isinstance(entry, Item):
-        return None
-    if new.project != task.project:
-        task.skip(entry.where, f"it belongs to {new.project}: import it with that `--project`")
-    elif (entry.origin is not None and entry.origin.retracted) or (new.valid_until or "~") <= now:
-        task.skip(entry.where, "it is not current, and a reviewed project takes only proposals", loss=False)
-    else:
-        values = {name: getattr(new, name) for name in RevisionContent.__struct_fields__}
-        return RevisionContent(**values | {"person": identify(task.ctx.caller.grant)})
-    return None
+def _accept_proposals(task: ImportTask, batch: list[Entry], person: str, now: str) -> Iterator[RevisionContent]:
+    for entry in batch:
+        new = task.accept(entry, now)
+        if new is None or not isinstance(entry, Item):
+            continue
+        if new.project != task.project:
+            task.skip(entry.where, f"it belongs to {new.project}: import it with that `--project`")
+        elif (entry.origin is not None and entry.origin.retracted) or (new.valid_until or "~") <= now:
+            task.skip(entry.where, "it is not current, and a reviewed project takes only proposals", loss=False)
+        else:
+            yield structs.replace(new, person=person)
 
 
 async def _import_entries(task: ImportTask) -> None:

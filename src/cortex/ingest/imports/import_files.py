@@ -23,9 +23,8 @@ from cortex.ingest.imports.memory_access import run_import
 from cortex.ingest.imports.renamed_folders import build_folder_naming, find_own_prefix, refuse_second_names
 from cortex.memory import first_share, projects
 from cortex.ops import fields
-from cortex.ops.admission.writers import require_publisher
 from cortex.ops.context import Context
-from cortex.ops.facts.write_guard import is_device_owner
+from cortex.ops.facts.write_guard import is_device_owner, require_publisher
 from cortex.ops.operation import Access, Cli, Private, Remote, Serving, Steps, Terminal, operation
 
 __all__ = ["FileImported", "ImportFiles", "ImportReport", "Skipped", "import_files"]

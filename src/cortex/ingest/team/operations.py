@@ -25,9 +25,8 @@ from cortex.memory.model import PROPOSED
 from cortex.memory.state_records import ASSESSMENTS
 from cortex.memory.time_view import compute_effective_now
 from cortex.ops import fields
-from cortex.ops.admission.writers import may_publish, require_publisher
 from cortex.ops.context import Context
-from cortex.ops.facts.write_guard import note_first_shares
+from cortex.ops.facts.write_guard import may_publish, note_first_shares, require_publisher
 from cortex.ops.journal import Command
 from cortex.ops.operation import Access, Order, Private, Serving, Steps, operation
 from cortex.ops.private.files import BothFiles
@@ -129,12 +128,10 @@ async def link_team_files(ctx: Context, request: LinkTeamFiles) -> TeamMemory:
 
     def read(tx: Tx) -> tuple[TeamLink, ...]:
         links = tuple(resolve(tx, link) for link in request.links)
-        # A link lets a file end its fact. Without one, the publisher matches the merged file by its text.
-        if not may_publish(tx, ctx.caller.grant, project):
-            return ()
         return tuple(link for link in links if PROPOSED not in lookup.get_current(tx, link.fact).caveats)
 
-    if links := await ctx.database.read(read):
+    # A link lets a file end its fact. Without one, the publisher matches the merged file by its text.
+    if (links := await ctx.database.read(read)) and await may_publish(ctx, project):
         await ctx.journal.commit(TeamFilesLinked(actor=ctx.caller.actor, at=ctx.now(), project=project, links=links))
     return await ctx.call(ReadTeamMemory(project=project))
 

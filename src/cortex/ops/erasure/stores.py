@@ -113,9 +113,9 @@ class LocalStore(Struct, eq=False):
         # Refuse before anything changes. Each transaction checks again, since a colleague may write meanwhile.
         require_own_text(tx, self.ctx.caller.grant.erases_only_for, [*plan.erased, *patterns])
         if has_reviewed(tx):
-            from cortex.ops.admission.guard import require_erasable  # most databases have only open projects
+            from cortex.memory.admission.guard import require_erasable  # most databases have only open projects
 
-            require_erasable(tx, self.ctx.caller, [*plan.erased, *patterns, *plan.shadowed])
+            require_erasable(tx, self.ctx.caller.describe_writer(), [*plan.erased, *patterns, *plan.shadowed])
         return LocalPart(
             self, role, plan.erased, plan.text, plan.projects, plan.first_recorded_at, selected, plan, patterns
         )

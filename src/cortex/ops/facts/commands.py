@@ -76,7 +76,7 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
     def apply(self, tx: Tx, log: LogAppender) -> list[StoredFact]:
         if self.proposer is None:
             return self._store(tx, log)
-        from cortex.ops.admission import proposing  # most databases have only open projects
+        from cortex.ops.facts import proposing  # most databases have only open projects
 
         proposed = proposing.propose_facts(tx, self.facts, self.proposer, actor=log.actor, now=log.ts)
         stored = structs.replace(self, facts=proposed)._store(tx, log)  # noqa: SLF001 - a copy of this command
@@ -274,7 +274,7 @@ class FactRevised(Command[WrittenFact], frozen=True, kw_only=True, tag="fact_rev
         notes = [] if self.is_unchanged else team.describe_revision(tx, fact, log.ts)
         notes += team.describe_endings(tx, [one.id for one in ended], fact.id)
         if PROPOSED in fact.caveats:
-            from cortex.ops.admission.proposing import describe_waiting  # few facts are proposals
+            from cortex.ops.facts.proposing import describe_waiting  # few facts are proposals
 
             notes += describe_waiting(tx, fact, log.ts)
         return structs.replace(answer, replaced=ended, pinned=pins.is_pinned(tx, log, fact.id), notes=notes)

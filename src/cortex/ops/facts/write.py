@@ -38,6 +38,7 @@ from cortex.memory.model import (
 from cortex.memory.personal_preferences import is_about_person
 from cortex.ops import fields, refuse_secrets
 from cortex.ops.anchor_states import attach_anchors, attach_to_all
+from cortex.ops.consistency import has_reviewed_projects
 from cortex.ops.context import Context
 from cortex.ops.facts import anchoring, nearest, preferences, replacing, write_guard
 from cortex.ops.facts.commands import (
@@ -183,7 +184,12 @@ async def _confirm_known(ctx: Context, fact: StoredFact) -> StoredFact:
         return fact
     from cortex.ops.votes.confirming import confirm_known  # imported late for fast start-up
 
-    return await confirm_known(ctx, fact)
+    confirmed = await confirm_known(ctx, fact)
+    if confirmed is not fact and await has_reviewed_projects(ctx):
+        from cortex.ops.facts.admitting import admit_verified  # most databases have only open projects
+
+        await admit_verified(ctx)
+    return confirmed
 
 
 def _is_personal_preference(ctx: Context, request: StoreFact) -> bool:
@@ -392,13 +398,12 @@ async def _revise_version(ctx: Context, request: ReviseFact) -> WrittenFact:
                 after = await anchoring.inherit_in_revision(ctx, before, after, olds, has_votes=has_votes)
         after = structs.replace(after, replaces=tuple(old.id for old in olds))
         if PROPOSAL_KEY in (before.meta or ()) or await write_guard.find_proposer(ctx) is not None:
-            from cortex.ops.admission import revising  # most databases have only open projects
+            from cortex.ops.facts import proposed_revisions, proposing  # most databases have only open projects
 
-            if proposed := await revising.propose_revision(ctx, request, before, after):
+            if proposed := await proposed_revisions.propose_revision(ctx, before, after, request.if_revision):
                 return proposed
-            after = await ctx.database.read(
-                partial(revising.keep_proposed, request=request, before=before, after=after)
-            )
+            keep = partial(proposing.keep_proposed, before=before, after=after, cleared=request.clear)
+            after = await ctx.database.read(keep)
         is_same = request.if_revision in {None, before.revision} and is_unchanged(after, before)
         if request.confirm and ctx.settings.is_private_file and before.revision == 1:
             is_same = False  # A private fact takes no votes, so only a revision records that it is still true.

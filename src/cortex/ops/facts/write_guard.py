@@ -8,10 +8,10 @@ from msgspec import structs
 
 from cortex.base import limits, times
 from cortex.db.connect import Tx, query_value
-from cortex.memory.admission.policy import has_reviewed
-from cortex.memory.audience import name_person
+from cortex.errors import Forbidden
 from cortex.memory.model import Audience, ChangedFact
 from cortex.memory.state_records import HUB_REFUSAL
+from cortex.ops.consistency import has_reviewed_projects
 from cortex.ops.context import Context
 from cortex.ops.journal import Command
 from cortex.ops.node_state import hub_state
@@ -50,25 +50,25 @@ async def find_audience(ctx: Context) -> Audience:
     return "shared" if is_served or await is_database_shared(ctx) else "local"
 
 
-async def has_reviewed_projects(ctx: Context) -> bool:
-    has_any = ctx.database.try_read_now(has_reviewed)
-    return await ctx.database.read(has_reviewed) if has_any is None else has_any
-
-
-async def admit_verified(ctx: Context) -> list[str]:
-    """Admit the proposals that votes have verified, and return their ids."""
+async def may_publish(ctx: Context, project: str) -> bool:
     if not await has_reviewed_projects(ctx):
-        return []
-    from cortex.ops.admission import admitting  # most databases have only open projects
+        return True
+    return await ctx.database.read(partial(ctx.caller.describe_writer().may_publish, project=project))
 
-    return await admitting.admit_verified(ctx)
+
+async def require_publisher(ctx: Context, project: str) -> None:
+    if not await may_publish(ctx, project):
+        raise Forbidden(
+            f"cannot publish files to {project}: the project is reviewed",
+            "a maintainer, or the API key that `cortex project set --publisher` names, publishes merged files",
+        )
 
 
 async def find_proposer(ctx: Context) -> str | None:
     """Return the person whose proposals the caller's facts become in reviewed projects. None if it makes none."""
     if not await has_reviewed_projects(ctx) or ctx.caller.is_person:
         return None
-    return name_person(ctx.caller.grant.person_id, ctx.caller.grant.key_name)
+    return ctx.caller.describe_writer().person
 
 
 async def is_database_shared(ctx: Context) -> bool:

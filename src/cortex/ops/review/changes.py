@@ -17,8 +17,8 @@ from cortex.memory.review import decisions
 from cortex.memory.review.cases import ReviewCase
 from cortex.memory.review.rows import FactRow
 from cortex.memory.review.undo_log import ReviewStep, StepKind
-from cortex.ops.admission.admitting import ProposalAdmitted
 from cortex.ops.facts import replacing
+from cortex.ops.facts.admitting import ProposalAdmitted
 from cortex.ops.facts.pin import PinFact, explain_absence
 from cortex.ops.facts.read import ShowFact
 from cortex.ops.facts.share_request import SharedFact, SharePrivate

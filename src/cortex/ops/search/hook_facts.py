@@ -20,7 +20,6 @@ from cortex.memory.sources import FactSource
 from cortex.memory.team import stamp_followed
 from cortex.memory.time_view import TimeView
 from cortex.ops import fields
-from cortex.ops.admission.writers import may_review
 from cortex.ops.context import Context
 from cortex.ops.operation import Access, Cli, Private, Steps, operation
 from cortex.ops.search import learned
@@ -89,7 +88,7 @@ async def select_hook_facts(ctx: Context, request: SelectHookFacts) -> HookFacts
         if prompt is None and not request.anchored:
             stamp = await ctx.database.read(partial(stamp_followed, project=names[0]))
             selected = structs.replace(selected, followed_stamp=stamp)
-    if selected.waiting_proposals and not await ctx.database.read(partial(may_review, grant=ctx.caller.grant)):
+    if selected.waiting_proposals and not await ctx.database.read(ctx.caller.describe_writer().may_review):
         selected = structs.replace(selected, waiting_proposals=0)
     scores = selected.scores
     if scores is not None and searches is not None and not searches.is_foreign:

@@ -117,10 +117,10 @@ async def brief(ctx: Context, request: Recall) -> briefings.Briefing:
 async def _mention_proposals(ctx: Context, query: OpenQuery, briefing: briefings.Briefing) -> briefings.Briefing:
     """Tell a maintainer of waiting proposals. A client without hooks begins its session with this briefing."""
     from cortex.memory.admission import proposals  # most databases have only open projects
-    from cortex.ops.admission.writers import may_review
 
     def count(tx: Tx) -> int:
-        return len(proposals.list_waiting(tx, query.filters, ctx.now())) if may_review(tx, ctx.caller.grant) else 0
+        may_review = ctx.caller.describe_writer().may_review(tx)
+        return len(proposals.list_waiting(tx, query.filters, ctx.now())) if may_review else 0
 
     if not (waiting := await ctx.database.read(count)):
         return briefing

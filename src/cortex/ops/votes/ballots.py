@@ -16,7 +16,6 @@ from cortex.ops import fields, refuse_secrets
 from cortex.ops.agent_names import qualify_agent
 from cortex.ops.agents import key_rotation, persons, registration_notes
 from cortex.ops.context import Context
-from cortex.ops.facts import write_guard
 from cortex.ops.journal import EventsOrdered, OutcomeUnknown, Proposal
 from cortex.ops.operation import Access, Cli, Private, Remote, Request, Serving, Steps, Tool, operation
 from cortex.ops.sync_handle import Syncing
@@ -195,17 +194,6 @@ async def cast_here_or_at_hub(ctx: Context, votes: list[NewVote], *, needs_trust
 
 async def _cast(
     ctx: Context, votes: Sequence[NewVote], key_file: str | None, *, needs_trust: bool = False
-) -> list[CountedVote]:
-    counted = await _count_votes(ctx, votes, key_file, needs_trust=needs_trust)
-    admitted = await write_guard.admit_verified(ctx)
-    note = "These votes have admitted the proposal."
-    return [
-        msgspec.structs.replace(vote, notes=[*vote.notes, note]) if vote.fact in admitted else vote for vote in counted
-    ]
-
-
-async def _count_votes(
-    ctx: Context, votes: Sequence[NewVote], key_file: str | None, *, needs_trust: bool
 ) -> list[CountedVote]:
     if ctx.keyring.origin is not None:
         try:

@@ -55,10 +55,11 @@ def propose_facts(
     return tuple(map(propose, all_new))
 
 
-def revise_proposal(tx: Tx, before: Fact, after: RevisionContent, cleared: Sequence[str]) -> RevisionContent:
+def keep_proposed(tx: Tx, before: Fact, after: RevisionContent, cleared: Sequence[str]) -> RevisionContent:
     """Keep the revision of a proposal a proposal, whoever makes it."""
     record = proposals.read_proposed(before.meta)
-    assert record is not None, "the caller has checked it"
+    if record is None:
+        return after
     record = structs.replace(record, **{name: None for name in ("key", "thread", "seq") if name in cleared})
     return _defer_effects(tx, after, record, [lookup.get_current(tx, fact_id) for fact_id in after.replaces])
 

@@ -4,6 +4,8 @@ from collections.abc import Sequence
 from functools import cache
 from typing import Any
 
+import msgspec
+
 from cortex.base import limits
 from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx
@@ -11,13 +13,10 @@ from cortex.errors import Forbidden
 from cortex.ledger.chain import LogAppender, PendingEntry
 from cortex.ledger.mark_entries import ADMITTED, FOLLOWS_MOVES, PIN, PROPOSAL
 from cortex.memory import audience, lookup, marks, team
-from cortex.memory.admission import actors, policy, proposals
+from cortex.memory.admission import policy, proposals
+from cortex.memory.admission.writers import Writer
 from cortex.memory.file_parts import FilePart
 from cortex.memory.model import GIT_META_KEY, Fact
-from cortex.ops import fields
-from cortex.ops.admission import writers
-from cortex.ops.context import ActingCaller, Caller
-from cortex.ops.facts.authors import find_author_key
 
 # A suggestion for the review changes no fact, and the other mark only precedes an erasure.
 _HARMLESS_MARKS = (PROPOSAL, FOLLOWS_MOVES)
@@ -26,32 +25,22 @@ _WRITTEN = (
     f"SELECT {audience.IS_PROPOSAL}, r.salt = old.salt, {audience.IS_PROPOSAL.replace('r.meta', 'old.meta')}"
     " FROM revision AS r LEFT JOIN revision AS old ON old.rev = r.parent WHERE r.rev = ?"
 )
-_FIRST_ENTRY = (
-    "SELECT l.origin, t.idx FROM transactions AS t JOIN ledger_log AS l ON l.id = t.log"
-    " WHERE t.subject = ? AND t.kind = 'fact'"
-)
 _TO_OBJECT = "vote against it with a reason, or propose a correction that `replaces` it; a maintainer then decides"
 
 
-def guard_command(tx: Tx, log: LogAppender, acting: ActingCaller) -> None:
+def guard_command(tx: Tx, log: LogAppender, writer: Writer) -> None:
     """Raise Forbidden for a change that the caller may not make. Otherwise record the admissions among the changes."""
     is_reviewed = cache(lambda project: policy.is_reviewed(tx, project))
-
-    @cache
-    def find_admitter(project: str) -> str | None:
-        if acting.is_counting_votes:
-            return actors.BY_VOTES
-        return writers.find_admitter(tx, acting.caller, project, is_publishing=acting.is_publishing)
-
+    name_admitter = cache(lambda project: writer.name_admitter(tx, project))
     admissions = []
     for entry in log.list_command_entries():
         names = (entry.project, entry.subject if entry.kind == "rename" else None)
         project = next((name for name in names if name is not None and is_reviewed(name)), None)
         if project is None:
             continue
-        admitter = find_admitter(project)
+        admitter = name_admitter(project)
         if admitter is None:
-            _check_entry(tx, entry, project, writers.identify(acting.caller.grant))
+            _check_entry(tx, entry, project, writer.person)
         elif entry.kind in ("fact", "revise"):
             admissions.append((entry, admitter))
     _record_admissions(tx, log, admissions)
@@ -82,7 +71,9 @@ def _check_entry(tx: Tx, entry: PendingEntry, project: str, person: str) -> None
             verb = "change" if entry.kind == "revise" else "retract or move"
             raise _refuse(f"{verb} fact {shorten_id(subject)}", project, _TO_OBJECT)
     elif entry.kind == "erase":
-        if _find_first_writer(tx, subject) != person:  # `require_erasable` has checked the texts, which are now gone
+        if (
+            audience.find_first_writer(tx, subject) != person
+        ):  # `require_erasable` has checked the texts, which are now gone
             raise _refuse(f"erase fact {shorten_id(subject)}", project, _TO_OBJECT)
     elif entry.kind != "import" or not subject.startswith(_HARMLESS_MARKS):
         action = "pin or unpin a fact" if subject.startswith(PIN) else "make this change"
@@ -110,17 +101,11 @@ def _read_revision(tx: Tx, rev: str | None) -> Fact:
     return lookup.get_revision(tx, tx.execute("SELECT id FROM revision WHERE rev = ?", (rev,)).get)
 
 
-def _find_first_writer(tx: Tx, fact_id: str) -> str:
-    entry: Any = tx.execute(_FIRST_ENTRY, (fact_id,)).fetchone()
-    key = None if entry is None else find_author_key(tx, *entry)
-    return audience.OWNER if key is None or key.synced else audience.name_person(key.person, key.name)
-
-
-def require_erasable(tx: Tx, caller: Caller, fact_ids: Sequence[str]) -> None:
+def require_erasable(tx: Tx, writer: Writer, fact_ids: Sequence[str]) -> None:
     """Raise Forbidden unless the caller may erase these facts. Authors may erase their own text, even if admitted."""
-    if caller.is_person:
+    if writer.is_maintainer:
         return
-    person = writers.identify(caller.grant)
+    person = writer.person
     for fact_id in fact_ids:
         history = lookup.read_history(tx, fact_id)
         if not (history and policy.is_reviewed(tx, history[-1].project)):
@@ -129,7 +114,7 @@ def require_erasable(tx: Tx, caller: Caller, fact_ids: Sequence[str]) -> None:
         is_from_file = team.is_team_fact(tx, fact_id) or any(map(_is_from_file, history))
         if is_from_file or any(audience.find_author(tx, fact) != person for fact in history):
             raise _refuse(f"{action}, whose text is not only yours", history[-1].project, _TO_OBJECT)
-        if caller.is_model and not proposals.is_private_to(tx, history[-1], person):
+        if writer.is_model and not proposals.is_private_to(tx, history[-1], person):
             raise _refuse(action, history[-1].project, "its author can run `cortex forget` in a terminal")
 
 
@@ -137,7 +122,8 @@ def _is_from_file(fact: Fact) -> bool:
     """Check for a text that its first writer only imported."""
     if proposals.read_proposed(fact.meta) is not None:
         return False
-    part = FilePart(fact.content, fact.key, fact.source, fields.encode_meta(fact.meta), fact.thread, fact.seq)
+    meta = msgspec.json.encode(fact.meta or {}).decode()
+    part = FilePart(fact.content, fact.key, fact.source, meta, fact.thread, fact.seq)
     return GIT_META_KEY in (fact.meta or ()) or bool(part.list_files())
 
 

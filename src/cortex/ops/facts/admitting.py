@@ -3,7 +3,7 @@
 from contextlib import suppress
 from typing import Any, ClassVar
 
-from msgspec import structs
+from msgspec import Struct, structs
 
 from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx
@@ -15,10 +15,12 @@ from cortex.memory.admission.describing import explain_need_of_maintainer
 from cortex.memory.model import PROPOSAL_KEY, Fact
 from cortex.memory.project_access import EVERYWHERE
 from cortex.memory.time_view import compute_effective_now
-from cortex.ops.context import ACTING_CALLER, ActingCaller, Context
+from cortex.ops.context import Context
 from cortex.ops.facts import replacing
 from cortex.ops.journal import Command
 from cortex.ops.operation import Order
+from cortex.ops.permissions import ACTING_WRITER
+from cortex.ops.votes.ballots import CountedVote, CountedVotes
 
 _HAS_VERIFIED_REVISION = "EXISTS (SELECT 1 FROM vote_tally WHERE fact = r.fact_id AND verdict = 'verified')"
 _VERIFIED_DIGEST = (
@@ -67,14 +69,23 @@ async def admit_verified(ctx: Context) -> list[str]:
     """Admit the proposals that votes have verified, and return their ids."""
     commands = await ctx.database.read(lambda tx: _plan_admissions(tx, compute_effective_now(tx, ctx.now())))
     admitted = []
-    acting = ACTING_CALLER.set(ActingCaller(ctx.caller, is_counting_votes=True))
+    acting = ACTING_WRITER.set(lambda: ctx.caller.describe_writer()._replace(is_counting_votes=True))
     try:
         for command in commands:
             with suppress(Conflict, NotFound):  # another request has changed it first
                 admitted.append((await ctx.journal.commit(command)).id)
     finally:
-        ACTING_CALLER.reset(acting)
+        ACTING_WRITER.reset(acting)
     return admitted
+
+
+def report_admissions(response: Struct, admitted: list[str]) -> Struct:
+    """Add a note to the votes that have admitted their fact."""
+    if isinstance(response, CountedVotes):
+        return structs.replace(response, votes=[report_admissions(vote, admitted) for vote in response.votes])
+    if isinstance(response, CountedVote) and response.fact in admitted:
+        return structs.replace(response, notes=[*response.notes, "These votes have admitted the proposal."])
+    return response
 
 
 def _plan_admissions(tx: Tx, now: str) -> list[ProposalAdmitted]:

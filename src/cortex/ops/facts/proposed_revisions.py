@@ -1,27 +1,20 @@
 """Revisions in a reviewed project. An edit of an admitted fact becomes a proposal that replaces it."""
 
-from typing import TYPE_CHECKING
-
 from msgspec import structs
 
 from cortex.base.ids import shorten_id
-from cortex.db.connect import Tx
 from cortex.errors import Forbidden, RevisionConflict
 from cortex.memory.admission import policy, proposals
 from cortex.memory.model import Fact, RevisionContent, WrittenFact, get_fact_fields
 from cortex.ops import fields
-from cortex.ops.admission import proposing
 from cortex.ops.anchor_states import attach_anchors
 from cortex.ops.context import Context
 from cortex.ops.facts import write_guard
 from cortex.ops.facts.commands import FactsStored
 
-if TYPE_CHECKING:
-    from cortex.ops.facts.write import ReviseFact
-
 
 async def propose_revision(
-    ctx: Context, request: "ReviseFact", before: Fact, after: RevisionContent
+    ctx: Context, before: Fact, after: RevisionContent, if_revision: int | None
 ) -> WrittenFact | None:
     """Store a revision as a new proposal, if the caller may not revise the fact itself. Otherwise return None."""
     person = await write_guard.find_proposer(ctx)
@@ -29,9 +22,9 @@ async def propose_revision(
     is_own = record is not None and record.by == person
     if person is None or is_own or not await ctx.database.read(lambda tx: policy.is_reviewed(tx, before.project)):
         return None
-    if request.if_revision not in (None, before.revision):
+    if if_revision not in (None, before.revision):
         raise RevisionConflict(
-            f"fact {before.id} is at revision {before.revision}, not {request.if_revision}", "read it again, then retry"
+            f"fact {before.id} is at revision {before.revision}, not {if_revision}", "read it again, then retry"
         )
     now = ctx.now()
     if get_fact_fields(after) == tuple(fields.as_stored(before).values()):
@@ -41,21 +34,16 @@ async def propose_revision(
             f"cannot end fact {shorten_id(before.id)}: the project {before.project} is reviewed",
             "vote against it with a reason; a maintainer then decides",
         )
+    is_redated = after.valid_from != before.valid_from
     new = structs.replace(
         after,
         id=ctx.new_id(),
         key=after.key or (record and record.key),
-        valid_from=now if request.valid_from is None else after.valid_from,
-        dated=request.valid_from is not None,
+        valid_from=after.valid_from if is_redated else now,
+        dated=is_redated,
         replaces=(before.id, *after.replaces, *(record.replaces if record else ())),
     )
     [stored] = await ctx.journal.commit(FactsStored(actor=ctx.caller.actor, at=now, facts=(new,), proposer=person))
     written = WrittenFact(**{name: getattr(stored, name) for name in WrittenFact.__struct_fields__})
     note = f"Your change to {shorten_id(before.id)} is stored as the new fact {shorten_id(stored.id)}."
     return await attach_anchors(ctx, structs.replace(written, notes=[note, *written.notes]))
-
-
-def keep_proposed(tx: Tx, *, request: "ReviseFact", before: Fact, after: RevisionContent) -> RevisionContent:
-    if proposals.read_proposed(before.meta) is None:
-        return after
-    return proposing.revise_proposal(tx, before, after, request.clear)

@@ -1,0 +1,46 @@
+"""A caller's rights in reviewed projects."""
+
+from typing import NamedTuple
+
+from cortex.db.connect import Tx
+from cortex.memory.admission import actors, policy
+from cortex.memory.audience import name_person
+
+
+class Writer(NamedTuple):
+    """A caller, as its credential shows it. Both ids are None for the database's owner."""
+
+    person_id: str | None
+    key_name: str | None
+    is_admin: bool
+    is_model: bool
+    is_maintainer: bool
+    # True if the running operation imports files.
+    is_publishing: bool = False
+    # True while the server admits verified proposals on its own authority.
+    is_counting_votes: bool = False
+
+    @property
+    def person(self) -> str:
+        return name_person(self.person_id, self.key_name)
+
+    def may_publish(self, tx: Tx, project: str) -> bool:
+        """Check whether the caller's files are admitted. A server cannot check that they come from the team's git."""
+        if self.is_admin or not policy.is_reviewed(tx, project):
+            return True
+        return self.person_id is None and self.key_name in policy.list_publishers(tx, project)
+
+    def may_review(self, tx: Tx) -> bool:
+        """Check whether the person can review, perhaps with another sign-in. Their agents usually have only `write`."""
+        query = "SELECT 1 FROM oauth_grant JOIN api_key USING (id) WHERE person_id = ? AND scope = 'admin' LIMIT 1"
+        return self.is_admin or tx.execute(query, (self.person_id,)).fetchone() is not None
+
+    def name_admitter(self, tx: Tx, project: str) -> str | None:
+        """Return the name under which the caller's changes to a reviewed project are admitted, or None."""
+        if self.is_counting_votes:
+            return actors.BY_VOTES
+        if self.is_maintainer:
+            return actors.name_admitter("maintainer", self.person_id, self.key_name)
+        if self.is_publishing and self.may_publish(tx, project):
+            return actors.name_admitter("publisher", self.person_id, self.key_name)
+        return None

@@ -1,1 +1,0 @@
-"""The operations and checks of reviewed projects (`memory/admission/DESIGN.md`)."""
