@@ -1101,10 +1101,10 @@ class Methods:
         return await self.call(ReadAgentHistory(**_drop_unset(locals())))
 
     async def trust_agent(self, name: str, level: Literal["untrusted", "standard", "trusted"]) -> AgentChange:
-        """Set an agent's trust level, using the admin key.
+        """Set the trust level of an agent, a person or a sign-in group, using the admin key.
 
-        Raising the level does not change the weight of earlier votes. Lowering it caps their weight at the initial
-        weight of the new level.
+        The level of a person or group applies to their present and future agents. Raising a level does not change the
+        weight of earlier votes. Lowering it caps their weight at the initial weight of the new level.
         """
         return await self.call(TrustAgent(**_drop_unset(locals())))
 
