@@ -161,7 +161,7 @@ def test_three_vouched_agents_verify_a_fact(memory: Memory) -> None:
     ]
 
 
-def test_verdict_is_shown_wherever_the_fact_appears(memory: Memory) -> None:
+def test_disputed_fact_is_found_but_not_recalled(memory: Memory) -> None:
     fact = memory.store("Invoices are sent on the 3rd")
     vouch_for(memory, "ann", "bob", "cas")
     for name in ("ann", "bob", "cas"):
@@ -173,8 +173,7 @@ def test_verdict_is_shown_wherever_the_fact_appears(memory: Memory) -> None:
 
     assert hit.verdict == "disputed"
     assert hit.consensus_score == 0.071429
-    assert " disputed]" in briefing.text
-    assert briefing.facts[0].verdict == "disputed"
+    assert briefing.facts == []
     assert [v.reason for v in shown.votes] == ["ann saw another date", "bob saw another date", "cas saw another date"]
 
 
