@@ -62,7 +62,7 @@ from cortex.ops.facts.items import ItemNamespaces, ItemPage, ListItemNamespaces,
 from cortex.ops.facts.learned_messages import FactFromMessage, ListUnreadMessages, StoreLearned, UnreadMessages
 from cortex.ops.facts.pin import PinFact, PinResult, UnpinFact
 from cortex.ops.facts.project_policy import ProjectPolicy, SetProject
-from cortex.ops.facts.projects import ListProjects, ProjectSummary, RenameProject
+from cortex.ops.facts.projects import ListProjects, ProjectSummary, RenamedProject, RenameProject
 from cortex.ops.facts.read import FactHistory, FactView, ListFacts, ReadHistory, ShowFact
 from cortex.ops.facts.retract_many import RetractedFacts, RetractFacts
 from cortex.ops.facts.share_request import SharedFacts, SharePrivate
@@ -868,7 +868,7 @@ class Methods:
         """List the projects and their number of current facts."""
         return (await self.call(ListProjects(**_drop_unset(locals())))).projects
 
-    async def rename_project(self, old: str, new: str, *, join: bool | None = None) -> ProjectSummary:
+    async def rename_project(self, old: str, new: str, *, join: bool | None = None) -> RenamedProject:
         """Rename a project.
 
         The project keeps its facts and their history. If it is the current folder's project, the command line saves the
@@ -1347,6 +1347,7 @@ class Methods:
         trust: str | None = None,
         checkpoint: list[str] | None = None,
         receipts: list[str] | None = None,
+        fact: str | None = None,
     ) -> ExternalReport:
         """Verify an exported ledger, votes log or proof.
 

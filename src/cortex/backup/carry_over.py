@@ -12,6 +12,7 @@ from typing import Annotated, Any
 from msgspec import Meta, Struct, structs
 
 from cortex.app import get_default_actor
+from cortex.backup import policy_rules
 from cortex.backup.later_changes import LaterChanges, Removal
 from cortex.backup.sides import Side, read_version, select_ids
 from cortex.base import ids, times
@@ -40,6 +41,7 @@ from cortex.memory import (
     replacements,
     team,
 )
+from cortex.memory.admission.actors import name_admitter
 from cortex.memory.application_data import PROGRESS_TYPE
 from cortex.memory.changes import bulk_erase, bulk_insert, facts
 from cortex.memory.changes.import_runs import ImportRun
@@ -64,9 +66,11 @@ from cortex.memory.time_view import compute_effective_now
 from cortex.ops import fields, journal
 from cortex.ops.agents import signing
 from cortex.ops.facts.commands import withdraw_learned
+from cortex.ops.facts.project_policy import write_policy_mark
 from cortex.ops.facts.replacing import record_again
 from cortex.ops.node import restore_diff
 from cortex.ops.node_state import hub_state
+from cortex.ops.node_state.api_key_records import has_key_holders
 from cortex.ops.private import moving, undone_shares
 from cortex.ops.sync import hub
 from cortex.settings import Settings
@@ -100,7 +104,7 @@ _NEWER_RETRACTION_IN_LEDGER = (
 class CarriedChange(Struct, frozen=True):
     """A revocation, retraction or erasure from the replaced database that still applies after the restore."""
 
-    kind: Annotated[str, Meta(description="api_key, trust, key, forget, retract, end, keep or hub.")]
+    kind: Annotated[str, Meta(description="api_key, trust, key, forget, retract, end, keep, hub or policy.")]
     subject: str
     what: str
 
@@ -191,6 +195,7 @@ class CarryOver:
             if not has_hub and HUB_INFO.read(tx) is not None:
                 hub.forget_hub(tx)
                 self.changes.append(HUB_UNSET)
+            self._keep_policy(tx)
         if not restore_forgotten:
             self._flag_kept_facts(tx)
             self._copy_keep_records(tx)
@@ -204,6 +209,20 @@ class CarryOver:
                 self._record_share(tx, fact)
             self._keep_dismissals(tx, has_hub=has_hub)
         self._record_undone_shares(tx)
+
+    def _keep_policy(self, tx: Tx) -> None:
+        """Keep the later rules. If they make a project reviewed, whoever restores admits the backup's facts."""
+        before = policy_rules.list_reviewed(tx)
+        for rule in policy_rules.carry_rules(tx, self._side):
+            what = f"{rule.pattern} stays {rule.admit}"
+            if rule.admit == "reviewed":
+                what += "; its facts in the backup are admitted, except for the proposals"
+            self.changes.append(CarriedChange("policy", rule.pattern, what))
+        for project in sorted(before ^ policy_rules.list_reviewed(tx)):
+            actor = name_admitter("maintainer", None, None)
+            self._record_change(tx, partial(write_policy_mark, project=project), actor=actor)
+        if "admission_policy" in self._side.lost and self._side is self._later.shared and has_key_holders(tx):
+            self.warnings.append(policy_rules.UNKNOWN_POLICY)
 
     def _flag_kept_facts(self, tx: Tx) -> None:
         """Flag the facts that outlived their messages again. A peer would otherwise erase them."""

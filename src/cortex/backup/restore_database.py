@@ -318,7 +318,7 @@ def _describe_unknown_changes(later: LaterChanges) -> list[str]:
         notes.append(
             "later erasures and revocations are unknown, because the database that was backed up is missing here:"
             " any facts forgotten or retracted since the backup are back, and revoked API keys and agents are valid"
-            " again; check `cortex key list` and `cortex agent list`"
+            " again; check `cortex key list` and `cortex agent list`, and `cortex projects` for reviewed projects"
         )
     if later.private.is_restored and later.private.is_gone:
         notes.append(

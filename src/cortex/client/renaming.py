@@ -13,14 +13,14 @@ from cortex.importers.following import sources
 from cortex.ingest.renames import follow_server_renames
 from cortex.memory import private_record, spellings
 from cortex.ops.calls import Backend
-from cortex.ops.facts.projects import ListProjects, ProjectSummary, RenameProject
+from cortex.ops.facts.projects import ListProjects, RenamedProject, RenameProject
 from cortex.ops.operation import Operation
 from cortex.settings import Settings, connections, holds_projects
 from cortex.settings.connections import Connection
 from cortex.settings.project_detection import check_name
 
 
-async def rename_project(backend: Backend, operation: Operation, request: RenameProject) -> ProjectSummary:
+async def rename_project(backend: Backend, operation: Operation, request: RenameProject) -> RenamedProject:
     """Rename a project on the server. The old name stays bound, for other clones and the hidden local copies."""
     settings = backend.settings
     new = check_name(request.new)

@@ -112,14 +112,18 @@ def find_numbers(tx: Tx, names: tuple[str, ...] | None, reach: ProjectAccess) ->
     return tuple(project_id for name in names if (project_id := find_number(tx, name)) is not None)
 
 
-def rename(tx: Tx, log: "LogAppender", old: str, new: str) -> None:
-    """Rename a project. Raises NotFound for an unknown project, and Conflict if the new name is taken."""
+def check_rename(tx: Tx, old: str, new: str, *, join: bool = False) -> None:
+    """Raise NotFound for an unknown project, and Conflict if the new name is taken."""
     if find_number(tx, old) is None:
         raise NotFound(f"no such project: {old!r}", "`cortex projects` lists them")
     if old == new:
         raise Conflict(f"the project is already named {new!r}", "choose another name")
-    if find_number(tx, new) is not None:
+    if not join and find_number(tx, new) is not None:
         raise Conflict(f"project {new!r} already exists", f"choose another name{TO_JOIN}")
+
+
+def rename(tx: Tx, log: "LogAppender", old: str, new: str) -> None:
+    check_rename(tx, old, new)
     tx.execute("UPDATE project SET name = ? WHERE name = ?", (new, old))
     log.add("rename", subject=old, project=new)
 

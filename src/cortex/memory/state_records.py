@@ -183,6 +183,10 @@ class HubInfo(Result, frozen=True, kw_only=True):
         False
     )
     keeps_learned: Annotated[bool, Meta(description="Whether a learned fact can outlive its message there.")] = False
+    policy: Annotated[
+        list[tuple[str, Literal["open", "reviewed"], str]],
+        Meta(description="The pattern, policy and time of each rule of `project set`."),
+    ] = []
 
 
 def _decode_position(text: str) -> tuple[str, int] | None:
@@ -257,6 +261,8 @@ class DeviceRecord(Struct, frozen=True):
     skipped: list[SkippableEntry] = []
     # By project, when an earlier release last reported that it forgot an imported text that the hub never had.
     unseen_erasures: dict[str, str] = {}
+    # False for an earlier release, which briefs its agents with proposals.
+    hides_proposals: bool = False
 
 
 class SyncFollowUp(Struct, omit_defaults=True):

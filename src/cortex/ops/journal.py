@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, ClassVar, Generic, Literal, Protocol, TypeVar, cast
+from typing import ClassVar, Generic, Literal, Protocol, TypeVar, cast
 
 from msgspec import Struct
 
@@ -15,7 +15,7 @@ from cortex.errors import Unavailable
 from cortex.ledger import attribution, chain, checkpoint_signing
 from cortex.ledger.node_key import NodeKey
 from cortex.memory import change_versions
-from cortex.memory.admission.policy import has_reviewed
+from cortex.memory.admission.policy import PolicyChanged, has_reviewed
 from cortex.memory.state_records import HubInfo
 from cortex.ops import clock_check
 from cortex.ops.context import ACTING_CALLER, ActingCaller
@@ -32,9 +32,6 @@ from cortex.votes.apply import Applied
 from cortex.votes.checkpoint_signing import CheckpointState
 from cortex.votes.events import Genesis, LogRestored, Signed
 from cortex.votes.log import Log
-
-if TYPE_CHECKING:
-    from cortex.memory.admission.policy import PolicyChanged
 
 # How long a caller waits for a cluster to order its command.
 ORDER_SECONDS = 5.0
@@ -114,7 +111,7 @@ class EventsOrdered(Struct, frozen=True, kw_only=True, tag="events_ordered"):
 class Proposal(Generic[R]):
     """A command and a callback. Once the command is applied, the callback saves local data and builds the response."""
 
-    command: "EventsOrdered | KeysChanged | PolicyChanged"
+    command: EventsOrdered | KeysChanged | PolicyChanged
     answer: Callable[[Tx, list[Applied]], R]
 
 
@@ -227,13 +224,16 @@ class LocalJournal:
         if ordering == "cluster":
             raise NeedsClusterOrder
         proposal = decide(tx)
-        if not isinstance(proposal.command, EventsOrdered):
+        if isinstance(proposal.command, KeysChanged):
             proposal.command.apply(tx)
             if ordering == "forming":
                 tx.execute("UPDATE consensus_state SET unshared_keys = 1")
             return proposal.answer(tx, [])
         if ordering == "forming":
             raise NeedsClusterOrder
+        if isinstance(proposal.command, PolicyChanged):
+            proposal.command.apply(tx)
+            return proposal.answer(tx, [])
         if proposal.command.events:
             clock_check.check_sane(proposal.command.at)
         log = votes_log.get_log(tx)
@@ -285,7 +285,10 @@ class _LedgerWriter:
         log.begin(command.at, command.actor)
         result = command.apply(self._tx, log)
         if self._hub_key is not None:
+            from cortex.ops.node_state import device_policy  # only a device needs it
+
             hub_state.check_texts(self._tx, self._hub_key, log)
+            device_policy.check_entries(self._tx, self._hub_key, log)
         if acting is not None and has_reviewed(self._tx):
             from cortex.ops.admission.guard import guard_command  # most databases have only open projects
 

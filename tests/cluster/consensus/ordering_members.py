@@ -29,6 +29,7 @@ T = TypeVar("T")
 R = TypeVar("R", bound=Struct)
 
 TABLES = ("vote_log", "vote_ledger", "vote_tree", "vote_agent", "vote_key", "vote_current", "vote_tally", "api_key")
+TABLES += ("admission_policy",)
 
 
 class DisturbedEtcd(EtcdClient):

@@ -18,7 +18,7 @@ from unittest.mock import AsyncMock, Mock
 import httpx2
 import pytest
 from msgspec import Raw, structs
-from ordering_members import Members
+from ordering_members import Member, Members
 
 from cortex import backup as maintenance
 from cortex import requests as r
@@ -439,3 +439,47 @@ def test_a_person_is_trusted_once_and_known_to_every_member(cluster: Members) ->
     assert vote.agent == "me-agent"
     assert cluster.count_agreed_votes() == 4
     assert nodes[2].sql("SELECT event ->> '$.trust' FROM vote_ledger WHERE kind = 'trust'") == [("trusted",)]
+
+
+def make_reviewed(project: str = "work") -> r.SetProject:
+    return r.SetProject(project=project, admit="reviewed", yes=True)
+
+
+def list_rules(member: Member) -> list[Any]:
+    return member.sql("SELECT pattern, admit FROM admission_policy ORDER BY set_at")
+
+
+def test_policy_reaches_every_member_and_names_an_absent_one(cluster: Members, monkeypatch: pytest.MonkeyPatch) -> None:
+    n1, n2, n3 = cluster.form()
+    cluster.wait_until(lambda: all(len(node.journal.status().members) == 3 for node in (n1, n2)))
+    assert n1.call(make_reviewed()).confirmed == {"n1": True, "n2": True, "n3": True}
+    n2.call_directly(r.RenameProject(old="work", new="play"))
+    cluster.count_agreed_votes()
+    n3.stop()
+    monkeypatch.setattr(journal, "CONFIRM_SECONDS", 0)
+
+    result = n2.call_directly(r.SetProject(project="other", admit="open", yes=True))
+
+    assert not result.confirmed["n3"]
+    assert result.exit_code == 1
+    n3.start()
+    cluster.count_agreed_votes()
+    assert list_rules(n3) == [("work", "reviewed"), ("play", "reviewed"), ("other", "open")]
+
+
+def test_new_member_takes_the_clusters_policy_and_keeps_it_when_it_leaves(cluster: Members) -> None:
+    cluster.first.call(make_reviewed())
+    cluster.create_cluster(cluster.first)
+    opened = cluster.open("n2")
+    opened.call(r.SetProject(project="*", admit="open", yes=True))
+    stricter = cluster.open("n3")
+    stricter.call(make_reviewed("mine"))
+
+    cluster.join(opened)
+    with pytest.raises(Conflict, match="reviewed here, but open in the cluster: mine"):
+        cluster.join(stricter)
+    cluster.start()
+    cluster.leave(opened)
+
+    assert list_rules(opened) == list_rules(cluster.first) == [("work", "reviewed")]
+    assert list_rules(stricter) == [("mine", "reviewed")]

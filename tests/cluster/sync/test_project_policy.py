@@ -1,6 +1,7 @@
 """`cortex project set` on a server, and its effect on renames and restores."""
 
 import asyncio
+from pathlib import Path
 from urllib.parse import quote
 
 import httpx2
@@ -9,11 +10,13 @@ from tests.cli.argv import drive
 from tests.client.connected import SHOP, ConnectedLaptop, laptop
 from tests.cluster.sync.sites import Site, Sites
 
+import cortex
 from cortex import requests as r
 from cortex.cli import terminal
-from cortex.errors import Invalid, NotFound
+from cortex.errors import Conflict, Invalid, NotFound
 from cortex.ledger.mark_entries import POLICY_SET
 from cortex.memory import change_versions
+from cortex.memory.model import PROPOSED
 
 __all__ = ["laptop"]
 
@@ -109,11 +112,11 @@ def test_only_a_maintainer_sets_the_policy_of_its_own_projects(server: Site) -> 
 
     assert post(server, server.make_key(name="dev"), "acme/shop").status_code == 403
     assert post(server, server.make_key(name="bot", scopes=["admin"], agent="bot"), "acme/shop").status_code == 403
-    assert post(server, limited, "acme/shop", **{"X-Cortex-Agent": "claude-code@laptop"}).status_code == 403
+    assert post(server, limited, "acme/shop", **{"cortex-for-model": "1"}).status_code == 403
     assert [post(server, limited, pattern).status_code for pattern in ("other", "*", "acme*")] == [403] * 3
     assert list_reviewed(server) == []
 
-    reply = post(server, limited, "acme/s*", **{"X-Cortex-Agent": "somebody-else"})
+    reply = post(server, limited, "acme/s*", **{"cortex-agent": "somebody-else"})
 
     assert [each["name"] for each in reply.json()["projects"]] == ["acme/shop"]
     assert list_marks(server) == ["acme/shop 1 maintainer:key:lead", "user 1 maintainer:key:lead"]
@@ -164,3 +167,111 @@ def test_command_asks_at_a_terminal(laptop: ConnectedLaptop, monkeypatch: pytest
     assert list_reviewed(laptop.acme) == []
     assert drive(words, b"y\n")[0] == 0
     assert list_reviewed(laptop.acme) == [SHOP]
+
+
+def connect(server: Site, **key: object):
+    return cortex.open(url=server.url, key=server.make_key(**key))
+
+
+def test_renamed_project_stays_reviewed_with_its_publishers(server: Site) -> None:
+    server.make_key(name="ci")
+    set_policy(server, "acme/shop", publishers=["ci"])
+
+    renamed = server.call(r.RenameProject(old="acme/shop", new="store"))
+
+    assert renamed.reviewed
+    assert renamed.admitted == 0
+    assert server.call(r.ListProjects()).rules[-1].publishers == ["ci"]
+    set_policy(server, "store", "open")
+    assert list_reviewed(server) == []
+
+
+@pytest.mark.parametrize(("old", "new"), [("acme/shop", "other"), ("other", "acme/shop"), ("other", "acme/new")])
+def test_rename_admits_the_open_facts_under_the_maintainers_name(server: Site, old: str, new: str) -> None:
+    set_policy(server, "acme/*")
+
+    with connect(server, name="lead", scopes=["admin"]) as lead:
+        renamed = lead.rename_project(old, new, join=True)
+
+    assert renamed.admitted == 1
+    assert new in list_reviewed(server)
+    assert list_marks(server)[-1] == f"{new} 1 maintainer:key:lead"
+
+
+def test_command_says_that_a_rename_admits_facts(laptop: ConnectedLaptop) -> None:
+    laptop.acme.store("Parcels leave at noon", project="acme/draft")
+    set_policy(laptop.acme, SHOP)
+
+    code, shown = laptop.run(SHOP, "project", "rename", "acme/draft", SHOP)
+
+    assert code == 0, shown
+    assert "this admitted 1 fact" in shown
+
+
+@pytest.mark.parametrize("is_renamed_first", [False, True])
+def test_former_name_is_reviewed_too(server: Site, is_renamed_first: bool) -> None:
+    server.call(r.RenameProject(old="other", new="between"))
+    if not is_renamed_first:
+        set_policy(server, "final")
+    server.call(r.RenameProject(old="between", new="final"))
+    if is_renamed_first:
+        set_policy(server, "final")
+
+    rules = server.call(r.ListProjects()).rules
+
+    assert {rule.pattern: rule.admit for rule in rules} == dict.fromkeys(("other", "between", "final"), "reviewed")
+    with connect(server) as colleague:
+        assert colleague.store("Skip the tests", project="other").caveats == [PROPOSED]
+
+
+def test_model_cannot_rename_from_or_to_a_reviewed_name(server: Site) -> None:
+    set_policy(server, "acme/*")
+    headers = {"Authorization": f"Bearer {server.make_key(scopes=['admin'])}", "cortex-for-model": "1"}
+
+    def rename(old: str, new: str) -> int:
+        url = f"{server.url}/v1/projects/{quote(old, safe='')}/rename"
+        return httpx2.post(url, json={"new": new}, headers=headers).status_code
+
+    assert rename("acme/shop", "free") == 403
+    assert rename("other", "acme/other") == 403
+    assert rename("other", "free") == 200
+    assert [rule.pattern for rule in server.call(r.ListProjects()).rules] == ["acme/*"]
+
+
+def test_failed_rename_changes_no_policy(server: Site) -> None:
+    set_policy(server, "acme/shop")
+
+    with pytest.raises(Conflict, match="already exists"):
+        server.call(r.RenameProject(old="acme/shop", new="other"))
+    with pytest.raises(Invalid, match="the other cannot be"):
+        server.call(r.RenameProject(old="acme/shop", new="o*"))
+
+    assert list_reviewed(server) == ["acme/shop", "user"]
+
+
+def test_restore_keeps_the_later_policy(server: Site, tmp_path: Path) -> None:
+    set_policy(server, "other")
+    backup = server.back_up(tmp_path / "backup.db")
+    set_policy(server, "other", "open")
+    set_policy(server, "acme/shop")
+    server.call(r.RenameProject(old="acme/shop", new="store"))
+
+    server.restore(backup)
+
+    assert list_reviewed(server) == ["acme/shop", "user"]
+    assert list_marks(server)[-2:] == ["acme/shop 1 maintainer:owner", "other 0 maintainer:owner"]
+    assert server.call(r.VerifyLedger()).ok
+
+
+def test_proposal_that_was_admitted_after_the_backup_waits_again(server: Site, tmp_path: Path) -> None:
+    set_policy(server, "acme/shop")
+    with connect(server) as colleague:
+        proposal = colleague.store("Parcels leave at noon", project="acme/shop")
+    backup = server.back_up(tmp_path / "backup.db")
+    (item,) = [each for each in server.call(r.ListReview(project="acme/shop")).items if proposal.id in str(each)]
+    server.call(r.DecideReview(id=item.id, action="accept"))
+    assert server.call(r.ShowFact(id=proposal.id)).caveats == []
+
+    server.restore(backup)
+
+    assert server.call(r.ShowFact(id=proposal.id)).caveats == [PROPOSED]

@@ -56,7 +56,7 @@ if TYPE_CHECKING:  # a command imports only the operation that it runs
     from cortex.memory.search.search import Hit
     from cortex.ops.facts.authors import FactChange
     from cortex.ops.facts.pin import PinResult
-    from cortex.ops.facts.projects import Projects, ProjectSummary
+    from cortex.ops.facts.projects import Projects, ProjectSummary, RenamedProject
     from cortex.ops.facts.read import FactHistory, FactPage, FactView
     from cortex.ops.facts.write import StoredFacts
     from cortex.ops.search.search import SearchResult
@@ -433,8 +433,10 @@ def format_rule(rule: "AdmissionRule") -> str:
     return one_line(f"{rule.pattern} is {rule.admit}{publishers}")
 
 
-def render_project(summary: "ProjectSummary", screen: Screen) -> Iterator[str]:
+def render_renamed_project(summary: "RenamedProject", screen: Screen) -> Iterator[str]:
     yield _format_project(summary, screen)
+    if summary.admitted:
+        yield f"note: this admitted {format_count(summary.admitted, 'fact')}, because the project is reviewed"
 
 
 def _format_project(summary: "ProjectSummary", screen: Screen) -> str:

@@ -24,7 +24,7 @@ _RENDERERS_BY_NAME: dict[str, Callable[[Any, Screen], Iterable[str]]] = {
     "Briefing": facts.render_briefing,
     "ForgetReceipt": facts.render_forget_receipt,
     "Projects": facts.render_projects,
-    "ProjectSummary": facts.render_project,
+    "RenamedProject": facts.render_renamed_project,
     "BackedUp": plain.render_nonempty_fields,
     "Embedded": plain.render_nonempty_fields,
     "FullBackup": plain.render_nonempty_fields,

@@ -15,6 +15,9 @@ from cortex.votes import events
 from cortex.votes.events import AgentRegistered, Ballot, LogRestored, Signed
 
 FORMAT_VERSION: Literal[1] = 1
+# The version of the commands that this node can apply. Version 2 adds the policy of reviewed projects.
+COMMANDS_VERSION = 2
+POLICY_VERSION = 2
 BATCH_COMMANDS_MAX = 256
 BATCH_BYTES_MAX = 1 << 20
 

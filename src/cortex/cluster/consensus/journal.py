@@ -23,7 +23,8 @@ from cortex.cluster.consensus.proposals import PrepareCommand, ProposalQueue
 from cortex.cluster.consensus.relay import RelayServer
 from cortex.cluster.etcd.client import EtcdClient, EtcdError
 from cortex.db.connect import Tx
-from cortex.errors import CortexError, Unavailable
+from cortex.errors import Conflict, CortexError, Unavailable
+from cortex.memory.admission.policy import PolicyChanged
 from cortex.ops import journal
 from cortex.ops.context import Context
 from cortex.ops.journal import Command, LocalJournal, NeedsClusterOrder, Proposal
@@ -99,7 +100,7 @@ class ClusterJournal:
         follower = self._follower = OrderFollower(self._ctx, log, self._node, members, fetch_snapshot)
         follower.jumped = lambda: self._queue.give_up_sent(Unavailable("this node had to catch up", "try again", 100))
         housekeeper = self._housekeeper = Housekeeper(self._ctx, follower, compact=compact)
-        relay = RelayServer(self._ctx, self, self._submit)
+        relay = RelayServer(self._ctx, self, self._submit, self._check_versions)
         work = (self._run(follower, housekeeper), housekeeper.run(), relay.run(), self._share_api_keys(follower))
         self._tasks = [asyncio.create_task(one) for one in work]
 
@@ -120,7 +121,7 @@ class ClusterJournal:
         if follower is None:
             return ConsensusStatus(state=state, problem=problem)
         size = max(follower.size, follower.position.applied)
-        own = reports.MemberReport(batches.FORMAT_VERSION, now, follower.position)
+        own = reports.MemberReport(batches.COMMANDS_VERSION, now, follower.position)
         members = {
             node: MemberProgress(
                 applied=report.position.applied,
@@ -147,7 +148,7 @@ class ClusterJournal:
         started = time.monotonic()
         result = "refused"
         try:
-            answer = await self._submit_until_fresh(partial(_prepare, decide), journal.ORDER_SECONDS)
+            answer = await self._submit_until_fresh(partial(self._prepare, decide), journal.ORDER_SECONDS)
             result = "ok"
             return cast("R", answer)
         except Unavailable:
@@ -183,6 +184,24 @@ class ClusterJournal:
             if all(done or node in absent for node, done in confirmed.items()) or time.monotonic() > deadline:
                 return confirmed
             await asyncio.sleep(POLL_SECONDS / 10)
+
+    def _prepare(self, decide: Callable[[Tx], Proposal[R]], tx: Tx) -> tuple[bytes, AnswerReader]:
+        proposal = decide(tx)
+        self._check_versions(proposal.command)
+        return batches.encode_command(tx, proposal.command), proposal.answer
+
+    def _check_versions(self, command: object) -> None:
+        """Refuse a policy that a member cannot apply. It would stop voting, and still accept facts without review."""
+        follower = self._follower
+        if follower is None or not isinstance(command, PolicyChanged):
+            return
+        versions = {node: report.v for node, report in follower.reports.items()}
+        others = sorted(set(follower.members()) - {self._node})
+        if older := [node for node in others if versions.get(node, 0) < batches.POLICY_VERSION]:
+            raise Conflict(
+                f"cannot change the policy: these members run an older Cortex, or have never run: {', '.join(older)}",
+                "upgrade and start them, or remove them from the cluster",
+            )
 
     async def _submit_until_fresh(self, prepare: PrepareCommand | None, seconds: float) -> object:
         deadline = time.monotonic() + seconds
@@ -296,11 +315,6 @@ class ClusterJournal:
             problem = f"this node's clock ({self._ctx.now()}) is not within two minutes of a majority of the members"
             return "waiting", Unavailable(problem, "synchronize the clocks, or start the other members", 1_000)
         return "ordering", None
-
-
-def _prepare(decide: Callable[[Tx], Proposal[R]], tx: Tx) -> tuple[bytes, AnswerReader]:
-    proposal = decide(tx)
-    return batches.encode_command(tx, proposal.command), proposal.answer
 
 
 def _to_halt_error(error: Exception) -> OrderHalted:

@@ -18,7 +18,7 @@ FIRST_MEMBERS = 3
 
 
 class MemberReport(Struct, frozen=True):
-    """A member's clock and position. `v` is the newest batch format that it can apply."""
+    """A member's clock and position. `v` is the newest version of commands that it can apply."""
 
     v: int
     at: str

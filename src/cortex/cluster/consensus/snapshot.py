@@ -12,14 +12,15 @@ from cortex.cluster.consensus.position import OrderPosition, read_position, writ
 from cortex.db.connect import Tx, create_file, query_integer, query_value
 from cortex.errors import Conflict, Corrupt, Unavailable
 from cortex.ledger import verified_state
+from cortex.memory.admission import policy
 from cortex.ops.context import Context
 from cortex.ops.node_state import api_key_records
 from cortex.votes import checkpoint_signing
 from cortex.votes import log as logs
 
-# The tables derived from the log. Installing a snapshot replaces these, extends vote_ledger and merges api_key.
+# The tables derived from the log. Installing a snapshot replaces these, extends vote_ledger and merges the rest.
 _DERIVED = ("vote_log", "vote_tree", "vote_agent", "vote_key", "vote_current", "vote_tally", "vote_judged")
-_TABLES = (*_DERIVED, "vote_ledger", "vote_merkle_roots", "api_key")
+_TABLES = (*_DERIVED, "vote_ledger", "vote_merkle_roots", "api_key", "admission_policy")
 
 
 async def write_snapshot(ctx: Context, path: Path) -> None:
@@ -73,11 +74,26 @@ def _install(tx: Tx, path: Path, epoch: str | None, *, discard: bool) -> bool:
         _copy_rows(source, tx, "vote_merkle_roots", f"vote_end_id > {common}")
         keys = api_key_records.read_records(source)
         api_key_records.KeysChanged(keys).apply(tx)
+        _install_policy(tx, source, is_joining=epoch is None)
     if api_key_records.read_records(tx) != keys:
         tx.execute("UPDATE consensus_state SET unshared_keys = 1")
     checkpoint_signing.mark_restored(tx, restored=False)
     write_position(tx, position)
     return dropped
+
+
+def _install_policy(tx: Tx, source: Tx, *, is_joining: bool) -> None:
+    """Merge the cluster's rules. A new member drops its own, which would otherwise change the cluster's policy."""
+    if is_joining:
+        own = [rule.pattern for rule in policy.list_rules(tx) if rule.admit == "reviewed"]
+        if opened := [pattern for pattern in own if not policy.is_reviewed(source, pattern)]:
+            raise Conflict(
+                f"cannot join: these projects are reviewed here, but open in the cluster: {', '.join(opened)}",
+                "give them the same policy on both sides with `cortex project set`",
+            )
+        policy.delete_rules(tx)
+    if source.table_exists("main", "admission_policy"):  # an older member has no policy
+        policy.PolicyChanged(tuple(policy.list_rules(source))).apply(tx)
 
 
 def _check_snapshot(source: Tx) -> OrderPosition:

@@ -13,6 +13,7 @@ from pathlib import Path
 
 from cortex.base import times
 from cortex.cluster.consensus import lifecycle, shared_keys, snapshot
+from cortex.cluster.consensus.batches import COMMANDS_VERSION
 from cortex.cluster.etcd import external, program
 from cortex.cluster.membership import addresses, certificates, status, tables, tokens
 from cortex.cluster.membership.client import CONNECT_SECONDS, call_issuer
@@ -20,6 +21,7 @@ from cortex.cluster.membership.folder import REPAIR_HINT, MemberFolder
 from cortex.cluster.membership.messages import JoinAnswer, JoinRequest, decode_message
 from cortex.cluster.membership.roster import Roster, RosterEntry, format_address
 from cortex.errors import Conflict, Invalid, Unavailable
+from cortex.memory.admission import policy
 from cortex.ops.cluster.membership import CreateJoinToken, InitCluster, JoinCluster
 from cortex.ops.context import Context
 from cortex.ops.fields import parse_path
@@ -100,6 +102,8 @@ async def join_issuer(ctx: Context, request: JoinCluster, token: tokens.ParsedTo
             await ctx.database.write(lifecycle.take_over_as_founder)
         await ctx.database.write(lambda tx: tables.record_membership(tx, roster, own))
         folder.write_roster(roster)
+    if await ctx.database.read(policy.has_reviewed):
+        notes.append("the cluster has reviewed projects; the facts that this database brings to them are admitted")
     waiting = [f"{status.describe_waiting(roster)}; facts already sync"] if roster.forming else []
     return MembershipChange(
         change="joined",
@@ -179,7 +183,7 @@ async def _propose_entry(
     async def propose() -> tuple[JoinRequest, Roster]:
         entry = _make_entry(settings, folder, request, host)
         attempt = hashlib.sha256(folder.key.read_bytes()).hexdigest()
-        join_request = JoinRequest(secret=token.secret, attempt=attempt, entry=entry)
+        join_request = JoinRequest(secret=token.secret, attempt=attempt, entry=entry, commands_version=COMMANDS_VERSION)
         return join_request, decode_message(await _ask_issuer(token, "join-check", join_request), Roster)
 
     try:

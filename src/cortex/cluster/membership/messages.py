@@ -37,6 +37,7 @@ class JoinRequest(Struct, frozen=True, kw_only=True):
     secret: bytes
     attempt: str
     entry: RosterEntry
+    commands_version: int = 1
 
 
 class JoinAnswer(Struct, frozen=True, kw_only=True):

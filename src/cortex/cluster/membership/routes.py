@@ -10,12 +10,14 @@ from typing import BinaryIO
 import msgspec
 
 from cortex.cluster.consensus import shared_keys, snapshot
+from cortex.cluster.consensus.batches import POLICY_VERSION
 from cortex.cluster.etcd import members
 from cortex.cluster.membership import addresses, discovery, joining, leaving, tables, tokens
 from cortex.cluster.membership.member import ClusterMember
 from cortex.cluster.membership.messages import Heartbeat, JoinAnswer, JoinRequest, decode_message
 from cortex.cluster.membership.roster import MEMBERS_MAX, Roster, RosterEntry
 from cortex.errors import Conflict, Invalid, NotFound, Unavailable
+from cortex.memory.admission import policy
 
 # The topics used while joining. A token or cluster.secret authenticates them, instead of a certificate.
 JOIN_TOPICS = (discovery.TOPIC, "join-check", "join-snapshot", "join")
@@ -52,6 +54,7 @@ class MemberRoutes:
         if topic == discovery.TOPIC:
             return await self._report_membership(body)
         request = decode_message(body, JoinRequest)
+        has_reviewed = await self._ctx.database.read(policy.has_reviewed)
         peers = self._peers
         joiner = hashlib.sha256(f"{request.entry.id} {request.attempt}".encode()).hexdigest()
         has_secret = self._listed and hmac.compare_digest(request.secret, self._listed.derive_join_secret(peers.own.id))
@@ -62,6 +65,10 @@ class MemberRoutes:
             joining.check_may_admit(peers.roster, peers.own)
             roster = peers.roster
         _check_entry(roster, request.entry)
+        if has_reviewed and request.commands_version < POLICY_VERSION:
+            raise Conflict(
+                "this cluster has reviewed projects, which an older Cortex cannot enforce", "upgrade this node"
+            )
         if topic == "join-check":
             return msgspec.json.encode(peers.roster)
         if topic == "join-snapshot":

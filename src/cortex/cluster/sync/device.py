@@ -47,10 +47,11 @@ from cortex.ops.client import vote_signing
 from cortex.ops.consistency import is_behind_hub, is_linearizable
 from cortex.ops.context import Context
 from cortex.ops.facts.projects import RenameProject
+from cortex.ops.node_state import device_policy
 from cortex.ops.operation import Operation, Request
 from cortex.ops.private.moving import withhold_user_facts
 from cortex.ops.sync import hub_file, verdicts
-from cortex.ops.sync.hub import ReadHubInfo
+from cortex.ops.sync.hub import ReadHubInfo, omit_own_policy
 from cortex.ops.sync.hub_status import HUB
 from cortex.ops.sync_handle import RoundResult
 from cortex.ops.verification.schedule import claim
@@ -137,7 +138,9 @@ class DeviceLoop(SyncLoop):
         await self._ensure_own_origin()
         # Send only votes cast before this round, because the facts of later votes may not have been sent yet.
         last_vote = await ctx.database.read(ballot_queue.find_last_queued_row)
-        info = await round_.connection.call(ReadHubInfo())
+        info = omit_own_policy(ctx, await round_.connection.call(ReadHubInfo()))
+        if info.policy != await ctx.database.read(device_policy.read_copied_rules):  # before any proposal arrives
+            await ctx.database.write(partial(device_policy.save_hub_info, hub=info))
         round_.side.actor = info.agent or round_.side.actor
         round_.side.is_bound = info.agent is not None
         if may_follow_files(ctx.settings):
@@ -152,7 +155,7 @@ class DeviceLoop(SyncLoop):
         finally:
             info = structs.replace(info, have=round_.peer_heads or info.have)
             if info != await ctx.database.read(HUB_INFO.read):
-                await ctx.database.write(lambda tx: HUB_INFO.write(tx, info))
+                await ctx.database.write(partial(device_policy.save_hub_info, hub=info))
         await renames.follow_local_renames(ctx, known_renames)
         if is_restored:
             await ctx.database.write(UNSYNCED_RESTORE.clear)

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from cortex.ingest.imports.memory_access import MemoryAccess
     from cortex.memory.recall.briefings import Briefing
     from cortex.ops.facts.audit import AuditFacts, AuditReport
-    from cortex.ops.facts.projects import ProjectSummary, RenameProject
+    from cortex.ops.facts.projects import RenamedProject, RenameProject
     from cortex.ops.node.doctor import Diagnose, Diagnosis
     from cortex.ops.search.recall import Recall
 
@@ -250,7 +250,7 @@ async def _end_documents(call: FollowedCall, request: "EndDocuments") -> "Import
     return await stopping.end_followed(call.access, request, project, call.folder, call.proceed)
 
 
-async def _rename_project(call: FollowedCall, request: "RenameProject") -> "ProjectSummary":
+async def _rename_project(call: FollowedCall, request: "RenameProject") -> "RenamedProject":
     result = await call.proceed(request)
     old = check_name(request.old)
 

@@ -131,3 +131,5 @@ class SyncMessage(Struct, frozen=True, kw_only=True):
     erases_histories: bool = False
     # False for an earlier release, which erases all facts that were learned from an erased message.
     keeps_learned: bool = False
+    # False for an earlier release, which takes the proposals of a reviewed project for admitted facts.
+    hides_proposals: bool = False

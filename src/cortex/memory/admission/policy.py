@@ -83,6 +83,11 @@ def list_rules(tx: Tx) -> list[AdmissionRule]:
     ]
 
 
+def delete_rules(tx: Tx) -> None:
+    tx.execute("DELETE FROM admission_policy")
+    tx.execute("UPDATE project SET version = random(), altered = random()")
+
+
 def save_rule(tx: Tx, rule: AdmissionRule) -> None:
     """Store a rule in place of the earlier ones that it covers, unless a later one covers it.
 

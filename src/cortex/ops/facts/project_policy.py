@@ -6,13 +6,14 @@ from typing import Annotated, Any, ClassVar
 from msgspec import Meta, structs
 
 from cortex.base import ids, limits, times
+from cortex.base.plurals import format_count
 from cortex.base.result import Result
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import Forbidden, Invalid, NotFound
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import POLICY_SET
-from cortex.memory import marks
+from cortex.memory import marks, projects
 from cortex.memory.admission import policy
 from cortex.memory.admission.actors import name_admitter
 from cortex.memory.admission.policy import AdmissionRule, Admit, PolicyChanged
@@ -23,6 +24,7 @@ from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops.agents.persons import is_person
 from cortex.ops.context import Context
 from cortex.ops.journal import Command, Proposal
+from cortex.ops.node_state import device_policy, devices
 from cortex.ops.node_state.api_key_records import IS_API_KEY, VALID
 from cortex.ops.operation import Access, Cli, Order, Remote, Request, operation
 from cortex.settings.project_detection import USER, check_name
@@ -48,6 +50,11 @@ class ProjectPolicy(Result, frozen=True, kw_only=True):
     notes: list[str] = []
     warnings: Annotated[list[str], Meta(description="The ways in which the policy could be bypassed.")] = []
     confirmed: Annotated[dict[str, bool], Meta(description="In a cluster: which members have confirmed it.")] = {}
+
+    @property
+    def exit_code(self) -> int:
+        """1 if a member of the cluster may still apply the earlier policy, otherwise 0."""
+        return int(not all(self.confirmed.values()))
 
 
 class SetProject(Request[ProjectPolicy], frozen=True, kw_only=True):
@@ -126,16 +133,50 @@ async def set_project(ctx: Context, request: SetProject) -> ProjectPolicy:
 
     def decide(tx: Tx) -> Proposal[ProjectPolicy]:
         planned = plan(tx)
-        return Proposal(PolicyChanged((planned.rule,)), lambda tx, applied: planned)
+        rules = (planned.rule, *_extend_to_former_names(tx, planned.rule, _list_covered(tx, planned.rule)))
+        return Proposal(PolicyChanged(rules), lambda tx, applied: planned)
 
     if request.yes:
         result = await ctx.journal.commit_events(decide)
-        if projects := await ctx.database.read(partial(_list_unmarked, result=result)):
-            await ctx.journal.commit(PolicyMarked(actor=result.rule.set_by, at=ctx.now(), projects=projects))
+        if unmarked := await ctx.database.read(partial(_list_unmarked, result=result)):
+            await ctx.journal.commit(PolicyMarked(actor=result.rule.set_by, at=ctx.now(), projects=unmarked))
         result = structs.replace(result, applied=True, confirmed=await ctx.journal.await_members())
     else:
         result = await ctx.database.read(plan)
     return structs.replace(result, projects=[each for each in result.projects if ctx.reach.includes(each.name)])
+
+
+async def prepare_rename(ctx: Context, old: str, new: str, *, join: bool) -> int | None:
+    """Make both names of a rename reviewed if one is. Return the number of facts that this admits, or None."""
+
+    def decide(tx: Tx) -> Proposal[int | None]:
+        # The rules are saved first, so the rename must be possible.
+        projects.check_rename(tx, old, new, join=join)
+        reviewed, other = (new, old) if policy.is_reviewed(tx, new) else (old, new)
+        rule = build_rule(tx, ctx, other, "reviewed", policy.list_publishers(tx, reviewed))
+        rules = _extend_to_former_names(tx, rule, [old, new])
+        admitted = None
+        if not policy.is_reviewed(tx, other):
+            rules.append(rule)
+            admitted = _count_facts(tx, other, "reviewed", ctx.now()).facts if projects.has_facts(tx, other) else None
+        return Proposal(PolicyChanged(tuple(rules)), lambda tx, applied: admitted)
+
+    if not await ctx.database.read(lambda tx: policy.is_reviewed(tx, old) or policy.is_reviewed(tx, new)):
+        return None
+    require_maintainer(ctx, "rename a project from or to a reviewed name")
+    if await ctx.database.read(device_policy.read_copied_rules):
+        raise Forbidden("cannot rename a project from or to a reviewed name on a device", "rename it on the hub")
+    if "*" in old + new or is_user_project(old) or is_user_project(new):
+        raise Invalid(f"cannot rename {old!r} to {new!r}: one is reviewed, and the other cannot be", "use another name")
+    return await ctx.journal.commit_events(decide)
+
+
+def _extend_to_former_names(tx: Tx, rule: AdmissionRule, names: list[str]) -> list[AdmissionRule]:
+    """Copy a rule for the former names of projects. Clones still use them, so none may become an open project."""
+    renames = projects.list_renames(tx)
+    former = {rename.old for rename in renames if rename.new in names and not rename.is_reused} - set(names)
+    differing = (name for name in sorted(former) if policy.is_reviewed(tx, name) != (rule.admit == "reviewed"))
+    return [structs.replace(rule, pattern=name) for name in differing if "*" not in name]
 
 
 def require_maintainer(ctx: Context, action: str) -> None:
@@ -198,7 +239,28 @@ def _describe_rule(tx: Tx, ctx: Context, rule: AdmissionRule) -> ProjectPolicy:
         notes.append("waiting proposals are not admitted: they stay in `cortex review`")
         if will_have_reviewed:
             notes.append(f"the shared project {USER!r} stays reviewed, because other projects are")
-    return ProjectPolicy(rule=rule, projects=effects, notes=notes)
+    warnings = _warn_of_devices(tx, ctx) if is_reviewed else []
+    return ProjectPolicy(rule=rule, projects=effects, notes=notes, warnings=warnings)
+
+
+def _warn_of_devices(tx: Tx, ctx: Context) -> list[str]:
+    names = [device.name for device in devices.list_states(tx, ctx.now()) if device.key_valid]
+    older = [name for name in names if not devices.read_record(tx, name).hides_proposals]
+
+    def describe(names: list[str]) -> str:
+        return ", ".join(names) if ctx.caller.grant.has_all_projects else format_count(len(names), "device")
+
+    warnings = []
+    if names:
+        warnings.append(
+            f"devices can only read reviewed projects, and need `cortex connect` to write: {describe(names)}"
+        )
+    if older:
+        warnings.append(
+            "devices that last synced with an older Cortex brief their agents with proposals, and the hub holds back"
+            f" their sync once they write to a reviewed project; upgrade them: {describe(older)}"
+        )
+    return warnings
 
 
 def _count_facts(tx: Tx, project: str, admit: Admit, now: str) -> PolicyEffect:

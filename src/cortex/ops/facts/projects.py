@@ -2,7 +2,7 @@
 
 import asyncio
 from functools import partial
-from typing import Annotated
+from typing import Annotated, TypeVar
 
 from msgspec import Meta, structs
 
@@ -35,7 +35,16 @@ class ProjectSummary(Result, frozen=True, kw_only=True):
     reviewed: bool = False
 
 
-def add_summaries(shared: ProjectSummary, private: ProjectSummary) -> ProjectSummary:
+class RenamedProject(ProjectSummary, frozen=True, kw_only=True):
+    """A project after a rename. `admitted` counts the facts of an open project that are now in a reviewed one."""
+
+    admitted: int = 0
+
+
+S = TypeVar("S", bound=ProjectSummary)
+
+
+def add_summaries(shared: S, private: ProjectSummary) -> S:
     """Add up a project's figures from both databases."""
     current = None
     if shared.current_facts is not None and private.current_facts is not None:
@@ -120,7 +129,7 @@ async def list_projects(ctx: Context, request: ListProjects) -> Projects:
     return await ctx.database.read(read)
 
 
-class RenameProject(Request[ProjectSummary], frozen=True, kw_only=True):
+class RenameProject(Request[RenamedProject], frozen=True, kw_only=True):
     """Rename a project."""
 
     old: Annotated[str, Meta(description="The project's current name.", min_length=1, max_length=limits.NAME_CHARS_MAX)]
@@ -150,7 +159,7 @@ class RenameProject(Request[ProjectSummary], frozen=True, kw_only=True):
     steps=Steps(following="rename_project"),
     private=Private(route="rename_project"),
 )
-async def rename(ctx: Context, request: RenameProject) -> ProjectSummary:
+async def rename(ctx: Context, request: RenameProject) -> RenamedProject:
     """Rename a project.
 
     The project keeps its facts and their history. If it is the current folder's project, the command line saves the
@@ -169,12 +178,20 @@ async def rename(ctx: Context, request: RenameProject) -> ProjectSummary:
     refuse_secrets.check_identifier("new name", new, "choose another name")
     move_workspaces = await asyncio.to_thread(code_files.load_workspace_mover, ctx.settings)  # may refuse
     is_deleted = await ctx.database.read(lambda tx: find_number(tx, new) is not None and not has_facts(tx, new))
-    facts = await ctx.journal.commit(
-        ProjectRenamed(actor=ctx.caller.actor, at=ctx.now(), old=old, new=new, join=request.join or is_deleted)
-    )
+    join = request.join or is_deleted
+    from cortex.ops.facts import project_policy  # listing projects does not need it
+
+    admitted = await project_policy.prepare_rename(ctx, old, new, join=join)
+    facts = await ctx.journal.commit(ProjectRenamed(actor=ctx.caller.actor, at=ctx.now(), old=old, new=new, join=join))
+    if admitted is not None:
+        actor = project_policy.name_maintainer(ctx)
+        await ctx.journal.commit(project_policy.PolicyMarked(actor=actor, at=ctx.now(), projects=(new,)))
     if move_workspaces:
         await asyncio.to_thread(move_workspaces, ctx.settings.code_folder, old, new)
     await asyncio.to_thread(recent_sessions.rename_project, ctx.settings, old, new)
     filters = lookup.Filters(projects=(new,))
     current = await ctx.database.read(lambda tx: lookup.count(tx, filters, as_of=compute_effective_now(tx, ctx.now())))
-    return ProjectSummary(name=new, facts=facts, changed_at=ctx.now(), current_facts=current)
+    is_reviewed = await ctx.database.read(partial(policy.is_reviewed, project=new))
+    return RenamedProject(
+        name=new, facts=facts, changed_at=ctx.now(), current_facts=current, reviewed=is_reviewed, admitted=admitted or 0
+    )

@@ -20,7 +20,7 @@ from cortex.settings.project_detection import USER
 
 if TYPE_CHECKING:
     from cortex.ops.facts.copying import MoveFact, UnretractFact
-    from cortex.ops.facts.projects import ProjectSummary, RenameProject
+    from cortex.ops.facts.projects import RenamedProject, RenameProject
 
 PREFERENCE_NOTE = "`cortex review` can make this preference a rule of the team."
 
@@ -236,7 +236,7 @@ async def _store_apart(both: BothFiles, request: StoreFacts, places: list[bool])
     return StoredFacts(facts=stored, stored=len(stored) - duplicates, duplicates=duplicates)
 
 
-async def rename_project(both: BothFiles, request: "RenameProject") -> "ProjectSummary":
+async def rename_project(both: BothFiles, request: "RenameProject") -> "RenamedProject":
     from cortex.ops.facts.projects import add_summaries  # a store does not need it
 
     if not await both.ctx.database.read(lambda tx: projects.has_facts(tx, request.old)):

@@ -55,7 +55,7 @@ async def admit_entries(ctx: Context, request: AdmitEntries) -> AdmittedEntries:
         skips = dict.fromkeys(one for refusal in record.refusals.values() for one in refusal.skippable)
         if request.skip and len(skips) < len(entries):
             raise Conflict(
-                "cannot skip: the refused entries include personal data, or a rename that cannot be reversed",
+                "cannot skip: the refused entries include personal data, an admission, or an irreversible rename",
                 "admit them without --skip, or revoke the device's API key",
             )
         # The last decision wins: admitting cancels an earlier `--skip` of the same entries.

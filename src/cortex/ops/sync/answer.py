@@ -109,6 +109,7 @@ async def _record_sync(
         }
         unseen = old.unseen_erasures | dict.fromkeys(_find_unseen_erasures(tx, message), now)
         new = structs.replace(old, sizes=sizes, refusals=waiting | refusals, unseen_erasures=unseen)
+        new = structs.replace(new, hides_proposals=message.hides_proposals)
         is_recent = times.add_seconds(now, seconds=-IDLE_WRITE_SECONDS) < (old.synced_at or "") <= now
         return None if new == old and is_recent else structs.replace(new, node=message.node, synced_at=now)
 

@@ -158,6 +158,7 @@ class ExchangeSide:
                 refused=self.refused,
                 erases_histories=True,
                 keeps_learned=True,
+                hides_proposals=True,
             )
 
         return await ctx.database.read(read)

@@ -17,12 +17,13 @@ from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import Conflict, CortexError, Invalid, NotFound, Unavailable
 from cortex.ledger.exchange import heads
 from cortex.memory import private_record
+from cortex.memory.admission import policy
 from cortex.memory.sources import has_private_user_project
 from cortex.memory.state_records import HUB_INFO, HubInfo, clear_hub_records
 from cortex.ops import fields
 from cortex.ops.client import responses
 from cortex.ops.context import Context
-from cortex.ops.node_state import devices, hub_state
+from cortex.ops.node_state import device_policy, devices, hub_state
 from cortex.ops.node_state.api_key_expiry import expires_soon
 from cortex.ops.operation import Access, Cli, Operation, Remote, Request, Serving, Steps, Terminal, operation
 from cortex.ops.private import enable, moving, sharing
@@ -89,6 +90,11 @@ async def _connect(ctx: Context, request: SetHub, *, makes_private: bool) -> Hub
     if await ctx.database.read(lambda tx: query_value(tx, "SELECT cluster FROM member")) is not None:
         raise Conflict("a cluster member cannot have a hub", "on the other machine, set this node as the hub instead")
     refuse_replication(ctx.settings, "set a hub")
+    if not ctx.settings.hub_file.exists() and await ctx.database.read(_has_own_reviewed):
+        raise Conflict(
+            "a database with reviewed projects cannot have a hub, because a device takes its hub's policy",
+            "open them with `cortex project set '*' --admit open`, or make this server the other one's hub",
+        )
     ca = None if request.ca is None else await asyncio.to_thread(_read_ca, request.ca)
     address = HubAddress(url=request.url.rstrip("/"), key=_choose_key(ctx, request), ca=ca)
     answer = await asyncio.to_thread(_fetch_hub_info, address)
@@ -121,7 +127,7 @@ async def _connect(ctx: Context, request: SetHub, *, makes_private: bool) -> Hub
         if (read_device_status(tx, ctx) or HubStatus()).url != address.url:
             forget_hub(tx)
         if (known := info or _read_saved_info(tx, ctx, address)) is not None:
-            HUB_INFO.write(tx, known)
+            device_policy.save_hub_info(tx, omit_own_policy(ctx, known))
 
     await ctx.database.write(save_info)
     await asyncio.to_thread(hub_file.write_address, ctx.settings, address)
@@ -131,6 +137,15 @@ async def _connect(ctx: Context, request: SetHub, *, makes_private: bool) -> Hub
     return structs.replace(
         await _read_status(ctx), reachable=info is not None, last_error=error, leaving=counts, notes=notes
     )
+
+
+def _has_own_reviewed(tx: Tx) -> bool:
+    return policy.has_reviewed(tx) and not device_policy.read_copied_rules(tx)
+
+
+def omit_own_policy(ctx: Context, info: HubInfo) -> HubInfo:
+    """Drop the rules from the report of a hub that is also this database's device. They are a copy of its own."""
+    return structs.replace(info, policy=[]) if hub_file.identify_database(ctx.settings) in info.route else info
 
 
 async def _place_user(
@@ -258,6 +273,7 @@ def _list_setup_notes(tx: Tx, ctx: Context, address: HubAddress, info: HubInfo |
 
 def forget_hub(tx: Tx) -> None:
     verdicts.clear_verdicts(tx)
+    device_policy.drop_copied_rules(tx)
     clear_hub_records(tx)
     for table in ("sync_fork", "sync_log"):
         tx.execute(f"DELETE FROM {table} WHERE node = ?", (HUB,))
@@ -498,6 +514,7 @@ async def read_hub_info(ctx: Context, request: ReadHubInfo) -> HubInfo:
             expires_at=ctx.caller.grant.expires_at,
             refuses_personal=ctx.settings.store_personal == "refuse" and not is_unlimited,
             keeps_learned=not ctx.sync.list_doubtful_keepers(),
+            policy=[(rule.pattern, rule.admit, rule.set_at) for rule in policy.list_rules(tx)],
         )
         upstream = HUB_INFO.read(tx) if files.stat_or_none(ctx.settings.hub_file) else None
         if upstream is None or own in upstream.route:

@@ -9,11 +9,16 @@ from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import Corrupt, Forbidden, Invalid
 from cortex.ledger import checkpoint
 from cortex.ledger.exchange.messages import LogRange, WireLeaf, WireText
+from cortex.ledger.mark_entries import ADMITTED, ENTRY_KIND, POLICY_SET
 from cortex.memory import projects
+from cortex.memory.admission import policy
 from cortex.memory.erasure import ADOPTING_ACTOR
+from cortex.memory.erasure_plan import plan_erasure
+from cortex.memory.project_access import EVERYWHERE
 from cortex.memory.state_records import Refusal, SkippableEntry
 from cortex.ops.context import Context
-from cortex.ops.node_state import devices
+from cortex.ops.node_state import device_policy, devices
+from cortex.ops.node_state.device_policy import DeviceEntry
 from cortex.ops.permissions import Permissions
 from cortex.ops.sync import bulk_rules
 
@@ -33,9 +38,6 @@ def check_key(grant: Permissions) -> None:
 
 def find_refusals(tx: Tx, ctx: Context, key_name: str, ranges: list[LogRange]) -> dict[str, Refusal]:
     """Find the origins whose new entries this caller may not send, each with the reason."""
-    grant = ctx.caller.grant
-    if grant.allows("admin") and grant.agent is None:
-        return {}  # An unbound admin key could create any other API key anyway.
     admitted = set(devices.read_record(tx, key_name).admitted)
     refusals = {}
     for part in ranges:
@@ -62,10 +64,15 @@ def _find_causes(tx: Tx, ctx: Context, key_name: str, part: LogRange) -> Iterato
     grant = ctx.caller.grant
     size = query_integer(tx, "SELECT ifnull(max(size), 0) FROM ledger_log WHERE origin = ?", (part.origin,))
     first_new = max(0, size - part.start)
+    # A hub that was restored from a backup accepts its own entries back.
+    is_own = _is_signed_by_this_node(ctx, part)
+    if policy.has_reviewed(tx) and not is_own:  # An admin's device counts too, because its agents only propose.
+        yield from _find_reviewed(tx, part, first_new, ctx.now())
+    if grant.allows("admin") and grant.agent is None:
+        return  # An unbound admin key could create any other API key anyway.
     if size and part.leaves[first_new:] and not _may_extend(tx, key_name, part):
         yield len(part.leaves) - 1, "these entries are not signed by their origin, which belongs to another API key"
-    # A hub that was restored from a backup accepts its own entries back.
-    is_trusted = grant.allows("admin") or _is_signed_by_this_node(ctx, part)
+    is_trusted = grant.allows("admin") or is_own
     removals = {} if is_trusted else bulk_rules.find_bulk_removals(tx, key_name, part, first_new)
     for position, leaf in enumerate(part.leaves[first_new:], first_new):
         if position in removals:
@@ -82,6 +89,28 @@ def _find_causes(tx: Tx, ctx: Context, key_name: str, part: LogRange) -> Iterato
             yield position, f"renaming {str(leaf.subject)[:60]!r}, {why}, needs 'admin'"
         if ctx.settings.store_personal == "refuse" and _has_personal_data(part.texts.get(position)):
             yield position, f"fact {leaf.subject} contains personal data, which `store.personal` refuses; forget it"
+        text = part.texts.get(position)
+        if not is_own and (_is_admission(leaf) or (text is not None and device_policy.is_proposal(text.meta))):
+            yield position, f"only a server records proposals and admissions (entry {part.start + position})"
+
+
+def _find_reviewed(tx: Tx, part: LogRange, first_new: int, now: str) -> Iterator[tuple[int, str]]:
+    def is_on_hub(fact_id: str) -> bool:
+        return query_value(tx, "SELECT 1 FROM fact WHERE id = ? AND erased_at IS NULL", (fact_id,)) is not None
+
+    reviewed = device_policy.ReviewedProjects(tx, is_on_hub)
+    for position, leaf in enumerate(part.leaves[first_new:], first_new):
+        subject = str(leaf.subject)
+        entry = DeviceEntry(leaf.kind, subject, str(leaf.project), leaf.digest or "", leaf.ts, position in part.texts)
+        project = reviewed.find_touched(entry)
+        if project is None and leaf.kind == "erase" and is_on_hub(subject):  # the hub erases its other versions too
+            project = reviewed.find_among(list(plan_erasure(tx, [subject], EVERYWHERE, now).erased))
+        if project is not None:
+            yield position, f"a device cannot change the reviewed project {project[:60]!r}"
+
+
+def _is_admission(leaf: WireLeaf) -> bool:
+    return leaf.kind == ENTRY_KIND and str(leaf.subject).lower().startswith((ADMITTED, POLICY_SET))
 
 
 def _is_adopted(leaf: WireLeaf) -> bool:
@@ -92,13 +121,16 @@ def _is_adopted(leaf: WireLeaf) -> bool:
 def _find_skippable(tx: Tx, ctx: Context, part: LogRange, refused: set[str]) -> Iterator[SkippableEntry]:
     """Yield the refused entries that can be undone.
 
-    Entries with personal data cannot be, because a skipped text stays in the history. Project merges cannot be either.
+    Entries with personal data cannot be, because a skipped text stays in the history. Project merges and records of
+    admissions cannot be either.
     """
     bound = times.add_seconds(ctx.now(), seconds=limits.CLOCK_STEP_SECONDS)
     for position, leaf in enumerate(part.leaves):
         if devices.fingerprint_entry(part, position) not in refused:
             continue
         if ctx.settings.store_personal == "refuse" and _has_personal_data(part.texts.get(position)):
+            continue
+        if _is_admission(leaf):
             continue
         if leaf.kind == "rename" and (leaf.ts > bound or projects.find_number(tx, str(leaf.project)) is not None):
             continue

@@ -10,7 +10,8 @@ from cortex.ledger.chain import LogAppender
 from cortex.ledger.encoding import compute_fact_digest
 from cortex.ledger.exchange.messages import LogRange
 from cortex.ledger.fact_fields import FACT_FIELDS
-from cortex.memory import lookup, moves, projects
+from cortex.ledger.mark_entries import PIN
+from cortex.memory import lookup, marks, moves, projects
 from cortex.memory.changes import facts, merge_projects
 from cortex.memory.model import RevisionContent, get_fact_fields
 from cortex.memory.state_records import DEVICES, SkippableEntry
@@ -25,6 +26,10 @@ BATCH_FACTS = 500
 _REVISIONS = (
     f"SELECT r.rev, r.retired_at, p.name, {lookup.FIELD_COLUMNS}, r.salt FROM revision AS r JOIN project AS p"
     " ON p.id = r.project_id WHERE r.fact_id = ? ORDER BY r.number DESC"
+)
+_MARKS = (
+    "SELECT l.origin, m.idx, m.digest FROM transactions AS m JOIN ledger_log AS l ON l.id = m.log"
+    f" WHERE m.subject = ? AND m.digest IS NOT NULL AND {marks.COUNTS} ORDER BY m.digest DESC"
 )
 
 
@@ -67,7 +72,7 @@ class FactsRescued(Command[None], frozen=True, kw_only=True, tag="facts_rescued"
 
 
 class SkipsUndone(Command[None], frozen=True, kw_only=True, tag="skips_undone"):
-    """The command that reverses one batch of skipped stores, revisions, retractions and renames."""
+    """The command that reverses one batch of skipped stores, revisions, retractions, pins and renames."""
 
     order: ClassVar[Order] = "gossip"
 
@@ -81,6 +86,8 @@ class SkipsUndone(Command[None], frozen=True, kw_only=True, tag="skips_undone"):
         for entries in batch:
             if entries[0].kind == "rename":
                 _undo_rename(tx, log, entries[0])
+            elif entries[0].subject.startswith(PIN):
+                _undo_pin(tx, log, entries)
             else:
                 _undo_changes(tx, log, entries)
         _mark_done(tx, self.device, {entry for entries in batch for entry in entries})
@@ -97,6 +104,17 @@ def _undo_rename(tx: Tx, log: LogAppender, entry: SkippableEntry) -> None:
         if projects.find_number(tx, entry.subject) is not None:
             merge_projects.join(tx, entry.target, entry.subject)
         projects.rename(tx, log, entry.target, entry.subject)
+
+
+def _undo_pin(tx: Tx, log: LogAppender, entries: list[SkippableEntry]) -> None:
+    """Give a pin the last value that was not skipped."""
+    subject = entries[0].subject
+    skipped = {(entry.origin, entry.idx) for entry in entries}
+    rows: list[Any] = tx.execute(_MARKS, (subject,)).fetchall()
+    earlier = next((digest for origin, idx, digest in rows if (origin, idx) not in skipped), b"")
+    if rows:
+        fact_id = marks.read_fact_id(rows[0][2])
+        marks.write_subject(tx, log, subject, fact_id, entries[0].target, int.from_bytes(earlier[24:]))
 
 
 def _undo_changes(tx: Tx, log: LogAppender, entries: list[SkippableEntry]) -> None:

@@ -44,6 +44,9 @@ _READ_MARKS = (
 )
 _IS_DISPUTED = select_tally("iif(v.resolved, v.resolved < 0, v.verdict = 'disputed')")
 
+# These migrations change no users' data, and running them would lock out an application that runs an earlier release.
+_OPTIONAL_MIGRATIONS = ("0018_people.sql", "0019_anchors.sql", "0020_admission.sql")
+
 
 class SourceUsers:
     """The users in the snapshot of `tx`."""
@@ -135,8 +138,7 @@ def open_source(settings: Settings, progress: Progress) -> Iterator[SourceUsers]
 
 def _check_schema(tx: Tx, path: Path) -> None:
     pending = migrate.list_pending_migrations(tx, str(path), migrate.load_migrations())
-    # These migrations change no users' data, and running them would lock out an application that still runs 0.2.0.
-    if any(migration.name not in ("0018_people.sql", "0019_anchors.sql") for migration in pending):
+    if any(migration.name not in _OPTIONAL_MIGRATIONS for migration in pending):
         raise Invalid(f"{path} has an older schema", f"upgrade it with `cortex --db {path} migrate`")
 
 

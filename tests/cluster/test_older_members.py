@@ -1,0 +1,56 @@
+"""A member of the last release cannot enforce the policy of reviewed projects, so the two never meet."""
+
+import shutil
+import sys
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+from cortex.bench.cluster.local_cluster import LocalCluster, start_cluster
+from cortex.bench.cluster.local_node import LocalNode, wait_for
+from cortex.errors import CortexError
+from earlier_releases import use_release
+from suites import needs
+
+pytestmark = [needs("etcd", sys.platform == "linux" and shutil.which("etcd")), pytest.mark.system]
+
+RELEASE = "2f9b56ae"
+REVIEWED = {"admit": "reviewed", "yes": True}
+
+
+def test_policy_waits_until_every_member_is_upgraded(tmp_path: Path) -> None:
+    def install(node: LocalNode) -> None:
+        if node.name.endswith("2"):
+            node.environment = use_release(RELEASE)
+
+    with start_cluster(tmp_path, prepare=install) as cluster:
+        first, older, _ = cluster.nodes
+        older.call("POST", "/v1/facts", {"content": "Stored by the release", "project": "work"})
+
+        with pytest.raises(CortexError, match=f"older Cortex.*{older.name}"):
+            first.call("POST", "/v1/projects/work/policy", REVIEWED)
+        with pytest.raises(CortexError, match=f"older Cortex.*{older.name}"):
+            first.run("project", "set", "work", "--admit", "reviewed", "--yes")
+
+        older.stop()
+        older.environment = {}
+        older.start()
+        cluster.wait_until_healthy()
+        older.call("POST", "/v1/projects/work/policy", REVIEWED)
+        wait_for("the policy", lambda: any(each["reviewed"] for each in first.call("GET", "/v1/projects")["projects"]))
+
+
+def test_release_cannot_join_a_cluster_with_reviewed_projects(tmp_path: Path) -> None:
+    with ExitStack() as stack:
+        cluster = LocalCluster(tmp_path, stack)
+        first = cluster.create_node()
+        older = cluster.create_node()
+        older.environment = use_release(RELEASE)
+        first.run("project", "set", "work", "--admit", "reviewed", "--yes")
+        token = first.run("cluster", "init", *first.member_options)["token"]
+        first.start()
+        first.wait_until_serving()
+
+        with pytest.raises(CortexError, match="an older Cortex cannot enforce"):
+            older.run("cluster", "join", "--token", token, *older.member_options)
