@@ -1,10 +1,15 @@
 """The sources of earlier releases, for tests that run them in a subprocess."""
 
+import re
 import subprocess
 import tempfile
+from contextlib import closing
 from pathlib import Path
 
+import apsw
 import pytest
+
+from cortex.db import migrate
 
 ROOT = Path(__file__).parents[1]
 # All tests and runs share these folders, because compiling a release takes longer than most of its tests.
@@ -31,3 +36,18 @@ def _unpack_sources(commit: str, target: Path) -> None:
         except OSError:
             if not target.exists():  # otherwise another process was faster
                 raise
+
+
+def return_to_schema_19(home: Path) -> None:
+    """Undo the later migrations of the databases in a folder, so that the release 2f9b56ae can open them."""
+    later = "\n".join(migration.sql for migration in migrate.load_migrations()[19:])
+    created = re.findall(r"^CREATE (?:UNIQUE )?(\w+) (\w+)", later, re.MULTILINE)
+    for path in (home / "cortex.db", home / "cortex.db.private"):
+        if not path.exists():
+            continue
+        with closing(apsw.Connection(str(path))) as connection:
+            connection.set_busy_timeout(60_000)
+            with connection:
+                for kind, name in reversed(created):
+                    connection.execute(f"DROP {kind} IF EXISTS {name}")
+                connection.execute("DELETE FROM migration WHERE number > 19; PRAGMA user_version = 19")

@@ -25,7 +25,7 @@ from cortex.memory.model import POSSIBLY_OUTDATED
 from cortex.ops.erasure.requests import DeleteProject
 from cortex.ops.facts.read import ListFacts
 from cortex.settings.connections import bind_settings
-from earlier_releases import use_release
+from earlier_releases import return_to_schema_19, use_release
 from hook_timeouts import PATIENT_CORTEX
 from nodes import run_server
 
@@ -664,6 +664,7 @@ def test_clones_come_to_rest_although_only_one_allows_a_secret_link(company: Com
 
 
 def run_earlier(mate: Teammate, *words: str) -> None:
+    return_to_schema_19(mate.home / ".cortex")
     with mate.at_work():
         command = [sys.executable, "-m", "cortex", *words]
         done = subprocess.run(command, env=os.environ | use_release("2f9b56ae"), capture_output=True, check=False)

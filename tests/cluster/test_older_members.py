@@ -47,6 +47,7 @@ def test_release_cannot_join_a_cluster_with_reviewed_projects(tmp_path: Path) ->
         first = cluster.create_node()
         older = cluster.create_node()
         older.environment = use_release(RELEASE)
+        first.key = first.run("init")["api_key"]
         first.run("project", "set", "work", "--admit", "reviewed", "--yes")
         token = first.run("cluster", "init", *first.member_options)["token"]
         first.start()

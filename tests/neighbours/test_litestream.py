@@ -21,7 +21,7 @@ from cortex.app import open_app
 from cortex.db import litestream, migrate
 from cortex.db.database import Database
 from cortex.ops.erasure import scrub
-from earlier_releases import use_release
+from earlier_releases import return_to_schema_19, use_release
 from suites import needs_program
 
 pytestmark = needs_program("litestream")
@@ -152,9 +152,8 @@ def test_backup_from_before_litestream_does_not_stop_replication(database: Path)
 
 
 @pytest.mark.usefixtures("replica")
-def test_backup_of_the_last_release_restores() -> None:
-    environ = os.environ | use_release("2f9b56ae")
-    subprocess.run([sys.executable, "-m", "cortex", "backup", "copy"], env=environ, capture_output=True, check=True)
+def test_backup_of_the_last_release_restores(database: Path) -> None:
+    run_last_release(database, "backup", "copy")
     store("dropped")
 
     ask("restore", "copy")
@@ -192,9 +191,10 @@ def assert_facts_are_apart(home: Path) -> None:
     assert ask("ledger", "verify")["ok"]
 
 
-def store_with_last_release(*words: str) -> None:
+def run_last_release(database: Path, *words: str) -> None:
+    return_to_schema_19(database.parent)
     environ = os.environ | use_release("2f9b56ae")
-    subprocess.run([sys.executable, "-m", "cortex", "store", *words], env=environ, capture_output=True, check=True)
+    subprocess.run([sys.executable, "-m", "cortex", *words], env=environ, capture_output=True, check=True)
 
 
 @pytest.mark.parametrize("creator", ["store", "path", "last release"])
@@ -204,7 +204,7 @@ def test_private_download_never_becomes_shared(database: Path, monkeypatch: pyte
     elif creator == "path":
         ask("--db", f"{database}.private", "store", "mine")
     else:
-        store_with_last_release("mine", "--private")
+        run_last_release(database, "store", "mine", "--private")
         ask("list")
     shared, private = download_both(database)
 
@@ -223,7 +223,7 @@ def test_lost_disk_steps_restore_an_unmarked_private_download(
 ) -> None:
     ask("backup", "--all", "keys")
     ask("backup", "plain")
-    store_with_last_release("mine", "--private")
+    run_last_release(database, "store", "mine", "--private")
     shared, private = download_both(database)
     home = database.parent.with_name("new")
     monkeypatch.setenv("CORTEX_HOME", str(home))

@@ -269,7 +269,7 @@ def test_proposal_that_was_admitted_after_the_backup_waits_again(server: Site, t
         proposal = colleague.store("Parcels leave at noon", project="acme/shop")
     backup = server.back_up(tmp_path / "backup.db")
     (item,) = [each for each in server.call(r.ListReview(project="acme/shop")).items if proposal.id in str(each)]
-    server.call(r.DecideReview(id=item.id, action="accept"))
+    server.call(r.DecideReview(items=[item.id], action="accept"))
     assert server.call(r.ShowFact(id=proposal.id)).caveats == []
 
     server.restore(backup)

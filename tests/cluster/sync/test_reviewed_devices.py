@@ -177,7 +177,11 @@ def test_device_writes_no_proposal_in_a_reopened_project(
         ctx = laptop.app.context
         fact = laptop.call(r.ShowFact(id=proposal.id))
         new = RevisionContent(
-            id=ctx.new_id(), project="work", **fields.as_stored(fact) | {"content": "Use spaces"}, salt=ctx.new_salt(), dated=False
+            id=ctx.new_id(),
+            project="work",
+            **fields.as_stored(fact) | {"content": "Use spaces"},
+            salt=ctx.new_salt(),
+            dated=False,
         )
         asyncio.run(ctx.journal.commit(FactsStored(actor="me", at=ctx.now(), facts=(new,))))
 
@@ -252,7 +256,11 @@ def test_rules_leave_with_the_hub(sites: Sites, hub: Site, laptop: Site, rule: s
 
 @pytest.mark.system
 def test_released_device_is_named_and_held_back(hub: Site, laptop: Site, tmp_path: Path) -> None:
-    environment = use_release("2f9b56ae") | {"HOME": str(tmp_path), "CORTEX_PROJECT": "work", "CORTEX_EMBEDDER": "none"}
+    environment = use_release("2f9b56ae") | {
+        "HOME": str(tmp_path),
+        "CORTEX_PROJECT": "work",
+        "CORTEX_EMBEDDER_KIND": "none",
+    }
 
     def old(*arguments: str) -> subprocess.CompletedProcess[str]:
         command = [sys.executable, "-m", "cortex", *arguments]
@@ -282,7 +290,7 @@ def test_released_device_is_named_and_held_back(hub: Site, laptop: Site, tmp_pat
 
 @pytest.mark.system
 def test_followed_files_and_hooks_do_not_block_a_device(hub: Site, tmp_path: Path) -> None:
-    environment = {"HOME": str(tmp_path), "CORTEX_PROJECT": "work", "CORTEX_EMBEDDER": "none"}
+    environment = {"HOME": str(tmp_path), "CORTEX_PROJECT": "work", "CORTEX_EMBEDDER_KIND": "none"}
 
     def run(*arguments: str, stdin: str = "") -> str:
         command = [sys.executable, "-m", "cortex", *arguments]
@@ -301,7 +309,7 @@ def test_followed_files_and_hooks_do_not_block_a_device(hub: Site, tmp_path: Pat
     notes = tmp_path / "AGENTS.md"
     notes.write_text(f"# Rules\n\n- {RULE}\n")
     run("hub", "set", hub.url, "--key", hub.make_key())
-    run("import", "AGENTS.md")
+    run("import", "--follow", "AGENTS.md")
     run("hub", "sync")
     hub.call(r.SetProject(project="work", admit="reviewed", yes=True))
     run("hub", "sync")
@@ -309,9 +317,9 @@ def test_followed_files_and_hooks_do_not_block_a_device(hub: Site, tmp_path: Pat
 
     notes.write_text("# Rules\n\n- Deploy on Fridays, after lunch\n")
 
-    print(run("search", "deploy"))
-    print(run("hook", "claude-code", "SessionStart", stdin=json.dumps({"session_id": "one", "cwd": str(tmp_path)})))
-    print(run("recall"))
+    event = {"session_id": "one", "hook_event_name": "SessionStart", "source": "startup", "cwd": str(tmp_path)}
+    assert "may be outdated" in run("hook", "claude-code", "SessionStart", stdin=json.dumps(event))
+    assert "possibly outdated" in run("search", "deploy")
+    assert "cortex connect" in run("document", "list")
     run("hub", "sync")
     assert hub.texts() == published
-    assert 0
