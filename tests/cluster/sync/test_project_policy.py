@@ -16,9 +16,9 @@ from cortex.cli import terminal
 from cortex.errors import Conflict, Invalid, NotFound
 from cortex.ledger.mark_entries import POLICY_SET
 from cortex.memory import change_versions
-from cortex.postgres.operations import check_supported
-from cortex.ops.facts.project_policy import set_project
 from cortex.memory.model import PROPOSED
+from cortex.ops.facts.project_policy import set_project
+from cortex.postgres.operations import check_supported
 
 __all__ = ["laptop"]
 
