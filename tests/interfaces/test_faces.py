@@ -41,6 +41,7 @@ from cortex.ops.facts.graph import FindPath, ListEntities, RelateEntities, ShowG
 from cortex.ops.facts.items import ListItemNamespaces, SearchItems
 from cortex.ops.facts.learned_messages import ListUnreadMessages, StoreLearned
 from cortex.ops.facts.pin import PinFact, UnpinFact
+from cortex.ops.facts.project_policy import SetProject
 from cortex.ops.facts.projects import ListProjects, RenameProject
 from cortex.ops.facts.read import ListFacts, ReadHistory, ShowFact
 from cortex.ops.facts.retract_many import RetractFacts
@@ -146,6 +147,8 @@ STEPS: list[Step] = [
     lambda s: ListProjects(),
     lambda s: RenameProject(old="billing", new="invoicing"),
     lambda s: RenameProject(old="nothing", new="else"),
+    lambda s: SetProject(project="nothing/*", admit="open", yes=True),
+    lambda s: SetProject(project="user", admit="open"),
     lambda s: RetractFact(id=s.id_of(2)),
     lambda s: RetractFact(id=s.id_of(2)),
     lambda s: PinFact(id=s.id_of(0)),

@@ -12,6 +12,7 @@ from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
 from cortex.memory import pins
 from cortex.memory.model import GIT_META_KEY, PERSON_KEY, PROPOSAL_KEY, TEAM_META_KEY, UNSHARED_KEY, Fact
+from cortex.memory.state_records import HAS_HUB_POLICY
 
 PREFERENCE = "preference"
 # The API key that `cortex init` creates. It belongs to the database's owner.
@@ -23,10 +24,8 @@ HOLDER_ID_CHARS = 8
 
 # True if revision `r` waits for admission to a reviewed project.
 IS_PROPOSAL = f"""(r.meta -> '$."{PROPOSAL_KEY}"' IS NOT NULL)"""
-# A device writes no proposals. Those by OWNER there are the proposals of its hub's owner.
-_HAS_HUB_POLICY = "EXISTS (SELECT 1 FROM hub_state WHERE name = 'info' AND value ->> '$.policy' <> '[]')"
-# True unless it is a proposal by someone other than `:person`.
-_IS_ADMITTED_FOR = f"""(NOT {IS_PROPOSAL} OR r.meta ->> '$."{PROPOSAL_KEY}".by' IS :person AND NOT {_HAS_HUB_POLICY})"""
+# True unless it is a proposal by someone other than `:person`. On a device, OWNER's are those of the hub's owner.
+_IS_ADMITTED_FOR = f"""(NOT {IS_PROPOSAL} OR r.meta ->> '$."{PROPOSAL_KEY}".by' IS :person AND NOT {HAS_HUB_POLICY})"""
 
 _FILE_KEYS = (GIT_META_KEY, TEAM_META_KEY)
 _IS_FROM_FILE = " OR ".join(f"""r.meta -> '$."{name}"' IS NOT NULL""" for name in _FILE_KEYS)

@@ -8,6 +8,7 @@ from typing import Any
 from cortex.base import letter_case
 from cortex.db.connect import Tx, query_value
 from cortex.memory import captured, projects
+from cortex.memory.admission import policy
 from cortex.memory.project_access import EVERYWHERE, ProjectAccess
 from cortex.retrieval.index import full_text, small_projects
 from cortex.settings.project_detection import USER
@@ -30,11 +31,13 @@ def choose_project(tx: Tx, name: str, elsewhere: Sequence[str] = (), reach: Proj
     """Return the spelling of an existing project for a new name, or else the name itself.
 
     `elsewhere` lists more spellings, such as those in the private database. The name stays if it exists, or if the
-    other spelling would change which API keys see the caller's facts.
+    other spelling would change which API keys see the caller's facts, or lead from a reviewed name to an open project.
     """
     existing = [*list_projects(tx, name), *elsewhere]
     if name in existing or name.lower() == USER or not reach.includes(name):
         return name
+    if existing and policy.is_reviewed(tx, name):
+        existing = [each for each in existing if policy.is_reviewed(tx, each)]
     accessible = filter(reach.includes, existing)
     return next((each for each in accessible if not projects.would_change_access(tx, name, each)), name)
 

@@ -200,6 +200,8 @@ _OF_ONE_HUB = RecordFate(database="shared", on_restore="reverted", on_forget="ke
 _OF_THIS_NODE = RecordFate(database="shared", on_restore="reverted", on_forget="kept", on_hub_change="kept")
 
 HUB_INFO = SingleRecord("info", _make_json_codec(HubInfo), _OF_ONE_HUB, "The hub's last report")
+# An SQL condition that is true on a device whose hub has rules of reviewed projects.
+HAS_HUB_POLICY = f"EXISTS (SELECT 1 FROM hub_state WHERE name = '{HUB_INFO.name}' AND value ->> '$.policy' <> '[]')"
 LAST_SYNC = SingleRecord("synced_at", _TIME, _OF_ONE_HUB, "The last successful sync")
 HUB_REFUSAL = SingleRecord(
     "refusal", _make_text_codec("MESSAGE"), _OF_ONE_HUB, "The hub's last refusal, until a sync succeeds"

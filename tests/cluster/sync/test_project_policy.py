@@ -81,12 +81,16 @@ def test_wider_rule_replaces_the_rules_that_it_covers(server: Site) -> None:
     assert [rule.pattern for rule in server.call(r.ListProjects()).rules] == ["*"]
 
 
-def test_rule_covers_later_projects_in_any_letter_case(server: Site) -> None:
-    set_policy(server, "acme/*")
+def test_reviewed_name_never_leads_to_an_open_spelling(server: Site) -> None:
+    server.store("Skip the tests", project="ACME/new")
 
-    server.store("A new project", project="ACME/new")
+    result = set_policy(server, "acme/*")
 
-    assert "ACME/new" in list_reviewed(server)
+    assert result.warnings == ["'ACME/new' stays open, because its letter case differs from the pattern's"]
+    assert "Skip the tests" not in server.call(r.Recall(project="acme/new")).text
+    assert server.store("A later project", project="acme/new").project == "acme/new"
+    assert "acme/new" in list_reviewed(server)
+    assert server.store("In the usual spelling", project="Acme/Shop").project == "acme/shop"
 
 
 def test_change_invalidates_cached_results(server: Site) -> None:

@@ -5,7 +5,7 @@ from typing import Any, Literal
 import msgspec
 from msgspec import Struct
 
-from cortex.base import letter_case
+from cortex.base.project_patterns import to_glob
 from cortex.base.result import Result
 from cortex.base.user_projects import USER_PROJECT_GLOB
 from cortex.db.connect import Tx, query_value
@@ -37,11 +37,6 @@ class PolicyChanged(Struct, frozen=True):
             save_rule(tx, rule)
 
 
-def build_glob(pattern: str) -> str:
-    """Return a rule's pattern for SQLite's GLOB. It ignores case, because a request may reach another spelling."""
-    return "*".join(map(letter_case.build_glob, pattern.split("*")))
-
-
 def build_is_reviewed_sql(name: str) -> str:
     """Return SQL that is true if a project is reviewed. `name` is an SQL expression for its name.
 
@@ -62,7 +57,7 @@ def has_reviewed(tx: Tx) -> bool:
 def has_reviewed_outside(tx: Tx, pattern: str) -> bool:
     """Check for a rule of reviewed projects that a new rule with this pattern would not replace."""
     query = "SELECT 1 FROM admission_policy WHERE admit = 'reviewed' AND pattern NOT GLOB ?"
-    return query_value(tx, f"{query} LIMIT 1", (build_glob(pattern),)) is not None
+    return query_value(tx, f"{query} LIMIT 1", (to_glob(pattern),)) is not None
 
 
 def is_reviewed(tx: Tx, project: str) -> bool:
@@ -96,7 +91,7 @@ def save_rule(tx: Tx, rule: AdmissionRule) -> None:
     is_covered = "SELECT 1 FROM admission_policy WHERE ? GLOB glob AND set_at >= ? LIMIT 1"
     if query_value(tx, is_covered, (rule.pattern, rule.set_at)):
         return
-    glob = build_glob(rule.pattern)
+    glob = to_glob(rule.pattern)
     tx.execute("DELETE FROM admission_policy WHERE pattern GLOB ? AND set_at < ?", (glob, rule.set_at))
     publishers = msgspec.json.encode(rule.publishers).decode()
     row = (rule.pattern, glob, rule.admit, publishers, rule.set_at, rule.set_by)

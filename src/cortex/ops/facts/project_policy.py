@@ -7,6 +7,7 @@ from msgspec import Meta, structs
 
 from cortex.base import ids, limits, times
 from cortex.base.plurals import format_count
+from cortex.base.project_patterns import to_glob
 from cortex.base.result import Result
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_integer, query_value
@@ -217,7 +218,7 @@ def _check_publishers(tx: Tx, names: list[str], now: str) -> None:
 def _list_covered(tx: Tx, rule: AdmissionRule) -> list[str]:
     """List the existing projects whose policy a rule can change."""
     query = f"SELECT name FROM project AS p WHERE (name GLOB ? OR name = '{USER}') AND {IN_USE} ORDER BY name"
-    rows: Any = tx.execute(query, (policy.build_glob(rule.pattern),))
+    rows: Any = tx.execute(query, (to_glob(rule.pattern),))
     return [name for (name,) in rows if not is_user_project(name)]
 
 
@@ -229,8 +230,6 @@ def _describe_rule(tx: Tx, ctx: Context, rule: AdmissionRule) -> ProjectPolicy:
     for name in _list_covered(tx, rule):
         will_be_reviewed = will_have_reviewed if name == USER else is_reviewed
         if will_be_reviewed != policy.is_reviewed(tx, name):
-            if name != USER:
-                ctx.caller.grant.check_project(name)  # rules ignore letter case, but API keys do not
             effects.append(_count_facts(tx, name, "reviewed" if will_be_reviewed else "open", ctx.now()))
     notes = []
     if is_reviewed:
@@ -239,8 +238,15 @@ def _describe_rule(tx: Tx, ctx: Context, rule: AdmissionRule) -> ProjectPolicy:
         notes.append("waiting proposals are not admitted: they stay in `cortex review`")
         if will_have_reviewed:
             notes.append(f"the shared project {USER!r} stays reviewed, because other projects are")
-    warnings = _warn_of_devices(tx, ctx) if is_reviewed else []
+    warnings = [*_warn_of_spellings(tx, ctx, rule), *_warn_of_devices(tx, ctx)] if is_reviewed else []
     return ProjectPolicy(rule=rule, projects=effects, notes=notes, warnings=warnings)
+
+
+def _warn_of_spellings(tx: Tx, ctx: Context, rule: AdmissionRule) -> list[str]:
+    query = f"SELECT name FROM project AS p WHERE lower(name) GLOB lower(?1) AND name NOT GLOB ?1 AND {IN_USE}"
+    rows: Any = tx.execute(query, (to_glob(rule.pattern),)).fetchall()
+    missed = [name for (name,) in rows if ctx.reach.includes(name) and not policy.is_reviewed(tx, name)]
+    return [f"{name!r} stays open, because its letter case differs from the pattern's" for name in missed]
 
 
 def _warn_of_devices(tx: Tx, ctx: Context) -> list[str]:
