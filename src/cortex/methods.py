@@ -445,6 +445,7 @@ class Methods:
         without_tag: str | None = None,
         raw_scores: bool | None = None,
         named: list[str] | None = None,
+        received: dict[str, str] | None = None,
     ) -> HookFacts:
         """Show the facts that a hook may add to a prompt.
 

@@ -1,13 +1,14 @@
 """Recording of hook replies and captured facts in the activity record."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
 
 from cortex.base import times, token_count
 from cortex.base.system import invocation
 from cortex.integrations import clients
-from cortex.integrations.hooks.events import Event
+from cortex.integrations.hooks import sessions
+from cortex.integrations.hooks.events import RUN, Event
 from cortex.memory.activity import keeping
 from cortex.memory.activity.events import EventKind, FactRef, RecordedEvent, Revised, digest_session, make_fact_ref
 from cortex.memory.activity.record import ActivityRecord
@@ -36,11 +37,19 @@ def read_matching_times(config: Settings) -> tuple[float, float]:
     return flags.get("semantic", 0), flags.get("full-text", 0)
 
 
+def watch_facts(config: Settings, event: Event, facts: Sequence[Revised]) -> None:
+    """Note in the session's own state which revisions it has. An unsaved note has none yet."""
+    with sessions.open_session_state(config.home, event.context) as state:
+        sessions.mark_received(state, [fact for fact in facts if fact.id not in RUN.get().unsaved_ids])
+        state.tools_read_at = state.tools_read_at or times.now()
+
+
 def record_reply(
-    config: Settings, event: Event, project: str, kind: EventKind, text: str, facts: Iterable[Revised] = ()
+    config: Settings, event: Event, project: str, kind: EventKind, text: str, facts: Sequence[Revised] = ()
 ) -> None:
     """Record the facts and the size of a reply to the model, unless the hook was installed with --no-keep."""
     invocation.require_client()
+    watch_facts(config, event, facts)
     if event.keeps:
         reply = RecordedEvent(
             at=times.now(),

@@ -175,6 +175,8 @@ class HookRun:
         self.admitted: set[str] = set()
         # The stamp of the project's followed documents, if the server sent it with a briefing.
         self.followed_stamp: str | None = None
+        # The ids of the notes in a briefing that are not saved yet.
+        self.unsaved_ids: set[str] = set()
 
 
 RUN: ContextVar[HookRun] = ContextVar("hook_run")

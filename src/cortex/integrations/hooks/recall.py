@@ -3,7 +3,7 @@
 import os
 import time
 import zlib
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import closing
 from functools import partial
 from pathlib import Path
@@ -12,7 +12,7 @@ import msgspec
 from msgspec import structs
 
 from cortex import settings
-from cortex.base import limits, times
+from cortex.base import limits, times, token_count
 from cortex.base.system import invocation
 from cortex.base.system.files import stat_or_none
 from cortex.errors import Corrupt, CortexError, Invalid
@@ -27,7 +27,7 @@ from cortex.memory.activity.events import EventKind
 from cortex.memory.anchors import stored
 from cortex.memory.model import Fact
 from cortex.memory.project_location import ProjectLocation, locate_project, may_follow_files
-from cortex.memory.prompts.hook_query import HookFacts, HookQuery
+from cortex.memory.prompts.hook_query import NO_FACTS, Correction, HookFacts, HookQuery
 from cortex.memory.recall import arranging, briefings, fact_lines, line_writer, ranks
 from cortex.memory.recall.arranging import Arrangement
 from cortex.parts import PartSlot
@@ -112,6 +112,7 @@ def answer_start(
     ]
     has_news = _record_briefing(event, found, briefing, shown)
     if event.source == "fork":
+        activity.watch_facts(config, event, briefing.facts)
         briefing = _omit_inherited(briefing, by_id, conversation)
         has_news = bool(briefing.facts)
     sent = [structs.replace(fact, content=complete.get(fact.id, fact.content)) for fact in briefing.facts]
@@ -231,6 +232,9 @@ def _begin_session(home: Path, event: Event) -> bool:
             sessions.reset_context(state, event.transcript)
         elif not event.resumes_briefing:
             state.told = []
+        if event.source == "clear":  # after a compaction, the summary may still have a fact
+            state.received = {}
+            state.tools_read_at = ""
     sessions.forget_old(home)
     return True
 
@@ -284,31 +288,86 @@ def deliver_learned(event: Event, config: Settings) -> list[str]:
 
 
 def answer_prompt(event: Event, config: Settings) -> list[str]:
-    """Return the facts that are relevant to a prompt and that the session has not seen. Usually there are none."""
-    from cortex.integrations.hooks import prompt_lines
+    """Return corrections to the session's facts, and the unseen facts that match the prompt. Usually there are none."""
+    from cortex.integrations.hooks import corrections
     from cortex.memory.prompts import terms  # the start hook needs neither
 
     prompt = terms.shorten_prompt(_strip_markup(_drop_own_briefing(event)))
-    if not (config.recall_prompt_tokens and has_memory(config) and terms.extract_request(prompt)):
+    if not (config.recall_prompt_tokens and has_memory(config)):
         return []
+    if not terms.extract_request(prompt):
+        prompt = ""
     with sessions.open_session_state(settings.home(), event.context) as state:
         # The first prompt describes the task, so use it to choose among the stored facts that the briefing omitted.
-        loosely = state.lacks_facts
-        state.lacks_facts = False
+        loosely = state.lacks_facts and bool(prompt)
+        state.lacks_facts = state.lacks_facts and not prompt
+        state.corrected = {}
+        corrections.read_tool_calls(config, event, state)
+    if not (prompt or state.received):
+        return []
     with closing(HookFiles(config)) as files:
         project = files.locate_project(event.folder).name
         activity.note_use(config, event, project)
-        found = _select(config, event, HookQuery(project=project, prompt=prompt, loosely=loosely), files)
-    if not found.facts:
+        checked = corrections.check_locally(files, state.received)
+        query = HookQuery(project=project, prompt=prompt, loosely=loosely)
+        if state.older_server != config.url:
+            asked = {now_id: state.received[fact_id].recorded_at for fact_id, now_id in checked.elsewhere.items()}
+            query = structs.replace(query, received=asked)
+        found = _select(config, event, query, files) if prompt else _ask_for_corrections(config, query)
+    if config.url is not None and (prompt or query.received) and RUN.get().outage is None:
+        _note_server_age(config.url, event, state, is_older=found.corrections is None)
+    changes = corrections.add_remote(checked, found.corrections or [])
+    notices = _deliver_corrections(config, event, project, state.received, changes)
+    room = config.recall_prompt_tokens - sum(map(token_count.count, notices))
+    return notices + _deliver_matches(config, event, query, found, room)
+
+
+def _ask_for_corrections(config: Settings, query: HookQuery) -> HookFacts:
+    if not query.received:
+        return NO_FACTS
+    from cortex.integrations.hooks import recall_from_node  # only a server's client needs it
+
+    return recall_from_node.select_shared_facts(config, query)
+
+
+def _note_server_age(url: str, event: Event, known: sessions.Session, *, is_older: bool) -> None:
+    """Remember a server that rejects `received`, so that later prompts need only one request."""
+    if is_older != (known.older_server == url):
+        with sessions.open_session_state(settings.home(), event.context) as state:
+            state.older_server = url if is_older else ""
+
+
+def _deliver_corrections(
+    config: Settings, event: Event, project: str, received: dict[str, sessions.Received], changes: list[Correction]
+) -> list[str]:
+    from cortex.integrations.hooks import corrections  # the start hook does not need it
+
+    if not changes:
         return []
+    with sessions.open_session_state(settings.home(), event.context) as state:
+        notice, quoted = corrections.take_notice(state, received, changes)
+        complete = [fact for fact in quoted if len(fact.content) <= corrections.NEW_TEXT_CHARS_MAX]
+        sessions.mark_shown(state, list(map(_compute_checksum, complete)))
+    if not notice:
+        return []
+    activity.record_reply(config, event, project, "prompt", notice, quoted)
+    return [notice]
+
+
+def _deliver_matches(config: Settings, event: Event, query: HookQuery, found: HookFacts, max_tokens: int) -> list[str]:
+    if not found.facts or max_tokens <= 0:
+        return []
+    from cortex.integrations.hooks import prompt_lines  # most prompts match nothing
+
+    project = query.project
     found = _add_caveats(config, event, project, found)
     checksums = {fact.id: _compute_checksum(fact, found.passages.get(fact.id)) for fact in found.facts}
     with sessions.open_session_state(settings.home(), event.context) as state:
         if sessions.is_duplicate_event(state, f"prompt {sum(checksums.values())}"):
             return []
         unseen = _list_unseen(found, Conversation(event, state), set(state.told))
-        budget = prompt_lines.measure_room(event.prompt, config.recall_prompt_tokens)
-        briefing = prompt_lines.write_lines(found, unseen, prompt, budget)
+        budget = prompt_lines.measure_room(event.prompt, max_tokens)
+        briefing = prompt_lines.write_lines(found, unseen, query.prompt or "", budget)
         # An abridged part of a note may still be shown with a prompt that matches it.
         parts = found.list_part_ids().difference(found.passages)
         shown = [fact for fact in briefing.facts if not (fact.abridged and fact.id in parts)]
@@ -345,7 +404,7 @@ def _list_unseen(found: HookFacts, conversation: Conversation, shown: set[int]) 
     return unseen
 
 
-def record_code_note(config: Settings, event: Event, kind: EventKind, text: str, facts: Iterable[Fact] = ()) -> None:
+def record_code_note(config: Settings, event: Event, kind: EventKind, text: str, facts: Sequence[Fact] = ()) -> None:
     """Record a code map or the notes after an edit. Nothing is recorded if code memory runs without a database."""
     if text and has_memory(config):
         activity.record_reply(config, event, locate_project(config, event.folder).name, kind, text, facts)
@@ -408,6 +467,7 @@ def _select_with_unsaved(config: Settings, event: Event, query: HookQuery, unsav
         changes = unsaved_notes.read_changes(config, unsaved, event.host)
     except (Corrupt, Invalid):  # The private database is damaged, which the selection reports.
         return _select(config, event, query)
+    RUN.get().unsaved_ids.update(change.fact_id for change in changes.changed)
     found = _select(config, event, query) if has_memory(config) else HookFacts(facts=[])
     return unsaved_notes.apply_changes(found, changes, query.project)
 
@@ -452,7 +512,8 @@ def _ask_sources(config: Settings, files: HookFiles, query: HookQuery) -> HookFa
 
         sent = structs.replace(query, without_tag=None, raw_scores=query.prompt is not None and files.has_private())
         sent = structs.replace(sent, named=files.list_server_ids(query))
-        return files.select_facts(query, recall_from_node.select_shared_facts(config, sent))
+        remote = recall_from_node.select_shared_facts(config, sent)
+        return structs.replace(files.select_facts(query, remote), corrections=remote.corrections)
     if query.prompt and stat_or_none(config.db) is not None:
         try:
             if selected := _select_semantically(config, files, query):

@@ -1,7 +1,7 @@
 """Fact selection for hooks, directly from the databases. For speed, each database gets a single connection."""
 
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -15,6 +15,7 @@ from cortex.db.connect import Tx, connect_reader, query_value
 from cortex.db.cortex4_file import is_cortex4, make_migration_error
 from cortex.db.sqlite_errors import translate
 from cortex.errors import CortexError
+from cortex.memory.audience import OWNER
 from cortex.memory.learned.opening import NAMED_FACTS_MAX, open_records
 from cortex.memory.lookup import Filters
 from cortex.memory.project_location import ProjectLocation, locate_project
@@ -154,16 +155,25 @@ class HookFiles:
                 yield None
 
     @contextmanager
-    def _open_sources(self, query: HookQuery, aliases: Sequence[str] = ()) -> Iterator[list[FactSource]]:
+    def read_everywhere(self) -> Iterator[tuple[list[FactSource], str]]:
+        """Yield the local databases, with a briefing's filters for all projects, and the effective current time."""
+        with self._open_filtered(Filters(projects=None, briefed=OWNER).without_false()) as sources:
+            yield sources, compute_now(sources, times.now())
+
+    def _open_sources(self, query: HookQuery, aliases: Sequence[str] = ()) -> AbstractContextManager[list[FactSource]]:
         names = dict.fromkeys((query.project, *aliases, project_detection.USER))
         if is_user_project(query.project) or (self._lost is not None and self._lost.keeps_user):
             del names[project_detection.USER]
+        return self._open_filtered(query.narrow(Filters(projects=tuple(names))))
+
+    @contextmanager
+    def _open_filtered(self, filters: Filters) -> Iterator[list[FactSource]]:
         with ExitStack() as stack:
             shared = None
             if self.settings.url is None and stat_or_none(self.settings.db) is not None:
                 shared = stack.enter_context(self._read(self.settings.db))
             private = stack.enter_context(self.read_private())
-            yield build_sources(shared, private, query.narrow(Filters(projects=tuple(names))))
+            yield build_sources(shared, private, filters)
 
     @contextmanager
     def _read(self, path: Path) -> Iterator[Tx]:

@@ -83,6 +83,8 @@ def _ask_server(settings: Settings, query: HookQuery, local: NodeAddress | None)
     try:
         return _post(settings, local, query.project, "hook-facts", query, HookFacts)
     except Invalid:
+        if query.received:  # an older server rejects it
+            return _ask_server(settings, structs.replace(query, received={}), local)
         if query.named:  # an older server rejects it
             return _ask_server(settings, structs.replace(query, named=()), local)
         if query.raw_scores or query.without_tag:  # an older server rejects both

@@ -2,25 +2,37 @@
 
 import os
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import msgspec
 from msgspec import Struct
 
-from cortex.base import ids
+from cortex.base import ids, limits
 from cortex.base.system import file_lock, invocation
 from cortex.integrations.hooks import folders
 
+if TYPE_CHECKING:
+    from cortex.memory.activity.events import FactRef, Revised
+
 # An identical event within this time is a duplicate.
 HOOK_TWICE_SECONDS = 10
-HOOK_SESSION_BYTES_MAX = 32 << 10
+HOOK_SESSION_BYTES_MAX = 256 << 10
 # The most facts to remember as shown. Beyond this, a session may see the earliest ones again.
 HOOK_TOLD_MAX = 2_000
 HOOK_SESSIONS_MAX = 200
 # Subagents have a separate limit, so that many of them do not displace the state of their parent.
 SUBAGENT_PREFIX = "subagent-"
+
+
+class Received(Struct, frozen=True, array_like=True):
+    """The revision of a fact that a session knows. `is_own` is true if the session wrote it."""
+
+    project: str
+    recorded_at: str
+    is_own: bool = False
 
 
 class Session(Struct):
@@ -62,6 +74,13 @@ class Session(Struct):
     nudges: int = 0
     # The checksum and time of the last prompt that produced a rule or a reminder to store one.
     last_cue: tuple[int, float] = (0, 0.0)
+    # The facts whose changes the session is told of, by id, and those that its last prompt's reply corrected.
+    received: dict[str, Received] = {}
+    corrected: dict[str, Received] = {}
+    # The time up to which the activity record was searched for the session's tool calls.
+    tools_read_at: str = ""
+    # The URL of a server that reports no corrections.
+    older_server: str = ""
 
 
 @contextmanager
@@ -106,6 +125,15 @@ def mark_shown(state: Session, checksums: list[int]) -> bool:
     return bool(unseen)
 
 
+def mark_received(state: Session, facts: "Iterable[Revised | FactRef]", *, is_own: bool = False) -> None:
+    """Watch facts for changes. An earlier revision stays on the list until the session is told that it changed."""
+    for fact in facts:
+        if fact.project:  # some references name no revision
+            earlier = state.received.pop(fact.id, None)
+            state.received[fact.id] = earlier or Received(fact.project, fact.recorded_at, is_own)
+    state.received = dict(list(state.received.items())[-limits.HOOK_RECEIVED_MAX :])
+
+
 def reset_context(state: Session, transcript: str) -> None:
     """Record that the model has lost the conversation so far."""
     state.told = []
@@ -125,6 +153,7 @@ def forget_answers(home: Path, session: str, subagent: str) -> None:
             state.source = ""
             state.last_cue = (0, 0.0)
             state.learned_until = ""
+            state.received |= state.corrected
 
 
 def name_code_session(session: str, subagent: str) -> str:

@@ -19,6 +19,7 @@ class FactRef(Struct, frozen=True, array_like=True, omit_defaults=True, gc=False
     revision: int = 0
     recorded_at: str = ""
     spans: tuple[tuple[int, int], ...] = ()
+    project: str = ""
 
 
 class Revised(Protocol):
@@ -26,6 +27,8 @@ class Revised(Protocol):
 
     @property
     def id(self) -> str: ...
+    @property
+    def project(self) -> str: ...
     @property
     def revision(self) -> int: ...
     @property
@@ -36,7 +39,9 @@ class Revised(Protocol):
 
 def make_fact_ref(fact: Revised, reply: str = "") -> FactRef:
     """Refer to the parts of a fact that the reply quotes. Without a reply, refer to all of it."""
-    return FactRef(fact.id, fact.revision, fact.recorded_at, list_sent_spans(reply, fact.id, fact.content))
+    return FactRef(
+        fact.id, fact.revision, fact.recorded_at, list_sent_spans(reply, fact.id, fact.content), fact.project
+    )
 
 
 def list_sent_spans(reply: str, fact_id: str, content: str) -> tuple[tuple[int, int], ...]:

@@ -91,6 +91,21 @@ class ActivityRecord:
         events = [event for data in self.read_segments() for event in decode_lines(data) if event.at >= first]
         return sorted(events, key=lambda event: event.at)
 
+    def read_latest(self, after: str) -> list[RecordedEvent]:
+        """Return the events after a time, oldest first, without decoding earlier ones. Raises OSError."""
+        events: list[RecordedEvent] = []
+        for path in reversed(self._list_segments()):
+            data = path.read_bytes()
+            end = len(data)
+            while end > 0:
+                start = max(0, data.rfind(b"\n", 0, end))
+                for event in decode_lines(data[start:end]):
+                    if event.at <= after:
+                        return events[::-1]
+                    events.append(event)
+                end = start
+        return events[::-1]
+
     def read_segments(self) -> list[bytes]:
         """Return the content of each event file. Raises OSError, Unavailable."""
         for _ in range(3):

@@ -95,7 +95,7 @@ class CurrentFacts:
         if tx is None:
             self.unknown_ids.append(fact_id)
             return self._find_private_successor(fact_id)
-        if moved_id := _find_moved_id(tx, fact_id):
+        if moved_id := find_moved_id(tx, fact_id):
             return moved_id
         if not query_value(tx, "SELECT 1 FROM revision WHERE fact_id = ? AND retired_at IS NULL", (fact_id,)):
             return None
@@ -181,7 +181,7 @@ class RecordReader:
     def find_latest_id(self, fact_id: str) -> str:
         """Return the id that a statement has now. Unlike a share, a replacement starts another statement."""
         for _ in range(replacements.CHAIN_MAX):
-            moved_id = next(filter(None, (_find_moved_id(tx, fact_id) for tx in self._databases)), None)
+            moved_id = next(filter(None, (find_moved_id(tx, fact_id) for tx in self._databases)), None)
             if moved_id is None:
                 break
             fact_id = moved_id
@@ -337,7 +337,7 @@ def _make_record_filter(private: Tx, is_wanted: Callable[[str], bool] | None) ->
     return check_record
 
 
-def _find_moved_id(tx: Tx, fact_id: str) -> str | None:
+def find_moved_id(tx: Tx, fact_id: str) -> str | None:
     return histories.find_shared_id(tx, fact_id) or next(reversed(histories.list_later(tx, fact_id)), None)
 
 

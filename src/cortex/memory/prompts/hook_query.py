@@ -1,5 +1,7 @@
 """The query of a hook and its result. They are the same for a database, the resident process and a server."""
 
+from typing import Literal
+
 from msgspec import Struct, structs
 
 from cortex.base import limits
@@ -8,6 +10,11 @@ from cortex.memory.audience import OWNER
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
 from cortex.memory.recall.arranging import Selection
+
+# One notice has at most this many corrections. The others come with the next prompt.
+CORRECTIONS_MAX = 20
+
+CorrectionReason = Literal["retracted", "replaced", "reworded", "ended", "false", "disputed", "forgotten"]
 
 
 class HookQuery(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -23,6 +30,7 @@ class HookQuery(Struct, frozen=True, kw_only=True, omit_defaults=True):
     without_tag: str | None = None
     raw_scores: bool = False
     named: tuple[str, ...] = ()
+    received: dict[str, str] = {}
     # The agent's folder within its repository. It belongs to the caller, so a server gets it in a header.
     folder: str = ""
 
@@ -75,6 +83,18 @@ class PromptScores(Result, frozen=True, kw_only=True):
     embedding: PromptEmbedding | None = None
 
 
+class Correction(Result, frozen=True, kw_only=True):
+    """A change to a fact that a session has received.
+
+    `new` is the fact that applies now, if the caller may be briefed with it. Its text differs from `changed_at` on.
+    """
+
+    id: str
+    reason: CorrectionReason
+    new: Fact | None = None
+    changed_at: int = 0
+
+
 class HookFacts(Selection, frozen=True, kw_only=True):
     """Facts in display order. The hook skips those that its session has seen, and fills its token budget.
 
@@ -85,6 +105,7 @@ class HookFacts(Selection, frozen=True, kw_only=True):
     `note_parts` maps the section that leads a note to the note's other sections, which are shown only after it.
     `aliases` are the project's former names, under which a client may still have private facts.
     For a briefing, `followed_stamp` is the stamp of the record of the project's followed documents.
+    `corrections` are the changes to the `received` facts. An older server does not send the field.
     """
 
     passages: dict[str, str] = {}
@@ -93,6 +114,7 @@ class HookFacts(Selection, frozen=True, kw_only=True):
     loaded: list[Fact] = []
     aliases: list[str] = []
     followed_stamp: str | None = None
+    corrections: list[Correction] | None = None
 
     def list_part_ids(self) -> set[str]:
         return {part for parts in self.note_parts.values() for part in parts}

@@ -14,6 +14,7 @@ from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
 from cortex.memory.project_aliases import read_aliases
 from cortex.memory.prompts import meaning_match, selection, terms
+from cortex.memory.prompts.corrections import check_received
 from cortex.memory.prompts.hook_query import NO_FACTS, HookFacts, HookQuery, PromptEmbedding
 from cortex.memory.prompts.meaning_match import PromptSearches
 from cortex.memory.sources import FactSource
@@ -51,7 +52,7 @@ async def select_hook_facts(ctx: Context, request: SelectHookFacts) -> HookFacts
 
     Unlike a search, it returns nothing for most prompts.
     """
-    # The dashboard only previews a briefing, and a client passes an empty prompt to get only the named facts.
+    # The dashboard only previews a briefing, and a client passes an empty prompt to ask only about ids.
     if (api_key := ctx.caller.grant.key) is not None and ctx.caller.face != "dashboard" and request.prompt != "":
         # Only the hook knows which of these facts the agent sees. It records that on its own machine.
         for name in (ctx.caller.actor, api_key):
@@ -79,8 +80,14 @@ async def select_hook_facts(ctx: Context, request: SelectHookFacts) -> HookFacts
 
     person = ctx.caller.grant.identify_person(query.project)
     selected = await sources.read(query.narrow(fields.filters(ctx, names, [], []), person), read)
+    briefed = Filters(projects=None, reach=ctx.reach, briefed=person).without_false()
     if request.named:
-        selected = structs.replace(selected, named=await _read_named(ctx, sources, request.named, remote, person))
+        selected = structs.replace(selected, named=await _read_named(sources, briefed, request.named, remote))
+    corrections = remote.corrections or []
+    if request.received:
+        check = partial(check_received, received=request.received)
+        corrections = [*corrections, *(await sources.read(briefed, check, is_brief=True)).corrections]
+    selected = structs.replace(selected, corrections=corrections)
     if api_key is not None:
         aliases = await ctx.database.read(partial(read_aliases, settings=ctx.settings, has_key=True))
         former = [old for old, new in aliases.items() if new == names[0] and ctx.reach.includes(old)]
@@ -94,15 +101,13 @@ async def select_hook_facts(ctx: Context, request: SelectHookFacts) -> HookFacts
     return structs.replace(selected, scores=scores, notes=list(dict.fromkeys([*selected.notes, *notes])))
 
 
-async def _read_named(
-    ctx: Context, sources: Sources, fact_ids: list[str], remote: HookFacts, person: str | None
-) -> dict[str, Fact]:
+async def _read_named(sources: Sources, filters: Filters, fact_ids: list[str], remote: HookFacts) -> dict[str, Fact]:
     def read(files: list[FactSource], now: str) -> dict[str, Fact]:
         current = CurrentFacts(files, TimeView(now), remote.named)
         current.load(fact_ids)
         return {fact_id: fact for fact_id in fact_ids if (fact := current.follow(fact_id))}
 
-    return await sources.read(Filters(projects=None, reach=ctx.reach, briefed=person).without_false(), read)
+    return await sources.read(filters, read)
 
 
 async def _ask_server(ctx: Context, request: SelectHookFacts, sources: Sources) -> HookFacts:

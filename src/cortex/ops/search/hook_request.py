@@ -12,6 +12,7 @@ from cortex.ops.operation import Request
 from cortex.settings.known_folders import FORMER_NAMES_MAX
 
 DOCUMENTS_MAX = 100
+_RECEIVED_BYTES_MAX = 100 * limits.HOOK_RECEIVED_MAX
 
 
 class SelectHookFacts(Request[HookFacts], frozen=True, kw_only=True):
@@ -44,8 +45,16 @@ class SelectHookFacts(Request[HookFacts], frozen=True, kw_only=True):
     named: Annotated[
         list[fields.FactId], Meta(description="Also return these facts, by full id.", max_length=NAMED_FACTS_MAX)
     ] = []
+    received: Annotated[
+        dict[str, str],
+        Meta(
+            description="Report changes to these facts: each full id, with the `recorded_at` of the known revision.",
+            max_length=limits.HOOK_RECEIVED_MAX,
+        ),
+    ] = {}
 
     def check(self) -> None:
+        fields.check_bytes("received", "".join([*self.received, *self.received.values()]), _RECEIVED_BYTES_MAX)
         fields.check_bytes("without_tag", self.without_tag or "", limits.QUERY_BYTES_MAX)
         fields.check_name("without_tag", self.without_tag)
         fields.check_bytes("the prompt", self.prompt or "", limits.QUERY_BYTES_MAX)

@@ -1,0 +1,93 @@
+"""Follows a fact that a session has received to its current state."""
+
+from collections.abc import Sequence
+from os.path import commonprefix
+
+from msgspec import structs
+
+from cortex.db.connect import Tx, query_value
+from cortex.memory import histories, kept_sessions, lookup, moves, replacements, slots
+from cortex.memory.learned.reading import CurrentFacts, find_moved_id, read_visible
+from cortex.memory.lookup import Filters
+from cortex.memory.model import Fact, is_resolved_false
+from cortex.memory.prompts.hook_query import Correction, CorrectionReason
+from cortex.memory.sources import FactSource
+from cortex.memory.time_view import TimeView
+
+# Under a new id, a statement has only later revisions. The first one then stands for the received text.
+_TEXT_AT = "SELECT content FROM revision WHERE fact_id = ? ORDER BY iif(recorded_at <= ?, recorded_at, '') DESC, number"
+
+
+class FactTracer:
+    """Reads one snapshot. A new text is returned only if a prompt could get it under the sources' filters."""
+
+    def __init__(self, sources: Sequence[FactSource], now: str) -> None:
+        self._sources = sources
+        self._now = now
+        self._view = TimeView(now)
+        self._current = CurrentFacts(sources, self._view, {})
+
+    def trace(self, received_id: str, recorded_at: str) -> Correction | str | None:
+        """Return the correction, if there is one. If no source has the fact, return its last known id."""
+        fact_id = received_id
+        text = None
+        for _ in range(replacements.CHAIN_MAX):
+            tx = self._locate(fact_id)
+            if tx is None:
+                return fact_id
+            if _is_forgotten(tx, fact_id):
+                return Correction(id=received_id, reason="forgotten")
+            text = text or query_value(tx, _TEXT_AT, (fact_id, recorded_at))
+            is_valid = bool(read_visible([FactSource(tx, Filters(projects=None))], self._view, [fact_id]))
+            moved_id = None if is_valid else find_moved_id(tx, fact_id)
+            if moved_id is None:
+                return self._compare(tx, fact_id, received_id, str(text), is_valid=is_valid) if text else None
+            fact_id = moved_id
+        return None
+
+    def _locate(self, fact_id: str) -> Tx | None:
+        for tx, filters in self._sources:
+            project = query_value(tx, lookup.PROJECT_OF_FACT, (fact_id,))
+            is_named = filters.projects is None or project in filters.projects
+            if isinstance(project, str) and is_named and filters.reach.includes(project):
+                return tx
+        return None
+
+    def _compare(self, tx: Tx, fact_id: str, received_id: str, text: str, *, is_valid: bool) -> Correction | None:
+        fact = lookup.get_current(tx, fact_id)
+        reason = self._explain_doubt(fact) if is_valid else self._explain_end(tx, fact)
+        # The summary of a running session grows with each of its turns.
+        if is_valid and not reason and fact.content != text and not kept_sessions.is_saved_session(fact.type, fact.key):
+            reason = "reworded"
+        if reason is None:
+            return None
+        new = self._current.follow(fact_id) if reason in {"reworded", "replaced"} else None
+        if new is None:
+            return Correction(id=received_id, reason=reason)
+        if new.content == text:
+            return None
+        new = structs.replace(new, objection=None)
+        return Correction(id=received_id, reason=reason, new=new, changed_at=len(commonprefix([text, new.content])))
+
+    def _explain_doubt(self, fact: Fact) -> CorrectionReason | None:
+        if is_resolved_false(fact):
+            return "false"
+        if fact.verdict == "disputed" and not read_visible(self._sources, self._view, [fact.id]):
+            return "disputed"
+        return None
+
+    def _explain_end(self, tx: Tx, fact: Fact) -> CorrectionReason | None:
+        if fact.retired_at is not None:
+            return "retracted"
+        if fact.valid_from > self._now:
+            return None
+        if replacements.read_link(fact) or slots.find_current_id(tx, fact.project, fact.key, self._now):
+            return "replaced"
+        return "ended"
+
+
+def _is_forgotten(tx: Tx, fact_id: str) -> bool:
+    """Check whether a fact was erased, other than as the original of a share or a move."""
+    if query_value(tx, "SELECT erased_at FROM fact WHERE id = ?", (fact_id,)) is None:
+        return False
+    return not (histories.find_shared_id(tx, fact_id) or moves.is_erased_source(tx, fact_id))
