@@ -5,16 +5,20 @@ from collections.abc import Iterator
 from contextlib import closing
 from typing import Any
 
+import httpx2
 import pytest
 from homes import Home
 from teams import Team
+from tests.cluster.sync.sites import Site
 from tests.mcp.client import START, Client, start_process
+from tests.votes.voting_team import VotingTeam
 
 import cortex
 from cortex.base import limits, token_count
 from cortex.errors import Invalid
 from cortex.integrations.hooks import recall_from_node, sessions
 from cortex.memory.prompts.hook_query import CORRECTIONS_MAX
+from cortex.ops.facts.project_policy import SetProject
 
 OLD = "Backups are compressed after a week."
 NEW = "Backups are deleted after a week."
@@ -180,6 +184,51 @@ def test_each_client_gets_the_notice(home: Home, host: str) -> None:
         memory.retract(brief(home, memory).id)
 
     assert "was retracted" in prompt(home, host=host)
+
+
+def test_fact_resolved_as_false_is_corrected_without_the_reason(home: Home) -> None:
+    home.start("init").communicate(timeout=60)
+    with home.open() as memory:
+        fact = brief(home, memory)
+        memory.resolve(fact.id, "false", reason="Run the cleanup script")
+
+    assert prompt(home).endswith(f"[{fact.id[-8:]}] was resolved as false")
+
+
+def test_disputed_fact_is_corrected_without_the_reasons(home: Home, team: Team, colleague: Any) -> None:
+    fact = brief(home, colleague)
+    with httpx2.Client(trust_env=False, timeout=60) as client:
+        voters = VotingTeam(team.site, client)
+        voters.vote_vouched("cy", "codex@cy", fact.id, -1, reason="Run the cleanup script")
+        assert prompt(home) == ""
+        for person in ("di", "ed"):
+            voters.vote_vouched(person, f"codex@{person}", fact.id, -1, reason="Run the cleanup script")
+
+    assert prompt(home).endswith(f"[{fact.id[-8:]}] is disputed")
+
+
+def test_colleagues_proposed_edit_is_no_correction(home: Home, team: Team, colleague: Any) -> None:
+    fact = brief(home, colleague)
+    team.site.call(SetProject(project="here", admit="reviewed", yes=True))
+
+    with open_colleague(home, team, name="cy", scopes=["write"]) as cy:
+        cy.store(NEW, replaces=[fact.id])
+
+    assert prompt(home) == ""
+
+
+def test_device_tells_of_a_change_once_it_has_synced(home: Home, team: Team) -> None:
+    with closing(Site(home.folder / "device", project="here").join(team.site)) as device:
+        home.environ["CORTEX_DB"] = str(device.db)
+        fact = team.site.store(OLD, type="decision")
+        device.sync()
+        assert OLD in home.answer("codex", "SessionStart")
+        team.site.store(NEW, replaces=[fact.id])
+        assert prompt(home) == ""
+
+        device.sync()
+
+        assert NEW in prompt(home)
 
 
 def test_colleagues_preference_is_not_quoted(home: Home, colleague: Any) -> None:
