@@ -3,7 +3,7 @@
 import asyncio
 import os
 import typing
-from contextvars import ACTING_CALLER, ActingCaller, ContextVar
+from contextvars import ContextVar
 from dataclasses import replace
 from functools import cache
 
@@ -20,7 +20,7 @@ from cortex.dispatch.pipeline import run_pipeline
 from cortex.errors import CortexError, Forbidden, Internal, Invalid
 from cortex.memory.state_records import HUB_INFO
 from cortex.ops import consistency, spelling
-from cortex.ops.context import Context
+from cortex.ops.context import ACTING_CALLER, ActingCaller, Context
 from cortex.ops.operation import Operation, Request, decode_custom, encode_custom
 from cortex.ops.permissions import ACTING_KEY, Permissions
 
