@@ -274,8 +274,8 @@ STATE_FILES: tuple[StateFile, ...] = (
             "<home>/hooks/team-offers",
             "<home>/hooks/trouble.log",
         ),
-        "Checksums of the facts and notices that the hooks have shown, and the hooks' errors.",
-        "A fact or notice may be shown twice.",
+        "Ids and checksums of the facts and notices that the hooks have shown, and the hooks' errors.",
+        "A fact or notice may be shown twice, and a running session may miss a correction.",
     ),
     StateFile("hook pause", ("<home>/hooks/paused",), "The marker of `cortex pause`.", "The hooks run again."),
     StateFile(
