@@ -62,7 +62,7 @@ MODEL_PULL_SECONDS_MAX = 3_600  #: Largest time limit for downloading a model.
 #: Hooks and MCP
 HOOK_SECONDS = 2  #: Time that a hook may delay its client.
 HOOK_RECALL_TOKENS = 1_500  #: Tokens in the briefing at the start of an agent session.
-HOOK_RECEIVED_MAX = 500  #: Facts, the last ones that an agent session received, whose changes it is told of.
+HOOK_RECEIVED_MAX = 300  #: Facts, the last ones that an agent session received, whose changes it is told of.
 PROMPT_TOKENS_MAX = 500  #: Tokens that a hook adds to a prompt.
 # Leaves room for a full batch with many JSON escapes.
 MCP_LINE_BYTES_MAX = 2 * BATCH_BYTES_MAX  #: Size of one MCP message.

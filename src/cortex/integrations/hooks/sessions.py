@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 # An identical event within this time is a duplicate.
 HOOK_TWICE_SECONDS = 10
-HOOK_SESSION_BYTES_MAX = 256 << 10
+HOOK_SESSION_BYTES_MAX = 128 << 10
 # The most facts to remember as shown. Beyond this, a session may see the earliest ones again.
 HOOK_TOLD_MAX = 2_000
 HOOK_SESSIONS_MAX = 200

@@ -66,8 +66,9 @@ class FactTracer:
             return Correction(id=received_id, reason=reason)
         if new.content == text:
             return None
+        changed_at = len(commonprefix([text, new.content]))  # noqa: RUF071 - these are texts, not paths
         new = structs.replace(new, objection=None)
-        return Correction(id=received_id, reason=reason, new=new, changed_at=len(commonprefix([text, new.content])))
+        return Correction(id=received_id, reason=reason, new=new, changed_at=changed_at)
 
     def _explain_doubt(self, fact: Fact) -> CorrectionReason | None:
         if is_resolved_false(fact):
