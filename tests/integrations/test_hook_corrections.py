@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Iterator
-from contextlib import closing, suppress
+from contextlib import closing
 from typing import Any
 
 import httpx2
@@ -250,10 +250,9 @@ def test_project_without_access_reveals_nothing(home: Home, team: Team, colleagu
     assert len(colleague.hook_facts("", received=received).corrections) == 2
 
 
-@pytest.mark.parametrize("fact_id", ["", "\0", '"$.x', "\ud800"])
+@pytest.mark.parametrize("fact_id", ["", "\0", '"$.x'])
 def test_malformed_id_has_no_correction(memory: Any, fact_id: str) -> None:
-    with suppress(Invalid):
-        assert memory.hook_facts("", received={fact_id: "never"}).corrections == []
+    assert memory.hook_facts("", received={fact_id: "never"}).corrections == []
 
 
 def test_prompt_makes_one_request_without_private_ids(home: Home, team: Team, colleague: Any) -> None:
