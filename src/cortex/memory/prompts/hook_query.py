@@ -104,7 +104,8 @@ class HookFacts(Selection, frozen=True, kw_only=True):
     For a briefing, `loaded` holds the sections of `without_documents`. The hook checks them, but does not show them.
     `note_parts` maps the section that leads a note to the note's other sections, which are shown only after it.
     `aliases` are the project's former names, under which a client may still have private facts.
-    For a briefing, `followed_stamp` is the stamp of the record of the project's followed documents.
+    For a briefing, `followed_stamp` is the stamp of the record of the project's followed documents, and
+    `waiting_proposals` is the number of proposals that the caller, as a maintainer, has to decide.
     `corrections` are the changes to the `received` facts. An older server does not send the field.
     """
 
@@ -114,6 +115,7 @@ class HookFacts(Selection, frozen=True, kw_only=True):
     loaded: list[Fact] = []
     aliases: list[str] = []
     followed_stamp: str | None = None
+    waiting_proposals: int = 0
     corrections: list[Correction] | None = None
 
     def list_part_ids(self) -> set[str]:
