@@ -62,7 +62,7 @@ def test_claude_code_gets_a_proposal_after_admission_and_hears_of_its_retraction
         notice = f"[{proposal.id[-8:]}] was retracted"
         with open_session(home) as send:
             waiting = send(QUESTION)
-            [item] = [item for item in lead.review().items if item.kind == "proposed"]
+            [item] = [item for item in lead.review().items if item.facts[0].fact.id == proposal.id]
             assert lead.review_decide([item.id], "accept").ok
             admitted = send(QUESTION)
             lead.retract(proposal.id)

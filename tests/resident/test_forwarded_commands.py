@@ -331,6 +331,18 @@ def test_hooks_answer_the_same(resident_machine: Machine) -> None:
         assert FACT.encode() in forwarded.out
 
 
+def test_forwarded_hook_tells_of_a_retraction(machine: Machine) -> None:
+    fact = machine.run("store", FACT, "--json").read_json()
+    machine.start_resident()
+    wait_until(lambda: FACT.encode() in machine.hook("SessionStart", source="startup").out)
+    machine.run("retract", fact["id"])
+
+    outcome = machine.hook("UserPromptSubmit", prompt="ok")
+
+    assert outcome.was_forwarded
+    assert b"was retracted" in outcome.out
+
+
 def test_connected_projects_hook_runs_once_in_its_own_process(machine: Machine, tmp_path: Path) -> None:
     machine.run("store", FACT)
     machine.start_resident()
