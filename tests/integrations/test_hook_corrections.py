@@ -141,6 +141,19 @@ def test_resumed_session_is_told_although_its_briefing_has_the_new_text(home: Ho
     assert "was reworded" in prompt(home)
 
 
+def test_fork_is_told_of_an_inherited_fact(home: Home, memory: Any) -> None:
+    fact = memory.store(OLD, type="decision")
+    briefing = home.answer("codex", "SessionStart")
+    transcript = home.transcript({"type": "user", "message": {"role": "user", "content": briefing}})
+    assert OLD not in home.answer(
+        "claude-code", "SessionStart", session_id="2", source="fork", transcript_path=transcript
+    )
+
+    memory.retract(fact.id)
+
+    assert "was retracted" in prompt(home, session_id="2")
+
+
 def test_cleared_session_is_not_told(home: Home, memory: Any) -> None:
     memory.retract(brief(home, memory).id)
 

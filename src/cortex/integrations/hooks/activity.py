@@ -12,7 +12,7 @@ from cortex.integrations.hooks.events import RUN, Event
 from cortex.memory.activity import keeping
 from cortex.memory.activity.events import EventKind, FactRef, RecordedEvent, Revised, digest_session, make_fact_ref
 from cortex.memory.activity.record import ActivityRecord
-from cortex.settings import Settings
+from cortex.settings import Settings, home
 
 # A client starts a hook through a shell, and perhaps a launcher.
 _ANCESTORS_MAX = 3
@@ -37,9 +37,9 @@ def read_matching_times(config: Settings) -> tuple[float, float]:
     return flags.get("semantic", 0), flags.get("full-text", 0)
 
 
-def watch_facts(config: Settings, event: Event, facts: Sequence[Revised]) -> None:
+def watch_facts(event: Event, facts: Sequence[Revised]) -> None:
     """Note in the session's own state which revisions it has. An unsaved note has none yet."""
-    with sessions.open_session_state(config.home, event.context) as state:
+    with sessions.open_session_state(home(), event.context) as state:
         sessions.mark_received(state, [fact for fact in facts if fact.id not in RUN.get().unsaved_ids])
         state.tools_read_at = state.tools_read_at or times.now()
 
@@ -49,7 +49,7 @@ def record_reply(
 ) -> None:
     """Record the facts and the size of a reply to the model, unless the hook was installed with --no-keep."""
     invocation.require_client()
-    watch_facts(config, event, facts)
+    watch_facts(event, facts)
     if event.keeps:
         reply = RecordedEvent(
             at=times.now(),

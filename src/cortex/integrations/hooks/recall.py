@@ -122,7 +122,6 @@ def answer_start(
     ]
     has_news = _record_briefing(event, found, briefing, shown)
     if event.source == "fork":
-        activity.watch_facts(config, event, briefing.facts)
         briefing = _omit_inherited(briefing, by_id, conversation)
         has_news = bool(briefing.facts)
     sent = [structs.replace(fact, content=complete.get(fact.id, fact.content)) for fact in briefing.facts]
@@ -145,6 +144,8 @@ def _record_briefing(event: Event, found: HookFacts, briefing: briefings.Briefin
         state.lacks_facts = briefing.omitted > 0
         if event.source != "fork":
             state.omitted_rules = _list_omitted_rules(found, briefing)
+    if event.source == "fork":  # its reply leaves out the inherited facts
+        activity.watch_facts(event, briefing.facts)
     return has_news
 
 

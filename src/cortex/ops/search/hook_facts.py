@@ -14,7 +14,6 @@ from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
 from cortex.memory.project_aliases import read_aliases
 from cortex.memory.prompts import meaning_match, selection, terms
-from cortex.memory.prompts.corrections import check_received
 from cortex.memory.prompts.hook_query import NO_FACTS, HookFacts, HookQuery, PromptEmbedding
 from cortex.memory.prompts.meaning_match import PromptSearches
 from cortex.memory.sources import FactSource
@@ -85,6 +84,8 @@ async def select_hook_facts(ctx: Context, request: SelectHookFacts) -> HookFacts
         selected = structs.replace(selected, named=await _read_named(sources, briefed, request.named, remote))
     corrections = remote.corrections or []
     if request.received:
+        from cortex.memory.prompts.corrections import check_received  # other reads load this module too
+
         check = partial(check_received, received=request.received)
         corrections = [*corrections, *(await sources.read(briefed, check, is_brief=True)).corrections]
     selected = structs.replace(selected, corrections=corrections)
