@@ -376,7 +376,8 @@ def test_malformed_records_are_plain_meta(memory: SyncCortex) -> None:
     assert len(memory.recall().facts) == 1
 
 
-def test_hooks_report_a_stale_fact_once(shop: Repository, fact: str, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.fixture
+def _edit_event(shop: Repository, fact: str, monkeypatch: pytest.MonkeyPatch) -> None:
     for name, value in (VARIABLES | {"CORTEX_HOME": str(shop.home.settings.home), "CORTEX_CODE_WORKER": "on"}).items():
         monkeypatch.setenv(name, value)
     monkeypatch.setattr(command, "CODE_SECONDS", 120)
@@ -385,6 +386,18 @@ def test_hooks_report_a_stale_fact_once(shop: Repository, fact: str, monkeypatch
     monkeypatch.setattr(command, "_read_standard_input", lambda: json.dumps(event).encode())
     shop.write({"billing.py": CHANGED})
 
+
+@pytest.mark.usefixtures("_edit_event")
+def test_fact_that_came_with_an_edit_is_corrected(shop: Repository, fact: str) -> None:
+    assert fact[-8:] in "".join(command._handle_event(["codex", "PostToolUse", "--no-keep"]))
+
+    shop.run_cli("retract", fact)
+
+    assert "was retracted" in "".join(command._handle_event(["codex", "UserPromptSubmit", "--no-keep"]))
+
+
+@pytest.mark.usefixtures("_edit_event")
+def test_hooks_report_a_stale_fact_once(fact: str) -> None:
     told = [
         "".join(command._handle_event(["codex", name, "--no-keep"])) for name in ("SessionStart", *["PostToolUse"] * 2)
     ]
