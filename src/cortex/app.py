@@ -241,6 +241,12 @@ def create_app(
         load_membership=_load_membership,
         private=PrivateHandle(settings, lambda: _open_private_file(settings, caller, semantic_index, answers)),
     )
+    if caller.face == "node" and not settings.is_private_file:
+        from cortex.memory.activity.sent import SentRecorder  # only a server needs it
+
+        recorder = SentRecorder(settings, database)
+        context.ending.append(recorder.close)
+        context = replace(context, sent=recorder)
     if settings.redis_url is not None and not caller.alone:
         context.answers.share(settings.redis_url)
         context.ending.append(context.answers.close)

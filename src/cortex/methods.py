@@ -978,11 +978,15 @@ class Methods:
         client: str | None = None,
         limit: int | None = None,
         full: bool | None = None,
+        fact: str | None = None,
+        unused: bool | None = None,
+        since: Time | None = None,
     ) -> Activity:
         """Show which facts your agents received.
 
         Lists recent agent sessions with their fact and token counts. For a single session, shows the briefing, the
-        facts that hooks and tools added, and the facts that the agent stored or changed.
+        facts that hooks and tools added, and the facts that the agent stored or changed. It can also list who received
+        one fact, or the facts that nobody received. On a server, only admins see other people's agents.
         """
         return await self.call(ListActivity(**_drop_unset(locals())))
 

@@ -7,10 +7,11 @@ from msgspec import structs
 from cortex.base import times
 from cortex.base.request_base import Run
 from cortex.base.system.machine import build_local_agent_name
-from cortex.memory.activity.joining import IDLE_SECONDS
+from cortex.errors import Invalid, Unavailable
+from cortex.memory.activity.joining import IDLE_SECONDS, JoinedSession
 from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.project_access import EVERYWHERE
-from cortex.ops.activity import sessions
+from cortex.ops.activity import deliveries, sessions
 from cortex.ops.activity.clients import list_clients, sort_clients
 from cortex.ops.activity.model import (
     SESSIONS_MAX,
@@ -18,9 +19,15 @@ from cortex.ops.activity.model import (
     ActivityEvent,
     AgentSession,
     ClientActivity,
+    FactReach,
     ListActivity,
+    LookUpToldFacts,
+    ToldRevision,
 )
+from cortex.ops.client import older_errors
+from cortex.ops.facts.read import ShowFact
 from cortex.ops.node.database_file import Status
+from cortex.ops.permissions import EVERYTHING
 from cortex.settings import Settings
 
 
@@ -29,6 +36,10 @@ async def merge_activity(settings: Settings, call: Run, send: Run, request: List
     record = ActivityRecord.locate(settings)
     joined = await sessions.read_sessions(record, EVERYWHERE)
     await sessions.remove_forgotten(record, joined, call)
+    if request.fact:
+        return await _merge_deliveries(record, joined, call, send, request)
+    if request.unused:
+        return await _ask_for_reach(send, request)
     is_named = request.session not in (None, sessions.LAST)
     # The server records a session under a different id. If the session is old, it is not among the latest ones.
     wide = ListActivity(client=request.client, limit=SESSIONS_MAX if is_named else request.limit, full=True)
@@ -41,6 +52,37 @@ async def merge_activity(settings: Settings, call: Run, send: Run, request: List
     recorded = [*(one.events[0].client for one in joined), *on_node.other_clients]
     activity = sessions.add_other_clients(activity, request, recorded)
     return structs.replace(activity, more=request.session is None and (activity.more or on_node.more))
+
+
+async def _ask_for_reach(send: Run, request: ListActivity) -> Activity:
+    try:
+        return await send(request)
+    except Invalid as error:
+        if not older_errors.rejects_any_field(error):
+            raise
+        message = "the server runs an older Cortex, which does not record what it sends"
+        raise Unavailable(message, "upgrade and restart the server", reason="unsupported_operation") from None
+
+
+async def _merge_deliveries(
+    record: ActivityRecord, joined: list[JoinedSession], call: Run, send: Run, request: ListActivity
+) -> Activity:
+    """Join the server's deliveries with this machine's, which say what its agents really saw."""
+    fact_id = (await call(ShowFact(id=str(request.fact)))).id
+    extract = await asyncio.to_thread(deliveries.extract_sessions, record, joined, request.since)
+    own = await deliveries.list_deliveries(extract, fact_id, EVERYTHING, call)
+    local = FactReach(
+        fact=fact_id, deliveries=own, unused=[], recorded_since=extract.begins_at, only_own=True, gaps=extract.gaps
+    )
+    (told,) = (await call(LookUpToldFacts(revisions=[ToldRevision(id=fact_id)]))).facts
+    if told is None or told.private:  # the server must not learn a private fact's id
+        return local.to_activity()
+    remote = await _ask_for_reach(send, structs.replace(request, fact=fact_id))
+    assert remote.reach is not None, "the request names a fact"
+    known = set() if local.gaps else {session.id for session in joined}
+    others = [one for one in remote.reach.deliveries if not (one.is_own and one.session in known)]
+    merged = structs.replace(remote.reach, deliveries=[*own, *others]).to_activity()
+    return structs.replace(merged, more=merged.more or remote.more)
 
 
 async def add_local_clients(settings: Settings, status: Status) -> Status:

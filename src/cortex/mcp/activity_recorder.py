@@ -14,13 +14,13 @@ from cortex.errors import CortexError
 from cortex.mcp.connection import McpConnection
 from cortex.memory.activity import keeping
 from cortex.memory.activity.client_names import identify_client
-from cortex.memory.activity.events import FactRef, RecordedEvent, list_sent_spans, make_fact_ref
+from cortex.memory.activity.events import FactRef, RecordedEvent, SentReply, list_sent_spans, make_fact_ref
 from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.episodes.model import Episode, WorkPattern
 from cortex.memory.model import ChainFact, ChangedFact, Fact, NearbyFact, SlotValue, StoredFact, WrittenFact
 from cortex.memory.recall.briefings import Briefing
 from cortex.memory.search.search import Hit
-from cortex.ops.context import Caller
+from cortex.ops.context import Caller, Context
 from cortex.ops.facts.write import StoredFacts
 from cortex.settings import Settings
 
@@ -77,18 +77,21 @@ class ActivityRecorder:
         return self._record
 
     def add_reply(
-        self, caller: Caller, handshake_name: str, tool: str, request: Struct, response: Struct, result: dict[str, Any]
+        self, ctx: Context, handshake_name: str, tool: str, request: Struct, response: Struct, result: dict[str, Any]
     ) -> None:
         """Record a reply before sending it, so that a later store that repeats it is detected. Never raises."""
+        caller = ctx.caller
         record = self._choose_record(caller, request)
         client = identify_client(caller.actor, handshake_name)
         has_key = caller.grant.key is not None
         # A caller with an API key may be on another machine.
         record.set_flag("used", caller.actor if has_key else client)
-        if not self._connection.keeps:
+        keeps = self._connection.keeps and not (has_key and self._settings.serve_activity == "off")
+        if not keeps:
             record.set_flag("remote", caller.actor)
-            return
-        if not (has_key or keeping.is_recording(record, client, caller.project)):
+        elif not has_key:
+            keeps = keeping.is_recording(record, client, caller.project)
+        if not (keeps or ctx.records_replies):
             return
         at = times.now()
         summary = _recent.summarize(response, result, second=at[: len("2026-03-01T09:00:00")])
@@ -105,8 +108,15 @@ class ActivityRecorder:
             tokens=summary.tokens,
             shown=summary.shown,
             changed=summary.changed,
+            person=caller.grant.person if has_key else None,
+            person_name=caller.grant.key_name or "",
         )
-        record.append(event)
+        if keeps:
+            record.append(event)
+        if ctx.sent is not None and ctx.records_replies:
+            session = event.source[_SHORT_ID] if keeps else ""
+            recipient = structs.replace(event, at="", project="", source=session, tokens=0, shown=(), changed=())
+            ctx.sent.add(SentReply(recipient, summary.shown), at)
 
 
 def _list_changed(response: Struct) -> list[FactRef]:

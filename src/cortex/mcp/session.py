@@ -140,7 +140,7 @@ class ClientSession:
         self, calling: Calling, tool: str, request: Struct, response: Struct, result: dict[str, Any]
     ) -> None:
         assert self._last is not None, "a request was run"
-        self._recorder.add_reply(self._last.caller, get_client_name(calling), tool, request, response, result)
+        self._recorder.add_reply(self._last, get_client_name(calling), tool, request, response, result)
 
     def gets_structured(self, calling: Calling) -> bool:
         if calling.meta and calling.meta.get(hosts.STRUCTURED_META) is True:

@@ -32,6 +32,7 @@ from cortex.settings import Settings, project_detection
 from cortex.votes.keys.keyring import Keyring
 
 if TYPE_CHECKING:
+    from cortex.memory.activity.sent import SentRecorder
     from cortex.ops.journal import Journal
     from cortex.ops.node_state.cluster import RunningMember
 
@@ -243,6 +244,8 @@ class Context:
     # The database of the unconnected projects. Set only next to `server`, for a read of all projects.
     local_projects: "Context | None" = None
     code: CodeHandle = field(default_factory=CodeHandle)
+    # Records the facts that a server sends. None in other processes.
+    sent: "SentRecorder | None" = None
     # None unless this process runs a cluster member.
     cluster: "RunningMember | None" = None
     # Returns `MembershipCommands`, whose methods take a Context. Call it through `cluster.membership.load_commands`.
@@ -253,6 +256,12 @@ class Context:
         """The projects that the caller may access."""
         reach = self.caller.grant.reach
         return reach.hide(reach.hidden + self.hidden_projects)
+
+    @property
+    def records_replies(self) -> bool:
+        """Whether a server records what it sends to this caller. The owner's agents record their own sessions."""
+        grant = self.caller.grant
+        return self.sent is not None and self.sent.is_on and grant.key is not None and not grant.is_user_view
 
     async def call(self, request: Request[R], *, decoded: bool = False) -> R:
         """Run another operation as the same caller, with the usual permission check and private routing."""

@@ -73,11 +73,16 @@ class Permissions:
         """The id of the person who signed in. It is None for an API key, and for a token that came from one."""
         return None if self.sign_in is None else self.sign_in.person_id
 
+    @property
+    def person(self) -> str:
+        """The holder of the credential: a signed-in person's id, an API key's name, or "" for the owner."""
+        return name_person(self.person_id, self.key_name)
+
     def identify_person(self, project: str | None) -> str | None:
         """Return the person whose preferences apply to the caller. In a user's project, all of them are the user's."""
         if self.is_user_view or is_user_project(project or ""):
             return None
-        return name_person(self.person_id, self.key_name)
+        return self.person
 
     @property
     def erases_only_for(self) -> str | None:

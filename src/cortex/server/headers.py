@@ -21,6 +21,8 @@ SUBFOLDER = "cortex-subfolder"
 FORMER_PROJECTS = "cortex-former-projects"
 # Sent by an MCP server that calls over REST. It marks the caller as a model, regardless of its API key.
 FOR_MODEL = "cortex-for-model"
+# A hook's client and, after a space, its session as `cortex activity` names it. They label the record of sent facts.
+HOOK = "cortex-hook"
 
 # Proxies add these headers. A proxied request is not local, even if the connection is.
 _FORWARDED = {"forwarded", "x-forwarded-for", "x-real-ip", "via"}

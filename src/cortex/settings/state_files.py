@@ -239,7 +239,7 @@ STATE_FILES: tuple[StateFile, ...] = (
     StateFile(
         "activity record",
         ("<db>.activity*",),
-        "The ids of the facts that each client stored or was shown.",
+        "The ids of the facts that each client stored or was shown, and that a server sent to each person.",
         "`cortex activity` starts empty.",
         text="erased",
     ),

@@ -107,6 +107,7 @@ class Settings(Struct, frozen=True, kw_only=True):
     serve_connections: int
     serve_workers: int = 1
     serve_deadline_ms: int
+    serve_activity: Literal["on", "off"] = "on"
     serve_public_url: str | None = None
     serve_token_seconds: int = 3_600
     serve_client_hosts: tuple[str, ...] = ()
@@ -349,6 +350,8 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("serve.workers", "config", value_types.WORKERS, 1,
             "The number of processes in which `cortex serve` handles requests."),
     Setting("serve.deadline_ms", "config", value_types.DEADLINE, 30_000, "The time limit for one request."),
+    Setting("serve.activity", "config", value_types.SWITCH, "on",
+            "Record for 30 days which facts the server sent to whom, for `cortex activity`."),
     Setting("serve.public_url", "config", value_types.PUBLIC_URL, None,
             "The URL at which people reach the server. Setting it turns on OAuth."),
     Setting("serve.token_seconds", "config", value_types.TOKEN_SECONDS, 3_600,

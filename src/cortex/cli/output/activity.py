@@ -5,21 +5,39 @@ from collections.abc import Iterator, Sequence
 from cortex.base import times
 from cortex.base.ids import shorten_id
 from cortex.base.plurals import format_count
+from cortex.base.quoting import abridge
 from cortex.cli.output.plain import format_pairs
 from cortex.cli.terminal import Screen, count_cells, join_lines, one_line, wrap
 from cortex.memory.recall.fact_lines import format_age
 from cortex.ops.activity.labels import describe_event, describe_state
-from cortex.ops.activity.model import Activity, ActivityEvent, ActivityTotal, AgentSession, ClientActivity, ToldFact
+from cortex.ops.activity.model import (
+    ROWS_MAX,
+    Activity,
+    ActivityEvent,
+    ActivityTotal,
+    AgentSession,
+    ClientActivity,
+    FactDelivery,
+    FactReach,
+    ToldFact,
+)
 
 INSTALL_HINT = "run `cortex install` to connect Claude Code, Codex, Cursor and others"
 
 _HEADINGS = ("session", "client", "project", "last", "briefed", "added", "tools", "stored", "tokens")
+_DELIVERY_HEADINGS = ("time", "person", "agent", "session", "how", "seen", "revision")
 _TEXT_COLUMNS = 4
 _INDENT = " " * 4
+_UNUSED_CHARS = 100
 
 
 def render_activity(activity: Activity, screen: Screen) -> Iterator[str]:
     """Render a table of sessions, or each session in full if the result includes events."""
+    if activity.reach is not None:
+        yield from _render_reach(activity.reach, screen)
+        if activity.more:
+            yield f"Only the latest {ROWS_MAX:,} are listed."
+        return
     if activity.other_clients:
         yield f"That client has no sessions. Clients with sessions: {one_line(', '.join(activity.other_clients))}."
     elif not activity.sessions:
@@ -30,7 +48,7 @@ def render_activity(activity: Activity, screen: Screen) -> Iterator[str]:
             yield from [""] if number else []
             yield from _render_session(session, screen)
     else:
-        yield from _render_table(activity.sessions, screen)
+        yield from _render_table([_HEADINGS, *(_list_cells(one, screen) for one in activity.sessions)], _TEXT_COLUMNS)
         yield ""
         yield "Columns count facts: briefed at the start, added by hooks, returned by tools, stored or changed."
         yield f"To show one session in full: cortex activity {activity.sessions[0].id}"
@@ -56,12 +74,50 @@ def _describe_client(client: ClientActivity, screen: Screen) -> str:
     return f"{client.name}: {', '.join(parts)}"
 
 
-def _render_table(sessions: Sequence[AgentSession], screen: Screen) -> Iterator[str]:
-    rows = [_HEADINGS, *(_list_cells(session, screen) for session in sessions)]
+def _render_reach(reach: FactReach, screen: Screen) -> Iterator[str]:
+    if reach.deliveries:
+        rows = [_DELIVERY_HEADINGS, *map(_list_delivery_cells, reach.deliveries)]
+        yield from (line.rstrip() for line in _render_table(rows, len(_DELIVERY_HEADINGS)))
+        yield ""
+    elif reach.fact is not None:
+        yield f"No delivery of {shorten_id(reach.fact)} is recorded."
+    elif reach.unused:
+        yield f"No delivery is recorded for {format_count(len(reach.unused), 'current fact')}:"
+        for fact in reach.unused:
+            text = abridge(join_lines(fact.content), _UNUSED_CHARS)
+            yield f"{shorten_id(fact.id)}  {one_line(fact.type)}  {format_age(fact.recorded_at, screen.now)}  {text}"
+        yield ""
+    else:
+        yield "The project has no unused facts."
+    if not all(delivery.is_shown for delivery in reach.deliveries):
+        yield '"maybe": the server sent the fact, but a client shows only those that are new and fit its budget.'
+    if reach.only_own:
+        yield "This covers only your own agents."
+    if reach.recorded_since is not None:
+        yield f"The record begins at {_format_time(reach.recorded_since)}."
+    yield from (f"Incomplete: {one_line(gap)}" for gap in reach.gaps)
+
+
+def _list_delivery_cells(delivery: FactDelivery) -> tuple[str, ...]:
+    person = "(you)" if delivery.is_own else delivery.person or "(owner)"
+    state = describe_state(delivery)
+    cells = (
+        _format_time(delivery.at),
+        person,
+        delivery.agent,
+        delivery.session or "-",
+        describe_event(delivery),
+        "yes" if delivery.is_shown else "maybe",
+        f"{delivery.revision} ({state})" if state else str(delivery.revision),
+    )
+    return tuple(map(one_line, cells))
+
+
+def _render_table(rows: Sequence[tuple[str, ...]], text_columns: int) -> Iterator[str]:
     widths = [max(map(count_cells, column)) for column in zip(*rows, strict=True)]
     for row in rows:
         padded = [(cell, " " * (width - count_cells(cell))) for cell, width in zip(row, widths, strict=True)]
-        yield "  ".join(cell + pad if at < _TEXT_COLUMNS else pad + cell for at, (cell, pad) in enumerate(padded))
+        yield "  ".join(cell + pad if at < text_columns else pad + cell for at, (cell, pad) in enumerate(padded))
 
 
 def _list_cells(session: AgentSession, screen: Screen) -> tuple[str, ...]:

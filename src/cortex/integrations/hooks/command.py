@@ -230,6 +230,7 @@ def _handle_event(words: list[str], *, may_hand_back: bool = False) -> list[str]
     deadline = started + CODE_SECONDS
     arguments, flags = split_options(words)
     event = _read_event(arguments, _read_standard_input)._replace(keeps=NO_KEEP not in words)
+    events.RUN.get().event = event
     if _is_paused():
         return []
     if may_hand_back:

@@ -175,6 +175,7 @@ class HookRun:
         self.admitted: set[str] = set()
         # The stamp of the project's followed documents, if the server sent it with a briefing.
         self.followed_stamp: str | None = None
+        self.event: Event | None = None
 
 
 RUN: ContextVar[HookRun] = ContextVar("hook_run")

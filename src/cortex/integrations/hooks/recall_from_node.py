@@ -17,9 +17,11 @@ from cortex.client.certificates import load_ssl_context
 from cortex.errors import CortexError, Invalid, NotFound, Unavailable
 from cortex.integrations.hooks import error_log, events, hanging_servers
 from cortex.memory import scopes
+from cortex.memory.activity.events import name_hook_session
 from cortex.memory.prompts.hook_query import HookFacts, HookQuery
 from cortex.memory.recall.briefings import Briefing, restore_fact
 from cortex.ops.client import responses
+from cortex.server.headers import HOOK
 from cortex.server.node_file import NodeAddress
 from cortex.settings import Settings, holds_projects
 
@@ -179,6 +181,7 @@ def _send(
     request_headers = headers.build_headers(structs.replace(settings, agent=None), project)
     if isinstance(body, HookQuery):
         request_headers |= headers.build_subfolder_header(body.folder)
+        request_headers |= _describe_hook(project)
         body = structs.replace(body, folder="")
     return http_post.post(
         f"{url.rstrip('/')}/v1/{route}",
@@ -189,6 +192,16 @@ def _send(
         headers=request_headers if server is None else request_headers | headers.build_bearer_header(server.secret),
         trust=None if settings.url_ca is None else load_ssl_context(settings.url_ca),
     )
+
+
+def _describe_hook(project: str) -> dict[str, str]:
+    """Name the client and its session in a header, which an older server ignores."""
+    run = events.RUN.get(None)
+    if run is None or (event := run.event) is None:
+        return {}
+    if not (event.keeps and event.session):
+        return {HOOK: event.host}
+    return {HOOK: f"{event.host} {name_hook_session(event.session, event.host, project)}"}
 
 
 def _read_response(

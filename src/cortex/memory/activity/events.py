@@ -65,7 +65,8 @@ class RecordedEvent(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """One event: a hook or a tool replied, or a hook saved something.
 
     For a hook, `source` is a digest of the client's session id. For a tool, it is the connection id. `processes` lists
-    the candidates for the client's process id. `has_key` is true if the caller used an API key.
+    the candidates for the client's process id. `has_key` is true if the caller used an API key. `person` then
+    identifies that credential's holder. `is_shown` is false if a client chose which of the facts its agent saw.
     """
 
     at: str
@@ -80,3 +81,16 @@ class RecordedEvent(Struct, frozen=True, kw_only=True, omit_defaults=True):
     tokens: int = 0
     shown: tuple[FactRef, ...] = ()
     changed: tuple[FactRef, ...] = ()
+    person: str | None = None
+    person_name: str = ""
+    is_shown: bool = True
+
+
+class SentReply(Struct, eq=False):
+    """The facts of a reply, and an event without time or facts that names its recipient.
+
+    It is hashed by identity, so queueing it again for a cached response costs almost nothing.
+    """
+
+    recipient: RecordedEvent
+    refs: tuple[FactRef, ...]

@@ -6,7 +6,7 @@ Hooks import this module, so it imports only modules that hooks load anyway.
 import os
 import time
 import zlib
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TypeAlias
@@ -22,6 +22,9 @@ from cortex.settings import Settings
 
 KEEP_DAYS = 30
 RECORD_BYTES_MAX = 8 << 20
+SENT_BYTES_MAX = 64 << 20
+# A server records a revision once in this time for each recipient.
+REPEAT_SECONDS = 3_600
 SEGMENT_BYTES_MAX = 512 << 10
 # A fact that was shown this long ago may still be in the agent's context.
 CONTEXT_SECONDS = 24 * 3_600
@@ -49,11 +52,13 @@ class ActivityRecord:
 
     Each day has one file of events, which is renamed when it is full. Flags are empty files that record a time in
     their mtime. `used` is a client's last use. `gap` means that facts were shown but not recorded. `off` means
-    --no-keep. `remote` means that an agent or API key is also shown facts on another machine.
+    --no-keep. `remote` means that an agent or API key is also shown facts on another machine. `cut` means that the
+    size limit removed events before their time.
     """
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, max_bytes: int | None = None) -> None:
         self.folder = folder
+        self._max_bytes = max_bytes or RECORD_BYTES_MAX
         self._prefix = f"{folder}{os.sep}"
 
     @classmethod
@@ -62,32 +67,52 @@ class ActivityRecord:
         node = "" if settings.url is None else f"-{_hash_text(settings.url.rstrip('/'))}"
         return cls(settings.db.with_name(f"{_get_shared_db_name(settings)}{_SUFFIX}{node}"))
 
+    @classmethod
+    def locate_sent(cls, settings: Settings) -> "ActivityRecord":
+        """Return the record of the facts that a server of the configured database sent to its clients."""
+        return cls(settings.db.with_name(f"{_get_shared_db_name(settings)}{_SUFFIX}-sent"), SENT_BYTES_MAX)
+
     def append(self, event: RecordedEvent) -> None:
         """Add an event. If it cannot be written, set the `gap` flag instead of raising."""
+        try:
+            with self._lock(APPEND_WAIT_SECONDS):
+                self._write_line(event)
+        except (OSError, Unavailable):
+            self.set_flag("gap", event.client)
+
+    def extend(self, events: Iterable[RecordedEvent]) -> None:
+        """Add events, waiting for the lock. Raises OSError, Unavailable."""
+        with self._lock(None):
+            for event in events:
+                self._write_line(event)
+
+    def _write_line(self, event: RecordedEvent) -> None:
         path = f"{self._prefix}{event.at[:10]}{_SEGMENT}"
         # The newline comes first, so that a line truncated by a full disk does not corrupt the next one.
         line = b"\n" + _encode(event)
+        handle = os.open(path, _APPEND, 0o600)
         try:
-            with self._lock(APPEND_WAIT_SECONDS):
-                handle = os.open(path, _APPEND, 0o600)
-                try:
-                    written, size = os.write(handle, line), os.fstat(handle).st_size
-                finally:
-                    os.close(handle)
-                # On Windows these fail while a reader has a file open. The event is stored, and a later one tidies up.
-                with suppress(PermissionError):
-                    if size > SEGMENT_BYTES_MAX:
-                        Path(path).rename(f"{self._prefix}{event.at[:10]}-{time.time_ns()}{_SEGMENT}")
-                    if size == written:
-                        self._prune()
-        except (OSError, Unavailable):
-            written = 0
+            written, size = os.write(handle, line), os.fstat(handle).st_size
+        finally:
+            os.close(handle)
+        # On Windows these fail while a reader has a file open. The event is stored, and a later one tidies up.
+        with suppress(PermissionError):
+            if size > SEGMENT_BYTES_MAX:
+                Path(path).rename(f"{self._prefix}{event.at[:10]}-{time.time_ns()}{_SEGMENT}")
+            if size == written:
+                self._prune()
         if written < len(line):
-            self.set_flag("gap", event.client)
+            raise OSError("the disk is full")
+
+    def enforce_limits(self) -> None:
+        """Delete old files without waiting for the next event. Raises OSError, Unavailable."""
+        if self._list_segments():
+            with self._lock(None):
+                self._prune()
 
     def read_events(self) -> list[RecordedEvent]:
         """Return the events of the last KEEP_DAYS days, oldest first. Raises OSError, Unavailable."""
-        first = times.add_seconds(times.now(), seconds=-KEEP_DAYS * _DAY_SECONDS)
+        first = find_first_kept_time()
         events = [event for data in self.read_segments() for event in decode_lines(data) if event.at >= first]
         return sorted(events, key=lambda event: event.at)
 
@@ -182,13 +207,14 @@ class ActivityRecord:
         """Delete the files that exceed the age or size limit. The caller must hold the lock."""
         now = time.time()
         total = SEGMENT_BYTES_MAX
-        first_day = times.add_seconds(times.now(), seconds=-KEEP_DAYS * _DAY_SECONDS)[:10]
+        first_day = find_first_kept_time()[:10]
         for path in reversed(self._list_segments()):
             stat = path.stat()
             total += stat.st_size
             if path.name < first_day:
                 path.unlink()
-            elif total > RECORD_BYTES_MAX:
+            elif total > self._max_bytes:
+                self.set_flag("cut", EVERYONE)
                 if now - stat.st_mtime < CONTEXT_SECONDS:
                     self.set_flag("gap", EVERYONE)
                 path.unlink()
@@ -222,6 +248,10 @@ class ActivityRecord:
             draft.write_bytes(after)
             os.utime(draft, ns=(stat.st_atime_ns, stat.st_mtime_ns))
             files.move_file(draft, path)
+
+
+def find_first_kept_time() -> str:
+    return times.add_seconds(times.now(), seconds=-KEEP_DAYS * _DAY_SECONDS)
 
 
 def decode_lines(data: bytes) -> Iterator[RecordedEvent]:

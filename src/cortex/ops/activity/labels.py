@@ -1,6 +1,6 @@
 """Labels for events and states, shared by the command line and the dashboard."""
 
-from cortex.ops.activity.model import ActivityEvent, ToldFact
+from cortex.ops.activity.model import ActivityEvent, FactDelivery, ToldFact
 
 _EVENTS = {
     "briefing": "Briefing",
@@ -12,10 +12,10 @@ _EVENTS = {
 _STATES = {"current": "", "false": "resolved as false", "unknown": "this revision is no longer stored"}
 
 
-def describe_event(event: ActivityEvent) -> str:
+def describe_event(event: ActivityEvent | FactDelivery) -> str:
     return _EVENTS.get(event.kind) or f"Tool {event.tool}"
 
 
-def describe_state(fact: ToldFact) -> str:
+def describe_state(fact: ToldFact | FactDelivery) -> str:
     """Describe how a fact changed after it was shown. Return an empty string if it did not."""
     return _STATES.get(fact.state, f"since {fact.state}")

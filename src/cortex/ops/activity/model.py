@@ -2,11 +2,13 @@
 
 from typing import Annotated, Literal, TypeAlias
 
-from msgspec import Meta, Struct
+from msgspec import Meta, Struct, structs
 
 from cortex.base.result import Result
+from cortex.errors import Invalid
 from cortex.memory.activity.events import EventKind
-from cortex.ops.operation import Request
+from cortex.memory.model import Fact
+from cortex.ops.operation import Instant, Request
 
 SESSIONS_DEFAULT = 20
 SESSIONS_MAX = 100
@@ -14,6 +16,8 @@ SESSIONS_MAX = 100
 EVENTS_MAX = 500
 LOOKUPS_MAX = 1_000
 SPANS_MAX = 200
+# The number of deliveries of a fact, or of unused facts, that are listed.
+ROWS_MAX = 1_000
 
 _Offset: TypeAlias = Annotated[int, Meta(ge=0)]
 FactState: TypeAlias = Literal["current", "revised", "replaced", "expired", "retracted", "false", "unknown"]
@@ -87,16 +91,59 @@ class ClientActivity(Result, frozen=True, kw_only=True):
     keeps_sessions: bool = True
 
 
+class FactDelivery(Result, frozen=True, kw_only=True):
+    """The first time that a revision reached an agent's session in one way. `state` is the revision's present state.
+
+    `person` names the sign-in or API key, and is empty for the agents of the machine that has the record. The client
+    chose `agent` and `session`. `is_shown` is false if the server sent the fact, but the client may have left it out.
+    """
+
+    at: str
+    revision: int
+    state: FactState
+    person: str
+    is_own: bool
+    agent: str
+    session: str | None
+    kind: EventKind
+    tool: str | None
+    is_shown: bool
+
+
+class FactReach(Result, frozen=True, kw_only=True):
+    """The deliveries of `fact`, latest first, or else the `unused` facts of the project.
+
+    `only_own` is true if only the caller's agents count. `gaps` are the reasons why deliveries may be missing.
+    """
+
+    fact: str | None
+    deliveries: list[FactDelivery]
+    unused: list[Fact]
+    recorded_since: str | None
+    only_own: bool
+    gaps: list[str]
+
+    def to_activity(self) -> "Activity":
+        """Sort the rows, and apply their limit."""
+        deliveries = sorted(self.deliveries, key=lambda delivery: delivery.at, reverse=True)
+        reach = structs.replace(self, deliveries=deliveries[:ROWS_MAX], unused=self.unused[:ROWS_MAX])
+        more = len(deliveries) + len(self.unused) > ROWS_MAX
+        return Activity(sessions=[], clients=[], more=more, reach=reach, ok=not self.gaps)
+
+
 class Activity(Result, frozen=True, kw_only=True):
     """Recent agent sessions and clients, most recent first. `more` is true if there are earlier sessions.
 
-    If the requested client has no sessions, `other_clients` names the clients that do.
+    If the requested client has no sessions, `other_clients` names the clients that do. A request with `fact` or
+    `unused` gets `reach` instead of sessions, and `ok` is false if that has gaps.
     """
 
     sessions: list[AgentSession]
     clients: list[ClientActivity]
     more: bool = False
     other_clients: list[str] = []
+    reach: FactReach | None = None
+    ok: bool = True
 
 
 class ListActivity(Request[Activity], frozen=True, kw_only=True):
@@ -110,6 +157,17 @@ class ListActivity(Request[Activity], frozen=True, kw_only=True):
     ) = None
     limit: Annotated[int, Meta(description="Maximum number of sessions.", ge=1, le=SESSIONS_MAX)] = SESSIONS_DEFAULT
     full: Annotated[bool, Meta(description="Show every session in full.")] = False
+    fact: Annotated[str, Meta(description="List who received this fact.", min_length=1, max_length=64)] | None = None
+    unused: Annotated[bool, Meta(description="List the project's current facts that nobody received.")] = False
+    since: Annotated[Instant, Meta(description="The start of the period for those two, such as 7d (ago).")] | None = (
+        None
+    )
+
+    def check(self) -> None:
+        if sum(map(bool, (self.fact, self.unused, self.session or self.client or self.full))) > 1:
+            raise Invalid("`fact`, `unused` and the options for sessions cannot be combined", "pass only one of them")
+        if self.since is not None and not (self.fact or self.unused):
+            raise Invalid("`since` does not apply to sessions", "also pass `fact` or `unused`")
 
 
 class ToldRevision(Struct, frozen=True, kw_only=True):

@@ -6,7 +6,7 @@ from functools import partial
 from cortex.memory import projects
 from cortex.memory.activity.joining import JoinedSession
 from cortex.memory.activity.record import ActivityRecord
-from cortex.ops.activity import sessions
+from cortex.ops.activity import deliveries, sessions
 from cortex.ops.activity.clients import list_clients, sort_clients
 from cortex.ops.activity.model import Activity, ClientActivity, ListActivity
 from cortex.ops.activity.told_facts import look_up_told_facts
@@ -29,16 +29,21 @@ async def list_activity(ctx: Context, request: ListActivity) -> Activity:
     """Show which facts your agents received.
 
     Lists recent agent sessions with their fact and token counts. For a single session, shows the briefing, the facts
-    that hooks and tools added, and the facts that the agent stored or changed.
+    that hooks and tools added, and the facts that the agent stored or changed. It can also list who received one
+    fact, or the facts that nobody received. On a server, only admins see other people's agents.
     """
-    joined = await sessions.read_sessions(ActivityRecord.locate(ctx.settings), ctx.reach)
+    is_visible = partial(deliveries.may_see, ctx.caller.grant)
+    joined = await sessions.read_sessions(ActivityRecord.locate(ctx.settings), ctx.reach, is_visible)
     if ctx.caller.grant.key is not None:
         joined = await _drop_unshared(ctx, joined)
+    if request.fact or request.unused:
+        return await deliveries.report_reach(ctx, request, joined)
     # Use `ctx.call`, so that the owner's lookups include the private database.
     described = await sessions.describe_sessions(joined, request, partial(ctx.call, decoded=True))
-    clients = (
-        _list_session_clients(joined) if ctx.reach.limited else await asyncio.to_thread(list_clients, ctx.settings)
-    )
+    if ctx.reach.limited or not ctx.caller.grant.allows("admin"):
+        clients = _list_session_clients(joined)
+    else:
+        clients = await asyncio.to_thread(list_clients, ctx.settings)
     activity = sessions.build_activity(described, clients, request)
     return sessions.add_other_clients(activity, request, (one.events[0].client for one in joined))
 
@@ -53,7 +58,7 @@ async def _drop_unshared(ctx: Context, joined: list[JoinedSession]) -> list[Join
 def _list_session_clients(joined: list[JoinedSession]) -> list[ClientActivity]:
     """List the clients of these sessions.
 
-    The machine-wide records of installation and last use are not read, because they cover all projects.
+    The machine-wide records of installation and last use are not read, because they cover all projects and people.
     """
     last_used = {
         event.agent if event.has_key else event.client: event.at

@@ -33,11 +33,14 @@ LAST = "last"
 LookUp: TypeAlias = Callable[[LookUpToldFacts], Awaitable[ToldFacts]]
 
 
-async def read_sessions(record: ActivityRecord, reach: ProjectAccess) -> list[JoinedSession]:
+async def read_sessions(
+    record: ActivityRecord, reach: ProjectAccess, is_visible: Callable[[RecordedEvent], bool] | None = None
+) -> list[JoinedSession]:
     """Read the sessions in the projects that the caller may access, most recent first. Raises Unavailable."""
 
     def read() -> list[JoinedSession]:
-        return join_sessions([event for event in record.read_events() if reach.includes(event.project)])
+        events = filter(is_visible, record.read_events())
+        return join_sessions([event for event in events if reach.includes(event.project)])
 
     try:
         return await asyncio.to_thread(read)
@@ -126,7 +129,7 @@ def _sum_events(events: Sequence[ActivityEvent], *kinds: str) -> ActivityTotal:
     return ActivityTotal(events=len(chosen), facts=len(facts), tokens=sum(event.tokens for event in chosen))
 
 
-def _name_revision(ref: FactRef, event: RecordedEvent) -> ToldRevision:
+def name_revision(ref: FactRef, event: RecordedEvent) -> ToldRevision:
     at = "" if ref.revision else event.at
     return ToldRevision(
         id=ref.id, revision=ref.revision, recorded_at=ref.recorded_at, at=at, spans=ref.spans[:SPANS_MAX]
@@ -134,13 +137,13 @@ def _name_revision(ref: FactRef, event: RecordedEvent) -> ToldRevision:
 
 
 def _list_revisions(event: RecordedEvent) -> list[ToldRevision]:
-    return [_name_revision(ref, event) for ref in (*event.shown, *event.changed)]
+    return [name_revision(ref, event) for ref in (*event.shown, *event.changed)]
 
 
 def _describe_event(event: RecordedEvent, facts: dict[ToldRevision, ToldFact | None]) -> ActivityEvent | None:
     """Describe an event, omitting facts that the caller may not see. Return None if all its facts are omitted."""
     shown, changed = (
-        [fact for ref in refs if (fact := facts[_name_revision(ref, event)])] for refs in (event.shown, event.changed)
+        [fact for ref in refs if (fact := facts[name_revision(ref, event)])] for refs in (event.shown, event.changed)
     )
     if (event.changed and not changed) or (event.shown and not (shown or changed)):
         return None

@@ -38,6 +38,7 @@ from cortex.server.rest.deadlines import Deadlines
 from cortex.server.rest.response_cache import ResponseCache
 from cortex.server.rest.responses import EncodedResponse
 from cortex.server.rest.routes import BY_QUERY, HttpRoute, RouteTable, build_routes
+from cortex.server.rest.sent_replies import describe_reply
 
 if TYPE_CHECKING:
     from cortex.server.rest.sync import SyncRoute
@@ -207,6 +208,9 @@ class Rest(RestBase):
             reply = responses.encode_get_response(route.form, scope["path"], scope["query_string"], headers, answer)
         else:
             reply = responses.encode_write_response(route.form, answer)
+        sent = None if method == "HEAD" else describe_reply(context, headers, request, answer)
+        if sent is not None and context.sent is not None:
+            context.sent.add(sent, context.now())
         if route.operation.effect == "read" and method != "HEAD" and not is_linearizable(request):
             is_key_unchanged = None
             if isinstance(request, SearchUser):
@@ -214,7 +218,7 @@ class Rest(RestBase):
                 request = request.to_general()
             if depends_only_on_cached_result(context, request, answer):
                 is_key_unchanged = self._authenticator.make_unchanged_check(admitted, headers)
-            self._response_cache.put(scope, body, admitted, route, answer, reply, is_key_unchanged)
+            self._response_cache.put(scope, body, admitted, route, answer, reply, is_key_unchanged, sent)
         return reply
 
     def _match_path(self, scope: Scope) -> tuple[dict[str, HttpRoute], dict[str, str]]:

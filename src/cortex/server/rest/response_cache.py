@@ -15,11 +15,12 @@ from starlette.types import Scope
 from cortex.base import limits, metrics, times
 from cortex.base.system.files import locate_restore_plan
 from cortex.ingest.following.idle import IdleCheck
+from cortex.memory.activity.events import SentReply
 from cortex.memory.project_location import may_follow_files
 from cortex.memory.runtime.answer_cache import CacheHit
 from cortex.ops.context import Context
 from cortex.ops.node.api_key_cache import ApiKeyAccess
-from cortex.server.headers import AGENT, PROJECT, SUBFOLDER
+from cortex.server.headers import AGENT, HOOK, PROJECT, SUBFOLDER
 from cortex.server.request_info import RequestInfo
 from cortex.server.rest.responses import EncodedResponse
 from cortex.server.rest.routes import HttpRoute
@@ -28,10 +29,10 @@ from cortex.server.rest.routes import HttpRoute
 REPLIES_BYTES_MAX = 8 << 20
 REPLY_BYTES_MAX = 1 << 20
 
-# The request headers that a response depends on.
+# The request headers that a response, or its entry in the record of sent facts, depends on.
 _VARY_HEADERS = frozenset({
     b"authorization", b"if-none-match", b"content-type", b"content-encoding", AGENT.encode(), PROJECT.encode(),
-    SUBFOLDER.encode(),
+    SUBFOLDER.encode(), HOOK.encode(),
 })  # fmt: skip
 
 # Method, path, query, headers and body.
@@ -51,6 +52,7 @@ class _CacheEntry:
     version: int | None
     hit: CacheHit
     is_key_unchanged: Callable[[], bool] | None
+    sent: SentReply | None
 
 
 class ResponseCache:
@@ -94,6 +96,8 @@ class ResponseCache:
         info.route, info.key = entry.route, entry.key
         entry.count()
         self._context.answers.count_hit()
+        if entry.sent is not None and self._context.sent is not None:
+            self._context.sent.add(entry.sent, now)
         return entry.reply
 
     def _check_files(self) -> bool:
@@ -129,6 +133,7 @@ class ResponseCache:
         answer: Struct,
         reply: EncodedResponse,
         is_key_unchanged: Callable[[], bool] | None = None,
+        sent: SentReply | None = None,
     ) -> None:
         """Cache a response whose result is in the query cache, unless the API key is rate-limited.
 
@@ -167,8 +172,9 @@ class ResponseCache:
         until = min(until, admitted.grant.expires_at or times.LAST)
         series = metrics.OPERATIONS.labels(route.operation.name, "rest", "ok")
         lacking = self._context.semantic_index.embedder.explain_unavailable()
+        key = admitted.grant.key
         self._entries[question] = _CacheEntry(
-            reply, until, lacking, route.path, admitted.grant.key, series.inc, size, version, hit, is_key_unchanged
+            reply, until, lacking, route.path, key, series.inc, size, version, hit, is_key_unchanged, sent
         )
 
     def _clear(self) -> None:

@@ -1,0 +1,110 @@
+"""A server's record of the facts that it sent. A request only queues an entry in memory, and a thread writes it."""
+
+import asyncio
+import logging
+import threading
+import time
+from collections.abc import Iterable
+from functools import partial
+
+from msgspec import structs
+
+from cortex.db.database import Database
+from cortex.errors import CortexError
+from cortex.memory.activity.events import FactRef, RecordedEvent, SentReply
+from cortex.memory.activity.record import EVERYONE, REPEAT_SECONDS, ActivityRecord
+from cortex.memory.erasure import select_unerased
+from cortex.settings import Settings
+
+# A killed server loses the entries of this much time.
+FLUSH_SECONDS = 1
+PENDING_MAX = 20_000
+# The number of recent entries that are remembered in order to skip their repeats.
+REMEMBERED_MAX = 50_000
+
+logger = logging.getLogger("cortex.activity")
+
+
+class SentRecorder:
+    """The writer of one server process. A restart or another worker may record a repeat, which readers merge."""
+
+    def __init__(self, settings: Settings, database: Database) -> None:
+        self.is_on = settings.serve_activity == "on"
+        self._record = ActivityRecord.locate_sent(settings)
+        self._database = database
+        self._pending: dict[SentReply, str] = {}
+        self._written: set[tuple[RecordedEvent, FactRef]] = set()
+        self._tidy_at = 0.0
+        self._has_gap = False
+        self._flushing = threading.Lock()
+        self._ending = threading.Event()
+        self._thread = threading.Thread(target=self._run, name="cortex-sent", daemon=True)
+        self._thread.start()
+
+    def add(self, reply: SentReply, now: str) -> None:
+        if len(self._pending) < PENDING_MAX:
+            self._pending.setdefault(reply, now)
+        else:
+            self._has_gap = True
+
+    def close(self) -> None:
+        self._ending.set()
+        self._thread.join()
+
+    def flush(self) -> None:
+        """Write the queued entries. If that fails, drop them and flag a gap. Do not call it on an event loop."""
+        with self._flushing:
+            # Requests keep adding to the queue, so it cannot be iterated or replaced.
+            replies = [self._pending.popitem() for _ in range(len(self._pending))]
+            try:
+                self._tidy_if_due()
+                if events := self._omit_repeats(reversed(replies)):
+                    self._write(events)
+            except (OSError, CortexError) as error:
+                logger.warning("cannot update the record of sent facts: %s", error)
+                self._written.clear()
+                self._has_gap = True
+            if self._has_gap:  # on a full disk even the flag may have to wait
+                self._has_gap = not self._record.set_flag("gap", EVERYONE)
+
+    def _run(self) -> None:
+        while not self._ending.wait(FLUSH_SECONDS):
+            self.flush()
+        self.flush()
+
+    def _tidy_if_due(self) -> None:
+        """Enforce the retention, also on an idle server, and tell readers whether the record is on."""
+        if time.monotonic() < self._tidy_at:
+            return
+        self._tidy_at = time.monotonic() + REPEAT_SECONDS
+        self._written.clear()
+        if not self.is_on:
+            self._record.set_flag("off", EVERYONE)
+        elif self._record.has_flag("off", EVERYONE):
+            self._has_gap = True
+            self._record.clear_flag("off", EVERYONE)
+        self._record.enforce_limits()
+
+    def _omit_repeats(self, replies: Iterable[tuple[SentReply, str]]) -> list[RecordedEvent]:
+        events = []
+        for reply, at in replies:
+            if len(self._written) > REMEMBERED_MAX:
+                self._written.clear()
+            if new := tuple(ref for ref in reply.refs if (reply.recipient, ref) not in self._written):
+                # A reference without a number may mean another revision next time.
+                self._written.update((reply.recipient, ref) for ref in new if ref.revision)
+                events.append(structs.replace(reply.recipient, at=at, shown=new))
+        return events
+
+    def _write(self, events: list[RecordedEvent]) -> None:
+        """Append the events. A `forget` in any process cleans the files after its commit, but cannot reach a queue."""
+        fact_ids = {ref.id for event in events for ref in event.shown}
+        existing = self._select_existing(fact_ids)
+        cleaned = [structs.replace(one, shown=tuple(ref for ref in one.shown if ref.id in existing)) for one in events]
+        try:
+            self._record.extend(event for event in cleaned if event.shown)
+        finally:
+            self._record.remove_facts(existing - self._select_existing(existing))
+
+    def _select_existing(self, fact_ids: set[str]) -> set[str]:
+        return set(asyncio.run(self._database.read(partial(select_unerased, fact_ids=fact_ids))))

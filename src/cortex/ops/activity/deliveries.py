@@ -1,0 +1,159 @@
+"""Who received a fact, and which facts nobody received. Both read the activity record and a server's own record."""
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from cortex.base import limits, times
+from cortex.base.request_base import Run
+from cortex.errors import Unavailable
+from cortex.memory.activity.events import RecordedEvent
+from cortex.memory.activity.joining import JoinedSession
+from cortex.memory.activity.record import EVERYONE, REPEAT_SECONDS, ActivityRecord, decode_lines, find_first_kept_time
+from cortex.memory.audience import OWNER
+from cortex.memory.model import Fact
+from cortex.memory.state_records import DEVICES
+from cortex.ops.activity import sessions
+from cortex.ops.activity.model import ROWS_MAX, Activity, FactDelivery, FactReach, ListActivity
+from cortex.ops.context import Context
+from cortex.ops.facts.read import ListFacts, ShowFact
+from cortex.ops.permissions import Permissions
+
+
+@dataclass
+class RecordExtract:
+    """The events that a caller may see, with the names of their sessions, and the limits of their record."""
+
+    events: list[tuple[str, RecordedEvent]] = field(default_factory=list)
+    begins_at: str | None = None
+    gaps: list[str] = field(default_factory=list)
+
+
+def may_see(grant: Permissions, event: RecordedEvent) -> bool:
+    """Check whether an event is the caller's own, or the caller is an admin."""
+    return grant.allows("admin") or _is_own(grant, event)
+
+
+def _is_own(grant: Permissions, event: RecordedEvent) -> bool:
+    return grant.person == (event.person if event.has_key else OWNER)
+
+
+async def report_reach(ctx: Context, request: ListActivity, joined: Sequence[JoinedSession]) -> Activity:
+    """Answer a request with `fact` or `unused`. `joined` are the sessions of this machine that the caller may see."""
+    grant = ctx.caller.grant
+    fact_id = request.fact and (await ctx.call(ShowFact(id=request.fact))).id
+    if ctx.sent is not None:
+        await asyncio.to_thread(ctx.sent.flush)
+    extract = await asyncio.to_thread(read_extract, ctx, joined, request.since, fact_id)
+    settings = ctx.settings
+    if settings.roster_path.exists() or settings.hub_file.exists() or await ctx.database.read(DEVICES.read_all):
+        extract.gaps.append("Only this machine's record was read. Each cluster member, hub and device has its own.")
+    if fact_id:
+        deliveries = await list_deliveries(extract, fact_id, grant, ctx.call)
+        unused = []
+    else:
+        deliveries = []
+        unused = await _list_unused(ctx, {ref.id for _, event in extract.events for ref in event.shown})
+    if extract.begins_at is None:
+        extract.gaps.append("The record has no entries yet.")
+    elif request.since is not None and request.since < extract.begins_at:
+        extract.gaps.append("The period begins before the record does.")
+    reach = FactReach(
+        fact=fact_id,
+        deliveries=deliveries,
+        unused=unused,
+        recorded_since=extract.begins_at,
+        only_own=not grant.allows("admin"),
+        gaps=extract.gaps,
+    )
+    return reach.to_activity()
+
+
+def read_extract(
+    ctx: Context, joined: Sequence[JoinedSession], since: str | None, fact_id: str | None
+) -> RecordExtract:
+    """Read both records. Raises Unavailable."""
+    local = ActivityRecord.locate(ctx.settings)
+    sent = ActivityRecord.locate_sent(ctx.settings)
+    extract = extract_sessions(local, joined, since)
+    first_kept = find_first_kept_time()
+    # An entry also stands for its repeats, which may fall into the period.
+    first = first_kept if since is None else max(first_kept, times.add_seconds(since, seconds=-REPEAT_SECONDS))
+    try:
+        segments = sent.read_segments()
+        # A server's own record decides, unless the size limit has shortened the other one.
+        if oldest := next((event.at for data in segments for event in decode_lines(data)), None):
+            is_local_cut = extract.begins_at is not None and local.has_flag("cut", EVERYONE)
+            extract.begins_at = max(first_kept, oldest, str(extract.begins_at) if is_local_cut else "")
+        if sent.has_flag("off", EVERYONE):
+            extract.gaps.append("The server does not record what it sends, because `serve.activity` is off.")
+        extract.gaps += _describe_gaps(sent, since, "The server's record")
+    except OSError as error:
+        raise Unavailable(f"cannot read the record of sent facts: {error.strerror}", "check its permissions") from None
+    needle = (fact_id or "").encode()
+    events = (event for data in segments if needle in data for event in decode_lines(data) if event.at >= first)
+    extract.events += [(event.source, event) for event in events if may_see(ctx.caller.grant, event)]
+    return extract
+
+
+def extract_sessions(record: ActivityRecord, joined: Sequence[JoinedSession], since: str | None) -> RecordExtract:
+    """Take the events of this machine's agents. Calls with an API key are in the record of sent facts too."""
+    own = [(session.id, event) for session in joined for event in session.events if not event.has_key]
+    extract = RecordExtract(
+        events=[(session, event) for session, event in own if event.at >= (since or "")],
+        begins_at=min((event.at for _, event in own), default=None),
+        gaps=_describe_gaps(record, since, "The record of local sessions"),
+    )
+    if record.read_flags("off"):
+        extract.gaps.append("Local sessions with --no-keep are not recorded.")
+    return extract
+
+
+def _describe_gaps(record: ActivityRecord, since: str | None, name: str) -> list[str]:
+    last = times.from_micros(int(max(record.read_flags("gap").values(), default=0) * 1_000_000))
+    if last < (since or find_first_kept_time()):
+        return []
+    return [f"{name} lacks entries from before {times.format_local(last)}: it was off, full or not writable."]
+
+
+async def list_deliveries(extract: RecordExtract, fact_id: str, grant: Permissions, call: Run) -> list[FactDelivery]:
+    """List the first time that each revision reached each session in each way."""
+    received = [
+        (session, event, sessions.name_revision(ref, event))
+        for session, event in sorted(extract.events, key=lambda pair: pair[1].at)
+        for ref in event.shown
+        if ref.id == fact_id
+    ]
+    facts = await sessions.look_up_all((revision for _, _, revision in received), call)
+    deliveries: dict[tuple[object, ...], FactDelivery] = {}
+    for session, event, revision in received:
+        if (fact := facts[revision]) is None:
+            continue
+        agent = event.agent if event.kind == "tool" else event.client
+        key = event.person, agent, session, event.kind, event.tool, fact.revision, revision.recorded_at
+        delivery = FactDelivery(
+            at=event.at,
+            revision=fact.revision,
+            state=fact.state,
+            person=event.person_name,
+            is_own=_is_own(grant, event),
+            agent=agent,
+            session=session or None,
+            kind=event.kind,
+            tool=event.tool or None,
+            is_shown=event.is_shown,
+        )
+        deliveries.setdefault(key, delivery)
+    return list(deliveries.values())
+
+
+async def _list_unused(ctx: Context, received: set[str]) -> list[Fact]:
+    """List the project's current facts that were not received. Stop soon after ROWS_MAX."""
+    unused: list[Fact] = []
+    cursor = None
+    while True:
+        page = await ctx.call(ListFacts(limit=limits.PAGE_MAX, cursor=cursor))
+        unused += [fact for fact in page.facts if fact.id not in received]
+        cursor = page.next
+        if cursor is None or len(unused) > ROWS_MAX:
+            return unused
