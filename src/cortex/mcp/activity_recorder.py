@@ -113,7 +113,7 @@ class ActivityRecorder:
         )
         if keeps:
             record.append(event)
-        if ctx.sent is not None and ctx.records_replies:
+        if summary.shown and ctx.sent is not None and ctx.records_replies:
             session = event.source[_SHORT_ID] if keeps else ""
             recipient = structs.replace(event, at="", project="", source=session, tokens=0, shown=(), changed=())
             ctx.sent.add(SentReply(recipient, summary.shown), at)

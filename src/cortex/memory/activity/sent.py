@@ -1,19 +1,19 @@
 """A server's record of the facts that it sent. A request only queues an entry in memory, and a thread writes it."""
 
 import asyncio
+import json
 import logging
 import threading
 import time
 from collections.abc import Iterable
-from functools import partial
 
 from msgspec import structs
 
+from cortex.db.connect import Tx
 from cortex.db.database import Database
 from cortex.errors import CortexError
 from cortex.memory.activity.events import FactRef, RecordedEvent, SentReply
 from cortex.memory.activity.record import EVERYONE, REPEAT_SECONDS, ActivityRecord
-from cortex.memory.erasure import select_unerased
 from cortex.settings import Settings
 
 # A killed server loses the entries of this much time.
@@ -21,6 +21,9 @@ FLUSH_SECONDS = 1
 PENDING_MAX = 20_000
 # The number of recent entries that are remembered in order to skip their repeats.
 REMEMBERED_MAX = 50_000
+
+_QUICK_IDS_MAX = 300
+_ERASED = "SELECT f.id FROM json_each(?) AS sent JOIN fact AS f ON f.id = sent.value WHERE f.erased_at IS NOT NULL"
 
 logger = logging.getLogger("cortex.activity")
 
@@ -33,7 +36,8 @@ class SentRecorder:
         self._record = ActivityRecord.locate_sent(settings)
         self._database = database
         self._pending: dict[SentReply, str] = {}
-        self._written: set[tuple[RecordedEvent, FactRef]] = set()
+        self._written: dict[RecordedEvent, set[FactRef]] = {}
+        self._written_count = 0
         self._tidy_at = 0.0
         self._has_gap = False
         self._flushing = threading.Lock()
@@ -62,7 +66,7 @@ class SentRecorder:
                     self._write(events)
             except (OSError, CortexError) as error:
                 logger.warning("cannot update the record of sent facts: %s", error)
-                self._written.clear()
+                self._forget_written()
                 self._has_gap = True
             if self._has_gap:  # on a full disk even the flag may have to wait
                 self._has_gap = not self._record.set_flag("gap", EVERYONE)
@@ -77,7 +81,7 @@ class SentRecorder:
         if time.monotonic() < self._tidy_at:
             return
         self._tidy_at = time.monotonic() + REPEAT_SECONDS
-        self._written.clear()
+        self._forget_written()
         if not self.is_on:
             self._record.set_flag("off", EVERYONE)
         elif self._record.has_flag("off", EVERYONE):
@@ -86,25 +90,39 @@ class SentRecorder:
         self._record.enforce_limits()
 
     def _omit_repeats(self, replies: Iterable[tuple[SentReply, str]]) -> list[RecordedEvent]:
+        if self._written_count > REMEMBERED_MAX:
+            self._forget_written()
         events = []
         for reply, at in replies:
-            if len(self._written) > REMEMBERED_MAX:
-                self._written.clear()
-            if new := tuple(ref for ref in reply.refs if (reply.recipient, ref) not in self._written):
-                # A reference without a number may mean another revision next time.
-                self._written.update((reply.recipient, ref) for ref in new if ref.revision)
-                events.append(structs.replace(reply.recipient, at=at, shown=new))
+            written = self._written.setdefault(reply.recipient, set())
+            if written.issuperset(reply.refs):
+                continue
+            new = tuple(ref for ref in reply.refs if ref not in written)
+            written.update(ref for ref in new if ref.revision)  # without a number, it may mean another one next time
+            self._written_count += len(new)
+            events.append(structs.replace(reply.recipient, at=at, shown=new))
         return events
+
+    def _forget_written(self) -> None:
+        self._written.clear()
+        self._written_count = 0
 
     def _write(self, events: list[RecordedEvent]) -> None:
         """Append the events. A `forget` in any process cleans the files after its commit, but cannot reach a queue."""
         fact_ids = {ref.id for event in events for ref in event.shown}
-        existing = self._select_existing(fact_ids)
-        cleaned = [structs.replace(one, shown=tuple(ref for ref in one.shown if ref.id in existing)) for one in events]
+        if erased := self._select_erased(fact_ids):
+            events = [
+                structs.replace(one, shown=tuple(ref for ref in one.shown if ref.id not in erased)) for one in events
+            ]
         try:
-            self._record.extend(event for event in cleaned if event.shown)
+            self._record.extend(event for event in events if event.shown)
         finally:
-            self._record.remove_facts(existing - self._select_existing(existing))
+            self._record.remove_facts(self._select_erased(fact_ids - erased))
 
-    def _select_existing(self, fact_ids: set[str]) -> set[str]:
-        return set(asyncio.run(self._database.read(partial(select_unerased, fact_ids=fact_ids))))
+    def _select_erased(self, fact_ids: set[str]) -> set[str]:
+        def read(tx: Tx) -> set[str]:
+            return {str(fact_id) for (fact_id,) in tx.execute(_ERASED, (json.dumps(list(fact_ids)),))}
+
+        # On a quiet server, starting an event loop would cost more than the request did.
+        erased = self._database.try_read_now(read) if len(fact_ids) <= _QUICK_IDS_MAX else None
+        return asyncio.run(self._database.read(read)) if erased is None else erased
