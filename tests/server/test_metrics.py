@@ -107,3 +107,13 @@ def test_labels_contain_no_client_input(node: InProcessNode) -> None:
         node.get(path, headers={"cortex-project": "secret-project"})
 
     assert not re.search("secret|treasure|0a1b2c3d", node.get("/metrics").text)
+
+
+def test_waiting_proposals_are_counted(node: InProcessNode) -> None:
+    admin = node.key(name="ana", scopes=["admin"])
+    node.ask("POST", "/v1/projects/shop/policy", json={"admit": "reviewed", "yes": True}, headers=admin)
+    writer = node.key(name="ben", scopes=["write"])
+
+    node.ask("POST", "/v1/facts", json={"content": "Refunds need approval", "project": "shop"}, headers=writer)
+
+    assert read_metrics(node)["cortex_proposals_waiting[]"] == 1

@@ -11,13 +11,20 @@ from msgspec import structs
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
 from cortex.memory import pins
-from cortex.memory.model import GIT_META_KEY, PERSON_KEY, TEAM_META_KEY, UNSHARED_KEY, Fact
+from cortex.memory.model import GIT_META_KEY, PERSON_KEY, PROPOSAL_KEY, TEAM_META_KEY, UNSHARED_KEY, Fact
 
 PREFERENCE = "preference"
 # The API key that `cortex init` creates. It belongs to the database's owner.
 FIRST_KEY = "first"
 # The person who opens the database directly, or on one of its devices.
 OWNER = ""
+# The number of digits of a person's or API key's id that end the names of their agents.
+HOLDER_ID_CHARS = 8
+
+# True if revision `r` waits for admission to a reviewed project.
+IS_PROPOSAL = f"""(r.meta -> '$."{PROPOSAL_KEY}"' IS NOT NULL)"""
+# True unless it is a proposal by someone other than `:person`.
+_IS_ADMITTED_FOR = f"""(NOT {IS_PROPOSAL} OR r.meta ->> '$."{PROPOSAL_KEY}".by' IS :person)"""
 
 _FILE_KEYS = (GIT_META_KEY, TEAM_META_KEY)
 _IS_FROM_FILE = " OR ".join(f"""r.meta -> '$."{name}"' IS NOT NULL""" for name in _FILE_KEYS)
@@ -32,30 +39,48 @@ def name_person(person_id: str | None, key_name: str | None) -> str:
     return OWNER if key_name in (None, FIRST_KEY) else str(key_name)
 
 
+def describe_person(tx: Tx, person: str) -> str:
+    """Return the name of a person whom `name_person` has identified."""
+    if person == OWNER:
+        return "an agent of the database's owner"
+    return str(query_value(tx, "SELECT name FROM person WHERE id = ?", (person,)) or person)
+
+
 def build_briefed_sql(person: str) -> str:
     """Return SQL that is true if revision `r` may enter the briefings of `person`, who is bound as `:person`."""
     # The owner needs no sign-ins, so a hook can read a database that lacks their table.
     author = _build_author_sql(_KEY_HOLDER if person == OWNER else _PERSON)
-    return f"(r.type <> '{PREFERENCE}' OR {author} = :person OR {_IS_FROM_FILE} OR {pins.IS_PINNED})"
+    is_for_person = f"(r.type <> '{PREFERENCE}' OR {author} = :person OR {_IS_FROM_FILE} OR {pins.IS_PINNED})"
+    return f"({_IS_ADMITTED_FOR} AND {is_for_person})"
 
 
 def _build_author_sql(sender: str) -> str:
     """Return SQL for the person who first wrote the text of revision `r`. Changing a tag does not take it over."""
     recorded = f"""iif(written.number = 1, written.meta ->> '$."{PERSON_KEY}"', NULL)"""
-    attributed = (
+    return (
+        f"(SELECT coalesce({recorded}, {_build_sender_sql(sender)}, '{OWNER}') FROM revision AS written"
+        " WHERE written.fact_id = r.fact_id AND written.content = r.content ORDER BY written.number LIMIT 1)"
+    )
+
+
+def _build_sender_sql(sender: str) -> str:
+    """Return SQL for the person whose credential wrote the ledger entry of `written`, or NULL."""
+    return (
         f"(SELECT iif(a.first <= written.idx AND NOT a.synced, {sender}, NULL) FROM attribution AS a"
         " WHERE a.origin = (SELECT origin FROM ledger_log WHERE id = written.log) AND a.last >= written.idx"
         " ORDER BY a.last LIMIT 1)"
-    )
-    return (
-        f"(SELECT coalesce({recorded}, {attributed}, '{OWNER}') FROM revision AS written"
-        " WHERE written.fact_id = r.fact_id AND written.content = r.content ORDER BY written.number LIMIT 1)"
     )
 
 
 def find_author(tx: Tx, fact: Fact) -> str:
     query = f"SELECT {_build_author_sql(_PERSON)} FROM revision AS r WHERE r.fact_id = ? AND r.number = ?"
     return str(query_value(tx, query, (fact.id, fact.revision)))
+
+
+def find_first_writer(tx: Tx, fact_id: str) -> str:
+    """Return the person who stored a fact. The ledger shows this even after the fact is erased."""
+    query = f"SELECT {_build_sender_sql(_PERSON)} FROM transactions AS written WHERE subject = ? AND kind = 'fact'"
+    return str(query_value(tx, query, (fact_id,)) or OWNER)
 
 
 def record_author(tx: Tx, fact: Fact) -> Fact:

@@ -33,6 +33,7 @@ from cortex.votes.keys.keyring import Keyring
 
 if TYPE_CHECKING:
     from cortex.memory.activity.sent import SentRecorder
+    from cortex.memory.admission.writers import Writer
     from cortex.ops.journal import Journal
     from cortex.ops.node_state.cluster import RunningMember
 
@@ -70,6 +71,31 @@ class Caller:
     declared_agent: str = ""
     # The tree in which anchors are resolved and checked, if it is not the one of `folder`.
     tree: str | None = None
+
+    @property
+    def is_model(self) -> bool:
+        """Whether the caller is a model or an AI tool's hook."""
+        from cortex.memory.activity.client_names import is_client_agent  # few requests ask
+
+        return self.face == "mcp" or self.for_model or is_client_agent(self.declared_agent or self.actor)
+
+    @property
+    def is_person(self) -> bool:
+        """Whether the caller is the database's owner or has an admin API key, and is not a model or a hook."""
+        if self.is_model or not self.grant.allows("admin"):
+            return False
+        if self.grant.key is not None:
+            return self.grant.agent is None
+        # Hooks also call the local server as the owner, but only CLI commands set `alone`.
+        return self.face != "rest" or self.alone
+
+    def describe_writer(self, *, is_publishing: bool = False) -> "Writer":
+        from cortex.memory.admission.writers import Writer  # most databases have only open projects
+
+        grant = self.grant
+        return Writer(
+            grant.person_id, grant.key_name, grant.allows("admin"), self.is_model, self.is_person, is_publishing
+        )
 
     def describe(self) -> str:
         """Name the caller for the log, by the credential instead of the name that the caller chose."""

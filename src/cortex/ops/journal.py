@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
-from typing import ClassVar, Generic, Literal, Protocol, TypeVar, cast
+from typing import TYPE_CHECKING, ClassVar, Generic, Literal, Protocol, TypeVar, cast
 
 from msgspec import Struct
 
@@ -15,12 +15,13 @@ from cortex.errors import Unavailable
 from cortex.ledger import attribution, chain, checkpoint_signing
 from cortex.ledger.node_key import NodeKey
 from cortex.memory import change_versions
+from cortex.memory.admission.policy import has_reviewed
 from cortex.memory.state_records import HubInfo
 from cortex.ops import clock_check
 from cortex.ops.node_state import hub_state
 from cortex.ops.node_state.api_key_records import KeysChanged
 from cortex.ops.node_state.removed_member import MemberRemoved, is_removed
-from cortex.ops.permissions import ACTING_KEY
+from cortex.ops.permissions import ACTING_KEY, ACTING_WRITER
 from cortex.retrieval.index import full_text
 from cortex.settings import Settings
 from cortex.votes import apply
@@ -30,6 +31,12 @@ from cortex.votes.apply import Applied
 from cortex.votes.checkpoint_signing import CheckpointState
 from cortex.votes.events import Genesis, LogRestored, Signed
 from cortex.votes.log import Log
+
+if TYPE_CHECKING:
+    from cortex.memory.admission.policy import PolicyChanged
+
+if TYPE_CHECKING:
+    from cortex.memory.admission.writers import Writer
 
 # How long a caller waits for a cluster to order its command.
 ORDER_SECONDS = 5.0
@@ -109,7 +116,7 @@ class EventsOrdered(Struct, frozen=True, kw_only=True, tag="events_ordered"):
 class Proposal(Generic[R]):
     """A command and a callback. Once the command is applied, the callback saves local data and builds the response."""
 
-    command: EventsOrdered | KeysChanged
+    command: "EventsOrdered | KeysChanged | PolicyChanged"
     answer: Callable[[Tx, list[Applied]], R]
 
 
@@ -175,8 +182,9 @@ class LocalJournal:
     async def commit(self, command: Command[R]) -> R:
         report_target(self._settings)
         key_id = ACTING_KEY.get()
+        describe_writer = ACTING_WRITER.get()
         result: R = await self._database.write_in_scope(
-            self._open_ledger_writer, lambda end: end.apply(command, key_id)
+            self._open_ledger_writer, lambda end: end.apply(command, key_id, describe_writer)
         )
         self._committed()
         return result
@@ -221,7 +229,7 @@ class LocalJournal:
         if ordering == "cluster":
             raise NeedsClusterOrder
         proposal = decide(tx)
-        if isinstance(proposal.command, KeysChanged):
+        if not isinstance(proposal.command, EventsOrdered):
             proposal.command.apply(tx)
             if ordering == "forming":
                 tx.execute("UPDATE consensus_state SET unshared_keys = 1")
@@ -266,7 +274,7 @@ class _LedgerWriter:
         self._altered: set[str] = set()
         self._spans: list[attribution.KeySpan] = []
 
-    def apply(self, command: Command[R], key_id: str | None) -> R:
+    def apply(self, command: Command[R], key_id: str | None, describe_writer: "Callable[[], Writer] | None") -> R:
         """Make the change and append its entries. `key_id` is the caller's API key, if it has one."""
         if self._hub_key is not None:
             hub_state.check_actor(self._hub_key, command.actor)
@@ -280,6 +288,10 @@ class _LedgerWriter:
         result = command.apply(self._tx, log)
         if self._hub_key is not None:
             hub_state.check_texts(self._tx, self._hub_key, log)
+        if describe_writer is not None and has_reviewed(self._tx):
+            from cortex.memory.admission.guard import guard_command  # most databases have only open projects
+
+            guard_command(self._tx, log, describe_writer())
         log.end()
         entries = log.list_command_entries()
         if key_id is not None and entries:

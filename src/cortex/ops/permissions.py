@@ -1,15 +1,19 @@
 """The permissions of a caller: its scope, its project access and the agent that it may act as."""
 
 import itertools
+from collections.abc import Callable
 from contextvars import ContextVar
 from dataclasses import dataclass, replace
-from typing import Literal
+from typing import TYPE_CHECKING, Literal
 
 from cortex.base.user_projects import is_user_project
 from cortex.errors import Forbidden
 from cortex.memory.audience import name_person
 from cortex.memory.project_access import EVERYWHERE, ProjectAccess
 from cortex.settings.project_detection import USER
+
+if TYPE_CHECKING:
+    from cortex.memory.admission.writers import Writer
 
 Scope = Literal["read", "write", "admin"]
 
@@ -18,8 +22,6 @@ SCOPES: tuple[Scope, ...] = ("read", "write", "admin")
 
 # A server has one project `user` for everyone, so an access token may neither read nor write it, however it is spelled.
 USER_SPELLINGS = tuple(map("".join, itertools.product(*zip(USER, USER.upper(), strict=True))))
-# The number of digits of a person's or API key's id that end the names of their agents.
-HOLDER_ID_CHARS = 8
 
 
 @dataclass(frozen=True)
@@ -165,3 +167,6 @@ EVERYTHING = Permissions()
 # The id of the API key of the running operation. `invoke` sets it and the journal records it, so operations need not
 # pass it on.
 ACTING_KEY: ContextVar[str | None] = ContextVar("acting_key", default=None)
+# Describes the caller of the running operation, for the guard of reviewed projects. It is None for the work that a
+# process does by itself.
+ACTING_WRITER: "ContextVar[Callable[[], Writer] | None]" = ContextVar("acting_writer", default=None)

@@ -12,6 +12,7 @@ from cortex.ingest.team.files import TeamFile, compute_sums, describe_fact
 from cortex.ingest.team.model import TeamFileState, read_state
 from cortex.ledger.mark_entries import RESTATED
 from cortex.memory import entry_marks, histories, lookup, team
+from cortex.memory.audience import IS_PROPOSAL
 from cortex.memory.model import Fact
 from cortex.memory.time_view import TimeView
 from cortex.memory.unvouched import APART
@@ -152,7 +153,7 @@ def find_twins(tx: Tx, project: str, now: str, statements: list[FileGroup], owne
     visible, bindings = TimeView(now).to_sql()
     rows: Any = tx.execute(
         f"SELECT r.fact_id, r.content FROM revision AS r WHERE {IN_PROJECT} AND r.thread IS NULL"
-        f" AND length(r.content) <= :chars AND {visible} AND NOT {APART}",
+        f" AND length(r.content) <= :chars AND {visible} AND NOT {APART} AND NOT {IS_PROPOSAL}",
         {**bindings, "project": project, "chars": 2 * max(map(len, wanted)) + 100},
     )
     for fact_id, content in rows:

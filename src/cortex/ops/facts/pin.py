@@ -9,7 +9,7 @@ from cortex.db.connect import Tx
 from cortex.errors import Conflict, Forbidden
 from cortex.ledger.chain import LogAppender
 from cortex.memory import lookup, marks, pins, slots, unvouched
-from cortex.memory.model import ChangedFact, Fact, is_resolved_false
+from cortex.memory.model import PROPOSED, ChangedFact, Fact, is_resolved_false
 from cortex.memory.project_access import EVERYWHERE
 from cortex.ops import fields
 from cortex.ops.anchor_states import attach_anchors
@@ -46,9 +46,13 @@ class PinChanged(Command[PinResult], frozen=True, kw_only=True, tag="pin_changed
             raise Conflict(
                 f"cannot pin fact {shorten_id(fact.id)}: it was retracted", "`cortex retract ID --undo` brings it back"
             )
+        if self.pinned and PROPOSED in fact.caveats:
+            raise Conflict(
+                f"cannot pin fact {shorten_id(fact.id)}: it is a proposal", "a maintainer accepts it in `cortex review`"
+            )
         changed = pins.set_pinned(tx, log, fact.id, fact.project, pinned=self.pinned)
         holder = slots.find_current_id(tx, fact.project, fact.key, log.ts)
-        reason = _explain_absence(tx, fact, holder, log.ts) if self.pinned else None
+        reason = explain_absence(tx, fact, holder, log.ts) if self.pinned else None
         return PinResult(
             **structs.asdict(structs.replace(fact, pinned=self.pinned)),
             changed=changed,
@@ -58,8 +62,8 @@ class PinChanged(Command[PinResult], frozen=True, kw_only=True, tag="pin_changed
         )
 
 
-def _explain_absence(tx: Tx, fact: Fact, key_holder: str | None, now: str) -> str | None:
-    """Explain why briefings omit a fact even though it is pinned. Return None if they include it."""
+def explain_absence(tx: Tx, fact: Fact, key_holder: str | None, now: str) -> str | None:
+    """Explain why briefings omit a fact. Return None if they include it."""
     if is_resolved_false(fact):
         return "a person resolved it as false"
     if fact.valid_until is not None and fact.valid_until <= now:

@@ -8,8 +8,10 @@ from msgspec import structs
 
 from cortex.base import limits, times
 from cortex.db.connect import Tx, query_value
+from cortex.errors import Forbidden
 from cortex.memory.model import Audience, ChangedFact
 from cortex.memory.state_records import HUB_REFUSAL
+from cortex.ops.consistency import has_reviewed_projects
 from cortex.ops.context import Context
 from cortex.ops.journal import Command
 from cortex.ops.node_state import hub_state
@@ -46,6 +48,27 @@ async def find_audience(ctx: Context) -> Audience:
         return "private"
     is_served = not ctx.caller.grant.is_owner or ctx.settings.postgres_url is not None
     return "shared" if is_served or await is_database_shared(ctx) else "local"
+
+
+async def may_publish(ctx: Context, project: str) -> bool:
+    if not await has_reviewed_projects(ctx):
+        return True
+    return await ctx.database.read(partial(ctx.caller.describe_writer().may_publish, project=project))
+
+
+async def require_publisher(ctx: Context, project: str) -> None:
+    if not await may_publish(ctx, project):
+        raise Forbidden(
+            f"cannot publish files to {project}: the project is reviewed",
+            "a maintainer, or the API key that `cortex project set --publisher` names, publishes merged files",
+        )
+
+
+async def find_proposer(ctx: Context) -> str | None:
+    """Return the person whose proposals the caller's facts become in reviewed projects. None if it makes none."""
+    if not await has_reviewed_projects(ctx) or ctx.caller.is_person:
+        return None
+    return ctx.caller.describe_writer().person
 
 
 async def is_database_shared(ctx: Context) -> bool:
