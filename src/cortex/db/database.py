@@ -158,6 +158,11 @@ class Database:
                 raise
         return result
 
+    def read_blocking(self, run: Callable[[Tx], T]) -> T:
+        """Like `read`, for a background thread that has no event loop."""
+        result: T = self._readers.submit(run).future.result()
+        return result
+
     async def read_briefly(self, run: Callable[[Tx], T]) -> T:
         """Like `read`, but first try on a server's event loop, where a read of a few milliseconds costs less.
 

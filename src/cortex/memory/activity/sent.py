@@ -1,6 +1,5 @@
 """A server's record of the facts that it sent. A request only queues an entry in memory, and a thread writes it."""
 
-import asyncio
 import json
 import logging
 import threading
@@ -22,7 +21,6 @@ PENDING_MAX = 20_000
 # The number of recent entries that are remembered in order to skip their repeats.
 REMEMBERED_MAX = 50_000
 
-_QUICK_IDS_MAX = 300
 _ERASED = "SELECT f.id FROM json_each(?) AS sent JOIN fact AS f ON f.id = sent.value WHERE f.erased_at IS NOT NULL"
 
 logger = logging.getLogger("cortex.activity")
@@ -123,6 +121,4 @@ class SentRecorder:
         def read(tx: Tx) -> set[str]:
             return {str(fact_id) for (fact_id,) in tx.execute(_ERASED, (json.dumps(list(fact_ids)),))}
 
-        # On a quiet server, starting an event loop would cost more than the request did.
-        erased = self._database.try_read_now(read) if len(fact_ids) <= _QUICK_IDS_MAX else None
-        return asyncio.run(self._database.read(read)) if erased is None else erased
+        return self._database.read_blocking(read)

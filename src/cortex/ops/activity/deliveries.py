@@ -46,7 +46,8 @@ async def report_reach(ctx: Context, request: ListActivity, joined: Sequence[Joi
         await asyncio.to_thread(ctx.sent.flush)
     extract = await asyncio.to_thread(read_extract, ctx, joined, request.since, fact_id)
     settings = ctx.settings
-    if settings.roster_path.exists() or settings.hub_file.exists() or await ctx.database.read(DEVICES.read_all):
+    devices = await ctx.database.read(DEVICES.read_all)
+    if devices or settings.roster_path.exists() or settings.hub_file.exists():
         extract.gaps.append("Only this machine's record was read. Each cluster member, hub and device has its own.")
     if fact_id:
         deliveries = await list_deliveries(extract, fact_id, grant, ctx.call)
