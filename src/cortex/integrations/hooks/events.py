@@ -177,6 +177,7 @@ class HookRun:
         self.followed_stamp: str | None = None
         # The ids of the notes in a briefing that are not saved yet.
         self.unsaved_ids: set[str] = set()
+        self.event: Event | None = None
 
 
 RUN: ContextVar[HookRun] = ContextVar("hook_run")

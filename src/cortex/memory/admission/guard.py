@@ -71,9 +71,8 @@ def _check_entry(tx: Tx, entry: PendingEntry, project: str, person: str) -> None
             verb = "change" if entry.kind == "revise" else "retract or move"
             raise _refuse(f"{verb} fact {shorten_id(subject)}", project, _TO_OBJECT)
     elif entry.kind == "erase":
-        if (
-            audience.find_first_writer(tx, subject) != person
-        ):  # `require_erasable` has checked the texts, which are now gone
+        # `require_erasable` has checked the texts, which are now gone.
+        if audience.find_first_writer(tx, subject) != person:
             raise _refuse(f"erase fact {shorten_id(subject)}", project, _TO_OBJECT)
     elif entry.kind != "import" or not subject.startswith(_HARMLESS_MARKS):
         action = "pin or unpin a fact" if subject.startswith(PIN) else "make this change"
