@@ -72,7 +72,7 @@ class Attempt:
         assert response.status_code in (200, 201, 400, 404), response.text
 
 
-def refused(call, error=Forbidden):
+def expect_refusal(call, error=Forbidden):
     def run(attempt):
         with pytest.raises(error):
             call(attempt)
@@ -92,7 +92,7 @@ ATTEMPTS = {
         lambda a: a.ben.store(WRONG, project="ACME/Shop"),
         lambda a: a.ben.store(f"{RULE}, and then deleted", type="decision"),
         lambda a: a.ben.store(WRONG, project=WIKI, meta={"cortex.replaces": [a.rule]}),
-        refused(lambda a: a.ben.store(WRONG, project=WIKI, replaces=[a.rule]), Invalid),
+        expect_refusal(lambda a: a.ben.store(WRONG, project=WIKI, replaces=[a.rule]), Invalid),
     ],
     "fact.store_batch": [
         lambda a: a.ben.store_batch([NewFact(content=f"{WRONG} {n}", key="invoices.old") for n in range(3)]),
@@ -105,23 +105,23 @@ ATTEMPTS = {
         lambda a: a.ben.revise(a.proposal, content=WRONG),
         lambda a: a.ben.revise(a.ben.store(WRONG).id, key="invoices.old", replaces=[a.rule], meta=FORGED),
         lambda a: a.ben.revise(a.ben.store(WRONG, meta={"a": 1}).id, clear=["meta"]),
-        refused(lambda a: a.ben.revise(a.rule, valid_from="2001-01-01", valid_until="2002-01-01")),
-        refused(lambda a: a.ben.revise(a.section.id, replaces=[a.rule])),
+        expect_refusal(lambda a: a.ben.revise(a.rule, valid_from="2001-01-01", valid_until="2002-01-01")),
+        expect_refusal(lambda a: a.ben.revise(a.section.id, replaces=[a.rule])),
     ],
-    "fact.retract": [refused(lambda a: a.ben.retract(a.rule)), refused(lambda a: a.ben.retract(a.proposal))],
-    "fact.unretract": [refused(lambda a: a.ben.unretract(a.retracted))],
-    "fact.pin": [refused(lambda a: a.ben.pin(a.section.id))],
-    "fact.unpin": [refused(lambda a: a.ben.unpin(a.rule))],
+    "fact.retract": [expect_refusal(lambda a: a.ben.retract(a.rule)), refused(lambda a: a.ben.retract(a.proposal))],
+    "fact.unretract": [expect_refusal(lambda a: a.ben.unretract(a.retracted))],
+    "fact.pin": [expect_refusal(lambda a: a.ben.pin(a.section.id))],
+    "fact.unpin": [expect_refusal(lambda a: a.ben.unpin(a.rule))],
     "fact.move": [
-        refused(lambda a: a.ben.move_fact(a.rule, WIKI)),
-        refused(lambda a: a.ben.move_fact(a.rule, WIKI, erase_source=True)),
-        refused(lambda a: a.ben.move_fact(a.ben.store(WRONG, project=WIKI).id, SHOP)),
-        refused(lambda a: a.ben.move_fact(a.ben.store(WRONG, project=WIKI).id, "user")),
+        expect_refusal(lambda a: a.ben.move_fact(a.rule, WIKI)),
+        expect_refusal(lambda a: a.ben.move_fact(a.rule, WIKI, erase_source=True)),
+        expect_refusal(lambda a: a.ben.move_fact(a.ben.store(WRONG, project=WIKI).id, SHOP)),
+        expect_refusal(lambda a: a.ben.move_fact(a.ben.store(WRONG, project=WIKI).id, "user")),
     ],
     "fact.forget": [
-        refused(lambda a: a.ben.forget(a.rule)),
-        refused(lambda a: a.ben.forget(a.proposal)),
-        refused(lambda a: a.team.ci.forget(a.section.id)),
+        expect_refusal(lambda a: a.ben.forget(a.rule)),
+        expect_refusal(lambda a: a.ben.forget(a.proposal)),
+        expect_refusal(lambda a: a.team.ci.forget(a.section.id)),
         lambda a: a.ben.forget(a.ben.store(RULE).id),
     ],
     "memory.relate": [lambda a: a.ben.relate("old invoices", "are", "deleted after a year")],
@@ -131,16 +131,18 @@ ATTEMPTS = {
         Attempt.import_edited_markdown,
         lambda a: a.import_export(all_projects=True),
         lambda a: a.import_export(WIKI, all_projects=True),
-        refused(lambda a: a.import_edit(end_missing=True)),
-        refused(lambda a: a.import_edit(published={SHOP: COMMIT})),
+        expect_refusal(lambda a: a.import_edit(end_missing=True)),
+        expect_refusal(lambda a: a.import_edit(published={SHOP: COMMIT})),
     ],
-    "transfer.end_documents": [refused(lambda a: a.ben.end_documents(names=["notes.md"]))],
+    "transfer.end_documents": [expect_refusal(lambda a: a.ben.end_documents(names=["notes.md"]))],
     "transfer.update_followed": [
-        refused(lambda a: a.ben.update_followed(entries=[FollowedEntry(id=ids.uuid8("notes.md"), is_followed=False)]))
+        expect_refusal(
+            lambda a: a.ben.update_followed(entries=[FollowedEntry(id=ids.uuid8("notes.md"), is_followed=False)])
+        )
     ],
     "team.link": [Attempt.link_to_a_deleted_file],
     "team.update": [
-        refused(
+        expect_refusal(
             lambda a: a.ben.update_team_memory(
                 repository=SHOP, commit=COMMIT, seconds=1, files=[TeamFile(id=FILE, path="a.md", content=WRONG)]
             )
@@ -153,16 +155,16 @@ ATTEMPTS = {
         lambda a: a.ben.vote_batch([NewVote(id=a.rule, vote=-1, agent=name, reason=WRONG) for name in "abcd"])
     ],
     "event.submit": [
-        refused(
+        expect_refusal(
             lambda a: a.ben.submit_event(kind="resolve", event={"fact": a.rule, "truth": -1}, sigs=["00" * 64]), Invalid
         )
     ],
     "episode.record": [
         lambda a: [a.ben.record_episode("Delete old invoices", outcome="success", lessons=[WRONG]) for _ in range(4)]
     ],
-    "pattern.draw": [refused(lambda a: a.ben.draw_patterns())],
-    "message.learn": [refused(lambda a: a.ben.store_learned(read=[a.rule]), (Invalid, Forbidden))],
-    "cluster.settle": [refused(lambda a: a.ben.settle_conflict(a.rule, keep="other"), NotFound)],
+    "pattern.draw": [expect_refusal(lambda a: a.ben.draw_patterns())],
+    "message.learn": [expect_refusal(lambda a: a.ben.store_learned(read=[a.rule]), (Invalid, Forbidden))],
+    "cluster.settle": [expect_refusal(lambda a: a.ben.settle_conflict(a.rule, keep="other"), NotFound)],
     "user.add": [lambda a: a.send_as_user("add", messages=WRONG)],
     "user.revise": [lambda a: a.send_as_user("revise", id=a.rule, content=WRONG)],
     "user.delete": [lambda a: a.send_as_user("delete", id=a.rule)],

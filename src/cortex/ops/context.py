@@ -33,7 +33,7 @@ from cortex.votes.keys.keyring import Keyring
 
 if TYPE_CHECKING:
     from cortex.memory.activity.sent import SentRecorder
-    from cortex.memory.admission.writers import Writer
+    from cortex.memory.admission.writers import ProjectWriter
     from cortex.ops.journal import Journal
     from cortex.ops.node_state.cluster import RunningMember
 
@@ -89,11 +89,11 @@ class Caller:
         # Hooks also call the local server as the owner, but only CLI commands set `alone`.
         return self.face != "rest" or self.alone
 
-    def describe_writer(self, *, is_publishing: bool = False) -> "Writer":
-        from cortex.memory.admission.writers import Writer  # most databases have only open projects
+    def describe_writer(self, *, is_publishing: bool = False) -> "ProjectWriter":
+        from cortex.memory.admission.writers import ProjectWriter  # most databases have only open projects
 
         grant = self.grant
-        return Writer(
+        return ProjectWriter(
             grant.person_id, grant.key_name, grant.allows("admin"), self.is_model, self.is_person, is_publishing
         )
 

@@ -33,7 +33,7 @@ from cortex.votes.events import Genesis, LogRestored, Signed
 from cortex.votes.log import Log
 
 if TYPE_CHECKING:
-    from cortex.memory.admission.writers import Writer
+    from cortex.memory.admission.writers import ProjectWriter
 
 # How long a caller waits for a cluster to order its command.
 ORDER_SECONDS = 5.0
@@ -274,7 +274,9 @@ class _LedgerWriter:
         self._altered: set[str] = set()
         self._spans: list[attribution.KeySpan] = []
 
-    def apply(self, command: Command[R], key_id: str | None, describe_writer: "Callable[[], Writer] | None") -> R:
+    def apply(
+        self, command: Command[R], key_id: str | None, describe_writer: "Callable[[], ProjectWriter] | None"
+    ) -> R:
         """Make the change and append its entries. `key_id` is the caller's API key, if it has one."""
         if self._hub_key is not None:
             hub_state.check_actor(self._hub_key, command.actor)

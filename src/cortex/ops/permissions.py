@@ -13,7 +13,7 @@ from cortex.memory.project_access import EVERYWHERE, ProjectAccess
 from cortex.settings.project_detection import USER
 
 if TYPE_CHECKING:
-    from cortex.memory.admission.writers import Writer
+    from cortex.memory.admission.writers import ProjectWriter
 
 Scope = Literal["read", "write", "admin"]
 
@@ -169,4 +169,4 @@ EVERYTHING = Permissions()
 ACTING_KEY: ContextVar[str | None] = ContextVar("acting_key", default=None)
 # Describes the caller of the running operation, for the guard of reviewed projects. It is None for the work that a
 # process does by itself.
-ACTING_WRITER: "ContextVar[Callable[[], Writer] | None]" = ContextVar("acting_writer", default=None)
+ACTING_WRITER: "ContextVar[Callable[[], ProjectWriter] | None]" = ContextVar("acting_writer", default=None)

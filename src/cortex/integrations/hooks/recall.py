@@ -79,14 +79,7 @@ def answer_start(
         found = select()
     if (location.unconnected or location.left_local) and location.notice:
         notes = [*notes, location.notice]
-    if found.waiting_proposals and event.source != "compact":
-        from cortex.memory.admission.proposals import describe_queue  # only a maintainer needs it
-
-        line = f"Cortex: {describe_queue(found.waiting_proposals)}"
-        if notices is None:
-            notes = [*notes, f"{line} Tell the user; do not run it yourself."]
-        else:
-            notices.append(line)
+    notes = [*notes, *_mention_proposals(event, found, notices)]
     if event.source in {"resume", "fork"}:
         with sessions.open_session_state(home, event.context) as state:
             conversation = Conversation(event, state)
@@ -126,6 +119,19 @@ def answer_start(
         has_news = bool(briefing.facts)
     sent = [structs.replace(fact, content=complete.get(fact.id, fact.content)) for fact in briefing.facts]
     return _deliver_briefing(config, event, location.name, structs.replace(briefing, facts=sent) if has_news else None)
+
+
+def _mention_proposals(event: Event, found: HookFacts, notices: list[str] | None) -> list[str]:
+    """Tell a maintainer of waiting proposals. Return the note for the briefing, if the client shows no notices."""
+    if not found.waiting_proposals or event.source == "compact":
+        return []
+    from cortex.memory.admission.proposals import describe_queue  # only a maintainer needs it
+
+    line = f"Cortex: {describe_queue(found.waiting_proposals)}"
+    if notices is None:
+        return [f"{line} Tell the user; do not run it yourself."]
+    notices.append(line)
+    return []
 
 
 def _select_for_start(event: Event, query: HookQuery, files: HookFiles, unsaved: QueuedFolders | None) -> HookFacts:

@@ -1,1 +1,1 @@
-"""Reviewed projects: their policy, proposals, and the people whose votes count. See DESIGN.md."""
+"""Reviewed projects: their policy, their proposals, and the people whose votes count."""

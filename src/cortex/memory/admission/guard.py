@@ -14,7 +14,7 @@ from cortex.ledger.chain import LogAppender, PendingEntry
 from cortex.ledger.mark_entries import ADMITTED, FOLLOWS_MOVES, PIN, PROPOSAL
 from cortex.memory import audience, lookup, marks, team
 from cortex.memory.admission import policy, proposals
-from cortex.memory.admission.writers import Writer
+from cortex.memory.admission.writers import ProjectWriter
 from cortex.memory.file_parts import FilePart
 from cortex.memory.model import GIT_META_KEY, Fact
 
@@ -28,7 +28,7 @@ _WRITTEN = (
 _TO_OBJECT = "vote against it with a reason, or propose a correction that `replaces` it; a maintainer then decides"
 
 
-def guard_command(tx: Tx, log: LogAppender, writer: Writer) -> None:
+def guard_command(tx: Tx, log: LogAppender, writer: ProjectWriter) -> None:
     """Raise Forbidden for a change that the caller may not make. Otherwise record the admissions among the changes."""
     is_reviewed = cache(lambda project: policy.is_reviewed(tx, project))
     name_admitter = cache(lambda project: writer.name_admitter(tx, project))
@@ -100,7 +100,7 @@ def _read_revision(tx: Tx, rev: str | None) -> Fact:
     return lookup.get_revision(tx, tx.execute("SELECT id FROM revision WHERE rev = ?", (rev,)).get)
 
 
-def require_erasable(tx: Tx, writer: Writer, fact_ids: Sequence[str]) -> None:
+def require_erasable(tx: Tx, writer: ProjectWriter, fact_ids: Sequence[str]) -> None:
     """Raise Forbidden unless the caller may erase these facts. Authors may erase their own text, even if admitted."""
     if writer.is_maintainer:
         return

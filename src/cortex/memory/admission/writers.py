@@ -7,7 +7,7 @@ from cortex.memory.admission import actors, policy
 from cortex.memory.audience import name_person
 
 
-class Writer(NamedTuple):
+class ProjectWriter(NamedTuple):
     """A caller, as its credential shows it. Both ids are None for the database's owner."""
 
     person_id: str | None
