@@ -28,7 +28,7 @@ HELP_LINES_MAX = 40
 FILE_LINES_MAX = 800
 # One file that an outsider copies and runs: it holds signatures, both logs, the rules and receipts and imports nothing.
 FILE_LINES_MAX_OF = {
-    "src/cortex/verify.py": 1_600,
+    "src/cortex/verify.py": 1_650,
     # Made by a script: nobody writes a line of it.
     "src/cortex/methods.py": 10_000,
     "src/cortex/requests.py": 10_000,

@@ -108,7 +108,10 @@ ATTEMPTS = {
         expect_refusal(lambda a: a.ben.revise(a.rule, valid_from="2001-01-01", valid_until="2002-01-01")),
         expect_refusal(lambda a: a.ben.revise(a.section.id, replaces=[a.rule])),
     ],
-    "fact.retract": [expect_refusal(lambda a: a.ben.retract(a.rule)), refused(lambda a: a.ben.retract(a.proposal))],
+    "fact.retract": [
+        expect_refusal(lambda a: a.ben.retract(a.rule)),
+        expect_refusal(lambda a: a.ben.retract(a.proposal)),
+    ],
     "fact.unretract": [expect_refusal(lambda a: a.ben.unretract(a.retracted))],
     "fact.pin": [expect_refusal(lambda a: a.ben.pin(a.section.id))],
     "fact.unpin": [expect_refusal(lambda a: a.ben.unpin(a.rule))],
