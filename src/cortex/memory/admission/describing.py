@@ -6,7 +6,7 @@ from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx
 from cortex.ledger.mark_entries import ADMITTED
 from cortex.memory import audience
-from cortex.memory.admission import actors, proposals
+from cortex.memory.admission import actors, disputes, proposals
 from cortex.memory.model import HOW_TO_VOTE, Fact
 
 _LATEST_MARK = (
@@ -31,5 +31,10 @@ def explain_need_of_maintainer(tx: Tx, proposal: Fact, now: str) -> str | None:
     """Say why votes cannot admit a proposal. They never end a fact that is in force."""
     if proposal.valid_from > now:
         return "it begins in the future"
-    in_force = proposals.list_displaced(tx, proposal, now)
+    in_force = [old for old in proposals.list_displaced(tx, proposal, now) if not _is_disputed(tx, old)]
     return f"it replaces {', '.join(shorten_id(old.id) for old in in_force)}" if in_force else None
+
+
+def _is_disputed(tx: Tx, fact: Fact) -> bool:
+    query = f"SELECT {disputes.IS_DISPUTED} FROM revision AS r WHERE r.fact_id = ? AND r.number = ?"
+    return bool(tx.execute(query, (fact.id, fact.revision)).get)

@@ -30,10 +30,12 @@ class ProjectWriter(NamedTuple):
             return True
         return self.person_id is None and self.key_name in policy.list_publishers(tx, project)
 
-    def may_review(self, tx: Tx) -> bool:
-        """Check whether the person can review, perhaps with another sign-in. Their agents usually have only `write`."""
+    def may_review(self, tx: Tx, project: str) -> bool:
+        """Check whether the person can probably review, since a maintainer may give their agents only `write`."""
+        if self.is_admin or (self.person_id is None and self.key_name in policy.list_publishers(tx, project)):
+            return True
         query = "SELECT 1 FROM oauth_grant JOIN api_key USING (id) WHERE person_id = ? AND scope = 'admin' LIMIT 1"
-        return self.is_admin or tx.execute(query, (self.person_id,)).fetchone() is not None
+        return tx.execute(query, (self.person_id,)).fetchone() is not None
 
     def name_admitter(self, tx: Tx, project: str) -> str | None:
         """Return the name under which the caller's changes to a reviewed project are admitted, or None."""

@@ -40,7 +40,7 @@ class ProposalAdmitted(Command[Fact], frozen=True, kw_only=True, tag="proposal_a
 
     fact_id: str
     if_revision: int
-    displaced: frozenset[tuple[str, int]] = frozenset()
+    displaced: frozenset[tuple[str, int]]
 
     def apply(self, tx: Tx, log: LogAppender) -> Fact:
         proposal = lookup.get_current(tx, lookup.resolve(tx, self.fact_id, EVERYWHERE))
@@ -97,5 +97,10 @@ def _plan_admissions(tx: Tx, now: str) -> list[ProposalAdmitted]:
         if record is None or digest is None or explain_need_of_maintainer(tx, fact, now):
             continue
         if people.count_people(tx, fact_id, digest, 1, besides=record.by) >= people.PEOPLE_MIN:
-            commands.append(ProposalAdmitted(actor=actors.BY_VOTES, at=now, fact_id=fact_id, if_revision=fact.revision))
+            olds = frozenset((old.id, old.revision) for old in proposals.list_displaced(tx, fact, now))
+            commands.append(
+                ProposalAdmitted(
+                    actor=actors.BY_VOTES, at=now, fact_id=fact_id, if_revision=fact.revision, displaced=olds
+                )
+            )
     return commands

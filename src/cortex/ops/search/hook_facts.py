@@ -96,8 +96,9 @@ async def select_hook_facts(ctx: Context, request: SelectHookFacts) -> HookFacts
         if prompt is None and not request.anchored:
             stamp = await ctx.database.read(partial(stamp_followed, project=names[0]))
             selected = structs.replace(selected, followed_stamp=stamp)
-    if selected.waiting_proposals and not await ctx.database.read(ctx.caller.describe_writer().may_review):
-        selected = structs.replace(selected, waiting_proposals=0)
+    if selected.waiting_proposals:
+        may_review = await ctx.database.read(partial(ctx.caller.describe_writer().may_review, project=names[0]))
+        selected = selected if may_review else structs.replace(selected, waiting_proposals=0)
     scores = selected.scores
     if scores is not None and searches is not None and not searches.is_foreign:
         scores = structs.replace(scores, embedding=await _export_embedding(ctx, subject, searches))

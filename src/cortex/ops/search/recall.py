@@ -119,7 +119,7 @@ async def _mention_proposals(ctx: Context, query: OpenQuery, briefing: briefings
     from cortex.memory.admission import proposals  # most databases have only open projects
 
     def count(tx: Tx) -> int:
-        may_review = ctx.caller.describe_writer().may_review(tx)
+        may_review = ctx.caller.describe_writer().may_review(tx, ctx.caller.project)
         return len(proposals.list_waiting(tx, query.filters, ctx.now())) if may_review else 0
 
     if not (waiting := await ctx.database.read(count)):
