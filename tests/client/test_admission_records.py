@@ -1,0 +1,145 @@
+"""Admission by votes, its record for outsiders, and reviewed projects as clones and earlier releases see them."""
+
+import json
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from tests.client.connected import laptop as laptop  # noqa: PLC0414 - a fixture
+from tests.client.reviewed import NEW, RULE, SHOP, WRONG, list_briefed
+from tests.client.reviewed import team as team  # noqa: PLC0414 - a fixture
+from tests.earlier_releases import use_release
+from tests.mcp.client import environment
+
+import forked
+from cortex import settings, verify
+from cortex.ops.facts.project_policy import SetProject
+from cortex.settings.connections import update_connections
+from hook_timeouts import PATIENT_CORTEX
+
+RELEASES = ("17265ba", "9555fec8", "c4424911", "7210cd63", "2f9b56ae")
+
+
+def vote_as_members(team, fact_id, vote):
+    """Let Ben, Cy and Dee vote, and return the last reply."""
+    for name in ("ben", "cy", "dee"):
+        team.ana.trust_agent(name, level="standard")
+    return [member.vote(fact_id, vote, reason="I checked") for member in (team.ben, team.cy, team.dee)][-1]
+
+
+def test_votes_admit_a_proposal_for_good(team):
+    stored = team.ben.store(NEW, key="refunds")
+
+    assert "These votes have admitted the proposal." in vote_as_members(team, stored.id, 1).notes
+
+    shown = team.ana.show(stored.id)
+    assert (shown.actor, shown.key, shown.verdict) == ("ben", "refunds", "verified")
+    team.dee.vote(stored.id, 0)
+    assert list_briefed(team.ana) == {RULE, NEW}
+
+
+def test_votes_replace_a_fact_only_once_it_is_disputed(team):
+    stored = team.ben.store(WRONG, key="invoices.old")
+    vote_as_members(team, stored.id, 1)
+    assert list_briefed(team.ana) == {RULE}
+    assert "Only a maintainer can admit it" in team.cy.show(stored.id).admission
+
+    vote_as_members(team, team.rule.id, -1)
+
+    assert list_briefed(team.ana) == {WRONG}
+
+
+def export_logs(team):
+    accepted = team.ben.store(WRONG)
+    team.decide(accepted.id)
+    voted = team.ben.store(NEW)
+    vote_as_members(team, voted.id, 1)
+    paths = team.root / "ledger.zip", team.root / "votes.zip"
+    team.ana.export_ledger(str(paths[0]))
+    team.ana.export_votes(str(paths[1]))
+    return accepted, voted, paths
+
+
+def trace(path, fact):
+    report = verify.verify_path(path, fact=fact.id[-8:])
+    assert report.exit_code == 0, str(report)
+    lines = [line.partition(": ")[2] for line in report.notes if line.startswith("--  fact ")]
+    return [line.partition(" (entry")[0].partition(", ")[0] for line in lines]
+
+
+def test_outsider_can_tell_who_admitted_a_fact(team):
+    waiting = team.cy.store("Tests are optional")
+    accepted, voted, (ledger, votes) = export_logs(team)
+
+    assert trace(ledger, waiting) == ["stored by cy"]
+    assert trace(ledger, accepted) == ["stored by ben", "revised by ana", "admitted by maintainer:key:ana"]
+    assert trace(ledger, voted) == ["stored by ben", "revised by server:votes", "admitted by server:votes"]
+    assert [line.split("@")[1] for line in trace(votes, voted)] == ["ben", "cy", "dee"]
+    assert trace(ledger, team.rule) == ["stored by ana", "its project was made reviewed"]
+    assert trace(votes, accepted) == ["this log has no entry about it"]
+
+
+def test_verifiers_of_all_releases_accept_both_logs(team):
+    *_, paths = export_logs(team)
+
+    for release in RELEASES:
+        script = Path(use_release(release)["PYTHONPATH"], "cortex/verify.py")
+        for path in paths:
+            done = subprocess.run([sys.executable, "-I", script, path], capture_output=True, text=True, check=False)
+            assert done.returncode == 0, (release, done.stdout, done.stderr)
+
+
+_RELEASED_PROGRAM = """
+import json, sys
+import cortex
+
+url, ben_key, cy_key, ana_key, rule = sys.argv[1:]
+ben, cy, ana = (cortex.open(url, key=key, project="acme/shop") for key in (ben_key, cy_key, ana_key))
+edit = ben.revise(rule, content="Old invoices are deleted after a year")
+results = [edit.caveats, [fact.content for fact in cy.recall().facts]]
+[item] = ana.review(kinds=["unconfirmed"]).items
+results += [ana.review_decide([item.id], "accept").ok, [fact.content for fact in cy.recall().facts]]
+print(json.dumps(results))
+"""
+
+
+def test_released_clients_propose_and_review(team, tmp_path):
+    keys = [team.keys[name] for name in ("ben", "cy", "ana")]
+    command = [sys.executable, "-c", _RELEASED_PROGRAM, team.site.url, *keys, team.rule.id]
+
+    done = subprocess.run(
+        command, env=environment(tmp_path, **use_release("2f9b56ae")), capture_output=True, check=False
+    )
+
+    assert done.returncode == 0, done.stderr.decode()
+    assert json.loads(done.stdout) == [["proposed, not admitted"], [RULE], True, [WRONG]]
+
+
+def test_connect_uploads_proposals(team, laptop):
+    update_connections(settings.load(), lambda _: [])
+    laptop.ask(SHOP, "store", WRONG, "--key", "invoices.old")
+
+    code, output = laptop.run(SHOP, "connect", team.site.url, "--key", team.keys["ben"], "--yes")
+
+    assert code == 0, output
+    assert "proposals" in output
+    assert list_briefed(team.cy) == {RULE}
+    assert WRONG in laptop.run(SHOP, "recall")[1]
+    assert len(team.list_proposals()) == 2
+
+
+@pytest.mark.parametrize(("scope", "is_told"), [("admin", True), ("write", False)])
+def test_start_hook_tells_a_maintainer_of_proposals(laptop, scope, is_told):
+    laptop.acme.call(SetProject(project=SHOP, admit="reviewed", yes=True))
+    laptop.ask(SHOP, "store", NEW, "--agent", "codex@laptop")
+    key = laptop.acme.make_key(name="ana", scopes=[scope])
+    laptop.ask(SHOP, "connect", laptop.acme.url, "--key", key, "--no-upload", "--yes")
+    event = {"hook_event_name": "SessionStart", "session_id": "s", "source": "startup", "cwd": str(laptop.home / SHOP)}
+
+    done = forked.run(
+        [*PATIENT_CORTEX, "hook", "claude-code"], input=json.dumps(event), capture_output=True, text=True, check=True
+    )
+
+    assert ("`cortex review` has 1 proposal" in json.loads(done.stdout or "{}").get("systemMessage", "")) == is_told
+    assert NEW not in done.stdout
