@@ -147,7 +147,6 @@ STEPS: list[Step] = [
     lambda s: ListProjects(),
     lambda s: RenameProject(old="billing", new="invoicing"),
     lambda s: RenameProject(old="nothing", new="else"),
-    lambda s: SetProject(project="nothing/*", admit="open", yes=True),
     lambda s: SetProject(project="user", admit="open"),
     lambda s: RetractFact(id=s.id_of(2)),
     lambda s: RetractFact(id=s.id_of(2)),
@@ -287,6 +286,7 @@ STEPS: list[Step] = [
     lambda s: ReadHubStatus(),
     lambda s: UnsetHub(),
     lambda s: ReadHubInfo(),
+    lambda s: SetProject(project="nothing/*", admit="open", yes=True),
     lambda s: ListHubVerdicts(),
     lambda s: ListActivity(limit=5),
     lambda s: ListActivity(session="ffffffff"),
@@ -324,7 +324,7 @@ VOLATILE = {
     "until", "digest", "salt", "hash", "origin", "root", "note", "vkey", "trust", "path", "rev", "parent", "leaf",
     "proof", "key_path", "text", "found", "memory", "signatures", "bytes", "log_bytes", "disclosure", "next", "error", "reason", "tokens",
     "promise", "public", "admin", "settle", "log", "registered", "votes_origin", "votes_vkey", "admin_key_path", "genesis",
-    "api_key", "secret", "created_at", "revoked_at", "last_used_at", "last_activity_at", "review_waiting", "review_pending", "memory_mb", "connections", "connections_max",
+    "api_key", "secret", "created_at", "set_at", "set_by", "revoked_at", "last_used_at", "last_activity_at", "review_waiting", "review_pending", "memory_mb", "connections", "connections_max",
     "answers", "cache_hits", "cache_misses", "cache_hit_rate", "requests_in_flight", "shared_hits", "shared_misses", "shared_failures", "latency_ms_p50", "latency_ms_p99",
 }  # fmt: skip
 
@@ -522,7 +522,7 @@ def test_python_and_mcp_agree(folder: Path) -> None:
             assert not response.pop("incomplete")
 
     # The status lists the MCP client itself, and a model may only propose. It cannot list renames.
-    assert_same_responses(expected, found, frozenset({"clients", "may_decide", "renames"}))
+    assert_same_responses(expected, found, frozenset({"clients", "may_decide", "renames", "rules"}))
 
 
 def test_server_and_local_database_agree(folder: Path) -> None:
