@@ -446,6 +446,7 @@ class Methods:
         without_tag: str | None = None,
         raw_scores: bool | None = None,
         named: list[str] | None = None,
+        received: dict[str, str] | None = None,
     ) -> HookFacts:
         """Show the facts that a hook may add to a prompt.
 
@@ -995,11 +996,15 @@ class Methods:
         client: str | None = None,
         limit: int | None = None,
         full: bool | None = None,
+        fact: str | None = None,
+        unused: bool | None = None,
+        since: Time | None = None,
     ) -> Activity:
         """Show which facts your agents received.
 
         Lists recent agent sessions with their fact and token counts. For a single session, shows the briefing, the
-        facts that hooks and tools added, and the facts that the agent stored or changed.
+        facts that hooks and tools added, and the facts that the agent stored or changed. It can also list who received
+        one fact, or the facts that nobody received. On a server, only admins see other people's agents.
         """
         return await self.call(ListActivity(**_drop_unset(locals())))
 
@@ -1101,10 +1106,10 @@ class Methods:
         return await self.call(ReadAgentHistory(**_drop_unset(locals())))
 
     async def trust_agent(self, name: str, level: Literal["untrusted", "standard", "trusted"]) -> AgentChange:
-        """Set an agent's trust level, using the admin key.
+        """Set the trust level of an agent, a person or a sign-in group, using the admin key.
 
-        Raising the level does not change the weight of earlier votes. Lowering it caps their weight at the initial
-        weight of the new level.
+        The level of a person or group applies to their present and future agents. Raising a level does not change the
+        weight of earlier votes. Lowering it caps their weight at the initial weight of the new level.
         """
         return await self.call(TrustAgent(**_drop_unset(locals())))
 

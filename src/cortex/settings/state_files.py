@@ -239,7 +239,7 @@ STATE_FILES: tuple[StateFile, ...] = (
     StateFile(
         "activity record",
         ("<db>.activity*",),
-        "The ids of the facts that each client stored or was shown.",
+        "The ids of the facts that each client stored or was shown, and that a server sent to each person.",
         "`cortex activity` starts empty.",
         text="erased",
     ),
@@ -274,8 +274,8 @@ STATE_FILES: tuple[StateFile, ...] = (
             "<home>/hooks/team-offers",
             "<home>/hooks/trouble.log",
         ),
-        "Checksums of the facts and notices that the hooks have shown, and the hooks' errors.",
-        "A fact or notice may be shown twice.",
+        "Ids and checksums of the facts and notices that the hooks have shown, and the hooks' errors.",
+        "A fact or notice may be shown twice, and a running session may miss a correction.",
     ),
     StateFile("hook pause", ("<home>/hooks/paused",), "The marker of `cortex pause`.", "The hooks run again."),
     StateFile(

@@ -19,6 +19,7 @@ class FactRef(Struct, frozen=True, array_like=True, omit_defaults=True, gc=False
     revision: int = 0
     recorded_at: str = ""
     spans: tuple[tuple[int, int], ...] = ()
+    project: str = ""
 
 
 class Revised(Protocol):
@@ -26,6 +27,8 @@ class Revised(Protocol):
 
     @property
     def id(self) -> str: ...
+    @property
+    def project(self) -> str: ...
     @property
     def revision(self) -> int: ...
     @property
@@ -36,7 +39,9 @@ class Revised(Protocol):
 
 def make_fact_ref(fact: Revised, reply: str = "") -> FactRef:
     """Refer to the parts of a fact that the reply quotes. Without a reply, refer to all of it."""
-    return FactRef(fact.id, fact.revision, fact.recorded_at, list_sent_spans(reply, fact.id, fact.content))
+    return FactRef(
+        fact.id, fact.revision, fact.recorded_at, list_sent_spans(reply, fact.id, fact.content), fact.project
+    )
 
 
 def list_sent_spans(reply: str, fact_id: str, content: str) -> tuple[tuple[int, int], ...]:
@@ -65,7 +70,8 @@ class RecordedEvent(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """One event: a hook or a tool replied, or a hook saved something.
 
     For a hook, `source` is a digest of the client's session id. For a tool, it is the connection id. `processes` lists
-    the candidates for the client's process id. `has_key` is true if the caller used an API key.
+    the candidates for the client's process id. `has_key` is true if the caller used an API key. `person` then
+    identifies that credential's holder. `is_shown` is false if a client chose which of the facts its agent saw.
     """
 
     at: str
@@ -80,3 +86,16 @@ class RecordedEvent(Struct, frozen=True, kw_only=True, omit_defaults=True):
     tokens: int = 0
     shown: tuple[FactRef, ...] = ()
     changed: tuple[FactRef, ...] = ()
+    person: str | None = None
+    person_name: str = ""
+    is_shown: bool = True
+
+
+class SentReply(Struct, eq=False):
+    """The facts of a reply, and an event without time or facts that names its recipient.
+
+    It is hashed by identity, so queueing it again for a cached response costs almost nothing.
+    """
+
+    recipient: RecordedEvent
+    refs: tuple[FactRef, ...]

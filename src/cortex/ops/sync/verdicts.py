@@ -7,7 +7,7 @@ from msgspec import Meta
 
 from cortex.base.result import Result
 from cortex.db.connect import Tx, query_integer, query_value
-from cortex.memory import change_versions, lookup
+from cortex.memory import change_versions, lookup, projects
 from cortex.memory.state_records import EARLY_OBJECTIONS, VERDICT_CURSOR
 from cortex.memory.unvouched import build_unvouched_sql
 from cortex.ops import fields
@@ -17,18 +17,20 @@ from cortex.votes.tally import Verdict
 
 PAGE_EVENTS = 2_000
 
-# A cursor is `<last reweighing event>-<position>-<hash at that position>`.
+# A cursor is `<last reweighing event>-<position>-<hash at that position>`. The time of the last admission rule
+# is added to the first part, since a rule changes the tallies too.
 _FIRST_CURSOR = "0-0-"
 
 _TALLIES = (
-    "SELECT v.fact, lower(hex(v.digest)), v.verdict, v.resolved, v.sigma_e6, v.tenths, v.vouched_sum,"
-    f" iif(v.counted_con, {lookup.OBJECTION}, NULL) FROM vote_tally AS v WHERE v.fact IN"
+    "SELECT v.fact, lower(hex(v.digest)), {}, v.resolved, v.sigma_e6, v.tenths, {}, iif(v.counted_con, {}, NULL)"
+    " FROM vote_tally AS v WHERE v.fact IN"
     " (SELECT ifnull(fact_id, event ->> '$.fact') FROM vote_ledger WHERE id > ? AND id <= ?)"
 )
 # The last event that may have changed the tallies of other facts too, such as a change of trust.
 _LAST_REWEIGHING = (
     "SELECT ifnull(max(id), 0) FROM vote_ledger WHERE kind <> 'vote' AND kind IN ('trust', 'policy', 'key')"
 )
+_LAST_RULE_MS = "SELECT ifnull(CAST(unixepoch(max(set_at), 'subsec') * 1000 AS INTEGER), 0) FROM admission_policy"
 
 
 class HubObjection(Result, frozen=True):
@@ -97,12 +99,12 @@ async def list_verdicts(ctx: Context, request: ListHubVerdicts) -> HubVerdicts:
 
 def _read_page(tx: Tx, cursor: str) -> HubVerdicts:
     reweighed_then, position, hashed = cursor.split("-")
-    reweighed = query_integer(tx, _LAST_REWEIGHING)
+    reweighed = query_integer(tx, _LAST_REWEIGHING) + query_integer(tx, _LAST_RULE_MS)
     size = query_integer(tx, "SELECT ifnull(max(id), 0) FROM vote_ledger")
     reset = int(position) > size or _read_hash(tx, int(position)) != hashed
     start = 0 if reset or int(reweighed_then) != reweighed else int(position)
     end = min(size, start + PAGE_EVENTS)
-    rows: Any = tx.execute(_TALLIES, (start, end))
+    rows: Any = tx.execute(_TALLIES.format(*_choose_columns(tx)), (start, end))
     tallies: list[Any] = [[*row[:-1], row[-1] and HubObjection(*msgspec.json.decode(row[-1]))] for row in rows]
     unvouched = tx.execute(f"SELECT g.name FROM vote_agent AS g WHERE {build_unvouched_sql('g.name')}")
     return HubVerdicts(
@@ -112,6 +114,15 @@ def _read_page(tx: Tx, cursor: str) -> HubVerdicts:
         more=end < size,
         reset=reset,
     )
+
+
+def _choose_columns(tx: Tx) -> tuple[str, str, str]:
+    """Return SQL for the verdict, the vouched agents' sum and the objection of tally `v`."""
+    if not projects.may_be_reviewed(tx):
+        return "v.verdict", "v.vouched_sum", lookup.OBJECTION
+    from cortex.memory.admission import disputes  # most databases have no reviewed project
+
+    return disputes.build_device_columns(lookup.OBJECTION)
 
 
 def _read_hash(tx: Tx, position: int) -> str:

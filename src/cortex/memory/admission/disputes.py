@@ -1,0 +1,45 @@
+"""Votes against a fact in a reviewed project. One person can neither hide the fact nor add text to a briefing."""
+
+from collections.abc import Sequence
+
+from msgspec import structs
+
+from cortex.db.connect import Tx
+from cortex.memory.admission import people, policy
+from cortex.memory.admission.support import IN_REVIEWED, KEEPS_SUPPORT
+from cortex.memory.model import Fact
+from cortex.memory.tally_sql import DISPUTED, DISPUTED_AT_HUB, select_tally
+
+# These stand in for an objection's agent and reason. A voter chooses both, and nobody has admitted them.
+WITHHELD_AGENT = "someone"
+WITHHELD_REASON = "see the votes on this fact"
+
+# True if too few people voted against tally `v`.
+_HAS_FEW_OPPONENTS = f"{people.build_count_sql('v.fact', 'v.digest', '-1')} < {people.PEOPLE_MIN}"
+
+# True if revision `r` is left out of briefings.
+IS_DISPUTED = select_tally(
+    f"iif(v.resolved, v.resolved < 0, {DISPUTED} AND NOT ({IN_REVIEWED} AND {_HAS_FEW_OPPONENTS}))",
+    f"iif(v.resolved, v.resolved < 0, {DISPUTED_AT_HUB})",
+)
+
+
+def build_device_columns(objection: str) -> tuple[str, str, str]:
+    """Apply these rules to the verdict, vouched sum and objection that a hub sends. A device cannot count people."""
+    verdict = f"iif(v.verdict = 'disputed' AND {IN_REVIEWED} AND {_HAS_FEW_OPPONENTS}, 'contested', v.verdict)"
+    vouched_sum = f"iif({verdict} <> 'disputed' AND {KEEPS_SUPPORT}, max(v.vouched_sum, 1), v.vouched_sum)"
+    withheld = f"json_replace({objection}, '$[0]', '{WITHHELD_AGENT}', '$[1]', '{WITHHELD_REASON}')"
+    return verdict, vouched_sum, f"iif({IN_REVIEWED}, {withheld}, {objection})"
+
+
+def withhold_reasons(databases: Sequence[Tx], facts: Sequence[Fact]) -> list[Fact]:
+    objected = {fact.project for fact in facts if fact.objection is not None}
+    reviewed = {project for project in objected if any(policy.is_reviewed(tx, project) for tx in databases)}
+    return [_withhold_reason(fact) if fact.project in reviewed else fact for fact in facts]
+
+
+def _withhold_reason(fact: Fact) -> Fact:
+    if fact.objection is None:
+        return fact
+    objection = structs.replace(fact.objection, agent=WITHHELD_AGENT, reason=WITHHELD_REASON)
+    return structs.replace(fact, objection=objection)
