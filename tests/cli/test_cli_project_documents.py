@@ -23,6 +23,7 @@ from cortex.ingest.following.import_counts import PublishedDocument, ReadFollowe
 from cortex.ingest.imports.documents import EndDocuments, FollowedEntry
 from cortex.memory.model import POSSIBLY_OUTDATED
 from cortex.ops.erasure.requests import DeleteProject
+from cortex.ops.facts.project_policy import SetProject
 from cortex.ops.facts.read import ListFacts
 from cortex.settings.connections import bind_settings
 from earlier_releases import return_to_schema_19, use_release
@@ -218,6 +219,36 @@ def test_reader_with_a_newer_clone_sees_the_old_text_marked(company: Company, an
 
     read(ana)
     assert "outdated" not in read(reader)
+
+
+def test_only_a_publisher_updates_a_reviewed_project(company: Company, ana: Teammate, ben: Teammate) -> None:
+    company.server.call(SetProject(project=SHOP, admit="reviewed", publishers=["ci"], yes=True))
+    publish(ana, NEW)
+    ben.pull()
+    for member in (ana, ben):  # Ana has a source of her own
+        assert POSSIBLY_OUTDATED in read(member)
+        assert "may not publish" not in brief(member, "first")
+    assert "project is reviewed" in ana.run(*DISCOVER, code=1)
+    assert "--publisher" in ben.run(*REFRESH, code=1)
+    assert company.list_texts() == OLD_TEXTS
+
+    company.check_out("job", "+HEAD:refs/remotes/origin/main").run(*REFRESH)
+
+    assert company.list_texts() == NEW_TEXTS
+    for member in (ana, ben):
+        assert "outdated" not in read(member)
+
+
+def test_member_who_follows_files_can_join_a_reviewed_project(company: Company, ana: Teammate) -> None:
+    company.server.call(SetProject(project=SHOP, admit="reviewed", yes=True))
+    publish(ana, "Use tabs.\n", "CLAUDE.md")
+    cy = company.team.join("cy", follow=False, CORTEX_AGENT="cy")
+    cy.run(*DISCOVER)
+
+    cy.run("connect", company.server.url, "--key", company.keys["cy"], "--yes")
+
+    assert company.list_texts() == OLD_TEXTS
+    assert "Use tabs" in cy.run("search", "tabs")
 
 
 def test_clone_that_is_behind_sees_the_new_text_unmarked(company: Company, ana: Teammate, ben: Teammate) -> None:

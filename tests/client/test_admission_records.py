@@ -12,6 +12,7 @@ from tests.client.reviewed import team as team  # noqa: PLC0414 - a fixture
 from tests.earlier_releases import use_release
 from tests.mcp.client import environment
 
+import cortex
 import forked
 from cortex import settings, verify
 from cortex.ops.facts.project_policy import SetProject
@@ -118,28 +119,34 @@ def test_released_clients_propose_and_review(team, tmp_path):
 
 def test_connect_uploads_proposals(team, laptop):
     update_connections(settings.load(), lambda _: [])
-    laptop.ask(SHOP, "store", WRONG, "--key", "invoices.old")
+    team.cy.store(WRONG)
+    laptop.ask(SHOP, "store", WRONG)
 
     code, output = laptop.run(SHOP, "connect", team.site.url, "--key", team.keys["ben"], "--yes")
 
     assert code == 0, output
     assert "proposals" in output
-    assert list_briefed(team.cy) == {RULE}
+    assert list_briefed(team.dee) == {RULE}
     assert WRONG in laptop.run(SHOP, "recall")[1]
-    assert len(team.list_proposals()) == 2
+    assert len(team.list_proposals()) == 3
 
 
 @pytest.mark.parametrize(("scope", "is_told"), [("admin", True), ("write", False)])
 def test_start_hook_tells_a_maintainer_of_proposals(laptop, scope, is_told):
     laptop.acme.call(SetProject(project=SHOP, admit="reviewed", yes=True))
-    laptop.ask(SHOP, "store", NEW, "--agent", "codex@laptop")
+    with cortex.open(laptop.acme.url, key=laptop.acme.make_key(name="ben"), project=SHOP) as ben:
+        ben.store(NEW)
     key = laptop.acme.make_key(name="ana", scopes=[scope])
     laptop.ask(SHOP, "connect", laptop.acme.url, "--key", key, "--no-upload", "--yes")
     event = {"hook_event_name": "SessionStart", "session_id": "s", "source": "startup", "cwd": str(laptop.home / SHOP)}
 
     done = forked.run(
-        [*PATIENT_CORTEX, "hook", "claude-code"], input=json.dumps(event), capture_output=True, text=True, check=True
+        [*PATIENT_CORTEX, "hook", "claude-code", "SessionStart"],
+        input=json.dumps(event),
+        capture_output=True,
+        text=True,
+        check=True,
     )
 
-    assert ("`cortex review` has 1 proposal" in json.loads(done.stdout or "{}").get("systemMessage", "")) == is_told
+    assert ("`cortex review` has 1 proposal" in done.stdout) == is_told
     assert NEW not in done.stdout

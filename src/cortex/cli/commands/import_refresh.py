@@ -63,7 +63,10 @@ async def _refresh_clone(settings: Settings, project: str, folder: Path, root: P
     async with open_access(settings, folder) as access:
         record = await access.call(ReadFollowed(detail="stamp", project=project))
         if not record.may_publish:
-            raise Forbidden("cannot update the documents: the API key is read-only", "use a key with the scope `write`")
+            raise Forbidden(
+                "cannot update the documents: the API key is read-only, or the project is reviewed",
+                "use a `write` key; in a reviewed project, one that `cortex project set --publisher` names",
+            )
         project = resolve_alias(load_server_aliases(settings), project)
         source = adoption.describe_clone(settings, project, folder)
         has_fetched = _fetch_branches(root, source)

@@ -29,7 +29,7 @@ from cortex.memory.audience import is_personal
 from cortex.memory.file_parts import FilePart
 from cortex.memory.learned.messages import LEARNED_FROM
 from cortex.memory.learned.records import QUOTE_KEY
-from cortex.memory.model import Fact, is_resolved_false
+from cortex.memory.model import PROPOSAL_KEY, Fact, is_resolved_false
 from cortex.memory.personal_preferences import is_about_person
 from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops.facts.write import NewFact
@@ -79,6 +79,8 @@ class ServerIndex:
             self.ids.add(each.id)
             if is_current:
                 self.current[each.id] = each
+            if PROPOSAL_KEY in (each.meta or ()):  # a colleague's proposal cannot stand in for the user's own fact
+                continue
             self.documents.add(statements.find_document(FilePart("", each.key, each.source, meta, None, None)))
             for key in (None, each.key or ""):
                 self.all_texts[normalize(each.content), key] = each.id

@@ -17,7 +17,7 @@ from cortex.errors import Conflict, Forbidden, Invalid, NotFound, TooLarge, Unav
 from cortex.importers.following import check, sources
 from cortex.ingest.following.refresh import refresh_sources
 from cortex.ingest.imports.memory_access import MemoryAccess
-from cortex.memory.model import Fact
+from cortex.memory.model import PROPOSED, Fact
 from cortex.ops.client import responses
 from cortex.ops.context import Context
 from cortex.ops.facts.pin import PinFact
@@ -72,6 +72,7 @@ class ProjectUpload:
         self._uploaded: dict[str, Fact] = {}
         self._private: list[tuple[Fact, str]] = []
         self._problems: list[str] = []
+        self._has_proposed = False
 
     async def preview(self, *, uploads: bool) -> ProjectReport:
         await self._prepare(None, uploads=uploads)
@@ -214,6 +215,7 @@ class ProjectUpload:
             if not stored.duplicate:
                 created[stored.id] = fact
                 self._uploaded[fact.id] = fact
+                self._has_proposed |= PROPOSED in stored.caveats
         return created
 
     async def _link(self, fact: Fact, link: UploadLink) -> None:
@@ -264,6 +266,8 @@ class ProjectUpload:
 
     def _report(self, facts: SortedFacts, files: list[str]) -> ProjectReport:
         notes = []
+        if self._has_proposed:
+            notes.append("the project is reviewed, so these are proposals: only your agents get them until admitted")
         if drafts := {str(sorting.find_document(fact)) for fact, link in facts.copies if link.state == "file"}:
             notes.append(f"the team's version takes the place of yours for {', '.join(sorted(drafts))}")
         for each in self._handovers:

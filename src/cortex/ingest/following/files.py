@@ -282,12 +282,12 @@ class ChangedFilesTarget:
         """Report the files that this clone may not import. That is no failure if a newer clone has imported them."""
         assert self._publication is not None
         assert self._publication.hold is not None
-        reason, is_behind = self._publication.hold
+        reason, is_behind, is_expected = self._publication.hold
         known = self._run.state.files
         self._run.stamps.expire_after(RETRY_SECONDS)
         reports = {}
         for file in changed:
-            if is_behind:
+            if is_behind or is_expected:
                 reports[file.name] = report_skipped(file.path, reason)
             elif file.name not in self._read_again:
                 reports[file.name] = report_unread(file.path, file.format or "", error=reason)
@@ -301,7 +301,7 @@ class ChangedFilesTarget:
 
     def _note_hold(self) -> None:
         hold = self._publication.hold if self._publication else None
-        if hold and hold.reason not in self._run.state.notes:
+        if hold and not hold.is_expected and hold.reason not in self._run.state.notes:
             self._run.state.notes.append(hold.reason)
 
     async def _count_imports(self, listed: Sequence[SourceFile]) -> dict[str, ImportCount]:

@@ -52,8 +52,10 @@ class Publication:
         """The commit that the memory has recorded."""
         return self._version.commit if self._version else None
 
-    async def open(self) -> None:
+    async def open(self, *, may_publish: bool) -> None:
         await self.compare()
+        if not (may_publish or self.hold):
+            self.hold = ImportHold(ordering.NOT_A_PUBLISHER, is_expected=not self._run.is_requested)
         if not self.hold:
             await self.begin(await shared_versions.read_documents(self._run.access.call, self._run.source.project))
 
@@ -118,7 +120,7 @@ class Publication:
         commit = commit or self.recorded
         if not (files and commit and self.has_branch) or (self.hold and self.hold.is_behind):
             return []
-        if self.hold and self.hold.reason not in state.notes:
+        if self.hold and not self.hold.is_expected and self.hold.reason not in state.notes:
             state.notes.append(self.hold.reason)
         if self._git.find_commit(commit):
             changed = {escape_name(str(self._git.root / name)) for name in self.list_changed(commit)}

@@ -41,7 +41,7 @@ async def end_followed(
         except Forbidden:
             if not any(changes):  # the user has no source of their own to stop
                 raise
-            notes.append("other clones keep following these files, because your API key is read-only")
+            notes.append("other clones keep following these files, because you may not publish them")
         await asyncio.to_thread(sources.change_sources, settings, lambda each: changes.get(each.id, each))
     result = ImportedDocuments(
         project=project, documents=[], unfollowed=[] if request.dry_run else unfollowed, notes=notes

@@ -10,12 +10,17 @@ from cortex.ingest.team.model import TeamVersion
 
 
 class ImportHold(NamedTuple):
-    """The reason why a clone must not change the shared facts. If it `is_behind`, they seem to be newer anyway."""
+    """The reason why a clone must not change the shared facts. If it `is_behind`, they seem to be newer anyway.
+
+    A hold that `is_expected` is no problem to report, because another clone publishes the files.
+    """
 
     reason: str
     is_behind: bool = False
+    is_expected: bool = False
 
 
+NOT_A_PUBLISHER = "this API key or sign-in may not publish files: it is read-only, or the project is reviewed"
 OFFLINE = ImportHold("this device must sync before it imports pushed files: run `cortex hub sync`")
 
 
