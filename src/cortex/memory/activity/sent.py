@@ -21,6 +21,7 @@ PENDING_MAX = 20_000
 # The number of recent entries that are remembered in order to skip their repeats.
 REMEMBERED_MAX = 50_000
 
+_QUICK_IDS_MAX = 300
 _ERASED = "SELECT f.id FROM json_each(?) AS sent JOIN fact AS f ON f.id = sent.value WHERE f.erased_at IS NOT NULL"
 
 logger = logging.getLogger("cortex.activity")
@@ -121,4 +122,6 @@ class SentRecorder:
         def read(tx: Tx) -> set[str]:
             return {str(fact_id) for (fact_id,) in tx.execute(_ERASED, (json.dumps(list(fact_ids)),))}
 
-        return self._database.read_blocking(read)
+        # On a quiet server, waking a reader thread would cost more than the lookup.
+        erased = self._database.try_read_now(read) if len(fact_ids) <= _QUICK_IDS_MAX else None
+        return self._database.read_blocking(read) if erased is None else erased
