@@ -62,7 +62,7 @@ from cortex.ops.facts.items import ItemNamespaces, ItemPage, ListItemNamespaces,
 from cortex.ops.facts.learned_messages import FactFromMessage, ListUnreadMessages, StoreLearned, UnreadMessages
 from cortex.ops.facts.pin import PinFact, PinResult, UnpinFact
 from cortex.ops.facts.project_policy import ProjectPolicy, SetProject
-from cortex.ops.facts.projects import ListProjects, ProjectSummary, RenameProject
+from cortex.ops.facts.projects import ListProjects, ProjectSummary, RenamedProject, RenameProject
 from cortex.ops.facts.read import FactHistory, FactView, ListFacts, ReadHistory, ShowFact
 from cortex.ops.facts.retract_many import RetractedFacts, RetractFacts
 from cortex.ops.facts.share_request import SharedFacts, SharePrivate
@@ -446,6 +446,7 @@ class Methods:
         without_tag: str | None = None,
         raw_scores: bool | None = None,
         named: list[str] | None = None,
+        received: dict[str, str] | None = None,
     ) -> HookFacts:
         """Show the facts that a hook may add to a prompt.
 
@@ -868,7 +869,7 @@ class Methods:
         """List the projects and their number of current facts."""
         return (await self.call(ListProjects(**_drop_unset(locals())))).projects
 
-    async def rename_project(self, old: str, new: str, *, join: bool | None = None) -> ProjectSummary:
+    async def rename_project(self, old: str, new: str, *, join: bool | None = None) -> RenamedProject:
         """Rename a project.
 
         The project keeps its facts and their history. If it is the current folder's project, the command line saves the
@@ -1105,10 +1106,10 @@ class Methods:
         return await self.call(ReadAgentHistory(**_drop_unset(locals())))
 
     async def trust_agent(self, name: str, level: Literal["untrusted", "standard", "trusted"]) -> AgentChange:
-        """Set an agent's trust level, using the admin key.
+        """Set the trust level of an agent, a person or a sign-in group, using the admin key.
 
-        Raising the level does not change the weight of earlier votes. Lowering it caps their weight at the initial
-        weight of the new level.
+        The level of a person or group applies to their present and future agents. Raising a level does not change the
+        weight of earlier votes. Lowering it caps their weight at the initial weight of the new level.
         """
         return await self.call(TrustAgent(**_drop_unset(locals())))
 

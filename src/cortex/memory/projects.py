@@ -112,14 +112,18 @@ def find_numbers(tx: Tx, names: tuple[str, ...] | None, reach: ProjectAccess) ->
     return tuple(project_id for name in names if (project_id := find_number(tx, name)) is not None)
 
 
-def rename(tx: Tx, log: "LogAppender", old: str, new: str) -> None:
-    """Rename a project. Raises NotFound for an unknown project, and Conflict if the new name is taken."""
+def check_rename(tx: Tx, old: str, new: str, *, join: bool = False) -> None:
+    """Raise NotFound for an unknown project, and Conflict if the new name is taken."""
     if find_number(tx, old) is None:
         raise NotFound(f"no such project: {old!r}", "`cortex projects` lists them")
     if old == new:
         raise Conflict(f"the project is already named {new!r}", "choose another name")
-    if find_number(tx, new) is not None:
+    if not join and find_number(tx, new) is not None:
         raise Conflict(f"project {new!r} already exists", f"choose another name{TO_JOIN}")
+
+
+def rename(tx: Tx, log: "LogAppender", old: str, new: str) -> None:
+    check_rename(tx, old, new)
     tx.execute("UPDATE project SET name = ? WHERE name = ?", (new, old))
     log.add("rename", subject=old, project=new)
 
@@ -129,3 +133,11 @@ def would_change_access(tx: Tx, old: str, new: str) -> bool:
     rows = tx.execute("SELECT projects FROM api_key WHERE revoked_at IS NULL AND projects IS NOT NULL").fetchall()
     reaches = (ProjectAccess(msgspec.json.decode(str(patterns), type=tuple[str, ...])) for (patterns,) in rows)
     return any(reach.includes(old) != reach.includes(new) for reach in reaches)
+
+
+def may_be_reviewed(tx: Tx) -> bool:
+    """Check for any admission rule. Commands and hooks import the package `admission` only if there is one."""
+    # A hook reads a database without migrating it.
+    return tx.table_exists("main", "admission_policy") and bool(
+        query_value(tx, "SELECT 1 FROM admission_policy LIMIT 1")
+    )

@@ -183,6 +183,10 @@ class HubInfo(Result, frozen=True, kw_only=True):
         False
     )
     keeps_learned: Annotated[bool, Meta(description="Whether a learned fact can outlive its message there.")] = False
+    policy: Annotated[
+        list[tuple[str, Literal["open", "reviewed"], str]],
+        Meta(description="The pattern, policy and time of each rule of `project set`."),
+    ] = []
 
 
 def _decode_position(text: str) -> tuple[str, int] | None:
@@ -196,6 +200,8 @@ _OF_ONE_HUB = RecordFate(database="shared", on_restore="reverted", on_forget="ke
 _OF_THIS_NODE = RecordFate(database="shared", on_restore="reverted", on_forget="kept", on_hub_change="kept")
 
 HUB_INFO = SingleRecord("info", _make_json_codec(HubInfo), _OF_ONE_HUB, "The hub's last report")
+# An SQL condition that is true on a device whose hub has rules of reviewed projects.
+HAS_HUB_POLICY = f"EXISTS (SELECT 1 FROM hub_state WHERE name = '{HUB_INFO.name}' AND value ->> '$.policy' <> '[]')"
 LAST_SYNC = SingleRecord("synced_at", _TIME, _OF_ONE_HUB, "The last successful sync")
 HUB_REFUSAL = SingleRecord(
     "refusal", _make_text_codec("MESSAGE"), _OF_ONE_HUB, "The hub's last refusal, until a sync succeeds"
@@ -257,6 +263,8 @@ class DeviceRecord(Struct, frozen=True):
     skipped: list[SkippableEntry] = []
     # By project, when an earlier release last reported that it forgot an imported text that the hub never had.
     unseen_erasures: dict[str, str] = {}
+    # False for an earlier release, which briefs its agents with proposals.
+    hides_proposals: bool = False
 
 
 class SyncFollowUp(Struct, omit_defaults=True):

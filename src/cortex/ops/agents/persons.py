@@ -21,7 +21,7 @@ from cortex.votes.keys.keyring import EventSigner, sign
 from cortex.votes.log import Log
 
 _STAND_IN_SUFFIX = "-agent"
-_LEVELS = ("revoked", "untrusted", "standard", "trusted")
+LEVELS = ("revoked", "untrusted", "standard", "trusted")
 # `kind <> 'vote'` makes SQLite use the partial index of non-vote events.
 _LEVEL_HISTORY = (
     "SELECT event ->> '$.trust' FROM vote_ledger WHERE kind <> 'vote' AND kind IN ('agent', 'trust')"
@@ -86,7 +86,7 @@ def read_level(tx: Tx, name: str) -> str | None:
 
 def was_lowered(tx: Tx, name: str) -> bool:
     """Check whether the admin ever lowered or revoked an agent's trust. Only `cortex agent trust` undoes that."""
-    ranks = [_LEVELS.index(str(level)) for (level,) in tx.execute(_LEVEL_HISTORY, (name,))]
+    ranks = [LEVELS.index(str(level)) for (level,) in tx.execute(_LEVEL_HISTORY, (name,))]
     return any(after < before for before, after in pairwise(ranks))
 
 

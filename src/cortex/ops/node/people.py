@@ -7,8 +7,7 @@ from msgspec import Meta, structs
 
 from cortex.base.result import Result
 from cortex.db.connect import Tx
-from cortex.errors import Conflict, NotFound, Unauthenticated
-from cortex.memory.audience import HOLDER_ID_CHARS
+from cortex.errors import Unauthenticated
 from cortex.ops.context import Context
 from cortex.ops.node import disk_reserve
 from cortex.ops.node_state import grants
@@ -176,15 +175,7 @@ async def allow_person(ctx: Context, request: AllowPerson) -> Person:
 
 
 def _find_person(tx: Tx, name: str, now: str) -> Person:
-    """Find a person. The full id wins, because a person may have chosen another's id as their name."""
-    by_name = f"lower(?) IN (lower(name), substr(id, 1, {HOLDER_ID_CHARS}))"
-    people = _read_people(tx, "id = ?", (name,), now) or _read_people(tx, by_name, (name,), now)
-    if not people:
-        raise NotFound(f"unknown person {name[:80]!r}", "`cortex people list` shows everyone who has signed in")
-    if len(people) > 1:
-        ids = ", ".join(person.id for person in people)
-        raise Conflict(f"several people match {name[:80]!r}", f"pass one of these ids: {ids}")
-    return people[0]
+    return _read_people(tx, "id = ?", (grants.find_person_id(tx, name),), now)[0]
 
 
 def _read_people(tx: Tx, condition: str, values: tuple[str, ...], now: str) -> list[Person]:
