@@ -72,6 +72,7 @@ def test_connect_says_what_the_server_gets_before_it_connects(ana, server):
     _, preview = ana.run("connect", server.url, "--key", ana.key)
 
     assert "hooks send each prompt" in preview
+    assert "which facts it sent to your agents" in preview
     assert "preferences from your agents" in preview
     assert "Markdown documents" in preview
     assert "admin" not in preview

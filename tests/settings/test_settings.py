@@ -236,6 +236,7 @@ def test_settings_can_be_set_in_the_config_file(person: Path, repo: Path) -> Non
         connections = 2
         workers = 3
         deadline_ms = 300
+        activity = "off"
         public_url = "https://node.example/"
         token_seconds = 60
         client_hosts = ["client.example"]
@@ -371,6 +372,7 @@ def test_every_setting_has_an_environment_variable(person: Path, repo: Path) -> 
         "serve_proxies": "10.0.0.0/8, ::1",
         "edge_mode": "on",
         "mcp_listen": "on",
+        "serve_activity": "off",
         "hub_url": "https://hub.example",
         "surreal_url": "ws://one:8000, https://two/rpc",
         "surreal_auth_level": "database",

@@ -42,7 +42,7 @@ _DATA_NOTICE = (
     "preferences from your agents and `cortex store` are private",
     "hooks send each prompt in a connected project to the server as a search query",
     "the server does not store prompts, and does not get their <private> text",
-    "for 30 days, its admins can see which facts it sent to your agents, unless they turned that record off",
+    "it records for 30 days which facts it sent to your agents, unless its operator turned that off",
     "other projects, `user` facts and episodes stay on this machine",
 )
 _DOCUMENTS_NOTICE = "your clone updates the team's followed Markdown documents from the remote's default branch"
