@@ -320,7 +320,7 @@ def test_settings_can_be_set_in_the_config_file(person: Path, repo: Path) -> Non
     tls = (home / "cert.pem", Path("/key.pem"))
     oauth = ("https://node.example", 60, ("client.example",))
     oidc = ("https://id.example/", "cortex", "word", ("group:Dev read *",), "roles", "openid email")
-    serve = ("0.0.0.0", 1, ("node.example", "node"), origins, proxies, *tls, 2, 3, 300, *oauth, *oidc, 10)
+    serve = ("0.0.0.0", 1, ("node.example", "node"), origins, proxies, *tls, 2, 3, 300, "off", *oauth, *oidc, 10)
     rest = ("on", "on", 0, 8, "redis://:word@127.0.0.1:6379/0", 9, "json", "error")
     node = ("https://node.example", "ctx_1", home / "ca.pem", "https://team.example", *serve, *rest)
     figures = (1, 2, 0, 4, 5, 66, 0, "refuse", ("trust", "memory"), "dotted", 777, "on")
