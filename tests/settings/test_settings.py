@@ -236,6 +236,7 @@ def test_settings_can_be_set_in_the_config_file(person: Path, repo: Path) -> Non
         connections = 2
         workers = 3
         deadline_ms = 300
+        activity = "off"
         public_url = "https://node.example/"
         token_seconds = 60
         client_hosts = ["client.example"]
@@ -319,7 +320,7 @@ def test_settings_can_be_set_in_the_config_file(person: Path, repo: Path) -> Non
     tls = (home / "cert.pem", Path("/key.pem"))
     oauth = ("https://node.example", 60, ("client.example",))
     oidc = ("https://id.example/", "cortex", "word", ("group:Dev read *",), "roles", "openid email")
-    serve = ("0.0.0.0", 1, ("node.example", "node"), origins, proxies, *tls, 2, 3, 300, *oauth, *oidc, 10)
+    serve = ("0.0.0.0", 1, ("node.example", "node"), origins, proxies, *tls, 2, 3, 300, "off", *oauth, *oidc, 10)
     rest = ("on", "on", 0, 8, "redis://:word@127.0.0.1:6379/0", 9, "json", "error")
     node = ("https://node.example", "ctx_1", home / "ca.pem", "https://team.example", *serve, *rest)
     figures = (1, 2, 0, 4, 5, 66, 0, "refuse", ("trust", "memory"), "dotted", 777, "on")
@@ -371,6 +372,7 @@ def test_every_setting_has_an_environment_variable(person: Path, repo: Path) -> 
         "serve_proxies": "10.0.0.0/8, ::1",
         "edge_mode": "on",
         "mcp_listen": "on",
+        "serve_activity": "off",
         "hub_url": "https://hub.example",
         "surreal_url": "ws://one:8000, https://two/rpc",
         "surreal_auth_level": "database",
