@@ -4,6 +4,7 @@ import pytest
 from tests.client.reviewed import NEW, RULE, SHOP, WIKI, WRONG, list_briefed
 from tests.client.reviewed import team as team  # noqa: PLC0414 - a fixture
 
+import cortex
 from cortex.errors import Conflict, Forbidden
 from cortex.ops.facts.project_policy import SetProject
 
@@ -231,6 +232,9 @@ def test_export_keeps_a_proposal_waiting(team, tmp_path):
     team.ana.import_files([str(tmp_path / "shop.jsonl")], project=WIKI)
 
     assert list_briefed(team.open("cy", project=WIKI)) == {RULE}
+    with cortex.open(tmp_path / "own.db", project=SHOP) as own:
+        own.import_files([str(tmp_path / "shop.jsonl")])
+        assert list_briefed(own) == {RULE}
 
 
 def test_only_a_publisher_imports_admitted_files(team, tmp_path):

@@ -101,6 +101,15 @@ def has_other_writers(tx: Tx) -> bool:
     return query_value(tx, "SELECT 1 FROM attribution LIMIT 1") is not None
 
 
+def may_have_others_facts(tx: Tx) -> bool:
+    """Check whether a fact may be for someone other than the owner. An import can bring a colleague's proposal."""
+    if has_other_writers(tx):
+        return True
+    # The condition is that of the index of proposals, which an earlier schema lacks.
+    query = f"""SELECT 1 FROM revision WHERE instr(meta, '"{PROPOSAL_KEY}"') AND retired_at IS NULL LIMIT 1"""
+    return tx.table_exists("main", "admission_policy") and query_value(tx, query) is not None
+
+
 def is_personal(fact: Fact) -> bool:
     """Check whether only its author is briefed with a fact."""
     is_from_file = any(name in (fact.meta or ()) for name in _FILE_KEYS)

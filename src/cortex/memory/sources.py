@@ -37,7 +37,7 @@ def build_sources(shared: Tx | None, private: Tx | None, filters: Filters) -> li
             visible = hide_user(shared, visible)
         if filters.briefed is not None:
             visible = structs.replace(visible, admit="reviewed" if projects.may_be_reviewed(shared) else "open")
-        if filters.briefed == audience.OWNER and not audience.has_other_writers(shared):
+        if filters.briefed == audience.OWNER and not audience.may_have_others_facts(shared):
             visible = structs.replace(visible, briefed=None)  # preparing the condition would only cost time
         sources.append(FactSource(shared, visible))
     if private is not None:

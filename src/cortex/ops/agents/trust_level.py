@@ -216,7 +216,7 @@ async def trust(ctx: Context, request: TrustAgent) -> AgentChange:
     The level of a person or group applies to their present and future agents. Raising a level does not change the
     weight of earlier votes. Lowering it caps their weight at the initial weight of the new level.
     """
-    from cortex.ops.agents import registration_notes, trust_people  # few commands need these
+    from cortex.ops.agents import trust_people  # few commands need it
 
     name = request.name
     if ":" not in name and await ctx.database.read(lambda tx: trust_people.is_known_person(tx, name)):
@@ -227,10 +227,9 @@ async def trust(ctx: Context, request: TrustAgent) -> AgentChange:
         name = f"person:{name}"
     if ":" not in name:
         return await _set_trust(ctx, name, request.level, "trust set")
-    async with registration_notes.ensure_votes_log(ctx) as first_use_notes:  # a person may be vouched for in advance
-        record, entry, notes = await trust_people.set_level(ctx, name, request.level)
+    record, entry, notes = await trust_people.set_level(ctx, name, request.level)
     change = await ctx.database.read(lambda tx: build_agent_change(tx, "trust set", record, None, None, entry))
-    return structs.replace(change, notes=[*first_use_notes, *notes])
+    return structs.replace(change, notes=notes)
 
 
 class RevokeAgent(Request[AgentChange], frozen=True, kw_only=True):
