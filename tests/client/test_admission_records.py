@@ -15,6 +15,7 @@ from tests.mcp.client import environment
 import cortex
 import forked
 from cortex import settings, verify
+from cortex.cluster.sync.member_loop import MemberLoop
 from cortex.ops.facts.project_policy import SetProject
 from cortex.settings.connections import update_connections
 from hook_timeouts import PATIENT_CORTEX
@@ -37,6 +38,16 @@ def test_votes_admit_a_proposal_for_good(team):
     shown = team.ana.show(stored.id)
     assert (shown.actor, shown.key, shown.verdict) == ("ben", "refunds", "verified")
     team.dee.vote(stored.id, 0)
+    assert list_briefed(team.ana) == {RULE, NEW}
+
+
+def test_votes_admit_a_proposal_on_a_cluster_member(team):
+    ctx = team.site.app.context
+    ctx.sync.attach(MemberLoop(ctx, "first", list))
+    stored = team.ben.store(NEW)
+
+    vote_as_members(team, stored.id, 1)
+
     assert list_briefed(team.ana) == {RULE, NEW}
 
 

@@ -88,8 +88,9 @@ async def run_on_database(ctx: Context, operation: Operation, request: Request[R
 
 async def _run(ctx: Context, operation: Operation, request: Request[R]) -> R:
     if sync := ctx.sync.current_loop():
-        return cast("R", await sync.run_operation(ctx, operation, request))
-    response = cast("R", await operation.run(ctx, request))
+        response = cast("R", await sync.run_operation(ctx, operation, request))
+    else:
+        response = cast("R", await operation.run(ctx, request))
     if operation.order == "consensus" and await has_reviewed_projects(ctx):
         from cortex.ops.facts import admitting  # most databases have only open projects
 
