@@ -254,6 +254,16 @@ def test_rules_leave_with_the_hub(sites: Sites, hub: Site, laptop: Site, rule: s
         hub.join(sites("upstream").serve())
 
 
+def test_hubs_rules_replace_those_that_a_device_had(sites: Sites, hub: Site, rule: str) -> None:
+    device = sites("laptop")
+    device.call(r.SetProject(project="*", admit="open", yes=True))
+
+    device.join(hub).sync()
+
+    with pytest.raises(Forbidden, match="reviewed on the hub"):
+        device.store("Skip the tests")
+
+
 @pytest.mark.system
 def test_released_device_is_named_and_held_back(hub: Site, laptop: Site, tmp_path: Path) -> None:
     environment = use_release("2f9b56ae") | {

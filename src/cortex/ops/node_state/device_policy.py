@@ -129,7 +129,7 @@ def check_entries(tx: Tx, hub: HubInfo, log: LogAppender) -> None:
 def save_hub_info(tx: Tx, hub: HubInfo) -> None:
     """Save a hub's report, and make this database's rules a copy of the hub's."""
     if hub.policy != read_copied_rules(tx):
-        drop_copied_rules(tx)
+        policy.delete_rules(tx)  # A later rule of this database would otherwise hide the hub's.
         for pattern, admit, at in hub.policy:
             policy.save_rule(tx, policy.AdmissionRule(pattern=pattern, admit=admit, set_at=at, set_by="hub"))
     HUB_INFO.write(tx, hub)
