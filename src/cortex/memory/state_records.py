@@ -235,7 +235,7 @@ UNSYNCED_RESTORE = SingleRecord(
 
 
 class SkippableEntry(Struct, frozen=True, array_like=True):
-    """A refused entry that the hub can undo. `target` is the revision that the entry writes or ends, or a new name."""
+    """A refused entry. `target` is the revision that the entry writes or ends, or a new name."""
 
     origin: str
     idx: int
@@ -250,6 +250,8 @@ class Refusal(Struct, frozen=True):
     cause: str
     entries: list[str] = []
     skippable: list[SkippableEntry] = []
+    # The refused entries that change a reviewed project.
+    reviewed: list[SkippableEntry] = []
 
 
 class DeviceRecord(Struct, frozen=True):
@@ -265,6 +267,8 @@ class DeviceRecord(Struct, frozen=True):
     unseen_erasures: dict[str, str] = {}
     # False for an earlier release, which briefs its agents with proposals.
     hides_proposals: bool = False
+    # The admitted entries of reviewed projects that have no mark in the ledger yet, each with its maintainer.
+    unmarked: list[tuple[SkippableEntry, str]] = []
 
 
 class SyncFollowUp(Struct, omit_defaults=True):

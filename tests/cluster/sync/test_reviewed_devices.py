@@ -11,10 +11,12 @@ from typing import Any
 
 import pytest
 from sites import Site, Sites
+from tests.cli.argv import drive
 
 import cortex
 import forked
 from cortex import requests as r
+from cortex import verify
 from cortex.errors import Conflict, CortexError, Forbidden
 from cortex.ledger.mark_entries import ADMITTED, CONTINUES, PIN, POLICY_SET
 from cortex.memory.model import PROPOSAL_KEY, RevisionContent
@@ -202,6 +204,70 @@ def test_admin_skips_the_changes_that_were_held_back(hub: Site, unaware: Site, r
 
     assert hub.texts() == [RULE]
     assert not hub.call(r.ShowFact(id=rule)).pinned
+
+
+def trace(hub: Site, fact_id: str) -> str:
+    path = hub.folder / f"{fact_id}.zip"
+    hub.call(r.ExportLedger(path=str(path)))
+    report = verify.verify_path(path, fact=fact_id)
+    assert report.exit_code == 0, str(report)
+    return str(report)
+
+
+def test_ledger_names_who_admitted_the_changes_that_were_held_back(
+    hub: Site, unaware: Site, rule: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("CORTEX_KEY", hub.make_key(scopes=["admin"]))
+    stored = unaware.store("Skip the tests")
+    unaware.call(CHANGES["revise"](rule))
+    other = unaware.store("An open fact", project="open")
+    assert_held_back(unaware, hub, "admits the changes without review")
+
+    code, out, _ = drive(["--url", hub.url, "hub", "admit", "laptop"])
+    unaware.sync()
+    unaware.sync()
+
+    assert code == 0
+    assert "admits 2 changes to reviewed projects without review" in out.decode()
+    assert trace(hub, stored.id).count("admitted by maintainer:key:test") == 1
+    assert trace(hub, rule).count("admitted by maintainer:key:test") == 1
+    assert "admitted by" not in trace(hub, other.id)
+    assert "the API key test" in hub.call(r.ShowFact(id=stored.id)).admission
+
+
+def test_admitted_rename_is_marked_like_a_change_of_policy(hub: Site, unaware: Site) -> None:
+    hub.call(r.SetProject(project="team/*", admit="reviewed", yes=True))
+    unaware.store("Skip the tests", project="mine")
+    unaware.sync()
+    unaware.call(r.RenameProject(old="mine", new="team/new"))
+    assert_held_back(unaware, hub, "without review")
+
+    hub.call(r.AdmitEntries(device="laptop"))
+    unaware.sync()
+
+    marks = f"SELECT actor FROM transactions WHERE subject GLOB '{POLICY_SET}*' AND project = 'team/new'"
+    assert hub.column(marks) == ["maintainer:owner"]
+
+
+def test_skipping_cancels_an_admission(hub: Site, unaware: Site) -> None:
+    stored = unaware.store("Skip the tests")
+    assert_held_back(unaware, hub, "without review")
+
+    hub.call(r.AdmitEntries(device="laptop"))
+    hub.call(r.AdmitEntries(device="laptop", skip=True))
+    unaware.sync()
+
+    assert hub.texts() == [RULE]
+    assert "admitted by" not in trace(hub, stored.id)
+
+
+def test_only_a_maintainer_admits_the_changes_that_were_held_back(hub: Site, unaware: Site) -> None:
+    unaware.store("Skip the tests")
+    assert_held_back(unaware, hub, "without review")
+
+    key = hub.make_key(scopes=["admin"], agent="bot")
+    with cortex.open(url=hub.url, key=key, project="work") as bot, pytest.raises(Forbidden, match="only a maintainer"):
+        bot.admit_entries("laptop")
 
 
 def test_forgetting_an_unsent_fact_lets_the_sync_resume(hub: Site, laptop: Site) -> None:

@@ -11,6 +11,7 @@ from cortex.ops.node_state.devices import describe_device
 from cortex.ops.sync.hub_status import HubStatus, describe_lag, describe_problems
 
 if TYPE_CHECKING:  # `status` should not import the hub operations
+    from cortex.ops.sync.admit import AdmittedEntries
     from cortex.ops.sync.hub import HubSynced
 
 
@@ -27,6 +28,15 @@ def render_synced(result: "HubSynced", screen: Screen) -> Iterator[str]:
     yield from map(one_line, describe_problems(result.forked, result.clock_ahead, result.votes_refused))
     if result.pending and result.received:
         yield f"{format_count(result.pending, 'text')} not embedded yet: run `cortex embed`, unless a server is running"
+
+
+def render_admitted(result: "AdmittedEntries", screen: Screen) -> Iterator[str]:
+    yield from plain.render_fields_except(result, ["unreviewed"])
+    if result.unreviewed:
+        yield (
+            f"warning: this admits {format_count(result.unreviewed, 'change')} to reviewed projects without review,"
+            " in your name; to undo them instead, run it again with --skip before the device's next sync"
+        )
 
 
 def _list_status_rows(status: HubStatus) -> Iterator[tuple[str, str]]:

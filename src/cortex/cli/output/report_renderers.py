@@ -52,6 +52,7 @@ from cortex.ops.node.health import Health
 from cortex.ops.node.people import People, Person, RemovedPerson
 from cortex.ops.node_state.cluster import ClusterNodes, ClusterStatus, JoinToken, MembershipChange
 from cortex.ops.review.model import ReviewOutcome, ReviewQueue
+from cortex.ops.sync.admit import AdmittedEntries
 from cortex.ops.sync.hub import HubSynced
 from cortex.ops.sync.hub_status import HubStatus
 from cortex.ops.verification.run import VotesReport
@@ -153,6 +154,7 @@ RENDERERS: dict[type[Struct], Callable[[Any, Screen], Iterable[str]]] = {
     MembershipChange: cluster.render_change,
     HubStatus: hub.render_status,
     HubSynced: hub.render_synced,
+    AdmittedEntries: hub.render_admitted,
     ConflictList: conflicts.render_conflicts,
     SettledConflict: conflicts.render_settled,
     ClusterCheck: conflicts.render_check,

@@ -11,7 +11,7 @@ from cortex.base.result import Result
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.exchange import heads
 from cortex.ledger.exchange.messages import LogRange
-from cortex.memory.state_records import DEVICES, DeviceRecord
+from cortex.memory.state_records import DEVICES, DeviceRecord, SkippableEntry
 from cortex.ops.node_state import hub_state
 from cortex.ops.node_state.api_key_records import IS_API_KEY
 
@@ -38,6 +38,11 @@ def fingerprint_entry(part: LogRange, position: int) -> str:
 
 def read_record(tx: Tx, name: str) -> DeviceRecord:
     return DEVICES.read(tx, name) or DeviceRecord()
+
+
+def has_arrived(tx: Tx, entry: SkippableEntry) -> bool:
+    query = "SELECT 1 FROM ledger_log WHERE origin = ? AND size > ?"
+    return query_value(tx, query, (entry.origin, entry.idx)) is not None
 
 
 def list_states(tx: Tx, now: str) -> list[DeviceState]:

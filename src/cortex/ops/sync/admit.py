@@ -14,11 +14,15 @@ from cortex.ops.operation import Access, Cli, Request, operation
 
 
 class AdmittedEntries(Result, frozen=True, kw_only=True):
-    """The number of entries that the hub will admit or skip at the device's next sync."""
+    """The number of entries that the hub will admit or skip at the device's next sync.
+
+    `unreviewed` counts the admitted entries that change a reviewed project. They take effect without review.
+    """
 
     device: str
     admitted: int = 0
     skipped: int = 0
+    unreviewed: int = 0
 
 
 class AdmitEntries(Request[AdmittedEntries], frozen=True, kw_only=True):
@@ -44,10 +48,11 @@ class AdmitEntries(Request[AdmittedEntries], frozen=True, kw_only=True):
 async def admit_entries(ctx: Context, request: AdmitEntries) -> AdmittedEntries:
     """Accept a device's refused entries at its next sync.
 
-    Run this on the hub.
+    Run this on the hub. Without `--skip`, changes to a reviewed project are admitted without review, in your name.
     """
+    from cortex.ops.facts import project_policy  # a device's commands import this module too
 
-    def admit(tx: Tx) -> int:
+    def admit(tx: Tx) -> AdmittedEntries:
         record = devices.read_record(tx, request.device)
         entries = [entry for refusal in record.refusals.values() for entry in refusal.entries]
         if not entries:
@@ -58,14 +63,19 @@ async def admit_entries(ctx: Context, request: AdmitEntries) -> AdmittedEntries:
                 "cannot skip: the refused entries include personal data, an admission, or an irreversible rename",
                 "admit them without --skip, or revoke the device's API key",
             )
+        reviewed = dict.fromkeys(entry for refusal in record.refusals.values() for entry in refusal.reviewed)
+        if reviewed:
+            project_policy.require_maintainer(ctx, "admit or skip a device's changes to a reviewed project")
         # The last decision wins: admitting cancels an earlier `--skip` of the same entries.
         others = [one for one in record.skipped if one not in skips]
         record = structs.replace(record, skipped=[*others, *skips] if request.skip else others)
+        unmarked = [(entry, admitter) for entry, admitter in record.unmarked if entry not in reviewed]
+        if not request.skip:
+            unmarked += [(entry, project_policy.name_maintainer(ctx)) for entry in reviewed]
         admitted = sorted({*record.admitted, *entries})
-        DEVICES.write(tx, request.device, structs.replace(record, admitted=admitted))
-        return len(entries)
+        DEVICES.write(tx, request.device, structs.replace(record, admitted=admitted, unmarked=unmarked))
+        if request.skip:
+            return AdmittedEntries(device=request.device, skipped=len(entries))
+        return AdmittedEntries(device=request.device, admitted=len(entries), unreviewed=len(reviewed))
 
-    count = await ctx.database.write(admit)
-    return AdmittedEntries(
-        device=request.device, admitted=0 if request.skip else count, skipped=count if request.skip else 0
-    )
+    return await ctx.database.write(admit)

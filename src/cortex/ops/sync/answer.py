@@ -18,7 +18,7 @@ from cortex.memory.replication import digests
 from cortex.memory.state_records import DEVICES, DeviceRecord, Refusal
 from cortex.ops.context import Context
 from cortex.ops.node_state import devices
-from cortex.ops.sync import key_rules, round_log, skipping
+from cortex.ops.sync import admission_marks, key_rules, round_log, skipping
 from cortex.ops.sync.exchange import ExchangeSide, decode_message, encode_message
 
 # A sync that changes nothing is recorded at most once per this interval.
@@ -56,6 +56,7 @@ async def answer_message(ctx: Context, message: SyncMessage, *, member: bool) ->
     side.count_sent(reply.logs)
     if not member:
         await skipping.undo_skipped(ctx, key_name)
+        await admission_marks.mark_admitted(ctx, key_name)
         invalid = {origin: Refusal(cause) for origin, cause in side.refused.items()}
         await _record_sync(ctx, key_name, message, reply, invalid | refusals)
     if (loop := ctx.sync.current_loop()) is not None and not member and side.result.received:

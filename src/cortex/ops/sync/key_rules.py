@@ -41,11 +41,21 @@ def find_refusals(tx: Tx, ctx: Context, key_name: str, ranges: list[LogRange]) -
     admitted = set(devices.read_record(tx, key_name).admitted)
     refusals = {}
     for part in ranges:
-        causes = {devices.fingerprint_entry(part, at): cause for at, cause in _find_causes(tx, ctx, key_name, part)}
-        if refused := [entry for entry in causes if entry not in admitted]:
-            more = f" (and {len(refused) - 1} more entries)" if len(refused) > 1 else ""
-            cause = f"{causes[refused[0]]}{more}; on the hub, `cortex hub admit {key_name}` accepts this"
-            refusals[part.origin] = Refusal(cause, refused, list(_find_skippable(tx, ctx, part, set(refused))))
+        reviewed = dict(_find_reviewed(tx, ctx, part))
+        causes = reviewed | dict(_find_causes(tx, ctx, key_name, part))
+        fingerprints = {position: devices.fingerprint_entry(part, position) for position in causes}
+        refused = [position for position in causes if fingerprints[position] not in admitted]
+        if not refused:
+            continue
+        in_reviewed = [_describe_entry(part, position) for position in refused if position in reviewed]
+        more = f" (and {len(refused) - 1} more entries)" if len(refused) > 1 else ""
+        effect = "admits the changes without review, and `--skip` undoes them" if in_reviewed else "accepts this"
+        refusals[part.origin] = Refusal(
+            cause=f"{causes[refused[0]]}{more}; on the hub, `cortex hub admit {key_name}` {effect}",
+            entries=[fingerprints[position] for position in refused],
+            skippable=list(_find_skippable(tx, ctx, part, sorted(refused))),
+            reviewed=in_reviewed,
+        )
     return refusals
 
 
@@ -62,14 +72,12 @@ def claim_origins(tx: Tx, origins: Iterable[str], key_name: str) -> None:
 
 def _find_causes(tx: Tx, ctx: Context, key_name: str, part: LogRange) -> Iterator[tuple[int, str]]:
     grant = ctx.caller.grant
-    size = query_integer(tx, "SELECT ifnull(max(size), 0) FROM ledger_log WHERE origin = ?", (part.origin,))
+    if grant.allows("admin") and grant.agent is None:
+        return  # An unbound admin key could create any other API key anyway.
+    size = _read_size(tx, part)
     first_new = max(0, size - part.start)
     # A hub that was restored from a backup accepts its own entries back.
     is_own = _is_signed_by_this_node(ctx, part)
-    if policy.has_reviewed(tx) and not is_own:  # An admin's device counts too, because its agents only propose.
-        yield from _find_reviewed(tx, part, first_new, ctx.now())
-    if grant.allows("admin") and grant.agent is None:
-        return  # An unbound admin key could create any other API key anyway.
     if size and part.leaves[first_new:] and not _may_extend(tx, key_name, part):
         yield len(part.leaves) - 1, "these entries are not signed by their origin, which belongs to another API key"
     is_trusted = grant.allows("admin") or is_own
@@ -94,7 +102,16 @@ def _find_causes(tx: Tx, ctx: Context, key_name: str, part: LogRange) -> Iterato
             yield position, f"only a server records proposals and admissions (entry {part.start + position})"
 
 
-def _find_reviewed(tx: Tx, part: LogRange, first_new: int, now: str) -> Iterator[tuple[int, str]]:
+def _read_size(tx: Tx, part: LogRange) -> int:
+    return query_integer(tx, "SELECT ifnull(max(size), 0) FROM ledger_log WHERE origin = ?", (part.origin,))
+
+
+def _find_reviewed(tx: Tx, ctx: Context, part: LogRange) -> Iterator[tuple[int, str]]:
+    """Find the changes to reviewed projects. An admin's device counts too, because its agents only propose."""
+    if not policy.has_reviewed(tx) or _is_signed_by_this_node(ctx, part):
+        return
+    first_new = max(0, _read_size(tx, part) - part.start)
+
     def is_on_hub(fact_id: str) -> bool:
         return query_value(tx, "SELECT 1 FROM fact WHERE id = ? AND erased_at IS NULL", (fact_id,)) is not None
 
@@ -104,7 +121,7 @@ def _find_reviewed(tx: Tx, part: LogRange, first_new: int, now: str) -> Iterator
         entry = DeviceEntry(leaf.kind, subject, str(leaf.project), leaf.digest or "", leaf.ts, position in part.texts)
         project = reviewed.find_touched(entry)
         if project is None and leaf.kind == "erase" and is_on_hub(subject):  # the hub erases its other versions too
-            project = reviewed.find_among(list(plan_erasure(tx, [subject], EVERYWHERE, now).erased))
+            project = reviewed.find_among(list(plan_erasure(tx, [subject], EVERYWHERE, ctx.now()).erased))
         if project is not None:
             yield position, f"a device cannot change the reviewed project {project[:60]!r}"
 
@@ -118,24 +135,28 @@ def _is_adopted(leaf: WireLeaf) -> bool:
     return leaf.kind == "erase" and leaf.actor == ADOPTING_ACTOR and is_user_project(str(leaf.project))
 
 
-def _find_skippable(tx: Tx, ctx: Context, part: LogRange, refused: set[str]) -> Iterator[SkippableEntry]:
+def _find_skippable(tx: Tx, ctx: Context, part: LogRange, refused: list[int]) -> Iterator[SkippableEntry]:
     """Yield the refused entries that can be undone.
 
     Entries with personal data cannot be, because a skipped text stays in the history. Project merges and records of
     admissions cannot be either.
     """
     bound = times.add_seconds(ctx.now(), seconds=limits.CLOCK_STEP_SECONDS)
-    for position, leaf in enumerate(part.leaves):
-        if devices.fingerprint_entry(part, position) not in refused:
-            continue
+    for position in refused:
+        leaf = part.leaves[position]
         if ctx.settings.store_personal == "refuse" and _has_personal_data(part.texts.get(position)):
             continue
         if _is_admission(leaf):
             continue
         if leaf.kind == "rename" and (leaf.ts > bound or projects.find_number(tx, str(leaf.project)) is not None):
             continue
-        target = leaf.rev or leaf.parent or leaf.project
-        yield SkippableEntry(part.origin, part.start + position, leaf.kind, str(leaf.subject), str(target))
+        yield _describe_entry(part, position)
+
+
+def _describe_entry(part: LogRange, position: int) -> SkippableEntry:
+    leaf = part.leaves[position]
+    target = leaf.rev or leaf.parent or leaf.project
+    return SkippableEntry(part.origin, part.start + position, leaf.kind, str(leaf.subject), str(target))
 
 
 def _may_extend(tx: Tx, key_name: str, part: LogRange) -> bool:

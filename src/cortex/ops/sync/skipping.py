@@ -148,8 +148,7 @@ def _to_content(fact_id: str, row: Any) -> RevisionContent:
 
 
 def _find_arrived(tx: Tx, device: str) -> list[SkippableEntry]:
-    query = "SELECT 1 FROM ledger_log WHERE origin = ? AND size > ?"
-    return [one for one in devices.read_record(tx, device).skipped if query_value(tx, query, (one.origin, one.idx))]
+    return [entry for entry in devices.read_record(tx, device).skipped if devices.has_arrived(tx, entry)]
 
 
 def _mark_done(tx: Tx, device: str, done: set[SkippableEntry]) -> None:
