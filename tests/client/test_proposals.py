@@ -13,6 +13,19 @@ def list_admitters(team, fact_id):
     return team.site.column(f"SELECT actor FROM transactions WHERE subject = 'fffffc30{fact_id[8:]}' ORDER BY idx")
 
 
+def test_session_is_told_of_an_undone_admission(team):
+    stored = team.ben.store(NEW)
+    found = {stored.id: team.cy.show(stored.id).recorded_at}
+    team.decide(stored.id)
+    briefed = {stored.id: team.cy.show(stored.id).recorded_at}
+
+    team.ana.review_undo()
+
+    assert [one.reason for one in team.cy.hook_facts("", received=briefed).corrections] == ["ended"]
+    assert team.cy.hook_facts("", received=found).corrections == []
+    assert team.ben.hook_facts("", received=briefed).corrections == []
+
+
 def test_proposal_reaches_only_its_author(team):
     stored = team.ben.store(NEW)
 

@@ -7,15 +7,17 @@ from msgspec import structs
 
 from cortex.db.connect import Tx, query_value
 from cortex.memory import histories, kept_sessions, lookup, moves, replacements, slots
+from cortex.memory.audience import IS_PROPOSAL
 from cortex.memory.learned.reading import CurrentFacts, find_moved_id, read_visible
 from cortex.memory.lookup import Filters
-from cortex.memory.model import Fact, is_resolved_false
+from cortex.memory.model import PROPOSAL_KEY, Fact, is_resolved_false
 from cortex.memory.prompts.hook_query import Correction, CorrectionReason
 from cortex.memory.sources import FactSource
 from cortex.memory.time_view import TimeView
 
 # Under a new id, a statement has only later revisions. The first one then stands for the received text.
 _TEXT_AT = "SELECT content FROM revision WHERE fact_id = ? ORDER BY iif(recorded_at <= ?, recorded_at, '') DESC, number"
+_WAS_ADMITTED = f"SELECT NOT {IS_PROPOSAL} FROM revision AS r WHERE r.fact_id = ? AND r.recorded_at = ?"
 
 
 class FactTracer:
@@ -39,6 +41,8 @@ class FactTracer:
                 return Correction(id=received_id, reason="forgotten")
             text = text or query_value(tx, _TEXT_AT, (fact_id, recorded_at))
             is_valid = bool(read_visible([FactSource(tx, Filters(projects=None))], self._view, [fact_id]))
+            if is_valid and self._is_admission_undone(tx, fact_id, recorded_at):
+                return Correction(id=received_id, reason="ended")
             moved_id = None if is_valid else find_moved_id(tx, fact_id)
             if moved_id is None:
                 return self._compare(tx, fact_id, received_id, str(text), is_valid=is_valid) if text else None
@@ -52,6 +56,13 @@ class FactTracer:
             if isinstance(project, str) and is_named and filters.reach.includes(project):
                 return tx
         return None
+
+    def _is_admission_undone(self, tx: Tx, fact_id: str, recorded_at: str) -> bool:
+        """Check whether a fact was received as admitted, and is now someone else's proposal."""
+        if PROPOSAL_KEY not in (lookup.get_current(tx, fact_id).meta or ()):
+            return False
+        was_admitted = query_value(tx, _WAS_ADMITTED, (fact_id, recorded_at))
+        return bool(was_admitted) and not read_visible(self._sources, self._view, [fact_id])
 
     def _compare(self, tx: Tx, fact_id: str, received_id: str, text: str, *, is_valid: bool) -> Correction | None:
         fact = lookup.get_current(tx, fact_id)
