@@ -192,6 +192,25 @@ def test_renamed_project_stays_reviewed_with_its_publishers(server: Site) -> Non
     assert list_reviewed(server) == []
 
 
+def test_former_name_follows_later_changes_of_the_policy(server: Site) -> None:
+    server.make_key(name="ci")
+    set_policy(server, "acme/shop", publishers=["ci"])
+    server.call(r.RenameProject(old="acme/shop", new="store"))
+
+    set_policy(server, "store")
+
+    assert [rule.publishers for rule in server.call(r.ListProjects()).rules] == [[], []]
+
+
+def test_preview_does_not_count_a_former_name_as_another_project(server: Site) -> None:
+    set_policy(server, "acme/shop")
+    server.call(r.RenameProject(old="acme/shop", new="store"))
+
+    preview = server.call(r.SetProject(project="store", admit="open"))
+
+    assert "stays reviewed" not in " ".join(preview.notes)
+
+
 @pytest.mark.parametrize(("old", "new"), [("acme/shop", "other"), ("other", "acme/shop"), ("other", "acme/new")])
 def test_rename_admits_the_open_facts_under_the_maintainers_name(server: Site, old: str, new: str) -> None:
     set_policy(server, "acme/*")

@@ -54,10 +54,12 @@ def has_reviewed(tx: Tx) -> bool:
     return tx.table_exists("main", "admission_policy") and bool(query_value(tx, f"SELECT {HAS_REVIEWED}"))
 
 
-def has_reviewed_outside(tx: Tx, pattern: str) -> bool:
-    """Check for a rule of reviewed projects that a new rule with this pattern would not replace."""
-    query = "SELECT 1 FROM admission_policy WHERE admit = 'reviewed' AND pattern NOT GLOB ?"
-    return query_value(tx, f"{query} LIMIT 1", (to_glob(pattern),)) is not None
+def has_reviewed_outside(tx: Tx, patterns: list[str]) -> bool:
+    """Check for a rule of reviewed projects that new rules with these patterns would not replace."""
+    is_replaced = "EXISTS (SELECT 1 FROM json_each(?) WHERE pattern GLOB value)"
+    query = f"SELECT 1 FROM admission_policy WHERE admit = 'reviewed' AND NOT {is_replaced} LIMIT 1"
+    globs = msgspec.json.encode([to_glob(pattern) for pattern in patterns]).decode()
+    return query_value(tx, query, (globs,)) is not None
 
 
 def is_reviewed(tx: Tx, project: str) -> bool:

@@ -134,8 +134,7 @@ async def set_project(ctx: Context, request: SetProject) -> ProjectPolicy:
 
     def decide(tx: Tx) -> Proposal[ProjectPolicy]:
         planned = plan(tx)
-        rules = (planned.rule, *_extend_to_former_names(tx, planned.rule, _list_covered(tx, planned.rule)))
-        return Proposal(PolicyChanged(rules), lambda tx, applied: planned)
+        return Proposal(PolicyChanged(_expand_rule(tx, planned.rule)), lambda tx, applied: planned)
 
     if request.yes:
         result = await ctx.journal.commit_events(decide)
@@ -172,11 +171,18 @@ async def prepare_rename(ctx: Context, old: str, new: str, *, join: bool) -> int
     return await ctx.journal.commit_events(decide)
 
 
+def _expand_rule(tx: Tx, rule: AdmissionRule) -> tuple[AdmissionRule, ...]:
+    return (rule, *_extend_to_former_names(tx, rule, _list_covered(tx, rule)))
+
+
 def _extend_to_former_names(tx: Tx, rule: AdmissionRule, names: list[str]) -> list[AdmissionRule]:
     """Copy a rule for the former names of projects. Clones still use them, so none may become an open project."""
     renames = projects.list_renames(tx)
     former = {rename.old for rename in renames if rename.new in names and not rename.is_reused} - set(names)
-    differing = (name for name in sorted(former) if policy.is_reviewed(tx, name) != (rule.admit == "reviewed"))
+    wanted = (rule.admit == "reviewed", rule.publishers)
+    differing = (
+        name for name in sorted(former) if (policy.is_reviewed(tx, name), policy.list_publishers(tx, name)) != wanted
+    )
     return [structs.replace(rule, pattern=name) for name in differing if "*" not in name]
 
 
@@ -225,7 +231,8 @@ def _list_covered(tx: Tx, rule: AdmissionRule) -> list[str]:
 def _describe_rule(tx: Tx, ctx: Context, rule: AdmissionRule) -> ProjectPolicy:
     """Describe the effect of a rule that is not saved yet."""
     is_reviewed = rule.admit == "reviewed"
-    will_have_reviewed = is_reviewed or policy.has_reviewed_outside(tx, rule.pattern)
+    patterns = [each.pattern for each in _expand_rule(tx, rule)]
+    will_have_reviewed = is_reviewed or policy.has_reviewed_outside(tx, patterns)
     effects = []
     for name in _list_covered(tx, rule):
         will_be_reviewed = will_have_reviewed if name == USER else is_reviewed
