@@ -374,3 +374,17 @@ def test_session_is_not_told_of_its_own_change(home: Home, agent: Client, change
         with home.open() as memory:
             memory.forget(next(one.id for one in memory.list_facts() if one.content == NEW))
         assert "was forgotten" in ask_claude(home)
+
+
+@pytest.mark.parametrize("has_prompt_hook", [True, False])
+def test_tool_tells_only_a_client_without_the_prompt_hook(home: Home, agent: Client, has_prompt_hook: bool) -> None:
+    if has_prompt_hook:
+        ask_claude(home)
+    with home.open() as memory:
+        fact = memory.store(OLD)
+        agent.text("cortex_search", {"query": "backups"})
+        memory.retract(fact.id)
+
+    assert (HEADING in agent.text("cortex_search", {"query": "office"})) != has_prompt_hook
+    if has_prompt_hook:
+        assert "was retracted" in ask_claude(home)

@@ -353,6 +353,16 @@ def test_server_knows_the_client_and_session_of_a_hook(laptop, options):
     assert [delivery.session] == (sessions if not options else [None])
 
 
+def test_new_text_in_a_hooks_correction_is_recorded(laptop):
+    fact = laptop.ask(SHOP, "store", INVOICES)
+    run_hook(laptop, SHOP, "SessionStart", source="startup")
+    laptop.acme.call(ReviseFact(id=fact["id"], content=PARCELS))
+
+    assert PARCELS in run_hook(laptop, SHOP, "UserPromptSubmit", prompt="ok")
+
+    assert outline(laptop.acme.call(ListActivity(fact=fact["id"]))) == [("test", "briefing", 1), ("test", "prompt", 2)]
+
+
 def test_server_does_not_learn_a_private_facts_id(laptop):
     fact = laptop.ask(SHOP, "store", INVOICES, "--private")
     run_hook(laptop, SHOP, "SessionStart", source="startup")

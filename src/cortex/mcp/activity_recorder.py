@@ -1,5 +1,6 @@
 """Recording of an MCP connection's replies in the activity record."""
 
+import time
 from collections.abc import Iterable
 from contextlib import suppress
 from typing import Any, NamedTuple
@@ -17,7 +18,16 @@ from cortex.memory.activity.client_names import identify_client
 from cortex.memory.activity.events import FactRef, RecordedEvent, SentReply, list_sent_spans, make_fact_ref
 from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.episodes.model import Episode, WorkPattern
-from cortex.memory.model import ChainFact, ChangedFact, Fact, NearbyFact, SlotValue, StoredFact, WrittenFact
+from cortex.memory.model import (
+    ChainFact,
+    ChangedFact,
+    Fact,
+    NearbyFact,
+    SlotValue,
+    StoredFact,
+    WrittenFact,
+    is_resolved_false,
+)
 from cortex.memory.recall.briefings import Briefing
 from cortex.memory.search.search import Hit
 from cortex.ops.context import Caller, Context
@@ -25,9 +35,13 @@ from cortex.ops.facts.write import StoredFacts
 from cortex.settings import Settings
 
 _SHORT_ID = slice(-8, None)
+# A client's first prompt may come this long before its MCP session is ready.
+_START_SECONDS = 60
 
 
-class _Summary(NamedTuple):
+class ReplySummary(NamedTuple):
+    """The size of a reply, the facts that it shows, and those that its call changed."""
+
     tokens: int
     shown: tuple[FactRef, ...]
     changed: tuple[FactRef, ...]
@@ -38,9 +52,9 @@ class _RecentSummaries:
 
     def __init__(self) -> None:
         self._second = ""
-        self._summaries: dict[tuple[int, int], _Summary] = {}
+        self._summaries: dict[tuple[int, int], ReplySummary] = {}
 
-    def summarize(self, response: Struct, result: dict[str, Any], second: str) -> _Summary:
+    def summarize(self, response: object, result: dict[str, Any], second: str) -> ReplySummary:
         if second != self._second:
             self._second = second
             self._summaries = {}
@@ -51,7 +65,7 @@ class _RecentSummaries:
             changed = _list_changed(response)
             own = {ref.id for ref in changed}
             shown = tuple(ref for ref in _list_shown(response, result) if ref.id not in own)
-            summary = self._summaries[key] = _Summary(token_count.count(text), shown, tuple(changed))
+            summary = self._summaries[key] = ReplySummary(token_count.count(text), shown, tuple(changed))
         return summary
 
 
@@ -65,6 +79,7 @@ class ActivityRecorder:
         self._record = ActivityRecord.locate(settings)
         self._settings = settings
         self._connection = connection
+        self._hooks_since = time.time() - _START_SECONDS
 
     def _choose_record(self, caller: Caller, request: Struct) -> ActivityRecord:
         """Use the record of the server that answered, as hooks do. Its ids are looked up only there."""
@@ -77,9 +92,12 @@ class ActivityRecorder:
         return self._record
 
     def add_reply(
-        self, ctx: Context, handshake_name: str, tool: str, request: Struct, response: Struct, result: dict[str, Any]
-    ) -> None:
-        """Record a reply before sending it, so that a later store that repeats it is detected. Never raises."""
+        self, ctx: Context, handshake_name: str, tool: str, request: Struct, response: object, result: dict[str, Any]
+    ) -> ReplySummary | None:
+        """Record a reply before sending it, so that a later store that repeats it is detected. Never raises.
+
+        Return its summary, unless the client's prompt hook will read it from the record and send the corrections.
+        """
         caller = ctx.caller
         record = self._choose_record(caller, request)
         client = identify_client(caller.actor, handshake_name)
@@ -91,8 +109,6 @@ class ActivityRecorder:
             record.set_flag("remote", caller.actor)
         elif not has_key:
             keeps = keeping.is_recording(record, client, caller.project)
-        if not (keeps or ctx.records_replies):
-            return
         at = times.now()
         summary = _recent.summarize(response, result, second=at[: len("2026-03-01T09:00:00")])
         event = RecordedEvent(
@@ -117,9 +133,20 @@ class ActivityRecorder:
             session = event.source[_SHORT_ID] if keeps else ""
             recipient = structs.replace(event, at="", project="", source=session, tokens=0, shown=(), changed=())
             ctx.sent.add(SentReply(recipient, summary.shown), at)
+        is_hooked = keeps and any(record.has_prompt_hook(client, pid, self._hooks_since) for pid in event.processes)
+        return None if is_hooked else summary
 
 
-def _list_changed(response: Struct) -> list[FactRef]:
+def _refer_to(fact: Fact, reply: str = "") -> FactRef:
+    """Refer to a fact. If the reply shows that it no longer holds, it needs no correction."""
+    ref = make_fact_ref(fact, reply)
+    has_ended = fact.retired_at is not None or (fact.valid_until is not None and fact.valid_until <= times.now())
+    if has_ended or fact.verdict == "disputed" or is_resolved_false(fact):
+        return structs.replace(ref, project="")
+    return ref
+
+
+def _list_changed(response: object) -> list[FactRef]:
     """Return the facts that a call stored, revised, retracted, pinned or replaced."""
     if isinstance(response, StoredFacts):
         return [ref for fact in response.facts for ref in _list_changed(fact)]
@@ -128,10 +155,10 @@ def _list_changed(response: Struct) -> list[FactRef]:
     if not isinstance(response, ChangedFact):
         return []
     ended = [FactRef(old.id) for old in response.replaced] if isinstance(response, WrittenFact) else []
-    return ended if isinstance(response, StoredFact) and response.duplicate else [make_fact_ref(response), *ended]
+    return ended if isinstance(response, StoredFact) and response.duplicate else [_refer_to(response), *ended]
 
 
-def _list_shown(response: Struct, result: dict[str, Any]) -> list[FactRef]:
+def _list_shown(response: object, result: dict[str, Any]) -> list[FactRef]:
     # Structured content has the facts' complete texts.
     reply = "" if "structuredContent" in result else result["content"][0]["text"]
     if isinstance(response, Briefing):
@@ -151,7 +178,7 @@ def _collect_facts(value: object, reply: str, refs: dict[str, FactRef]) -> None:
     if isinstance(value, Fact):
         previous = refs.get(value.id)
         if previous is None or previous.revision < value.revision:
-            refs[value.id] = make_fact_ref(value, reply)
+            refs[value.id] = _refer_to(value, reply)
     elif isinstance(value, NearbyFact | ChainFact | CodeFact):
         refs.setdefault(value.id, FactRef(value.id, spans=list_sent_spans(reply, value.id, value.content)))
     elif isinstance(value, SlotValue | Episode | SessionChange | WorkPattern):

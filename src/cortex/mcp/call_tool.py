@@ -75,7 +75,9 @@ async def call(
         form = structs.replace(form, tree=tree, recall_limit=arguments.take_recall_limit(operation, values))
         notices = arguments.take_unused(operation, values) + arguments.widen_empty_project(operation, values)
         request = arguments.decode_arguments(operation, values, name)
-        return await _answer(session, calling, operation, request, form, notices)
+        session.ask_for_corrections()
+        result = await _answer(session, calling, operation, request, form, notices)
+        return await session.add_corrections(calling, request, result)
     except CortexError as error:
         return _build_error_result(redact.redact_error(error, session.settings))
     except (MCPError, roots.RootsNeeded):
@@ -130,7 +132,7 @@ async def _answer(
         result = result | {"structuredContent": data | {"notes": [*data["notes"], on_arguments]}}
     if notice:
         result = result | {"content": [{"type": "text", "text": f"{result['content'][0]['text']}\n{notice}"}]}
-    session.record_reply(calling, tool.tool_name, request, response, result)
+    await session.record_reply(calling, tool, request, response, result)
     return result
 
 

@@ -21,12 +21,14 @@ from cortex.mcp.activity_recorder import ActivityRecorder
 from cortex.mcp.connection import McpConnection
 from cortex.mcp.jsonrpc import format_error
 from cortex.mcp.project import Calling, ProjectResolver
+from cortex.memory.activity.events import CORRECTION_TOOL
 from cortex.ops.context import Caller, Context
-from cortex.ops.operation import Request
+from cortex.ops.operation import Operation, Request
 from cortex.ops.permissions import EVERYTHING, Permissions
 from cortex.settings import Settings
 
 if TYPE_CHECKING:
+    from cortex.mcp.corrections import FactWatch
     from cortex.server.overload import OverloadGuard
 
 MCP_PROGRESS_MS = 100
@@ -68,6 +70,8 @@ class ClientSession:
         self._opened = opened
         self._identify = identify
         self._calls_running = 0
+        self._is_lasting = connection is not None and bool(connection.id) and not resolver.is_stateless
+        self._watch: FactWatch | None = None
         self._last: Context | None = None
         # The workspace that this client created last. It is the default for requests that name none.
         self._workspace: str | None = None
@@ -136,11 +140,38 @@ class ClientSession:
         """The default project of the latest request."""
         return None if self._last is None else self._last.caller.project
 
-    def record_reply(
-        self, calling: Calling, tool: str, request: Struct, response: Struct, result: dict[str, Any]
+    async def record_reply(
+        self, calling: Calling, tool: Operation, request: Request[Any], response: Struct, result: dict[str, Any]
     ) -> None:
+        """Record a reply, and watch its facts unless a hook does."""
         assert self._last is not None, "a request was run"
-        self._recorder.add_reply(self._last, get_client_name(calling), tool, request, response, result)
+        reply = self._recorder.add_reply(
+            self._last, get_client_name(calling), tool.tool_name, request, response, result
+        )
+        if reply is None or not self._is_lasting:
+            return
+        if self._watch is None and (reply.shown or reply.changed):
+            from cortex.mcp.corrections import FactWatch  # a client with hooks does not need it
+
+            self._watch = FactWatch(self.settings, await self._opened())
+        if self._watch is not None:
+            self._watch.observe(reply.shown, reply.changed, request.list_fact_ids() if tool.steps.removes else ())
+
+    def ask_for_corrections(self) -> None:
+        if self._watch is not None and self._last is not None:
+            self._watch.ask_servers(self._last)
+
+    async def add_corrections(self, calling: Calling, request: Struct, result: dict[str, Any]) -> dict[str, Any]:
+        """Begin a result's text with the notice of changed facts, if there is one."""
+        if self._watch is None or self._last is None:
+            return result
+        notice, quoted = await self._watch.take_notice(self._last)
+        if not notice:
+            return result
+        if quoted:
+            reply = {"content": [{"type": "text", "text": notice}]}
+            self._recorder.add_reply(self._last, get_client_name(calling), CORRECTION_TOOL, request, quoted, reply)
+        return result | {"content": [{"type": "text", "text": f"{notice}\n\n{result['content'][0]['text']}"}]}
 
     def gets_structured(self, calling: Calling) -> bool:
         if calling.meta and calling.meta.get(hosts.STRUCTURED_META) is True:
@@ -157,6 +188,8 @@ class ClientSession:
         return await self._opened()
 
     def close(self) -> None:
+        if self._watch is not None:
+            self._watch.close()
         for resource in self.resources.values():
             resource.close()
 

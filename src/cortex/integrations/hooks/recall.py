@@ -307,7 +307,8 @@ def deliver_learned(event: Event, config: Settings) -> list[str]:
 def answer_prompt(event: Event, config: Settings) -> list[str]:
     """Return corrections to the session's facts, and the unseen facts that match the prompt. Usually there are none."""
     from cortex.integrations.hooks import corrections
-    from cortex.memory.prompts import terms  # the start hook needs neither
+    from cortex.memory.prompts import terms
+    from cortex.memory.prompts.corrections import add_remote  # the start hook needs none of them
 
     prompt = terms.shorten_prompt(_strip_markup(_drop_own_briefing(event)))
     if not (config.recall_prompt_tokens and has_memory(config)):
@@ -333,7 +334,7 @@ def answer_prompt(event: Event, config: Settings) -> list[str]:
         found = _select(config, event, query, files) if prompt else _ask_for_corrections(config, query)
     if config.url is not None and (prompt or query.received) and RUN.get().outage is None:
         _note_server_age(config.url, event, state, is_older=found.corrections is None)
-    changes = corrections.add_remote(checked, found.corrections or [])
+    changes = add_remote(checked, found.corrections or [])
     notices = _deliver_corrections(config, event, project, state.received, changes)
     room = config.recall_prompt_tokens - sum(map(token_count.count, notices))
     return notices + _deliver_matches(config, event, query, found, room)
@@ -357,13 +358,14 @@ def _note_server_age(url: str, event: Event, known: sessions.Session, *, is_olde
 def _deliver_corrections(
     config: Settings, event: Event, project: str, received: dict[str, sessions.Received], changes: list[Correction]
 ) -> list[str]:
-    from cortex.integrations.hooks import corrections  # the start hook does not need it
+    from cortex.integrations.hooks import corrections
+    from cortex.memory.prompts.correction_notice import NEW_TEXT_CHARS_MAX  # the start hook needs neither
 
     if not changes:
         return []
     with sessions.open_session_state(settings.home(), event.context) as state:
         notice, quoted = corrections.take_notice(state, received, changes)
-        complete = [fact for fact in quoted if len(fact.content) <= corrections.NEW_TEXT_CHARS_MAX]
+        complete = [fact for fact in quoted if len(fact.content) <= NEW_TEXT_CHARS_MAX]
         sessions.mark_shown(state, list(map(_compute_checksum, complete)))
     if not notice:
         return []

@@ -8,11 +8,15 @@ from cortex.base import ids
 
 EventKind: TypeAlias = Literal["briefing", "prompt", "edit", "map", "tool", "capture"]
 
+# The name under which the new texts of a notice in a tool's result are recorded.
+CORRECTION_TOOL = "correction"
+
 
 class FactRef(Struct, frozen=True, array_like=True, omit_defaults=True, gc=False):
     """A reference to a fact's revision. `revision` 0 means the revision that was current at the time of the event.
 
-    `spans` are the ranges of its text that were sent, unless that was all of it.
+    `spans` are the ranges of its text that were sent, unless that was all of it. Only a reference with a
+    `project` is watched for corrections.
     """
 
     id: str

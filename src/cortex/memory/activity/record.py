@@ -29,6 +29,8 @@ SEGMENT_BYTES_MAX = 512 << 10
 # A fact that was shown this long ago may still be in the agent's context.
 CONTEXT_SECONDS = 24 * 3_600
 FLAGS_MAX = 1_000
+# Each prompt flags a few processes, and every read of the record lists the folder.
+PROMPTED_FLAGS_MAX = 100
 # An append blocks the client. After waiting this long for the lock, drop the event and set the `gap` flag.
 APPEND_WAIT_SECONDS = 0.05
 # The client name of a flag that applies to every client.
@@ -53,7 +55,7 @@ class ActivityRecord:
     Each day has one file of events, which is renamed when it is full. Flags are empty files that record a time in
     their mtime. `used` is a client's last use. `gap` means that facts were shown but not recorded. `off` means
     --no-keep. `remote` means that an agent or API key is also shown facts on another machine. `cut` means that the
-    size limit removed events before their time.
+    size limit removed events before their time. `prompted` is the last run of the prompt hook of a client's process.
     """
 
     def __init__(self, folder: Path, max_bytes: int | None = None) -> None:
@@ -190,6 +192,20 @@ class ActivityRecord:
                 flags[path.stem] = path.stat().st_mtime
         return flags
 
+    def mark_prompt_hook(self, client: str, processes: Iterable[int]) -> None:
+        """Tell the MCP server of a client's process that a hook delivers its corrections."""
+        for process in processes:
+            self.set_flag("prompted", f"{client}.{process}")
+        with suppress(OSError):  # the next prompt tidies up
+            self._limit_flags("prompted", PROMPTED_FLAGS_MAX)
+
+    def has_prompt_hook(self, client: str, process: int, since: float) -> bool:
+        """Check whether the hook has run since a Unix time. An earlier process may have had the same id."""
+        try:
+            return os.stat(f"{self._prefix}{client}.{process}.prompted").st_mtime >= since  # noqa: PTH116 - faster
+        except OSError:
+            return False
+
     def _list_files(self, suffix: str) -> list[Path]:
         try:
             return sorted(path for path in self.folder.iterdir() if path.suffix == suffix)
@@ -234,9 +250,12 @@ class ActivityRecord:
                     self.set_flag("gap", EVERYONE)
                 path.unlink()
         for kind in ("used", "gap", "remote"):
-            flags = self.read_flags(kind)
-            for name in sorted(flags, key=flags.__getitem__)[:-FLAGS_MAX]:
-                self.clear_flag(kind, name)
+            self._limit_flags(kind, FLAGS_MAX)
+
+    def _limit_flags(self, kind: str, count_max: int) -> None:
+        flags = self.read_flags(kind)
+        for name in sorted(flags, key=flags.__getitem__)[:-count_max]:
+            self.clear_flag(kind, name)
 
     def _rewrite(self, change: _Change, is_affected: Callable[[bytes], bool]) -> None:
         """Apply `change` to every event. The lock is released after each file, so that appends can continue."""

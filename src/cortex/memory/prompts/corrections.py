@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 import msgspec
+from msgspec import structs
 
 from cortex.memory.prompts.hook_query import CORRECTIONS_MAX, Correction
 from cortex.memory.sources import FactSource
@@ -43,6 +44,15 @@ def check_received(sources: Sequence[FactSource], now: str, received: Mapping[st
         if len(checked.corrections) > CORRECTIONS_MAX:  # one more shows that the notice is incomplete
             break
     return checked
+
+
+def add_remote(checked: CheckedFacts, remote: list[Correction]) -> list[Correction]:
+    """Return all corrections, under the ids that the session knows."""
+    by_id = {correction.id: correction for correction in remote}
+    renamed = [
+        structs.replace(by_id[now_id], id=fact_id) for fact_id, now_id in checked.elsewhere.items() if now_id in by_id
+    ]
+    return [*checked.corrections, *renamed]
 
 
 def _list_unchanged(source: FactSource, now: str, received: Mapping[str, str]) -> list[str]:

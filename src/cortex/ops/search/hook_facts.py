@@ -14,7 +14,7 @@ from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
 from cortex.memory.project_aliases import read_aliases
 from cortex.memory.prompts import meaning_match, selection, terms
-from cortex.memory.prompts.hook_query import NO_FACTS, HookFacts, HookQuery, PromptEmbedding
+from cortex.memory.prompts.hook_query import NO_FACTS, Correction, HookFacts, HookQuery, PromptEmbedding
 from cortex.memory.prompts.meaning_match import PromptSearches
 from cortex.memory.sources import FactSource, withhold_reasons
 from cortex.memory.team import stamp_followed
@@ -62,7 +62,9 @@ async def select_hook_facts(ctx: Context, request: SelectHookFacts) -> HookFacts
     query = msgspec.convert(structs.asdict(request) | {"project": names[0], "prompt": prompt}, HookQuery)
     query = structs.replace(query, folder=ctx.caller.find_subfolder())
     sources = await open_sources(ctx)
-    remote = await _ask_server(ctx, request, sources)
+    person = ctx.caller.grant.identify_person(query.project)
+    briefed = Filters(projects=None, reach=ctx.reach, briefed=person).without_false()
+    remote, corrections = await _check_and_ask_server(ctx, request, sources, briefed)
     subject = _extract_subject(ctx, prompt or "")
     searches = None
     notes = []
@@ -77,17 +79,9 @@ async def select_hook_facts(ctx: Context, request: SelectHookFacts) -> HookFacts
         is_usable = searches is not None and not any(ctx.semantic_index.find_foreign_embedder(tx) for tx, _ in files)
         return selection.select_facts(files, query, now, remote, searches if is_usable else None)
 
-    person = ctx.caller.grant.identify_person(query.project)
     selected = await sources.read(query.narrow(fields.filters(ctx, names, [], []), person), read)
-    briefed = Filters(projects=None, reach=ctx.reach, briefed=person).without_false()
     if request.named:
         selected = structs.replace(selected, named=await _read_named(sources, briefed, request.named, remote))
-    corrections = remote.corrections or []
-    if request.received:
-        from cortex.memory.prompts.corrections import check_received  # other reads load this module too
-
-        check = partial(check_received, received=request.received)
-        corrections = [*corrections, *(await sources.read(briefed, check, is_brief=True)).corrections]
     selected = structs.replace(selected, corrections=corrections)
     if api_key is not None:
         aliases = await ctx.database.read(partial(read_aliases, settings=ctx.settings, has_key=True))
@@ -115,10 +109,26 @@ async def _read_named(sources: Sources, filters: Filters, fact_ids: list[str], r
     return await sources.read(filters, read)
 
 
+async def _check_and_ask_server(
+    ctx: Context, request: SelectHookFacts, sources: Sources, briefed: Filters
+) -> tuple[HookFacts, list[Correction]]:
+    """Return the server's response and all corrections. The server must not learn the ids of private facts."""
+    if not request.received:
+        return await _ask_server(ctx, request, sources), []
+    from cortex.memory.prompts.corrections import add_remote, check_received  # other reads load this module too
+
+    checked = await sources.read(briefed, partial(check_received, received=request.received), is_brief=True)
+    asked = {now_id: request.received[fact_id] for fact_id, now_id in checked.elsewhere.items()}
+    remote = await _ask_server(ctx, structs.replace(request, received=asked), sources)
+    return remote, add_remote(checked, remote.corrections or [])
+
+
 async def _ask_server(ctx: Context, request: SelectHookFacts, sources: Sources) -> HookFacts:
     if ctx.server is None:
         return NO_FACTS
     plain = structs.replace(request, without_tag=None, raw_scores=False)
+    if request.prompt == "" and not (request.named or request.anchored):  # it asks only for corrections
+        return await ctx.server(plain) if request.received else NO_FACTS
     try:
         remote: HookFacts = await ctx.server(structs.replace(plain, raw_scores=request.prompt is not None))
     except Invalid:  # an older server rejects `raw_scores`

@@ -6,14 +6,14 @@ from collections.abc import Mapping
 from msgspec import Struct
 
 from cortex.base.user_projects import is_user_project
-from cortex.memory.activity.events import EventKind, FactRef, RecordedEvent, SentReply
+from cortex.memory.activity.events import CORRECTION_TOOL, EventKind, FactRef, RecordedEvent, SentReply
 from cortex.memory.model import Fact
 from cortex.memory.prompts.hook_query import HookFacts
 from cortex.memory.recall.briefings import Briefing, Recalled
 from cortex.ops.context import Context
 from cortex.ops.search.hook_request import SelectHookFacts
 from cortex.ops.search.search import SearchResult
-from cortex.server.headers import HOOK
+from cortex.server.headers import FOR_MODEL, HOOK
 
 _HOOK_HEADER = re.compile(r"([a-z0-9-]{1,64})(?: ([0-9a-f]{8}))?")
 
@@ -32,8 +32,12 @@ def describe_reply(ctx: Context, headers: Mapping[str, str], request: Struct, an
         tool = "recall"
         facts = list(answer.facts)
     elif isinstance(answer, HookFacts) and isinstance(request, SelectHookFacts):
-        kind = _classify_hook(request)
-        facts = [*answer.facts, *answer.named.values()]
+        if request.received and request.prompt == "" and FOR_MODEL in headers:
+            tool = CORRECTION_TOOL
+        else:
+            kind = _classify_hook(request)
+        corrected = [correction.new for correction in answer.corrections or [] if correction.new is not None]
+        facts = [*answer.facts, *answer.named.values(), *corrected]
     else:
         return None
     refs = tuple(FactRef(one.id, one.revision, one.recorded_at) for one in facts if not is_user_project(one.project))
