@@ -206,24 +206,24 @@ class WatchedLaptop:
 
 
 @pytest.fixture
-def watched(laptop):
+def session(laptop):
     with ExitStack() as stack:
         yield WatchedLaptop(stack.enter_context(closing(open_routed_app(settings.load(), face="mcp", project=SHOP))))
 
 
-def test_each_server_gets_one_request_with_only_its_ids(laptop, watched):
+def test_each_server_gets_one_request_with_only_its_ids(laptop, session):
     places = [(SHOP,), (SHOP, "--private"), (PAY,), (DIARY,)]
     facts = [laptop.ask(project, "store", f"{OLD} {len(flags)}", *flags) for project, *flags in places]
 
     async def run():
-        await watched.receive(*facts[:2], facts[3])
-        watched.watch.observe([make_fact_ref(await laptop.bank.app.call(ShowFact(id=facts[2]["id"])))], [], [])
-        for site, fact in ((laptop.acme, facts[0]), (watched, facts[1]), (laptop.bank, facts[2]), (watched, facts[3])):
+        await session.receive(*facts[:2], facts[3])
+        session.watch.observe([make_fact_ref(await laptop.bank.app.call(ShowFact(id=facts[2]["id"])))], [], [])
+        for site, fact in ((laptop.acme, facts[0]), (session, facts[1]), (laptop.bank, facts[2]), (session, facts[3])):
             await site.app.call(RetractFact(id=fact["id"]))
         laptop._sent.clear()
-        first = await watched.call()
-        watched.watch.observe([make_fact_ref(await laptop.acme.app.call(ShowFact(id=facts[0]["id"])))], [], [])
-        await watched.call()
+        first = await session.call()
+        session.watch.observe([make_fact_ref(await laptop.acme.app.call(ShowFact(id=facts[0]["id"])))], [], [])
+        await session.call()
         return first
 
     assert asyncio.run(run()).count("was retracted") == 4
@@ -236,7 +236,7 @@ def test_each_server_gets_one_request_with_only_its_ids(laptop, watched):
     ("error", "requests"),
     [(Invalid("the request has no field 'received'"), 1), (Unavailable("away", reason="outage"), 3)],
 )
-def test_failed_check_is_repeated_unless_the_server_is_older(laptop, watched, monkeypatch, error, requests):
+def test_failed_check_is_repeated_unless_the_server_is_older(laptop, session, monkeypatch, error, requests):
     fact = laptop.ask(SHOP, "store", OLD)
     sent = []
 
@@ -245,32 +245,32 @@ def test_failed_check_is_repeated_unless_the_server_is_older(laptop, watched, mo
         raise error
 
     async def run():
-        await watched.receive(fact)
+        await session.receive(fact)
         monkeypatch.setattr(corrections, "SERVER_CHECK_SECONDS", 0)
         monkeypatch.setattr(Client, "send_request", refuse)
-        return [await watched.call() for _ in range(3)]
+        return [await session.call() for _ in range(3)]
 
     assert asyncio.run(run()) == ["", "", ""]
     assert len(sent) == requests
 
 
-def test_slow_server_delays_no_result_and_its_late_text_is_not_quoted(laptop, watched, monkeypatch):
+def test_slow_server_delays_no_result_and_its_late_text_is_not_quoted(laptop, session, monkeypatch):
     fact = laptop.ask(SHOP, "store", OLD)
     monkeypatch.setattr(corrections, "SERVER_CHECK_SECONDS", 0)
 
     async def run():
-        await watched.receive(fact)
+        await session.receive(fact)
         await laptop.acme.app.call(ReviseFact(id=fact["id"], content=NEW))
         before = asyncio.all_tasks()
-        watched.watch.ask_servers(watched.app.context)
-        assert await watched.watch.take_notice(watched.app.context) == ("", [])
+        session.watch.ask_servers(session.app.context)
+        assert await session.watch.take_notice(session.app.context) == ("", [])
         await asyncio.gather(*asyncio.all_tasks() - before)
-        return (await watched.watch.take_notice(watched.app.context))[0]
+        return (await session.watch.take_notice(session.app.context))[0]
 
     assert asyncio.run(run()).endswith("was reworded")
 
 
-def test_unchanged_database_is_not_checked_again(laptop, watched, monkeypatch):
+def test_unchanged_database_is_not_checked_again(laptop, session, monkeypatch):
     fact = laptop.ask(DIARY, "store", OLD)
     call = App.call
     checks = []
@@ -280,9 +280,9 @@ def test_unchanged_database_is_not_checked_again(laptop, watched, monkeypatch):
         return await call(app, request, **options)
 
     async def run():
-        await watched.receive(fact)
+        await session.receive(fact)
         monkeypatch.setattr(App, "call", count)
-        return [await watched.call() for _ in range(3)]
+        return [await session.call() for _ in range(3)]
 
     assert asyncio.run(run()) == ["", "", ""]
     assert checks == [True]
