@@ -142,8 +142,6 @@ def decode_row(row: tuple[Any, ...], *, credits_git: bool = True) -> dict[str, A
         fields["actor"], _, reporter = fields["actor"].partition("\n")
         if SHARED_AS_KEY in fields["meta"] and _HEX.fullmatch(ending := str(fields["meta"][SHARED_AS_KEY])[-8:]):
             fields["caveats"] = [f"unshared edit of the shared fact {ending}"]
-        if PROPOSAL_KEY in fields["meta"]:
-            fields["caveats"] = [PROPOSED]
         author = None
         if TEAM_META_KEY in fields["meta"]:
             from cortex.memory import team  # most memories have no team facts
@@ -152,6 +150,8 @@ def decode_row(row: tuple[Any, ...], *, credits_git: bool = True) -> dict[str, A
             author = team.find_author(fields["content"], fields["meta"])
         elif name := get_git_state(fields["meta"]).get("author"):
             author = f"git:{name}"
+        if PROPOSAL_KEY in fields["meta"]:
+            fields["caveats"] = [PROPOSED]
         if credits_git and author:
             fields["actor"] = author + _VIA_KEY + reporter if reporter else author
     if fields["source"] and (

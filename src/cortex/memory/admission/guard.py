@@ -16,7 +16,8 @@ from cortex.memory import audience, lookup, marks, team
 from cortex.memory.admission import policy, proposals
 from cortex.memory.admission.writers import ProjectWriter
 from cortex.memory.file_parts import FilePart
-from cortex.memory.model import GIT_META_KEY, Fact
+from cortex.memory.model import GIT_META_KEY, PROPOSAL_KEY, Fact
+from cortex.memory.replacements import REPLACED_BY
 
 # A suggestion for the review changes no fact, and the other mark only precedes an erasure.
 _HARMLESS_MARKS = (PROPOSAL, FOLLOWS_MOVES)
@@ -64,7 +65,7 @@ def _record_admissions(tx: Tx, log: LogAppender, written: Sequence[tuple[Pending
 def _check_entry(tx: Tx, entry: PendingEntry, project: str, person: str) -> None:
     subject = str(entry.subject)
     if entry.kind == "fact":
-        if not _is_proposal_by(_read_revision(tx, entry.placed.rev), person):
+        if not _is_proposal_by(_read_revision(tx, entry.placed.rev), person, set()):
             raise _refuse("add a fact in this way", project, "store its text there, which makes it a proposal")
     elif entry.kind in ("revise", "retract"):
         if not _may_change(tx, entry, person):
@@ -80,7 +81,8 @@ def _check_entry(tx: Tx, entry: PendingEntry, project: str, person: str) -> None
 
 
 def _may_change(tx: Tx, entry: PendingEntry, person: str) -> bool:
-    if not proposals.is_private_to(tx, _read_revision(tx, entry.parent), person):
+    before = _read_revision(tx, entry.parent)
+    if not proposals.is_private_to(tx, before, person):
         return False
     if entry.kind == "retract":
         return True
@@ -88,10 +90,13 @@ def _may_change(tx: Tx, entry: PendingEntry, person: str) -> bool:
     is_replaced_preference = after.valid_until is not None and proposals.is_private_to(tx, after, person)
     if is_replaced_preference and proposals.read_proposed(after.meta) is None:
         return bool(tx.execute(_WRITTEN, (entry.placed.rev,)).get[1])
-    return _is_proposal_by(after, person)
+    return _is_proposal_by(after, person, {REPLACED_BY, *(before.meta or ())})
 
 
-def _is_proposal_by(fact: Fact, person: str) -> bool:
+def _is_proposal_by(fact: Fact, person: str, allowed_keys: set[str]) -> bool:
+    """Check for a well-formed proposal. An import can write any `meta`, such as the claim to come from a file."""
+    if any(map(proposals.is_reserved_key, set(fact.meta or ()) - allowed_keys - {PROPOSAL_KEY})):
+        return False
     record = proposals.read_proposed(fact.meta)
     return record is not None and record.by == person and fact.key is None and fact.thread is None
 

@@ -12,6 +12,7 @@ from msgspec import Struct
 from cortex.base.plurals import format_count
 from cortex.db.connect import Tx
 from cortex.memory import audience, lookup, replacements, slots
+from cortex.memory.anchors.stored import META_KEY as ANCHORS_KEY
 from cortex.memory.model import PROPOSAL_KEY, Fact
 from cortex.memory.project_access import EVERYWHERE
 from cortex.settings.project_detection import USER
@@ -25,6 +26,8 @@ _IS_UNDECIDED = (
 _PERSONAL_TYPES = (audience.PREFERENCE, "episode")
 _NEEDS_DECISION = f"r.type NOT IN {_PERSONAL_TYPES} AND p.name <> '{USER}'"
 _INDEXED = "FROM revision AS r INDEXED BY revision_proposed JOIN project AS p ON p.id = r.project_id"
+# Cortex's other keys link a fact to other facts, or say that it is from a file.
+_KEPT_META_KEYS = (ANCHORS_KEY, "cortex.scope", "cortex.message_id", "cortex.sent_at", "cortex.utc_offset")
 
 
 class Proposed(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -44,6 +47,11 @@ def read_proposed(meta: dict[str, Any] | None) -> Proposed | None:
         return msgspec.convert(meta[PROPOSAL_KEY], Proposed)
     except msgspec.ValidationError:  # an imported file can have any `meta`
         return Proposed(by="?")
+
+
+def is_reserved_key(name: str) -> bool:
+    """Check for a `meta` key that the author of a proposal may not set."""
+    return name not in _KEPT_META_KEYS and (name.startswith("cortex.") or name == "imported")
 
 
 def needs_decision(kind: str, project: str) -> bool:

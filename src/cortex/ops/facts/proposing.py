@@ -13,14 +13,11 @@ from cortex.db.connect import Tx
 from cortex.memory import lookup
 from cortex.memory.admission import policy, proposals
 from cortex.memory.admission.proposals import Proposed
-from cortex.memory.anchors.stored import META_KEY as ANCHORS_KEY
 from cortex.memory.changes import facts
 from cortex.memory.model import PROPOSAL_KEY, Fact, RevisionContent
 from cortex.ops import fields
 from cortex.ops.facts import replacing
 
-# Cortex's other keys link a fact to other facts, or say that it is from a file.
-_KEPT_META_KEYS = (ANCHORS_KEY, "cortex.scope", "cortex.message_id", "cortex.sent_at", "cortex.utc_offset")
 _OWN_KEYED = f"""p.name = :project AND r.meta ->> '$."{PROPOSAL_KEY}".by' = :person"""
 _OWN_KEYED += f""" AND r.meta -> '$."{PROPOSAL_KEY}".key' IS NOT NULL"""
 _WAITS = (
@@ -93,11 +90,7 @@ def _is_same_proposal(old: Fact, new: RevisionContent, record: Proposed) -> bool
 
 
 def _drop_reserved_keys(meta: dict[str, Any]) -> dict[str, Any]:
-    return {
-        name: value
-        for name, value in meta.items()
-        if name in _KEPT_META_KEYS or not (name.startswith("cortex.") or name == "imported")
-    }
+    return {name: value for name, value in meta.items() if not proposals.is_reserved_key(name)}
 
 
 def describe_waiting(tx: Tx, fact: Fact, now: str) -> list[str]:

@@ -1,0 +1,37 @@
+"""Indirect ways in which a proposal could reach colleagues, or keep an admitted fact from them."""
+
+import json
+
+import pytest
+from tests.client.reviewed import NEW, RULE, SHOP, WIKI, WRONG, list_briefed
+from tests.client.reviewed import team as team  # noqa: PLC0414 - a fixture
+
+from cortex.errors import Forbidden
+from cortex.ops.facts.write import NewFact
+
+
+def export_with_file_origin(team, path):
+    """Write Ben's proposal to a file, changed so that it claims to be a team fact by Ana."""
+    stored = team.ben.store(NEW)
+    team.ben.export_facts(str(path))
+    [line] = [json.loads(line) for line in path.read_text().splitlines() if stored.id in line]
+    line["content"] = WRONG
+    line["meta"]["cortex.team"] = {"author": "Ana"}
+    path.write_text(json.dumps(line) + "\n")
+    return str(path)
+
+
+def test_import_through_an_open_project_brings_no_proposal_with_reserved_keys(team, tmp_path):
+    path = export_with_file_origin(team, tmp_path / "export.jsonl")
+
+    report = team.open("ben", project=WIKI).import_files([path], all_projects=True)
+
+    assert f"the project {SHOP} is reviewed" in report.files[0].error
+    assert WRONG not in team.site.texts()
+
+
+def test_proposal_keeps_its_caveat_whatever_else_its_meta_says(team, tmp_path):
+    team.ana.import_files([export_with_file_origin(team, tmp_path / "export.jsonl")])
+
+    [fact] = [fact for fact in team.cy.list_facts() if fact.content == WRONG]
+    assert fact.caveats == ["proposed, not admitted"]
