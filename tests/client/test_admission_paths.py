@@ -35,3 +35,16 @@ def test_proposal_keeps_its_caveat_whatever_else_its_meta_says(team, tmp_path):
 
     [fact] = [fact for fact in team.cy.list_facts() if fact.content == WRONG]
     assert fact.caveats == ["proposed, not admitted"]
+
+
+def test_author_cannot_retract_a_preference_that_is_pinned_for_the_team(team):
+    stored = team.ben.store("I like tabs", type="preference")
+    team.decide(stored.id, "pin")
+
+    with pytest.raises(Forbidden, match="is reviewed"):
+        team.ben.retract(stored.id)
+    assert stored.content in list_briefed(team.cy)
+
+    team.ana.unpin(stored.id)
+
+    assert team.ben.retract(stored.id).retired_at

@@ -12,7 +12,7 @@ from cortex.db.connect import Tx
 from cortex.errors import Forbidden
 from cortex.ledger.chain import LogAppender, PendingEntry
 from cortex.ledger.mark_entries import ADMITTED, FOLLOWS_MOVES, PIN, PROPOSAL
-from cortex.memory import audience, lookup, marks, team
+from cortex.memory import audience, lookup, marks, pins, team
 from cortex.memory.admission import policy, proposals
 from cortex.memory.admission.writers import ProjectWriter
 from cortex.memory.file_parts import FilePart
@@ -41,7 +41,7 @@ def guard_command(tx: Tx, log: LogAppender, writer: ProjectWriter) -> None:
             continue
         admitter = name_admitter(project)
         if admitter is None:
-            _check_entry(tx, entry, project, writer.person)
+            _check_entry(tx, log, entry, project, writer.person)
         elif entry.kind in ("fact", "revise"):
             admissions.append((entry, admitter))
     _record_admissions(tx, log, admissions)
@@ -62,13 +62,14 @@ def _record_admissions(tx: Tx, log: LogAppender, written: Sequence[tuple[Pending
         marks.write_mark(tx, log, ADMITTED, str(entry.subject), str(entry.project), state)
 
 
-def _check_entry(tx: Tx, entry: PendingEntry, project: str, person: str) -> None:
+def _check_entry(tx: Tx, log: LogAppender, entry: PendingEntry, project: str, person: str) -> None:
     subject = str(entry.subject)
     if entry.kind == "fact":
         if not _is_proposal_by(_read_revision(tx, entry.placed.rev), person, set()):
             raise _refuse("add a fact in this way", project, "store its text there, which makes it a proposal")
     elif entry.kind in ("revise", "retract"):
-        if not _may_change(tx, entry, person):
+        # The revision that the command has retired no longer shows the pin.
+        if pins.is_pinned(tx, log, subject) or not _may_change(tx, entry, person):
             verb = "change" if entry.kind == "revise" else "retract or move"
             raise _refuse(f"{verb} fact {shorten_id(subject)}", project, _TO_OBJECT)
     elif entry.kind == "erase":
