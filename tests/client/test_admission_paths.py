@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from tests.client.reviewed import NEW, RULE, SHOP, WIKI, WRONG, list_briefed
+from tests.client.reviewed import NEW, PROMPTS, RULE, SHOP, WIKI, WRONG, list_briefed
 from tests.client.reviewed import team as team  # noqa: PLC0414 - a fixture
 
 from cortex.errors import Forbidden
@@ -48,3 +48,10 @@ def test_author_cannot_retract_a_preference_that_is_pinned_for_the_team(team):
     team.ana.unpin(stored.id)
 
     assert team.ben.retract(stored.id).retired_at
+
+
+@pytest.mark.parametrize("count", [60, 1_000])
+def test_proposals_with_its_words_keep_no_fact_out_of_a_prompt(team, count):
+    team.ben.store_batch([NewFact(content=f"{WRONG}, says {number}") for number in range(count)])
+
+    assert [fact.content for fact in team.cy.hook_facts(PROMPTS[0]).facts] == [RULE]

@@ -25,7 +25,7 @@ HOLDER_ID_CHARS = 8
 # True if revision `r` waits for admission to a reviewed project.
 IS_PROPOSAL = f"""(r.meta -> '$."{PROPOSAL_KEY}"' IS NOT NULL)"""
 # True unless it is a proposal by someone other than `:person`. On a device, OWNER's are those of the hub's owner.
-_IS_ADMITTED_FOR = f"""(NOT {IS_PROPOSAL} OR r.meta ->> '$."{PROPOSAL_KEY}".by' IS :person AND NOT {HAS_HUB_POLICY})"""
+IS_ADMITTED_FOR = f"""(NOT {IS_PROPOSAL} OR r.meta ->> '$."{PROPOSAL_KEY}".by' IS :person AND NOT {HAS_HUB_POLICY})"""
 
 _FILE_KEYS = (GIT_META_KEY, TEAM_META_KEY)
 _IS_FROM_FILE = " OR ".join(f"""r.meta -> '$."{name}"' IS NOT NULL""" for name in _FILE_KEYS)
@@ -52,7 +52,7 @@ def build_briefed_sql(person: str) -> str:
     # The owner needs no sign-ins, so a hook can read a database that lacks their table.
     author = _build_author_sql(_KEY_HOLDER if person == OWNER else _PERSON)
     is_for_person = f"(r.type <> '{PREFERENCE}' OR {author} = :person OR {_IS_FROM_FILE} OR {pins.IS_PINNED})"
-    return f"({_IS_ADMITTED_FOR} AND {is_for_person})"
+    return f"({IS_ADMITTED_FOR} AND {is_for_person})"
 
 
 def _build_author_sql(sender: str) -> str:

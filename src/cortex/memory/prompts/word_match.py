@@ -18,7 +18,7 @@ from msgspec import Struct, structs
 from cortex.base import limits
 from cortex.base.rule_scopes import Viewpoint
 from cortex.db.connect import Bindings, Tx, query_integer, query_value
-from cortex.memory import kept_sessions, lookup, pins, projects, replacements
+from cortex.memory import audience, kept_sessions, lookup, pins, projects, replacements
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
 from cortex.memory.prompts import scope_match
@@ -70,6 +70,12 @@ _IS_REPLACED = (
 _IS_STORED = f"NOT {_EPISODE} AND (NOT {ranks.IS_DOCUMENT_PART} OR {_IS_REPLACED})"
 _IS_SECTION = f"{ranks.IS_DOCUMENT_PART} AND NOT ({_IS_REPLACED})"
 _NEWEST_ROW = "SELECT id FROM revision WHERE fact_id = ? ORDER BY number DESC LIMIT 1"
+_TERM_ROWS = "SELECT rowid AS id FROM revision_fts WHERE revision_fts MATCH :query LIMIT :limit"
+# Other people's proposals must neither make a term look common, nor use up the work limits.
+_ADMITTED_TERM_ROWS = (
+    "SELECT r.id FROM revision_fts CROSS JOIN revision AS r ON r.id = revision_fts.rowid"
+    f" WHERE revision_fts MATCH :query AND {audience.IS_ADMITTED_FOR} LIMIT :limit"
+)
 
 
 class PromptMatch(Struct, frozen=True):
@@ -170,7 +176,7 @@ class _TermIndex:
         visible, bindings = view.to_sql()
         self._matchable = f"({visible} OR {_IS_REPLACED})", bindings
         self._numbers = projects.find_numbers(self._tx, self._filters.projects, self._filters.reach) or ()
-        self.rows = _read_index(self._tx, sentences, self._numbers) if self._numbers else {}
+        self.rows = _read_index(source, sentences, self._numbers) if self._numbers else {}
         self._within = f"r.project_id IN ({', '.join(map(str, self._numbers))})"
         self._types = msgspec.json.encode([kind for _, kind in lookup.list_types(*source)]).decode()
         sections = self._select_rows(is_section=True, limit=COUNTED_ROWS_MAX)
@@ -273,17 +279,21 @@ def _count_rows(tx: Tx, project: int, *, exactly: bool) -> int:
     return COUNTED_ROWS_MAX * (last - first) // (reached - first)
 
 
-def _read_index(tx: Tx, sentences: list[TermGroup], numbers: tuple[int, ...]) -> dict[str, list[int]]:
+def _read_index(source: FactSource, sentences: list[TermGroup], numbers: tuple[int, ...]) -> dict[str, list[int]]:
     """Return the rows that contain each term. Once PROMPT_ROWS_MAX rows are read, include only rare terms."""
     within = " OR ".join(f"p{number}" for number in numbers)
-    sql = "SELECT rowid AS id FROM revision_fts WHERE revision_fts MATCH ? LIMIT ?"
+    tx, filters = source
+    skips_proposals = filters.admit == "reviewed" and filters.briefed is not None
+    sql = _ADMITTED_TERM_ROWS if skips_proposals else _TERM_ROWS
+    person = {"person": filters.briefed} if skips_proposals else {}
     rows: dict[str, list[int]] = {}
     room = PROMPT_ROWS_MAX
     for sentence in sorted(sentences, key=lambda each: each.rivals):
         for term in sorted(sentence.terms, key=lambda term: -len(term.key)):
             if not term.everyday and term.key not in rows:
                 limit = TERM_ROWS_MAX if room > 0 else RARE_TERM_ROWS_MAX
-                term_rows = _read_ids(tx, sql, (f"{term.phrase} AND project : ({within})", limit))
+                query = f"{term.phrase} AND project : ({within})"
+                term_rows = _read_ids(tx, sql, {"query": query, "limit": limit, **person})
                 if room > 0 or len(term_rows) < limit:
                     rows[term.key] = term_rows
                 room -= len(term_rows)
