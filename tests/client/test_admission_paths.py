@@ -55,3 +55,11 @@ def test_proposals_with_its_words_keep_no_fact_out_of_a_prompt(team, count):
     team.ben.store_batch([NewFact(content=f"{WRONG}, says {number}") for number in range(count)])
 
     assert [fact.content for fact in team.cy.hook_facts(PROMPTS[0]).facts] == [RULE]
+
+
+def test_proposals_of_many_types_keep_no_fact_out_of_a_briefing(team):
+    team.ana.store(NEW)
+    custom = team.ana.store("Parcels leave the warehouse at noon", type="schedule")
+    team.ben.store_batch([NewFact(content=f"{WRONG}, says {number}", type=f"kind{number}") for number in range(300)])
+
+    assert {fact.content for fact in team.cy.hook_facts().facts} == {RULE, NEW, custom.content}

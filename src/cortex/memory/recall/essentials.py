@@ -12,7 +12,7 @@ from msgspec import Struct, structs
 from cortex.base import limits, token_count
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.ledger.fact_fields import RECORD_META_KEY
-from cortex.memory import change_order, kept_sessions, lookup, pins
+from cortex.memory import audience, change_order, kept_sessions, lookup, pins
 from cortex.memory.anchors.briefing import BriefingAnchors
 from cortex.memory.learned.opening import open_records
 from cortex.memory.lookup import Filters
@@ -203,6 +203,15 @@ def _build_lasting_sql(tx: Tx, filters: Filters, view: TimeView) -> tuple[str, d
     return " AND ".join(sql for sql, _ in parts), {name: each for _, named in parts for name, each in named.items()}
 
 
+def _is_only_proposed(source: FactSource, project: int, kind: str) -> bool:
+    """Check for a custom type that only other people's proposals have. A briefing reads a limited number of types."""
+    tx, filters = source
+    if filters.admit != "reviewed" or filters.briefed is None or kind in ranks.RANKS:
+        return False
+    query = f"SELECT 1 FROM revision AS r WHERE r.project_id = :place AND r.type = :kind AND {audience.IS_ADMITTED_FOR}"
+    return query_value(tx, f"{query} LIMIT 1", {"place": project, "kind": kind, "person": filters.briefed}) is None
+
+
 def _find_last_session(sources: Sequence[FactSource], view: TimeView) -> Fact | None:
     latest = []
     for tx, sessions in narrow_sources(sources, types=(kept_sessions.TYPE,), vouched=True):
@@ -250,6 +259,8 @@ class _Reader:
             tx, filters = source
             is_filtered = filters.types or filters.tags or filters.source or filters.key or filters.meta
             for project, kind in lookup.list_types(*source):
+                if _is_only_proposed(source, project, kind):
+                    continue
                 kinds.setdefault(kind, []).append((source, project))
                 if not is_filtered and (tx, project) not in self._documents:
                     vouched = FactSource(tx, structs.replace(filters, vouched=True))
