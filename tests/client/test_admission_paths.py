@@ -63,3 +63,21 @@ def test_proposals_of_many_types_keep_no_fact_out_of_a_briefing(team):
     team.ben.store_batch([NewFact(content=f"{WRONG}, says {number}", type=f"kind{number}") for number in range(300)])
 
     assert {fact.content for fact in team.cy.hook_facts().facts} == {RULE, NEW, custom.content}
+
+
+def test_proposed_episode_and_pattern_are_listed_only_for_their_author(team):
+    episode = team.ben.record_episode("Delete old invoices", outcome="success", lessons=[WRONG], at=["pay.py:purge"])
+    pattern = team.ben.store(WRONG, type="pattern")
+
+    assert [one.id for one in (*team.ben.list_episodes(), *team.ben.list_patterns())] == [episode.id, pattern.id]
+    assert team.cy.list_episodes() == team.cy.list_episodes(at="pay.py") == team.cy.list_patterns() == []
+
+
+def test_proposed_pattern_takes_no_evidence_from_a_derived_one(team):
+    for _ in range(4):
+        team.ana.record_episode("Compress old invoices", outcome="success", at=["pay.py:compress"])
+    [drawn] = team.ana.list_patterns()
+    team.ben.store(WRONG, type="pattern", meta=team.ben.show(drawn.id).meta)
+    team.ana.forget(drawn.id)
+
+    assert [pattern.evidence for pattern in team.ana.draw_patterns()] == [drawn.evidence]

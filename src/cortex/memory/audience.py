@@ -110,6 +110,13 @@ def may_have_others_facts(tx: Tx) -> bool:
     return tx.table_exists("main", "admission_policy") and query_value(tx, query) is not None
 
 
+def is_others_proposal(fact: Fact, person: str) -> bool:
+    if not fact.meta or PROPOSAL_KEY not in fact.meta:
+        return False
+    record = fact.meta[PROPOSAL_KEY]
+    return not isinstance(record, dict) or record.get("by") != person
+
+
 def is_personal(fact: Fact) -> bool:
     """Check whether only its author is briefed with a fact."""
     is_from_file = any(name in (fact.meta or ()) for name in _FILE_KEYS)

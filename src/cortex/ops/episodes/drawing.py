@@ -50,10 +50,9 @@ def read_evidence(tx: Tx, project: str, now: str) -> tuple[list[Episode], dict[s
 
 def _plan_changes(tx: Tx, project: str, now: str) -> list[write.StoreFact | write.ReviseFact]:
     counted, local_ids = read_evidence(tx, project, now)
+    patterns = [fact for fact in queries.read_all_patterns(tx, project) if PROPOSED not in fact.caveats]
     # Two processes may derive the same pattern at once. Both use the same fact key, so keep only the later fact.
-    drawn = {
-        fact.id: fact for fact in {one.key or one.id: one for one in queries.read_all_patterns(tx, project)}.values()
-    }
+    drawn = {fact.id: fact for fact in {one.key or one.id: one for one in patterns}.values()}
     evidence = {fact.id: [local_ids.get(one, one) for one in read_pattern(fact).evidence] for fact in drawn.values()}
     cited = {one for ids in evidence.values() for one in ids}
     episodes = [one for one in counted if one.id in cited]

@@ -15,6 +15,7 @@ from cortex.db.connect import Tx
 from cortex.errors import Forbidden, Invalid, NotFound
 from cortex.memory import lookup
 from cortex.memory.admission.policy import is_reviewed
+from cortex.memory.audience import is_others_proposal
 from cortex.memory.episodes import changes, model, queries
 from cortex.memory.episodes.evidence import list_stems
 from cortex.memory.episodes.model import Episode, EpisodeData, OutcomeBasis, PatternData, WorkPattern
@@ -107,6 +108,8 @@ async def list_episodes(ctx: Context, request: messages.ListEpisodes) -> message
     def read(tx: Tx) -> messages.EpisodeList:
         view = TimeView(compute_effective_now(tx, ctx.now()))
         facts = changes.read_candidates(FactSource(tx, filters.without_false()), view, place or "")
+        # An episode has no caveats, and `code history` shows it unasked.
+        facts = (one for one in facts if not is_others_proposal(one, ctx.caller.grant.person))
         if query := request.query:
             facts = (one for one in facts if _has_words(model.read_episode(one), query, read_title(one.content)))
         episodes = changes.find_changes(facts, place) if place else map(model.read_titled_episode, facts)
@@ -206,6 +209,7 @@ async def _read_patterns(ctx: Context, projects: tuple[str, ...] | None) -> list
         now = compute_effective_now(tx, ctx.now())
         filters = fields.filters(ctx, projects, [], []).without_false()
         facts = list(queries.read_facts(tx, model.PATTERN, filters, TimeView(now)))
+        facts = [fact for fact in facts if not is_others_proposal(fact, ctx.caller.grant.person)]
         for project in dict.fromkeys(fact.project for fact in facts):
             counted, local_ids = read_evidence(tx, project, now)
             by_id = {episode.id: episode for episode in counted}
