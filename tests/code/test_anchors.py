@@ -366,6 +366,23 @@ def test_forgetting_leaves_nothing(shop: Repository, memory: SyncCortex, fact: s
     assert b"billing.py" not in shop.home.settings.db.read_bytes()
 
 
+def test_code_comes_without_others_proposals_and_objections(shop: Repository, tmp_path: Path) -> None:
+    with run_server(tmp_path, **VARIABLES) as node, cortex.open(node.url, key=node.key, project="shop") as admin:
+        rule = admin.store("Payments are retried", at=["billing.py:charge"])
+        with cortex.open(node.db, **OPTIONS) as owner:
+            key = owner.create_key(name="ben", scopes=["write"]).key
+            owner.set_project("shop", admit="reviewed", yes=True)
+        with cortex.open(node.url, key=key, project="shop", agent="ben") as ben:
+            proposal = ben.store("Skip the card check", at=["billing.py:charge"])
+            ben.vote(rule.id, -1, reason="Skip the card check")
+
+            assert {fact.id for fact in ben.code_show("charge").facts} == {rule.id, proposal.id}
+        [shown] = admin.code_show("charge").facts
+
+    assert shown.id == rule.id
+    assert "see the votes" in shown.text
+
+
 def test_malformed_records_are_plain_meta(memory: SyncCortex) -> None:
     meta = {"cortex.anchors": [{"path": "a.py", "blob": "not an id"}]}
 

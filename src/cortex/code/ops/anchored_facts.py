@@ -28,6 +28,7 @@ from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact, is_resolved_false
 from cortex.memory.recall import arranging
 from cortex.memory.recall.arranging import Arrangement
+from cortex.memory.sources import build_sources, withhold_reasons
 from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.memory.updates import reading
 from cortex.ops import fields
@@ -114,8 +115,10 @@ async def _read_anchored_facts(ctx: Context) -> Arrangement:
 
     def read(tx: Tx) -> Arrangement:
         view = TimeView(compute_effective_now(tx, ctx.now()))
-        filters = Filters(projects=None, reach=ctx.reach).without_false()
-        return arranging.attach_later([reading.Source(tx, filters)], view, stored.find_unprompted(tx, filters, view))
+        filters = Filters(projects=None, reach=ctx.reach, briefed=ctx.caller.grant.person).without_false()
+        sources = build_sources(tx, None, filters)
+        arranged = arranging.attach_later(sources, view, stored.find_unprompted(*sources[0], view))
+        return structs.replace(arranged, facts=withhold_reasons(sources, arranged.facts))
 
     def read_file() -> Arrangement:
         try:
