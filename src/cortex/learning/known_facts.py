@@ -17,7 +17,7 @@ from cortex.memory.learned import records
 from cortex.memory.learned.reading import RecordReader
 from cortex.memory.learned.records import SHOWN_CHARS_MAX
 from cortex.memory.lookup import Filters
-from cortex.memory.model import Fact
+from cortex.memory.model import PROPOSED, Fact
 from cortex.memory.recall import ranks
 from cortex.memory.sources import FactSource
 from cortex.memory.state_records import ASSESSMENTS, JUDGED_FACTS, Assessment, JudgedFact
@@ -60,7 +60,7 @@ async def read_known_facts(target: LearnTarget) -> SendableFacts:
     secrets = await read_secrets(target)
     unvouched = await _find_unvouched(target, stored)
     withheld = {fact.id for fact in stored if fact.id in unvouched or not may_send(fact, secrets)}
-    skipped = withheld | await _find_others_preferences(target, facts)
+    skipped = withheld | await _find_others_facts(target, facts)
     usable = {fact.id: fact for fact in facts if fact.id not in skipped and fact.verdict != "disputed"}
 
     tags = [records.LEARNED_TAG, captured.CANDIDATE_TAG]
@@ -84,9 +84,9 @@ async def read_known_facts(target: LearnTarget) -> SendableFacts:
     return SendableFacts(current, waiting, unjudged, active, is_complete, learned, secrets, withheld)
 
 
-async def _find_others_preferences(target: LearnTarget, facts: list[Fact]) -> set[str]:
-    """Return the ids of colleagues' preferences. They neither repeat nor replace what this user says."""
-    ids = [fact.id for fact in facts if audience.is_personal(fact)]
+async def _find_others_facts(target: LearnTarget, facts: list[Fact]) -> set[str]:
+    """Return the ids of colleagues' preferences and proposals. They neither repeat nor replace this user's words."""
+    ids = [fact.id for fact in facts if audience.is_personal(fact) or PROPOSED in fact.caveats]
 
     def drop_private(tx: Tx) -> list[str]:
         return [fact_id for fact_id in ids if not captured.is_used(tx, fact_id)]
