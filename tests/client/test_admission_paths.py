@@ -81,3 +81,27 @@ def test_proposed_pattern_takes_no_evidence_from_a_derived_one(team):
     team.ana.forget(drawn.id)
 
     assert [pattern.evidence for pattern in team.ana.draw_patterns()] == [drawn.evidence]
+
+
+def test_members_import_brings_back_no_forgotten_line(team, tmp_path):
+    notes = tmp_path / "notes.md"
+    notes.write_text(f"# Refunds\n\n{NEW}\n")
+    team.ci.import_files([str(notes)])
+    team.ana.forget(team.ana.search("refunds")[0].fact.id)
+    assert team.ben.import_files([str(notes)]).stored == 0
+    notes.write_text(f"# Refunds\n\n{NEW}\n\nParcels leave the warehouse at noon\n")
+
+    assert team.ben.import_files([str(notes)]).stored == 1
+    assert not any(NEW in text for text in team.site.texts())
+
+    team.ben.import_files([str(notes)], restore_forgotten=True)
+
+    assert any(NEW in text for text in team.site.texts())
+
+
+def test_members_import_of_an_export_brings_back_no_forgotten_fact(team, tmp_path):
+    team.ben.export_facts(str(tmp_path / "export.jsonl"))
+    team.ana.forget(team.rule.id)
+
+    assert team.ben.import_files([str(tmp_path / "export.jsonl")]).skipped == 1
+    assert team.site.texts() == []

@@ -48,6 +48,7 @@ from cortex.ops.facts.commands import FactsStored, ImportAdvanced
 IMPORT_BATCH_BYTES = 4 << 20
 # Each earlier revision counts as at least this size, so that a batch with history stays within LEDGER_BATCH_MAX.
 _REVISION_BYTES_MIN = 4 << 10
+_FORGOTTEN = "it was forgotten here; --restore-forgotten stores it again"
 
 
 async def import_file(task: ImportTask) -> FileImported:
@@ -143,7 +144,7 @@ async def _import_proposals(task: ImportTask) -> None:
     entries = task.count_remarks(task.read_entries())
     while batch := await asyncio.to_thread(take_batch, entries):
         now = ctx.now()
-        new = await asyncio.to_thread(tuple, _accept_proposals(task, batch, person, now))
+        new = await ctx.database.read(partial(_accept_proposals, task=task, batch=batch, person=person, now=now))
         duplicates = 0
         if new and not task.request.dry_run:
             command = FactsStored(actor=ctx.caller.actor, at=now, facts=new, proposer=person)
@@ -154,8 +155,12 @@ async def _import_proposals(task: ImportTask) -> None:
         task.notice(f"{task.project} is reviewed, so these facts are proposals until they are admitted")
 
 
-def _accept_proposals(task: ImportTask, batch: list[Entry], person: str, now: str) -> Iterator[RevisionContent]:
-    for entry in batch:
+def _accept_proposals(
+    tx: Tx, task: ImportTask, batch: list[Entry], person: str, now: str
+) -> tuple[RevisionContent, ...]:
+    forgotten = None if task.request.restore_forgotten else task.decisions.read_forgotten(tx, task.ctx)
+    accepted = []
+    for entry in batch if forgotten is None else _skip_forgotten(tx, task, batch):
         new = task.accept(entry, now)
         if new is None or not isinstance(entry, Item):
             continue
@@ -163,8 +168,28 @@ def _accept_proposals(task: ImportTask, batch: list[Entry], person: str, now: st
             task.skip(entry.where, f"it belongs to {new.project}: import it with that `--project`")
         elif (entry.origin is not None and entry.origin.retracted) or (new.valid_until or "~") <= now:
             task.skip(entry.where, "it is not current, and a reviewed project takes only proposals", loss=False)
+        elif (rest := forgotten.remove_from(tx, new) if forgotten else new) is None:
+            task.skip(entry.where, _FORGOTTEN, loss=False)
         else:
-            yield structs.replace(new, person=person)
+            if rest is not new:
+                task.notice(f"{entry.where} still has lines that were forgotten here, which are held back")
+            accepted.append(structs.replace(rest, person=person))
+    return tuple(accepted)
+
+
+def _skip_forgotten(tx: Tx, task: ImportTask, batch: list[Entry]) -> list[Entry]:
+    """Turn the exported facts that were forgotten here into skips."""
+    list_names = cache(partial(renamed_projects.list_names, tx, task.ctx))
+
+    def check(entry: Entry) -> Entry:
+        if isinstance(entry, Item) and entry.origin is not None:
+            with suppress(CortexError):  # `accept` reports an inaccessible project.
+                project = fields.project_name(task.ctx, task.choose_project(entry))
+                if any(restored_facts.was_forgotten(tx, entry.origin.id, one) for one in list_names(project)):
+                    return Skip(entry.where, _FORGOTTEN, loss=False)
+        return entry
+
+    return list(map(check, batch))
 
 
 async def _import_entries(task: ImportTask) -> None:
@@ -225,7 +250,6 @@ class _BatchWriter:
         self._task = task
         self._document = document
         self.must_record = run.position > 0
-        self._project_names: dict[str, list[str]] = {}
         # The entries of the present batch that continue earlier facts.
         self._versions: tuple[NewVersion, ...] = ()
         # Hashes of the facts that a dry run would have stored, so that it counts duplicates as a real import does.
@@ -283,20 +307,10 @@ class _BatchWriter:
         task = self._task
         entries = batch
         if not task.request.restore_forgotten and any(isinstance(entry, Item) and entry.origin for entry in batch):
-            entries = await task.ctx.database.read(lambda tx: [self._skip_forgotten(tx, entry) for entry in batch])
+            entries = await task.ctx.database.read(lambda tx: _skip_forgotten(tx, task, batch))
         parts = await asyncio.to_thread(self._document.accept, entries, now)
         new, self._versions = await task.ctx.database.read(lambda tx: self._document.select(tx, parts, now))
         return new
-
-    def _skip_forgotten(self, tx: Tx, entry: Entry) -> Entry:
-        if isinstance(entry, Item) and entry.origin is not None:
-            with suppress(CortexError):  # `accept` reports an inaccessible project.
-                project = fields.project_name(self._task.ctx, self._task.choose_project(entry))
-                if project not in self._project_names:
-                    self._project_names[project] = renamed_projects.list_names(tx, self._task.ctx, project)
-                if any(restored_facts.was_forgotten(tx, entry.origin.id, one) for one in self._project_names[project]):
-                    return Skip(entry.where, "it was forgotten here; --restore-forgotten stores it again", loss=False)
-        return entry
 
     async def _write(self, run: ImportRun, new: tuple[RevisionContent, ...], now: str) -> None:
         read = self._task.ctx.database.read
