@@ -105,3 +105,18 @@ def test_members_import_of_an_export_brings_back_no_forgotten_fact(team, tmp_pat
 
     assert team.ben.import_files([str(tmp_path / "export.jsonl")]).skipped == 1
     assert team.site.texts() == []
+
+
+def test_forgetting_holds_back_only_the_text_that_was_admitted(team, tmp_path):
+    admitted = "Parcels leave the warehouse at noon"
+    stored = team.ben.store(NEW, source="handbook")
+    team.ben.revise(stored.id, content=admitted)
+    team.decide(stored.id)
+    team.ben.forget(stored.id)
+    notes = tmp_path / "notes.md"
+    notes.write_text(f"# Refunds\n\n{NEW}\n\n# Parcels\n\n{admitted}\n")
+
+    report = team.ci.import_files([str(notes)])
+
+    assert (report.stored, report.skipped) == (1, 1)
+    assert any(NEW in text for text in list_briefed(team.cy))

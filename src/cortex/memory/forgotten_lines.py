@@ -44,7 +44,7 @@ from cortex.memory.file_parts import FilePart, hash_words
 from cortex.memory.learned.messages import LEARNED_FROM
 from cortex.memory.marks import was_marked
 from cortex.memory.messages.rules import identify_message
-from cortex.memory.model import PROPOSAL_KEY, PROPOSED, Fact, RevisionContent
+from cortex.memory.model import PROPOSAL_KEY, Fact, RevisionContent
 from cortex.memory.text_lines import PHRASE_WORDS_MAX, PHRASE_WORDS_MIN, Line, Words
 from cortex.memory.time_view import TimeView
 from cortex.retrieval.index import full_text
@@ -85,8 +85,8 @@ def hash_forgotten(tx: Tx, key: "NodeKey", fact_ids: Iterable[str]) -> None:
         parts = [FilePart(*row[2:]) for row in rows]
         if was_marked(tx, SOURCE_ERASED, fact_id):
             continue
-        if parts and PROPOSAL_KEY in (parts[-1].meta or "") and PROPOSED in lookup.get_current(tx, fact_id).caveats:
-            continue  # or anyone could keep a line from being published, by proposing and forgetting it
+        # Otherwise anyone could keep a line from being published, by proposing and forgetting it.
+        parts = [part for part in parts if not _is_proposed(part)]
         if parts and was_marked(tx, HELD_BACK, fact_id):
             _hash_held_back(tx, secret, fact_id, parts)
             continue
@@ -105,6 +105,10 @@ def hash_forgotten(tx: Tx, key: "NodeKey", fact_ids: Iterable[str]) -> None:
         has_origin = any(part.source or part.thread or file_parts.list_files(part.meta) for part in parts)
         if parts and (is_team_fact or has_origin or file_parts.is_bulk_entry(tx, *rows[0][:2])):
             store_hashes(tx, secret, fact_id, parts)
+
+
+def _is_proposed(part: FilePart) -> bool:
+    return part.meta is not None and PROPOSAL_KEY in part.meta and PROPOSAL_KEY in msgspec.json.decode(part.meta)
 
 
 def hash_message(secret: bytes, identity: bytes) -> bytes:
