@@ -120,3 +120,10 @@ def test_forgetting_holds_back_only_the_text_that_was_admitted(team, tmp_path):
 
     assert (report.stored, report.skipped) == (1, 1)
     assert any(NEW in text for text in list_briefed(team.cy))
+
+
+def test_proposals_that_the_review_cannot_list_do_not_fill_it(team):
+    team.ben.store_batch([NewFact(content=f"Item {number}", type="store-item") for number in range(1_000)])
+    team.ben.store(NEW)
+
+    assert team.ana.hook_facts().waiting_proposals == len(team.list_proposals()) == 1

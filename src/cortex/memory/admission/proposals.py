@@ -11,7 +11,7 @@ from msgspec import Struct
 
 from cortex.base.plurals import format_count
 from cortex.db.connect import Tx
-from cortex.memory import audience, lookup, replacements, slots
+from cortex.memory import application_data, audience, lookup, replacements, slots
 from cortex.memory.anchors.stored import META_KEY as ANCHORS_KEY
 from cortex.memory.model import PROPOSAL_KEY, Fact
 from cortex.memory.project_access import EVERYWHERE
@@ -24,7 +24,8 @@ _IS_UNDECIDED = (
 )
 # Nobody waits for a decision on a record of a session, or on something personal.
 _PERSONAL_TYPES = (audience.PREFERENCE, "episode")
-_NEEDS_DECISION = f"r.type NOT IN {_PERSONAL_TYPES} AND p.name <> '{USER}'"
+# The review never lists the items of framework adapters.
+_NEEDS_DECISION = f"r.type NOT IN {_PERSONAL_TYPES + application_data.TYPES} AND p.name <> '{USER}'"
 _INDEXED = "FROM revision AS r INDEXED BY revision_proposed JOIN project AS p ON p.id = r.project_id"
 # Cortex's other keys link a fact to other facts, or say that it is from a file.
 _KEPT_META_KEYS = (ANCHORS_KEY, "cortex.scope", "cortex.message_id", "cortex.sent_at", "cortex.utc_offset")
