@@ -368,9 +368,9 @@ def test_forgetting_leaves_nothing(shop: Repository, memory: SyncCortex, fact: s
 
 def test_code_comes_without_others_proposals_and_objections(shop: Repository, tmp_path: Path) -> None:
     with run_server(tmp_path, **VARIABLES) as node, cortex.open(node.url, key=node.key, project="shop") as admin:
-        rule = admin.store("Payments are retried", at=["billing.py:charge"])
         with cortex.open(node.db, **OPTIONS) as owner:
-            key = owner.create_key(name="ben", scopes=["write"]).key
+            rule = owner.store("Payments are retried", at=["billing.py:charge"])
+            key = owner.create_key(name="ben", scopes=["write"]).secret
             owner.set_project("shop", admit="reviewed", yes=True)
         with cortex.open(node.url, key=key, project="shop", agent="ben") as ben:
             proposal = ben.store("Skip the card check", at=["billing.py:charge"])
