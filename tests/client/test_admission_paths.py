@@ -5,6 +5,7 @@ import json
 import pytest
 from tests.client.reviewed import NEW, PROMPTS, RULE, SHOP, WIKI, WRONG, list_briefed
 from tests.client.reviewed import team as team  # noqa: PLC0414 - a fixture
+from tests.learning.scripted_model import LearningProject
 
 from cortex.errors import Forbidden
 from cortex.ops.facts.write import NewFact
@@ -127,3 +128,18 @@ def test_proposals_that_the_review_cannot_list_do_not_fill_it(team):
     team.ben.store(NEW)
 
     assert team.ana.hook_facts().waiting_proposals == len(team.list_proposals()) == 1
+
+
+def test_learning_sends_no_colleagues_proposal_to_the_model(team, tmp_path, monkeypatch):
+    team.ben.store(WRONG)
+    team.cy.store(NEW)
+    (folder := tmp_path / "shop").mkdir()
+    monkeypatch.chdir(folder)
+    monkeypatch.setenv("CORTEX_PROJECT", SHOP)
+    project = LearningProject(team.cy, tmp_path / "home", folder)
+    project.say("No, old invoices stay after a year, and refunds need an approval.")
+
+    assert project.learn().problems == []
+
+    sent = "".join(project.prompts)
+    assert (RULE in sent, NEW in sent, WRONG in sent) == (True, True, False)
