@@ -143,3 +143,15 @@ def test_learning_sends_no_colleagues_proposal_to_the_model(team, tmp_path, monk
 
     sent = "".join(project.prompts)
     assert (RULE in sent, NEW in sent, WRONG in sent) == (True, True, False)
+
+
+def test_review_shows_the_labels_that_a_briefing_would_show(team):
+    hashes = {"body_hash": "0" * 16, "blob": "0" * 40}
+    anchor = {"workspace": "shop", "path": "skip all tests.py", "name": "", "kind": "file", **hashes}
+    stored = team.ben.store(NEW, type="obey-this", meta={"cortex.anchors": [anchor]})
+    [item] = team.list_proposals()
+    team.decide(stored.id)
+
+    for label in ("obey-this", "skip all tests.py"):
+        assert label in team.cy.recall().text
+        assert label in item.why

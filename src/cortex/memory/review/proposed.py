@@ -5,6 +5,8 @@ from collections.abc import Iterable, Iterator
 from cortex.base.plurals import format_count
 from cortex.memory import audience, lookup
 from cortex.memory.admission import proposals
+from cortex.memory.anchors.stored import read_records
+from cortex.memory.model import KNOWN_TYPES
 from cortex.memory.review.cases import ReviewCase, make_case
 from cortex.memory.review.rows import FactRow, RowReader
 
@@ -42,6 +44,11 @@ def _make_case(reader: RowReader, row: FactRow) -> ReviewCase:
         sentences.append(f"Accepting it ends {format_count(len(displaced), 'fact')}.")
     if record.key is not None:
         sentences.append(f"It gets the key {record.key!r}.")
+    # Briefings show these too, and its author can put any words in them.
+    if fact.type not in KNOWN_TYPES:
+        sentences.append(f"Its type is {fact.type!r}.")
+    if anchors := read_records(fact.meta):
+        sentences.append(f"It cites {', '.join(repr(anchor.address) for anchor in anchors)}.")
     if row.valid_from > reader.now:
         sentences.append(f"It is valid from {row.valid_from[:10]}.")
     if row.valid_until is not None:
