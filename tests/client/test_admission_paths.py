@@ -78,10 +78,13 @@ def test_proposed_pattern_takes_no_evidence_from_a_derived_one(team):
     for _ in range(4):
         team.ana.record_episode("Compress old invoices", outcome="success", at=["pay.py:compress"])
     [drawn] = team.ana.list_patterns()
-    team.ben.store(WRONG, type="pattern", meta=team.ben.show(drawn.id).meta)
+    proposal = team.ben.store(WRONG, type="pattern", meta=team.ben.show(drawn.id).meta)
     team.ana.forget(drawn.id)
 
-    assert [pattern.evidence for pattern in team.ana.draw_patterns()] == [drawn.evidence]
+    [pattern] = team.ana.draw_patterns()
+
+    assert pattern.id != proposal.id
+    assert pattern.evidence == drawn.evidence
 
 
 def test_members_import_brings_back_no_forgotten_line(team, tmp_path):
