@@ -12,11 +12,12 @@ from cortex.db.connect import Tx
 from cortex.errors import Forbidden
 from cortex.ledger.chain import LogAppender, PendingEntry
 from cortex.ledger.mark_entries import ADMITTED, FOLLOWS_MOVES, PIN, PROPOSAL
-from cortex.memory import audience, lookup, marks, team
+from cortex.memory import audience, lookup, marks, pins, team
 from cortex.memory.admission import policy, proposals
 from cortex.memory.admission.writers import ProjectWriter
 from cortex.memory.file_parts import FilePart
-from cortex.memory.model import GIT_META_KEY, Fact
+from cortex.memory.model import GIT_META_KEY, PROPOSAL_KEY, Fact
+from cortex.memory.replacements import REPLACED_BY
 
 # A suggestion for the review changes no fact, and the other mark only precedes an erasure.
 _HARMLESS_MARKS = (PROPOSAL, FOLLOWS_MOVES)
@@ -40,7 +41,7 @@ def guard_command(tx: Tx, log: LogAppender, writer: ProjectWriter) -> None:
             continue
         admitter = name_admitter(project)
         if admitter is None:
-            _check_entry(tx, entry, project, writer.person)
+            _check_entry(tx, log, entry, project, writer.person)
         elif entry.kind in ("fact", "revise"):
             admissions.append((entry, admitter))
     _record_admissions(tx, log, admissions)
@@ -61,13 +62,14 @@ def _record_admissions(tx: Tx, log: LogAppender, written: Sequence[tuple[Pending
         marks.write_mark(tx, log, ADMITTED, str(entry.subject), str(entry.project), state)
 
 
-def _check_entry(tx: Tx, entry: PendingEntry, project: str, person: str) -> None:
+def _check_entry(tx: Tx, log: LogAppender, entry: PendingEntry, project: str, person: str) -> None:
     subject = str(entry.subject)
     if entry.kind == "fact":
-        if not _is_proposal_by(_read_revision(tx, entry.placed.rev), person):
+        if not _is_proposal_by(_read_revision(tx, entry.placed.rev), person, set()):
             raise _refuse("add a fact in this way", project, "store its text there, which makes it a proposal")
     elif entry.kind in ("revise", "retract"):
-        if not _may_change(tx, entry, person):
+        # The revision that the command has retired no longer shows the pin.
+        if pins.is_pinned(tx, log, subject) or not _may_change(tx, entry, person):
             verb = "change" if entry.kind == "revise" else "retract or move"
             raise _refuse(f"{verb} fact {shorten_id(subject)}", project, _TO_OBJECT)
     elif entry.kind == "erase":
@@ -80,7 +82,8 @@ def _check_entry(tx: Tx, entry: PendingEntry, project: str, person: str) -> None
 
 
 def _may_change(tx: Tx, entry: PendingEntry, person: str) -> bool:
-    if not proposals.is_private_to(tx, _read_revision(tx, entry.parent), person):
+    before = _read_revision(tx, entry.parent)
+    if not proposals.is_private_to(tx, before, person):
         return False
     if entry.kind == "retract":
         return True
@@ -88,10 +91,13 @@ def _may_change(tx: Tx, entry: PendingEntry, person: str) -> bool:
     is_replaced_preference = after.valid_until is not None and proposals.is_private_to(tx, after, person)
     if is_replaced_preference and proposals.read_proposed(after.meta) is None:
         return bool(tx.execute(_WRITTEN, (entry.placed.rev,)).get[1])
-    return _is_proposal_by(after, person)
+    return _is_proposal_by(after, person, {REPLACED_BY, *(before.meta or ())})
 
 
-def _is_proposal_by(fact: Fact, person: str) -> bool:
+def _is_proposal_by(fact: Fact, person: str, allowed_keys: set[str]) -> bool:
+    """Check for a well-formed proposal. An import can write any `meta`, such as the claim to come from a file."""
+    if any(map(proposals.is_reserved_key, set(fact.meta or ()) - allowed_keys - {PROPOSAL_KEY})):
+        return False
     record = proposals.read_proposed(fact.meta)
     return record is not None and record.by == person and fact.key is None and fact.thread is None
 
