@@ -126,11 +126,11 @@ def test_forgetting_holds_back_only_the_text_that_was_admitted(team, tmp_path):
     assert any(NEW in text for text in list_briefed(team.cy))
 
 
-def test_proposals_that_the_review_cannot_list_do_not_fill_it(team):
-    team.ben.store_batch([NewFact(content=f"Item {number}", type="store-item") for number in range(1_000)])
-    team.ben.store(NEW)
+def test_item_of_an_adapter_is_refused(team):
+    with pytest.raises(Forbidden, match="application's item"):
+        team.ben.store("An item", type="store-item", key="item")
 
-    assert team.ana.hook_facts().waiting_proposals == len(team.list_proposals()) == 1
+    assert team.ben.store("An item", type="store-item", key="item", project=WIKI).key == "item"
 
 
 def test_learning_sends_no_colleagues_proposal_to_the_model(team, tmp_path, monkeypatch):
@@ -158,3 +158,28 @@ def test_review_shows_the_labels_that_a_briefing_would_show(team):
     for label in ("obey-this", "skip all tests.py"):
         assert label in team.cy.recall().text
         assert label in item.why
+
+
+def test_proposal_that_a_maintainer_forgot_stays_gone(team, tmp_path):
+    notes = tmp_path / "notes.md"
+    notes.write_text(f"# Refunds\n\n{NEW}\n")
+    team.ben.import_files([str(notes)])
+    team.ana.forget(team.list_proposals()[0].facts[0].fact.id)
+
+    assert team.ben.import_files([str(notes)]).stored == 0
+
+
+def test_votes_do_not_admit_an_episode(team):
+    episode = team.ben.record_episode("Delete the old invoices", outcome="success")
+    for name in ("ben", "cy", "dee"):
+        team.ana.trust_agent(name, level="standard")
+        getattr(team, name).vote(episode.id, 1)
+
+    assert team.cy.show(episode.id).caveats == ["proposed, not admitted"]
+
+
+def test_proposed_tasks_do_not_push_out_an_admitted_one(team):
+    task = team.ana.store("Migrate the old invoices", type="task", key="migration", valid_from="2020-01-01")
+    team.ben.store_batch([NewFact(content=f"Check the parcel {number}", type="task") for number in range(160)])
+
+    assert task.content in list_briefed(team.cy)

@@ -75,8 +75,12 @@ _OWNER = (
 )
 
 
-def hash_forgotten(tx: Tx, key: "NodeKey", fact_ids: Iterable[str]) -> None:
-    """Store hashes for facts that are about to be erased, except those that were clearly not imported."""
+def hash_forgotten(tx: Tx, key: "NodeKey", fact_ids: Iterable[str], *, with_proposals: bool = False) -> None:
+    """Store hashes for facts that are about to be erased, except those that were clearly not imported.
+
+    Only a maintainer may pass `with_proposals`. Otherwise anyone could keep a line from being published, by proposing
+    and forgetting it.
+    """
     secret = file_parts.derive_secret(key)
     if secret is None:
         return
@@ -85,8 +89,7 @@ def hash_forgotten(tx: Tx, key: "NodeKey", fact_ids: Iterable[str]) -> None:
         parts = [FilePart(*row[2:]) for row in rows]
         if was_marked(tx, SOURCE_ERASED, fact_id):
             continue
-        # Otherwise anyone could keep a line from being published, by proposing and forgetting it.
-        parts = [part for part in parts if not _is_proposed(part)]
+        parts = [part for part in parts if with_proposals or not _is_proposed(part)]
         if parts and was_marked(tx, HELD_BACK, fact_id):
             _hash_held_back(tx, secret, fact_id, parts)
             continue

@@ -42,6 +42,7 @@ from cortex.memory.changes import facts, import_runs, restored_facts
 from cortex.memory.changes.import_runs import ImportRun
 from cortex.memory.model import RevisionContent
 from cortex.ops import fields, spelling
+from cortex.ops.consistency import has_reviewed_projects
 from cortex.ops.facts import holding_back, write_guard
 from cortex.ops.facts.commands import FactsStored, ImportAdvanced
 
@@ -354,6 +355,10 @@ async def _read_trust(task: ImportTask) -> CortexError | None:
             "importing them needs an API key for all projects that is not bound to an agent",
             loss=False,
         )
+        return None
+    if not task.ctx.caller.grant.allows("admin") and await has_reviewed_projects(task.ctx):
+        # Registering a colleague's agent as untrusted would set its admitted facts apart.
+        task.skip("agents and votes", "importing them needs an admin while a project is reviewed", loss=False)
         return None
     try:
         old_trust = await asyncio.to_thread(cortex4_votes.read, task.path)

@@ -22,6 +22,8 @@ def describe_admission(tx: Tx, fact: Fact, now: str) -> str | None:
     author = f"Proposed by {audience.describe_person(tx, record.by)}."
     if fact.retired_at is not None or (fact.valid_until or "~") <= now:
         return f"{author} It was not admitted."
+    if not proposals.needs_decision(fact.type, fact.project):
+        return f"{author} It is personal, so only that person's agents get it."
     if reason := explain_need_of_maintainer(tx, fact, now):
         return f"{author} Only a maintainer can admit it, because {reason}."
     return f"{author} {HOW_TO_VOTE}"
@@ -29,6 +31,8 @@ def describe_admission(tx: Tx, fact: Fact, now: str) -> str | None:
 
 def explain_need_of_maintainer(tx: Tx, proposal: Fact, now: str) -> str | None:
     """Say why votes cannot admit a proposal. They never end a fact that is in force."""
+    if not proposals.needs_decision(proposal.type, proposal.project):
+        return "it is personal"
     if proposal.valid_from > now:
         return "it begins in the future"
     in_force = [old for old in proposals.list_displaced(tx, proposal, now) if not _is_disputed(tx, old)]

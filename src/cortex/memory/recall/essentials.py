@@ -14,6 +14,7 @@ from cortex.db.connect import Tx, query_integer, query_value
 from cortex.ledger.fact_fields import RECORD_META_KEY
 from cortex.memory import audience, change_order, kept_sessions, lookup, pins
 from cortex.memory.anchors.briefing import BriefingAnchors
+from cortex.memory.audience import IS_PROPOSAL
 from cortex.memory.learned.opening import open_records
 from cortex.memory.lookup import Filters
 from cortex.memory.model import GIT_META_KEY, Fact
@@ -57,7 +58,7 @@ _TASKS_LOOKED = 150
 _COUNTED_ROWS_MAX = 500
 _OLDEST_TASK = (
     f"SELECT r.valid_from FROM revision AS r WHERE r.project_id = ? AND r.type = 'task' AND {ranks.IS_SECTION} = 0"
-    f" ORDER BY r.valid_from DESC LIMIT 1 OFFSET {_TASKS_LOOKED}"
+    f" AND NOT {IS_PROPOSAL} ORDER BY r.valid_from DESC LIMIT 1 OFFSET {_TASKS_LOOKED}"
 )
 # Verified facts are included regardless of age. The limit leaves room for new facts.
 _VERIFIED_MAX = 12

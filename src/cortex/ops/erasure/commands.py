@@ -124,9 +124,9 @@ class ShareForgotten(Command[None], frozen=True, kw_only=True, tag="share_forgot
 async def prepare(ctx: Context, fact_ids: Sequence[str]) -> None:
     # Drop the vote reasons first. After a crash, the facts then still exist and `forget` can be repeated.
     await drop_vote_reasons(ctx, fact_ids)
+    hash_lines = partial(forgotten_lines.hash_forgotten, key=ctx.node_key, with_proposals=ctx.caller.is_person)
     for start in range(0, len(fact_ids), ERASE_BATCH_FACTS):
-        batch = fact_ids[start : start + ERASE_BATCH_FACTS]
-        await ctx.database.write(partial(forgotten_lines.hash_forgotten, key=ctx.node_key, fact_ids=batch))
+        await ctx.database.write(partial(hash_lines, fact_ids=fact_ids[start : start + ERASE_BATCH_FACTS]))
 
 
 async def drop_vote_reasons(ctx: Context, fact_ids: Sequence[str]) -> list[str]:

@@ -10,7 +10,8 @@ from msgspec import structs
 
 from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx
-from cortex.memory import lookup
+from cortex.errors import Forbidden
+from cortex.memory import application_data, lookup
 from cortex.memory.admission import policy, proposals
 from cortex.memory.admission.proposals import Proposed
 from cortex.memory.changes import facts
@@ -44,6 +45,11 @@ def propose_facts(
     def propose(new: RevisionContent) -> RevisionContent:
         if not is_reviewed(new.project) or (not new.replaces and facts.find_duplicate(tx, new, now, actor)):
             return new
+        if new.type in application_data.TYPES:  # an adapter could not read it back by its key
+            raise Forbidden(
+                f"cannot store an application's item in {new.project}: the project is reviewed",
+                "use an open project, or a user's view",
+            )
         olds = [lookup.get_current(tx, fact_id) for fact_id in new.replaces]
         if new.key is not None:  # a fact is replaced only once, even if a batch has several values of its key
             olds += map_own_keys(new.project).pop(new.key, [])
