@@ -1628,7 +1628,7 @@ class Methods:
     async def admit_entries(self, device: str, *, skip: bool | None = None) -> AdmittedEntries:
         """Accept a device's refused entries at its next sync.
 
-        Run this on the hub.
+        Run this on the hub. Without `--skip`, changes to a reviewed project are admitted without review, in your name.
         """
         return await self.call(AdmitEntries(**_drop_unset(locals())))
 

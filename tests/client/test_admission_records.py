@@ -159,5 +159,12 @@ def test_start_hook_tells_a_maintainer_of_proposals(laptop, scope, is_told):
         check=True,
     )
 
-    assert ("`cortex review` has 1 proposal" in done.stdout) == is_told
+    assert ("1 proposal to decide" in done.stdout) == is_told
     assert NEW not in done.stdout
+
+
+def test_policy_for_an_unconnected_name_is_refused(laptop):
+    code, output = laptop.run(SHOP, "project", "set", "acne/shop", "--admit", "reviewed", "--yes")
+
+    assert code == 2
+    assert "not connected to a server" in output

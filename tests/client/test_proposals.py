@@ -7,6 +7,7 @@ from tests.client.reviewed import team as team  # noqa: PLC0414 - a fixture
 import cortex
 from cortex.errors import Conflict, Forbidden
 from cortex.ops.facts.project_policy import SetProject
+from cortex.ops.facts.write import NewFact
 
 
 def list_admitters(team, fact_id):
@@ -284,6 +285,55 @@ def test_maintainer_hears_of_waiting_proposals(team):
     team.ben.record_episode("Fix the refunds", outcome="success")
 
     assert team.ana.hook_facts().waiting_proposals == 1
-    assert "`cortex review` has 1 proposal" in team.ana.recall().text
+    assert "1 proposal to decide" in team.ana.recall().text
     assert team.cy.hook_facts().waiting_proposals == 0
     assert "proposal" not in team.cy.recall().text
+
+
+def test_own_proposals_leave_room_for_the_teams_facts(team):
+    team.ben.store_batch([NewFact(content=f"Parcel {number} needs a label", type="decision") for number in range(200)])
+    team.ben.revise(team.rule.id, tags=["invoices"])
+
+    for briefing in (team.ben.recall(), team.ben.hook_facts()):
+        assert briefing.facts[0].id == team.rule.id
+        assert 2 <= len(briefing.facts) <= 6
+
+
+def test_edit_of_an_overtaken_text_is_accepted_only_on_its_own(team):
+    edit = team.cy.revise(team.rule.id, content=WRONG)
+    team.ben.revise(team.rule.id, tags=["invoices"])
+    team.ben.store(NEW)
+    assert "It changes no text" in team.list_proposals()[1].why
+    team.decide(edit.id)
+    items = team.list_proposals()
+
+    outcome = team.ana.review_decide([item.id for item in items], "accept")
+
+    assert "newer than the proposal" in items[0].why
+    assert [each.error for each in outcome.outcomes] == ["invalid", None]
+    assert list_briefed(team.dee) == {WRONG, NEW}
+
+
+def test_undone_replacement_is_corrected_with_the_earlier_fact(team):
+    edit = team.ben.revise(team.rule.id, content=WRONG)
+    team.decide(edit.id)
+    received = {fact.id: fact.recorded_at for fact in team.cy.hook_facts().facts}
+
+    team.ana.review_undo()
+
+    [correction] = team.cy.hook_facts("ok", received=received).corrections
+    assert (correction.id, correction.new.content) == (edit.id, RULE)
+
+
+def test_colleagues_proposal_is_not_revised_in_a_reopened_project(team):
+    stored = team.ben.store(NEW)
+    team.site.call(SetProject(project=SHOP, admit="open", yes=True))
+
+    with pytest.raises(Forbidden, match="someone else's proposal"):
+        team.cy.revise(stored.id, content=WRONG)
+    assert team.ben.revise(stored.id, content=WRONG).id == stored.id
+
+
+def test_later_rule_names_the_publisher_that_it_drops(team):
+    assert team.ana.set_project("acme/*", admit="reviewed").notes[-1].endswith("names them: ci")
+    assert len(team.ana.set_project("acme/*", admit="reviewed", publishers=["ci"]).notes) == 1

@@ -1,5 +1,6 @@
 """The `cortex review` command. It runs an interactive review, lists the queue, or applies scripted decisions."""
 
+import shlex
 import sys
 from contextlib import chdir
 from typing import TYPE_CHECKING, Any, cast
@@ -142,7 +143,7 @@ def _decide_kinds(settings: "Settings", request: "ListReview", action: str, *, y
     decisions = (cast("DecideReview", decode(deciding.decide, {"items": ids, "action": action})) for ids in pages)
     outcome = join_outcomes([call_operation(settings, decision) for decision in decisions])
     notes = [] if listed or queue.incomplete else ["There are no items of that kind to review."]
-    notes += [f"Older facts were not examined: add --before={queue.older}"] if queue.older else []
+    notes += [f"Older facts were not examined: add --before={shlex.quote(queue.older)}"] if queue.older else []
     if queue.incomplete:
         notes += queue.notes
     if left := len(listed) - len(taken):

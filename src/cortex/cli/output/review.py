@@ -1,5 +1,6 @@
 """Text output of review items, each with its facts and its evidence."""
 
+import shlex
 from collections.abc import Iterator
 from itertools import zip_longest
 
@@ -94,7 +95,7 @@ def format_queue(queue: ReviewQueue, screen: Screen) -> Iterator[str]:
             "--decide ACTION`, or `cortex review` at a terminal."
         )
     if queue.older is not None:
-        yield f"For older facts add --before={terminal.one_line(queue.older)}"
+        yield f"For older facts add --before={shlex.quote(terminal.one_line(queue.older))}"
     yield from map(terminal.one_line, queue.notes)
 
 

@@ -75,7 +75,7 @@ def list_waiting(tx: Tx, filters: lookup.Filters, now: str) -> list[str]:
 
 
 def describe_queue(count: int) -> str:
-    return f"`cortex review` has {format_count(count, 'proposal')} waiting for a maintainer's decision."
+    return f"{format_count(count, 'proposal')} to decide: run `cortex review --kind unconfirmed`."
 
 
 def list_undecided(tx: Tx, now: str, condition: str, bindings: dict[str, Any]) -> list[str]:

@@ -7,6 +7,7 @@ from msgspec import structs
 
 from cortex.db.connect import Tx, query_value
 from cortex.memory import histories, kept_sessions, lookup, moves, replacements, slots
+from cortex.memory.admission import proposals
 from cortex.memory.audience import IS_PROPOSAL
 from cortex.memory.learned.reading import CurrentFacts, find_moved_id, read_visible
 from cortex.memory.lookup import Filters
@@ -42,7 +43,7 @@ class FactTracer:
             text = text or query_value(tx, _TEXT_AT, (fact_id, recorded_at))
             is_valid = bool(read_visible([FactSource(tx, Filters(projects=None))], self._view, [fact_id]))
             if is_valid and self._is_admission_undone(tx, fact_id, recorded_at):
-                return Correction(id=received_id, reason="ended")
+                return self._restore_displaced(tx, fact_id, received_id)
             moved_id = None if is_valid else find_moved_id(tx, fact_id)
             if moved_id is None:
                 return self._compare(tx, fact_id, received_id, str(text), is_valid=is_valid) if text else None
@@ -63,6 +64,13 @@ class FactTracer:
             return False
         was_admitted = query_value(tx, _WAS_ADMITTED, (fact_id, recorded_at))
         return bool(was_admitted) and not read_visible(self._sources, self._view, [fact_id])
+
+    def _restore_displaced(self, tx: Tx, fact_id: str, received_id: str) -> Correction:
+        """Correct an undone admission with the fact that is in force again, which the session was told to drop."""
+        for old in proposals.list_displaced(tx, lookup.get_current(tx, fact_id), self._now):
+            if (new := self._current.follow(old.id)) is not None:
+                return Correction(id=received_id, reason="replaced", new=structs.replace(new, objection=None))
+        return Correction(id=received_id, reason="ended")
 
     def _compare(self, tx: Tx, fact_id: str, received_id: str, text: str, *, is_valid: bool) -> Correction | None:
         fact = lookup.get_current(tx, fact_id)

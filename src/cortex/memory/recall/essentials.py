@@ -31,6 +31,8 @@ RECALL_EPISODES_LOOKED = 10
 # Read more than can be shown, because collapsing repeats and a hook's filters remove some facts.
 _SURPLUS = 1.4
 _DOCUMENTS_MAX = 8
+# A briefing has this many of its reader's own waiting proposals.
+_PROPOSALS_MAX = 5
 _NOTES_SHARE_MIN = 0.1
 _NOTES_SHARE_MAX = 0.35
 _SHOWN_LINE_TOKENS = 30
@@ -115,6 +117,11 @@ def select_essentials(
         remote = structs.replace(remote, facts=records.prepare_facts(remote.facts))
     reader = _Reader(narrow, view, max_tokens)
     facts = reader.read_all_types()
+    proposed = [fact for fact in facts if ranks.is_proposed(fact) and not ranks.is_standing(fact)]
+    if len(proposed) > _PROPOSALS_MAX:
+        narrow = _keep_newest_proposals(narrow, view, proposed)
+        reader = _Reader(narrow, view, max_tokens)
+        facts = reader.read_all_types()
     apart = briefings.find_unvouched(sources, facts)
     if apart:  # otherwise a prolific unvouched agent would crowd out the others
         vouched = _Reader(narrow_sources(narrow, vouched=True), view, max_tokens).read_all_types()
@@ -134,6 +141,18 @@ def select_essentials(
     room = _measure_room_for_notes(facts, max_tokens) - token_count.count("".join(remote.notes))
     notes = documents.describe_notes(reader.list_notes(), max(room, int(_NOTES_SHARE_MIN * max_tokens)))
     return Selection(facts=facts, unvouched=sorted(apart), notes=notes, unread=unread + remote.unread)
+
+
+def _keep_newest_proposals(sources: Sequence[FactSource], view: TimeView, own: list[Fact]) -> list[FactSource]:
+    """Leave out the reader's other proposals, which would push the team's facts out of the briefing."""
+    from cortex.memory.admission import proposals  # few readers have many
+
+    kept = {fact.id for fact in heapq.nlargest(_PROPOSALS_MAX, own, key=lambda fact: fact.recorded_at)}
+    narrowed = []
+    for tx, filters in sources:
+        others = set(proposals.list_waiting(tx, filters, view.as_of or "")) - kept
+        narrowed.append(FactSource(tx, structs.replace(filters, without_ids=(*filters.without_ids, *others))))
+    return narrowed
 
 
 def _measure_room_for_notes(facts: Sequence[Fact], max_tokens: int) -> int:

@@ -6,7 +6,7 @@ from typing import TypeVar
 from cortex.memory import kept_sessions
 from cortex.memory.captured import LESSON_TAG
 from cortex.memory.learned.records import LEARNED_TAG
-from cortex.memory.model import USER_REPEATED, Fact
+from cortex.memory.model import PROPOSED, USER_REPEATED, Fact
 
 _Item = TypeVar("_Item")
 
@@ -72,16 +72,22 @@ def is_repeated(fact: Fact) -> bool:
     return USER_REPEATED in fact.caveats
 
 
+def is_proposed(fact: Fact) -> bool:
+    return PROPOSED in fact.caveats
+
+
 def is_standing(fact: Fact) -> bool:
     """Check whether a fact applies to every task."""
     return fact.pinned or is_repeated(fact) or fact.type == "preference"
 
 
 def rank_fact(fact: Fact) -> tuple[bool, int, int]:
-    """Return a fact's sort key. Within a type, verified facts come first and document sections last."""
+    """Return a fact's sort key. Within a type, verified facts come first, and sections and then proposals last."""
     if is_repeated(fact):
         return not fact.pinned, _RANK_REPEATED, 0
     rank = RANKS.get(fact.type, RANK_OTHER)
+    if is_proposed(fact):
+        return True, rank, 2
     if fact.verdict == "verified":
         return not fact.pinned, rank, -1
     if LESSON_TAG in fact.tags:

@@ -36,8 +36,9 @@ class ReviewCase(NamedTuple):
     # Whether a model has marked the subject, and the text that it proposes instead.
     is_assessed: bool = False
     wording: str | None = None
-    # The facts that a proposal to a reviewed project would end.
+    # The facts that a proposal to a reviewed project would end, and whether one of them changed after the proposal.
     displaced: tuple[FactRow, ...] = ()
+    is_overtaken: bool = False
 
     @property
     def is_proposal(self) -> bool:

@@ -42,6 +42,11 @@ def _make_case(reader: RowReader, row: FactRow) -> ReviewCase:
         sentences.append("A preference also needs a pin for that.")
     if displaced:
         sentences.append(f"Accepting it ends {format_count(len(displaced), 'fact')}.")
+    is_overtaken = any(old.recorded_at > row.recorded_at for old in displaced)
+    if is_overtaken:
+        sentences.append("Its author has not seen that text, which is newer than the proposal.")
+    if any(lookup.get_revision(tx, old.row_id).content == fact.content for old in displaced):
+        sentences.append(f"It changes no text. Its type is {fact.type}, and its tags are {fact.tags or 'none'}.")
     if record.key is not None:
         sentences.append(f"It gets the key {record.key!r}.")
     # Briefings show these too, and its author can put any words in them.
@@ -54,4 +59,5 @@ def _make_case(reader: RowReader, row: FactRow) -> ReviewCase:
     if row.valid_until is not None:
         sentences.append(f"It is valid until {row.valid_until[:10]}.")
     case = make_case("unconfirmed", row, " ".join(sentences))
-    return case._replace(version=(case.version, [(old.id, old.salt) for old in displaced]), displaced=displaced)
+    version = (case.version, [(old.id, old.salt) for old in displaced])
+    return case._replace(version=version, displaced=displaced, is_overtaken=is_overtaken)

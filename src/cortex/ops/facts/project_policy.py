@@ -24,6 +24,7 @@ from cortex.memory.projects import IN_USE
 from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops.agents.persons import is_person
 from cortex.ops.context import Context
+from cortex.ops.facts.write_guard import is_database_shared
 from cortex.ops.journal import Command, Proposal
 from cortex.ops.node_state import device_policy, devices
 from cortex.ops.node_state.api_key_records import IS_API_KEY, VALID
@@ -127,6 +128,12 @@ async def set_project(ctx: Context, request: SetProject) -> ProjectPolicy:
     pattern = check_name(request.project)
     # Only a wildcard of the caller's own patterns can match a `*`, so this covers every name that `pattern` matches.
     ctx.caller.grant.check_project(pattern)
+    is_own_laptop = ctx.caller.grant.is_owner and ctx.settings.has_connections and not await is_database_shared(ctx)
+    if is_own_laptop and request.admit == "reviewed":
+        raise Invalid(
+            f"cannot require review for {pattern!r}: it is not connected to a server, and only you use this database",
+            "check its spelling; or pass a pattern in a connected clone, or the server with `cortex --url URL`",
+        )
 
     def plan(tx: Tx) -> ProjectPolicy:
         _check_publishers(tx, request.publishers, ctx.now())
@@ -241,6 +248,10 @@ def _describe_rule(tx: Tx, ctx: Context, rule: AdmissionRule) -> ProjectPolicy:
     notes = []
     if is_reviewed:
         notes.append(f"the shared project {USER!r} is part of every briefing, so it is reviewed too")
+        covered = [name for name in (rule.pattern, *_list_covered(tx, rule)) if name != USER]
+        if dropped := {key for name in covered for key in policy.list_publishers(tx, name)} - set(rule.publishers):
+            names = ", ".join(sorted(dropped))
+            notes.append(f"these API keys no longer publish, unless `--publisher` names them: {names}")
     else:
         notes.append("waiting proposals are not admitted: they stay in `cortex review`")
         if will_have_reviewed:

@@ -9,7 +9,6 @@ from cortex.memory.model import Fact, RevisionContent, WrittenFact, get_fact_fie
 from cortex.ops import fields
 from cortex.ops.anchor_states import attach_anchors
 from cortex.ops.context import Context
-from cortex.ops.facts import write_guard
 from cortex.ops.facts.commands import FactsStored
 
 
@@ -17,10 +16,16 @@ async def propose_revision(
     ctx: Context, before: Fact, after: RevisionContent, if_revision: int | None
 ) -> WrittenFact | None:
     """Store a revision as a new proposal, if the caller may not revise the fact itself. Otherwise return None."""
-    person = await write_guard.find_proposer(ctx)
+    person = None if ctx.caller.is_person else ctx.caller.describe_writer().person
     record = proposals.read_proposed(before.meta)
     is_own = record is not None and record.by == person
-    if person is None or is_own or not await ctx.database.read(lambda tx: policy.is_reviewed(tx, before.project)):
+    if person is None or is_own:
+        return None
+    if not await ctx.database.read(lambda tx: policy.is_reviewed(tx, before.project)):
+        if record is not None:  # it would keep its author, and reach that person's agents
+            raise Forbidden(
+                f"cannot revise {shorten_id(before.id)}: it is someone else's proposal", "store your own text"
+            )
         return None
     if if_revision not in (None, before.revision):
         raise RevisionConflict(

@@ -22,6 +22,7 @@ from cortex.memory.anchors.stored import collect_records
 from cortex.memory.learned.records import QUOTE_KEY
 from cortex.memory.model import (
     GIT_META_KEY,
+    HOW_TO_VOTE,
     PERSON_KEY,
     PROPOSAL_KEY,
     TEAM_META_KEY,
@@ -168,7 +169,11 @@ async def store(ctx: Context, request: StoreFact) -> StoredFact:
         fact = await anchoring.describe_stored(ctx, fact, command.facts[0])
     if request.at and not fact.duplicate:
         fact = write_guard.add_notes(fact, anchoring.describe_other_worktree(fact, request.at))
-    return await _confirm_known(ctx, await nearest.add_nearest(ctx, fact) if compare else fact)
+    if compare:
+        fact = await nearest.add_nearest(ctx, fact)
+    if any(other.proposed for other in fact.nearest):
+        fact = write_guard.add_notes(fact, [HOW_TO_VOTE])
+    return await _confirm_known(ctx, fact)
 
 
 def _refuse_private(ctx: Context) -> NoReturn:

@@ -18,6 +18,7 @@ from cortex.ops.review.changes import REVISING, CaseChanges, list_endorsed
 from cortex.ops.review.commands import NewMark, ReviewRecorded, refuse_unvouched
 from cortex.ops.review.files import ReviewFiles, open_files
 from cortex.ops.review.model import (
+    WHY_ADMITTED_SINGLY,
     WHY_NOT_IN_BULK,
     WHY_SHARED_SINGLY,
     ActionName,
@@ -75,6 +76,8 @@ async def _decide(ctx: Context, request: DecideReview) -> ReviewOutcome:
         left = Invalid(f"left undecided: {WHY_NOT_IN_BULK}", f"{request.action} such pairs one at a time")
         if request.action == "share":
             left = Invalid(f"left undecided: {WHY_SHARED_SINGLY}", "share one fact at a time")
+        elif request.action in ("accept", "pin"):
+            left = Invalid(f"left undecided: {WHY_ADMITTED_SINGLY}", "decide it on its own")
         for item_id in [one for one, case in cases.items() if not allows_bulk(case, request.action)]:
             del cases[item_id]
             outcomes[item_id] = describe_failure(item_id, left)

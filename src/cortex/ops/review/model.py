@@ -23,6 +23,7 @@ GONE_FACTS_MAX = 1_000
 # Why a request for several items leaves a pair undecided.
 WHY_NOT_IN_BULK = "the facts are only possibly related, and both may be true"
 WHY_SHARED_SINGLY = "sharing cannot be undone"
+WHY_ADMITTED_SINGLY = "it would replace a text that is newer than the proposal"
 NO_ITEMS_BUT_INCOMPLETE = "No items were found, but the check was incomplete."
 
 ActionName = Literal[
@@ -232,6 +233,8 @@ class UndoReview(Request[ReviewOutcome], frozen=True, kw_only=True):
 
 
 def describe_left_items(count: int, action: str) -> str:
+    if action in ("accept", "pin"):
+        return f"Left {format_count(count, 'proposal')} to decide one at a time: {WHY_ADMITTED_SINGLY}."
     if action == "share":
         return f"Left {format_count(count, 'fact')} to share one at a time: {WHY_SHARED_SINGLY}."
     return f"Left {format_count(count, 'pair')} to decide one at a time: {WHY_NOT_IN_BULK}."

@@ -94,6 +94,8 @@ def list_people_notes(tx: Tx, tally: Tally, agent: str, vote: int, at: str) -> l
         opponents = people.count_people(tx, fact.id, digest, -1, besides=None)
         if needs := _list_needs(tally, "disputed", opponents, ""):
             notes.append(f"unless a maintainer retracts it, this fact stays in briefings until it has {needs}")
+        else:
+            notes.append("this fact has left briefings and prompts, until a maintainer resolves it")
     return notes
 
 

@@ -97,7 +97,11 @@ async def _read_page(request: PageRequest) -> QueuePage:
     if kind not in {None, *KINDS} or not (offset.isascii() and offset.isdigit() and len(offset) <= _OFFSET_DIGITS_MAX):
         raise Invalid("the URL does not identify a page of the review queue", "open Review from the menu")
     if kind is None:
-        return await _read_items(request, KINDS, 0)
+        page = await _read_items(request, KINDS, 0)
+        pending = tuple(group.kind for group in page.queue.groups if group.count_pending())
+        # Open the first kind that needs a decision, rather than optional items.
+        is_open = not pending or any(item.kind == pending[0] for item in page.items)
+        return page if is_open else await _read_items(request, pending, 0)
     position = KINDS.index(kind)
     page = await _read_items(request, KINDS[position : position + 1], int(offset))
     later = KINDS[position + 1 :]
