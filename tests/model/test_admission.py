@@ -1,0 +1,44 @@
+"""Random sequences of a team's actions bring no unadmitted text to a colleague. CONTRIBUTING.md describes this test."""
+
+import pytest
+from tests.model.admission.machine import AdmissionMachine, AdmissionSequence
+from tests.model.admission.world import TOTALS
+from tests.model.runs import check_fresh_seeds, check_seed
+from tests.model.sequences import replay
+
+QUICK_SEEDS = range(2)
+SOAK_ACTIONS = 10_000
+
+SCRIPTS = {
+    "one person's tools neither admit nor hide a fact, but two people do": """
+        start(); store(); support(people='cy'); support(people='ben'); support(people='dee')
+        dispute(people='cy'); dispute(people='dee')
+    """,
+    "a restore keeps a policy that is newer than its backup": """
+        start(shop='open'); store(); back_up(); set_policy(); restore(); store()
+    """,
+}
+
+
+class ShortAdmissionMachine(AdmissionMachine):
+    steps = 25
+
+
+@pytest.mark.parametrize("seed", QUICK_SEEDS, ids=lambda seed: f"{AdmissionMachine.choose_role(seed)}-{seed}")
+def test_seeded_admission_sequence_keeps_the_promises(seed: int) -> None:
+    check_seed(seed, ShortAdmissionMachine)
+
+
+@pytest.mark.parametrize("name", SCRIPTS)
+def test_admission_script_keeps_the_promises(name: str) -> None:
+    replay(SCRIPTS[name], AdmissionSequence)
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(0)
+def test_fresh_admission_sequences_keep_the_promises(capsys: pytest.CaptureFixture[str]) -> None:
+    TOTALS.clear()
+    with capsys.disabled():
+        check_fresh_seeds(AdmissionMachine, SOAK_ACTIONS)
+        for name, count in sorted(TOTALS.items()):
+            print(f"model: {count:9,} {name}")
