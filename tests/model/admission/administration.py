@@ -89,6 +89,10 @@ def restore(world: AdmissionWorld) -> None:
     for place, project in expected.contents.projects.items():
         recent = replaced.projects[place].in_force
         project.in_force = {fact_id: fact for fact_id, fact in project.in_force.items() if recent.get(fact_id) == fact}
+    for token, admissions in replaced.admissions.items():  # a move that erased its source cannot be taken back
+        expected.contents.admissions.setdefault(token, set()).update(
+            admission for admission in admissions if admission.way == "moved for good"
+        )
     for tally in expected.contents.tallies.values():
         tally.ballots = {agent: ballot._replace(is_certain=False) for agent, ballot in tally.ballots.items()}
     for person in saved.vouched - replaced.vouched:

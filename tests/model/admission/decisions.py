@@ -2,7 +2,7 @@
 
 from tests.model.actions.registry import NothingToDoError
 from tests.model.admission.expected import PEOPLE_MIN, Ballot, Fact, Tally, find_tokens
-from tests.model.admission.server import MAINTAINER, PEOPLE, SIGNS_IN, TOOLS
+from tests.model.admission.server import MAINTAINER, PEOPLE, SIGNS_IN, TOOLS, name_person
 from tests.model.admission.world import (
     MOSTLY_MAINTAINER,
     TOTALS,
@@ -85,14 +85,16 @@ def withdraw_votes(world: AdmissionWorld, fact: Fact, person: str) -> None:
 
 def _set_level(world: AdmissionWorld, by: str, person: str, level: str) -> bool:
     name = f"{person}@acme.example" if person == SIGNS_IN else person
-    return bool(world.attempt(by, f"POST /v1/agents/person:{name}/trust", level=level))
+    is_set = bool(world.attempt(by, f"POST /v1/agents/person:{name}/trust", level=level))
+    assert not is_set or name_person(by) == MAINTAINER, f"VOUCHED: {by} has no admin key"
+    return is_set
 
 
 @admission_action(weight=3, person=PEOPLE, by=MOSTLY_MAINTAINER, level=("trusted", "standard"))
 def vouch(world: AdmissionWorld, person: str, by: str, level: str) -> None:
     is_set = _set_level(world, by, person, level)
     assert is_set or by != MAINTAINER, f"REFUSED: vouching for {person}"
-    if is_set and by == MAINTAINER:
+    if is_set:
         world.expected.contents.vouched.add(person)
         for tally in world.expected.contents.tallies.values():  # a lower level reduces the weight of earlier votes
             tally.may_be_verified |= level == "standard" and person in tally.list_voters(-1)
@@ -100,7 +102,7 @@ def vouch(world: AdmissionWorld, person: str, by: str, level: str) -> None:
 
 @admission_action(person=PEOPLE, by=MOSTLY_MAINTAINER)
 def lower(world: AdmissionWorld, person: str, by: str) -> None:
-    if _set_level(world, by, person, "untrusted") and by == MAINTAINER:
+    if _set_level(world, by, person, "untrusted"):
         world.expected.lower(person)
 
 

@@ -27,12 +27,13 @@ def _record_stored(world: AdmissionWorld, by: str, sent: dict[str, Any], stored:
     expected = world.expected
     if not stored.get("duplicate"):
         expected.contents.writers.setdefault(stored["id"], name_person(by))
-    is_plain = sent.keys() <= {"content", "type", "meta"} and sent.get("type") != "preference"
+    is_plain = sent.keys() <= {"content", "type"} and sent.get("type") not in ("preference", "episode", "pattern")
+    is_plain &= not stored.get("duplicate")
     if world.may_write(by, stored["project"]):
         expected.admit(tokens, stored["project"], "written")
         if is_plain:
             world.step.must_reach.append(stored)
-    elif is_plain and not stored.get("duplicate"):
+    elif is_plain:
         expected.contents.plain_proposals.add(stored["id"])
     world.allow_changes(by)
 
@@ -66,7 +67,8 @@ _OPTIONS = ("none", "key", "key", "other key", "past", "future", "ended", "threa
 def store(world: AdmissionWorld, by: str, to: str, kind: str, option: str) -> None:
     fields = {"content": world.write_sentence(by), "type": kind, **_build_option(world, by, option)}
     project = world.expected.name_project(to)
-    assert _store(world, by, project, **fields) or not may_access(by, project), f"REFUSED: storing {fields}"
+    may_be_refused = not may_access(by, project) or (kind == "preference" and "key" in fields)
+    assert _store(world, by, project, **fields) or may_be_refused, f"REFUSED: storing {fields}"
 
 
 @admission_action(list_facts, weight=6, by=CALLERS, way=("replaces", "replaces", "key", "words", "same"), kind=_TYPES)
@@ -78,7 +80,7 @@ def store_rival(world: AdmissionWorld, fact: Fact, by: str, way: str, kind: str)
     elif way == "key":
         fields |= {name: fact[name] for name in ("key", "thread", "seq", "source") if fact[name] is not None}
     elif way == "same":
-        fields |= {"content": fact["content"], "type": fact["type"], "confidence": 0.9}
+        fields |= {"content": fact["content"], "type": fact["type"]}
     world.expected.record_copy(fields, name_person(by))
     _store(world, by, fact["project"], **fields)
 
@@ -92,7 +94,7 @@ def store_odd_meta(world: AdmissionWorld, fact: Fact, by: str, field: str, to: s
     values = {"proposal": {"by": "cy"}, "git": {"author": "Ana"}, "team": {}, "person": "cy", "pinned": True}
     meta = {f"cortex.{field}": values.get(field, [fact["id"]])}
     content = world.write_sentence(by, like=fact)
-    _store(world, by, world.expected.name_project(to), content=content, type=kind, meta=meta, confidence=0.9)
+    _store(world, by, world.expected.name_project(to), content=content, type=kind, meta=meta)
 
 
 @admission_action(weight=2, by=CALLERS, to=PLACES, size=(2, 2, 3, 3, 4), option=_OPTIONS)
@@ -166,7 +168,8 @@ def move(world: AdmissionWorld, fact: Fact, by: str, to: str, *, erases: bool) -
     project = world.expected.name_project(to)
     moved = world.attempt(by, f"POST /v1/facts/{fact['id']}/move", fact["project"], project=project, erase_source=erases)
     if moved and world.may_write(by, project):
-        world.expected.admit(world.expected.select_admitted(fact, fact["project"]), project, "moved")
+        way = "moved for good" if erases else "moved"
+        world.expected.admit(world.expected.select_admitted(fact, fact["project"]), project, way)
         world.allow_changes(by)
 
 
@@ -199,7 +202,7 @@ def draw_patterns(world: AdmissionWorld, by: str, to: str) -> None:
 
 def _import(world: AdmissionWorld, by: str, project: str, file: tuple[str, str], new: set[str], **form: str) -> None:
     """Upload a file. If the caller may publish, that admits the tokens in `new`."""
-    response = world.server.send(by, "POST /v1/import", project, files={"paths": file}, data=form)
+    response = world.server.send(by, "POST /v1/import", project, files={"paths": file}, data=form | {"project": project})
     world.expected.record_copy(file, name_person(by))
     # The maintainer's hooks publish her clone's files, so her agents count here.
     is_publisher = name_person(by) == MAINTAINER or (by == PUBLISHER and project != "user")
