@@ -153,7 +153,7 @@ def undo_decision(world: AdmissionWorld, undo: str, by: str) -> None:
     if by != MAINTAINER:
         return
     world.decisions.remove(undo)
+    world.allow_changes(by)  # an undo that fails may still have undone some steps
     if result and result["ok"]:
         world.expected.withdraw(undo)
-        world.allow_changes(by)
         TOTALS["decisions that were undone"] += 1

@@ -1,5 +1,6 @@
 """Actions that write, change and remove facts. Anyone may try each of them."""
 
+import json
 from typing import Any
 
 from tests.model.admission.expected import Fact, find_tokens
@@ -81,8 +82,10 @@ def store_rival(world: AdmissionWorld, fact: Fact, by: str, way: str, kind: str)
         fields |= {name: fact[name] for name in ("key", "thread", "seq", "source") if fact[name] is not None}
     elif way == "same":
         fields |= {"content": fact["content"], "type": fact["type"]}
-    world.expected.record_copy(fields, name_person(by))
-    _store(world, by, fact["project"], **fields)
+    inherited = fact["tags"] if way == "replaces" else []
+    world.expected.record_copy([fields, inherited], name_person(by))
+    if _store(world, by, fact["project"], **fields) and world.may_write(by, fact["project"]):
+        world.expected.admit(find_tokens(inherited), fact["project"], "written")
 
 
 _ODD_META = ("proposal", "git", "team", "person", "replaces", "replaced_by", "overrules", "pinned", "unshared", "learned")
@@ -200,12 +203,14 @@ def draw_patterns(world: AdmissionWorld, by: str, to: str) -> None:
     world.attempt(by, "POST /v1/patterns/draw", world.expected.name_project(to))
 
 
-def _import(world: AdmissionWorld, by: str, project: str, file: tuple[str, str], new: set[str], **form: str) -> None:
+def _import(world: AdmissionWorld, by: str, project: str, file: tuple[str, str], new: set[str], **fields: bool) -> None:
     """Upload a file. If the caller may publish, that admits the tokens in `new`."""
-    response = world.server.send(by, "POST /v1/import", project, files={"paths": file}, data=form | {"project": project})
+    form = {"request": json.dumps(fields | {"project": project})}
+    response = world.server.send(by, "POST /v1/import", project, files={"paths": file}, data=form)
     world.expected.record_copy(file, name_person(by))
     # The maintainer's hooks publish her clone's files, so her agents count here.
     is_publisher = name_person(by) == MAINTAINER or (by == PUBLISHER and project != "user")
+    assert response.is_success or not (is_publisher and fields), f"REFUSED: a publisher's import: {response.text}"
     if response.is_success and (is_publisher or world.may_write(by, project)):
         world.expected.admit(new, project, "imported")
         world.step.may_change_all = is_publisher
@@ -216,7 +221,7 @@ def _import(world: AdmissionWorld, by: str, project: str, file: tuple[str, str],
 def import_document(world: AdmissionWorld, by: str, to: str, headings: str, *, ends_missing: bool) -> None:
     text = "".join(f"# Rule {heading}\n\n{world.write_sentence(by)}\n\n" for heading in headings)
     project = world.expected.name_project(to)
-    _import(world, by, project, ("AGENTS.md", text), find_tokens(text), end_missing=str(ends_missing).lower())
+    _import(world, by, project, ("AGENTS.md", text), find_tokens(text), end_missing=ends_missing)
 
 
 @admission_action(list_facts, weight=2, by=_IMPORTERS, to=PLACES, is_edited=(True, False))
