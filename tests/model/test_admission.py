@@ -17,6 +17,9 @@ SCRIPTS = {
     "a restore keeps a policy that is newer than its backup": """
         start(shop='open'); store(); back_up(); set_policy(); restore(); store()
     """,
+    "a person can propose a key's value after one for now and one for the future": """
+        start(); store(option='key'); store(option='future'); store(option='key')
+    """,
 }
 
 

@@ -10,7 +10,7 @@ from msgspec import structs
 
 from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx
-from cortex.memory import lookup
+from cortex.memory import lookup, replacements
 from cortex.memory.admission import policy, proposals
 from cortex.memory.admission.proposals import Proposed
 from cortex.memory.anchors.stored import META_KEY as ANCHORS_KEY
@@ -40,7 +40,9 @@ def propose_facts(
         by_key = defaultdict(list)
         for fact_id in proposals.list_undecided(tx, now, _OWN_KEYED, {"project": project, "person": person}):
             fact = lookup.get_current(tx, fact_id)
-            if record := proposals.read_proposed(fact.meta):
+            record = proposals.read_proposed(fact.meta)
+            # One that a proposal for the future has replaced is still current, but cannot be replaced again.
+            if record and replacements.read_link(fact) is None:
                 by_key[record.key].append(fact)
         return by_key
 
