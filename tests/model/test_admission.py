@@ -20,6 +20,9 @@ SCRIPTS = {
     "a person can propose a key's value after one for now and one for the future": """
         start(); store(option='key'); store(option='future'); store(option='key')
     """,
+    "the maintainer's agent cannot hide a fact by resolving it": """
+        start(); resolve(by='ana/codex', truth='false')
+    """,
 }
 
 

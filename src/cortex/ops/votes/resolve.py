@@ -6,9 +6,11 @@ from msgspec import Meta, structs
 
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.memory import vote_target
+from cortex.memory.admission import policy
 from cortex.ops import fields, refuse_secrets
 from cortex.ops.agents import key_rotation, registration_notes
 from cortex.ops.context import Context
+from cortex.ops.facts.project_policy import require_maintainer
 from cortex.ops.journal import EventsOrdered, Proposal
 from cortex.ops.operation import Access, Cli, Private, Remote, Request, operation
 from cortex.ops.votes.last_resolution import NUMBERS, Truth
@@ -86,6 +88,8 @@ async def _resolve(ctx: Context, request: ResolveFact) -> Resolution:
         log = logs.require_log(tx)
         target = vote_target.find_target(tx, request.id, ctx.reach)
         vote_target.check_revision(target, request.revision, None)
+        if policy.is_reviewed(tx, target.project):  # a fact that is resolved as false leaves everyone's briefings
+            require_maintainer(ctx, "resolve a fact of a reviewed project")
         before = query_value(
             tx, "SELECT resolved FROM vote_tally WHERE fact = ? AND digest = ?", (target.fact, target.digest)
         )
