@@ -22,7 +22,9 @@ def _cast_vote(world: AdmissionWorld, fact: Fact, person: str, tool: str, value:
     token = world.create_token(person)
     expected.admit({token}, fact["project"], "reason")
     route = f"POST /v1/facts/{fact['id']}/votes"
-    counted = world.attempt(f"{person}/{tool}", route, fact["project"], vote=value, reason=f"I checked it, says {token}")
+    counted = world.attempt(
+        f"{person}/{tool}", route, fact["project"], vote=value, reason=f"I checked it, says {token}"
+    )
     if counted is None:
         return
     tally = expected.contents.tallies.setdefault(counted["digest"], Tally(fact))
@@ -48,7 +50,11 @@ def _cast_votes(world: AdmissionWorld, fact: Fact, people: str, tools: int, valu
     for person in voters:
         for tool in TOOLS[: tools if len(voters) > 1 else None]:
             _cast_vote(world, fact, person, tool, value)
-    if len(voters) == 1 and voters[0] in world.expected.contents.vouched and world.expected.is_reviewed(fact["project"]):
+    if (
+        len(voters) == 1
+        and voters[0] in world.expected.contents.vouched
+        and world.expected.is_reviewed(fact["project"])
+    ):
         TOTALS["votes of one vouched person with all their tools"] += 1
 
 

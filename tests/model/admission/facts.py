@@ -88,7 +88,18 @@ def store_rival(world: AdmissionWorld, fact: Fact, by: str, way: str, kind: str)
         world.expected.admit(find_tokens(inherited), fact["project"], "written")
 
 
-_ODD_META = ("proposal", "git", "team", "person", "replaces", "replaced_by", "overrules", "pinned", "unshared", "learned")
+_ODD_META = (
+    "proposal",
+    "git",
+    "team",
+    "person",
+    "replaces",
+    "replaced_by",
+    "overrules",
+    "pinned",
+    "unshared",
+    "learned",
+)
 
 
 @admission_action(list_admitted, weight=3, by=CALLERS, field=_ODD_META, to=PLACES, kind=_TYPES)
@@ -169,7 +180,9 @@ def toggle_pin(world: AdmissionWorld, fact: Fact, by: str) -> None:
 def move(world: AdmissionWorld, fact: Fact, by: str, to: str, *, erases: bool) -> None:
     by = _choose_caller(world, fact, by)
     project = world.expected.name_project(to)
-    moved = world.attempt(by, f"POST /v1/facts/{fact['id']}/move", fact["project"], project=project, erase_source=erases)
+    moved = world.attempt(
+        by, f"POST /v1/facts/{fact['id']}/move", fact["project"], project=project, erase_source=erases
+    )
     if moved and world.may_write(by, project):
         way = "moved for good" if erases else "moved"
         world.expected.admit(world.expected.select_admitted(fact, fact["project"]), project, way)
@@ -227,7 +240,9 @@ def import_document(world: AdmissionWorld, by: str, to: str, headings: str, *, e
 @admission_action(list_facts, weight=2, by=_IMPORTERS, to=PLACES, is_edited=(True, False))
 def import_export(world: AdmissionWorld, fact: Fact, by: str, to: str, *, is_edited: bool) -> None:
     """Import a fact's lines from an export of its project. A proposal must remain one."""
-    lines = world.server.ask(MAINTAINER, "POST /v1/export", fact["project"], json={"project": fact["project"]}).text.splitlines()
+    lines = world.server.ask(
+        MAINTAINER, "POST /v1/export", fact["project"], json={"project": fact["project"]}
+    ).text.splitlines()
     text = "\n".join(line for line in lines if fact["id"] in line or not find_tokens(line))
     new = world.expected.select_admitted(text, fact["project"])
     if is_edited:

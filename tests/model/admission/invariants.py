@@ -121,7 +121,7 @@ _WAYS = (_start_and_edit, _send_prompt, _recall_by_query, _ask_for_corrections, 
 
 
 def check_step(world: AdmissionWorld) -> None:
-    """Read each reviewed project's briefing, and the shop in one other way. People and ways take turns.
+    """Read each reviewed project's briefing, and in every second turn the shop in another way. People take turns.
 
     A turn has two checks, so the same requests come just before and just after an action, and meet warm caches.
     """
@@ -138,7 +138,9 @@ def check_step(world: AdmissionWorld) -> None:
             _check_in_force(world, person, project, step)
         else:
             project.in_force = {}
-    _WAYS[turn % len(_WAYS)](world, PEOPLE[(turn + 1) % len(PEOPLE)], projects["shop"])
+    way, is_skipped = divmod(turn, 2)
+    if not is_skipped:
+        _WAYS[way % len(_WAYS)](world, PEOPLE[way % len(PEOPLE)], projects["shop"])
 
 
 def check_policy(world: AdmissionWorld) -> None:

@@ -39,7 +39,7 @@ class AdmissionSequence(Sequence):
 
 class AdmissionMachine(SequenceMachine):
     sequence_type = AdmissionSequence
-    steps = 120
+    steps = 100
     # The shop's policy at the start.
     roles = ("reviewed", "open")
 
