@@ -150,7 +150,7 @@ def decide(world: AdmissionWorld, fact: Fact, by: str, choice: str) -> None:
     world.expected.admit(find_tokens(text), fact["project"], "written")
     TOTALS["admissions by the maintainer"] += 1
     if is_plain and fact["verdict"] != "disputed":
-        world.step.must_reach.append(fact)
+        world.step.must_reach.append(fact | {"content": text.get("text", fact["content"])})
 
 
 @admission_action(lambda world: world.decisions, weight=3, by=MOSTLY_MAINTAINER)
