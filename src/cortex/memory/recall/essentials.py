@@ -12,8 +12,9 @@ from msgspec import Struct, structs
 from cortex.base import limits, token_count
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.ledger.fact_fields import RECORD_META_KEY
-from cortex.memory import change_order, kept_sessions, lookup, pins
+from cortex.memory import audience, change_order, kept_sessions, lookup, pins
 from cortex.memory.anchors.briefing import BriefingAnchors
+from cortex.memory.audience import IS_PROPOSAL
 from cortex.memory.learned.opening import open_records
 from cortex.memory.lookup import Filters
 from cortex.memory.model import GIT_META_KEY, Fact
@@ -57,7 +58,7 @@ _TASKS_LOOKED = 150
 _COUNTED_ROWS_MAX = 500
 _OLDEST_TASK = (
     f"SELECT r.valid_from FROM revision AS r WHERE r.project_id = ? AND r.type = 'task' AND {ranks.IS_SECTION} = 0"
-    f" ORDER BY r.valid_from DESC LIMIT 1 OFFSET {_TASKS_LOOKED}"
+    f" AND NOT {IS_PROPOSAL} ORDER BY r.valid_from DESC LIMIT 1 OFFSET {_TASKS_LOOKED}"
 )
 # Verified facts are included regardless of age. The limit leaves room for new facts.
 _VERIFIED_MAX = 12
@@ -203,6 +204,15 @@ def _build_lasting_sql(tx: Tx, filters: Filters, view: TimeView) -> tuple[str, d
     return " AND ".join(sql for sql, _ in parts), {name: each for _, named in parts for name, each in named.items()}
 
 
+def _is_only_proposed(source: FactSource, project: int, kind: str) -> bool:
+    """Check for a custom type that only other people's proposals have. A briefing reads a limited number of types."""
+    tx, filters = source
+    if filters.admit != "reviewed" or filters.briefed is None or kind in ranks.RANKS:
+        return False
+    query = f"SELECT 1 FROM revision AS r WHERE r.project_id = :place AND r.type = :kind AND {audience.IS_ADMITTED_FOR}"
+    return query_value(tx, f"{query} LIMIT 1", {"place": project, "kind": kind, "person": filters.briefed}) is None
+
+
 def _find_last_session(sources: Sequence[FactSource], view: TimeView) -> Fact | None:
     latest = []
     for tx, sessions in narrow_sources(sources, types=(kept_sessions.TYPE,), vouched=True):
@@ -250,6 +260,8 @@ class _Reader:
             tx, filters = source
             is_filtered = filters.types or filters.tags or filters.source or filters.key or filters.meta
             for project, kind in lookup.list_types(*source):
+                if _is_only_proposed(source, project, kind):
+                    continue
                 kinds.setdefault(kind, []).append((source, project))
                 if not is_filtered and (tx, project) not in self._documents:
                     vouched = FactSource(tx, structs.replace(filters, vouched=True))

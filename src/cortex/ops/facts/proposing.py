@@ -10,17 +10,15 @@ from msgspec import structs
 
 from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx
-from cortex.memory import lookup, replacements
+from cortex.errors import Forbidden
+from cortex.memory import application_data, lookup, replacements
 from cortex.memory.admission import policy, proposals
 from cortex.memory.admission.proposals import Proposed
-from cortex.memory.anchors.stored import META_KEY as ANCHORS_KEY
 from cortex.memory.changes import facts
 from cortex.memory.model import PROPOSAL_KEY, Fact, RevisionContent
 from cortex.ops import fields
 from cortex.ops.facts import replacing
 
-# Cortex's other keys link a fact to other facts, or say that it is from a file.
-_KEPT_META_KEYS = (ANCHORS_KEY, "cortex.scope", "cortex.message_id", "cortex.sent_at", "cortex.utc_offset")
 _OWN_KEYED = f"""p.name = :project AND r.meta ->> '$."{PROPOSAL_KEY}".by' = :person"""
 _OWN_KEYED += f""" AND r.meta -> '$."{PROPOSAL_KEY}".key' IS NOT NULL"""
 _WAITS = (
@@ -49,6 +47,11 @@ def propose_facts(
     def propose(new: RevisionContent) -> RevisionContent:
         if not is_reviewed(new.project) or (not new.replaces and facts.find_duplicate(tx, new, now, actor)):
             return new
+        if new.type in application_data.TYPES:  # an adapter could not read it back by its key
+            raise Forbidden(
+                f"cannot store an application's item in {new.project}: the project is reviewed",
+                "use an open project, or a user's view",
+            )
         olds = [lookup.get_current(tx, fact_id) for fact_id in new.replaces]
         if new.key is not None:  # a fact is replaced only once, even if a batch has several values of its key
             olds += map_own_keys(new.project).pop(new.key, [])
@@ -95,11 +98,7 @@ def _is_same_proposal(old: Fact, new: RevisionContent, record: Proposed) -> bool
 
 
 def _drop_reserved_keys(meta: dict[str, Any]) -> dict[str, Any]:
-    return {
-        name: value
-        for name, value in meta.items()
-        if name in _KEPT_META_KEYS or not (name.startswith("cortex.") or name == "imported")
-    }
+    return {name: value for name, value in meta.items() if not proposals.is_reserved_key(name)}
 
 
 def describe_waiting(tx: Tx, fact: Fact, now: str) -> list[str]:
