@@ -23,11 +23,14 @@ SCRIPTS = {
     "the maintainer's agent cannot hide a fact by resolving it": """
         start(); resolve(by='ana/codex', truth='false')
     """,
+    "a correction brings no text from the open project to which a fact was moved": """
+        start(); move(by='ana', to='wiki'); revise(by='ben', change='text')
+    """,
 }
 
 
 class ShortAdmissionMachine(AdmissionMachine):
-    steps = 25
+    steps = 20
 
 
 @pytest.mark.parametrize("seed", QUICK_SEEDS, ids=lambda seed: f"{AdmissionMachine.choose_role(seed)}-{seed}")

@@ -18,8 +18,11 @@ _NAMED_MAX = 4
 
 def _check_text(world: AdmissionWorld, person: str, project: Project, way: str, text: str) -> None:
     expected = world.expected
+    # An open project's corrections follow a fact that was moved to another project.
+    sources = [project] if expected.is_reviewed(project.name) else expected.contents.projects.values()
     for token in find_tokens(text):
-        if person not in expected.senders[token] and not expected.is_admitted(token, project.name):
+        is_admitted = any(expected.is_admitted(token, source.name) for source in sources)
+        if person not in expected.senders[token] and not is_admitted:
             excerpt = text[max(0, text.index(token) - 300) :][:900]
             author = expected.authors[token]
             raise AssertionError(f"UNADMITTED: {person} got {author}'s {token} in {project.name} by {way}: {excerpt}")

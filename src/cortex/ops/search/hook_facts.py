@@ -82,7 +82,7 @@ async def select_hook_facts(ctx: Context, request: SelectHookFacts) -> HookFacts
     selected = await sources.read(query.narrow(fields.filters(ctx, names, [], []), person), read)
     if request.named:
         selected = structs.replace(selected, named=await _read_named(sources, briefed, request.named, remote))
-    selected = structs.replace(selected, corrections=corrections)
+    selected = structs.replace(selected, corrections=await _withhold_outside_texts(ctx, corrections, names))
     if api_key is not None:
         aliases = await ctx.database.read(partial(read_aliases, settings=ctx.settings, has_key=True))
         former = [old for old, new in aliases.items() if new == names[0] and ctx.reach.includes(old)]
@@ -97,6 +97,20 @@ async def select_hook_facts(ctx: Context, request: SelectHookFacts) -> HookFacts
     if scores is not None and searches is not None and not searches.is_foreign:
         scores = structs.replace(scores, embedding=await _export_embedding(ctx, subject, searches))
     return structs.replace(selected, scores=scores, notes=list(dict.fromkeys([*selected.notes, *notes])))
+
+
+async def _withhold_outside_texts(
+    ctx: Context, corrections: list[Correction], names: tuple[str, ...]
+) -> list[Correction]:
+    """Keep other projects' texts out of a reviewed project's prompts. Anyone may edit a fact that was moved there."""
+    outside = {each.id for each in corrections if each.new is not None and each.new.project not in names}
+    if not outside:
+        return corrections
+    from cortex.memory.admission import policy  # few facts are moved
+
+    if not await ctx.database.read(partial(policy.is_reviewed, project=names[0])):
+        return corrections
+    return [Correction(id=each.id, reason=each.reason) if each.id in outside else each for each in corrections]
 
 
 async def _read_named(sources: Sources, filters: Filters, fact_ids: list[str], remote: HookFacts) -> dict[str, Fact]:
