@@ -15,6 +15,7 @@ from tests.mcp.client import environment
 import cortex
 import forked
 from cortex import settings, verify
+from cortex.cluster.sync.member_loop import MemberLoop
 from cortex.ops.facts.project_policy import SetProject
 from cortex.settings.connections import update_connections
 from hook_timeouts import PATIENT_CORTEX
@@ -37,6 +38,16 @@ def test_votes_admit_a_proposal_for_good(team):
     shown = team.ana.show(stored.id)
     assert (shown.actor, shown.key, shown.verdict) == ("ben", "refunds", "verified")
     team.dee.vote(stored.id, 0)
+    assert list_briefed(team.ana) == {RULE, NEW}
+
+
+def test_votes_admit_a_proposal_on_a_cluster_member(team):
+    ctx = team.site.app.context
+    ctx.sync.attach(MemberLoop(ctx, "first", list))
+    stored = team.ben.store(NEW)
+
+    vote_as_members(team, stored.id, 1)
+
     assert list_briefed(team.ana) == {RULE, NEW}
 
 
@@ -148,5 +159,12 @@ def test_start_hook_tells_a_maintainer_of_proposals(laptop, scope, is_told):
         check=True,
     )
 
-    assert ("`cortex review` has 1 proposal" in done.stdout) == is_told
+    assert ("1 proposal to decide" in done.stdout) == is_told
     assert NEW not in done.stdout
+
+
+def test_policy_for_an_unconnected_name_is_refused(laptop):
+    code, output = laptop.run(SHOP, "project", "set", "acne/shop", "--admit", "reviewed", "--yes")
+
+    assert code == 2
+    assert "not connected to a server" in output

@@ -24,6 +24,7 @@ from cortex.memory.projects import IN_USE
 from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops.agents.persons import is_person
 from cortex.ops.context import Context
+from cortex.ops.facts.write_guard import is_database_shared
 from cortex.ops.journal import Command, Proposal
 from cortex.ops.node_state import device_policy, devices
 from cortex.ops.node_state.api_key_records import IS_API_KEY, VALID
@@ -127,6 +128,12 @@ async def set_project(ctx: Context, request: SetProject) -> ProjectPolicy:
     pattern = check_name(request.project)
     # Only a wildcard of the caller's own patterns can match a `*`, so this covers every name that `pattern` matches.
     ctx.caller.grant.check_project(pattern)
+    is_own_laptop = ctx.caller.grant.is_owner and ctx.settings.has_connections and not await is_database_shared(ctx)
+    if is_own_laptop and request.admit == "reviewed":
+        raise Invalid(
+            f"cannot require review for {pattern!r}: it is not connected to a server, and only you use this database",
+            "check its spelling; or pass a pattern in a connected clone, or the server with `cortex --url URL`",
+        )
 
     def plan(tx: Tx) -> ProjectPolicy:
         _check_publishers(tx, request.publishers, ctx.now())
@@ -134,8 +141,7 @@ async def set_project(ctx: Context, request: SetProject) -> ProjectPolicy:
 
     def decide(tx: Tx) -> Proposal[ProjectPolicy]:
         planned = plan(tx)
-        rules = (planned.rule, *_extend_to_former_names(tx, planned.rule, _list_covered(tx, planned.rule)))
-        return Proposal(PolicyChanged(rules), lambda tx, applied: planned)
+        return Proposal(PolicyChanged(_expand_rule(tx, planned.rule)), lambda tx, applied: planned)
 
     if request.yes:
         result = await ctx.journal.commit_events(decide)
@@ -172,11 +178,18 @@ async def prepare_rename(ctx: Context, old: str, new: str, *, join: bool) -> int
     return await ctx.journal.commit_events(decide)
 
 
+def _expand_rule(tx: Tx, rule: AdmissionRule) -> tuple[AdmissionRule, ...]:
+    return (rule, *_extend_to_former_names(tx, rule, _list_covered(tx, rule)))
+
+
 def _extend_to_former_names(tx: Tx, rule: AdmissionRule, names: list[str]) -> list[AdmissionRule]:
     """Copy a rule for the former names of projects. Clones still use them, so none may become an open project."""
     renames = projects.list_renames(tx)
     former = {rename.old for rename in renames if rename.new in names and not rename.is_reused} - set(names)
-    differing = (name for name in sorted(former) if policy.is_reviewed(tx, name) != (rule.admit == "reviewed"))
+    wanted = (rule.admit == "reviewed", rule.publishers)
+    differing = (
+        name for name in sorted(former) if (policy.is_reviewed(tx, name), policy.list_publishers(tx, name)) != wanted
+    )
     return [structs.replace(rule, pattern=name) for name in differing if "*" not in name]
 
 
@@ -225,7 +238,8 @@ def _list_covered(tx: Tx, rule: AdmissionRule) -> list[str]:
 def _describe_rule(tx: Tx, ctx: Context, rule: AdmissionRule) -> ProjectPolicy:
     """Describe the effect of a rule that is not saved yet."""
     is_reviewed = rule.admit == "reviewed"
-    will_have_reviewed = is_reviewed or policy.has_reviewed_outside(tx, rule.pattern)
+    patterns = [each.pattern for each in _expand_rule(tx, rule)]
+    will_have_reviewed = is_reviewed or policy.has_reviewed_outside(tx, patterns)
     effects = []
     for name in _list_covered(tx, rule):
         will_be_reviewed = will_have_reviewed if name == USER else is_reviewed
@@ -234,6 +248,10 @@ def _describe_rule(tx: Tx, ctx: Context, rule: AdmissionRule) -> ProjectPolicy:
     notes = []
     if is_reviewed:
         notes.append(f"the shared project {USER!r} is part of every briefing, so it is reviewed too")
+        covered = [name for name in (rule.pattern, *_list_covered(tx, rule)) if name != USER]
+        if dropped := {key for name in covered for key in policy.list_publishers(tx, name)} - set(rule.publishers):
+            names = ", ".join(sorted(dropped))
+            notes.append(f"these API keys no longer publish, unless `--publisher` names them: {names}")
     else:
         notes.append("waiting proposals are not admitted: they stay in `cortex review`")
         if will_have_reviewed:
