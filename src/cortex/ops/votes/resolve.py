@@ -5,12 +5,12 @@ from typing import Annotated, Literal
 from msgspec import Meta, structs
 
 from cortex.db.connect import Tx, query_integer, query_value
+from cortex.errors import Forbidden
 from cortex.memory import vote_target
 from cortex.memory.admission import policy
 from cortex.ops import fields, refuse_secrets
 from cortex.ops.agents import key_rotation, registration_notes
 from cortex.ops.context import Context
-from cortex.ops.facts.project_policy import require_maintainer
 from cortex.ops.journal import EventsOrdered, Proposal
 from cortex.ops.operation import Access, Cli, Private, Remote, Request, operation
 from cortex.ops.votes.last_resolution import NUMBERS, Truth
@@ -88,8 +88,12 @@ async def _resolve(ctx: Context, request: ResolveFact) -> Resolution:
         log = logs.require_log(tx)
         target = vote_target.find_target(tx, request.id, ctx.reach)
         vote_target.check_revision(target, request.revision, None)
-        if policy.is_reviewed(tx, target.project):  # a fact that is resolved as false leaves everyone's briefings
-            require_maintainer(ctx, "resolve a fact of a reviewed project")
+        # A fact that is resolved as false leaves everyone's briefings.
+        if not ctx.caller.is_person and policy.is_reviewed(tx, target.project):
+            raise Forbidden(
+                f"cannot resolve a fact: the project {target.project} is reviewed, and this needs a maintainer",
+                "vote on it with a reason; a maintainer then decides",
+            )
         before = query_value(
             tx, "SELECT resolved FROM vote_tally WHERE fact = ? AND digest = ?", (target.fact, target.digest)
         )
