@@ -11,7 +11,7 @@ from msgspec import structs
 from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx
 from cortex.errors import Forbidden
-from cortex.memory import application_data, lookup
+from cortex.memory import application_data, lookup, replacements
 from cortex.memory.admission import policy, proposals
 from cortex.memory.admission.proposals import Proposed
 from cortex.memory.changes import facts
@@ -38,7 +38,9 @@ def propose_facts(
         by_key = defaultdict(list)
         for fact_id in proposals.list_undecided(tx, now, _OWN_KEYED, {"project": project, "person": person}):
             fact = lookup.get_current(tx, fact_id)
-            if record := proposals.read_proposed(fact.meta):
+            record = proposals.read_proposed(fact.meta)
+            # One that a proposal for the future has replaced is still current, but cannot be replaced again.
+            if record and replacements.read_link(fact) is None:
                 by_key[record.key].append(fact)
         return by_key
 
