@@ -18,7 +18,7 @@ SAMPLES = {
         "info",
         (
             '{"route":["h"],"have":{},"votes_log":null,"votes_head":null,"admin":true,"agent":null,"taken":[],'
-            '"expires_at":null,"refuses_personal":false,"keeps_learned":false}'
+            '"expires_at":null,"refuses_personal":false,"keeps_learned":false,"policy":[]}'
         ),
     ),
     records.LAST_SYNC: ([AT], "synced_at", AT),
@@ -34,7 +34,8 @@ SAMPLES = {
         "device Åsa's laptop",
         (
             '{"node":"n","synced_at":null,"sizes":{},"refusals":{"o":{"cause":"why","entries":["e"],'
-            '"skippable":[["o",3,"retract","f","r"]]}},"admitted":[],"skipped":[],"unseen_erasures":{}}'
+            '"skippable":[["o",3,"retract","f","r"]],"reviewed":[]}},"admitted":[],"skipped":[],"unseen_erasures":{},'
+            '"hides_proposals":false,"unmarked":[]}'
         ),
     ),
     records.FOLLOW_UPS: (

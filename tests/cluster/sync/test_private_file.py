@@ -80,10 +80,8 @@ def test_every_operation_is_routed_or_known_to_be_shared() -> None:
     not_facts = {"key.revoke", "cluster.settle", "command.results"}  # their `id` is not a fact's
     refusing_private = {"team.read", "team.update"}  # they refuse `user`, the only private project
     published = {"transfer.read_followed", "transfer.update_followed"}  # only shared documents are published
-    assert (
-        not_facts | refusing_private | published | {"memory.candidates", "fact.dismissals", "project.set"}
-        == naming & shared_only
-    )
+    others = {"memory.candidates", "fact.dismissals", "project.set", "activity.list", "ledger.verify_external"}
+    assert not_facts | refusing_private | published | others == naming & shared_only
 
 
 def test_hub_set_moves_facts_with_their_history(sites: Sites, hub: Site) -> None:

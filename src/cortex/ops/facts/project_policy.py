@@ -114,7 +114,7 @@ class PolicyMarked(Command[None], frozen=True, kw_only=True, tag="policy_marked"
     method="set_project",
     cli=(Cli("project set PROJECT", rename={"publishers": "publisher"}, completes="project"),),
     http=("POST /v1/projects/{project}/policy",),
-    example={"admit": "reviewed", "publishers": ["ci"], "yes": True},
+    example={"project": "billing", "admit": "reviewed", "publishers": ["ci"], "yes": True},
     access=Access(scope="admin", confined=True),
     remote=Remote(on_device="refuse"),
 )
