@@ -244,9 +244,11 @@ def test_member_who_follows_files_can_join_a_reviewed_project(company: Company, 
     publish(ana, "Use tabs.\n", "CLAUDE.md")
     cy = company.team.join("cy", follow=False, CORTEX_AGENT="cy")
     cy.run(*DISCOVER)
+    connect = ("connect", company.server.url, "--key", company.keys["cy"])
 
-    cy.run("connect", company.server.url, "--key", company.keys["cy"], "--yes")
-
+    for output in (cy.run(*connect, code=1), cy.run(*connect, "--yes")):
+        assert "the team gets as published" not in output
+        assert "kept private" in output
     assert company.list_texts() == OLD_TEXTS
     assert "Use tabs" in cy.run("search", "tabs")
 

@@ -337,3 +337,20 @@ def test_colleagues_proposal_is_not_revised_in_a_reopened_project(team):
 def test_later_rule_names_the_publisher_that_it_drops(team):
     assert team.ana.set_project("acme/*", admit="reviewed").notes[-1].endswith("names them: ci")
     assert len(team.ana.set_project("acme/*", admit="reviewed", publishers=["ci"]).notes) == 1
+
+
+@pytest.mark.parametrize("key", [None, "indent"])
+def test_pinning_ones_proposed_preference_makes_it_wait(team, key):
+    stored = team.ben.store(NEW, type="preference", key=key)
+    assert team.ana.review().count_pending() == 0
+    with pytest.raises(Conflict):
+        team.cy.pin(stored.id)
+
+    assert not team.ben.pin(stored.id).pinned
+
+    assert team.ben.store(NEW, type="preference", key=key).id == stored.id
+    assert team.ana.review().count_pending() == 1
+    assert "needs a pin" in team.cy.show(stored.id).admission
+    assert list_briefed(team.cy) == {RULE}
+    team.ben.unpin(stored.id)
+    assert team.ana.review().count_pending() == 0

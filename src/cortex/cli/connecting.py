@@ -45,6 +45,7 @@ _DATA_NOTICE = (
     "it records for 30 days which facts it sent to your agents, unless its operator turned that off",
     "other projects, `user` facts and episodes stay on this machine",
 )
+_REVIEW_NOTICE = "is reviewed: your facts are proposals, which only your agents get until they are admitted"
 _DOCUMENTS_NOTICE = "your clone updates the team's followed Markdown documents from the remote's default branch"
 
 
@@ -98,6 +99,7 @@ def _confirm_and_connect(
     checks.refuse_mixed_scopes(settings, connection, drops_admin=drops_admin)
     checks.refuse_own_key(settings, connection)
     can_write = asyncio.run(_check_access(settings, connection))
+    notices = asyncio.run(_describe_rights(settings, connection)) if can_write else []
     terminal.note(map(terminal.one_line, _describe_admin_scope(connection)))
     lacks_admin = request.wants_admin and connection.scope != "admin"
     if lacks_admin:
@@ -108,7 +110,7 @@ def _confirm_and_connect(
     approved = None
     if not request.is_confirmed:
         reports = asyncio.run(binding.preview_connection(settings, connection, uploads=uploads))
-        _print_reports(options, connection, reports, is_done=False, can_write=can_write)
+        _print_reports(options, connection, reports, notices, is_done=False, can_write=can_write)
         answer = _ask(connection, reports) if may_ask else None
         if answer is None:
             terminal.note(["nothing was changed" if may_ask else "nothing was changed; to connect, pass --yes"])
@@ -121,7 +123,7 @@ def _confirm_and_connect(
         reports = asyncio.run(
             binding.connect_projects(settings, connection, approved, progress, uploads=uploads, drops_admin=drops_admin)
         )
-    _print_reports(options, connection, reports, is_done=True, can_write=can_write)
+    _print_reports(options, connection, reports, notices, is_done=True, can_write=can_write)
     _read_documents(loaded.settings, connection)
     return exit_codes.REFUSED if lacks_admin or any(report.problems for report in reports) else exit_codes.DONE
 
@@ -314,6 +316,16 @@ async def _check_access(settings: Settings, connection: Connection) -> bool:
     return can_write
 
 
+async def _describe_rights(settings: Settings, connection: Connection) -> list[str]:
+    """Say in which projects a caller who may write only proposes, and whether its clone publishes files."""
+    async with checks.open_client(settings, connection, connection.projects[0]) as client:
+        rights = [await checks.read_rights(client, project) for project in connection.projects]
+    lines = [f"{each.project} {_REVIEW_NOTICE}" for each in rights if each.is_contributor]
+    if any(each.may_publish for each in rights):
+        lines.append(_DOCUMENTS_NOTICE)
+    return lines
+
+
 def _ask(connection: Connection, reports: list[ProjectReport]) -> bool | None:
     """Return whether to upload, or None if the user does not want to connect."""
     target = terminal.one_line(f"{', '.join(connection.projects)} to {connection.url}")
@@ -325,7 +337,13 @@ def _ask(connection: Connection, reports: list[ProjectReport]) -> bool | None:
 
 
 def _print_reports(
-    options: Globals, connection: Connection, reports: list[ProjectReport], *, is_done: bool, can_write: bool
+    options: Globals,
+    connection: Connection,
+    reports: list[ProjectReport],
+    notices: list[str],
+    *,
+    is_done: bool,
+    can_write: bool,
 ) -> None:
     if options.json:
         result = {
@@ -344,8 +362,7 @@ def _print_reports(
     verb = "connected" if is_done else "would connect"
     lines.append(f"{verb} {', '.join(connection.projects)} to {connection.url}")
     lines += _DATA_NOTICE
-    if can_write:
-        lines.append(_DOCUMENTS_NOTICE)
+    lines += notices
     terminal.say(map(terminal.printable, lines))
 
 

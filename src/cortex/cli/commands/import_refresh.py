@@ -4,7 +4,7 @@ import asyncio
 from contextlib import closing
 from pathlib import Path
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from cortex.base.plurals import format_count
 from cortex.base.system.git_runner import run_git
@@ -16,14 +16,19 @@ from cortex.cli.run import follow_project, print_result
 from cortex.client.following import open_access
 from cortex.errors import Forbidden, Invalid, NotFound
 from cortex.importers.following import check, checkouts, sources
-from cortex.importers.following.sources import SourceState
+from cortex.importers.following.sources import FollowedSource, SourceState
 from cortex.ingest import git_origins
 from cortex.ingest.following import adoption
 from cortex.ingest.following.import_counts import ReadFollowed
 from cortex.ingest.following.publication import choose_remote
 from cortex.ingest.following.refresh import refresh_sources
+from cortex.ingest.imports.memory_access import MemoryAccess
 from cortex.ingest.team import clone
+from cortex.ingest.team.model import ReadTeamMemory
+from cortex.ingest.team.refresh import update_from_clone
+from cortex.integrations.hooks import team_offer
 from cortex.memory.project_aliases import load_server_aliases, resolve_alias
+from cortex.memory.team import TEAM_FOLDER
 from cortex.settings import Settings
 from cortex.settings.connections import bind_settings
 
@@ -36,6 +41,7 @@ class Refreshed(Struct, frozen=True, kw_only=True):
     project: str
     commit: str
     documents: list[str]
+    team_files: int
     problems: list[str]
 
 
@@ -55,6 +61,8 @@ def refresh(options: Globals, *, replaces: bool) -> int:
         terminal.note(map(terminal.one_line, ["some documents are not up to date:", *result.problems]))
     else:
         count = format_count(len(result.documents), "document")
+        if result.team_files:
+            count += f" and {format_count(result.team_files, 'team file')}"
         terminal.say([terminal.one_line(f"{result.project}: {count} up to date at commit {result.commit[:8]}")])
     return 1 if result.problems else 0
 
@@ -62,11 +70,13 @@ def refresh(options: Globals, *, replaces: bool) -> int:
 async def _refresh_clone(settings: Settings, project: str, folder: Path, root: Path, *, replaces: bool) -> Refreshed:
     async with open_access(settings, folder) as access:
         record = await access.call(ReadFollowed(detail="stamp", project=project))
-        if not record.may_publish:
+        if record.is_contributor and not record.may_publish:
             raise Forbidden(
-                "cannot update the documents: the API key is read-only, or the project is reviewed",
-                "use a `write` key; in a reviewed project, one that `cortex project set --publisher` names",
+                "cannot update the documents: the project is reviewed",
+                "a maintainer, or the API key that `cortex project set --publisher` names, publishes merged files",
             )
+        if not record.may_publish:
+            raise Forbidden("cannot update the documents: the API key is read-only", "use a `write` key")
         project = resolve_alias(load_server_aliases(settings), project)
         source = adoption.describe_clone(settings, project, folder)
         has_fetched = _fetch_branches(root, source)
@@ -79,19 +89,48 @@ async def _refresh_clone(settings: Settings, project: str, folder: Path, root: P
         for each in due:
             sources.expire_source(settings, each)
         left = await refresh_sources(access, due, replaces=replaces)
-    states = [sources.read_state(settings, each) for each in due]
+        states = [sources.read_state(settings, each) for each in due]
+        team = await _refresh_team_files(access, source, states[-1].commit, replaces=replaces)
     problems = [f"{each.path}: the import did not finish; try again" for each in left]
     problems += [f"{each.path}: {pause}" for each in due if (pause := check.explain_pause(each))]
-    problems += _group_problems(states)
+    problems += _group_problems([*states, team])
     problems = problems or list(filter(None, (state.hold for state in states)))[:1]
     problems = problems or [f"{name}: only a clone that follows it can import it" for name in states[-1].outdated]
     if not (has_fetched or problems or _is_checkout_covered(root, states[-1].commit)):
         problems = ["cannot fetch the default branch, which may have newer text: check that `git fetch` works"]
     private = {name for state in states for name, file in state.files.items() if file.is_private}
     documents = sorted({name for state in states for name in state.locate_files()} - private)
-    if not (documents or problems):
+    if not (documents or problems or team.team_sums is not None):
         raise NotFound(f"{project!r} follows no documents of this repository", "run `cortex import --discover` once")
-    return Refreshed(project=project, commit=states[-1].commit, documents=documents, problems=problems)
+    team_files = len(team.team_sums or ())
+    return Refreshed(
+        project=project, commit=states[-1].commit, documents=documents, team_files=team_files, problems=problems
+    )
+
+
+async def _refresh_team_files(
+    access: MemoryAccess, adopted: FollowedSource, commit: str, *, replaces: bool
+) -> SourceState:
+    """Publish the team files, if this clone follows them or the project already has those of its repository."""
+    state = SourceState()
+    if not commit:  # the documents' source says why the clone has no published branch
+        return state
+    root = Path(adopted.path)
+    source = team_offer.find_followed(access.settings, root)
+    if source is not None and source.project == adopted.project:
+        state = structs.replace(sources.read_state(access.settings, source), problems={})
+        sources.expire_source(access.settings, source)  # its problems may be resolved now
+    else:
+        with closing(clone.open_git(root)) as git:
+            remote = choose_remote(git, adopted, SourceState()) or clone.choose_remote(git)
+        memory = await access.call(ReadTeamMemory(repository=remote.repository, project=adopted.project))
+        if all(version.repository != remote.repository for version in memory.versions):
+            if run_git(root, "cat-file", "-e", f"{commit}:{TEAM_FOLDER}", ok_codes=None).returncode == 0:
+                terminal.note([f"warning: {TEAM_FOLDER} is not published until you run `cortex share --follow` once"])
+            return state
+        source = structs.replace(adopted, kind="team", options=remote._asdict())
+    state.problems = (await update_from_clone(access.call, source, state, "replace" if replaces else "shared")).problems
+    return state
 
 
 def _group_problems(states: list[SourceState]) -> list[str]:
@@ -106,7 +145,7 @@ def _group_problems(states: list[SourceState]) -> list[str]:
     ]
 
 
-def _fetch_branches(root: Path, source: sources.FollowedSource) -> bool:
+def _fetch_branches(root: Path, source: FollowedSource) -> bool:
     """Fetch the branches, their history and the default branch's name, which a CI job's checkout may lack."""
     with closing(clone.open_git(root)) as git:
         remote = choose_remote(git, source, SourceState())

@@ -103,6 +103,7 @@ def _render_shared(result: SharedFacts, _screen: Screen) -> Iterator[str]:
         )
         if fact.pinned:
             yield "  it is pinned, so it comes first in everyone's briefings"
+        yield from (f"  {one_line(note)}" for note in fact.notes)
 
 
 RENDERERS: dict[type[Struct], Callable[[Any, Screen], Iterable[str]]] = {

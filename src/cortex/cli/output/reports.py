@@ -197,6 +197,8 @@ def render_documents(result: "ImportedDocuments", screen: Screen) -> Iterator[st
         kind += ", for the project" if each.is_adopted else ""
         project = f" into {one_line(each.project)}" if each.project != result.project else ""
         yield f"following {one_line(each.path)} ({kind}){project}{pause}"
+        if each.held:
+            yield f"  not imported: {one_line(each.held)}"
         yield from (f"  failed: {one_line(path)}: {one_line(problem)}" for path, problem in each.problems.items())
     yield from (f"no longer following {one_line(name)}" for name in result.unfollowed)
     if result.next is not None:

@@ -13,6 +13,7 @@ from cortex.client.headers import find_sign_in
 from cortex.client.sign_in import SavedSignIn
 from cortex.db.connect import connect_reader, query_value
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound, Unavailable
+from cortex.ingest.following.import_counts import FollowedRecord, ReadFollowed
 from cortex.memory import private_record
 from cortex.memory.state_records import has_record_table
 from cortex.ops.client import older_errors
@@ -158,6 +159,16 @@ async def _identify_holder(settings: Settings, connection: Connection) -> Connec
     except Forbidden as error:
         return structs.replace(connection, agent=older_errors.find_bound_agent(error))
     return connection
+
+
+async def read_rights(client: Client, project: str) -> FollowedRecord:
+    """Ask whether the caller may publish files, and whether it only proposes. An older server reviews nothing."""
+    try:
+        return await client.send_request(ReadFollowed(detail="stamp", project=project))
+    except Unavailable as error:
+        if error.reason != "unsupported_operation":
+            raise
+        return FollowedRecord(project=project, stamp="", may_publish=True)
 
 
 async def can_write(client: Client) -> bool:

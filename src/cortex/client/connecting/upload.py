@@ -11,13 +11,14 @@ from cortex.base.ids import shorten_id
 from cortex.base.plurals import format_count
 from cortex.base.result import Result
 from cortex.client.client import Client
-from cortex.client.connecting import handover, learned, sorting
+from cortex.client.connecting import checks, handover, learned, sorting
 from cortex.client.connecting.sorting import FactSorter, ServerIndex, ServerRevision, SortedFacts
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound, TooLarge, Unavailable
 from cortex.importers.following import check, sources
 from cortex.ingest.following.refresh import refresh_sources
 from cortex.ingest.imports.memory_access import MemoryAccess
-from cortex.memory.model import PROPOSED, Fact
+from cortex.memory.audience import PREFERENCE
+from cortex.memory.model import Fact
 from cortex.ops.client import responses
 from cortex.ops.context import Context
 from cortex.ops.facts.pin import PinFact
@@ -72,7 +73,8 @@ class ProjectUpload:
         self._uploaded: dict[str, Fact] = {}
         self._private: list[tuple[Fact, str]] = []
         self._problems: list[str] = []
-        self._has_proposed = False
+        self._is_contributor = False
+        self._may_publish = True
 
     async def preview(self, *, uploads: bool) -> ProjectReport:
         await self._prepare(None, uploads=uploads)
@@ -106,6 +108,9 @@ class ProjectUpload:
 
     async def _prepare(self, approved: Mapping[str, str] | None, *, uploads: bool) -> None:
         self._approved = approved if uploads else {}
+        rights = await checks.read_rights(self._client, self._client.project)
+        self._is_contributor = rights.is_contributor
+        self._may_publish = rights.may_publish
         self._handovers = await self._ctx.database.read(
             partial(handover.plan_handovers, settings=self._ctx.settings, project=self._client.project, uploads=uploads)
         )
@@ -215,13 +220,13 @@ class ProjectUpload:
             if not stored.duplicate:
                 created[stored.id] = fact
                 self._uploaded[fact.id] = fact
-                self._has_proposed |= PROPOSED in stored.caveats
         return created
 
     async def _link(self, fact: Fact, link: UploadLink) -> None:
         """Record a copy. Its pin goes only to a fact that this machine sent, so a joiner changes none of the team's."""
         before = self._server.links.get(fact.id)
-        if fact.pinned and link.server_id is not None and before is not None and before.state == "sending":
+        needs_pin = fact.pinned and (fact.type == PREFERENCE or not self._is_contributor)  # a preference asks for one
+        if needs_pin and link.server_id is not None and before is not None and before.state == "sending":
             try:
                 await self._client.send_request(PinFact(id=link.server_id))
             except (Forbidden, Conflict) as error:
@@ -262,12 +267,15 @@ class ProjectUpload:
         write_uploads(self._ctx.settings, self._record)
 
     def _list_awaited(self) -> list[str]:
+        if not self._may_publish:
+            return []
         return [name for each in self._handovers for name in each.awaited]
 
     def _report(self, facts: SortedFacts, files: list[str]) -> ProjectReport:
         notes = []
-        if self._has_proposed:
-            notes.append("the project is reviewed, so these are proposals: only your agents get them until admitted")
+        if self._is_contributor and self._uploaded:
+            notes.append("the project is reviewed, so uploads are proposals, without their pins")
+            notes.append("if a maintainer discards one, your own copy stays hidden too, until you disconnect")
         if drafts := {str(sorting.find_document(fact)) for fact, link in facts.copies if link.state == "file"}:
             notes.append(f"the team's version takes the place of yours for {', '.join(sorted(drafts))}")
         for each in self._handovers:

@@ -11,10 +11,11 @@ from cortex.ingest.imports.document_facts import DocumentIndex, count_documents
 from cortex.ingest.imports.documents import FollowedChanged, FollowedEntry
 from cortex.ledger.mark_entries import FROM_COMMIT
 from cortex.memory import file_parts, team
+from cortex.memory.admission import policy
 from cortex.memory.time_view import compute_effective_now
 from cortex.ops import fields
 from cortex.ops.context import Context
-from cortex.ops.facts.write_guard import may_publish, require_publisher
+from cortex.ops.facts.write_guard import find_proposer, may_publish, require_publisher
 from cortex.ops.operation import Access, Private, Request, Steps, operation
 
 _IMPORTS = (
@@ -93,6 +94,7 @@ class FollowedRecord(Result, frozen=True, kw_only=True):
     project: str
     stamp: str
     may_publish: Annotated[bool, Meta(description="Whether the caller may bring the documents up to date.")]
+    is_contributor: Annotated[bool, Meta(description="Whether the caller's facts become proposals.")] = False
     entries: list[FollowedEntry] = []
     documents: list[PublishedDocument] = []
 
@@ -118,7 +120,9 @@ class ReadFollowed(Request[FollowedRecord], frozen=True, kw_only=True):
 async def read_followed(ctx: Context, request: ReadFollowed) -> FollowedRecord:
     """Show the record of a project's followed documents. Cortex calls this to keep them up to date from a clone."""
     project = fields.project_name(ctx, request.project)
-    is_publisher = ctx.caller.grant.allows("write") and await may_publish(ctx, project)
+    may_write = ctx.caller.grant.allows("write")
+    is_publisher = may_write and await may_publish(ctx, project)
+    is_proposer = may_write and await find_proposer(ctx) is not None
 
     def read(tx: Tx) -> FollowedRecord:
         entries = {} if request.detail == "stamp" else team.read_followed(tx, project)
@@ -127,6 +131,7 @@ async def read_followed(ctx: Context, request: ReadFollowed) -> FollowedRecord:
             project=project,
             stamp=team.stamp_followed(tx, project),
             may_publish=is_publisher,
+            is_contributor=is_proposer and policy.is_reviewed(tx, project),
             entries=[
                 FollowedEntry(id=key, micros=micros, is_followed=is_on) for key, (micros, is_on) in entries.items()
             ],

@@ -53,6 +53,7 @@ def list_followed(settings: Settings, project: str | None) -> tuple[list[Followe
                 project=source.project,
                 paused=pause,
                 problems=state.problems,
+                held=state.hold if state.hold and state.outdated and not state.problems else None,
             )
         )
     if settings.is_connection and project is not None:  # the files of `user` are on the local list

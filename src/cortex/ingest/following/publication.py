@@ -56,6 +56,7 @@ class Publication:
         await self.compare()
         if not (may_publish or self.hold):
             self.hold = ImportHold(ordering.NOT_A_PUBLISHER, is_expected=not self._run.is_requested)
+            self._run.state.hold = self.hold.reason
         if not self.hold:
             await self.begin(await shared_versions.read_documents(self._run.access.call, self._run.source.project))
 

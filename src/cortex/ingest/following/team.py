@@ -1,7 +1,7 @@
 """Importing the team memory of a followed clone."""
 
 from cortex.errors import Forbidden
-from cortex.ingest.following.source_run import SourceRun
+from cortex.ingest.following.source_run import RETRY_SECONDS, SourceRun
 from cortex.ingest.team import refresh
 
 
@@ -12,7 +12,8 @@ async def import_team_memory(run: SourceRun) -> None:
     try:
         update = await refresh.update_from_clone(run.access.call, run.source, run.state, mode, run.stamps.add_file)
     except Forbidden:
-        run.save_state()  # a reader that may not write still compares the server's facts with its clone
-        raise
+        # Others keep the facts current, and this clone still compares them with its files. The API key may be replaced.
+        run.stamps.expire_after(RETRY_SECONDS)
+        return
     run.state.problems |= update.problems
     run.state.outdated = update.outdated

@@ -35,7 +35,8 @@ class FollowedPath(Result, frozen=True, kw_only=True):
 
     `kind` is `file`, `folder`, `rules` (found by discovery), `team` (shared through git) or `notes` (kept by clients).
     `paused` says why changes do not count at present. `problems` says, by path, why files could not be imported.
-    If `is_adopted`, this clone follows the path because the project does.
+    If `is_adopted`, this clone follows the path because the project does. `held` says why it leaves changed files to
+    another clone.
     """
 
     path: str
@@ -44,6 +45,7 @@ class FollowedPath(Result, frozen=True, kw_only=True):
     paused: str | None = None
     problems: dict[str, str] = {}
     is_adopted: bool = False
+    held: str | None = None
 
 
 class FollowedEntry(Result, frozen=True, kw_only=True):

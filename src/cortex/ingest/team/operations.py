@@ -19,13 +19,16 @@ from cortex.ingest.team.model import (
 )
 from cortex.ingest.team.planning import TeamPlan
 from cortex.ledger.chain import LogAppender
-from cortex.memory import captured, lookup, team
+from cortex.memory import captured, lookup, replacements, team
+from cortex.memory.admission import proposals
 from cortex.memory.changes import facts
-from cortex.memory.model import PROPOSED
+from cortex.memory.model import PROPOSED, Fact, is_resolved_false
+from cortex.memory.project_access import EVERYWHERE
 from cortex.memory.state_records import ASSESSMENTS
 from cortex.memory.time_view import compute_effective_now
 from cortex.ops import fields
 from cortex.ops.context import Context
+from cortex.ops.facts import replacing
 from cortex.ops.facts.write_guard import may_publish, note_first_shares, require_publisher
 from cortex.ops.journal import Command
 from cortex.ops.operation import Access, Order, Private, Serving, Steps, operation
@@ -71,8 +74,27 @@ class TeamFilesRead(Command[None], frozen=True, kw_only=True, tag="team_files_re
             versions.continue_statement(tx, log, earlier_id, later_id, self.project)
         for fact_id in self.twins:
             team.write_link(tx, log, fact_id, self.project, team.NO_FILE, 1)
+        _replace_proposals(tx, log, self.project, [*(change.new.id for change in self.changes), *self.twins])
         encoded = self.after.seconds.to_bytes(8) + self.after.number.to_bytes(4) + bytes.fromhex(self.after.commit)
         team.write_version(log, self.project, self.after.repository, encoded)
+
+
+def _replace_proposals(tx: Tx, log: LogAppender, project: str, fact_ids: list[str]) -> None:
+    """Replace each waiting proposal by the published fact that has its text, unless it would also end another fact."""
+    if not (fact_ids and (waiting := proposals.list_waiting(tx, lookup.Filters(projects=(project,)), log.ts))):
+        return
+
+    def read_in_force(ids: list[str]) -> list[Fact]:
+        current = (lookup.get_current(tx, fact_id) for fact_id in ids)
+        unended = (fact for fact in current if not (fact.retired_at or matching.has_ended(fact, log.ts)))
+        return [fact for fact in unended if not (is_resolved_false(fact) or replacements.read_link(fact))]
+
+    published = {team.normalize_text(fact.content): fact for fact in read_in_force(fact_ids)}
+    for proposal in read_in_force(waiting):
+        fact = published.get(team.normalize_text(proposal.content))
+        if fact and all(old.id == fact.id for old in proposals.list_displaced(tx, proposal, log.ts)):
+            # After a retraction, its author's sessions would be told that the text is wrong.
+            replacing.end_replaced(tx, log, fact, [proposal.id], since=log.ts, now=log.ts, reach=EVERYWHERE)
 
 
 @operation(

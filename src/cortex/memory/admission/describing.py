@@ -22,6 +22,8 @@ def describe_admission(tx: Tx, fact: Fact, now: str) -> str | None:
     author = f"Proposed by {audience.describe_person(tx, record.by)}."
     if fact.retired_at is not None or (fact.valid_until or "~") <= now:
         return f"{author} It was not admitted."
+    if record.wants_pin:
+        return f"{author} Only a maintainer can admit it, because it needs a pin."
     if not proposals.needs_decision(fact.type, fact.project):
         return f"{author} It is personal, so only that person's agents get it."
     if reason := explain_need_of_maintainer(tx, fact, now):

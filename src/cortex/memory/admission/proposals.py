@@ -24,8 +24,10 @@ _IS_UNDECIDED = (
 )
 # Nobody waits for a decision on a record of a session, or on something personal.
 _PERSONAL_TYPES = (audience.PREFERENCE, "episode")
+_WANTS_PIN = f"""r.meta ->> '$."{PROPOSAL_KEY}".wants_pin' IS 1"""
+_IS_PERSONAL = f"(r.type IN {_PERSONAL_TYPES} OR p.name = '{USER}')"
 # The review never lists the items of framework adapters.
-_NEEDS_DECISION = f"r.type NOT IN {_PERSONAL_TYPES + application_data.TYPES} AND p.name <> '{USER}'"
+_NEEDS_DECISION = f"r.type NOT IN {application_data.TYPES} AND ({_WANTS_PIN} OR NOT {_IS_PERSONAL})"
 _INDEXED = "FROM revision AS r INDEXED BY revision_proposed JOIN project AS p ON p.id = r.project_id"
 # Cortex's other keys link a fact to other facts, or say that it is from a file.
 _KEPT_META_KEYS = (ANCHORS_KEY, "cortex.scope", "cortex.message_id", "cortex.sent_at", "cortex.utc_offset")
@@ -39,6 +41,8 @@ class Proposed(Struct, frozen=True, kw_only=True, omit_defaults=True):
     thread: str | None = None
     seq: int | None = None
     replaces: tuple[str, ...] = ()
+    # True for a preference that its author has shared. Only a pin takes it to the team.
+    wants_pin: bool = False
 
 
 def read_proposed(meta: dict[str, Any] | None) -> Proposed | None:

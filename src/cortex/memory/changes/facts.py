@@ -305,8 +305,10 @@ _HAS_LABELS = (
     """ AND :meta -> '$."cortex.import"' IS NULL"""
     " EXCEPT SELECT key, type, value FROM json_each(r.meta))"
 )
-# A proposal repeats only the same person's same proposal, and no other fact repeats one.
-_IS_SAME_PROPOSAL = f"""r.meta -> '$."{PROPOSAL_KEY}"' IS :meta -> '$."{PROPOSAL_KEY}"'"""
+# A proposal repeats only the same person's same proposal, and no other fact repeats one. A pin is asked for later.
+_IS_SAME_PROPOSAL = " IS ".join(
+    f"""json_remove({meta} -> '$."{PROPOSAL_KEY}"', '$.wants_pin')""" for meta in ("r.meta", ":meta")
+)
 # The API keys of a transaction's entries are recorded only at its end.
 _IS_JUST_WRITTEN = "r.actor = :actor AND r.idx >= (SELECT size FROM ledger_log WHERE id = r.log)"
 

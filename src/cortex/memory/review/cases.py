@@ -39,6 +39,7 @@ class ReviewCase(NamedTuple):
     # The facts that a proposal to a reviewed project would end, and whether one of them changed after the proposal.
     displaced: tuple[FactRow, ...] = ()
     is_overtaken: bool = False
+    wants_pin: bool = False
 
     @property
     def is_proposal(self) -> bool:
@@ -62,7 +63,7 @@ class ReviewCase(NamedTuple):
     def is_optional(self) -> bool:
         """Whether nothing waits for a decision: the fact or assessment is already in use, or the pair is a guess."""
         if self.is_proposal:
-            return not needs_decision(self.rows[0].type, self.rows[0].project)
+            return not (self.wants_pin or needs_decision(self.rows[0].type, self.rows[0].project))
         if self.kind == "unshared":
             return not self.rows[0].awaits_sharing
         is_in_use = self.kind in ("new", "unconfirmed") and not self.rows[0].is_candidate

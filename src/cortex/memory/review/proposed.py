@@ -38,7 +38,9 @@ def _make_case(reader: RowReader, row: FactRow) -> ReviewCase:
     sentences = [
         f"Proposed by {audience.describe_person(tx, record.by)}. Other people's agents are not briefed with it."
     ]
-    if row.type == audience.PREFERENCE:
+    if record.wants_pin:
+        sentences.append("It was shared for the whole team. Accepting it also pins it.")
+    elif row.type == audience.PREFERENCE:
         sentences.append("A preference also needs a pin for that.")
     if displaced:
         sentences.append(f"Accepting it ends {format_count(len(displaced), 'fact')}.")
@@ -59,5 +61,5 @@ def _make_case(reader: RowReader, row: FactRow) -> ReviewCase:
     if row.valid_until is not None:
         sentences.append(f"It is valid until {row.valid_until[:10]}.")
     case = make_case("unconfirmed", row, " ".join(sentences))
-    version = (case.version, [(old.id, old.salt) for old in displaced])
-    return case._replace(version=version, displaced=displaced, is_overtaken=is_overtaken)
+    version = (case.version, [(old.id, old.salt) for old in displaced], record.wants_pin)
+    return case._replace(version=version, displaced=displaced, is_overtaken=is_overtaken, wants_pin=record.wants_pin)

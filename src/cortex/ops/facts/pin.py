@@ -2,19 +2,21 @@
 
 from typing import Annotated, ClassVar
 
+import msgspec
 from msgspec import Meta, structs
 
 from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Forbidden
 from cortex.ledger.chain import LogAppender
-from cortex.memory import lookup, marks, pins, slots, unvouched
-from cortex.memory.model import PROPOSED, ChangedFact, Fact, is_resolved_false
+from cortex.memory import audience, lookup, marks, pins, slots, unvouched
+from cortex.memory.admission import proposals
+from cortex.memory.model import PROPOSAL_KEY, PROPOSED, ChangedFact, Fact, is_resolved_false
 from cortex.memory.project_access import EVERYWHERE
 from cortex.ops import fields
 from cortex.ops.anchor_states import attach_anchors
 from cortex.ops.context import Context
-from cortex.ops.facts import write_guard
+from cortex.ops.facts import replacing, write_guard
 from cortex.ops.facts.write import choose_version
 from cortex.ops.journal import Command
 from cortex.ops.operation import Access, Cli, Order, Private, Request, Tool, operation
@@ -33,6 +35,8 @@ class PinChanged(Command[PinResult], frozen=True, kw_only=True, tag="pin_changed
 
     fact_id: str
     pinned: bool
+    # The caller, if it can only propose in reviewed projects.
+    proposer: str | None = None
 
     def apply(self, tx: Tx, log: LogAppender) -> PinResult:
         # Resolve the id again, because another process may have forgotten the fact.
@@ -46,6 +50,9 @@ class PinChanged(Command[PinResult], frozen=True, kw_only=True, tag="pin_changed
             raise Conflict(
                 f"cannot pin fact {shorten_id(fact.id)}: it was retracted", "`cortex retract ID --undo` brings it back"
             )
+        record = proposals.read_proposed(fact.meta)
+        if record and record.by == self.proposer and fact.type == audience.PREFERENCE and fact.retired_at is None:
+            return _request_pin(tx, log, fact, record, wants_pin=self.pinned)
         if self.pinned and PROPOSED in fact.caveats:
             raise Conflict(
                 f"cannot pin fact {shorten_id(fact.id)}: it is a proposal", "a maintainer accepts it in `cortex review`"
@@ -60,6 +67,18 @@ class PinChanged(Command[PinResult], frozen=True, kw_only=True, tag="pin_changed
             slot_now=holder,
             notes=[f"It is not in briefings: {reason}."] if reason else [],
         )
+
+
+def _request_pin(tx: Tx, log: LogAppender, fact: Fact, record: proposals.Proposed, *, wants_pin: bool) -> PinResult:
+    """Record whether a proposed preference is meant for the team, and so waits for a maintainer."""
+    changed = record.wants_pin != wants_pin
+    if changed:
+        meta = {**(fact.meta or {}), PROPOSAL_KEY: msgspec.to_builtins(structs.replace(record, wants_pin=wants_pin))}
+        fact = replacing.record_again(tx, log, structs.replace(fact, meta=meta))
+    notes = ["This is a proposal, because the project is reviewed. It is pinned once a maintainer accepts it."]
+    return PinResult(
+        **structs.asdict(fact), changed=changed, slot_before=None, slot_now=None, notes=notes if wants_pin else []
+    )
 
 
 def explain_absence(tx: Tx, fact: Fact, key_holder: str | None, now: str) -> str | None:
@@ -131,6 +150,7 @@ async def unpin(ctx: Context, request: UnpinFact) -> PinResult:
 async def _change_pin(ctx: Context, name: str, *, pinned: bool) -> PinResult:
     named_id = await ctx.database.read(lambda tx: lookup.resolve(tx, name, ctx.reach))
     fact_id, notes = await choose_version(ctx, named_id)
-    command = PinChanged(actor=ctx.caller.actor, at=ctx.now(), fact_id=fact_id, pinned=pinned)
+    proposer = await write_guard.find_proposer(ctx)
+    command = PinChanged(actor=ctx.caller.actor, at=ctx.now(), fact_id=fact_id, pinned=pinned, proposer=proposer)
     result = await write_guard.commit_with_warnings(ctx, command)
     return await attach_anchors(ctx, write_guard.add_notes(result, notes))

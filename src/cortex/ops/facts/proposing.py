@@ -77,9 +77,11 @@ def _defer_effects(tx: Tx, new: RevisionContent, record: Proposed, olds: Sequenc
             deferred.append(old.id)
         elif earlier := proposals.read_proposed(old.meta):
             deferred += earlier.replaces
-            record = structs.replace(record, key=record.key or earlier.key)
-    record = Proposed(
-        by=record.by,
+            record = structs.replace(
+                record, key=record.key or earlier.key, wants_pin=record.wants_pin or earlier.wants_pin
+            )
+    record = structs.replace(
+        record,
         key=new.key or record.key,
         thread=new.thread or record.thread,
         seq=record.seq if new.seq is None else new.seq,

@@ -19,6 +19,7 @@ class SharedFact(Result, frozen=True, kw_only=True):
     project: str
     content: str
     pinned: bool = False
+    notes: Annotated[list[str], Meta(description="In a reviewed project, these say that it is a proposal.")] = []
 
 
 class SharedFacts(Result, frozen=True, kw_only=True):

@@ -30,7 +30,7 @@ from cortex.memory.changes import bulk_erase
 from cortex.memory.erasure_plan import plan_erasure
 from cortex.memory.learned.protection import carry_protection
 from cortex.memory.learned.records import QUOTE_KEY
-from cortex.memory.model import SHARED_AS_KEY, UNCONFIRMED_KEY, UNSHARED_KEY, Fact
+from cortex.memory.model import PROPOSED, SHARED_AS_KEY, UNCONFIRMED_KEY, UNSHARED_KEY, Fact
 from cortex.memory.project_access import EVERYWHERE
 from cortex.memory.review import exporting
 from cortex.ops.agents.persons import is_person
@@ -59,6 +59,8 @@ _PRIVATE_META = (
     replacements.REPLACED_BY,
     replacements.REPLACES_SHARED,
 )
+_PROPOSED_NOTE = "It is a proposal, because the project is reviewed. Only your agents get it until it is admitted."
+_UNPINNED_NOTE = "Its pin is left out, because only a maintainer can pin it."
 
 
 @operation(
@@ -98,10 +100,7 @@ async def share_facts(both: BothFiles, request: SharePrivate) -> SharedFacts:
     for fact in facts.values():
         try:
             stored = await both.shared(_make_store(fact, await unshared.list_replaceable(both, fact)))
-            # A server briefs the team only with those preferences that are pinned.
-            is_pinned = fact.pinned or (both.is_remote and fact.type == audience.PREFERENCE)
-            if is_pinned:
-                await both.shared(PinFact(id=stored.id))
+            is_pinned, notes = await _copy_pin(both, fact, stored)
             await _copy_decisions(both, fact, stored.id)
             await both.ctx.database.write(partial(carry_protection, private=fact, shared=stored))
             await _record_lesson_link(both, fact, stored.id)
@@ -111,11 +110,30 @@ async def share_facts(both: BothFiles, request: SharePrivate) -> SharedFacts:
             done = ", ".join(shorten_id(one.private_id) for one in shared) or "none"
             error.message = f"cannot finish sharing {shorten_id(fact.id)} (already shared: {done}): {error.message}"
             raise
-        is_pinned = is_pinned or stored.pinned
         shared.append(
-            SharedFact(id=stored.id, private_id=fact.id, project=fact.project, content=stored.content, pinned=is_pinned)
+            SharedFact(
+                id=stored.id,
+                private_id=fact.id,
+                project=fact.project,
+                content=stored.content,
+                pinned=is_pinned,
+                notes=notes,
+            )
         )
     return SharedFacts(facts=shared)
+
+
+async def _copy_pin(both: BothFiles, fact: Fact, stored: Fact) -> tuple[bool, list[str]]:
+    """Pin the shared fact if necessary. Return whether it is pinned, and the notes of a proposal."""
+    is_proposal = PROPOSED in stored.caveats
+    notes = [_PROPOSED_NOTE] if is_proposal else []
+    # A server briefs the team only with those preferences that are pinned.
+    is_for_team = both.is_remote and fact.type == audience.PREFERENCE
+    if stored.pinned or not (fact.pinned or is_for_team):
+        return stored.pinned, notes
+    if is_proposal and not is_for_team:
+        return False, [*notes, _UNPINNED_NOTE]
+    return (await both.shared(PinFact(id=stored.id))).pinned, notes
 
 
 class FactShared(Command[None], frozen=True, kw_only=True, tag="fact_shared"):

@@ -88,7 +88,7 @@ class CaseChanges:
             await self._retract(first)
             return f"Retracted {shorten_id(first.id)}."
         if case.is_proposal:
-            return await self._admit(first, text, pin=action == "pin")
+            return await self._admit(first, text, pin=action == "pin" or case.wants_pin)
         if action == "keep" and first.awaits_sharing and case.kind == "unshared":
             return await self._keep_private(first)
         if action in ("keep", "pin"):
@@ -161,6 +161,7 @@ class CaseChanges:
         if self.case.is_learned:
             return await self._share_learned(row)
         [shared] = (await self.files.ctx.call(SharePrivate(ids=[row.id]))).facts
+        self.notes += shared.notes
         return f"{_describe_share(shared)}. Undo cannot take it back."
 
     async def _keep_private(self, row: FactRow) -> str:
@@ -185,6 +186,7 @@ class CaseChanges:
             error.message = f"the fact was accepted, but is still private: {error.message}"
             raise
         self.steps.clear()
+        self.notes += shared.notes
         return f"{_describe_share(shared)}, without your quote. Undo cannot take it back."
 
     async def _replace(self, older: Sequence[FactRow], newer: FactRow) -> str:

@@ -139,7 +139,7 @@ async def _unpin(request: PageRequest, fact: Fact) -> ActionResult:
 async def _share(request: PageRequest, fact: Fact) -> ActionResult:
     [shared] = (await request.call(SharePrivate(ids=[fact.id]))).facts
     has_quote = isinstance(fact, FactView) and fact.quote is not None
-    summary = "The fact is no longer private."
+    summary = " ".join(["The fact is no longer private.", *shared.notes])
     if has_quote:
         summary += " Your quote was erased."
     return ActionResult(ActionNotice(summary), shared.id)
