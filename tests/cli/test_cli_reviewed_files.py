@@ -64,10 +64,10 @@ def test_refresh_reports_team_files_that_it_cannot_publish(company: Company, ben
 
 
 def test_refresh_repairs_team_facts_after_a_restore(company: Company, ben: Teammate) -> None:
+    dee = join_as_maintainer(company)
     backup = company.server.back_up(company.team.folder / "backup.db")
     ben.edit("Tuesdays", "Thursdays")
     ben.push()
-    dee = join_as_maintainer(company)
     dee.run("share", "--follow")
     company.server.restore(backup)
     assert list_facts(company) == [(TUESDAY, [])]
@@ -120,7 +120,7 @@ def test_shared_preference_waits_and_is_pinned_on_admission(company: Company, be
     assert "proposal" in output
     assert "is pinned" not in output
     assert ben.list_texts() == [TABS, TUESDAY]
-    assert "1 proposal waiting" in brief(dee, "first")
+    assert "1 proposal to decide" in brief(dee, "first")
     assert TABS not in dee.run("recall")
     assert "Accepting it also pins it" in dee.run("review", "--kind", "unconfirmed")
     dee.run("review", "--kind", "unconfirmed", "--decide", "accept", "--yes")
