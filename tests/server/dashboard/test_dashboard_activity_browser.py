@@ -1,4 +1,4 @@
-"""The activity pages in a real browser, with a read-only key and facts that contain HTML."""
+"""The activity pages in a real browser, with facts that contain HTML."""
 
 from pathlib import Path
 from typing import Any
@@ -14,7 +14,7 @@ from cortex.memory.activity.record import ActivityRecord
 pytestmark = BROWSER_MARKS
 
 
-def test_a_reader_follows_a_session_to_its_facts_on_a_phone(chromium: Any, tmp_path: Path) -> None:  # noqa: F811
+def test_an_admin_follows_a_session_to_its_facts_on_a_phone(chromium: Any, tmp_path: Path) -> None:  # noqa: F811
     with run_node(tmp_path) as node:
         desk = Desk(chromium, node)
         old = desk.store(f"Parcels take nine days {MARKUP}{'x' * 200}")
@@ -31,7 +31,7 @@ def test_a_reader_follows_a_session_to_its_facts_on_a_phone(chromium: Any, tmp_p
         )
         ActivityRecord(node.db.with_name("cortex.db.activity")).append(briefing)
 
-        page = desk.open_page("/activity", "read", **PHONE)
+        page = desk.open_page("/activity", "admin", **PHONE)
         expect(page.locator("main")).to_contain_text("1 fact in the briefing")
         check_layout(page)
         page.get_by_role("link", name=f"codex in {desk.project}").press("Enter")
