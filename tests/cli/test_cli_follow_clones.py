@@ -123,7 +123,7 @@ def test_discovery_fails_with_a_key_that_cannot_write(team: Team, home: Path) ->
         key = ben.ask("key", "create", "--name", "reader", "--db", str(node.db))["secret"]
         ben.variables |= {"CORTEX_URL": node.url, "CORTEX_KEY": key}
         report = ben.run("import", "--discover", "--yes", code=1)
-    assert "needs the scope 'write'" in report
+    assert "may not publish files: it is read-only" in report
     assert "no files found" not in report
 
 

@@ -286,7 +286,8 @@ def test_writes_resume_after_a_full_disk_is_freed(small_disk: Path) -> None:
         asyncio.run(app.call(StoreFact(content="there is space again")))
 
     assert kinds([result]) == ["unavailable"]
-    assert "no space left" in str(result)
+    # If not even one more page fits, the writer cannot confirm that the commit failed, and quotes SQLite.
+    assert "no space left" in str(result) or "disk is full" in str(result)
     assert contents(path) == [*stored, "there is space again"]
     assert verify_database(path).ok
 
