@@ -26,6 +26,11 @@ SCRIPTS = {
     "a correction brings no text from the open project to which a fact was moved": """
         start(); move(by='ana', to='wiki'); revise(by='ben', change='text')
     """,
+    "anyone can bring back a retracted line of an open project after a restore": """
+        start(shop='open', vouched=('dee', 'cy', 'ana', 'ben')); back_up()
+        import_document(to='wiki', by='ci', headings='BC', ends_missing=False); retract(by='author', pick=1)
+        restore(); unretract(pick=2, by='cy/codex')
+    """,
 }
 
 

@@ -166,6 +166,14 @@ _ON = TextCodec[Literal[True]]("1", lambda _: "1", lambda _: True)
 # A device's records
 
 
+class HubRule(Result, frozen=True):
+    """The part of a rule for reviewed projects that a device needs."""
+
+    pattern: str
+    admit: Literal["open", "reviewed"]
+    set_at: str
+
+
 class HubInfo(Result, frozen=True, kw_only=True):
     """The hub's report on its own state and on the caller's API key."""
 
@@ -183,10 +191,7 @@ class HubInfo(Result, frozen=True, kw_only=True):
         False
     )
     keeps_learned: Annotated[bool, Meta(description="Whether a learned fact can outlive its message there.")] = False
-    policy: Annotated[
-        list[tuple[str, Literal["open", "reviewed"], str]],
-        Meta(description="The pattern, policy and time of each rule of `project set`."),
-    ] = []
+    policy: Annotated[list[HubRule], Meta(description="The rules of `project set`.")] = []
 
 
 def _decode_position(text: str) -> tuple[str, int] | None:

@@ -167,6 +167,8 @@ def unretract(world: AdmissionWorld, fact: Fact, by: str) -> None:
         writers.setdefault(restored["id"], writers.get(fact["id"], name_person(by)))
         world.retracted.remove(fact)
         world.allow_changes(by)
+        if world.may_write(by, fact["project"]) and not is_labelled(fact):  # A restore may have undone its admission.
+            world.expected.admit(find_tokens(fact), fact["project"], "brought back")
 
 
 @admission_action(list_facts, weight=3, by=(*CALLERS, *(MAINTAINER,) * 5))

@@ -19,7 +19,7 @@ from cortex.ledger.mark_entries import ENDING_DIGITS, FOLLOWS_MOVES
 from cortex.memory import marks, moves, projects
 from cortex.memory.admission import policy
 from cortex.memory.model import PROPOSAL_KEY
-from cortex.memory.state_records import HUB_INFO, HubInfo
+from cortex.memory.state_records import HUB_INFO, HubInfo, HubRule
 from cortex.settings.project_detection import USER
 
 _FACT_KINDS = ("fact", "revise", "retract", "erase")
@@ -130,12 +130,12 @@ def save_hub_info(tx: Tx, hub: HubInfo) -> None:
     """Save a hub's report, and make this database's rules a copy of the hub's."""
     if hub.policy != read_copied_rules(tx):
         policy.delete_rules(tx)  # A later rule of this database would otherwise hide the hub's.
-        for pattern, admit, at in hub.policy:
-            policy.save_rule(tx, policy.AdmissionRule(pattern=pattern, admit=admit, set_at=at, set_by="hub"))
+        for rule in hub.policy:
+            policy.save_rule(tx, policy.AdmissionRule(**rule.to_dict(), set_by="hub"))
     HUB_INFO.write(tx, hub)
 
 
-def read_copied_rules(tx: Tx) -> list[Any]:
+def read_copied_rules(tx: Tx) -> list[HubRule]:
     known = HUB_INFO.read(tx)
     return [] if known is None else known.policy
 

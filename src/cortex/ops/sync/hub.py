@@ -19,7 +19,7 @@ from cortex.ledger.exchange import heads
 from cortex.memory import private_record
 from cortex.memory.admission import policy
 from cortex.memory.sources import has_private_user_project
-from cortex.memory.state_records import HUB_INFO, HubInfo, clear_hub_records
+from cortex.memory.state_records import HUB_INFO, HubInfo, HubRule, clear_hub_records
 from cortex.ops import fields
 from cortex.ops.client import responses
 from cortex.ops.context import Context
@@ -514,7 +514,7 @@ async def read_hub_info(ctx: Context, request: ReadHubInfo) -> HubInfo:
             expires_at=ctx.caller.grant.expires_at,
             refuses_personal=ctx.settings.store_personal == "refuse" and not is_unlimited,
             keeps_learned=not ctx.sync.list_doubtful_keepers(),
-            policy=[(rule.pattern, rule.admit, rule.set_at) for rule in policy.list_rules(tx)],
+            policy=[HubRule(rule.pattern, rule.admit, rule.set_at) for rule in policy.list_rules(tx)],
         )
         upstream = HUB_INFO.read(tx) if files.stat_or_none(ctx.settings.hub_file) else None
         if upstream is None or own in upstream.route:
