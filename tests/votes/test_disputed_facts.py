@@ -63,6 +63,14 @@ def test_disputed_fact_leaves_until_a_vote_is_withdrawn(team, fact, is_pinned):
     assert is_briefed(team, fact)
 
 
+def test_pin_says_that_a_disputed_fact_is_not_briefed(team, fact):
+    assert team.site.call(PinFact(id=fact)).notes == []
+
+    dispute_alone(team, fact)
+
+    assert team.site.call(PinFact(id=fact)).notes == ["It is not in briefings: it is disputed."]
+
+
 def test_owner_without_api_keys_is_not_briefed_either(team, fact):
     for name in ("one", "two", "three"):
         team.site.call(AddAgent(name=name))

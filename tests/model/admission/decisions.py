@@ -149,7 +149,8 @@ def decide(world: AdmissionWorld, fact: Fact, by: str, choice: str) -> None:
     world.expected.admit(find_tokens(fact | {"content": ""} if text else fact), fact["project"], undo)
     world.expected.admit(find_tokens(text), fact["project"], "written")
     TOTALS["admissions by the maintainer"] += 1
-    if is_plain and fact["verdict"] != "disputed":
+    # Votes against an earlier admission of the same text count again.
+    if is_plain and fact["verdict"] != "disputed" and not world.expected.has_opponents(fact["id"]):
         world.step.must_reach.append(fact | {"content": text.get("text", fact["content"])})
 
 

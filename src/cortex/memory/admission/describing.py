@@ -37,10 +37,5 @@ def explain_need_of_maintainer(tx: Tx, proposal: Fact, now: str) -> str | None:
         return "it is personal"
     if proposal.valid_from > now:
         return "it begins in the future"
-    in_force = [old for old in proposals.list_displaced(tx, proposal, now) if not _is_disputed(tx, old)]
+    in_force = [old for old in proposals.list_displaced(tx, proposal, now) if not disputes.is_disputed(tx, old)]
     return f"it replaces {', '.join(shorten_id(old.id) for old in in_force)}" if in_force else None
-
-
-def _is_disputed(tx: Tx, fact: Fact) -> bool:
-    query = f"SELECT {disputes.IS_DISPUTED} FROM revision AS r WHERE r.fact_id = ? AND r.number = ?"
-    return bool(tx.execute(query, (fact.id, fact.revision)).get)

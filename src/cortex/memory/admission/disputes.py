@@ -24,6 +24,12 @@ IS_DISPUTED = select_tally(
 )
 
 
+def is_disputed(tx: Tx, fact: Fact) -> bool:
+    """Check whether the votes against a fact keep it out of briefings."""
+    query = f"SELECT {IS_DISPUTED} FROM revision AS r WHERE r.fact_id = ? AND r.number = ?"
+    return bool(tx.execute(query, (fact.id, fact.revision)).get)
+
+
 def build_device_columns(objection: str) -> tuple[str, str, str]:
     """Apply these rules to the verdict, vouched sum and objection that a hub sends. A device cannot count people."""
     verdict = f"iif(v.verdict = 'disputed' AND {IN_REVIEWED} AND {_HAS_FEW_OPPONENTS}, 'contested', v.verdict)"

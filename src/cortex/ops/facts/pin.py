@@ -83,8 +83,12 @@ def _request_pin(tx: Tx, log: LogAppender, fact: Fact, record: proposals.Propose
 
 def explain_absence(tx: Tx, fact: Fact, key_holder: str | None, now: str) -> str | None:
     """Explain why briefings omit a fact. Return None if they include it."""
+    from cortex.memory.admission import disputes  # keeps start-up fast
+
     if is_resolved_false(fact):
         return "a person resolved it as false"
+    if disputes.is_disputed(tx, fact):
+        return "it is disputed"
     if fact.valid_until is not None and fact.valid_until <= now:
         return f"it ended at {fact.valid_until}"
     if fact.valid_from > now:
