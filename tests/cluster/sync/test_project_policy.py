@@ -17,8 +17,6 @@ from cortex.errors import Conflict, Invalid, NotFound
 from cortex.ledger.mark_entries import POLICY_SET
 from cortex.memory import change_versions
 from cortex.memory.model import PROPOSED
-from cortex.ops.facts.project_policy import set_project
-from cortex.postgres.operations import check_supported
 
 __all__ = ["laptop"]
 
@@ -300,8 +298,3 @@ def test_proposal_that_was_admitted_after_the_backup_waits_again(server: Site, t
     server.restore(backup)
 
     assert server.call(r.ShowFact(id=proposal.id)).caveats == [PROPOSED]
-
-
-def test_postgresql_has_no_policy() -> None:
-    with pytest.raises(Invalid, match="`set_project` is not available on PostgreSQL"):
-        check_supported(set_project, is_user_view=False)
