@@ -167,7 +167,9 @@ apsw.connection_hooks.append(lambda connection: connection.set_commit_hook(stop)
         assert store(taker, "\nBeta") == "stored"
         suspended.send_signal(signal.SIGCONT)
 
-        assert "another system took over" in suspended.stdout.readline()
+        # A background thread's commit may have stopped the process before the store began.
+        refusal = suspended.stdout.readline()
+        assert "another system took over" in refusal or "was replaced while this process had it open" in refusal
 
         suspended.communicate()
         taker.kill()
