@@ -31,6 +31,9 @@ SCRIPTS = {
         import_document(to='wiki', by='ci', headings='BC', ends_missing=False); retract(by='author', pick=1)
         restore(); unretract(pick=2, by='cy/codex')
     """,
+    "votes do not admit a fact of the project user": """
+        start(); store(by='ben/codex', to='user'); support(people='cy dee', tools=2)
+    """,
     "a dispute returns when a fact is admitted for the second time": """
         start(); store(by='cy/codex'); decide(by='ana', choice='accept'); dispute(people='ana ben', tools=2)
         undo_decision(by='ana'); decide(by='ana', choice='accept')

@@ -35,7 +35,8 @@ def _cast_vote(world: AdmissionWorld, fact: Fact, person: str, tool: str, value:
     expected.admit_supported()
 
     plain = expected.contents.plain_proposals
-    if fact["id"] in plain and is_labelled(fact) and expected.has_support(tally, only_certain=True):
+    is_admissible = fact["id"] in plain and is_labelled(fact) and fact["project"] != "user"
+    if is_admissible and expected.has_support(tally, only_certain=True):
         plain.remove(fact["id"])
         world.step.must_reach.append(fact)
     TOTALS["admissions by votes"] += any("admitted the proposal" in note for note in counted["notes"])
