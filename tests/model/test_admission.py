@@ -76,6 +76,7 @@ def test_seeded_admission_sequence_keeps_the_promises(seed: int) -> None:
 
 @pytest.mark.parametrize("name", SCRIPTS)
 def test_admission_script_keeps_the_promises(name: str) -> None:
+    """Replaying asserts the model's invariants after each step."""
     replay(SCRIPTS[name], AdmissionSequence)
 
 

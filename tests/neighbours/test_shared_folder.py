@@ -152,12 +152,18 @@ def test_write_that_was_suspended_cannot_damage_the_database(sides, first, secon
     stop_in_commit = """
 import signal, apsw
 is_armed = []
+has_stored = []
+def note_change(action, database, table, row):
+    # A background thread may commit first, so wait for the store's own transaction.
+    if is_armed and action == apsw.SQLITE_INSERT and table == "revision":
+        has_stored.append(row)
 def stop():
-    if is_armed:
+    if is_armed and has_stored:
         is_armed.clear()
         print("stopping", flush=True)
         signal.raise_signal(signal.SIGSTOP)
     return False
+apsw.connection_hooks.append(lambda connection: connection.set_update_hook(note_change))
 apsw.connection_hooks.append(lambda connection: connection.set_commit_hook(stop))
 """
     program = stop_in_commit + HOLDER.replace("        try:", "        is_armed += line.count('!') * [1]\n        try:")
@@ -167,9 +173,7 @@ apsw.connection_hooks.append(lambda connection: connection.set_commit_hook(stop)
         assert store(taker, "\nBeta") == "stored"
         suspended.send_signal(signal.SIGCONT)
 
-        # A background thread's commit may have stopped the process before the store began.
-        refusal = suspended.stdout.readline()
-        assert "another system took over" in refusal or "was replaced while this process had it open" in refusal
+        assert "another system took over" in suspended.stdout.readline()
 
         suspended.communicate()
         taker.kill()
