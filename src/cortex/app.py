@@ -261,6 +261,7 @@ def create_app(
 
 def _start_background_work(context: Context) -> None:
     from cortex.ops.erasure.sweeper import Sweeper  # short-lived commands never import it
+    from cortex.ops.subscriptions.refresher import SubscriptionRefresher  # short-lived commands never import it
     from cortex.ops.verification.schedule import VerificationScheduler  # short-lived commands never import it
 
     watch = VerificationScheduler(context)
@@ -270,6 +271,10 @@ def _start_background_work(context: Context) -> None:
     sweeper = Sweeper(context)
     sweeper.start()
     context.ending.append(sweeper.close)
+    if not context.settings.is_private_file:
+        refresher = SubscriptionRefresher(context)
+        refresher.start()
+        context.ending.append(refresher.close)
 
 
 def _open_device_loop(context: Context) -> Syncing:

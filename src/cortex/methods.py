@@ -40,6 +40,7 @@ from cortex.memory.recall.briefings import Briefing
 from cortex.memory.search.candidates import Candidates
 from cortex.memory.search.query import Hit
 from cortex.memory.state_records import HubInfo
+from cortex.memory.subscriptions.feed import Feed
 from cortex.ops.activity.model import Activity, ListActivity, LookUpToldFacts, ToldFacts, ToldRevision
 from cortex.ops.agents.admin_key import AdminChange, AdminStatus, LockAdmin, RotateAdmin, ShowAdmin, UnlockAdmin
 from cortex.ops.agents.agents import AddAgent, AgentList, AgentView, ListAgents, ShowAgent
@@ -107,6 +108,8 @@ from cortex.ops.search.hook_request import SelectHookFacts
 from cortex.ops.search.model import ModelStatus, PulledModel, PullModel, ReadModelStatus
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
+from cortex.ops.subscriptions.operations import Subscribe, Subscribed, Unsubscribe, Unsubscribed
+from cortex.ops.subscriptions.publishing import ReadFeed
 from cortex.ops.sync.admit import AdmitEntries, AdmittedEntries
 from cortex.ops.sync.hub import HubSynced, ReadHubInfo, ReadHubStatus, SetHub, SyncHub, UnsetHub
 from cortex.ops.sync.hub_status import HubStatus
@@ -893,6 +896,44 @@ class Methods:
         """
         return await self.call(SetProject(**_drop_unset(locals())))
 
+    async def subscribe(
+        self,
+        url: str,
+        name: str,
+        *,
+        key: str | None = None,
+        ca: str | None = None,
+        accept: str | None = None,
+        yes: bool | None = None,
+    ) -> Subscribed:
+        """Keep a read-only copy of another server's project, or refresh it now.
+
+        Each fact is checked against the publisher's signed history. The copy reaches agents only if it is included or
+        searched. A server or the resident process keeps it up to date. Shows a preview first.
+        """
+        return await self.call(Subscribe(**_drop_unset(locals())))
+
+    async def unsubscribe(self, source: str, name: str | None = None, *, yes: bool | None = None) -> Unsubscribed:
+        """End a subscription, and erase its copy.
+
+        The publisher is not contacted. Shows a preview first.
+        """
+        return await self.call(Unsubscribe(**_drop_unset(locals())))
+
+    async def read_feed(
+        self,
+        *,
+        project: str,
+        logs: dict[str, int] | None = None,
+        buckets: dict[str, str] | None = None,
+        facts_wanted: list[str] | None = None,
+    ) -> Feed:
+        """Read a project's current, admitted facts with their proofs, as `project subscribe` does.
+
+        The server records that the API key's holder keeps a copy.
+        """
+        return await self.call(ReadFeed(**_drop_unset(locals())))
+
     async def delete_project(
         self, name: str, *, yes: bool | None = None, if_digest: str | None = None
     ) -> ForgottenFacts:
@@ -1341,7 +1382,8 @@ class Methods:
     ) -> ProofOfFact:
         """Prove to a third party that a fact was recorded.
 
-        The proof contains the fact's entry, its text, and the Merkle path to a signed checkpoint.
+        The proof contains the fact's entry, its text, and the Merkle path to a signed checkpoint. In a subscribed
+        project, it is the publisher's proof.
         """
         return await self.call(ProveFact(**_drop_unset(locals())))
 
@@ -2640,6 +2682,9 @@ class SyncMethods:
     projects = make_blocking(Methods.projects)
     rename_project = make_blocking(Methods.rename_project)
     set_project = make_blocking(Methods.set_project)
+    subscribe = make_blocking(Methods.subscribe)
+    unsubscribe = make_blocking(Methods.unsubscribe)
+    read_feed = make_blocking(Methods.read_feed)
     delete_project = make_blocking(Methods.delete_project)
     review = make_blocking(Methods.review)
     review_decide = make_blocking(Methods.review_decide)

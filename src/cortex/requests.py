@@ -65,6 +65,8 @@ from cortex.ops.search.hook_request import SelectHookFacts
 from cortex.ops.search.model import PullModel, ReadModelStatus
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
+from cortex.ops.subscriptions.operations import Subscribe, Unsubscribe
+from cortex.ops.subscriptions.publishing import ReadFeed
 from cortex.ops.sync.admit import AdmitEntries
 from cortex.ops.sync.hub import ReadHubInfo, ReadHubStatus, SetHub, SyncHub, UnsetHub
 from cortex.ops.sync.repair_clock import RepairClock
@@ -324,6 +326,7 @@ __all__ = [
     "ReadClusterStatus",
     "ReadEdgeHealth",
     "ReadEdgeMetrics",
+    "ReadFeed",
     "ReadFile",
     "ReadFollowed",
     "ReadHealth",
@@ -394,6 +397,7 @@ __all__ = [
     "StoreFacts",
     "StoreLearned",
     "SubmitEvent",
+    "Subscribe",
     "SyncHub",
     "TakeLock",
     "TeamFile",
@@ -407,6 +411,7 @@ __all__ = [
     "UnretractFact",
     "UnsetCommand",
     "UnsetHub",
+    "Unsubscribe",
     "UpdateFile",
     "UpdateFollowed",
     "UpdateSession",

@@ -35,6 +35,8 @@ OPERATION_COMMANDS: dict[str, str] = {
     "projects": "cortex.ops.facts.projects",
     "project rename": "cortex.ops.facts.projects",
     "project set": "cortex.ops.facts.project_policy",
+    "project subscribe": "cortex.ops.subscriptions.operations",
+    "project unsubscribe": "cortex.ops.subscriptions.operations",
     "project delete": "cortex.ops.erasure.operations",
     "activity": "cortex.ops.activity.operations",
     "vote": "cortex.ops.votes.ballots",

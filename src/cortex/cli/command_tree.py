@@ -84,6 +84,8 @@ _COMMAND_CLASSES = {
     "project delete": "cortex.cli.commands.forget:RemoveManyCommand",
     "project rename": "cortex.cli.commands.rename_project:RenameCommand",
     "project set": "cortex.cli.commands.set_project:SetProjectCommand",
+    "project subscribe": "cortex.cli.commands.subscribe:SubscribeCommand",
+    "project unsubscribe": "cortex.cli.commands.subscribe:UnsubscribeCommand",
     "import": "cortex.cli.commands.import_files:ImportCommand",
     "export": "cortex.cli.commands.export:ExportCommand",
     "status": "cortex.cli.status:StatusCommand",

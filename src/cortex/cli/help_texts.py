@@ -142,6 +142,8 @@ EXAMPLES = {
     "share": ("7f3a9c2e", "--follow"),
     "project rename": ("biling billing --join",),
     "project set": ("acme/shop --admit reviewed", "'acme/*' --admit reviewed --publisher ci --yes"),
+    "project subscribe": ("https://platform.example.com acme/handbook --key KEY",),
+    "project unsubscribe": ("subscribed:platform.example.com/acme/handbook",),
     "code search": ('"retry a failed payment"', "'open($PATH, $$$)' --language python"),
     "code show": ("charge_card",),
     "code callers": ("charge_card --depth 2",),

@@ -31,6 +31,7 @@ from cortex.ops.node import api_keys, database_file, doctor, edge, health, peopl
 from cortex.ops.operation import Operation
 from cortex.ops.review import deciding, listing, undoing
 from cortex.ops.search import candidates, embed, hook_facts, model, recall, search
+from cortex.ops.subscriptions import operations as subscriptions
 from cortex.ops.sync import hub
 from cortex.ops.transfer import export
 from cortex.ops.users import operations as users
@@ -92,6 +93,7 @@ OPERATIONS: tuple[Operation, ...] = (
     projects.list_projects,
     projects.rename,
     project_policy.set_project,
+    *subscriptions.OPERATIONS,
     erasure.delete_project,
     listing.list_queue,
     deciding.decide,

@@ -41,6 +41,9 @@ HELD_BACK = f"{PREFIX}29"  #: An imported fact was erased as forgotten text or a
 # The marks of reviewed projects (`memory/admission/DESIGN.md`). Only a server writes them, and it sets their actor.
 ADMITTED = f"{PREFIX}30"  #: The fact's latest revision was admitted: 1 by a maintainer, 2 by a publisher, 3 by votes
 POLICY_SET = f"{PREFIX}31"  #: A project became reviewed (1), which admits the facts that it had, or open (0)
+# The marks of subscriptions (`memory/subscriptions/DESIGN.md`).
+COPY_OUTDATED = f"{PREFIX}40"  #: A copy has stopped or has failed for long. The value is the time of its last refresh
+COPY_KEPT = f"{PREFIX}41"  #: The API key that the actor names keeps a copy of the project
 # The `meta` key for the ids of the previous and the next version of a fact in an export. Either can be null.
 VERSIONS_EXPORT_KEY = "cortex.versions"
 

@@ -8,6 +8,7 @@ from typing import Any
 
 from msgspec import structs
 
+from cortex.base.subscribed_projects import PREFIX as SUBSCRIBED
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
 from cortex.memory import pins
@@ -26,6 +27,9 @@ HOLDER_ID_CHARS = 8
 IS_PROPOSAL = f"""(r.meta -> '$."{PROPOSAL_KEY}"' IS NOT NULL)"""
 # True unless it is a proposal by someone other than `:person`. On a device, OWNER's are those of the hub's owner.
 IS_ADMITTED_FOR = f"""(NOT {IS_PROPOSAL} OR r.meta ->> '$."{PROPOSAL_KEY}".by' IS :person AND NOT {HAS_HUB_POLICY})"""
+
+# True if it is in a subscribed project. A publisher sends only the preferences that are for everyone.
+IS_COPY = f"((SELECT name FROM project WHERE id = r.project_id) GLOB '{SUBSCRIBED}*')"
 
 _FILE_KEYS = (GIT_META_KEY, TEAM_META_KEY)
 _IS_FROM_FILE = " OR ".join(f"""r.meta -> '$."{name}"' IS NOT NULL""" for name in _FILE_KEYS)
@@ -51,7 +55,8 @@ def build_briefed_sql(person: str) -> str:
     """Return SQL that is true if revision `r` may enter the briefings of `person`, who is bound as `:person`."""
     # The owner needs no sign-ins, so a hook can read a database that lacks their table.
     author = _build_author_sql(_KEY_HOLDER if person == OWNER else _PERSON)
-    is_for_person = f"(r.type <> '{PREFERENCE}' OR {author} = :person OR {_IS_FROM_FILE} OR {pins.IS_PINNED})"
+    is_for_all = f"{_IS_FROM_FILE} OR {pins.IS_PINNED} OR {IS_COPY}"
+    is_for_person = f"(r.type <> '{PREFERENCE}' OR {author} = :person OR {is_for_all})"
     return f"({IS_ADMITTED_FOR} AND {is_for_person})"
 
 
@@ -120,7 +125,7 @@ def is_others_proposal(fact: Fact, person: str) -> bool:
 def is_personal(fact: Fact) -> bool:
     """Check whether only its author is briefed with a fact."""
     is_from_file = any(name in (fact.meta or ()) for name in _FILE_KEYS)
-    return fact.type == PREFERENCE and not (fact.pinned or is_from_file)
+    return fact.type == PREFERENCE and not (fact.pinned or is_from_file or fact.project.startswith(SUBSCRIBED))
 
 
 def is_preference_type(kind: str | None) -> bool:

@@ -5,23 +5,27 @@ import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Literal
+from typing import TYPE_CHECKING, Any, Literal, get_args
 
 import msgspec
 
-from cortex.base import limits, rule_scopes
+from cortex.base import limits, rule_scopes, times
 from cortex.base.ids import add_dashes, is_partial_short_id, shorten_id, to_hex
 from cortex.base.quoting import abridge
+from cortex.base.subscribed_projects import PREFIX as SUBSCRIBED
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import Conflict, Invalid, NotFound
 from cortex.ledger.fact_fields import FACT_FIELDS
+from cortex.ledger.mark_entries import COPY_OUTDATED, is_of_kind_sql
 from cortex.memory import audience, change_order, fact_numbers, kept_sessions, pins
 from cortex.memory.application_data import MESSAGE_ID
 from cortex.memory.model import (
     GIT_META_KEY,
+    POSSIBLY_OUTDATED,
     PROPOSAL_KEY,
     PROPOSED,
+    PUBLISHER_KEY,
     SHARED_AS_KEY,
     TEAM_META_KEY,
     Fact,
@@ -66,7 +70,7 @@ _IS_DISPUTED = select_tally(
     f"iif(v.resolved, v.resolved < 0, {DISPUTED})", f"iif(v.resolved, v.resolved < 0, {DISPUTED_AT_HUB})"
 )
 # The verdict that readers see. This must match `tally.get_effective_verdict`.
-_VERDICT = select_tally("iif(v.resolved, iif(v.resolved > 0, 'verified', 'disputed'), v.verdict)")
+VERDICT = select_tally("iif(v.resolved, iif(v.resolved > 0, 'verified', 'disputed'), v.verdict)")
 
 # The FACT_FIELDS of a revision, in order.
 FIELD_COLUMNS = ", ".join(f"r.{name}" for name in FACT_FIELDS)
@@ -105,9 +109,16 @@ _BY_PERSON = (
     f" instr(lower({_SENDER.format(r='same')}) || '@', lower(:only_agent) || '@') = 1"
     f" FROM revision AS same WHERE {SAME_STATEMENT} ORDER BY same.number LIMIT 1))"
 )
+# The latest mark on whether the subscribed project `p` is out of date, or NULL.
+OUTDATED_MARK = (
+    f"iif(p.name GLOB '{SUBSCRIBED}*', (SELECT max(m.digest) FROM transactions AS m"
+    f" WHERE {is_of_kind_sql(COPY_OUTDATED)} AND m.project = p.name), NULL)"
+)
+# False for a copy of a fact that its publisher's own agents are not briefed with.
+_BRIEFED_BY_PUBLISHER = f"""(r.meta -> '$."{PUBLISHER_KEY}".briefed' IS NOT 'false' OR NOT {audience.IS_COPY})"""
 COLUMNS = (
     f"r.fact_id, p.name, {FIELD_COLUMNS}, r.recorded_at, r.retired_at, r.number, {AUTHOR} || {_REPORTER},"
-    f" {pins.IS_PINNED}, {_VOTES}"
+    f" {pins.IS_PINNED}, {OUTDATED_MARK}, {_VOTES}"
 )
 
 
@@ -135,7 +146,7 @@ def decode_fact(row: tuple[Any, ...]) -> Fact:
 
 def decode_row(row: tuple[Any, ...], *, credits_git: bool = True) -> dict[str, Any]:
     """Decode COLUMNS. With `credits_git`, `actor` is the author in git if there is one, which is only for display."""
-    fields = dict(zip(_ROW, row))  # noqa: B905  # the last column, the vote tally, is handled below
+    fields = dict(zip(_ROW, row))  # noqa: B905  # the last two columns are handled below
     fields["tags"], fields["pinned"] = _decode_tags(fields["tags"]), bool(fields["pinned"])
     if fields["meta"] is not None:
         fields["meta"] = _decode_meta(fields["meta"])
@@ -152,6 +163,9 @@ def decode_row(row: tuple[Any, ...], *, credits_git: bool = True) -> dict[str, A
             author = f"git:{name}"
         if PROPOSAL_KEY in fields["meta"]:
             fields["caveats"] = [PROPOSED]
+        if PUBLISHER_KEY in fields["meta"] and (labels := read_publisher_labels(fields["project"], fields["meta"])):
+            _add_publisher_labels(fields, labels, read_outdated_time(row[-2]))
+            author = f"{author or labels.get('author')} via subscription"
         if credits_git and author:
             fields["actor"] = author + _VIA_KEY + reporter if reporter else author
     if fields["source"] and (
@@ -166,6 +180,27 @@ def decode_row(row: tuple[Any, ...], *, credits_git: bool = True) -> dict[str, A
             reason = abridge(" ".join(_redact_secrets(reason).split()), OBJECTION_CHARS_MAX)
             fields["objection"] = Objection(agent=agent, reason=reason, others=others, vouched=not unvouched)
     return fields
+
+
+def read_publisher_labels(project: str, meta: Mapping[str, Any] | None) -> dict[str, Any] | None:
+    """Return the labels of a fact in a subscribed project. Elsewhere, anyone could have written them."""
+    labels = (meta or {}).get(PUBLISHER_KEY)
+    return labels if project.startswith(SUBSCRIBED) and isinstance(labels, dict) else None
+
+
+def read_outdated_time(mark: object) -> str | None:
+    micros = int.from_bytes(mark[24:]) if isinstance(mark, bytes) else 0
+    return times.from_micros(micros) if micros else None
+
+
+def _add_publisher_labels(fields: dict[str, Any], labels: Mapping[str, Any], outdated_since: str | None) -> None:
+    fields["caveats"] = []
+    if labels.get("verdict") in get_args(tally.Verdict):
+        fields["verdict"] = labels["verdict"]
+    if labels.get("briefed") is False:
+        fields["caveats"].append("its publisher's agents are not briefed with it")
+    if outdated_since is not None:
+        fields["caveats"].append(f"{POSSIBLY_OUTDATED}: not refreshed since {outdated_since[:10]}")
 
 
 def _redact_secrets(reason: str) -> str:
@@ -388,7 +423,7 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
         names = _bind_values("tag", map(_build_tag_glob, self.tags), bindings)
         parts += [f"EXISTS (SELECT 1 FROM json_each(r.tags) WHERE value GLOB :{name})" for name in names]
         if self.verdicts:
-            parts.append(f"{_VERDICT} IN ({_bind_placeholders('verdict', self.verdicts, bindings)})")
+            parts.append(f"{VERDICT} IN ({_bind_placeholders('verdict', self.verdicts, bindings)})")
         if self.meta is not None:
             parts.append(self.meta.sql)
             bindings.update(self.meta.bindings)
@@ -423,7 +458,7 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
         if self.vouched:
             yield f"NOT {build_apart_sql(may_be_reviewed=admit == 'reviewed')}"
         if self.hide_false:
-            yield _NOT_FALSE if admit is None else f"{_get_disputed_sql(admit)} IS NOT 1"
+            yield _NOT_FALSE if admit is None else f"{_get_disputed_sql(admit)} IS NOT 1 AND {_BRIEFED_BY_PUBLISHER}"
         if self.without_tag is not None:
             bindings["without_tag"] = self.without_tag
             yield "NOT EXISTS (SELECT 1 FROM json_each(r.tags) WHERE value = :without_tag)"

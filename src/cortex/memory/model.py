@@ -29,6 +29,8 @@ UNCONFIRMED_KEY = "cortex.unconfirmed"
 PERSON_KEY = "cortex.person"
 # The `meta` key of a fact that waits for admission to a reviewed project (`admission/proposals.py`).
 PROPOSAL_KEY = "cortex.proposal"
+# The `meta` key of a fact in a subscribed project. It has the publisher's id for it, and its `PublisherLabels`.
+PUBLISHER_KEY = "cortex.publisher"
 # The `caveats` of a fact. They are determined when it is read, and never stored.
 POSSIBLY_OUTDATED = "possibly outdated"
 DIFFERS_FROM_FILE = "unreviewed: differs from the team's file"

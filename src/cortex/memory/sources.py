@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 
 from msgspec import structs
 
+from cortex.base.subscribed_projects import PREFIX as SUBSCRIBED
 from cortex.db.connect import Tx
 from cortex.memory import audience, projects
 from cortex.memory.lookup import Filters
@@ -86,6 +87,12 @@ def list_own_rows(source: int, pooled: Iterable[int]) -> list[int]:
 def has_private_user_project(tx: Tx) -> bool:
     """Check whether this private database holds the project `user`. If so, shared `user` facts are other people's."""
     return KEEPS_USER.exists(tx)
+
+
+def hide_copies(tx: Tx, filters: Filters) -> Filters:
+    """Leave out the subscribed projects, which nobody here can change or import."""
+    names = tuple(str(name) for (name,) in tx.execute(f"SELECT name FROM project WHERE name GLOB '{SUBSCRIBED}*'"))
+    return structs.replace(filters, reach=filters.reach.hide(filters.reach.hidden + names))
 
 
 def hide_user(shared: Tx, filters: Filters) -> Filters:

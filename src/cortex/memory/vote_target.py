@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 from typing import Any
 
+from cortex.base.subscribed_projects import refuse_subscribed
 from cortex.db.connect import Tx
 from cortex.errors import Forgotten, NotFound, Retracted, RevisionConflict
 from cortex.memory import lookup
@@ -34,7 +35,7 @@ def find_target(tx: Tx, name: str, reach: ProjectAccess, *, retracted: bool = Fa
     """Return the newest revision of the accessible fact with this full or partial id.
 
     Raises NotFound if there is none, and Forgotten if it was erased. Raises Retracted for a retracted fact, unless
-    `retracted` is true.
+    `retracted` is true. Without it, a subscribed project's fact is refused too, since its publisher gets no votes.
     """
     row: Any = tx.execute(_NEWEST, (name,)).fetchone() if len(name) == _FULL_ID_CHARS else None
     if row is None or not reach.includes(row[1]):
@@ -46,6 +47,8 @@ def find_target(tx: Tx, name: str, reach: ProjectAccess, *, retracted: bool = Fa
         raise NotFound(f"fact {fact} has no revision", "run `cortex doctor` for details")
     if retired_at is not None and not retracted:
         raise Retracted(f"fact {fact} was retracted at {retired_at}", "store it again if it is true after all")
+    if not retracted:
+        refuse_subscribed(project, "vote in")
     return VoteTarget(fact, project, number, digest, author)
 
 

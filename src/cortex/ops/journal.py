@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, ClassVar, Generic, Literal, Protocol, TypeVar,
 from msgspec import Struct
 
 from cortex.base.request_base import Order
+from cortex.base.subscribed_projects import refuse_subscribed
 from cortex.base.system.invocation import report_target
 from cortex.db.connect import Tx, query_value
 from cortex.db.database import Database
@@ -72,6 +73,8 @@ class Command(Struct, Generic[R], frozen=True, kw_only=True):
     """A fully specified change. Every command has an `actor` and `at`, the time when it was created."""
 
     order: ClassVar[Order]
+    # True only for a subscription's own commands.
+    changes_copies: ClassVar[bool] = False
 
     actor: str
     at: str
@@ -288,6 +291,8 @@ class _LedgerWriter:
             log = self._log = chain.LogAppender(state)
         log.begin(command.at, command.actor)
         result = command.apply(self._tx, log)
+        if not command.changes_copies:
+            _refuse_changed_copies(log)
         if self._hub_key is not None:
             from cortex.ops.node_state import device_policy  # only a device needs it
 
@@ -324,6 +329,13 @@ class _LedgerWriter:
 
             settle_own_entries(self._tx, state.id, self._log.opened.size)
         checkpoint_signing.seal_if_due(self._tx, state, self._key, leaves=leaves, seconds=seconds)
+
+
+def _refuse_changed_copies(log: chain.LogAppender) -> None:
+    for entry in log.list_command_entries():
+        refuse_subscribed(entry.project or "")
+        if entry.kind == "rename":
+            refuse_subscribed(str(entry.subject))
 
 
 def check_log_is_ours(log: Log, last: CheckpointState, key: NodeKey, events: tuple[Signed, ...] = ()) -> None:

@@ -155,6 +155,12 @@ STATE_FILES: tuple[StateFile, ...] = (
         "The servers refuse you until you run `cortex connect` again.",
     ),
     StateFile(
+        "subscriptions",
+        ("<db>.subscriptions",),
+        "The URL, API key and verified history of each publisher. A restore never changes them.",
+        "The copies are not refreshed until you run `cortex project subscribe` again.",
+    ),
+    StateFile(
         "upload record",
         ("<db>.uploads",),
         "The servers' ids for the facts that `cortex connect` uploaded. A restore only replaces a missing record.",

@@ -220,6 +220,11 @@ class Settings(Struct, frozen=True, kw_only=True):
         return self.db.with_name(self.db.name + ".hub")
 
     @property
+    def subscriptions_folder(self) -> Path:
+        """The private folder next to the database with a file for each subscription."""
+        return self.db.with_name(self.db.name + ".subscriptions")
+
+    @property
     def hub_file(self) -> Path:
         """The file with the hub's URL and API key. It exists only on a device."""
         return self.hub_folder / "hub.json"

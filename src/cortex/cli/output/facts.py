@@ -467,6 +467,8 @@ def _list_details(fact: "FactView", screen: Screen) -> list[tuple[str, str]]:
         *((("meta", json.dumps(meta, ensure_ascii=False)),) if meta is not None else ()),
         ("valid from", validity),
         ("recorded", f"{_format_time(fact.recorded_at, screen)} by {fact.actor}"),
+        *((("origin", fact.origin.describe()),) if fact.origin is not None else ()),
+        *((("proven by", fact.origin.key),) if fact.origin is not None and fact.origin.key else ()),
         *((("person", fact.person),) if fact.person is not None else ()),
         *((("retracted", _format_time(fact.retired_at, screen)),) if fact.retired_at is not None else ()),
         *(

@@ -23,6 +23,7 @@ from cortex.cli.output import (
     project_policy,
     reports,
     review,
+    subscriptions,
     votes,
 )
 from cortex.cli.terminal import Screen, one_line
@@ -52,6 +53,7 @@ from cortex.ops.node.health import Health
 from cortex.ops.node.people import People, Person, RemovedPerson
 from cortex.ops.node_state.cluster import ClusterNodes, ClusterStatus, JoinToken, MembershipChange
 from cortex.ops.review.model import ReviewOutcome, ReviewQueue
+from cortex.ops.subscriptions.operations import Subscribed, Unsubscribed
 from cortex.ops.sync.admit import AdmittedEntries
 from cortex.ops.sync.hub import HubSynced
 from cortex.ops.sync.hub_status import HubStatus
@@ -148,6 +150,8 @@ RENDERERS: dict[type[Struct], Callable[[Any, Screen], Iterable[str]]] = {
     AdminChange: votes.render_admin_change,
     PolicyView: votes.render_policy,
     ProjectPolicy: project_policy.render_policy,
+    Subscribed: subscriptions.render_subscribed,
+    Unsubscribed: subscriptions.render_unsubscribed,
     ClockConfirmed: votes.render_clock_confirmation,
     ClusterStatus: cluster.render_status,
     ClusterNodes: cluster.render_nodes,

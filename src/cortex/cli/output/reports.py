@@ -38,6 +38,8 @@ def render_status(result: Status, screen: Screen, sharing: Iterable[tuple[str, s
         "workspaces",
         "backup",
         "resident_pid",
+        "subscriptions",
+        "subscribers",
         *_PRIVATE,
         *_LEADING,
     ]
@@ -91,6 +93,10 @@ def _list_summary_rows(result: Status, screen: Screen, label: str) -> Iterator[t
     if result.unscrubbed:
         facts = format_count(result.unscrubbed, "forgotten fact")
         yield "sweep", f"pending for {facts}: `cortex doctor` runs it now"
+    for state in result.subscriptions:
+        yield "subscription", one_line(f"{state.name}: {state.describe(screen.now)}")
+    for subscriber in result.subscribers:
+        yield "subscriber", one_line(f"{subscriber.describe()} keeps a copy of {subscriber.project}")
     if result.learning is not None:
         yield from _list_learning_rows(result.learning, screen)
 

@@ -23,6 +23,7 @@ from cortex.cli import thin_client
 from cortex.cli.resident.forwarded import ForwardedInvocation
 from cortex.cli.resident.installed_files import InstalledFiles
 from cortex.cli.resident.models import ModelCache
+from cortex.cli.resident.subscriptions import ResidentRefresher
 from cortex.errors import CortexError
 from cortex.retrieval.embed import choose, model_files
 
@@ -89,6 +90,7 @@ class ResidentServer(DaemonServer):
         self._process = thin_client.describe_process()
         self._niceness = channel.read_niceness()
         self._models = ModelCache()
+        self._subscriptions = ResidentRefresher()
         self._warm = threading.Event()
         self._command_at = -float("inf")
         self._needs_trim = False
@@ -125,7 +127,8 @@ class ResidentServer(DaemonServer):
                 thread.join(max(0, deadline - time.monotonic()))
 
     def on_idle(self, idle_seconds: float) -> None:
-        """Release the memory used by recent requests to the operating system."""
+        """Refresh subscriptions, and release the memory used by recent requests to the operating system."""
+        self._subscriptions.start_if_due()
         if self._needs_trim and idle_seconds > TRIM_AFTER_SECONDS:
             self._needs_trim = False
             process_memory.trim()
@@ -178,6 +181,7 @@ class ResidentServer(DaemonServer):
             pass
         finally:
             forwarded.finish(code)
+        self._subscriptions.note_client()
 
 
 def _import_commands() -> None:

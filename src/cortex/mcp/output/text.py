@@ -192,6 +192,7 @@ def _format_fact(fact: Fact, now: datetime) -> list[str]:
     if isinstance(fact, FactView):
         lines += [f"  person: {format_label(fact.person)}"] if fact.person else []
         lines += [f"  {flatten(fact.admission)}"] if fact.admission else []
+        lines += [f"  origin: {flatten(fact.origin.describe())}"] if fact.origin else []
         lines += hits.format_later(fact.later, now, NO_DEFAULTS, set())
         lines += format_similar(fact.similar_to, fact.contradicts)
     lines += [*_format_key_notes(fact), *_format_personal_data(fact)]

@@ -105,6 +105,14 @@ async def call_with_timeout(run: Callable[[], T], seconds: float | None = None) 
     except TimeoutError:
         message = f"the embedder is busy: {APART_MAX} calls are already running"
         raise Unavailable(message, "try again", retry_after_ms=100) from None
+    try:
+        return await asyncio.wait_for(call_in_daemon_thread(run, _slots.release), seconds)
+    except TimeoutError:
+        raise Unavailable(f"the embedder did not answer within {seconds:g} s", "see docs/concepts/search.md") from None
+
+
+def call_in_daemon_thread(run: Callable[[], T], when_done: Callable[[], None] = lambda: None) -> "asyncio.Future[T]":
+    """Start `run` at once. The caller must limit the number of calls, and the time that each takes."""
     future: Future[T] = Future()
     # Copy the context, so that the thread's logs and traces are attributed to the request.
     context = contextvars.copy_context()
@@ -115,11 +123,8 @@ async def call_with_timeout(run: Callable[[], T], seconds: float | None = None) 
         except BaseException as error:  # noqa: BLE001  # the future passes the error to the caller
             future.set_exception(error)
         finally:
-            _slots.release()
+            when_done()
 
     future.set_running_or_notify_cancel()
     _submit(work)
-    try:
-        return await asyncio.wait_for(asyncio.wrap_future(future), seconds)
-    except TimeoutError:
-        raise Unavailable(f"the embedder did not answer within {seconds:g} s", "see docs/concepts/search.md") from None
+    return asyncio.wrap_future(future)

@@ -56,11 +56,16 @@ def insert_all(tx: Tx, log: LogAppender, all_new: Sequence[RevisionContent]) -> 
 
 def insert_unchecked(tx: Tx, log: LogAppender, new: RevisionContent) -> None:
     """Store a fact without checking for duplicates. A restored history may start with another fact's current text."""
-    project_id = projects.find_or_create(tx, new.project)
+    insert_all_unchecked(tx, log, [new])
+
+
+def insert_all_unchecked(tx: Tx, log: LogAppender, all_new: Sequence[RevisionContent]) -> None:
+    numbers = {name: projects.find_or_create(tx, name) for name in dict.fromkeys(new.project for new in all_new)}
     buffer = _RowBuffer(tx, log)
-    buffer.add(
-        new, project_id, facts.compute_duplicate_key(project_id, new.type, new.key, new.thread, new.seq, new.content)
-    )
+    for new in all_new:
+        project_id = numbers[new.project]
+        duplicate_key = facts.compute_duplicate_key(project_id, new.type, new.key, new.thread, new.seq, new.content)
+        buffer.add(new, project_id, duplicate_key)
     buffer.flush()
 
 

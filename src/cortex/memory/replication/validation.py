@@ -53,7 +53,7 @@ def _check_range(sent: LogRange) -> CheckedRange:
                 require(leaf.rev and times.is_stored(sent.gone[place]), "`gone` needs a revision and a time")
             elif leaf.rev is not None:
                 require(place in sent.texts, "its text is missing")
-                _check_text(sent.texts[place], leaf)
+                check_text(sent.texts[place], leaf.digest)
         except CortexError as error:
             error.message = f"entry {sent.start + place}: {error.message}"
             raise
@@ -71,10 +71,10 @@ def _check_leaf(leaf: WireLeaf) -> None:
     require(_REV.fullmatch(leaf.parent or "") if has_parent else leaf.parent is None, "its parent is malformed")
 
 
-def _check_text(text: WireText, leaf: WireLeaf) -> None:
+def check_text(text: WireText, recorded_digest: str | None) -> None:
     require(_SALT.fullmatch(text.salt), "the salt is malformed")
     digest = encoding.compute_fact_digest(bytes.fromhex(text.salt), text[:-1])
-    require(digest.hex() == leaf.digest, "the text does not match its digest")
+    require(digest.hex() == recorded_digest, "the text does not match its digest")
     require(0 < len(text.content.encode()) <= limits.CONTENT_BYTES_MAX, "the content is empty or too long")
     for name, chars_max in _LINE_CHARS_MAX.items():
         if (line := getattr(text, name)) is not None:

@@ -20,6 +20,7 @@ from cortex.memory.erasure import list_private_times, read_erased_period
 from cortex.memory.project_access import EVERYWHERE
 from cortex.memory.project_location import may_follow_files
 from cortex.memory.state_records import HUB_REFUSAL
+from cortex.memory.subscriptions.readers import list_subscribers
 from cortex.ops.consistency import suspend_following
 from cortex.ops.context import Context
 from cortex.ops.erasure import commands, handovers, plan, save_queue, scrub
@@ -283,6 +284,15 @@ async def _name_backups(erasure: Erasure) -> None:
         await _find_backups(stores, erasure.outcome, min(stored_at))
 
 
+async def _name_subscribers(erasure: Erasure) -> None:
+    """Name the subscribers of the erased facts' projects. A publisher cannot reach them."""
+    if isinstance(store := erasure.stores.shared, LocalStore):
+        projects = {name for part in erasure.done if part.store is store for name in part.projects}
+        for subscriber in await store.ctx.database.read(partial(list_subscribers, names=projects)):
+            erasure.outcome.subscribers.append(subscriber.describe())
+            erasure.outcome.unconfirmed.append(f"subscriber {subscriber.key}")
+
+
 async def _name_postgres_files(erasure: Erasure) -> None:
     """Report that the files of a PostgreSQL server may still have the text. Cortex cannot scrub them."""
     if erasure.stores.is_postgres:
@@ -312,6 +322,7 @@ PLACES = (
     Place(_clean_activity, files=("activity record",), by_id=True, on_postgres=False),
     Place(_clean_client_activity, may_wait=True, on_postgres=False),
     Place(_name_backups, on_postgres=False),
+    Place(_name_subscribers, on_postgres=False),
     Place(_name_postgres_files, by_id=True),
 )
 

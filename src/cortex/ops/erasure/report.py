@@ -120,6 +120,8 @@ class ErasureOutcome(Struct):
     unreached_peers: list[str] = []
     devices: list[DeviceState] = []
     hub_refusal: str | None = None
+    # The descriptions of those who subscribe to the erased facts' projects.
+    subscribers: list[str] = []
 
     @property
     def state(self) -> Literal["erased", "scrubbed"]:
@@ -164,6 +166,12 @@ def build_bulk_receipt(outcome: ErasureOutcome, selector: FactSelector) -> Forgo
 
 def describe_moved_source(outcome: ErasureOutcome) -> Iterator[str]:
     yield "Erased its text and history in the old project. Earlier backups and exports still contain them."
+    yield from _describe_peers(outcome)
+    yield from _describe_traces(outcome)
+
+
+def describe_erased_copy(outcome: ErasureOutcome) -> Iterator[str]:
+    yield "Earlier backups and exports still contain the text."
     yield from _describe_peers(outcome)
     yield from _describe_traces(outcome)
 
@@ -301,6 +309,11 @@ def _describe_peers(outcome: ErasureOutcome) -> Iterator[str]:
     """Say when, if ever, the other nodes and this hub's devices erase the text."""
     if outcome.confirmed:
         yield f"Confirmed by {', '.join(outcome.confirmed)}."
+    if outcome.subscribers:
+        yield (
+            f"Not confirmed by the subscribers {_format_names(_merge(outcome.subscribers))}: each erases its copy at"
+            " its next refresh, if its API key is still valid."
+        )
     if not outcome.unconfirmed:
         return
     peers = outcome.unreached_peers

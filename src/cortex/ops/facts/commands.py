@@ -186,7 +186,9 @@ def _add_succession(tx: Tx, log: LogAppender, fact: StoredFact, ended: list[Chai
 def _build_bulk_response(tx: Tx, log: LogAppender, result: bulk_insert.BulkResult) -> StoredFact:
     new = result.written
     if result.duplicate_of is None:
-        shown = lookup.decode_row((new.id, new.project, *get_fact_fields(new), log.ts, None, 1, log.actor, False, None))
+        shown = lookup.decode_row(
+            (new.id, new.project, *get_fact_fields(new), log.ts, None, 1, log.actor, False, None, None)
+        )
     else:
         shown = structs.asdict(lookup.get_revision(tx, result.duplicate_of))
     shown["duplicate"], shown["new_project"] = result.duplicate_of is not None, result.new_project

@@ -8,6 +8,7 @@ from msgspec import Meta, structs
 
 from cortex.base import limits
 from cortex.base.result import Incomplete, Result
+from cortex.base.subscribed_projects import refuse_subscribed
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
 from cortex.memory import lookup, recent_sessions
@@ -175,6 +176,7 @@ async def rename(ctx: Context, request: RenameProject) -> RenamedProject:
         new = existing
     for name in (old, new):
         ctx.caller.grant.check_project(name)
+        refuse_subscribed(name, "rename a project from or to")
     refuse_secrets.check_identifier("new name", new, "choose another name")
     move_workspaces = await asyncio.to_thread(code_files.load_workspace_mover, ctx.settings)  # may refuse
     is_deleted = await ctx.database.read(lambda tx: find_number(tx, new) is not None and not has_facts(tx, new))

@@ -32,6 +32,7 @@ from cortex.memory.model import (
     Versions,
 )
 from cortex.memory.search import near_duplicates
+from cortex.memory.subscriptions.origins import FactOrigin, read_origin
 from cortex.memory.tally_sql import select_tally
 from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.memory.updates.reading import Source
@@ -94,6 +95,7 @@ class FactView(Fact, frozen=True, kw_only=True):
     admission: Annotated[
         str | None, Meta(description="In a reviewed project: who admitted it, or what a proposal waits for.")
     ] = None
+    origin: Annotated[FactOrigin | None, Meta(description="In a subscribed project: where it was published.")] = None
 
 
 class ShowFact(Request[FactView], frozen=True, kw_only=True):
@@ -139,6 +141,7 @@ async def show(ctx: Context, request: ShowFact) -> FactView:
             entry=_read_entry(tx, fact),
             person=find_person(tx, fact),
             admission=None if request.known_at else describe_admission(tx, fact, now),
+            origin=read_origin(tx, fact),
             unchanged=fact_texts.is_recorded(tx, fact.id),
             slot_now=slots.find_current_id(tx, fact.project, fact.key, now, request.known_at),
             similar_to=near_duplicates.find_similar(tx, [fact], view)[0],

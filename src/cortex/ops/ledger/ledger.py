@@ -8,13 +8,15 @@ from msgspec import Meta, structs
 
 from cortex.base import limits
 from cortex.base.result import Result
-from cortex.db.connect import Tx
+from cortex.base.subscribed_projects import is_subscribed_project
+from cortex.db.connect import Tx, query_value
 from cortex.errors import Corrupt, NotFound, Unavailable
 from cortex.ledger import chain, checkpoint_signing, export, proof
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.findings import Verification
 from cortex.ledger.node_key import NodeKey
 from cortex.memory import lookup
+from cortex.memory.subscriptions import copies
 from cortex.ops import fields, write_json
 from cortex.ops.context import Context
 from cortex.ops.facts.authors import AuthorKey, find_author_key
@@ -175,12 +177,15 @@ class ProveFact(Request[ProofOfFact], frozen=True, kw_only=True):
 async def prove(ctx: Context, request: ProveFact) -> ProofOfFact:
     """Prove to a third party that a fact was recorded.
 
-    The proof contains the fact's entry, its text, and the Merkle path to a signed checkpoint.
+    The proof contains the fact's entry, its text, and the Merkle path to a signed checkpoint. In a subscribed project,
+    it is the publisher's proof.
     """
     at = ctx.now()
 
     def build(tx: Tx) -> ProofOfFact:
         fact_id = lookup.resolve(tx, request.id, ctx.reach)
+        if is_subscribed_project(str(query_value(tx, lookup.PROJECT_OF_FACT, (fact_id,)))):
+            return _read_publishers_proof(tx, fact_id, request)
         state = checkpoint_signing.ensure_log(tx, ctx.node_key, at=at, actor=ctx.caller.actor)
         row = _read_revision(tx, fact_id, request.revision)
         note = _get_covering_note(tx, state, row[0], row[1], ctx.node_key)
@@ -197,6 +202,12 @@ async def prove(ctx: Context, request: ProveFact) -> ProofOfFact:
     return structs.replace(
         fact_proof, path=await asyncio.to_thread(write_json.write_answer, fact_proof, request.output)
     )
+
+
+def _read_publishers_proof(tx: Tx, fact_id: str, request: ProveFact) -> ProofOfFact:
+    leaf, inclusion, text = copies.read_proof(tx, fact_id, request.revision)
+    disclosure = _build_disclosure((text.salt, *text[:-1])) if request.text else None
+    return ProofOfFact(format=proof.FORMAT, leaf=leaf, proof=inclusion, disclosure=disclosure)
 
 
 def _read_revision(tx: Tx, fact_id: str, number: int | None) -> tuple[Any, ...]:

@@ -22,6 +22,7 @@ from cortex.memory.background import backlog
 from cortex.memory.changes import derived_data
 from cortex.memory.learned.status import LearningStatus
 from cortex.memory.model import CurrentFacts, Unscrubbed
+from cortex.memory.subscriptions.readers import Subscriber, list_subscribers
 from cortex.memory.time_view import compute_effective_now
 from cortex.ops import fields
 from cortex.ops.activity.clients import list_clients
@@ -32,6 +33,7 @@ from cortex.ops.node.backup_status import BackupStatus, read_backup_status
 from cortex.ops.node_state import code_files
 from cortex.ops.operation import Access, Cli, Private, Remote, Request, Serving, Steps, Terminal, Tool, operation
 from cortex.ops.review.files import count_waiting
+from cortex.ops.subscriptions.state import SubscriptionState, list_states
 from cortex.ops.sync.hub_status import HubStatus, read_device_status
 from cortex.ops.verification import run_history
 from cortex.ops.verification.run_history import LastRun
@@ -179,6 +181,8 @@ class Status(Result, frozen=True, kw_only=True):
     review_waiting: Annotated[int, Meta(description="Items awaiting review in the current project.")] = 0
     review_pending: Annotated[int | None, Meta(description="Those of them that need a decision.")] = None
     resident_pid: Annotated[int | None, Meta(description="The id of the resident process (command line only).")] = None
+    subscriptions: list[SubscriptionState] = []
+    subscribers: Annotated[list[Subscriber], Meta(description="Those who keep copies of projects.")] = []
 
 
 class ReadStatus(Request[Status], frozen=True, kw_only=True):
@@ -237,6 +241,8 @@ async def read_figures(ctx: Context) -> Status:
             suggestion=model_advice.suggest_multilingual(tx, ctx),
             workspaces=code_files.measure_workspaces(ctx.settings),
             backup=read_backup_status(ctx.settings),
+            subscriptions=list_states(tx, ctx.settings),
+            subscribers=list_subscribers(tx),
             resident_pid=resident.find_pid(ctx.settings.home) if ctx.caller.face == "cli" else None,
         )
 

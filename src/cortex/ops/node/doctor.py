@@ -37,6 +37,7 @@ from cortex.ops.node_state.api_key_expiry import diagnose_expiry
 from cortex.ops.node_state.devices import diagnose_devices, diagnose_unseen_erasures
 from cortex.ops.node_state.offline_access import diagnose_offline_access
 from cortex.ops.operation import Access, Cli, Private, Remote, Request, Serving, Steps, Terminal, operation
+from cortex.ops.subscriptions.state import SubscriptionState, list_states
 from cortex.ops.sync.hub import diagnose_hub
 from cortex.ops.verification import run_history
 from cortex.ops.votes.quiet_month import can_confirm
@@ -121,6 +122,8 @@ async def doctor(ctx: Context, request: Diagnose) -> Diagnosis:
             checks.append(Check(name="API keys", ok=not expiry[1], found=expiry[0], hint=expiry[1]))
         if offline := await ctx.database.read(lambda tx: diagnose_offline_access(tx, ctx.settings, ctx.now())):
             checks.append(Check(name="sign-in", ok=True, found=offline[0], hint=offline[1], warning=True))
+        subscriptions = await ctx.database.read(lambda tx: list_states(tx, ctx.settings))
+        checks += [_check_subscription(state, ctx.now()) for state in subscriptions]
     if stat_or_none(ctx.settings.hub_file) is not None:
         finding, hint = await diagnose_hub(ctx)
         checks.append(Check(name="hub", ok=not hint, found=finding, hint=hint))
@@ -140,6 +143,16 @@ def _report_ok(name: str, finding: str) -> Check:
 
 def _report_problem(name: str, finding: str, hint: str) -> Check:
     return Check(name=name, ok=False, found=finding, hint=hint)
+
+
+def _check_subscription(state: SubscriptionState, now: str) -> Check:
+    finding = f"{state.name}: {state.describe(now)}"
+    if state.error is not None:
+        return _report_problem("subscription", finding, state.hint)
+    if state.is_old(now):
+        hint = "only a server or the resident process refreshes it; `cortex project subscribe` does so now"
+        return Check(name="subscription", ok=True, found=finding, hint=hint, warning=True)
+    return _report_ok("subscription", finding)
 
 
 def _warn_of_shared_file_system(path: Path) -> list[Check]:

@@ -11,6 +11,7 @@ from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
 from cortex.memory.review import waiting
 from cortex.memory.review.rows import RowReader
+from cortex.memory.sources import FactSource, hide_copies
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.search.learned import fetch_named
@@ -42,7 +43,11 @@ class ReviewFiles:
         await sources.link_new_facts(embeds=False)
         filters = Filters(projects=projects, reach=self.ctx.reach)
         open_reader = partial(RowReader, named=self.named, has_server=self.ctx.server is not None)
-        return await sources.read(filters, lambda files, now: read(open_reader(files, now)))
+
+        def read_own(files: list[FactSource], now: str) -> T:
+            return read(open_reader([FactSource(tx, hide_copies(tx, wide)) for tx, wide in files], now))
+
+        return await sources.read(filters, read_own)
 
 
 async def count_waiting(ctx: Context) -> waiting.CaseCounts:

@@ -1,7 +1,6 @@
 """The operations behind `cortex hub`: setting a hub, syncing with it, and showing the sync status."""
 
 import asyncio
-import re
 import ssl
 from contextlib import suppress
 from http import HTTPStatus
@@ -20,8 +19,10 @@ from cortex.memory import private_record
 from cortex.memory.admission import policy
 from cortex.memory.sources import has_private_user_project
 from cortex.memory.state_records import HUB_INFO, HubInfo, HubRule, clear_hub_records
+from cortex.memory.subscriptions.copies import list_copies
 from cortex.ops import fields
 from cortex.ops.client import responses
+from cortex.ops.client.addresses import check_api_key, check_url, read_ca
 from cortex.ops.context import Context
 from cortex.ops.node_state import device_policy, devices, hub_state
 from cortex.ops.node_state.api_key_expiry import expires_soon
@@ -35,9 +36,6 @@ from cortex.votes import log as votes_log
 
 PROBE_SECONDS = 5
 INFO_BYTES_MAX = 16 << 20
-
-_KEY = re.compile(r"[!-~]{1,256}")
-_CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]+-----END CERTIFICATE-----")
 
 
 class SetHub(Request[HubStatus], frozen=True, kw_only=True):
@@ -57,11 +55,7 @@ class SetHub(Request[HubStatus], frozen=True, kw_only=True):
     dry_run: Annotated[bool, Meta(description="Only show which projects would leave this machine.")] = False
 
     def check(self) -> None:
-        """Raise Invalid for an invalid URL, or for a CA without https."""
-        if http_post.parse_host(self.url) is None or "?" in self.url or "#" in self.url:
-            raise Invalid("invalid hub URL", "use a URL such as https://hub.example.org:8484")
-        if self.ca is not None and not self.url.lower().startswith("https:"):
-            raise Invalid("a CA cannot be used with a URL without TLS", "use a URL that starts with https://")
+        check_url(self.url, "hub", has_ca=self.ca is not None)
 
 
 @operation(
@@ -95,7 +89,12 @@ async def _connect(ctx: Context, request: SetHub, *, makes_private: bool) -> Hub
             "a database with reviewed projects cannot have a hub, because a device takes its hub's policy",
             "open them with `cortex project set '*' --admit open`, or make this server the other one's hub",
         )
-    ca = None if request.ca is None else await asyncio.to_thread(_read_ca, request.ca)
+    if any(ctx.settings.subscriptions_folder.glob("*.json")) or await ctx.database.read(list_copies):
+        raise Conflict(
+            "a database with subscriptions cannot have a hub, because a device gets its hub's copies",
+            "end them with `cortex project unsubscribe`, and subscribe on the hub",
+        )
+    ca = None if request.ca is None else await asyncio.to_thread(read_ca, request.ca)
     address = HubAddress(url=request.url.rstrip("/"), key=_choose_key(ctx, request), ca=ca)
     answer = await asyncio.to_thread(_fetch_hub_info, address)
     info = answer if isinstance(answer, HubInfo) else None
@@ -182,7 +181,7 @@ async def apply_hub_settings(ctx: Context) -> None:
     key = str(settings.hub_key)
     ca = None if settings.hub_ca is None else str(settings.hub_ca)
     with suppress(Unavailable):  # A damaged hub file is rewritten below.
-        if hub_file.read_address(settings) == HubAddress(url=url, key=key, ca=ca and _read_ca(ca)):
+        if hub_file.read_address(settings) == HubAddress(url=url, key=key, ca=ca and read_ca(ca)):
             return
     request = SetHub(url=url, key=key, ca=ca)
     request.check()
@@ -205,24 +204,10 @@ def _choose_key(ctx: Context, request: SetHub) -> str:
     # Use the configured key only for the owner. A remote caller could otherwise have it sent to any address.
     if key is None and ctx.caller.grant.key is None and ctx.settings.key is not None:
         key = str(ctx.settings.key)
-    if key is None or not _KEY.fullmatch(key.strip()):
-        raise Invalid(
-            "the hub needs an API key: pass --key or set CORTEX_KEY" if key is None else "the API key is malformed",
-            "create one on the hub with `cortex key create --name laptop --scopes write`",
-        )
-    return key.strip()
-
-
-def _read_ca(name: str) -> str:
-    """Read only the certificates from a PEM file, which may contain a private key too."""
-    try:
-        pem = b"\n".join(
-            _CERTIFICATE.findall(files.read_start(fields.parse_path(name), hub_file.CA_BYTES_MAX))
-        ).decode()
-        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=pem)
-    except (OSError, ValueError) as error:
-        raise Invalid(f"cannot read a certificate from the CA file ({error})", "pass a PEM file") from None
-    return pem
+    hint = "create one on the hub with `cortex key create --name laptop --scopes write`"
+    if key is None:
+        raise Invalid("the hub needs an API key: pass --key or set CORTEX_KEY", hint)
+    return check_api_key(key, hint)
 
 
 def _fetch_hub_info(address: HubAddress) -> HubInfo | Unavailable:

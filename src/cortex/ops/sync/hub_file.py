@@ -10,9 +10,8 @@ from cortex.base.system import files, folder_identity, machine, private_files
 from cortex.base.system.machine_id import read_machine_id
 from cortex.errors import Invalid, Unavailable
 from cortex.memory import private_record
+from cortex.ops.client.addresses import CA_BYTES_MAX
 from cortex.settings import Settings
-
-CA_BYTES_MAX = 1 << 20
 
 
 class HubAddress(Struct, frozen=True, kw_only=True):

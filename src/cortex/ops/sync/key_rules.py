@@ -4,13 +4,15 @@ from collections.abc import Iterable, Iterator
 
 from cortex.base import limits, times
 from cortex.base.sensitive import personal
+from cortex.base.subscribed_projects import PREFIX as SUBSCRIBED
+from cortex.base.subscribed_projects import is_subscribed_project
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import Corrupt, Forbidden, Invalid
 from cortex.ledger import checkpoint
 from cortex.ledger.exchange.messages import LogRange, WireLeaf, WireText
 from cortex.ledger.mark_entries import ADMITTED, ENTRY_KIND, POLICY_SET
-from cortex.memory import projects
+from cortex.memory import lookup, marks, projects
 from cortex.memory.admission import policy
 from cortex.memory.erasure import ADOPTING_ACTOR
 from cortex.memory.erasure_plan import plan_erasure
@@ -21,6 +23,8 @@ from cortex.ops.node_state import device_policy, devices
 from cortex.ops.node_state.device_policy import DeviceEntry
 from cortex.ops.permissions import Permissions
 from cortex.ops.sync import bulk_rules
+
+_PROJECT_IF_NOT_ERASED = f"{lookup.PROJECT_OF_FACT} AND f.erased_at IS NULL"
 
 
 def check_key(grant: Permissions) -> None:
@@ -42,7 +46,7 @@ def find_refusals(tx: Tx, ctx: Context, key_name: str, ranges: list[LogRange]) -
     refusals = {}
     for part in ranges:
         reviewed = dict(_find_reviewed(tx, ctx, part))
-        causes = reviewed | dict(_find_causes(tx, ctx, key_name, part))
+        causes = reviewed | dict(_find_causes(tx, ctx, key_name, part)) | dict(_find_changed_copies(tx, ctx, part))
         fingerprints = {position: devices.fingerprint_entry(part, position) for position in causes}
         refused = [position for position in causes if fingerprints[position] not in admitted]
         if not refused:
@@ -124,6 +128,26 @@ def _find_reviewed(tx: Tx, ctx: Context, part: LogRange) -> Iterator[tuple[int, 
             project = reviewed.find_among(list(plan_erasure(tx, [subject], EVERYWHERE, ctx.now()).erased))
         if project is not None:
             yield position, f"a device cannot change the reviewed project {project[:60]!r}"
+
+
+def _find_changed_copies(tx: Tx, ctx: Context, part: LogRange) -> Iterator[tuple[int, str]]:
+    """Find the changes to subscribed projects, which an older device does not refuse itself.
+
+    The device's own ended subscriptions have left entries too, but no text, and none about the hub's facts.
+    """
+    first_new = max(0, _read_size(tx, part) - part.start)
+    has_copies = query_value(tx, f"SELECT 1 FROM project WHERE name GLOB '{SUBSCRIBED}*'") is not None
+    for position, leaf in enumerate(part.leaves[first_new:], first_new):
+        names = [str(leaf.project)] if position in part.texts or leaf.kind == "rename" else []
+        if leaf.kind == "rename":
+            names.append(str(leaf.subject))
+        elif has_copies and leaf.kind != "origin":
+            is_marking = marks.is_mark(leaf.kind, leaf.subject) and leaf.digest is not None
+            fact_id = marks.read_fact_id(bytes.fromhex(leaf.digest or "")) if is_marking else leaf.subject
+            names.append(str(query_value(tx, _PROJECT_IF_NOT_ERASED, (fact_id,))))
+        copy = next(filter(is_subscribed_project, names), None)
+        if copy is not None and not _is_signed_by_this_node(ctx, part):
+            yield position, f"a device cannot change the subscribed project {copy[:80]!r}"
 
 
 def _is_admission(leaf: WireLeaf) -> bool:

@@ -140,6 +140,8 @@ async def export_facts(ctx: Context, request: ExportFacts) -> ExportReport:
 async def build_filters(ctx: Context, request: ExportFacts) -> lookup.Filters:
     names = fields.list_projects(ctx, request.project, every=request.all_projects or bool(request.project_prefix))
     filters = fields.narrow_filters(fields.filters(ctx, names, request.types, request.tags), request)
+    if request.all_projects and request.project_prefix is None:
+        filters = await ctx.database.read(partial(sources.hide_copies, filters=filters))
     # Omit other people's `user` facts, or an import would treat them as the owner's.
     if names is None and ctx.hides_user:
         filters = await ctx.database.read(partial(sources.hide_user, filters=filters))

@@ -1,0 +1,1 @@
+"""Subscriptions: read-only copies of other servers' projects, checked against their signed histories."""
