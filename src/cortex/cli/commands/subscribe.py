@@ -7,9 +7,10 @@ from msgspec import structs
 from cortex.cli import exit_codes, terminal
 from cortex.cli.click_classes import Globals
 from cortex.cli.commands.forget import can_prompt
+from cortex.cli.forwarding import admit_operation
 from cortex.cli.load_settings import load
 from cortex.cli.operation_command import OperationCommand
-from cortex.cli.run import admit_operation, call_operation, print_result
+from cortex.cli.run import call_operation, print_result
 from cortex.dispatch.invoke import decode
 from cortex.ops.subscriptions.operations import Subscribe, Unsubscribe
 

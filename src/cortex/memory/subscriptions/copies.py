@@ -112,7 +112,7 @@ def _build_revision(project: str, copied: CopiedFact) -> RevisionContent:
     meta = msgspec.json.encode(msgspec.json.decode(fact.text.meta or "{}") | labels)
     if len(meta) > limits.META_BYTES_MAX:  # A peer would refuse the entry. The proof still has all of `meta`.
         meta = msgspec.json.encode(labels)
-    values = fact.text._asdict() | {"meta": meta.decode(), "salt": copied.salt}
+    values: dict[str, Any] = fact.text._asdict() | {"meta": meta.decode(), "salt": copied.salt}
     return RevisionContent(id=copied.id, project=project, dated=True, **values)
 
 

@@ -146,7 +146,7 @@ def _report_problem(name: str, finding: str, hint: str) -> Check:
 
 
 def _check_subscription(state: SubscriptionState, now: str) -> Check:
-    finding = f"{state.name}: {state.describe(now)}"
+    finding = f"{state.name}: {state.describe(times.parse(now))}"
     if state.error is not None:
         return _report_problem("subscription", finding, state.hint)
     if state.is_old(now):

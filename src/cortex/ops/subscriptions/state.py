@@ -1,5 +1,6 @@
 """The state of this machine's subscriptions, as `status` and `doctor` report it."""
 
+from datetime import datetime
 from typing import Annotated
 
 from msgspec import Meta
@@ -35,10 +36,10 @@ class SubscriptionState(Result, frozen=True, kw_only=True):
     def is_old(self, now: str) -> bool:
         return self.refreshed_at is None or times.add_seconds(self.refreshed_at, seconds=OUTDATED_SECONDS) < now
 
-    def describe(self, now: str) -> str:
+    def describe(self, now: datetime) -> str:
         age = "never refreshed in full"
         if self.refreshed_at is not None:
-            age = f"refreshed {format_age(self.refreshed_at, times.parse(now))} ago"
+            age = f"refreshed {format_age(self.refreshed_at, now)} ago"
         problem = "" if self.error is None else f"; {'stopped' if self.stopped else 'failing'}: {self.error}"
         return f"{format_count(self.facts, 'fact')}, {age}{problem}"
 

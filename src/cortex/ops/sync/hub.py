@@ -89,7 +89,8 @@ async def _connect(ctx: Context, request: SetHub, *, makes_private: bool) -> Hub
             "a database with reviewed projects cannot have a hub, because a device takes its hub's policy",
             "open them with `cortex project set '*' --admit open`, or make this server the other one's hub",
         )
-    if any(ctx.settings.subscriptions_folder.glob("*.json")) or await ctx.database.read(list_copies):
+    copies = await ctx.database.read(list_copies)
+    if copies or any(ctx.settings.subscriptions_folder.glob("*.json")):
         raise Conflict(
             "a database with subscriptions cannot have a hub, because a device gets its hub's copies",
             "end them with `cortex project unsubscribe`, and subscribe on the hub",
