@@ -12,6 +12,7 @@ from cortex.memory.replication.validation import check_text
 from cortex.memory.subscriptions.feed import Feed, PublishedFact, split_hashes
 
 Breach = Literal["key_changed", "rolled_back", "rewritten"]
+_FAULT_HINT = "check the URL, or ask the publisher's operator"
 
 
 class HistoryBroken(Corrupt):
@@ -35,10 +36,14 @@ class KnownHistory(Struct, frozen=True):
 
 def extend_history(known: KnownHistory, reply: Feed) -> KnownHistory:
     """Return the history of a reply. Raises HistoryBroken unless the known key has signed it, and it has only grown."""
-    if checkpoint.parse_vkey(reply.key).public != checkpoint.parse_vkey(known.key).public:
+    try:
+        key = checkpoint.parse_vkey(reply.key)
+    except Invalid:
+        raise Invalid("the publisher's reply has an invalid key", _FAULT_HINT) from None
+    if key.public != checkpoint.parse_vkey(known.key).public:
         raise HistoryBroken("key_changed", "the publisher signs with another key")
-    if checkpoint.parse_vkey(reply.key).name not in reply.logs:
-        raise Invalid("the publisher's reply lacks the checkpoint of its own log")
+    if key.name not in reply.logs:
+        raise Invalid("the publisher's reply lacks the checkpoint of its own log", _FAULT_HINT)
     checkpoints = {origin: _verify_note(known, origin, log.note) for origin, log in reply.logs.items()}
     for origin, before in known.checkpoints.items():
         now = checkpoints.get(origin)
@@ -60,7 +65,7 @@ def _verify_note(known: KnownHistory, origin: str, note: str) -> Checkpoint:
     except CortexError:
         raise HistoryBroken("key_changed", "the publisher's key has not signed its checkpoint") from None
     if verified.size == 0:
-        raise Invalid("the publisher's reply has the checkpoint of an empty log")
+        raise Invalid("the publisher's reply has the checkpoint of an empty log", _FAULT_HINT)
     return verified
 
 

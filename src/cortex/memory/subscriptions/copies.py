@@ -18,7 +18,7 @@ from cortex.ledger.mark_entries import COPY_OUTDATED
 from cortex.memory import lookup, marks, projects
 from cortex.memory.changes import bulk_insert, facts
 from cortex.memory.model import PUBLISHER_KEY, RevisionContent
-from cortex.memory.subscriptions.feed import PublishedFact, split_hashes
+from cortex.memory.subscriptions.feed import LONG_FIELDS, PublishedFact, split_hashes
 from cortex.memory.subscriptions.origins import find_last_number
 
 _COLUMNS = "fact_id, project, remote_id, stamp, leaf, path, note, vkey, salt, meta"
@@ -85,7 +85,7 @@ def has_foreign_facts(tx: Tx, project: str) -> bool:
 
 
 def measure_bytes(tx: Tx, project: str) -> int:
-    size = "octet_length(r.content) + ifnull(octet_length(r.meta), 0)"
+    size = " + ".join(f"ifnull(octet_length(r.{name}), 0)" for name in LONG_FIELDS)
     return query_integer(tx, f"SELECT ifnull(sum({size}), 0) {_IN_PROJECT}", (project,))
 
 

@@ -27,6 +27,10 @@ REPLY_BYTES_MAX = 32 << 20
 LOGS_MAX = 2_000
 BUCKETS = 256
 AUTHOR_CHARS_MAX = 200
+# A checkpoint or a ledger entry. Each copied fact keeps one of both.
+PROOF_CHARS_MAX = 2_000
+# The fields of a fact that can be long.
+LONG_FIELDS = ("content", "meta", "tags", "key", "source", "thread")
 
 RemoteId = Annotated[str, Meta(pattern=r"\A[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}\Z")]
 Digest = Annotated[str, Meta(max_length=32)]
@@ -52,14 +56,17 @@ class PublishedFact(Result, frozen=True, kw_only=True):
     labels: PublisherLabels
     text: WireText
     origin: Origin
-    leaf: str
+    leaf: Annotated[str, Meta(max_length=PROOF_CHARS_MAX)]
     path: bytes
+
+    def measure_bytes(self) -> int:
+        return len("".join(getattr(self.text, name) or "" for name in LONG_FIELDS).encode())
 
 
 class PublishedLog(Result, frozen=True, kw_only=True):
     """A checkpoint, and the hashes that prove that it extends the one that the subscriber knows."""
 
-    note: str
+    note: Annotated[str, Meta(max_length=PROOF_CHARS_MAX)]
     consistency: bytes = b""
 
 

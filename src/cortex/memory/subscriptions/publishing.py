@@ -67,7 +67,7 @@ class Publication:
             if size > feed.PAGE_BYTES:
                 break
             fact = self._prove(fact_id, each)
-            size += sum(len(text.encode()) for text in (fact.text.content, fact.text.meta or "", fact.text.tags))
+            size += fact.measure_bytes()
             facts.append(fact)
         return self._build_feed({fact.origin for fact in facts}, facts=facts, absent=absent)
 

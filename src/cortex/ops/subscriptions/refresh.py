@@ -185,7 +185,7 @@ class Refresh:
             ctx.resource_guard.check(heavy=False, growing=True)
         if self._bytes is None:
             self._bytes = await ctx.database.read(partial(copies.measure_bytes, project=self.record.name))
-        self._bytes += sum(len((fact.text.content + (fact.text.meta or "")).encode()) for fact in sent)
+        self._bytes += sum(each.published.measure_bytes() for each in copied)
         if self._bytes > COPY_BYTES_MAX:
             raise TooLarge(
                 f"the copy would hold more than {COPY_BYTES_MAX >> 20:,} MiB of text",
