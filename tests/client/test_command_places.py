@@ -81,6 +81,8 @@ ADMINISTERS_SERVER = """
     cluster settle {id} --keep kept
     cluster check
     hub admit tablet
+    project subscribe {url} acme/old --key wrong
+    project unsubscribe subscribed:other/acme
 """
 # These are queries, or their results name the place.
 QUIET_ON_SERVER = """

@@ -73,6 +73,8 @@ from cortex.ops.search.hook_request import SelectHookFacts
 from cortex.ops.search.model import PullModel, ReadModelStatus
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
+from cortex.ops.subscriptions.operations import Subscribe, Unsubscribe
+from cortex.ops.subscriptions.publishing import ReadFeed
 from cortex.ops.sync.admit import AdmitEntries
 from cortex.ops.sync.hub import ReadHubInfo, ReadHubStatus, SetHub, SyncHub, UnsetHub
 from cortex.ops.sync.repair_clock import RepairClock
@@ -287,6 +289,9 @@ STEPS: list[Step] = [
     lambda s: UnsetHub(),
     lambda s: ReadHubInfo(),
     lambda s: SetProject(project="nothing/*", admit="open", yes=True),
+    lambda s: Subscribe(url="no URL", name="handbook"),
+    lambda s: Unsubscribe(source="subscribed:other/handbook"),
+    lambda s: ReadFeed(project="user"),
     lambda s: ListHubVerdicts(),
     lambda s: ListActivity(limit=5),
     lambda s: ListActivity(session="ffffffff"),

@@ -20,6 +20,9 @@ _NAMES_BY_REASON = {
     "It ends access, and no fact changes.": "key.revoke hub.unset people.remove",
     "It lets a person sign in, and no fact changes.": "people.allow",
     "It changes no fact. tests/model/admission covers reviewed projects.": "project.set",
+    "It changes only a copy of another server's project. See tests/subscriptions.": (
+        "project.subscribe project.unsubscribe"
+    ),
     "It needs etcd. Members exchange facts with the same code as a hub and its device.": (
         "cluster.init cluster.token cluster.join cluster.leave"
     ),

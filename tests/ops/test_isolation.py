@@ -61,6 +61,7 @@ from cortex.ops.search.embed import EmbedFacts
 from cortex.ops.search.hook_request import SelectHookFacts
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
+from cortex.ops.subscriptions.publishing import ReadFeed
 from cortex.ops.transfer.export import ExportFacts
 from cortex.ops.votes.ballots import CastVote, CastVotes, NewVote
 from cortex.ops.votes.fact_votes import ReadVotes
@@ -380,6 +381,7 @@ ASKED: dict[str, list[Request[Any]]] = {
     "project.set": [
         SetProject(project=name, admit="reviewed") for name in ("secret", "nowhere", "billing-us", "billing*", "*")
     ],
+    "project.feed": [ReadFeed(project=name) for name in ("secret", "nowhere")],
     "project.rename": [
         RenameProject(old=old, new=new)
         for old in ("secret", "nowhere", "billing-us", "billing-eu")

@@ -24,7 +24,7 @@ IN_REACH: dict[Scope, str] = {
         code.status workspace.list workspace.show workspace.verify
         vfs.read vfs.list vfs.history vfs.diff vfs.status
         code.facts episode.list pattern.list team.read transfer.count_imports transfer.read_followed
-        session.list session.show session.status session.diff session.preview key.info
+        session.list session.show session.status session.diff session.preview key.info project.feed
     """,
     "write": """
         fact.store fact.store_batch transfer.import transfer.end_documents fact.revise cluster.settle fact.retract
@@ -57,7 +57,7 @@ OF_THE_WHOLE: dict[Scope, str] = {
         vote_ledger.resubmit vote_ledger.export ledger.accept ledger.export node.backup node.reindex key.create
         people.list people.remove people.allow
         key.list key.revoke memory.embed model.pull vote_ledger.exports edge.invalidate cluster.init cluster.token
-        hub.admit node.repair_clock
+        hub.admit node.repair_clock project.subscribe project.unsubscribe
         cluster.join cluster.leave cluster.rejoin hub.set hub.unset private.enable private.share code.stop
     """,
 }

@@ -45,6 +45,7 @@ ADMIN = """
     cluster.leave cluster.rejoin hub.set hub.unset workspace.create workspace.delete workspace.import vfs.forget
     vfs.watch command.set command.unset code.stop private.enable private.share review.undo
     message.forget message.expire project.set
+    project.subscribe project.unsubscribe
 """
 NEEDED = dict.fromkeys(WRITE.split(), "write") | dict.fromkeys([*ADMIN.split(), *BULK], "admin")
 

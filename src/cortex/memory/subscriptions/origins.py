@@ -13,7 +13,7 @@ from cortex.memory import lookup
 from cortex.memory.model import Fact
 
 
-class FactOrigin(Result, frozen=True, kw_only=True):
+class PublishedOrigin(Result, frozen=True, kw_only=True):
     """The source of a fact in a subscribed project. `author` and `verdict` are the publisher's own statements."""
 
     publisher: Annotated[str, Meta(description="The server and its project.")]
@@ -30,11 +30,11 @@ class FactOrigin(Result, frozen=True, kw_only=True):
         return f"{self.publisher}, fact {self.id} by {self.author}{verdict}"
 
 
-def read_origin(tx: Tx, fact: Fact) -> FactOrigin | None:
+def read_origin(tx: Tx, fact: Fact) -> PublishedOrigin | None:
     labels = lookup.read_publisher_labels(fact.project, fact.meta)
     if labels is None:
         return None
-    origin = FactOrigin(
+    origin = PublishedOrigin(
         publisher=fact.project.removeprefix(PREFIX),
         id=str(labels.get("id")),
         author=str(labels.get("author")),

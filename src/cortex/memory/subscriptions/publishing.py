@@ -30,7 +30,7 @@ class _Published(NamedTuple):
     labels: PublisherLabels
 
 
-class Publication:
+class PublishedProject:
     """One project in one snapshot. `known` has the size of each log's checkpoint that the subscriber has verified."""
 
     def __init__(self, tx: Tx, key: NodeKey, project: str, known: Mapping[str, int], now: str) -> None:

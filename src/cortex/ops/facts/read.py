@@ -32,7 +32,7 @@ from cortex.memory.model import (
     Versions,
 )
 from cortex.memory.search import near_duplicates
-from cortex.memory.subscriptions.origins import FactOrigin, read_origin
+from cortex.memory.subscriptions.origins import PublishedOrigin, read_origin
 from cortex.memory.tally_sql import select_tally
 from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.memory.updates.reading import Source
@@ -95,7 +95,9 @@ class FactView(Fact, frozen=True, kw_only=True):
     admission: Annotated[
         str | None, Meta(description="In a reviewed project: who admitted it, or what a proposal waits for.")
     ] = None
-    origin: Annotated[FactOrigin | None, Meta(description="In a subscribed project: where it was published.")] = None
+    origin: Annotated[PublishedOrigin | None, Meta(description="In a subscribed project: where it was published.")] = (
+        None
+    )
 
 
 class ShowFact(Request[FactView], frozen=True, kw_only=True):

@@ -12,7 +12,7 @@ from cortex.ledger import chain, checkpoint_signing
 from cortex.memory import projects
 from cortex.memory.subscriptions import feed, readers
 from cortex.memory.subscriptions.feed import Feed
-from cortex.memory.subscriptions.publishing import Publication
+from cortex.memory.subscriptions.publishing import PublishedProject
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.operation import Access, Request, operation
@@ -78,7 +78,7 @@ async def read_feed(ctx: Context, request: ReadFeed) -> Feed:
         return key_name is not None and is_copying and readers.is_due(tx, project, key_name, now)
 
     def read(tx: Tx) -> Feed:
-        publication = Publication(tx, ctx.node_key, project, request.logs, now)
+        publication = PublishedProject(tx, ctx.node_key, project, request.logs, now)
         if request.facts_wanted:
             return publication.fetch(request.facts_wanted)
         return publication.compare(request.buckets)
