@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, ClassVar, Generic, Literal, Protocol, TypeVar,
 from msgspec import Struct
 
 from cortex.base.request_base import Order
+from cortex.base.subscribed_projects import ACTOR as SUBSCRIPTION_ACTOR
 from cortex.base.subscribed_projects import refuse_subscribed
 from cortex.base.system.invocation import report_target
 from cortex.db.connect import Tx, query_value
@@ -73,8 +74,6 @@ class Command(Struct, Generic[R], frozen=True, kw_only=True):
     """A fully specified change. Every command has an `actor` and `at`, the time when it was created."""
 
     order: ClassVar[Order]
-    # True only for a subscription's own commands.
-    changes_copies: ClassVar[bool] = False
 
     actor: str
     at: str
@@ -291,7 +290,7 @@ class _LedgerWriter:
             log = self._log = chain.LogAppender(state)
         log.begin(command.at, command.actor)
         result = command.apply(self._tx, log)
-        if not command.changes_copies:
+        if command.actor != SUBSCRIPTION_ACTOR:
             _refuse_changed_copies(log)
         if self._hub_key is not None:
             from cortex.ops.node_state import device_policy  # only a device needs it

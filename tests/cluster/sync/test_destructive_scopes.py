@@ -55,7 +55,8 @@ def test_every_change_is_classified() -> None:
 
     assert {operation.name: operation.scope for operation in changes} == NEEDED
     # An undo removes nothing. It needs `admin` because only a person decides. test_sync_users.py has messages.
-    others = ("review.undo", "message.forget", "message.expire")
+    # A device can neither subscribe nor change a copy.
+    others = ("review.undo", "message.forget", "message.expire", "project.subscribe", "project.unsubscribe")
     assert {one.name for one in changes if one.order == "gossip" and one.scope == "admin"} == {*BULK, *others}
 
 

@@ -1,10 +1,12 @@
 """`cortex project subscribe` and `unsubscribe` at the terminal, here in a connected clone."""
 
+import httpx2
 import pytest
 from tests.cli.argv import drive
 from tests.client.connected import ConnectedLaptop, laptop
 from tests.cluster.sync.sites import Site, Sites
 
+from cortex.base.subscribed_projects import ACTOR
 from cortex.cli import terminal
 
 __all__ = ["laptop"]
@@ -29,14 +31,14 @@ def test_script_needs_yes_and_subscribes_the_teams_server(laptop: ConnectedLapto
     code, out, err = drive(words)
 
     assert code == 1
-    assert "to be copied     1 fact" in out
-    assert "pass --yes" in err
+    assert b"to be copied     1 fact" in out
+    assert b"pass --yes" in err
     assert RULE not in laptop.acme.texts()
 
     code, out, _ = drive([*words, "--yes"])
 
     assert code == 0
-    assert "1 added" in out
+    assert b"1 added" in out
     assert RULE in laptop.acme.texts()
 
 
@@ -64,8 +66,18 @@ def test_failed_refresh_exits_with_1_and_shows_in_status(laptop: ConnectedLaptop
     code, out, _ = drive(build_words(publisher))
 
     assert code == 1
-    assert "failing: " in out
+    assert b"failing: " in out
     status = drive(["--db", str(laptop.acme.db), "status"])[1]
-    assert "/handbook: 1 fact, refreshed" in status
-    assert "failing: " in status
-    assert "keeps a copy of handbook" in drive(["--db", str(publisher.db), "status"])[1]
+    assert b"/handbook: 1 fact, refreshed" in status
+    assert b"failing: " in status
+    assert b"keeps a copy of handbook" in drive(["--db", str(publisher.db), "status"])[1]
+
+
+def test_no_caller_can_write_as_the_subscription(laptop: ConnectedLaptop) -> None:
+    headers = {"Authorization": f"Bearer {laptop.acme.make_key(name='forger')}", "Cortex-Agent": ACTOR}
+    fact = {"content": "Forged", "project": "subscribed:other/handbook"}
+
+    reply = httpx2.post(f"{laptop.acme.url}/v1/facts", json=fact, headers=headers)
+
+    assert reply.status_code == 400
+    assert "Forged" not in laptop.acme.texts()

@@ -3,11 +3,10 @@
 import re
 import ssl
 
+from cortex.base.limits import CA_BYTES_MAX
 from cortex.base.system import files, http_post
 from cortex.errors import Invalid
 from cortex.ops import fields
-
-CA_BYTES_MAX = 1 << 20
 
 _KEY = re.compile(r"[!-~]{1,256}")
 _CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]+-----END CERTIFICATE-----")

@@ -95,9 +95,7 @@ class FactView(Fact, frozen=True, kw_only=True):
     admission: Annotated[
         str | None, Meta(description="In a reviewed project: who admitted it, or what a proposal waits for.")
     ] = None
-    origin: Annotated[PublishedOrigin | None, Meta(description="In a subscribed project: where it was published.")] = (
-        None
-    )
+    origin: Annotated[PublishedOrigin | None, Meta(description="In a subscribed project: its publisher.")] = None
 
 
 class ShowFact(Request[FactView], frozen=True, kw_only=True):

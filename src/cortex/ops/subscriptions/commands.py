@@ -17,7 +17,6 @@ class CopyChanged(Command[None], frozen=True, kw_only=True, tag="copy_changed"):
     """The command that applies a publisher's changes to its copy."""
 
     order: ClassVar[Order] = "gossip"
-    changes_copies: ClassVar[bool] = True
 
     project: str
     stored: tuple[CopiedFact, ...] = ()
@@ -36,7 +35,6 @@ class CopyMarked(Command[None], frozen=True, kw_only=True, tag="copy_marked"):
     """The command that marks the facts of a copy as outdated since a time, or with None as up to date."""
 
     order: ClassVar[Order] = "gossip"
-    changes_copies: ClassVar[bool] = True
 
     project: str
     since: str | None

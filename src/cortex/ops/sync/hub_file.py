@@ -6,11 +6,11 @@ import json
 import msgspec
 from msgspec import Struct
 
+from cortex.base.limits import CA_BYTES_MAX
 from cortex.base.system import files, folder_identity, machine, private_files
 from cortex.base.system.machine_id import read_machine_id
 from cortex.errors import Invalid, Unavailable
 from cortex.memory import private_record
-from cortex.ops.client.addresses import CA_BYTES_MAX
 from cortex.settings import Settings
 
 
