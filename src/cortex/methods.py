@@ -82,7 +82,17 @@ from cortex.ops.ledger.ledger import (
     VerifyLedger,
 )
 from cortex.ops.ledger.verify_external import ExternalReport, VerifyExternal
-from cortex.ops.node.api_keys import ApiKey, ApiKeys, CreateKey, KeyInfo, ListKeys, NewApiKey, ReadKeyInfo, RevokeKey
+from cortex.ops.node.api_keys import (
+    ApiKey,
+    ApiKeys,
+    CreateKey,
+    KeyInfo,
+    ListKeys,
+    NewApiKey,
+    ReadKeyInfo,
+    RevokeKey,
+    UpdateKey,
+)
 from cortex.ops.node.database_file import (
     BackedUp,
     Backup,
@@ -1409,6 +1419,7 @@ class Methods:
         agent: str | None = None,
         per_minute: int | None = None,
         expires: str | None = None,
+        read_projects: list[str] | None = None,
     ) -> NewApiKey:
         """Create an API key and show it once.
 
@@ -1425,6 +1436,13 @@ class Methods:
     async def key_info(self) -> KeyInfo:
         """Show the permissions and expiry of your own API key."""
         return await self.call(ReadKeyInfo())
+
+    async def update_key(self, *, id: str, read_projects: list[str] | None = None, clear: bool | None = None) -> ApiKey:
+        """Replace the projects that an API key may only read.
+
+        The key keeps its secret. The change applies at once, also to the OAuth grants that came from the key.
+        """
+        return await self.call(UpdateKey(**_drop_unset(locals())))
 
     async def revoke_key(self, *, id: str) -> ApiKey:
         """Revoke an API key.
@@ -2692,6 +2710,7 @@ class SyncMethods:
     create_key = make_blocking(Methods.create_key)
     keys = make_blocking(Methods.keys)
     key_info = make_blocking(Methods.key_info)
+    update_key = make_blocking(Methods.update_key)
     revoke_key = make_blocking(Methods.revoke_key)
     people = make_blocking(Methods.people)
     remove_person = make_blocking(Methods.remove_person)

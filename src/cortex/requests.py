@@ -51,7 +51,7 @@ from cortex.ops.ledger.ledger import (
     VerifyLedger,
 )
 from cortex.ops.ledger.verify_external import VerifyExternal
-from cortex.ops.node.api_keys import CreateKey, ListKeys, ReadKeyInfo, RevokeKey
+from cortex.ops.node.api_keys import CreateKey, ListKeys, ReadKeyInfo, RevokeKey, UpdateKey
 from cortex.ops.node.database_file import Backup, InitNode, ReadStatus, Reindex
 from cortex.ops.node.doctor import Diagnose
 from cortex.ops.node.edge import InvalidateCache, ReadEdgeHealth, ReadEdgeMetrics
@@ -409,6 +409,7 @@ __all__ = [
     "UnsetHub",
     "UpdateFile",
     "UpdateFollowed",
+    "UpdateKey",
     "UpdateSession",
     "UpdateTeamMemory",
     "UseSession",

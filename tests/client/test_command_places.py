@@ -69,8 +69,9 @@ ADMINISTERS_SERVER = """
     ledger init
     ledger verify
     ledger export ledger.json
-    key create --name ci
+    key create --name ci --projects billing
     key list
+    key update ci --clear
     key revoke ci
     people list
     people remove ben

@@ -1,4 +1,4 @@
-"""A member of the last release cannot enforce the policy of reviewed projects, so the two never meet."""
+"""A member of the last release cannot enforce reviewed or read-only projects, so it never meets them."""
 
 import shutil
 import sys
@@ -17,6 +17,7 @@ pytestmark = [needs("etcd", sys.platform == "linux" and shutil.which("etcd")), p
 
 RELEASE = "2f9b56ae"
 REVIEWED = {"admit": "reviewed", "yes": True}
+MIXED_KEY = {"name": "dev", "scopes": ["write"], "projects": ["*"], "read_projects": ["handbook"]}
 
 
 def test_policy_waits_until_every_member_is_upgraded(tmp_path: Path) -> None:
@@ -32,6 +33,8 @@ def test_policy_waits_until_every_member_is_upgraded(tmp_path: Path) -> None:
             first.call("POST", "/v1/projects/work/policy", REVIEWED)
         with pytest.raises(CortexError, match=f"older Cortex.*{older.name}"):
             first.run("project", "set", "work", "--admit", "reviewed", "--yes")
+        with pytest.raises(CortexError, match=f"read-only projects.*older Cortex.*{older.name}"):
+            first.call("POST", "/v1/keys", MIXED_KEY)
 
         older.stop()
         older.environment = {}
@@ -40,15 +43,27 @@ def test_policy_waits_until_every_member_is_upgraded(tmp_path: Path) -> None:
         older.call("POST", "/v1/projects/work/policy", REVIEWED)
         wait_for("the policy", lambda: any(each["reviewed"] for each in first.call("GET", "/v1/projects")["projects"]))
 
+        def list_read_projects() -> list[list[str]]:
+            return [key["read_projects"] for key in older.call("GET", "/v1/keys")["keys"] if key["name"] == "dev"]
 
-def test_release_cannot_join_a_cluster_with_reviewed_projects(tmp_path: Path) -> None:
+        first.call("POST", "/v1/keys", MIXED_KEY)
+        wait_for("the key", lambda: list_read_projects() == [["handbook"]])
+        first.call("PATCH", "/v1/keys/dev", {"read_projects": ["wiki"]})
+        wait_for("the update", lambda: list_read_projects() == [["wiki"]])
+
+
+@pytest.mark.parametrize(
+    "command",
+    ["project set work --admit reviewed --yes", "key create --name dev --projects * --read-projects handbook"],
+)
+def test_release_cannot_join_a_cluster_whose_rules_it_would_ignore(tmp_path: Path, command: str) -> None:
     with ExitStack() as stack:
         cluster = LocalCluster(tmp_path, stack)
         first = cluster.create_node()
         older = cluster.create_node()
         older.environment = use_release(RELEASE)
         first.key = first.run("init")["api_key"]
-        first.run("project", "set", "work", "--admit", "reviewed", "--yes")
+        first.run(*command.split())
         token = first.run("cluster", "init", *first.member_options)["token"]
         first.start()
         first.wait_until_serving()

@@ -58,7 +58,7 @@ from cortex.ops.ledger.ledger import (
     VerifyLedger,
 )
 from cortex.ops.ledger.verify_external import VerifyExternal
-from cortex.ops.node.api_keys import CreateKey, ListKeys, ReadKeyInfo, RevokeKey
+from cortex.ops.node.api_keys import CreateKey, ListKeys, ReadKeyInfo, RevokeKey, UpdateKey
 from cortex.ops.node.database_file import Backup, InitNode, ReadStatus, Reindex
 from cortex.ops.node.doctor import Diagnose
 from cortex.ops.node.edge import InvalidateCache, ReadEdgeHealth, ReadEdgeMetrics
@@ -250,6 +250,8 @@ STEPS: list[Step] = [
     lambda s: CreateKey(name="phone"),
     lambda s: CreateKey(name="desk", scopes=["write", "all"]),
     lambda s: ListKeys(),
+    lambda s: CreateKey(name="laptop", projects=["shop"], read_projects=["wiki"]),
+    lambda s: UpdateKey(id="laptop", read_projects=["handbook"]),
     lambda s: RevokeKey(id="phone"),
     lambda s: RevokeKey(id="none"),
     lambda s: ListKeys(revoked=True),

@@ -17,7 +17,7 @@ _NAMES_BY_REASON = {
     "It only sends other operations' requests in a user's view. See tests/client.": (
         "user.add user.revise user.delete user.erase user.erase_messages user.learn_reply"
     ),
-    "It ends access, and no fact changes.": "key.revoke hub.unset people.remove",
+    "It ends access, and no fact changes.": "key.revoke key.update hub.unset people.remove",
     "It lets a person sign in, and no fact changes.": "people.allow",
     "It changes no fact. tests/model/admission covers reviewed projects.": "project.set",
     "It needs etcd. Members exchange facts with the same code as a hub and its device.": (

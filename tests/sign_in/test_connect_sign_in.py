@@ -243,9 +243,17 @@ def test_wait_for_the_browser_is_limited(ana, monkeypatch):
 
 def test_sign_in_without_a_connection_is_not_kept(ana, node):
     assert "nothing was changed" in ana.run("connect", node.url, "--sign-in", exit_code=1)
-    for mixed_scopes in ("acme/shop,handbook", "handbook,acme/shop"):
-        assert "one at a time" in ana.sign_in("--projects", mixed_scopes, exit_code=1)
+    assert "one at a time" in ana.sign_in("--projects", "handbook,acme/shop", exit_code=1)
     assert ana.list_token_files() == []
+
+
+def test_one_sign_in_writes_one_project_and_reads_another(ana):
+    assert "read-only in handbook," in ana.sign_in("--projects", "acme/shop,handbook")
+
+    assert len(ana.list_token_files()) == 1
+    ana.run("store", "Parcels leave at noon")
+    ana.run("list", "--project", "handbook")
+    assert "read-only for this sign-in" in ana.run("store", "Be kind", "--project", "handbook", exit_code=1)
 
 
 def test_server_cannot_connect_to_itself(ana, node, monkeypatch):

@@ -202,6 +202,38 @@ def test_rules_never_widen_each_other(flow_factory, fields, access):
     assert (granted["scope"], granted["projects"]) == access
 
 
+def store_in(flow, tokens, project):
+    return flow.http.post("/v1/facts", json={"content": "Be kind", "project": project}, headers=bearer(tokens))
+
+
+def test_weaker_rules_add_read_only_projects(flow_factory):
+    flow = flow_factory(oidc_rules="group:dev write acme/*, domain:acme.example read hr acme/wiki */handbook")
+    tokens = flow.sign_in()
+
+    assert flow.read_access(tokens).json()["read_projects"] == ["*/handbook", "hr"]
+    assert flow.http.get("/v1/facts?project=hr", headers=bearer(tokens)).status_code == 200
+    for project in ("hr", "bank/handbook"):
+        assert "read-only for this sign-in" in store_in(flow, tokens, project).text
+    for project in ("acme/wiki", "acme/handbook"):
+        assert store_in(flow, tokens, project).is_success
+
+
+def test_refresh_applies_changed_groups_to_read_only_projects(flow_factory, provider):
+    flow = flow_factory(oidc_rules="group:dev write acme/*, group:staff read hr, group:people write hr")
+    tokens = flow.sign_in()
+
+    for groups, read_projects, can_write in [
+        (["staff"], ["hr"], False),
+        (["staff", "people"], [], True),
+        ([], [], False),
+    ]:
+        provider.accounts["ana"]["groups"] = ["dev", *groups]
+        tokens = flow.refresh(tokens).json()
+
+        assert flow.read_access(tokens).json()["read_projects"] == read_projects
+        assert store_in(flow, tokens, "hr").is_success == can_write
+
+
 def test_a_client_gets_admin_only_if_it_asks(flow, provider):
     provider.account = "root"
     assert flow.sign_in(scope="")["scope"] == "read write"

@@ -619,7 +619,7 @@ def _ensure_fact_row(tx: Tx, fact_id: str, former_projects: dict[str, str]) -> s
 
 
 def _revoke_api_keys(tx: Tx) -> Iterator[CarriedChange]:
-    """Reapply API key revocations.
+    """Reapply API key revocations, and changes of their read-only projects.
 
     Revoked keys that the backup lacks are copied too, so that restoring a newer backup cannot reactivate them.
     """
@@ -634,5 +634,9 @@ def _revoke_api_keys(tx: Tx) -> Iterator[CarriedChange]:
     tx.execute(
         "UPDATE main.api_key AS n SET expires_at = o.expires_at FROM replaced.api_key AS o"
         " WHERE o.hash = n.hash AND o.expires_at < coalesce(n.expires_at, '~')"
+    )
+    tx.execute(
+        "UPDATE main.api_key AS n SET read_projects = o.read_projects, read_changes = o.read_changes"
+        " FROM replaced.api_key AS o WHERE o.hash = n.hash AND o.read_changes > n.read_changes"
     )
     return (CarriedChange("api_key", name, f"the API key {name} stays revoked") for (name,) in revoked)

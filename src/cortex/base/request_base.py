@@ -70,6 +70,13 @@ class Request(Struct, Generic[R_co], frozen=True, kw_only=True, forbid_unknown_f
         """Return the name that this request gives to its project, if it renames one."""
         return None
 
+    def list_targets(self, default_project: str) -> list[str]:
+        """List the projects that this request selects by name, rather than through a fact's id."""
+        names = self.list_projects()
+        if not names and has_project(self) and not (self.list_fact_ids() or self.spans_projects()):
+            return [default_project]
+        return [name or default_project for name in names]
+
 
 class Run(Protocol):
     """A function that runs any request and returns its response."""

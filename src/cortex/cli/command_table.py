@@ -81,6 +81,7 @@ OPERATION_COMMANDS: dict[str, str] = {
     "reindex": "cortex.ops.node.database_file",
     "key create": "cortex.ops.node.api_keys",
     "key list": "cortex.ops.node.api_keys",
+    "key update": "cortex.ops.node.api_keys",
     "key revoke": "cortex.ops.node.api_keys",
     "people list": "cortex.ops.node.people",
     "people remove": "cortex.ops.node.people",

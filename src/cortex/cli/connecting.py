@@ -303,17 +303,20 @@ def _read_environment_key(loaded: Loaded, url: str) -> str | None:
 
 
 async def _check_access(settings: Settings, connection: Connection) -> bool:
-    """Warn of an unencrypted connection and of a read-only key. Return whether the key may write."""
+    """Warn of an unencrypted connection and of a read-only key. Return whether it may write anywhere."""
     async with checks.open_client(settings, connection, connection.projects[0]) as client:
         can_write = await checks.can_write(client)
+        read_only = [name for name in connection.projects if (await checks.read_rights(client, name)).is_read_only]
     if client.warning is not None:
         terminal.note([f"warning: {client.warning}"])
-    if not can_write:
+    if read_only or not can_write:
         kind = "sign-in" if connection.is_sign_in else "API key"
-        terminal.note([f"warning: this {kind} is read-only, so nothing is uploaded, and new facts need --private"])
+        where = f" in {', '.join(read_only)}" if can_write else ""
+        warning = f"warning: this {kind} is read-only{where}, so nothing is uploaded, and new facts need --private"
+        terminal.note([terminal.one_line(warning)])
         if connection.is_sign_in:
             terminal.note([f"if you should be able to write, run `cortex connect {connection.url} --sign-in`"])
-    return can_write
+    return can_write and len(read_only) < len(connection.projects)
 
 
 async def _describe_rights(settings: Settings, connection: Connection) -> list[str]:

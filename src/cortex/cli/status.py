@@ -63,6 +63,7 @@ class ProjectSharing(Struct, kw_only=True):
     destination: Literal["local", "connection", "url", "hub", "node"] = "local"
     url: str | None = None
     server_facts: int | None = None
+    is_read_only: bool = False
     problem: str | None = None
     hidden_facts: int = 0
     connections: list[ShownConnection] = []
@@ -108,10 +109,11 @@ def _read_remote(settings: Settings) -> tuple[Status | CortexError | None, Proje
 
 def _count_on_server(settings: Settings, sharing: ProjectSharing) -> CortexError | None:
     require_own_process()  # the resident process does not have the caller's proxies and certificates
-    from cortex.client.server_checks import count_server_facts  # slow to import
+    from cortex.client.server_checks import count_server_facts, is_read_only  # slow to import
 
     try:
         sharing.server_facts = asyncio.run(count_server_facts(settings, sharing.project))
+        sharing.is_read_only = asyncio.run(is_read_only(settings, sharing.project))
     except CortexError as error:
         sharing.problem = str(error)
         return error
@@ -213,7 +215,8 @@ def _list_rows(sharing: ProjectSharing) -> Iterator[tuple[str, str]]:
     if sharing.problem is not None:
         yield "server", f"UNAVAILABLE: {sharing.problem}"
     elif sharing.server_facts is not None:
-        yield "server", f"{format_count(sharing.server_facts, 'fact')} in this project"
+        access = ", which you may only read" if sharing.is_read_only else ""
+        yield "server", f"{format_count(sharing.server_facts, 'fact')} in this project{access}"
     for connection in sharing.connections:
         person = f", signed in as {connection.person}" if connection.person else ""
         scope = ", with the scope admin" if connection.is_admin else ""

@@ -6,6 +6,7 @@ from contextlib import asynccontextmanager
 
 from cortex.base import times
 from cortex.client.client import Client
+from cortex.client.connecting.checks import read_rights
 from cortex.client.headers import find_sign_in
 from cortex.errors import CortexError, Unavailable
 from cortex.memory.project_access import ProjectAccess
@@ -43,6 +44,11 @@ async def count_server_facts(settings: Settings, project: str) -> int:
         return 0
 
 
+async def is_read_only(settings: Settings, project: str) -> bool:
+    async with _open_client(settings, project) as client:
+        return (await read_rights(client, project)).is_read_only
+
+
 async def check_server(settings: Settings, project: str) -> list[Check]:
     """Check the server's health, and the API key. `project` is a name or pattern that the server may learn."""
     name = f"server {settings.url}"
@@ -75,12 +81,15 @@ async def _check_key(client: Client) -> Check:
         await client.send_request(ListProjects())
         return Check(name=name, ok=True, found="accepted; this older server does not report its expiry", hint="")
     access = f"scope {key.scope} in {', '.join(key.projects or ['all projects'])}"
+    if key.read_projects:
+        access += f"; read-only in {', '.join(key.read_projects)}"
+    has_access = key.projects is None or ProjectAccess((*key.projects, *key.read_projects)).includes(client.project)
     if sign_in := find_sign_in(settings):
         finding = f"signed in as {key.person or 'the holder of an API key'}; {access}"
         hint = ""
         if sign_in.read_tokens().refresh_token is None:
             hint = f"it cannot be refreshed, so run `cortex connect {settings.url}` when it ends"
-        if key.projects and not ProjectAccess(tuple(key.projects)).includes(client.project):
+        if not has_access:
             hint = f"it has no access to {client.project!r}: run `cortex connect {settings.url}` there"
         return Check(name=f"sign-in to {settings.url}", ok=True, found=finding, hint=hint, warning=bool(hint))
     expiry = "never expires" if key.expires_at is None else f"expires at {key.expires_at[:19]}Z"
@@ -89,6 +98,6 @@ async def _check_key(client: Client) -> Check:
     if expires_soon(key.expires_at, times.now()):
         command = f"connect {settings.url} --key KEY" if settings.is_connection else "config set key KEY"
         hint = f"ask for a new API key, then run `cortex {command}`"
-    elif key.projects and not ProjectAccess(tuple(key.projects)).includes(client.project):
+    elif not has_access:
         hint = f"it has no access to the current project, {client.project!r}"
     return Check(name=name, ok=True, found=finding, hint=hint, warning=bool(hint))

@@ -12,6 +12,7 @@ from msgspec import Meta, Struct
 
 from cortex.base.project_patterns import match_globs, to_glob
 from cortex.base.request_base import PlaceName, Request
+from cortex.memory.project_access import MixedAccess
 
 R = TypeVar("R", bound=Struct)
 
@@ -56,6 +57,8 @@ class JobCaller(Struct, frozen=True, kw_only=True):
     may_register: bool = False
     # Patterns for the projects that the caller may access. None means all projects.
     projects: tuple[str, ...] | None = None
+    # Set only for a job that writes. Such a job cannot access the caller's read-only projects.
+    mixed: MixedAccess | None = None
     # The id of the caller's API key, and the agent bound to that key. The caller can choose `actor`, but not these.
     api_key: str | None = None
     key_agent: str | None = None
@@ -68,7 +71,12 @@ class JobCaller(Struct, frozen=True, kw_only=True):
         """A remote caller may read secrets files only if it is allowed to register any folder."""
         return self.folder is not None or self.may_register
 
+    def is_read_only(self, project: str) -> bool:
+        return self.mixed is not None and self.mixed.is_read_only(project)
+
     def can_access(self, project: str) -> bool:
+        if self.is_read_only(project):
+            return False
         return self.projects is None or match_globs(map(to_glob, self.projects), project)
 
 

@@ -22,7 +22,8 @@ from cortex.memory.state_records import HUB_INFO
 from cortex.ops import consistency, spelling
 from cortex.ops.context import Context
 from cortex.ops.operation import Operation, Request, decode_custom, encode_custom
-from cortex.ops.permissions import ACTING_KEY, ACTING_WRITER, Permissions
+from cortex.ops.permissions import ACTING_GRANT, ACTING_KEY, ACTING_WRITER, Permissions
+from cortex.settings.project_detection import check_name
 
 R = typing.TypeVar("R", bound=Struct)
 
@@ -36,6 +37,7 @@ async def invoke(ctx: Context, operation: Operation, request: Struct, *, decoded
     """
     result = "internal"
     acting = ACTING_KEY.set(ctx.caller.grant.key)
+    grant = ACTING_GRANT.set(ctx.caller.grant)
     writer = ACTING_WRITER.set(partial(ctx.caller.describe_writer, is_publishing=operation.access.publishes))
     try:
         ctx = confine(ctx)
@@ -67,6 +69,7 @@ async def invoke(ctx: Context, operation: Operation, request: Struct, *, decoded
         raise
     finally:
         ACTING_KEY.reset(acting)
+        ACTING_GRANT.reset(grant)
         ACTING_WRITER.reset(writer)
         metrics.OPERATIONS.labels(operation.name, ctx.caller.face, result).inc()
 
@@ -93,6 +96,10 @@ async def run_locally(ctx: Context, operation: Operation, request: Request[R]) -
         if not ctx.caller.grant.is_user_view:
             ctx, request = await spelling.respell_projects(ctx, request)
             ctx, request = await spelling.resolve_aliases(ctx, operation, request)
+    if operation.effect == "write" and ctx.caller.grant.mixed is not None:
+        # The journal refuses every change. This also stops a preview, a repeated store and the steps before a commit.
+        for project in request.list_targets(ctx.caller.project):
+            ctx.caller.grant.refuse_read_only(check_name(project))
     return await run_pipeline(LocalBackend(ctx), operation, request)
 
 

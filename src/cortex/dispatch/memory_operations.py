@@ -113,6 +113,7 @@ OPERATIONS: tuple[Operation, ...] = (
     api_keys.create,
     api_keys.list_keys,
     api_keys.read_key_info,
+    api_keys.update,
     api_keys.revoke,
     people.list_people,
     people.remove_person,

@@ -55,5 +55,5 @@ def refuse_default_project(caller: Caller) -> None:
 
 
 def _has_one_project(caller: Caller) -> bool:
-    patterns = caller.grant.reach.patterns
+    patterns = caller.grant.projects
     return patterns is not None and len(patterns) == 1 and "*" not in patterns[0]

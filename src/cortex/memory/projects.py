@@ -130,9 +130,16 @@ def rename(tx: Tx, log: "LogAppender", old: str, new: str) -> None:
 
 def would_change_access(tx: Tx, old: str, new: str) -> bool:
     """Check whether any API key has access to only one of two project names."""
-    rows = tx.execute("SELECT projects FROM api_key WHERE revoked_at IS NULL AND projects IS NOT NULL").fetchall()
-    reaches = (ProjectAccess(msgspec.json.decode(str(patterns), type=tuple[str, ...])) for (patterns,) in rows)
-    return any(reach.includes(old) != reach.includes(new) for reach in reaches)
+    # A hook reads a database without migrating it.
+    is_migrated = query_value(tx, "SELECT 1 FROM pragma_table_info('api_key') WHERE name = 'read_projects'")
+    read_projects = "read_projects" if is_migrated else "NULL"
+    query = f"SELECT projects, {read_projects} FROM api_key WHERE revoked_at IS NULL AND projects IS NOT NULL"
+    for row in tx.execute(query).fetchall():
+        lists = [msgspec.json.decode(str(text), type=list[str]) for text in row if text is not None]
+        reach = ProjectAccess(tuple(pattern for patterns in lists for pattern in patterns))
+        if reach.includes(old) != reach.includes(new):
+            return True
+    return False
 
 
 def may_be_reviewed(tx: Tx) -> bool:

@@ -21,7 +21,7 @@ from cortex.ops import clock_check
 from cortex.ops.node_state import hub_state
 from cortex.ops.node_state.api_key_records import KeysChanged
 from cortex.ops.node_state.removed_member import MemberRemoved, is_removed
-from cortex.ops.permissions import ACTING_KEY, ACTING_WRITER
+from cortex.ops.permissions import ACTING_GRANT, ACTING_KEY, ACTING_WRITER, Permissions
 from cortex.retrieval.index import full_text
 from cortex.settings import Settings
 from cortex.votes import apply
@@ -179,9 +179,10 @@ class LocalJournal:
     async def commit(self, command: Command[R]) -> R:
         report_target(self._settings)
         key_id = ACTING_KEY.get()
+        grant = ACTING_GRANT.get()
         describe_writer = ACTING_WRITER.get()
         result: R = await self._database.write_in_scope(
-            self._open_ledger_writer, lambda end: end.apply(command, key_id, describe_writer)
+            self._open_ledger_writer, lambda end: end.apply(command, key_id, grant, describe_writer)
         )
         self._committed()
         return result
@@ -275,7 +276,11 @@ class _LedgerWriter:
         self._spans: list[attribution.KeySpan] = []
 
     def apply(
-        self, command: Command[R], key_id: str | None, describe_writer: "Callable[[], ProjectWriter] | None"
+        self,
+        command: Command[R],
+        key_id: str | None,
+        grant: Permissions,
+        describe_writer: "Callable[[], ProjectWriter] | None",
     ) -> R:
         """Make the change and append its entries. `key_id` is the caller's API key, if it has one."""
         if self._hub_key is not None:
@@ -288,6 +293,8 @@ class _LedgerWriter:
             log = self._log = chain.LogAppender(state)
         log.begin(command.at, command.actor)
         result = command.apply(self._tx, log)
+        if grant.mixed is not None:
+            _refuse_read_only(log, grant)
         if self._hub_key is not None:
             from cortex.ops.node_state import device_policy  # only a device needs it
 
@@ -324,6 +331,15 @@ class _LedgerWriter:
 
             settle_own_entries(self._tx, state.id, self._log.opened.size)
         checkpoint_signing.seal_if_due(self._tx, state, self._key, leaves=leaves, seconds=seconds)
+
+
+def _refuse_read_only(log: chain.LogAppender, grant: Permissions) -> None:
+    """Judge a command by its ledger entries, so that no operation can change a project that the caller only reads."""
+    entries = log.list_command_entries()
+    former_names = [entry.subject for entry in entries if entry.kind == "rename"]
+    for project in dict.fromkeys([*former_names, *(entry.project for entry in entries)]):
+        if project is not None:
+            grant.refuse_read_only(project)
 
 
 def check_log_is_ours(log: Log, last: CheckpointState, key: NodeKey, events: tuple[Signed, ...] = ()) -> None:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Literal
 from cortex.base.user_projects import is_user_project
 from cortex.errors import Forbidden
 from cortex.memory.audience import name_person
-from cortex.memory.project_access import EVERYWHERE, ProjectAccess
+from cortex.memory.project_access import EVERYWHERE, MixedAccess, ProjectAccess
 from cortex.settings.project_detection import USER
 
 if TYPE_CHECKING:
@@ -55,6 +55,8 @@ class Permissions:
     key_name: str | None = None
     # Set for an access token. `key` is then the id of its grant, and `key_name` the name of the person or parent key.
     sign_in: SignIn | None = None
+    # Set if the caller may only read some projects. `reach` includes those, and is then always limited.
+    mixed: MixedAccess | None = None
 
     def __post_init__(self) -> None:
         if self.sign_in is not None:
@@ -97,12 +99,21 @@ class Permissions:
         return self.reach.patterns is None
 
     @property
+    def projects(self) -> tuple[str, ...] | None:
+        """The patterns of the projects in which the caller has its scope, or None for all."""
+        return self.reach.patterns if self.mixed is None else self.mixed.projects
+
+    @property
+    def read_projects(self) -> tuple[str, ...]:
+        return () if self.mixed is None else self.mixed.read_projects
+
+    @property
     def credential(self) -> str:
         """The caller's credential, as error messages name it."""
         return "this API key" if self.sign_in is None else "this sign-in"
 
     def advise_asking(self, access: str) -> str:
-        """Return a hint on how to get more access, such as "for all projects"."""
+        """Return a hint on how to get more access, such as "for all projects" or "to write there"."""
         if self.sign_in is None:
             return f"ask for an API key {access}"
         return f"sign in again {access}, if the server's admin allows you that"
@@ -131,6 +142,16 @@ class Permissions:
                 " `cortex connect` keeps them on their own machine; for a rule of the whole team, name its project",
             )
         raise Forbidden(f"{self.credential} has no access to the project {name!r}", self.reached)
+
+    def may_write(self, project: str) -> bool:
+        """Check whether the caller may change a project that it can access."""
+        return self.allows("write") and not (self.mixed is not None and self.mixed.is_read_only(project))
+
+    def refuse_read_only(self, project: str) -> None:
+        if self.mixed is not None and self.mixed.is_read_only(project):
+            raise Forbidden(
+                f"the project {project!r} is read-only for {self.credential}", self.advise_asking("to write there")
+            )
 
     def check_agent(self, name: str, *, signed: bool = False) -> None:
         """Raise Forbidden if the caller may not act as this agent.
@@ -167,6 +188,8 @@ EVERYTHING = Permissions()
 # The id of the API key of the running operation. `invoke` sets it and the journal records it, so operations need not
 # pass it on.
 ACTING_KEY: ContextVar[str | None] = ContextVar("acting_key", default=None)
+# The permissions of that caller. The journal rolls back a command that changes one of its read-only projects.
+ACTING_GRANT: ContextVar[Permissions] = ContextVar("acting_grant", default=EVERYTHING)
 # Describes the caller of the running operation, for the guard of reviewed projects. It is None for the work that a
 # process does by itself.
 ACTING_WRITER: "ContextVar[Callable[[], ProjectWriter] | None]" = ContextVar("acting_writer", default=None)

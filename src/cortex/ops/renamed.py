@@ -6,7 +6,7 @@ from typing import TypeVar
 
 from msgspec import Struct
 
-from cortex.base.request_base import Request, has_project, replace_projects
+from cortex.base.request_base import Request, replace_projects
 from cortex.errors import Conflict, Forbidden
 from cortex.ops.context import Caller
 from cortex.ops.operation import Operation
@@ -20,7 +20,7 @@ def redirect_request(
     """Replace the aliases in `present` by the names that they lead to, if the caller may access those."""
     reach = caller.grant.reach
     visible = {old: new for old, new in present.items() if reach.includes(new)}
-    for name in _list_targets(caller, request):
+    for name in request.list_targets(caller.project):
         if name in visible and (operation.steps.removes or request.get_new_project_name()):
             raise Conflict(
                 f"nothing was changed: the project {name!r} was renamed to {visible[name]!r}",
@@ -41,11 +41,3 @@ def refuse_recreating(caller: Caller, alias: str, present: str) -> None:
             f"the project {alias!r} was renamed, and {caller.grant.credential} has no access to its new name",
             caller.grant.advise_asking("for the new name"),
         )
-
-
-def _list_targets(caller: Caller, request: Request[Struct]) -> list[str]:
-    """List the projects that a request selects by name, rather than through a fact's id."""
-    names = request.list_projects()
-    if not names and has_project(request) and not (request.list_fact_ids() or request.spans_projects()):
-        return [caller.project]
-    return [name or caller.project for name in names]

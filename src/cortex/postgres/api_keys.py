@@ -10,7 +10,7 @@ from cortex.base.system import forks
 from cortex.db.connect import Tx
 from cortex.ops.journal import OutcomeUnknown
 from cortex.ops.node.api_key_cache import ApiKeyAccess, build_permissions
-from cortex.ops.node.api_keys import COLUMNS, decode_key_row
+from cortex.ops.node.api_keys import BASE_COLUMNS, decode_key_row
 from cortex.ops.node_state.api_key_records import VALID
 from cortex.ops.permissions import Permissions
 from cortex.postgres.connections import Connections, describe_error, translate_errors
@@ -19,15 +19,16 @@ from cortex.postgres.transactions import LOCK_HOLD_SECONDS
 from cortex.postgres.working_copy import WorkingCopy
 
 _LOCK = int.from_bytes(b"ctx_keys")
-_ALL_COLUMNS = f"{COLUMNS}, hash"
+_ALL_COLUMNS = f"{BASE_COLUMNS}, hash"
 _COPY = f"INSERT INTO api_key ({_ALL_COLUMNS}) VALUES (?{', ?' * _ALL_COLUMNS.count(',')})"
 _SAVE = (
     f"INSERT INTO cortex.api_key ({_ALL_COLUMNS}) VALUES (%s{', %s' * _ALL_COLUMNS.count(',')})"
     " ON CONFLICT (id) DO UPDATE SET revoked_at = excluded.revoked_at"
 )
 _FIND = (
-    f"SELECT {COLUMNS}, ARRAY(SELECT lower(agent) FROM cortex.api_key WHERE k.agent IS NULL AND agent IS NOT NULL"
-    " AND revoked_at IS NULL) FROM cortex.api_key AS k WHERE hash = %s AND revoked_at IS NULL"
+    f"SELECT {BASE_COLUMNS}, NULL, ARRAY(SELECT lower(agent) FROM cortex.api_key WHERE k.agent IS NULL"
+    " AND agent IS NOT NULL AND revoked_at IS NULL) FROM cortex.api_key AS k"
+    " WHERE hash = %s AND revoked_at IS NULL"
 )
 
 

@@ -31,7 +31,7 @@ from cortex.ops.context import Caller, Context
 from cortex.ops.erasure.retention import ExpiredMessages, ExpireMessages
 from cortex.ops.facts.read import ShowFact
 from cortex.ops.journal import LocalJournal
-from cortex.ops.node.api_keys import ReadKeyInfo, describe_permissions
+from cortex.ops.node.api_keys import CreateKey, ReadKeyInfo, describe_permissions
 from cortex.ops.operation import Operation
 from cortex.ops.permissions import ACTING_KEY
 from cortex.ops.search.recall import Recall
@@ -175,6 +175,8 @@ class PostgresStore:
     async def _manage_keys(self, caller: Caller, operation: Operation, request: Request[Any]) -> Any:
         if isinstance(request, ReadKeyInfo):  # any key may ask for this, so it must not take the lock
             return describe_permissions(caller.grant)
+        if isinstance(request, CreateKey) and request.read_projects:
+            raise Invalid("an API key on PostgreSQL cannot have read-only projects", "create a separate `read` key")
         with api_keys.edit_keys(self.connections) as copy:
             return await operation.run(self._create_context(caller, copy), request)
 

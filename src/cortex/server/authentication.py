@@ -145,7 +145,7 @@ def _choose_project(admitted: ApiKeyAccess, requested: str, default: str) -> str
     sign_in = admitted.grant.sign_in
     if sign_in is not None and sign_in.project is not None:
         return sign_in.project
-    patterns = admitted.grant.reach.patterns
+    patterns = admitted.grant.projects
     if patterns is not None and len(patterns) == 1 and "*" not in patterns[0]:
         return patterns[0]
     return default

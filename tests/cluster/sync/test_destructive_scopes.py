@@ -38,7 +38,8 @@ WRITE = """
     team.link team.update transfer.update_followed
 """
 ADMIN = """
-    node.init node.reindex memory.embed edge.invalidate key.create key.revoke vote.resolve agent.add agent.trust
+    node.init node.reindex memory.embed edge.invalidate key.create key.revoke
+    key.update vote.resolve agent.add agent.trust
     agent.revoke agent.key agent.rotate admin.lock admin.unlock admin.rotate policy.set policy.confirm_clock
     vote_ledger.init vote_ledger.resubmit vote_ledger.export ledger.export cluster.init cluster.token cluster.join
     hub.admit node.repair_clock people.remove people.allow

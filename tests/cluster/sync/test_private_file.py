@@ -77,7 +77,7 @@ def test_every_operation_is_routed_or_known_to_be_shared() -> None:
         for one in OPERATIONS
         if not (one.private.route or one.private.reads_sources or one.steps.removes == "erase" or one.access.for_user)
     } == shared_only
-    not_facts = {"key.revoke", "cluster.settle", "command.results"}  # their `id` is not a fact's
+    not_facts = {"key.revoke", "key.update", "cluster.settle", "command.results"}  # their `id` is not a fact's
     refusing_private = {"team.read", "team.update"}  # they refuse `user`, the only private project
     published = {"transfer.read_followed", "transfer.update_followed"}  # only shared documents are published
     others = {"memory.candidates", "fact.dismissals", "project.set", "activity.list", "ledger.verify_external"}

@@ -22,7 +22,7 @@ def render_keys(result: ApiKeys, screen: Screen) -> Iterator[str]:
         yield "No API keys. To create one, run `cortex key create --name NAME`."
 
 
-def render_revoked_key(key: ApiKey, screen: Screen) -> Iterator[str]:
+def render_changed_key(key: ApiKey, screen: Screen) -> Iterator[str]:
     yield _format_key(key)
     yield from format_confirmations(key.confirmed)
 
@@ -37,6 +37,8 @@ def format_confirmations(members: dict[str, bool]) -> Iterator[str]:
 def _format_key(key: ApiKey) -> str:
     parts = [one_line(key.name), ", ".join(key.scopes)]
     parts.append("all projects" if key.projects is None else f"projects {one_line(', '.join(key.projects))}")
+    if key.read_projects:
+        parts.append(f"read-only {one_line(', '.join(key.read_projects))}")
     if key.agent is not None:
         parts.append(f"as {key.agent}")
     if key.per_minute is not None:

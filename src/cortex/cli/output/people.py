@@ -35,5 +35,7 @@ def render_removed_person(person: RemovedPerson, screen: Screen) -> Iterator[str
 
 def _format_grant(grant: ClientGrant) -> str:
     projects = "all projects" if grant.projects is None else f"projects {one_line(', '.join(grant.projects))}"
+    if grant.read_projects:
+        projects += f"  read-only {one_line(', '.join(grant.read_projects))}"
     use = "never used" if grant.last_used_at is None else f"last used {grant.last_used_at[:19]}Z"
     return f"  {one_line(grant.client)}  {grant.scope}  {projects}  {use}  {grant.id}"

@@ -162,7 +162,7 @@ RENDERERS: dict[type[Struct], Callable[[Any, Screen], Iterable[str]]] = {
     Rejoined: conflicts.render_rejoined,
     NewApiKey: api_keys.render_new_key,
     ApiKeys: api_keys.render_keys,
-    ApiKey: api_keys.render_revoked_key,
+    ApiKey: api_keys.render_changed_key,
     People: people.render_people,
     Person: people.render_person,
     RemovedPerson: people.render_removed_person,

@@ -136,6 +136,10 @@ async def check_key(settings: Settings, connection: Connection) -> Connection:
     async with open_client(settings, connection, connection.projects[0]) as client:
         for pattern in connection.projects:
             await client.send_request(ListFacts(project=pattern, limit=1))
+            # An admin's sign-in only reads the projects in which the person has `write`, so those need another.
+            is_admin_sign_in = connection.is_sign_in and connection.scope == "admin"
+            if is_admin_sign_in and (await read_rights(client, pattern)).is_read_only:
+                raise Forbidden(f"this sign-in has the scope admin, which you do not have in {pattern!r}")
     return connection
 
 

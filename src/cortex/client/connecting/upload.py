@@ -107,8 +107,9 @@ class ProjectUpload:
         return self._report(facts, [name for name in self._list_awaited() if name not in private])
 
     async def _prepare(self, approved: Mapping[str, str] | None, *, uploads: bool) -> None:
-        self._approved = approved if uploads else {}
         rights = await checks.read_rights(self._client, self._client.project)
+        uploads = uploads and not rights.is_read_only
+        self._approved = approved if uploads else {}
         self._is_contributor = rights.is_contributor
         self._may_publish = rights.may_publish
         self._handovers = await self._ctx.database.read(

@@ -15,9 +15,11 @@ from cortex.votes import events
 from cortex.votes.events import AgentRegistered, Ballot, LogRestored, Signed
 
 FORMAT_VERSION: Literal[1] = 1
-# The version of the commands that this node can apply. Version 2 adds the policy of reviewed projects.
-COMMANDS_VERSION = 2
+# The version of the commands that this node can apply. Version 2 adds the policy of reviewed projects, and version 3
+# the read-only projects of API keys.
+COMMANDS_VERSION = 3
 POLICY_VERSION = 2
+READ_PROJECTS_VERSION = 3
 BATCH_COMMANDS_MAX = 256
 BATCH_BYTES_MAX = 1 << 20
 

@@ -28,6 +28,7 @@ from cortex.memory.admission.policy import PolicyChanged
 from cortex.ops import journal
 from cortex.ops.context import Context
 from cortex.ops.journal import Command, LocalJournal, NeedsClusterOrder, Proposal
+from cortex.ops.node_state.api_key_records import KeysChanged
 
 POLL_SECONDS = 0.1
 RETRY_SECONDS = 0.05
@@ -191,15 +192,23 @@ class ClusterJournal:
         return batches.encode_command(tx, proposal.command), proposal.answer
 
     def _check_versions(self, command: object) -> None:
-        """Refuse a policy that a member cannot apply. It would stop voting, and still accept facts without review."""
+        """Refuse a change that a member cannot apply. It would stop voting, and still accept the refused facts."""
         follower = self._follower
-        if follower is None or not isinstance(command, PolicyChanged):
+        if follower is None:
+            return
+        if isinstance(command, PolicyChanged):
+            action = "change the policy"
+            needed = batches.POLICY_VERSION
+        elif isinstance(command, KeysChanged) and any(key.uses_read_projects for key in command.keys):
+            action = "give an API key read-only projects"
+            needed = batches.READ_PROJECTS_VERSION
+        else:
             return
         versions = {node: report.v for node, report in follower.reports.items()}
         others = sorted(set(follower.members()) - {self._node})
-        if older := [node for node in others if versions.get(node, 0) < batches.POLICY_VERSION]:
+        if older := [node for node in others if versions.get(node, 0) < needed]:
             raise Conflict(
-                f"cannot change the policy: these members run an older Cortex, or have never run: {', '.join(older)}",
+                f"cannot {action}: these members run an older Cortex, or have never run: {', '.join(older)}",
                 "upgrade and start them, or remove them from the cluster",
             )
 
@@ -282,7 +291,8 @@ class ClusterJournal:
     async def _share_api_keys(self, follower: OrderFollower) -> None:
         while True:
             if follower.is_current:
-                with suppress(Unavailable):  # The cluster status reports the reason.
+                # The cluster status reports an outage. A conflict ends when the older members are upgraded.
+                with suppress(Unavailable, Conflict):
                     return await lifecycle.share_api_keys(self._ctx.database, self)
             await asyncio.sleep(RETRY_SECONDS)
 

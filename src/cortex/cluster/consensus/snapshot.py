@@ -21,6 +21,11 @@ from cortex.votes import log as logs
 # The tables derived from the log. Installing a snapshot replaces these, extends vote_ledger and merges the rest.
 _DERIVED = ("vote_log", "vote_tree", "vote_agent", "vote_key", "vote_current", "vote_tally", "vote_judged")
 _TABLES = (*_DERIVED, "vote_ledger", "vote_merkle_roots", "api_key", "admission_policy")
+# An older member would ignore a key's read-only projects, so such keys travel in a table that it does not read.
+_SEPARATE_KEYS = """
+CREATE TABLE mixed_api_key AS SELECT * FROM api_key WHERE read_projects IS NOT NULL AND revoked_at IS NULL;
+DELETE FROM api_key WHERE id IN (SELECT id FROM mixed_api_key)"""
+_JOIN_KEYS = "CREATE TEMP VIEW api_key AS SELECT * FROM main.api_key UNION ALL SELECT * FROM main.mixed_api_key"
 
 
 async def write_snapshot(ctx: Context, path: Path) -> None:
@@ -51,6 +56,7 @@ def _write(tx: Tx, path: Path) -> None:
         for table in _TABLES:
             target.execute(str(query_value(tx, "SELECT sql FROM sqlite_schema WHERE name = ?", (table,))))
             _copy_rows(tx, target, table)
+        target.execute(_SEPARATE_KEYS)
         target.execute("CREATE TABLE position (json BLOB)")
         target.execute("INSERT INTO position VALUES (?)", (msgspec.json.encode(read_position(tx)),))
         target.execute("COMMIT")
@@ -72,6 +78,8 @@ def _install(tx: Tx, path: Path, epoch: str | None, *, discard: bool) -> bool:
             _copy_rows(source, tx, table)
         _copy_rows(source, tx, "vote_ledger", f"id > {common}")
         _copy_rows(source, tx, "vote_merkle_roots", f"vote_end_id > {common}")
+        if source.table_exists("main", "mixed_api_key"):
+            source.execute(_JOIN_KEYS)
         keys = api_key_records.read_records(source)
         api_key_records.KeysChanged(keys).apply(tx)
         _install_policy(tx, source, is_joining=epoch is None)

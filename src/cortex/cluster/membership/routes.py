@@ -10,7 +10,7 @@ from typing import BinaryIO
 import msgspec
 
 from cortex.cluster.consensus import shared_keys, snapshot
-from cortex.cluster.consensus.batches import POLICY_VERSION
+from cortex.cluster.consensus.batches import POLICY_VERSION, READ_PROJECTS_VERSION
 from cortex.cluster.etcd import members
 from cortex.cluster.membership import addresses, discovery, joining, leaving, tables, tokens
 from cortex.cluster.membership.member import ClusterMember
@@ -18,6 +18,7 @@ from cortex.cluster.membership.messages import Heartbeat, JoinAnswer, JoinReques
 from cortex.cluster.membership.roster import MEMBERS_MAX, Roster, RosterEntry
 from cortex.errors import Conflict, Invalid, NotFound, Unavailable
 from cortex.memory.admission import policy
+from cortex.ops.node_state.api_key_records import read_records
 
 # The topics used while joining. A token or cluster.secret authenticates them, instead of a certificate.
 JOIN_TOPICS = (discovery.TOPIC, "join-check", "join-snapshot", "join")
@@ -55,6 +56,7 @@ class MemberRoutes:
             return await self._report_membership(body)
         request = decode_message(body, JoinRequest)
         has_reviewed = await self._ctx.database.read(policy.has_reviewed)
+        api_keys = await self._ctx.database.read(read_records)
         peers = self._peers
         joiner = hashlib.sha256(f"{request.entry.id} {request.attempt}".encode()).hexdigest()
         has_secret = self._listed and hmac.compare_digest(request.secret, self._listed.derive_join_secret(peers.own.id))
@@ -68,6 +70,11 @@ class MemberRoutes:
         if has_reviewed and request.commands_version < POLICY_VERSION:
             raise Conflict(
                 "this cluster has reviewed projects, which an older Cortex cannot enforce", "upgrade this node"
+            )
+        if request.commands_version < READ_PROJECTS_VERSION and any(key.uses_read_projects for key in api_keys):
+            raise Conflict(
+                "this cluster has API keys with read-only projects, which an older Cortex cannot enforce",
+                "upgrade this node",
             )
         if topic == "join-check":
             return msgspec.json.encode(peers.roster)

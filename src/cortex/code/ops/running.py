@@ -80,6 +80,8 @@ async def run_jobs(ctx: Context, work: Callable[[Callable[[Job[Any]], Any]], T])
 
     def run(job: Job[Any]) -> Any:
         sender = structs.replace(caller, environ=_read_environment()) if job.needs_environment else caller
+        if job.writes:
+            sender = structs.replace(sender, mixed=ctx.caller.grant.mixed)
         return client.run(job, caller=sender, progress=ctx.progress, is_cancelled=cancelled.is_set)
 
     try:

@@ -6,6 +6,8 @@ from contextlib import contextmanager, nullcontext
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
 
+from msgspec import structs
+
 from cortex.code.context import JobContext
 from cortex.code.index.view import IndexedTree
 from cortex.code.jobs import TreeJob, WorkspaceJob
@@ -16,7 +18,7 @@ from cortex.code.work_file import translate_errors
 from cortex.code.workspaces import registry
 from cortex.code.workspaces.locating import TreeLocation, is_too_wide, locate_folder, may_hold_source
 from cortex.code.workspaces.workspace import Workspace
-from cortex.errors import Invalid, NotFound
+from cortex.errors import Forbidden, Invalid, NotFound
 from cortex.git import paths
 from cortex.git.git_layout import real_path
 from cortex.settings import project_detection
@@ -113,7 +115,19 @@ def find_target(ctx: JobContext, job: WorkspaceJob[Any]) -> JobTarget:
 
 
 def choose_record(ctx: JobContext, records: list[WorkspaceRecord], name: str | None) -> WorkspaceRecord:
-    visible = [record for record in reversed(records) if ctx.caller.can_access(record.project)]
+    record = _find_record(ctx, records, name)
+    if ctx.caller.is_read_only(record.project):
+        raise Forbidden(
+            f"cannot change the workspace {record.name}: the project {record.project!r} is read-only for you",
+            "name another workspace, or ask the server's admin for write access",
+        )
+    return record
+
+
+def _find_record(ctx: JobContext, records: list[WorkspaceRecord], name: str | None) -> WorkspaceRecord:
+    """Find a workspace that the caller may read, so that reads and writes get the same default."""
+    reader = structs.replace(ctx.caller, mixed=None)
+    visible = [record for record in reversed(records) if reader.can_access(record.project)]
     if name is None:
         for record in sorted(visible, key=lambda record: record.adopted):
             if not registry.is_elsewhere(ctx.settings.folder, record):

@@ -95,6 +95,7 @@ class FollowedRecord(Result, frozen=True, kw_only=True):
     stamp: str
     may_publish: Annotated[bool, Meta(description="Whether the caller may bring the documents up to date.")]
     is_contributor: Annotated[bool, Meta(description="Whether the caller's facts become proposals.")] = False
+    is_read_only: Annotated[bool, Meta(description="Whether the caller may only read the project.")] = False
     entries: list[FollowedEntry] = []
     documents: list[PublishedDocument] = []
 
@@ -120,7 +121,7 @@ class ReadFollowed(Request[FollowedRecord], frozen=True, kw_only=True):
 async def read_followed(ctx: Context, request: ReadFollowed) -> FollowedRecord:
     """Show the record of a project's followed documents. Cortex calls this to keep them up to date from a clone."""
     project = fields.project_name(ctx, request.project)
-    may_write = ctx.caller.grant.allows("write")
+    may_write = ctx.caller.grant.may_write(project)
     is_publisher = may_write and await may_publish(ctx, project)
     is_proposer = may_write and await find_proposer(ctx) is not None
 
@@ -132,6 +133,7 @@ async def read_followed(ctx: Context, request: ReadFollowed) -> FollowedRecord:
             stamp=team.stamp_followed(tx, project),
             may_publish=is_publisher,
             is_contributor=is_proposer and policy.is_reviewed(tx, project),
+            is_read_only=not may_write,
             entries=[
                 FollowedEntry(id=key, micros=micros, is_followed=is_on) for key, (micros, is_on) in entries.items()
             ],

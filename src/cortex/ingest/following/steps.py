@@ -98,8 +98,9 @@ async def _refresh(
     left = await asyncio.to_thread(check.list_changed_sources, call.settings, projects)
     left = [source for source in left if grant.reach.includes(source.project)]
     unfinished = []
-    may_import = left and may_wait and grant.allows("write")
-    if may_import and (due := await asyncio.to_thread(check.select_due, call.settings, left, call.folder)):
+    writable = [source for source in left if grant.may_write(source.project)]
+    may_import = writable and may_wait
+    if may_import and (due := await asyncio.to_thread(check.select_due, call.settings, writable, call.folder)):
         from cortex.ingest.following import refresh
 
         unfinished = await refresh.refresh_sources(call.access, due, REFRESH_SECONDS, is_for_hook=is_for_hook)

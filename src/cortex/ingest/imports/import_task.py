@@ -218,6 +218,7 @@ class ImportTask:
         project = self.choose_project(item)
         if project != self.project and project not in self.projects:
             self.refuse_connected(project)
+            self.ctx.caller.grant.refuse_read_only(project)
         if project == USER != self.project and not self.request.all_projects:
             # Facts in `user` appear in every project, so a file cannot choose that project by itself.
             raise Invalid(

@@ -20,6 +20,7 @@ from cortex.ops.context import Context
 from cortex.ops.facts.authors import require_own_text
 from cortex.ops.facts.copying import MoveFact, continue_fact
 from cortex.ops.facts.write import choose_version, resolve_id
+from cortex.ops.facts.write_guard import require_writable
 from cortex.ops.operation import Access, Private, Serving, operation
 
 
@@ -73,6 +74,7 @@ async def _move_and_erase(ctx: Context, request: MoveFact, project: str) -> Stor
     def check_authors(tx: Tx) -> None:
         leaving = [] if is_moved else histories.collect_ids(tx, [fact_id])
         require_own_text(tx, ctx.caller.grant.erases_only_for, [*sources, *leaving])
+        require_writable(tx, ctx.caller.grant, sources)
 
     await ctx.database.read(check_authors)
     if is_moved:

@@ -28,6 +28,7 @@ from cortex.ops.facts.authors import require_own_text
 from cortex.ops.facts.commands import Erased
 from cortex.ops.facts.read import FactHistory, ReadHistory
 from cortex.ops.facts.write import ForgetFact
+from cortex.ops.facts.write_guard import require_writable
 from cortex.ops.operation import Request
 from cortex.settings import Settings
 
@@ -112,6 +113,7 @@ class LocalStore(Struct, eq=False):
         patterns = find_citing_patterns(tx, plan.erased, reach)
         # Refuse before anything changes. Each transaction checks again, since a colleague may write meanwhile.
         require_own_text(tx, self.ctx.caller.grant.erases_only_for, [*plan.erased, *patterns])
+        require_writable(tx, self.ctx.caller.grant, [*plan.erased, *patterns, *plan.shadowed])
         if has_reviewed(tx):
             from cortex.memory.admission.guard import require_erasable  # most databases have only open projects
 

@@ -19,7 +19,7 @@ from cortex.ops.context import Context
 from cortex.ops.facts import replacing
 from cortex.ops.journal import Command
 from cortex.ops.operation import Order
-from cortex.ops.permissions import ACTING_WRITER
+from cortex.ops.permissions import ACTING_GRANT, ACTING_WRITER, EVERYTHING
 from cortex.ops.votes.ballots import CountedVote, CountedVotes
 
 _HAS_VERIFIED_REVISION = "EXISTS (SELECT 1 FROM vote_tally WHERE fact = r.fact_id AND verdict = 'verified')"
@@ -70,11 +70,13 @@ async def admit_verified(ctx: Context) -> list[str]:
     commands = await ctx.database.read(lambda tx: _plan_admissions(tx, compute_effective_now(tx, ctx.now())))
     admitted = []
     acting = ACTING_WRITER.set(lambda: ctx.caller.describe_writer()._replace(is_counting_votes=True))
+    grant = ACTING_GRANT.set(EVERYTHING)  # a vote in one project can change the weights in another
     try:
         for command in commands:
             with suppress(Conflict, NotFound):  # another request has changed it first
                 admitted.append((await ctx.journal.commit(command)).id)
     finally:
+        ACTING_GRANT.reset(grant)
         ACTING_WRITER.reset(acting)
     return admitted
 

@@ -88,6 +88,9 @@ class SetProject(Request[ProjectPolicy], frozen=True, kw_only=True):
         if self.publishers and self.admit == "open":
             raise Invalid("an open project has no publishers: every write key may publish", "leave them out")
 
+    def list_targets(self, default_project: str) -> list[str]:
+        return [self.project]
+
     def list_projects(self) -> list[str | None]:
         # A pattern may cover more than a connection binds, so the current project chooses the server.
         return [None if "*" in self.project else self.project]
@@ -128,6 +131,12 @@ async def set_project(ctx: Context, request: SetProject) -> ProjectPolicy:
     pattern = check_name(request.project)
     # Only a wildcard of the caller's own patterns can match a `*`, so this covers every name that `pattern` matches.
     ctx.caller.grant.check_project(pattern)
+    mixed = ctx.caller.grant.mixed
+    if "*" in pattern and mixed is not None and not mixed.is_additive:
+        raise Forbidden(
+            f"cannot set the policy of {pattern!r}: it may match a project that is read-only for this API key",
+            "set it for one project at a time",
+        )
     is_own_laptop = ctx.caller.grant.is_owner and ctx.settings.has_connections and not await is_database_shared(ctx)
     if is_own_laptop and request.admit == "reviewed":
         raise Invalid(

@@ -175,6 +175,7 @@ async def rename(ctx: Context, request: RenameProject) -> RenamedProject:
         new = existing
     for name in (old, new):
         ctx.caller.grant.check_project(name)
+        ctx.caller.grant.refuse_read_only(name)
     refuse_secrets.check_identifier("new name", new, "choose another name")
     move_workspaces = await asyncio.to_thread(code_files.load_workspace_mover, ctx.settings)  # may refuse
     is_deleted = await ctx.database.read(lambda tx: find_number(tx, new) is not None and not has_facts(tx, new))

@@ -18,6 +18,7 @@ from cortex.ops.facts.selection import (
     describe_unselected,
     select_ids,
 )
+from cortex.ops.facts.write_guard import require_writable
 from cortex.ops.journal import Command
 from cortex.ops.operation import Cli, Order, Private, Request, Steps
 
@@ -73,6 +74,7 @@ async def retract_many(ctx: Context, request: RetractFacts) -> RetractedFacts:
     Shows a preview first. The facts keep their history.
     """
     ids = await select_ids(ctx, request, believed_only=True)
+    await ctx.database.read(lambda tx: require_writable(tx, ctx.caller.grant, ids))
     _, digest, newest, note, _ = await confirm_selection(ctx, request, ids)
     note = f"{note} {await describe_unselected(ctx, request, ids, believed_only=True)}".strip()
     if request.yes:

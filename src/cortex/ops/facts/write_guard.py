@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from functools import partial
 from typing import TypeVar
 
-from msgspec import structs
+from msgspec import json, structs
 
 from cortex.base import limits, times
 from cortex.db.connect import Tx, query_value
@@ -16,6 +16,7 @@ from cortex.ops.context import Context
 from cortex.ops.journal import Command
 from cortex.ops.node_state import hub_state
 from cortex.ops.node_state.api_key_records import has_key_holders
+from cortex.ops.permissions import Permissions
 from cortex.settings import Settings
 
 F = TypeVar("F", bound=ChangedFact)
@@ -54,6 +55,19 @@ async def may_publish(ctx: Context, project: str) -> bool:
     if not await has_reviewed_projects(ctx):
         return True
     return await ctx.database.read(partial(ctx.caller.describe_writer().may_publish, project=project))
+
+
+def require_writable(tx: Tx, grant: Permissions, fact_ids: Iterable[str]) -> None:
+    """Refuse facts of read-only projects. A change that takes several commits calls this before the first."""
+    if grant.mixed is None:
+        return
+    rows = tx.execute(
+        "SELECT DISTINCT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id"
+        " WHERE f.id IN (SELECT value FROM json_each(?))",
+        (json.encode(list(fact_ids)).decode(),),
+    )
+    for (project,) in rows.fetchall():
+        grant.refuse_read_only(str(project))
 
 
 async def require_publisher(ctx: Context, project: str) -> None:

@@ -7,12 +7,14 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
+from msgspec import structs
+
 from cortex.base import limits, times
 from cortex.base.system import server_state
 from cortex.db.connect import Tx
 from cortex.db.database import Database
 from cortex.errors import CortexError, RateLimited, Unauthenticated, Unavailable
-from cortex.memory.project_access import EVERYWHERE, ProjectAccess
+from cortex.memory.project_access import EVERYWHERE, MixedAccess, ProjectAccess
 from cortex.ops.node import api_keys
 from cortex.ops.node_state.api_key_expiry import has_expired
 from cortex.ops.node_state.api_key_records import list_key_agents
@@ -221,13 +223,19 @@ def _read_token_access(tx: Tx, hashed: bytes, audience: str | None) -> list[ApiK
         expires_at=min(expires_at, widest.expires_at or expires_at),
         sign_in=SignIn(*details),
     )
+    if permissions.mixed is not None and permissions.person_id is not None:
+        permissions = replace(permissions, mixed=structs.replace(permissions.mixed, is_additive=True))
     return [replace(matches[0], grant=permissions)]
 
 
 def build_permissions(key: api_keys.ApiKey, taken: frozenset[str]) -> Permissions:
+    mixed = None
+    if key.projects is not None and key.read_projects:
+        mixed = MixedAccess(tuple(key.projects), tuple(key.read_projects))
     return Permissions(
         scope=key.scopes[-1],
-        reach=EVERYWHERE if key.projects is None else ProjectAccess(tuple(key.projects)),
+        reach=EVERYWHERE if key.projects is None else ProjectAccess((*key.projects, *key.read_projects)),
+        mixed=mixed,
         agent=key.agent,
         key=key.id,
         taken=taken,

@@ -23,7 +23,14 @@ from cortex.ops.journal import Proposal
 from cortex.ops.node import disk_reserve
 from cortex.ops.node_state import grants, hub_state
 from cortex.ops.node_state.api_key_expiry import has_expired, parse_expiry
-from cortex.ops.node_state.api_key_records import IS_API_KEY, VALID, ApiKeyRecord, KeysChanged, read_records
+from cortex.ops.node_state.api_key_records import (
+    IS_API_KEY,
+    VALID,
+    ApiKeyRecord,
+    KeysChanged,
+    encode_patterns,
+    read_records,
+)
 from cortex.ops.operation import Access, Cli, Request, Serving, Steps, Terminal, operation
 from cortex.ops.permissions import SCOPES, Permissions, Scope
 
@@ -35,6 +42,11 @@ _PREFIX = "ctx_"
 
 
 _decode_patterns = msgspec.json.Decoder(tuple[str, ...]).decode
+
+ReadProjects = Annotated[
+    list[str],
+    Meta(description="Patterns of the projects that it may only read.", max_length=KEY_PATTERNS_MAX),
+]
 
 
 class ApiKey(Result, frozen=True, kw_only=True):
@@ -52,9 +64,10 @@ class ApiKey(Result, frozen=True, kw_only=True):
     last_used_at: Annotated[str | None, Meta(description="The time of last use, accurate to a minute.")]
     expires_at: Annotated[str | None, Meta(description="The key is refused from this time on; null for never.")] = None
     expired: bool = False
+    read_projects: ReadProjects = []
     confirmed: Annotated[
         dict[str, bool],
-        Meta(description="After creating or revoking a key in a cluster: which members have confirmed it."),
+        Meta(description="After a change of a key in a cluster: which members have confirmed it."),
     ] = {}
 
 
@@ -98,6 +111,7 @@ class CreateKey(Request[NewApiKey], frozen=True, kw_only=True):
         ]
         | None
     ) = None
+    read_projects: ReadProjects = []
 
     def check(self) -> None:
         """Raise Invalid for an unknown scope, or a pattern that no project name can match."""
@@ -108,12 +122,26 @@ class CreateKey(Request[NewApiKey], frozen=True, kw_only=True):
         patterns = _split_commas(self.projects)
         if self.projects and not patterns:  # `--projects "$UNSET"` must not give access to every project
             raise Invalid("`projects` names no project", "pass a project or pattern, or leave it out to allow all")
-        for pattern in patterns:
-            fields.check_name("a pattern", pattern)
-            if len(pattern) > limits.NAME_CHARS_MAX:
-                raise Invalid(
-                    f"a project pattern is too long: {len(pattern)} characters", f"use at most {limits.NAME_CHARS_MAX}"
-                )
+        _check_patterns(patterns)
+        _check_read_projects(self.read_projects)
+        if self.read_projects and not patterns:
+            raise Invalid("`read_projects` needs `projects`", "name the key's other projects, or pass '*' for all")
+
+
+def _check_read_projects(texts: list[str]) -> None:
+    patterns = _split_commas(texts)
+    if texts and not patterns:  # `--read-projects "$UNSET"` must not leave a project writable
+        raise Invalid("`read_projects` names no project", "pass a project or pattern")
+    _check_patterns(patterns)
+
+
+def _check_patterns(patterns: list[str]) -> None:
+    for pattern in patterns:
+        fields.check_name("a pattern", pattern)
+        if len(pattern) > limits.NAME_CHARS_MAX:
+            raise Invalid(
+                f"a project pattern is too long: {len(pattern)} characters", f"use at most {limits.NAME_CHARS_MAX}"
+            )
 
 
 @operation(
@@ -143,7 +171,7 @@ async def create(ctx: Context, request: CreateKey) -> NewApiKey:
 
 def _warn_of_prompts(tx: Tx, key: ApiKey) -> list[str]:
     """Warn of the sessions that hooks saved with their prompts, while nobody else could read the database."""
-    reach = ProjectAccess(None if key.projects is None else tuple(key.projects))
+    reach = ProjectAccess(None if key.projects is None else (*key.projects, *key.read_projects))
     rows: Any = tx.execute(
         "SELECT p.name, r.fact_id, r.content, r.meta -> '$.asked' IS NOT NULL FROM revision AS r"
         f" JOIN project AS p ON p.id = r.project_id WHERE {kept_sessions.IS_SAVED_SESSION} AND r.content IS NOT NULL"
@@ -192,6 +220,7 @@ def generate_key(ctx: Context, request: CreateKey) -> tuple[NewApiKey, bytes]:
         name=request.name,
         scopes=list(SCOPES[: highest + 1]),
         projects=_split_commas(request.projects) or None,
+        read_projects=_split_commas(request.read_projects),
         agent=request.agent,
         per_minute=request.per_minute,
         created_at=now,
@@ -225,9 +254,9 @@ def decide_creation(tx: Tx, key: ApiKey, hashed: bytes) -> KeysChanged:
     same_name = [old for old in read_records(tx, key.name) if old.name == key.name and old.revoked_at is None]
     if not all(has_expired(old.expires_at, key.created_at) for old in same_name):
         raise Conflict(f"an API key named {key.name!r} already exists", "revoke it first, or choose another name")
-    projects = None if key.projects is None else msgspec.json.encode(key.projects).decode()
-    grant = (key.scopes[-1], projects, key.agent, key.per_minute)
+    grant = (key.scopes[-1], encode_patterns(key.projects), key.agent, key.per_minute)
     record = ApiKeyRecord(key.id, key.name, hashed, *grant, key.created_at, key.created_by, None, key.expires_at)
+    record = structs.replace(record, read_projects=encode_patterns(key.read_projects))
     return KeysChanged((*(structs.replace(old, revoked_at=key.created_at) for old in same_name), record))
 
 
@@ -274,6 +303,7 @@ class KeyInfo(Result, frozen=True, kw_only=True):
     agent: str | None
     expires_at: str | None
     person: Annotated[str | None, Meta(description="The person who signed in; null for an API key.")] = None
+    read_projects: ReadProjects = []
 
 
 class ReadKeyInfo(Request[KeyInfo], frozen=True, kw_only=True):
@@ -295,9 +325,64 @@ async def read_key_info(ctx: Context, request: ReadKeyInfo) -> KeyInfo:
 
 
 def describe_permissions(grant: Permissions) -> KeyInfo:
-    projects = None if grant.reach.patterns is None else list(grant.reach.patterns)
-    person = None if grant.person_id is None else grant.key_name
-    return KeyInfo(scope=grant.scope, projects=projects, agent=grant.agent, expires_at=grant.expires_at, person=person)
+    return KeyInfo(
+        scope=grant.scope,
+        projects=None if grant.projects is None else list(grant.projects),
+        agent=grant.agent,
+        expires_at=grant.expires_at,
+        person=None if grant.person_id is None else grant.key_name,
+        read_projects=list(grant.read_projects),
+    )
+
+
+class UpdateKey(Request[ApiKey], frozen=True, kw_only=True):
+    """Change the read-only projects of an API key."""
+
+    id: Annotated[str, Meta(description="The key's id or name.", min_length=1, max_length=limits.NAME_CHARS_MAX)]
+    read_projects: ReadProjects = []
+    clear: Annotated[bool, Meta(description="Remove all read-only patterns.")] = False
+
+    def check(self) -> None:
+        _check_read_projects(self.read_projects)
+        if bool(self.read_projects) == self.clear:
+            raise Invalid("exactly one of `read_projects` and `clear` is required", "pass one of them")
+
+
+@operation(
+    "key.update",
+    effect="write",
+    runs_on="server",
+    order="consensus",
+    file="needed",
+    method="update_key",
+    positional=(),
+    cli=(Cli("key update ID"),),
+    http=("PATCH /v1/keys/{id}",),
+    example={"id": "ci", "read_projects": ["handbook"]},
+    access=Access(scope="admin", allows_tokens=False),
+)
+async def update(ctx: Context, request: UpdateKey) -> ApiKey:
+    """Replace the projects that an API key may only read.
+
+    The key keeps its secret. The change applies at once, also to the OAuth grants that came from the key.
+    """
+    patterns = encode_patterns(_split_commas(request.read_projects))
+
+    def decide(tx: Tx) -> Proposal[ApiKey]:
+        named = [key for key in read_records(tx, request.id) if key.revoked_at is None]
+        if not named or query_integer(tx, "SELECT count(*) FROM oauth_grant WHERE id = ?", (request.id,)):
+            raise NotFound(f"unknown API key {request.id[:60]!r}", "`cortex key list` shows them")
+        if any(key.projects is None for key in named):
+            raise Conflict(
+                f"the API key {request.id!r} already reads all projects",
+                "to make some of them read-only, create a key with --projects '*' and --read-projects",
+            )
+        updated = tuple(
+            structs.replace(key, read_projects=patterns, read_changes=key.read_changes + 1) for key in named
+        )
+        return Proposal(KeysChanged(updated), lambda tx, applied: _read_key(tx, named[-1].id, ctx.now()))
+
+    return await _add_confirmations(ctx, await ctx.journal.commit_events(decide))
 
 
 class RevokeKey(Request[ApiKey], frozen=True, kw_only=True):
@@ -342,11 +427,8 @@ async def revoke(ctx: Context, request: RevokeKey) -> ApiKey:
             raise NotFound(f"unknown API key {request.id[:60]!r}", "`cortex key list` shows them")
         # Each database that joined a cluster may have brought a key of this name. Revoke them all.
         revoked = tuple(structs.replace(key, revoked_at=at) for key in named if key.revoked_at is None)
-        query = f"SELECT {COLUMNS} FROM api_key WHERE id = ?"
         shown = (revoked or named)[-1].id
-        return Proposal(
-            KeysChanged(revoked), lambda tx, applied: decode_key_row(tx.execute(query, (shown,)).fetchone(), at)
-        )
+        return Proposal(KeysChanged(revoked), lambda tx, applied: _read_key(tx, shown, at))
 
     async with disk_reserve.use_reserve(ctx.database.path):
         # Grants are local, while keys may go through a cluster. A grant that begins in between is refused with its key.
@@ -356,18 +438,27 @@ async def revoke(ctx: Context, request: RevokeKey) -> ApiKey:
     return await _add_confirmations(ctx, key)
 
 
-COLUMNS = "id, name, scope, projects, agent, per_minute, created_at, created_by, revoked_at, last_used_at, expires_at"
+# The columns that PostgreSQL has too.
+BASE_COLUMNS = (
+    "id, name, scope, projects, agent, per_minute, created_at, created_by, revoked_at, last_used_at, expires_at"
+)
+COLUMNS = f"{BASE_COLUMNS}, read_projects"
+
+
+def _read_key(tx: Tx, key_id: str, now: str) -> ApiKey:
+    return decode_key_row(tx.execute(f"SELECT {COLUMNS} FROM api_key WHERE id = ?", (key_id,)).fetchone(), now)
 
 
 def decode_key_row(row: Any, now: str | None = None) -> ApiKey:
     """Convert a row of COLUMNS to a key. Expiry is judged at `now`, which defaults to the current time."""
     key_id, name, scope, projects, agent, per_minute, *rest = row
-    created_at, created_by, revoked_at, last_used_at, expires_at = rest
+    created_at, created_by, revoked_at, last_used_at, expires_at, read_projects = rest
     return ApiKey(
         id=key_id,
         name=name,
         scopes=[known for known in SCOPES if SCOPES.index(known) <= SCOPES.index(scope)],
         projects=None if projects is None else list(_decode_patterns(projects)),
+        read_projects=list(_decode_patterns(read_projects or "[]")),
         agent=agent,
         per_minute=per_minute,
         created_at=created_at,

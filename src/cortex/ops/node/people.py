@@ -29,6 +29,7 @@ class ClientGrant(Result, frozen=True, kw_only=True):
     client: Annotated[str, Meta(description="The name that the client chose for itself.")]
     scope: Scope
     projects: Annotated[list[str] | None, Meta(description="Patterns of the projects it may access; null for all.")]
+    read_projects: Annotated[list[str], Meta(description="Patterns of the projects that it may only read.")] = []
     created_at: str
     last_used_at: Annotated[str | None, Meta(description="The time of last use, accurate to a minute.")]
 
@@ -200,7 +201,8 @@ def _read_grants(tx: Tx, person_id: str | None, now: str) -> list[ClientGrant]:
     """Read the open grants of a person or, for None, of all valid API keys. The newest comes first."""
     rows: Any = tx.execute(
         "SELECT json_object('id', id, 'holder', k.name, 'client', g.client_name, 'scope', k.scope, 'projects',"
-        " json(k.projects), 'created_at', k.created_at, 'last_used_at', k.last_used_at)"
+        " json(k.projects), 'created_at', k.created_at, 'last_used_at', k.last_used_at, 'read_projects',"
+        " json(coalesce((SELECT read_projects FROM api_key WHERE id = g.parent_key), k.read_projects, '[]')))"
         " FROM oauth_grant AS g JOIN api_key AS k USING (id)"
         " WHERE g.person_id IS ? AND k.revoked_at IS NULL AND g.ends_at > ?"
         f" AND (g.parent_key IS NULL OR EXISTS (SELECT 1 FROM api_key WHERE id = g.parent_key AND {VALID}))"

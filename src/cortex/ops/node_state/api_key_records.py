@@ -1,8 +1,9 @@
 """The API key records that cluster members share, and the command that creates and revokes keys."""
 
+from collections.abc import Sequence
 from typing import Any
 
-from msgspec import Struct, structs
+from msgspec import Struct, json, structs
 
 from cortex.base import times
 from cortex.db.connect import Tx
@@ -19,7 +20,8 @@ class ApiKeyRecord(Struct, frozen=True, forbid_unknown_fields=True, omit_default
     """A row of `api_key`. It omits the time of last use, which each node tracks separately.
 
     `expires_at` is omitted unless set, so a member too old to enforce expiry can still read keys that never expire. At
-    an expiring key, that member stops with UPGRADE_NEEDED instead of accepting the key forever.
+    an expiring key, that member stops with UPGRADE_NEEDED instead of accepting the key forever. The same holds
+    for read-only projects.
     """
 
     id: str
@@ -33,30 +35,49 @@ class ApiKeyRecord(Struct, frozen=True, forbid_unknown_fields=True, omit_default
     created_by: str
     revoked_at: str | None
     expires_at: str | None = None
+    read_projects: str | None = None
+    read_changes: int = 0
+
+    @property
+    def uses_read_projects(self) -> bool:
+        """Whether the key is in use, and a member that does not know read-only projects could not apply its record."""
+        return self.revoked_at is None and (self.read_projects is not None or self.read_changes > 0)
 
 
-_COLUMNS = ", ".join(ApiKeyRecord.__struct_fields__)
+_FIELDS = ApiKeyRecord.__struct_fields__
 _MERGE = (
-    f"INSERT INTO api_key ({_COLUMNS}) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT DO UPDATE"
+    f"INSERT INTO api_key ({', '.join(_FIELDS)}) VALUES ({', '.join('?' * len(_FIELDS))}) ON CONFLICT DO UPDATE"
     " SET revoked_at = excluded.revoked_at WHERE revoked_at IS NULL OR excluded.revoked_at < revoked_at"
+)
+# Comparing the patterns too makes all members choose the same of two independent changes.
+_MERGE_READ_PROJECTS = (
+    "UPDATE api_key SET read_changes = ?2, read_projects = ?3"
+    " WHERE id = ?1 AND (read_changes, ifnull(read_projects, '')) < (?2, ifnull(?3, ''))"
 )
 
 
 class KeysChanged(Struct, frozen=True):
-    """The command that creates or revokes keys. It never fails, and never makes a revoked key valid again."""
+    """The command that creates, updates or revokes keys. It never fails, and never undoes a later change."""
 
     keys: tuple[ApiKeyRecord, ...]
 
     def apply(self, tx: Tx) -> None:
         for key in self.keys:
             tx.execute(_MERGE, structs.astuple(key))
+            tx.execute(_MERGE_READ_PROJECTS, (key.id, key.read_changes, key.read_projects))
 
 
 def read_records(tx: Tx, id_or_name: str | None = None) -> tuple[ApiKeyRecord, ...]:
     """Read all keys, or those with this id or name, oldest first. A grant is not found by its holder's name."""
     condition = "?1 IS NULL" if id_or_name is None else f"id = ?1 OR name = ?1 AND {IS_API_KEY}"
-    rows: Any = tx.execute(f"SELECT {_COLUMNS} FROM api_key WHERE {condition} ORDER BY id", (id_or_name,))
+    stored = {row[1] for row in tx.execute("PRAGMA table_info(api_key)")}
+    columns = ", ".join(name for name in _FIELDS if name in stored)  # an older member's snapshot lacks the last ones
+    rows: Any = tx.execute(f"SELECT {columns} FROM api_key WHERE {condition} ORDER BY id", (id_or_name,))
     return tuple(ApiKeyRecord(*row) for row in rows)
+
+
+def encode_patterns(patterns: Sequence[str] | None) -> str | None:
+    return json.encode(patterns).decode() if patterns else None
 
 
 def list_key_agents(tx: Tx) -> frozenset[str]:

@@ -11,7 +11,7 @@ from msgspec import Struct, structs
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, Forbidden, NotFound
 from cortex.memory.audience import HOLDER_ID_CHARS
-from cortex.ops.node_state.api_key_records import ApiKeyRecord, KeysChanged
+from cortex.ops.node_state.api_key_records import ApiKeyRecord, KeysChanged, encode_patterns
 from cortex.ops.permissions import Scope
 
 # Beyond these numbers, the least recently refreshed grant of a person or key, or a grant's oldest token, is ended.
@@ -48,9 +48,7 @@ class GrantAccess(NamedTuple):
     name: str
     scope: Scope
     projects: list[str] | None
-
-    def encode_projects(self) -> str | None:
-        return None if self.projects is None else msgspec.json.encode(self.projects).decode()
+    read_projects: tuple[str, ...] = ()
 
 
 _CHANGES_PER_BATCH = 1_000
@@ -108,12 +106,13 @@ def insert_grant(tx: Tx, grant: OAuthGrant, access: GrantAccess) -> None:
         name=access.name,
         hash=secrets.token_bytes(32),
         scope=access.scope,
-        projects=access.encode_projects(),
+        projects=encode_patterns(access.projects),
         agent=None,
         per_minute=None,
         created_at=grant.checked_at,
         created_by="sign-in",
         revoked_at=None,
+        read_projects=encode_patterns(access.read_projects),
     )
     KeysChanged((key,)).apply(tx)
     placeholders = ", ".join("?" * len(_FIELDS))
@@ -129,8 +128,8 @@ def update_grant(tx: Tx, grant: OAuthGrant, **changes: str | bytes | None) -> OA
 
 def update_access(tx: Tx, grant: OAuthGrant, access: GrantAccess) -> None:
     tx.execute(
-        "UPDATE api_key SET name = ?, scope = ?, projects = ? WHERE id = ?",
-        (access.name, access.scope, access.encode_projects(), grant.id),
+        "UPDATE api_key SET name = ?, scope = ?, projects = ?, read_projects = ? WHERE id = ?",
+        (access.name, access.scope, encode_patterns(access.projects), encode_patterns(access.read_projects), grant.id),
     )
 
 

@@ -171,7 +171,12 @@ async def _select_cases(
             wrong = Invalid(f"the action {action!r} does not apply to this item", f"use {' or '.join(names)}")
             failures[item_id] = describe_failure(item_id, wrong)
         else:
-            cases[item_id] = case
+            try:
+                for row in case.rows:
+                    files.ctx.caller.grant.refuse_read_only(row.project)
+                cases[item_id] = case
+            except Forbidden as error:
+                failures[item_id] = describe_failure(item_id, error)
     return cases, failures
 
 

@@ -29,7 +29,7 @@ def check_key(grant: Permissions) -> None:
         raise Forbidden(
             f"sync needs the scope 'write', but this API key has {grant.scope!r}", "ask for an API key with that scope"
         )
-    if grant.reach.limited:
+    if grant.reach.limited:  # This includes every key with read-only projects.
         raise Forbidden(
             "sync copies every project, but this API key is limited to some",
             "ask for an API key for all projects, or use the server directly with --url",

@@ -239,6 +239,7 @@ async def _append_votes(
         for number, (vote, name, ballot, fresh) in enumerate(zip(votes, names, ballots, ids_and_salts, strict=True)):
             with name_item_in_errors(number, len(votes)):
                 decided.append(checker.prepare_vote(vote, name, ballot, *fresh))
+                ctx.caller.grant.refuse_read_only(decided[-1].on.project)
         trust, notes = ([], []) if promotion is None else promotion.decide(tx, log, at)
         notes += [
             f"{person} is a person, so this vote is counted under the name {name}" for person, name in stand_ins.items()

@@ -47,6 +47,7 @@ def _read_create_form(request: PageRequest) -> CreateKey:
         name=form.get("name", ""),
         scopes=[form.get("scope") or "read"],
         projects=[form["projects"]] if form.get("projects") else [],
+        read_projects=[form["read_projects"]] if form.get("read_projects") else [],
         agent=form.get("agent") or None,
         per_minute=None if rate is None else int(rate),
         expires=form.get("expires") or None,

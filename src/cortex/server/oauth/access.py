@@ -33,7 +33,7 @@ def list_included_scopes(scope: Scope) -> list[str]:
 def decide_access(rules: list[AccessRule], person: Identity, scope_limit: Scope, project: str | None) -> GrantAccess:
     """Return the person's highest scope in `project`, or in any, with all projects in which they have that scope.
 
-    A grant has a single scope, so adding the projects of weaker rules would widen those rules. Raises Forbidden.
+    The projects of weaker rules are read-only, because the grant's scope would widen those rules. Raises Forbidden.
     """
     matching = [rule for rule in rules if _matches(rule, person)]
     covering = [rule for rule in matching if project is None or ProjectAccess(tuple(rule.projects)).includes(project)]
@@ -52,7 +52,11 @@ def decide_access(rules: list[AccessRule], person: Identity, scope_limit: Scope,
         raise ProjectRefused(f"{person.name} has no access to the project {project!r}", f"choose from {allowed}")
     scope = limit_scope(scope_limit, choose_scope(rule.scope for rule in covering))
     projects = _list_projects(rule for rule in matching if scope in list_included_scopes(rule.scope))
-    return GrantAccess(person.name, scope, None if "*" in projects else projects)
+    if "*" in projects:
+        return GrantAccess(person.name, scope, None)
+    with_scope = ProjectAccess(tuple(projects))
+    read_projects = tuple(pattern for pattern in _list_projects(matching) if not with_scope.includes(pattern))
+    return GrantAccess(person.name, scope, projects, read_projects)
 
 
 def _matches(rule: AccessRule, person: Identity) -> bool:

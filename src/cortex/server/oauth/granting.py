@@ -87,7 +87,7 @@ class Grantor:
     async def grant_to_key(self, key: Permissions, consent: Consent) -> OAuthGrant:
         if consent.project is not None:
             key.check_project(consent.project)
-        projects = None if key.reach.patterns is None else list(key.reach.patterns)
+        projects = None if key.projects is None else list(key.projects)
         access = GrantAccess(str(key.key_name), limit_scope(key.scope, consent.scope), projects)
         return await self._insert(structs.replace(self._draft_grant(consent), parent_key=key.key), lambda tx: access)
 
