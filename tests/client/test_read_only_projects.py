@@ -13,6 +13,7 @@ from tests.cluster.sync.sites import Site
 
 import cortex
 from cortex.base import ids
+from cortex.base.user_projects import make_user_project
 from cortex.dispatch.catalog import load_operations
 from cortex.dispatch.invoke import is_permitted
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound
@@ -25,6 +26,7 @@ from cortex.ops.node.api_key_cache import build_permissions
 from cortex.ops.node.api_keys import CreateKey, RevokeKey, UpdateKey
 from cortex.ops.node_state.api_key_records import KeysChanged, read_records
 from cortex.ops.votes.vote_checker import NewVote
+from cortex.requests import ForgetMessages, StoreLearned
 
 HANDBOOK = "acme/handbook"
 RULE = "Old invoices are compressed after a year"
@@ -43,7 +45,10 @@ class Server:
         cleanup.callback(self.site.close)
         self.admin_key = self.site.make_key(name="ana", scopes=["admin"])
         self.key = self.site.make_key(
-            name="dev", scopes=["admin"], projects=["acme/*", "users/*"], read_projects=[HANDBOOK, "users/reader"]
+            name="dev",
+            scopes=["admin"],
+            projects=["acme/*", "users/*"],
+            read_projects=[HANDBOOK, make_user_project("reader")],
         )
 
     def open(self, key, project=None, agent="dev"):
@@ -83,13 +88,12 @@ class Target:
         self.notes.write_text("# Parcels\n\nParcels leave the warehouse at noon\n")
 
     def find_item(self):
-        self.ana.vote(self.fact, -1, reason="They are deleted")
-        self.ana.store(RULE + "!", compare=False)
-        return self.ana.review().items[0]
+        self.ana.store(f"Note: {RULE}")
+        return self.ana.review(kinds=["duplicates"]).items[0]
 
     def decide(self):
         item = self.find_item()
-        return self.ana.review_decide([item.id], item.actions[0].name).outcomes[0].undo
+        return self.ana.review_decide([item.id], "merge").outcomes[0].undo
 
     def add_message(self):
         return self.ana.for_user(self.user).add("I drink tea every morning", thread="chat")
@@ -101,7 +105,7 @@ class Target:
         assert response.is_success, response.text
 
     def open_user(self):
-        return self.server.open(self.server.key, f"users/{self.user}")
+        return self.dev.for_user(self.user)
 
     def draw_from_episodes(self):
         for number in range(3):
@@ -109,8 +113,7 @@ class Target:
 
 
 def review(call, item):
-    outcome = call([item.id], item.actions[0].name)
-    raise_failure(outcome)
+    raise_failure(call([item.id], "merge"))
 
 
 def raise_failure(outcome):
@@ -125,6 +128,10 @@ def attempt(change, prepare=lambda target: None):
 
 def store_elsewhere(target):
     return target.ana.store(OTHER, project="acme/web").id
+
+
+def store_in_own_project(target):
+    target.ana.store(OTHER, project=f"acme/{target.user}")
 
 
 def store_for_user(target):
@@ -161,7 +168,7 @@ ATTEMPTS = {
     "fact.forget_tagged": [attempt(lambda t, _: t.dev.forget_tagged([t.user], all_projects=True, yes=True))],
     "project.delete": [attempt(lambda t, _: t.dev.delete_project(t.project, yes=True))],
     "project.rename": [
-        attempt(lambda t, _: t.dev.rename_project("acme/web", t.project, join=True), store_elsewhere),
+        attempt(lambda t, _: t.dev.rename_project(f"acme/{t.user}", t.project, join=True), store_in_own_project),
         attempt(lambda t, _: t.dev.rename_project(t.project, "acme/renamed")),
     ],
     "project.set": [attempt(lambda t, _: t.dev.set_project(t.project, admit="reviewed", yes=True))],
@@ -205,12 +212,15 @@ ATTEMPTS = {
     ],
     "episode.record": [attempt(lambda t, _: t.dev.record_episode("Deploy", outcome="success", project=t.project))],
     "pattern.draw": [attempt(lambda t, _: t.dev.draw_patterns(project=t.project), Target.draw_from_episodes)],
-    "message.forget": [attempt(lambda t, _: t.open_user().forget_messages(thread="chat"), Target.add_message)],
+    "message.forget": [attempt(lambda t, _: t.open_user().call(ForgetMessages(thread="chat")), Target.add_message)],
     "message.expire": [attempt(lambda t, _: t.dev.expire_messages("2999-01-01"), Target.add_message)],
     "message.learn": [
-        attempt(lambda t, added: t.open_user().store_learned(read=[each.id for each in added]), Target.add_message)
+        attempt(
+            lambda t, added: t.open_user().call(StoreLearned(read=[each.id for each in added.facts])),
+            Target.add_message,
+        )
     ],
-    "user.add": [attempt(lambda t, _: t.send_as_user("add", messages=OTHER))],
+    "user.add": [attempt(lambda t, _: t.send_as_user("add", messages=[{"role": "user", "content": OTHER}]))],
     "user.revise": [attempt(lambda t, fact: t.send_as_user("revise", id=fact, content=OTHER), store_for_user)],
     "user.delete": [attempt(lambda t, fact: t.send_as_user("delete", id=fact), store_for_user)],
     "user.erase": [attempt(lambda t, _: t.send_as_user("erase"), store_for_user)],
@@ -282,7 +292,7 @@ def test_import_of_several_projects_reports_the_read_only_facts(server):
 
     imported = server.open(server.key, SHOP).import_files([str(records)], all_projects=True)
 
-    assert not imported.ok
+    assert not imported.complete
     assert READ_ONLY in json.dumps(imported.to_dict())
     assert server.site.column("SELECT name FROM project JOIN fact ON project_id = project.id") == [SHOP]
 

@@ -13,9 +13,9 @@ from tests.mcp.client import INITIALIZE, connect_client, spawn_server
 import cortex
 from cortex.code.jobs import WorkspaceJob
 from cortex.code.worker import launch
-from cortex.dispatch.catalog import OPERATIONS
+from cortex.dispatch.catalog import BY_NAME, OPERATIONS
 from cortex.mcp import initialize, tools
-from cortex.memory.project_access import ProjectAccess
+from cortex.memory.project_access import MixedAccess, ProjectAccess
 from cortex.ops.permissions import Permissions
 from cortex.requests import CreateWorkspace, ListWorkspaces
 from nodes import run_server
@@ -147,6 +147,27 @@ def test_a_key_reaches_only_registered_workspaces_of_its_projects(repository: Re
     assert "forbidden" in refused
     assert "charge" in seen
     assert "not_found" in hidden
+
+
+def test_workspace_of_a_read_only_project_refuses_every_change(repository: Repository) -> None:
+    repository.write({"a.py": "def charge(): pass"}).ask(CreateWorkspace(name="shop"))
+    reader = Permissions("admin", ProjectAccess(("*",)), key="k", mixed=MixedAccess(("other",), ("*",)))
+    writer = Permissions("admin", ProjectAccess(("*",)), key="k", mixed=MixedAccess(("*",), ("other",)))
+    jobs = [each.request for each in OPERATIONS if issubclass(each.request, WorkspaceJob) and each.effect == "write"]
+
+    def ask(job: type[WorkspaceJob[msgspec.Struct]], grant: Permissions) -> object:
+        required = {field.name: "charge" for field in msgspec.structs.fields(job) if field.required}
+        return repository.ask(job(**required | {"workspace": "shop"}), folder=None, grant=grant)
+
+    refusals = []
+    for job in jobs:
+        with pytest.raises(cortex.CortexError) as refused:
+            ask(job, reader)
+        refusals.append(str(refused.value))
+
+    assert [text for text in refusals if "is read-only for you" not in text] == []
+    assert ask(BY_NAME["code.status"].request, reader)
+    assert ask(BY_NAME["vfs.snapshot"].request, writer)
 
 
 def test_workspace_is_invisible_to_a_key_for_other_projects(

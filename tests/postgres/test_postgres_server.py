@@ -217,6 +217,12 @@ def test_scopes_and_projects_limit_a_key(site, user):
         assert site.clients[1].get("/v1/keys", headers=headers).status_code == 403
 
 
+def test_key_with_read_only_projects_is_refused(site):
+    refused = site.clients[0].post("/v1/keys", json={"name": "mixed", "projects": ["*"], "read_projects": ["shop*"]})
+
+    assert "cannot have read-only projects" in refused.json()["detail"]
+
+
 def test_key_has_a_rate_limit_and_expires(site, user):
     key = site.create_key(user, per_minute=1, expires="1d")
     assert [site.post(0, "list", key, user=user).status_code for _ in range(2)] == [200, 429]

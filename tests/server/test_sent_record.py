@@ -113,6 +113,9 @@ def test_only_admins_see_other_people(server, open_as):
     assert outline(own) == [("cy", "search", 1)]
     assert own.reach.only_own
     assert [one[0] for one in outline(open_as("ana", scopes=["admin"]).activity(fact=fact.id))] == ["ben", "cy"]
+    reader = open_as("eve", scopes=["admin"], projects=["other"], read_projects=["*"]).activity(fact=fact.id)
+    assert outline(reader) == []
+    assert reader.reach.only_own
     with pytest.raises(NotFound):
         open_as("dee", scopes=["admin"], projects=["other"]).activity(fact=fact.id)
 

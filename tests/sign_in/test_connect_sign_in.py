@@ -88,7 +88,7 @@ def test_sign_in_uploads_and_names_the_person(ana, node):
     assert "my home" not in shared
     assert "signed in as ana@acme.example" in ana.run("status")
     [check] = [each for each in json.loads(ana.run("doctor", "--json"))["checks"] if "sign-in" in each["name"]]
-    assert check["found"] == "signed in as ana@acme.example; scope write in acme/*"
+    assert check["found"] == "signed in as ana@acme.example; scope write in acme/*; read-only in handbook"
     assert check["hint"] == ""
     assert ana.list_token_files()[0].stat().st_mode & 0o777 == 0o600
 

@@ -269,10 +269,13 @@ def test_a_user_name_cannot_pass_for_a_colleagues_address(flow, provider):
     assert flow.read_access(flow.sign_in()).json()["person"] == "bo@acme.example"
 
 
-def test_the_dashboard_offers_a_lower_scope_for_more_projects(flow_factory):
+def test_the_dashboard_offers_a_lower_scope_to_change_more_projects(flow_factory):
     flow = flow_factory(oidc_rules="group:dev write *, group:dev admin sandbox")
     flow.memory.store("Clay arrives on Tuesday")
     flow.sign_in_to_dashboard()
-    assert "Clay" not in flow.http.get("/facts").text
-    flow.http.get(flow.visit_provider(flow.http.get("/oauth/login?scope=write")))
     assert "Clay" in flow.http.get("/facts").text
+    [grant] = flow.memory.people().people[0].grants
+    assert (grant.scope, grant.projects, grant.read_projects) == ("admin", ["sandbox"], ["*"])
+    flow.http.get(flow.visit_provider(flow.http.get("/oauth/login?scope=write")))
+    grants = flow.memory.people().people[0].grants
+    assert (grants[0].scope, grants[0].projects) == ("write", None)

@@ -28,6 +28,8 @@ class Job(Request[R], frozen=True, kw_only=True):
 
     # True if the job changes more than derived data. Such a job needs the `write` scope and is never retried.
     writes: ClassVar[bool] = False
+    # True if the job can discard derived data. It needs the `write` scope too, but may be retried.
+    rebuilds: ClassVar[bool] = False
     # The fields whose text is stored and shown to others. A job with a secret in one of them is refused.
     free_text: ClassVar[tuple[str, ...]] = ()
     # True if the job needs the caller's environment. The worker has that of whichever process started it.

@@ -147,6 +147,10 @@ class Permissions:
         """Check whether the caller may change a project that it can access."""
         return self.allows("write") and not (self.mixed is not None and self.mixed.is_read_only(project))
 
+    def administers(self, project: str) -> bool:
+        """Check whether the caller is an admin of a project that it can access, and does not only read it."""
+        return self.allows("admin") and self.may_write(project)
+
     def refuse_read_only(self, project: str) -> None:
         if self.mixed is not None and self.mixed.is_read_only(project):
             raise Forbidden(

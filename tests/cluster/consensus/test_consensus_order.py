@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 from unittest.mock import AsyncMock, Mock
 
+import apsw
 import httpx2
 import pytest
 from msgspec import Raw, structs
@@ -197,6 +198,20 @@ def test_keys_created_before_cluster_formation_reach_every_member(cluster: Membe
     cluster.wait_until(lambda: all(len(node.call(r.ListKeys()).keys) == 3 for node in (n1, n2, n3)))
     n3.call(r.RevokeKey(id="me"))
     assert [key.name for key in n1.call(r.ListKeys()).keys] == ["third"]
+
+
+def test_read_only_projects_reach_members_by_snapshot_and_by_update(cluster: Members) -> None:
+    cluster.first.call(r.CreateKey(name="dev", projects=["*"], read_projects=["handbook"]))
+    nodes = cluster.form()
+    assert [node.call(r.ListKeys()).keys[0].read_projects for node in nodes] == [["handbook"]] * 3
+    with closing(apsw.Connection(str(cluster.folder / "snapshot.db"))) as snapshot:
+        assert snapshot.execute("SELECT name FROM api_key").fetchall() == []  # all that an older member reads
+    cluster.wait_until(lambda: len(nodes[1].journal.status().members) == 3)
+
+    updated = nodes[1].call(r.UpdateKey(id="dev", read_projects=["wiki"]))
+
+    assert updated.confirmed == {"n1": True, "n2": True, "n3": True}
+    assert [node.call(r.ListKeys()).keys[0].read_projects for node in nodes] == [["wiki"]] * 3
 
 
 def test_second_process_uses_the_local_node_or_is_refused(cluster: Members) -> None:

@@ -49,7 +49,7 @@ def declare(
     run.__doc__ = job.__doc__
     run.__annotations__ = {"request": job, "return": find_result_type(job)}
     defaults: dict[str, Any] = {
-        "effect": "write" if job.writes else "read",
+        "effect": "write" if job.writes or job.rebuilds else "read",
         "runs_on": "machine",
         "order": "home",
         "method": name.replace(".", "_"),
@@ -80,7 +80,7 @@ async def run_jobs(ctx: Context, work: Callable[[Callable[[Job[Any]], Any]], T])
 
     def run(job: Job[Any]) -> Any:
         sender = structs.replace(caller, environ=_read_environment()) if job.needs_environment else caller
-        if job.writes:
+        if job.writes or job.rebuilds:
             sender = structs.replace(sender, mixed=ctx.caller.grant.mixed)
         return client.run(job, caller=sender, progress=ctx.progress, is_cancelled=cancelled.is_set)
 

@@ -13,7 +13,6 @@ OPERATIONS = (
         http="POST /v1/code/index",
         mcp=Tool("all", "Index code", idempotent=True),
         output=Output(output.format_status),
-        effect="write",
     ),
     declare(
         "code.status",

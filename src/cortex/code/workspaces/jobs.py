@@ -35,6 +35,8 @@ class IndexCode(TreeJob[IndexStatus], frozen=True, kw_only=True):
     Every query also does this automatically. An interrupted run resumes where it stopped.
     """
 
+    rebuilds = True
+
     retry: Annotated[bool, Meta(description="Parse quarantined files again.")] = False
     rebuild: Annotated[bool, Meta(description="Discard the workspace's index first.")] = False
 

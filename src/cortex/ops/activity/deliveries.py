@@ -30,8 +30,8 @@ class RecordExtract:
 
 
 def may_see(grant: Permissions, event: RecordedEvent) -> bool:
-    """Check whether an event is the caller's own, or the caller is an admin."""
-    return grant.allows("admin") or _is_own(grant, event)
+    """Check whether an event is the caller's own, or the caller is an admin of its project."""
+    return grant.administers(event.project) or _is_own(grant, event)
 
 
 def _is_own(grant: Permissions, event: RecordedEvent) -> bool:
@@ -41,7 +41,8 @@ def _is_own(grant: Permissions, event: RecordedEvent) -> bool:
 async def report_reach(ctx: Context, request: ListActivity, joined: Sequence[JoinedSession]) -> Activity:
     """Answer a request with `fact` or `unused`. `joined` are the sessions of this machine that the caller may see."""
     grant = ctx.caller.grant
-    fact_id = request.fact and (await ctx.call(ShowFact(id=request.fact))).id
+    fact = await ctx.call(ShowFact(id=request.fact)) if request.fact else None
+    fact_id = fact.id if fact else None
     if ctx.sent is not None:
         await asyncio.to_thread(ctx.sent.flush)
     extract = await asyncio.to_thread(read_extract, ctx, joined, request.since, fact_id)
@@ -64,7 +65,7 @@ async def report_reach(ctx: Context, request: ListActivity, joined: Sequence[Joi
         deliveries=deliveries,
         unused=unused,
         recorded_since=extract.begins_at,
-        only_own=not grant.allows("admin"),
+        only_own=not grant.administers(fact.project if fact else ctx.caller.project),
         gaps=extract.gaps,
     )
     return reach.to_activity()

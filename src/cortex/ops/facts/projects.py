@@ -116,7 +116,7 @@ async def list_projects(ctx: Context, request: ListProjects) -> Projects:
             f" WHERE {within} AND {IN_USE} GROUP BY p.name ORDER BY p.name",
             patterns | bindings,
         )
-        rules = policy.list_rules(tx) if ctx.caller.grant.allows("admin") else []
+        rules = [rule for rule in policy.list_rules(tx) if ctx.caller.grant.administers(rule.pattern)]
         return Projects(
             projects=[
                 ProjectSummary(name=name, facts=total, changed_at=at, current_facts=count, reviewed=bool(is_reviewed))
