@@ -92,8 +92,9 @@ class Target:
         return self.ana.review(kinds=["duplicates"]).items[0]
 
     def decide(self):
-        item = self.find_item()
-        return self.ana.review_decide([item.id], "merge").outcomes[0].undo
+        self.ana.store("TODO")
+        [item] = self.ana.review(kinds=["junk"]).items
+        return self.ana.review_decide([item.id], "retract").outcomes[0].undo
 
     def add_message(self):
         return self.ana.for_user(self.user).add("I drink tea every morning", thread="chat")

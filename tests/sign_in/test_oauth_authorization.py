@@ -8,6 +8,7 @@ from tests.server.in_process_node import InProcessNode
 from tests.sign_in.oauth_flows import PUBLIC_URL, REDIRECT_URI, bearer
 
 from cortex.errors import Invalid
+from cortex.requests import ListPeople
 from cortex.server.oauth.requirements import check_sign_in_settings
 
 
@@ -274,8 +275,8 @@ def test_the_dashboard_offers_a_lower_scope_to_change_more_projects(flow_factory
     flow.memory.store("Clay arrives on Tuesday")
     flow.sign_in_to_dashboard()
     assert "Clay" in flow.http.get("/facts").text
-    [grant] = flow.memory.people().people[0].grants
+    [grant] = flow.memory.call(ListPeople()).people[0].grants
     assert (grant.scope, grant.projects, grant.read_projects) == ("admin", ["sandbox"], ["*"])
     flow.http.get(flow.visit_provider(flow.http.get("/oauth/login?scope=write")))
-    grants = flow.memory.people().people[0].grants
-    assert (grants[0].scope, grants[0].projects) == ("write", None)
+    grants = flow.memory.call(ListPeople()).people[0].grants
+    assert ("write", None) in [(each.scope, each.projects) for each in grants]

@@ -37,7 +37,7 @@ SHARED_ONLY = {
     "flush": "preview resolve run",
     "hub": "admit info set status sync unset verdicts",
     "item": "namespaces search",
-    "key": "create info list revoke",
+    "key": "create info list revoke update",
     "ledger": "accept checkpoint checkpoints export verify_external",
     "lock": "list release take",
     "message": "expire forget learn list threads unread",

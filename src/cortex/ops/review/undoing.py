@@ -137,6 +137,7 @@ def _quote_fact(reader: RowReader, fact_id: str) -> str:
 
 async def _undo_step(files: ReviewFiles, ctx: Context, step: ReviewStep, notes: list[str]) -> NewMark | None:
     """Reverse a step in the database of `ctx`. Return any mark to write, so that the caller can batch the writes."""
+    ctx.caller.grant.refuse_read_only(step.project)
     if step.kind == StepKind.MARKED:
         topic = f"{step.argument:012x}"
         state = await ctx.database.read(lambda tx: decisions.read_earlier_state(tx, step.fact_id, topic, step.name))
