@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, ClassVar, Generic, Literal, Protocol, TypeVar,
 from msgspec import Struct
 
 from cortex.base.request_base import Order
+from cortex.base.subscribed_projects import refuse_subscribed
 from cortex.base.system.invocation import report_target
 from cortex.db.connect import Tx, query_value
 from cortex.db.database import Database
@@ -72,6 +73,8 @@ class Command(Struct, Generic[R], frozen=True, kw_only=True):
     """A fully specified change. Every command has an `actor` and `at`, the time when it was created."""
 
     order: ClassVar[Order]
+    # True only for a subscription's own commands.
+    changes_copies: ClassVar[bool] = False
 
     actor: str
     at: str
@@ -293,7 +296,7 @@ class _LedgerWriter:
             log = self._log = chain.LogAppender(state)
         log.begin(command.at, command.actor)
         result = command.apply(self._tx, log)
-        if grant.mixed is not None:
+        if not command.changes_copies:
             _refuse_read_only(log, grant)
         if self._hub_key is not None:
             from cortex.ops.node_state import device_policy  # only a device needs it
@@ -334,11 +337,12 @@ class _LedgerWriter:
 
 
 def _refuse_read_only(log: chain.LogAppender, grant: Permissions) -> None:
-    """Judge a command by its ledger entries, so that no operation can change a project that the caller only reads."""
+    """Judge a command by its ledger entries, so that no operation can change a copy or a read-only project."""
     entries = log.list_command_entries()
     former_names = [entry.subject for entry in entries if entry.kind == "rename"]
     for project in dict.fromkeys([*former_names, *(entry.project for entry in entries)]):
         if project is not None:
+            refuse_subscribed(project)
             grant.refuse_read_only(project)
 
 
