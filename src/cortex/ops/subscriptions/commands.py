@@ -10,7 +10,7 @@ from cortex.memory.subscriptions.copies import CopiedFact
 from cortex.ops.context import Context
 from cortex.ops.journal import Command
 from cortex.ops.operation import Order
-from cortex.ops.permissions import ACTING_KEY, ACTING_WRITER
+from cortex.ops.permissions import ACTING_GRANT, ACTING_KEY, ACTING_WRITER, EVERYTHING
 
 
 class CopyChanged(Command[None], frozen=True, kw_only=True, tag="copy_changed"):
@@ -57,9 +57,11 @@ class SubscriberSeen(Command[None], frozen=True, kw_only=True, tag="subscriber_s
 async def commit_as_server(ctx: Context, command: Command[None]) -> None:
     """Commit a command that is neither attributed to the caller's API key nor limited by it."""
     key = ACTING_KEY.set(None)
+    grant = ACTING_GRANT.set(EVERYTHING)
     writer = ACTING_WRITER.set(None)
     try:
         await ctx.journal.commit(command)
     finally:
         ACTING_KEY.reset(key)
+        ACTING_GRANT.reset(grant)
         ACTING_WRITER.reset(writer)
