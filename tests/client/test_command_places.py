@@ -69,8 +69,9 @@ ADMINISTERS_SERVER = """
     ledger init
     ledger verify
     ledger export ledger.json
-    key create --name ci
+    key create --name ci --projects billing
     key list
+    key update ci --clear
     key revoke ci
     people list
     people remove ben
@@ -81,6 +82,8 @@ ADMINISTERS_SERVER = """
     cluster settle {id} --keep kept
     cluster check
     hub admit tablet
+    project subscribe {url} acme/old --key wrong
+    project unsubscribe subscribed:other/acme
 """
 # These are queries, or their results name the place.
 QUIET_ON_SERVER = """

@@ -58,7 +58,7 @@ from cortex.ops.ledger.ledger import (
     VerifyLedger,
 )
 from cortex.ops.ledger.verify_external import VerifyExternal
-from cortex.ops.node.api_keys import CreateKey, ListKeys, ReadKeyInfo, RevokeKey
+from cortex.ops.node.api_keys import CreateKey, ListKeys, ReadKeyInfo, RevokeKey, UpdateKey
 from cortex.ops.node.database_file import Backup, InitNode, ReadStatus, Reindex
 from cortex.ops.node.doctor import Diagnose
 from cortex.ops.node.edge import InvalidateCache, ReadEdgeHealth, ReadEdgeMetrics
@@ -73,6 +73,8 @@ from cortex.ops.search.hook_request import SelectHookFacts
 from cortex.ops.search.model import PullModel, ReadModelStatus
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
+from cortex.ops.subscriptions.operations import Subscribe, Unsubscribe
+from cortex.ops.subscriptions.publishing import ReadFeed
 from cortex.ops.sync.admit import AdmitEntries
 from cortex.ops.sync.hub import ReadHubInfo, ReadHubStatus, SetHub, SyncHub, UnsetHub
 from cortex.ops.sync.repair_clock import RepairClock
@@ -250,6 +252,8 @@ STEPS: list[Step] = [
     lambda s: CreateKey(name="phone"),
     lambda s: CreateKey(name="desk", scopes=["write", "all"]),
     lambda s: ListKeys(),
+    lambda s: CreateKey(name="laptop", projects=["shop"], read_projects=["wiki"]),
+    lambda s: UpdateKey(id="laptop", read_projects=["handbook"]),
     lambda s: RevokeKey(id="phone"),
     lambda s: RevokeKey(id="none"),
     lambda s: ListKeys(revoked=True),
@@ -287,6 +291,9 @@ STEPS: list[Step] = [
     lambda s: UnsetHub(),
     lambda s: ReadHubInfo(),
     lambda s: SetProject(project="nothing/*", admit="open", yes=True),
+    lambda s: Subscribe(url="no URL", name="handbook"),
+    lambda s: Unsubscribe(source="subscribed:other/handbook"),
+    lambda s: ReadFeed(project="user"),
     lambda s: ListHubVerdicts(),
     lambda s: ListActivity(limit=5),
     lambda s: ListActivity(session="ffffffff"),

@@ -38,13 +38,15 @@ WRITE = """
     team.link team.update transfer.update_followed
 """
 ADMIN = """
-    node.init node.reindex memory.embed edge.invalidate key.create key.revoke vote.resolve agent.add agent.trust
+    node.init node.reindex memory.embed edge.invalidate key.create key.revoke
+    key.update vote.resolve agent.add agent.trust
     agent.revoke agent.key agent.rotate admin.lock admin.unlock admin.rotate policy.set policy.confirm_clock
     vote_ledger.init vote_ledger.resubmit vote_ledger.export ledger.export cluster.init cluster.token cluster.join
     hub.admit node.repair_clock people.remove people.allow
     cluster.leave cluster.rejoin hub.set hub.unset workspace.create workspace.delete workspace.import vfs.forget
     vfs.watch command.set command.unset code.stop private.enable private.share review.undo
     message.forget message.expire project.set
+    project.subscribe project.unsubscribe
 """
 NEEDED = dict.fromkeys(WRITE.split(), "write") | dict.fromkeys([*ADMIN.split(), *BULK], "admin")
 
@@ -54,7 +56,8 @@ def test_every_change_is_classified() -> None:
 
     assert {operation.name: operation.scope for operation in changes} == NEEDED
     # An undo removes nothing. It needs `admin` because only a person decides. test_sync_users.py has messages.
-    others = ("review.undo", "message.forget", "message.expire")
+    # A device can neither subscribe nor change a copy.
+    others = ("review.undo", "message.forget", "message.expire", "project.subscribe", "project.unsubscribe")
     assert {one.name for one in changes if one.order == "gossip" and one.scope == "admin"} == {*BULK, *others}
 
 

@@ -37,7 +37,7 @@ SHARED_ONLY = {
     "flush": "preview resolve run",
     "hub": "admit info set status sync unset verdicts",
     "item": "namespaces search",
-    "key": "create info list revoke",
+    "key": "create info list revoke update",
     "ledger": "accept checkpoint checkpoints export verify_external",
     "lock": "list release take",
     "message": "expire forget learn list threads unread",
@@ -72,15 +72,17 @@ def test_every_operation_is_routed_or_known_to_be_shared() -> None:
     shared_only = {f"{group}.{name}" for group, names in SHARED_ONLY.items() for name in names.split()}
     naming = {one.name for one in OPERATIONS if {"id", "ids", "fact", "project"} & set(one.request.__struct_fields__)}
 
+    shared_only |= {"project.feed", "project.subscribe", "project.unsubscribe"}
     assert {
         one.name
         for one in OPERATIONS
         if not (one.private.route or one.private.reads_sources or one.steps.removes == "erase" or one.access.for_user)
     } == shared_only
-    not_facts = {"key.revoke", "cluster.settle", "command.results"}  # their `id` is not a fact's
+    not_facts = {"key.revoke", "key.update", "cluster.settle", "command.results"}  # their `id` is not a fact's
     refusing_private = {"team.read", "team.update"}  # they refuse `user`, the only private project
     published = {"transfer.read_followed", "transfer.update_followed"}  # only shared documents are published
     others = {"memory.candidates", "fact.dismissals", "project.set", "activity.list", "ledger.verify_external"}
+    others.add("project.feed")  # private facts are never published
     assert not_facts | refusing_private | published | others == naming & shared_only
 
 

@@ -117,7 +117,7 @@ async def list_projects(ctx: Context, request: ListProjects) -> Projects:
             f" WHERE {within} AND {IN_USE} GROUP BY p.name ORDER BY p.name",
             patterns | bindings,
         )
-        rules = policy.list_rules(tx) if ctx.caller.grant.allows("admin") else []
+        rules = [rule for rule in policy.list_rules(tx) if ctx.caller.grant.administers(rule.pattern)]
         return Projects(
             projects=[
                 ProjectSummary(name=name, facts=total, changed_at=at, current_facts=count, reviewed=bool(is_reviewed))
@@ -177,6 +177,7 @@ async def rename(ctx: Context, request: RenameProject) -> RenamedProject:
     for name in (old, new):
         ctx.caller.grant.check_project(name)
         refuse_subscribed(name, "rename a project from or to")
+        ctx.caller.grant.refuse_read_only(name)
     refuse_secrets.check_identifier("new name", new, "choose another name")
     move_workspaces = await asyncio.to_thread(code_files.load_workspace_mover, ctx.settings)  # may refuse
     is_deleted = await ctx.database.read(lambda tx: find_number(tx, new) is not None and not has_facts(tx, new))

@@ -10,14 +10,13 @@ from cortex.memory.subscriptions.copies import CopiedFact
 from cortex.ops.context import Context
 from cortex.ops.journal import Command
 from cortex.ops.operation import Order
-from cortex.ops.permissions import ACTING_KEY, ACTING_WRITER
+from cortex.ops.permissions import ACTING_GRANT, ACTING_KEY, ACTING_WRITER, EVERYTHING
 
 
 class CopyChanged(Command[None], frozen=True, kw_only=True, tag="copy_changed"):
     """The command that applies a publisher's changes to its copy."""
 
     order: ClassVar[Order] = "gossip"
-    changes_copies: ClassVar[bool] = True
 
     project: str
     stored: tuple[CopiedFact, ...] = ()
@@ -36,7 +35,6 @@ class CopyMarked(Command[None], frozen=True, kw_only=True, tag="copy_marked"):
     """The command that marks the facts of a copy as outdated since a time, or with None as up to date."""
 
     order: ClassVar[Order] = "gossip"
-    changes_copies: ClassVar[bool] = True
 
     project: str
     since: str | None
@@ -59,9 +57,11 @@ class SubscriberSeen(Command[None], frozen=True, kw_only=True, tag="subscriber_s
 async def commit_as_server(ctx: Context, command: Command[None]) -> None:
     """Commit a command that is neither attributed to the caller's API key nor limited by it."""
     key = ACTING_KEY.set(None)
+    grant = ACTING_GRANT.set(EVERYTHING)
     writer = ACTING_WRITER.set(None)
     try:
         await ctx.journal.commit(command)
     finally:
         ACTING_KEY.reset(key)
+        ACTING_GRANT.reset(grant)
         ACTING_WRITER.reset(writer)
