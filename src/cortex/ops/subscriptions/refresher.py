@@ -33,16 +33,23 @@ class SubscriptionRefresher:
 
     def _run(self) -> None:
         while not self._ending.is_set():
-            try:
-                refresh_subscriptions(self._context)
-            except Exception as error:  # noqa: BLE001  # logged; the next check tries again
-                if not self._ending.is_set():
-                    logger.warning(json.dumps({"event": "subscription", "why": str(error)}))
+            if os.access(self._context.settings.subscriptions_folder, os.F_OK):
+                # A slow publisher holds up only this check. The next ones skip its subscription, whose turn is taken.
+                check = threading.Thread(target=self._check, name="cortex-refresh", daemon=True)
+                check.start()
+                check.join(REFRESH_SECONDS / 4)
             self._ending.wait(REFRESH_SECONDS / 4)
+
+    def _check(self) -> None:
+        try:
+            refresh_subscriptions(self._context)
+        except Exception as error:  # noqa: BLE001  # logged; the next check tries again
+            if not self._ending.is_set():
+                logger.warning(json.dumps({"event": "subscription", "why": str(error)}))
 
 
 def refresh_subscriptions(context: Context) -> None:
-    if os.access(context.settings.subscriptions_folder, os.F_OK) and context.database.writable:
+    if context.database.writable:
         from cortex.ops.subscriptions import schedule  # most databases have no subscription
 
         asyncio.run(schedule.refresh_due(context, seconds=REFRESH_SECONDS * 3 / 4))
