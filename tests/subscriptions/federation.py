@@ -104,7 +104,8 @@ class Federation:
         a, b, c = self.publishers
         self.links = [Link(a.server, b), Link(b.server, a), Link(c.server, a)]
         for publisher in self.publishers:
-            self.store(publisher)
+            # This fact is never published or erased, so the project always exists.
+            ask(publisher.server, "POST /v1/facts", content="A later rule", project=BOOK, valid_from=FUTURE)
             ask(publisher.server, "POST /v1/projects/acme%2Fhandbook/policy", admit="reviewed", yes=True)
         for link in self.links:
             link.refresh(key=create_key(link.publisher.server, link.subscriber.name, "read", BOOK), yes=True)

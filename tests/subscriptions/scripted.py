@@ -15,7 +15,7 @@ from cortex.db.database import Database
 from cortex.memory import erasure
 from cortex.memory.changes import bulk_erase
 from cortex.memory.subscriptions import copies
-from cortex.memory.subscriptions.publishing import Publication
+from cortex.memory.subscriptions.publishing import PublishedProject
 from cortex.ops.erasure import received
 from cortex.ops.subscriptions import publisher, records, refresh, refresher
 
@@ -29,7 +29,7 @@ SUBSCRIBER_STEPS = {
     "clearing the files": (Database, "clear_unused_space"),
     "ending a scrub": (erasure, "mark_scrubbed"),
 }
-PUBLISHER_STEPS = {"comparing": (Publication, "compare"), "sending facts": (Publication, "fetch")}
+PUBLISHER_STEPS = {"comparing": (PublishedProject, "compare"), "sending facts": (PublishedProject, "fetch")}
 
 
 def add_kill(step: str, owner: object, name: str) -> None:

@@ -15,15 +15,14 @@ from tests.subscriptions.scripted import PUBLISHER_STEPS, SUBSCRIBER_STEPS
 from tests.subscriptions.servers import ask
 
 SOAK_OPERATIONS = 5_000
-OPERATIONS_PER_CHECK = 100
 
 
-def run_operations(folder: Path, seed: int, count: int) -> Counter[str]:
+def run_operations(folder: Path, seed: int, count: int, per_check: int) -> Counter[str]:
     with ExitStack() as stack:
         federation = Federation(stack, folder, seed)
         for number in range(1, count):
             federation.run_operation()
-            if number % OPERATIONS_PER_CHECK == 0:
+            if number % per_check == 0:
                 federation.check()
         federation.run_operation()
         federation.wait_for_convergence()
@@ -35,7 +34,7 @@ def run_operations(folder: Path, seed: int, count: int) -> Counter[str]:
 
 
 def test_seeded_operations_converge(tmp_path: Path) -> None:
-    totals = run_operations(tmp_path, seed=1, count=200)
+    totals = run_operations(tmp_path, seed=1, count=200, per_check=20)
 
     assert totals.keys() >= {"admit", "edit", "erase", "move", "retract", "store_keyed", "undo_retraction"}
 
@@ -57,6 +56,6 @@ def test_fresh_operations_converge(tmp_path: Path, capsys: pytest.CaptureFixture
     seed = int(os.environ.get("MODEL_SEED", secrets.randbelow(10**9)))
     with capsys.disabled():
         print(f"\nsubscriptions: starting with MODEL_SEED={seed}", flush=True)
-        totals = run_operations(tmp_path, seed, int(os.environ.get("MODEL_OPERATIONS", SOAK_OPERATIONS)))
+        totals = run_operations(tmp_path, seed, int(os.environ.get("MODEL_OPERATIONS", SOAK_OPERATIONS)), per_check=100)
         for name, count in sorted(totals.items()):
             print(f"subscriptions: {count:6,} {name}")

@@ -6,6 +6,7 @@ import uuid
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -313,7 +314,7 @@ def test_publisher_that_sends_one_fact_at_a_time_is_given_up(reader: Reader, mon
     def send_one(reply: Json) -> None:
         reply["facts"] = reply["facts"][:1]
         if reply["facts"]:
-            monkeypatch.setattr(refresh, "time", type("Late", (), {"monotonic": lambda: float("inf")}))
+            monkeypatch.setattr(refresh, "time", SimpleNamespace(monotonic=lambda: float("inf")))
 
     mock.edit = send_one
 

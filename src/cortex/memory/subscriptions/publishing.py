@@ -120,7 +120,7 @@ class PublishedProject:
         return Feed(
             key=self._key.vkey(active.origin),
             logs={state.origin: self._sign(state) for state in self._logs.values() if state.origin in wanted},
-            exists=self._project_id is not None,
+            exists=projects.has_facts(self._tx, self._project),
             erasures=feed.compute_digest(active.origin, *erasures),
             **contents,
         )

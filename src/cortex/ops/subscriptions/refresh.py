@@ -133,6 +133,11 @@ class Refresh:
             await self._fetch(sorted(one for one, stamp in offered.items() if contents.stamps.get(one) != stamp))
         if self._breach is not None:
             raise self._breach
+        if not reply.exists:
+            raise NotFound(
+                f"the publisher no longer has the project {self.record.project!r}",
+                "unsubscribe, and ask its operator whether it has a new name",
+            )
         if self.changes.refused:
             raise Corrupt(
                 f"refused {format_count(self.changes.refused, 'fact')} with a wrong proof, {self._first_refusal}",
