@@ -44,6 +44,15 @@ NAMES = [
     "import of a vault of 10 notes, unchanged",
     "import of a vault of 10 notes, last tenth against first",
     "import of a vault of 10 notes, peak memory",
+    *(
+        f"{name}: {clock}"
+        for clock in ("CPU", "wall")
+        for name in (
+            "subscribe to 60 facts",
+            "subscribe to 60 facts, against their import",
+            "refresh 60 unchanged facts",
+        )
+    ),
     "cortex --version: wall",
     "Facts page of 60 facts, all: CPU",
     "Facts page of 60 facts, search: CPU",

@@ -217,6 +217,7 @@ def _list_memory_steps(options: Options) -> list[Step]:
         Step(name="storing on a slow disk", probe="slow disk"),
         Step(name="storing from several processes", probe="processes"),
         Step(name="importing a vault", probe="vault"),
+        Step(name=f"subscribing to {served:,} facts", probe="subscription", size=served),
         Step(name="cortex --version", probe="version"),
         *(Step(name=f"dashboard with {size:,} facts", probe="dashboard", size=size) for size in options.facts),
     ]
