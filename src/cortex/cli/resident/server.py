@@ -119,12 +119,13 @@ class ResidentServer(DaemonServer):
             self._warm.set()
 
     def close(self) -> None:
-        """Wait for running stores to finish. Other commands are simply rerun by their clients."""
+        """Wait for running stores and scrubs to finish. Other commands are simply rerun by their clients."""
         super().close()
         deadline = time.monotonic() + resident.STOP_SECONDS - 2 * CLOSE_SECONDS
         for thread, forwarded in self._storing.copy().items():
             if forwarded.is_accepted:
                 thread.join(max(0, deadline - time.monotonic()))
+        self._subscriptions.close()
 
     def on_idle(self, idle_seconds: float) -> None:
         """Refresh subscriptions, and release the memory used by recent requests to the operating system."""

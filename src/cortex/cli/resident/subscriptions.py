@@ -23,7 +23,7 @@ class ResidentRefresher:
         self._settings: Settings | None = None
         self._loaded_at = -float("inf")
         self._started_at = -float("inf")
-        self._running = threading.Lock()
+        self._has_started = False
 
     def note_client(self) -> None:
         """Remember the database of the client whose command has just finished."""
@@ -39,8 +39,16 @@ class ResidentRefresher:
         if chosen is None or chosen.url is not None or time.monotonic() - self._started_at < CHECK_SECONDS:
             return
         self._started_at = time.monotonic()
-        if any(chosen.subscriptions_folder.glob("*.json")) and self._running.acquire(blocking=False):
+        if any(chosen.subscriptions_folder.glob("*.json")):
+            self._has_started = True
             threading.Thread(target=contextvars.Context().run, args=(self._refresh, chosen), daemon=True).start()
+
+    def close(self) -> None:
+        """Wait for a running scrub. Its first step is to stop this process, whose memory may have the erased text."""
+        if self._has_started:
+            from cortex.ops.subscriptions.refresh import wait_for_scrubs  # most databases have no subscription
+
+            wait_for_scrubs()
 
     def _refresh(self, chosen: Settings) -> None:
         from cortex.app import open_app  # the model is loaded before any command
@@ -51,5 +59,3 @@ class ResidentRefresher:
                 refresh_subscriptions(app.context)
         except Exception:  # the next check tries again
             logger.exception("cannot refresh the subscriptions")
-        finally:
-            self._running.release()

@@ -1,6 +1,7 @@
 """One refresh of a subscription. It compares the copy with the publisher, so any later one completes it."""
 
 import asyncio
+import threading
 import time
 from collections.abc import Sequence
 from functools import partial
@@ -32,6 +33,9 @@ from cortex.ops.subscriptions.records import OUTDATED_SECONDS, WRONG_PROOF, Subs
 REFRESH_SECONDS_MAX = 600
 # The text that a copy may hold, including its earlier revisions.
 COPY_BYTES_MAX = 1 << 30
+
+# For each scrub that is running in this process, the event of its end.
+_scrubs: set[threading.Event] = set()
 
 
 class CopyChanges(Struct):
@@ -276,6 +280,17 @@ async def erase_facts(ctx: Context, name: str, fact_ids: Sequence[str]) -> None:
 
 async def scrub_copy(ctx: Context, name: str) -> ErasureOutcome:
     """Remove the traces of a copy's erased facts, including those of an interrupted refresh."""
-    if await ctx.database.read(partial(erasure.list_unscrubbed_in, project=name)):
+    if not await ctx.database.read(partial(erasure.list_unscrubbed_in, project=name)):
+        return ErasureOutcome()
+    ended = threading.Event()
+    _scrubs.add(ended)
+    try:
         return await received.scrub_erased(ctx)
-    return ErasureOutcome()
+    finally:
+        _scrubs.remove(ended)
+        ended.set()
+
+
+def wait_for_scrubs() -> None:
+    for ended in _scrubs.copy():
+        ended.wait()
