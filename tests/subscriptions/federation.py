@@ -115,7 +115,7 @@ class Federation:
         weights = {
             self.store: 18, self.store_keyed: 8, self.store_dated: 5, self.store_personal: 5, self.store_elsewhere: 5,
             self.propose: 6, self.admit: 4, self.toggle_pin: 3, self.edit: 16, self.retract: 9, self.undo_retraction: 4,
-            self.move: 3, self.erase: 10, self.refresh: 6, self.kill: 1,
+            self.move: 3, self.erase: 8, self.erase_withdrawn: 2, self.refresh: 6, self.kill: 1,
         }  # fmt: skip
         while True:
             [operation] = self._random.choices(list(weights), list(weights.values()))
@@ -175,8 +175,8 @@ class Federation:
         statement.fields |= changes
         self._record_change(publisher, statement)
 
-    def retract(self, publisher: Publisher) -> None:
-        statement = self._choose(publisher, lambda each: not each.is_retracted)
+    def retract(self, publisher: Publisher, statement: Statement | None = None) -> None:
+        statement = statement or self._choose(publisher, lambda each: not each.is_retracted)
         ask(publisher.server, f"DELETE /v1/facts/{statement.id}")
         statement.is_retracted = True
         self._record_change(publisher, statement)
@@ -198,6 +198,17 @@ class Federation:
         ask(publisher.server, f"POST /v1/facts/{statement.id}/forget")
         statement.is_erased = True
         self._record_change(publisher, statement)
+
+    def erase_withdrawn(self, _: Publisher) -> None:
+        """Erase a fact that a subscriber has copied and retracted. The buckets do not show that."""
+        link = self._random.choice(self.links)
+        self._revive(link.subscriber)
+        self._revive(link.publisher.server)
+        statement = self.store(link.publisher)
+        link.refresh()
+        self.retract(link.publisher, statement)
+        link.refresh()
+        self.erase(link.publisher, statement)
 
     def refresh(self, _: Publisher) -> None:
         link = self._random.choice(self.links)

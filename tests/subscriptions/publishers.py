@@ -33,7 +33,7 @@ def encode_response(body: bytes, status: int = 200, **headers: object) -> bytes:
     return encode_head(status, content_length=len(body), **headers) + body
 
 
-class Received(NamedTuple):
+class RecordedRequest(NamedTuple):
     """A request. `head` is its first line and its headers."""
 
     head: str
@@ -44,14 +44,14 @@ class LoopbackServer:
     """An HTTP server that records each request, and sends the raw bytes that `respond` yields."""
 
     def __init__(self) -> None:
-        self.requests: list[Received] = []
+        self.requests: list[RecordedRequest] = []
         self.is_closed = threading.Event()
         server = self
 
         class Handler(BaseHTTPRequestHandler):
             def do_POST(self) -> None:
                 body = self.rfile.read(int(self.headers.get("content-length", 0)))
-                request = Received(f"{self.requestline}\n{self.headers}", body)
+                request = RecordedRequest(f"{self.requestline}\n{self.headers}", body)
                 server.requests.append(request)
                 with suppress(ConnectionError):  # the subscriber has given up
                     for part in server.respond(request):
@@ -65,7 +65,7 @@ class LoopbackServer:
         self.copy_name = f"subscribed:127.0.0.1:{self._server.server_port}/{BOOK}"
         threading.Thread(target=self._server.serve_forever, args=(0.01,), daemon=True).start()
 
-    def respond(self, request: Received) -> Iterable[bytes]:
+    def respond(self, request: RecordedRequest) -> Iterable[bytes]:
         raise NotImplementedError
 
     def list_wanted(self) -> list[str]:
@@ -84,7 +84,7 @@ class RecordingProxy(LoopbackServer):
         self.responses: list[str] = []
         self._target = urlsplit(target).netloc
 
-    def respond(self, request: Received) -> Iterable[bytes]:
+    def respond(self, request: RecordedRequest) -> Iterable[bytes]:
         first, *lines = request.head.strip().splitlines()
         method, path, _ = first.split()
         headers = dict(line.split(": ", 1) for line in lines) | {"Host": self._target}
@@ -149,7 +149,7 @@ class MockPublisher(LoopbackServer):
         path = merkle.build_inclusion_proof(int(fact["stamp"]), len(self._hashes), self._read_node)
         return {**fact, "path": b"".join(path)}
 
-    def respond(self, request: Received) -> Iterable[bytes]:
+    def respond(self, request: RecordedRequest) -> Iterable[bytes]:
         asked = json.loads(request.body)
         log: Json = {"note": checkpoint.sign_text(self.format_checkpoint(), self.signer)}
         if known := asked.get("logs", {}).get(ORIGIN):

@@ -36,7 +36,16 @@ def run_operations(folder: Path, seed: int, count: int, per_check: int) -> Count
 def test_seeded_operations_converge(tmp_path: Path) -> None:
     totals = run_operations(tmp_path, seed=1, count=200, per_check=20)
 
-    assert totals.keys() >= {"admit", "edit", "erase", "move", "retract", "store_keyed", "undo_retraction"}
+    assert totals.keys() >= {
+        "admit",
+        "edit",
+        "erase",
+        "erase_withdrawn",
+        "move",
+        "retract",
+        "store_keyed",
+        "undo_retraction",
+    }
 
 
 def test_a_kill_at_each_step_is_made_good(tmp_path: Path) -> None:

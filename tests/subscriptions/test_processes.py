@@ -12,7 +12,7 @@ import pytest
 from tests.cluster.sync.sites import Sites
 from tests.resident.machines import Machine, wait_until
 from tests.subscriptions.hooks import run_hook
-from tests.subscriptions.publishers import WAIT_SECONDS, MockPublisher, Received, RecordingProxy
+from tests.subscriptions.publishers import WAIT_SECONDS, MockPublisher, RecordedRequest, RecordingProxy
 from tests.subscriptions.servers import BOOK, SCRIPTED_CORTEX, ask, list_facts, read_files, start_server
 
 import forked
@@ -209,7 +209,7 @@ def test_killed_first_subscription_resumes(sites: Sites, stack: ExitStack, tmp_p
     small_pages = "from cortex.memory.subscriptions import feed; feed.PAGE_FACTS_MAX = 10"
     forward = proxy.respond
 
-    def kill_at_third_page(request: Received) -> Iterable[bytes]:
+    def kill_at_third_page(request: RecordedRequest) -> Iterable[bytes]:
         if len(proxy.list_wanted()) <= 20:
             return forward(request)
         process.kill()
