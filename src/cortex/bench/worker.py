@@ -65,7 +65,7 @@ _PROBES = {
     "mcp memory": "cortex.bench.vectors.hybrid_search:measure_mcp_memory",
     "graph": "cortex.bench.memory.graph:probe",
     "vault": "cortex.bench.memory.vault:probe",
-    "subscription": "cortex.bench.memory.subscription:probe",
+    "subscription": "cortex.bench.node.subscription:probe",
     "voting": "cortex.bench.votes.cast:probe",
     "fill votes": "cortex.bench.votes.fixture:fill",
     "vote integrity": "cortex.bench.votes.verify:verification",
