@@ -61,6 +61,7 @@ from cortex.ops.facts.graph import EntityPath, FindPath, ListEntities, Neighbour
 from cortex.ops.facts.items import ItemNamespaces, ItemPage, ListItemNamespaces, SearchItems
 from cortex.ops.facts.learned_messages import FactFromMessage, ListUnreadMessages, StoreLearned, UnreadMessages
 from cortex.ops.facts.pin import PinFact, PinResult, UnpinFact
+from cortex.ops.facts.project_includes import IncludeProject, ProjectInclude
 from cortex.ops.facts.project_policy import ProjectPolicy, SetProject
 from cortex.ops.facts.projects import ListProjects, ProjectSummary, RenamedProject, RenameProject
 from cortex.ops.facts.read import FactHistory, FactView, ListFacts, ReadHistory, ShowFact
@@ -892,6 +893,14 @@ class Methods:
         first.
         """
         return await self.call(SetProject(**_drop_unset(locals())))
+
+    async def include_project(self, pattern: str, included: str, *, remove: bool | None = None) -> ProjectInclude:
+        """Add a project's facts to the briefings, prompts and searches of the projects that match a pattern.
+
+        They are labelled, and get a fifth of a full briefing. Only callers who may read the included project get them.
+        Includes do not chain. `cortex projects` lists the rules.
+        """
+        return await self.call(IncludeProject(**_drop_unset(locals())))
 
     async def delete_project(
         self, name: str, *, yes: bool | None = None, if_digest: str | None = None
@@ -2640,6 +2649,7 @@ class SyncMethods:
     projects = make_blocking(Methods.projects)
     rename_project = make_blocking(Methods.rename_project)
     set_project = make_blocking(Methods.set_project)
+    include_project = make_blocking(Methods.include_project)
     delete_project = make_blocking(Methods.delete_project)
     review = make_blocking(Methods.review)
     review_decide = make_blocking(Methods.review_decide)

@@ -34,6 +34,7 @@ from cortex.ops.facts.graph import FindPath, ListEntities, RelateEntities, ShowG
 from cortex.ops.facts.items import ListItemNamespaces, SearchItems
 from cortex.ops.facts.learned_messages import FactFromMessage, ListUnreadMessages, StoreLearned
 from cortex.ops.facts.pin import PinFact, UnpinFact
+from cortex.ops.facts.project_includes import IncludeProject
 from cortex.ops.facts.project_policy import SetProject
 from cortex.ops.facts.projects import ListProjects, RenameProject
 from cortex.ops.facts.read import ListFacts, ReadHistory, ShowFact
@@ -260,6 +261,7 @@ __all__ = [
     "GetUserCheckpoint",
     "ImportFiles",
     "ImportSource",
+    "IncludeProject",
     "IndexCode",
     "InitCluster",
     "InitNode",

@@ -37,6 +37,7 @@ CHANGES_ON_SERVER = """
     relate shop uses postgres
     project rename acme/old acme/new
     project set acme/new --admit open --yes
+    project include acme/new acme/shop
     project delete acme/new --yes
     vote {id} +1
     vote-batch '[{{"id": "{id}", "vote": 1}}]'

@@ -450,3 +450,16 @@ def test_server_checks_the_local_callers_tree_or_else_the_main_one(shop: Reposit
         assert remote.search("payments")[0].fact.anchors[0].state == "stale"
         assert remote.store("Tax doubles", at=["cart.py:add_tax"]).anchors[0].name == "add_tax"
         assert [remote.record_episode("Retry").id] == [episode.id for episode in remote.list_episodes()]
+
+
+def test_included_fact_is_not_checked_against_the_including_repository(memory: SyncCortex, fact: str) -> None:
+    anchors = json.loads(json.dumps(memory.show(fact).meta).replace("billing.py", "handbook.py"))
+    rule = memory.store("Audit every chargeback", project="handbook", type="decision", meta=anchors)
+    assert memory.show(rule.id).anchors[0].is_outdated
+
+    memory.include_project("shop", "handbook")
+
+    selections = (memory.recall(), memory.recall("chargeback"), memory.hook_facts())
+    shown = [memory.show(rule.id), memory.search("chargeback")[0].fact]
+    shown += [each for selection in selections for each in selection.facts if each.id == rule.id]
+    assert [each.anchors for each in shown] == [[]] * 5

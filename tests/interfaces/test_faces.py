@@ -41,6 +41,7 @@ from cortex.ops.facts.graph import FindPath, ListEntities, RelateEntities, ShowG
 from cortex.ops.facts.items import ListItemNamespaces, SearchItems
 from cortex.ops.facts.learned_messages import ListUnreadMessages, StoreLearned
 from cortex.ops.facts.pin import PinFact, UnpinFact
+from cortex.ops.facts.project_includes import IncludeProject
 from cortex.ops.facts.project_policy import SetProject
 from cortex.ops.facts.projects import ListProjects, RenameProject
 from cortex.ops.facts.read import ListFacts, ReadHistory, ShowFact
@@ -148,6 +149,7 @@ STEPS: list[Step] = [
     lambda s: RenameProject(old="billing", new="invoicing"),
     lambda s: RenameProject(old="nothing", new="else"),
     lambda s: SetProject(project="user", admit="open"),
+    lambda s: IncludeProject(pattern="nothing/*", included="user"),
     lambda s: RetractFact(id=s.id_of(2)),
     lambda s: RetractFact(id=s.id_of(2)),
     lambda s: PinFact(id=s.id_of(0)),
@@ -287,6 +289,8 @@ STEPS: list[Step] = [
     lambda s: UnsetHub(),
     lambda s: ReadHubInfo(),
     lambda s: SetProject(project="nothing/*", admit="open", yes=True),
+    lambda s: IncludeProject(pattern="nothing/*", included="mail"),
+    lambda s: IncludeProject(pattern="nothing/*", included="mail", remove=True),
     lambda s: ListHubVerdicts(),
     lambda s: ListActivity(limit=5),
     lambda s: ListActivity(session="ffffffff"),

@@ -20,6 +20,7 @@ _NAMES_BY_REASON = {
     "It ends access, and no fact changes.": "key.revoke hub.unset people.remove",
     "It lets a person sign in, and no fact changes.": "people.allow",
     "It changes no fact. tests/model/admission covers reviewed projects.": "project.set",
+    "It changes no fact. tests/client/test_includes.py covers it.": "project.include",
     "It needs etcd. Members exchange facts with the same code as a hub and its device.": (
         "cluster.init cluster.token cluster.join cluster.leave"
     ),

@@ -45,6 +45,7 @@ from cortex.ops.facts.dismissals import ListDismissals
 from cortex.ops.facts.graph import FindPath, ListEntities, RelateEntities, ShowGraph
 from cortex.ops.facts.items import ListItemNamespaces, SearchItems
 from cortex.ops.facts.pin import PinFact, UnpinFact
+from cortex.ops.facts.project_includes import IncludeProject
 from cortex.ops.facts.project_policy import SetProject
 from cortex.ops.facts.projects import ListProjects, RenameProject
 from cortex.ops.facts.read import ListFacts, ReadHistory, ShowFact
@@ -377,6 +378,11 @@ ASKED: dict[str, list[Request[Any]]] = {
     "fact.retract_many": [RetractFacts(tags=["dates"], yes=yes, **EVERY) for yes in (False, True)],
     "fact.forget_many": [ForgetFacts(tags=["dates"], yes=yes, **EVERY) for yes in (False, True)],
     "fact.forget_tagged": [ForgetTagged(tags=["dates"], yes=yes, **EVERY) for yes in (False, True)],
+    "project.include": [
+        IncludeProject(pattern=pattern, included=included, remove=remove)
+        for pattern, included in (("billing-us", "secret"), ("billing-us", "nowhere"), ("*", "billing-us"))
+        for remove in (False, True)
+    ],
     "project.set": [
         SetProject(project=name, admit="reviewed") for name in ("secret", "nowhere", "billing-us", "billing*", "*")
     ],

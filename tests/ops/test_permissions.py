@@ -41,7 +41,7 @@ IN_REACH: dict[Scope, str] = {
     "admin": """
         project.rename project.delete fact.forget_tagged fact.forget_many fact.retract_many workspace.create
         command.set command.unset workspace.delete workspace.import vfs.forget vfs.watch review.undo
-        message.forget message.expire project.set
+        message.forget message.expire project.set project.include
     """,
 }
 OF_THE_WHOLE: dict[Scope, str] = {

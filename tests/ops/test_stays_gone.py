@@ -41,7 +41,7 @@ REMOVALS = {
 BULK_REMOVALS = {"fact.retract_many", "fact.forget_many", "fact.forget_tagged", "project.delete", "review.decide"}
 BULK_REMOVALS |= {"user.delete", "user.erase", "user.erase_messages"}
 TESTED_ELSEWHERE = {"key.revoke", "agent.revoke", "agent.trust", "vfs.forget", "message.forget", "message.expire"}
-TESTED_ELSEWHERE |= {"people.remove", "people.allow", "project.set"}
+TESTED_ELSEWHERE |= {"people.remove", "people.allow", "project.set", "project.include"}
 NAMED_IN_THE_REPORT = {"agent.rotate", "admin.rotate", "workspace.delete", "event.submit", "vote.resolve", "policy.set"}
 # These revoke and erase nothing, or change state that a restore is meant to roll back.
 ROLLED_BACK = {

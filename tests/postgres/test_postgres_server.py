@@ -458,6 +458,7 @@ def test_commands_without_a_database_work(command, words):
         ("store text", "cannot use PostgreSQL"),
         ("init", "cannot use PostgreSQL"),
         ("project set acme/shop --admit reviewed --yes", "cannot use PostgreSQL"),
+        ("project include acme/shop acme/handbook", "cannot use PostgreSQL"),
         ("serve --port 0 --workers 2", "one server for each core"),
         ("serve --port 0 --mcp-port 0", "cannot use mcp.listen"),
         ("serve @URL", "unexpected extra argument"),

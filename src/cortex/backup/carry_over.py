@@ -221,6 +221,9 @@ class CarryOver:
         for project in sorted(before ^ policy_rules.list_reviewed(tx)):
             actor = name_admitter("maintainer", None, None)
             self._record_change(tx, partial(write_policy_mark, project=project), actor=actor)
+        for include in policy_rules.carry_includes(tx, self._side):
+            verb = "still includes" if include.is_included else "no longer includes"
+            self.changes.append(CarriedChange("policy", include.pattern, f"{include.pattern} {verb} {include.project}"))
         if "admission_policy" in self._side.lost and self._side is self._later.shared and has_key_holders(tx):
             self.warnings.append(policy_rules.UNKNOWN_POLICY)
 

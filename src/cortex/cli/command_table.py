@@ -35,6 +35,7 @@ OPERATION_COMMANDS: dict[str, str] = {
     "projects": "cortex.ops.facts.projects",
     "project rename": "cortex.ops.facts.projects",
     "project set": "cortex.ops.facts.project_policy",
+    "project include": "cortex.ops.facts.project_includes",
     "project delete": "cortex.ops.erasure.operations",
     "activity": "cortex.ops.activity.operations",
     "vote": "cortex.ops.votes.ballots",

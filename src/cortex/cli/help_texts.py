@@ -68,7 +68,7 @@ AREAS = {
 # A one-line description of each command group.
 GROUPS = {
     "document": "Manage imported documents. Cortex tracks which facts came from each document.",
-    "project": "Rename or delete a project. To list the projects, run `cortex projects`.",
+    "project": "Rename, configure or delete a project. To list the projects, run `cortex projects`.",
     "episode": "Record and list episodes. An episode describes a task, its outcome and the lessons learned.",
     "pattern": "Derive and list patterns. A pattern is a lesson that several similar episodes support.",
     "code": "Search and navigate source code. Run these commands inside a repository; Cortex indexes it on first use.",
@@ -142,6 +142,7 @@ EXAMPLES = {
     "share": ("7f3a9c2e", "--follow"),
     "project rename": ("biling billing --join",),
     "project set": ("acme/shop --admit reviewed", "'acme/*' --admit reviewed --publisher ci --yes"),
+    "project include": ("'acme/*' acme/handbook", "acme/legacy acme/handbook --remove"),
     "code search": ('"retry a failed payment"', "'open($PATH, $$$)' --language python"),
     "code show": ("charge_card",),
     "code callers": ("charge_card --depth 2",),

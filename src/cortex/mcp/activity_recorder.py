@@ -54,17 +54,17 @@ class _RecentSummaries:
         self._second = ""
         self._summaries: dict[tuple[int, int], ReplySummary] = {}
 
-    def summarize(self, response: object, result: dict[str, Any], second: str) -> ReplySummary:
+    def summarize(self, response: object, result: dict[str, Any], project: str, second: str) -> ReplySummary:
         if second != self._second:
             self._second = second
             self._summaries = {}
         # The key holds only a hash of the text, because the text may quote a fact that is later forgotten.
         text = result["content"][0]["text"]
-        key = id(result), hash(text)
+        key = id(result), hash((project, text))
         if (summary := self._summaries.get(key)) is None:
             changed = _list_changed(response)
             own = {ref.id for ref in changed}
-            shown = tuple(ref for ref in _list_shown(response, result) if ref.id not in own)
+            shown = tuple(ref for ref in _list_shown(response, result, project) if ref.id not in own)
             summary = self._summaries[key] = ReplySummary(token_count.count(text), shown, tuple(changed))
         return summary
 
@@ -110,7 +110,8 @@ class ActivityRecorder:
         elif not has_key:
             keeps = keeping.is_recording(record, client, caller.project)
         at = times.now()
-        summary = _recent.summarize(response, result, second=at[: len("2026-03-01T09:00:00")])
+        project = get_project(request) or caller.project
+        summary = _recent.summarize(response, result, project, second=at[: len("2026-03-01T09:00:00")])
         event = RecordedEvent(
             at=at,
             kind="tool",
@@ -137,9 +138,9 @@ class ActivityRecorder:
         return None if is_hooked else summary
 
 
-def _refer_to(fact: Fact, reply: str = "") -> FactRef:
+def _refer_to(fact: Fact, reply: str = "", project: str = "") -> FactRef:
     """Refer to a fact. If the reply shows that it no longer holds, it needs no correction."""
-    ref = make_fact_ref(fact, reply)
+    ref = make_fact_ref(fact, reply, project)
     has_ended = fact.retired_at is not None or (fact.valid_until is not None and fact.valid_until <= times.now())
     if has_ended or fact.verdict == "disputed" or is_resolved_false(fact):
         return structs.replace(ref, project="")
@@ -158,13 +159,13 @@ def _list_changed(response: object) -> list[FactRef]:
     return ended if isinstance(response, StoredFact) and response.duplicate else [_refer_to(response), *ended]
 
 
-def _list_shown(response: object, result: dict[str, Any]) -> list[FactRef]:
+def _list_shown(response: object, result: dict[str, Any], project: str) -> list[FactRef]:
     # Structured content has the facts' complete texts.
     reply = "" if "structuredContent" in result else result["content"][0]["text"]
     if isinstance(response, Briefing):
-        return [make_fact_ref(fact, reply) for fact in response.facts]
+        return [make_fact_ref(fact, reply, project) for fact in response.facts]
     refs: dict[str, FactRef] = {}
-    _collect_facts(response, reply, refs)
+    _collect_facts(response, reply, project, refs)
     # A reply that was truncated to its budget lacks some of the response's facts.
     missing = {fact_id for fact_id in refs if fact_id[_SHORT_ID] not in result["content"][0]["text"]}
     if missing and "structuredContent" in result:
@@ -173,19 +174,19 @@ def _list_shown(response: object, result: dict[str, Any]) -> list[FactRef]:
     return [ref for ref in refs.values() if ref.id not in missing]
 
 
-def _collect_facts(value: object, reply: str, refs: dict[str, FactRef]) -> None:
+def _collect_facts(value: object, reply: str, project: str, refs: dict[str, FactRef]) -> None:
     """Add every fact whose text appears in a response, at any depth."""
     if isinstance(value, Fact):
         previous = refs.get(value.id)
         if previous is None or previous.revision < value.revision:
-            refs[value.id] = _refer_to(value, reply)
+            refs[value.id] = _refer_to(value, reply, project)
     elif isinstance(value, NearbyFact | ChainFact | CodeFact):
         refs.setdefault(value.id, FactRef(value.id, spans=list_sent_spans(reply, value.id, value.content)))
     elif isinstance(value, SlotValue | Episode | SessionChange | WorkPattern):
         refs.setdefault(value.id, FactRef(value.id))
     for part in _list_parts(value):
         if part and not isinstance(part, (str, int, float)):
-            _collect_facts(part, reply, refs)
+            _collect_facts(part, reply, project, refs)
 
 
 def _list_parts(value: object) -> Iterable[object]:

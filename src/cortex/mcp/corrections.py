@@ -12,7 +12,7 @@ from cortex.base import limits
 from cortex.base.ids import to_hex
 from cortex.base.user_projects import is_user_project
 from cortex.errors import CortexError
-from cortex.memory.activity.events import FactRef
+from cortex.memory.activity.events import FactRef, make_fact_ref
 from cortex.memory.model import Fact
 from cortex.memory.prompts.correction_notice import NEW_TEXTS_MAX, format_notice
 from cortex.memory.prompts.hook_query import CORRECTIONS_MAX, Correction
@@ -87,7 +87,7 @@ class FactWatch:
                 continue
             del self._received[ref.id]
             if (new := correction.new) is not None:
-                self.observe([FactRef(new.id, new.revision, new.recorded_at, project=new.project)], [], [])
+                self.observe([make_fact_ref(new, asked=ref.project)], [], [])
             change = ref.id, ref.recorded_at, correction.reason, new.id if new else None
             if change not in self._told and (new is None or (new.id, new.recorded_at) not in own):
                 self._told.append(change)

@@ -336,9 +336,11 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
     case. Without an `@`, it matches that agent on every machine. `viewpoint` excludes rules that do not apply there.
     `briefed` is the person whom a briefing or a prompt is for. It excludes others' preferences and proposals.
     With it, `hide_false` also excludes the facts that vouched agents have made disputed.
+    `included` are those of the `projects` that the first one includes. Their tasks and episodes are excluded.
     """
 
     projects: tuple[str, ...] | None
+    included: tuple[str, ...] = ()
     reach: ProjectAccess = EVERYWHERE
     types: tuple[str, ...] = ()
     tags: tuple[str, ...] = ()
@@ -365,6 +367,17 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
     briefed: str | None = None
     # For a briefing, whether the database may have reviewed projects. `build_sources` sets it.
     admit: Literal["open", "reviewed"] | None = None
+
+    def include(self, names: tuple[str, ...]) -> "Filters":
+        if not names:
+            return self
+        return msgspec.structs.replace(self, projects=(*(self.projects or ()), *names), included=names)
+
+    def without_included(self) -> "Filters":
+        if not self.included:
+            return self
+        names = tuple(name for name in self.projects or () if name not in self.included)
+        return msgspec.structs.replace(self, projects=names, included=())
 
     def with_dates(self, since: str | None, until: str | None) -> "Filters":
         return msgspec.structs.replace(self, since=since and str(since), until=until and str(until))
@@ -413,6 +426,9 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
         return bool(query_integer(tx, f"SELECT {self.meta.sql} FROM (SELECT :meta AS meta) AS r", bindings))
 
     def _build_exclusions(self, bindings: dict[str, Any]) -> Iterator[str]:
+        if self.included:
+            is_work = f"r.type = 'task' OR r.type = '{kept_sessions.TYPE}' AND r.thread IS NULL"
+            yield f"NOT (({is_work}) AND p.name IN ({_bind_placeholders('included', self.included, bindings)}))"
         if self.agent is not None:
             bindings["only_agent"] = self.agent
             yield f"({_BY_AGENT} OR {_BY_PERSON})" if self.matches_person else _BY_AGENT

@@ -7,6 +7,8 @@ from typing import Annotated, Any, Generic, Literal, TypeVar
 from msgspec import Meta, ValidationError, convert, structs
 
 from cortex.base.anchors import Anchor
+from cortex.base.ids import shorten_id
+from cortex.base.quoting import format_label
 from cortex.base.result import Result
 from cortex.ledger.fact_fields import FACT_FIELDS, RECORD_META_KEY, list_fields_of_type
 from cortex.votes.tally import Verdict
@@ -45,6 +47,7 @@ KNOWN_TYPES = frozenset({"knowledge", "decision", "error", "preference", "task",
 Confidence = Literal["stated", "inferred"]
 Tags = TypeVar("Tags")
 Data = TypeVar("Data")
+F = TypeVar("F", bound="Fact")
 
 
 class FactFields(Result, Generic[Tags, Data], frozen=True, kw_only=True):
@@ -104,6 +107,17 @@ class Fact(FactFields[list[str], dict[str, Any]], frozen=True, kw_only=True):
     anchors: list[Anchor] = []
     pinned: Annotated[bool, Meta(description="Whether it comes first in briefings.")] = False
     caveats: list[str] = []
+
+
+def describe_inclusion(project: str) -> str:
+    """Return the caveat of a fact that is read through another project, which includes this one."""
+    return f"included from {format_label(project)}"
+
+
+def label_included(fact: F, overriding_id: str | None = None) -> F:
+    """Add that caveat, and one for the including project's own fact with the same key."""
+    overridden = [f"overridden by {shorten_id(overriding_id)}"] if overriding_id else []
+    return structs.replace(fact, caveats=[describe_inclusion(fact.project), *overridden, *fact.caveats])
 
 
 def get_git_state(meta: dict[str, Any] | None) -> dict[str, Any]:

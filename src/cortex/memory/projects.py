@@ -6,9 +6,12 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from cortex.base.result import Result
+from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, NotFound
 from cortex.memory.project_access import ProjectAccess
+from cortex.memory.state_records import HAS_HUB_INCLUDES
+from cortex.settings.project_detection import USER
 
 if TYPE_CHECKING:
     from cortex.ledger.chain import LogAppender  # only for typing, to keep read-only commands fast
@@ -133,6 +136,26 @@ def would_change_access(tx: Tx, old: str, new: str) -> bool:
     rows = tx.execute("SELECT projects FROM api_key WHERE revoked_at IS NULL AND projects IS NOT NULL").fetchall()
     reaches = (ProjectAccess(msgspec.json.decode(str(patterns), type=tuple[str, ...])) for (patterns,) in rows)
     return any(reach.includes(old) != reach.includes(new) for reach in reaches)
+
+
+def may_include(name: str) -> bool:
+    """Check whether a project can include another, or be included. One person's facts can do neither."""
+    return name != USER and not is_user_project(name)
+
+
+def has_includes(tx: Tx) -> bool:
+    # A hook reads a database without migrating it.
+    query = f"SELECT EXISTS (SELECT 1 FROM project_include) OR {HAS_HUB_INCLUDES}"
+    return tx.table_exists("main", "project_include") and bool(query_value(tx, query))
+
+
+def list_included(tx: Tx, name: str) -> tuple[str, ...]:
+    """Return the projects that a project includes, whoever may read them."""
+    if not has_includes(tx):
+        return ()
+    from cortex.memory import includes  # most databases have none
+
+    return includes.read_included(tx, name, includes.list_rules(tx))
 
 
 def may_be_reviewed(tx: Tx) -> bool:

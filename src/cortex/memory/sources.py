@@ -41,7 +41,7 @@ def build_sources(shared: Tx | None, private: Tx | None, filters: Filters) -> li
             visible = structs.replace(visible, briefed=None)  # preparing the condition would only cost time
         sources.append(FactSource(shared, visible))
     if private is not None:
-        filters = structs.replace(filters, briefed=None)
+        filters = structs.replace(filters.without_included(), briefed=None)  # only shared facts are included
         if filters.reach.hidden:  # A connected project's private facts are not copies.
             filters = structs.replace(filters, reach=filters.reach.hide(()))
         sources.append(FactSource(private, filters))

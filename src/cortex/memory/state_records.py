@@ -174,6 +174,16 @@ class HubRule(Result, frozen=True):
     set_at: str
 
 
+class IncludeRule(Result, frozen=True):
+    """A rule by which the projects that match `pattern` include `project`. If `is_included` is false, they do not."""
+
+    set_at: str
+    pattern: str
+    project: str
+    is_included: bool
+    set_by: str
+
+
 class HubInfo(Result, frozen=True, kw_only=True):
     """The hub's report on its own state and on the caller's API key."""
 
@@ -192,6 +202,7 @@ class HubInfo(Result, frozen=True, kw_only=True):
     )
     keeps_learned: Annotated[bool, Meta(description="Whether a learned fact can outlive its message there.")] = False
     policy: Annotated[list[HubRule], Meta(description="The rules of `project set`.")] = []
+    includes: Annotated[list[IncludeRule], Meta(description="The saved rules of `project include`.")] = []
 
 
 def _decode_position(text: str) -> tuple[str, int] | None:
@@ -207,6 +218,7 @@ _OF_THIS_NODE = RecordFate(database="shared", on_restore="reverted", on_forget="
 HUB_INFO = SingleRecord("info", _make_json_codec(HubInfo), _OF_ONE_HUB, "The hub's last report")
 # An SQL condition that is true on a device whose hub has rules of reviewed projects.
 HAS_HUB_POLICY = f"EXISTS (SELECT 1 FROM hub_state WHERE name = '{HUB_INFO.name}' AND value ->> '$.policy' <> '[]')"
+HAS_HUB_INCLUDES = HAS_HUB_POLICY.replace("$.policy", "$.includes")
 LAST_SYNC = SingleRecord("synced_at", _TIME, _OF_ONE_HUB, "The last successful sync")
 HUB_REFUSAL = SingleRecord(
     "refusal", _make_text_codec("MESSAGE"), _OF_ONE_HUB, "The hub's last refusal, until a sync succeeds"

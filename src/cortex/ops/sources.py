@@ -7,9 +7,11 @@ from msgspec import Struct, structs
 
 from cortex.db.connect import Tx
 from cortex.memory.lookup import Filters
+from cortex.memory.projects import has_includes, list_included
 from cortex.memory.sources import FactSource, build_sources, compute_now, has_private_user_project
 from cortex.memory.updates.progress import has_waiting_in
 from cortex.ops.context import Context
+from cortex.settings import holds_projects
 from cortex.settings.project_detection import USER
 
 T = TypeVar("T")
@@ -57,6 +59,17 @@ class Sources(Struct, frozen=True):
         if is_view and ctx.database.try_read_now(lambda tx: has_waiting_in(tx, ctx.caller.project)) is False:
             return  # a user does not wait for the links of other users
         await ctx.semantic_index.link_before_read(embeds=embeds)
+
+
+async def find_included(ctx: Context, project: str) -> tuple[str, ...]:
+    """Return the projects that a project includes and the caller may read. A server adds them for its client."""
+    if ctx.server is not None or ctx.caller.grant.is_user_view or ctx.database.try_read_cached(has_includes) is False:
+        return ()
+    names = ctx.database.try_read_cached(list_included, project)
+    if names is None:
+        names = await ctx.database.read(lambda tx: list_included(tx, project))
+    # The local copy of a connected project is outdated.
+    return tuple(name for name in names if ctx.reach.includes(name) and holds_projects(ctx.settings, name))
 
 
 async def open_sources(ctx: Context) -> Sources:

@@ -29,7 +29,7 @@ T = TypeVar("T")
 R = TypeVar("R", bound=Struct)
 
 TABLES = ("vote_log", "vote_ledger", "vote_tree", "vote_agent", "vote_key", "vote_current", "vote_tally", "api_key")
-TABLES += ("admission_policy",)
+TABLES += ("admission_policy", "project_include")
 
 
 class DisturbedEtcd(EtcdClient):

@@ -467,6 +467,26 @@ def test_policy_reaches_every_member_and_names_an_absent_one(cluster: Members, m
     assert list_rules(n3) == [("work", "reviewed"), ("play", "reviewed"), ("other", "open")]
 
 
+def test_include_reaches_a_new_member_and_the_others(cluster: Members) -> None:
+    cluster.first.call(r.StoreFact(content="Sign every commit", project="handbook"))
+    cluster.first.call(r.IncludeProject(pattern="work", included="handbook"))
+    cluster.create_cluster(cluster.first)
+    second = cluster.open("n2")
+    different = cluster.open("n3")
+    different.call(r.StoreFact(content="Use tabs", project="style"))
+    different.call(r.IncludeProject(pattern="work", included="style"))
+
+    cluster.join(second)
+    with pytest.raises(Conflict, match="work includes style here, but not in the cluster"):
+        cluster.join(different)
+    cluster.start()
+    cluster.wait_until(lambda: len(cluster.first.journal.status().members) == 2)
+    result = cluster.first.call(r.IncludeProject(pattern="play", included="handbook"))
+
+    assert result.confirmed == {"n1": True, "n2": True}
+    assert [rule.pattern for rule in second.call(r.ListProjects()).include_rules] == ["work", "play"]
+
+
 def test_new_member_takes_the_clusters_policy_and_keeps_it_when_it_leaves(cluster: Members) -> None:
     cluster.first.call(make_reviewed())
     cluster.create_cluster(cluster.first)

@@ -44,7 +44,7 @@ ADMIN = """
     hub.admit node.repair_clock people.remove people.allow
     cluster.leave cluster.rejoin hub.set hub.unset workspace.create workspace.delete workspace.import vfs.forget
     vfs.watch command.set command.unset code.stop private.enable private.share review.undo
-    message.forget message.expire project.set
+    message.forget message.expire project.set project.include
 """
 NEEDED = dict.fromkeys(WRITE.split(), "write") | dict.fromkeys([*ADMIN.split(), *BULK], "admin")
 

@@ -81,6 +81,7 @@ def test_every_operation_is_routed_or_known_to_be_shared() -> None:
     refusing_private = {"team.read", "team.update"}  # they refuse `user`, the only private project
     published = {"transfer.read_followed", "transfer.update_followed"}  # only shared documents are published
     others = {"memory.candidates", "fact.dismissals", "project.set", "activity.list", "ledger.verify_external"}
+    others.add("project.include")
     assert not_facts | refusing_private | published | others == naming & shared_only
 
 

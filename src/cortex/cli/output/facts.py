@@ -54,6 +54,7 @@ if TYPE_CHECKING:  # a command imports only the operation that it runs
     from cortex.memory.admission.policy import AdmissionRule
     from cortex.memory.recall.briefings import Briefing
     from cortex.memory.search.search import Hit
+    from cortex.memory.state_records import IncludeRule
     from cortex.ops.facts.authors import FactChange
     from cortex.ops.facts.pin import PinResult
     from cortex.ops.facts.projects import Projects, ProjectSummary, RenamedProject
@@ -425,12 +426,17 @@ def render_projects(result: "Projects", screen: Screen) -> Iterator[str]:
     if result.current is not None and not any(summary.name == result.current for summary in result.projects):
         yield f"* {one_line(result.current)}  facts: 0"
     yield from (f"rule: {format_rule(rule)}" for rule in result.rules)
+    yield from (f"rule: {format_include(rule)}" for rule in result.include_rules)
     yield from (f"note: {one_line(note)}" for note in result.notes)
 
 
 def format_rule(rule: "AdmissionRule") -> str:
     publishers = f", published by {', '.join(rule.publishers)}" if rule.publishers else ""
     return one_line(f"{rule.pattern} is {rule.admit}{publishers}")
+
+
+def format_include(rule: "IncludeRule") -> str:
+    return one_line(f"{rule.pattern} {'includes' if rule.is_included else 'does not include'} {rule.project}")
 
 
 def render_renamed_project(summary: "RenamedProject", screen: Screen) -> Iterator[str]:
@@ -442,7 +448,8 @@ def render_renamed_project(summary: "RenamedProject", screen: Screen) -> Iterato
 def _format_project(summary: "ProjectSummary", screen: Screen) -> str:
     changed_at = f"  changed {format_age(summary.changed_at, screen.now)} ago" if summary.changed_at else ""
     count = f"{summary.facts} (current or not)" if summary.current_facts is None else summary.current_facts
-    return f"{one_line(summary.name)}  facts: {count}{changed_at}{'  reviewed' * summary.reviewed}"
+    includes = f"  includes {one_line(', '.join(summary.includes))}" if summary.includes else ""
+    return f"{one_line(summary.name)}  facts: {count}{changed_at}{'  reviewed' * summary.reviewed}{includes}"
 
 
 def _format_time(stored: str, screen: Screen) -> str:

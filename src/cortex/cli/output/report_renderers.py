@@ -40,6 +40,7 @@ from cortex.ops.cluster.rejoin import Rejoined
 from cortex.ops.erasure.requests import ForgottenFacts
 from cortex.ops.facts.audit import AuditReport
 from cortex.ops.facts.graph import EntityList, EntityPath, Neighbourhood
+from cortex.ops.facts.project_includes import ProjectInclude
 from cortex.ops.facts.project_policy import ProjectPolicy
 from cortex.ops.facts.retract_many import RetractedFacts
 from cortex.ops.facts.share_request import SharedFacts
@@ -147,6 +148,7 @@ RENDERERS: dict[type[Struct], Callable[[Any, Screen], Iterable[str]]] = {
     AdminStatus: votes.render_admin_status,
     AdminChange: votes.render_admin_change,
     PolicyView: votes.render_policy,
+    ProjectInclude: project_policy.render_include,
     ProjectPolicy: project_policy.render_policy,
     ClockConfirmed: votes.render_clock_confirmation,
     ClusterStatus: cluster.render_status,

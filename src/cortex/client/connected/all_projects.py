@@ -146,7 +146,14 @@ def _join_projects(local: Projects, remote: Projects) -> Projects:
         by_name[project.name] = add_summaries(by_name[project.name], project) if project.name in by_name else project
     projects = [by_name[name] for name in sorted(by_name)]
     renames = [*local.renames, *remote.renames]
-    return structs.replace(remote, projects=projects, renames=renames, rules=[*local.rules, *remote.rules])
+    return structs.replace(
+        remote,
+        projects=projects,
+        renames=renames,
+        rules=[*local.rules, *remote.rules],
+        include_rules=[*local.include_rules, *remote.include_rules],
+        notes=[*local.notes, *remote.notes],
+    )
 
 
 def _join_days(local: DayCounts, remote: DayCounts, limit: int) -> DayCounts:

@@ -8,6 +8,7 @@ from msgspec import Raw, Struct
 from cortex.db.connect import Tx, query_integer
 from cortex.errors import Conflict, Invalid, TooLarge, Unavailable
 from cortex.memory.admission.policy import AdmissionRule, PolicyChanged
+from cortex.memory.state_records import IncludeRule
 from cortex.ops import clock_check
 from cortex.ops.journal import EventsOrdered
 from cortex.ops.node_state.api_key_records import ApiKeyRecord, KeysChanged
@@ -15,9 +16,11 @@ from cortex.votes import events
 from cortex.votes.events import AgentRegistered, Ballot, LogRestored, Signed
 
 FORMAT_VERSION: Literal[1] = 1
-# The version of the commands that this node can apply. Version 2 adds the policy of reviewed projects.
-COMMANDS_VERSION = 2
+# The version of the commands that this node can apply. Version 2 adds the policy of reviewed projects, and version 3
+# included projects.
+COMMANDS_VERSION = 3
 POLICY_VERSION = 2
+INCLUDES_VERSION = 3
 BATCH_COMMANDS_MAX = 256
 BATCH_BYTES_MAX = 1 << 20
 
@@ -52,9 +55,10 @@ class _Keys(Struct, tag="api_keys", forbid_unknown_fields=True, omit_defaults=Tr
     changes: int | None = None
 
 
-class _Policy(Struct, tag="policy", forbid_unknown_fields=True):
+class _Policy(Struct, tag="policy", forbid_unknown_fields=True, omit_defaults=True):
     rules: tuple[AdmissionRule, ...]
     changes: int
+    includes: tuple[IncludeRule, ...] = ()
 
 
 class OrderedCommand(Struct, frozen=True):
@@ -78,7 +82,7 @@ def encode_command(tx: Tx, command: EventsOrdered | KeysChanged | PolicyChanged)
     if isinstance(command, KeysChanged):
         wire = _Keys(command.keys, _count_changes(tx))
     elif isinstance(command, PolicyChanged):
-        wire = _Policy(command.rules, _count_changes(tx))
+        wire = _Policy(command.rules, _count_changes(tx), command.includes)
     else:
         clock_check.check_sane(command.at)
         kinds = {type(one.event) for one in command.events}
@@ -111,7 +115,7 @@ def decode_command(encoded: bytes | Raw) -> OrderedCommand:
     if isinstance(wire, _Keys):
         return OrderedCommand(KeysChanged(wire.keys), wire.changes, None)
     if isinstance(wire, _Policy):
-        return OrderedCommand(PolicyChanged(wire.rules), wire.changes, None)
+        return OrderedCommand(PolicyChanged(wire.rules, wire.includes), wire.changes, None)
     signed = tuple(Signed(events.decode(kind, bytes(event)), sigs) for kind, event, sigs in wire.events)
     return OrderedCommand(EventsOrdered(at=wire.at, events=signed, loose=wire.loose), wire.changes, wire.non_votes)
 

@@ -195,11 +195,13 @@ class ClusterJournal:
         follower = self._follower
         if follower is None or not isinstance(command, PolicyChanged):
             return
+        action = "change what a project includes" if command.includes else "change the policy"
+        needed = batches.INCLUDES_VERSION if command.includes else batches.POLICY_VERSION
         versions = {node: report.v for node, report in follower.reports.items()}
         others = sorted(set(follower.members()) - {self._node})
-        if older := [node for node in others if versions.get(node, 0) < batches.POLICY_VERSION]:
+        if older := [node for node in others if versions.get(node, 0) < needed]:
             raise Conflict(
-                f"cannot change the policy: these members run an older Cortex, or have never run: {', '.join(older)}",
+                f"cannot {action}: these members run an older Cortex, or have never run: {', '.join(older)}",
                 "upgrade and start them, or remove them from the cluster",
             )
 

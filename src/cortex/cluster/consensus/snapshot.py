@@ -12,6 +12,7 @@ from cortex.cluster.consensus.position import OrderPosition, read_position, writ
 from cortex.db.connect import Tx, create_file, query_integer, query_value
 from cortex.errors import Conflict, Corrupt, Unavailable
 from cortex.ledger import verified_state
+from cortex.memory import includes
 from cortex.memory.admission import policy
 from cortex.ops.context import Context
 from cortex.ops.node_state import api_key_records
@@ -20,7 +21,7 @@ from cortex.votes import log as logs
 
 # The tables derived from the log. Installing a snapshot replaces these, extends vote_ledger and merges the rest.
 _DERIVED = ("vote_log", "vote_tree", "vote_agent", "vote_key", "vote_current", "vote_tally", "vote_judged")
-_TABLES = (*_DERIVED, "vote_ledger", "vote_merkle_roots", "api_key", "admission_policy")
+_TABLES = (*_DERIVED, "vote_ledger", "vote_merkle_roots", "api_key", "admission_policy", "project_include")
 
 
 async def write_snapshot(ctx: Context, path: Path) -> None:
@@ -75,6 +76,7 @@ def _install(tx: Tx, path: Path, epoch: str | None, *, discard: bool) -> bool:
         keys = api_key_records.read_records(source)
         api_key_records.KeysChanged(keys).apply(tx)
         _install_policy(tx, source, is_joining=epoch is None)
+        _install_includes(tx, source, is_joining=epoch is None)
     if api_key_records.read_records(tx) != keys:
         tx.execute("UPDATE consensus_state SET unshared_keys = 1")
     checkpoint_signing.mark_restored(tx, restored=False)
@@ -94,6 +96,22 @@ def _install_policy(tx: Tx, source: Tx, *, is_joining: bool) -> None:
         policy.delete_rules(tx)
     if source.table_exists("main", "admission_policy"):  # an older member has no policy
         policy.PolicyChanged(tuple(policy.list_rules(source))).apply(tx)
+
+
+def _install_includes(tx: Tx, source: Tx, *, is_joining: bool) -> None:
+    """Merge the cluster's includes. As with the policy, a new member must not need a rule of its own."""
+    own = includes.list_rules(tx) if is_joining else []
+    if is_joining:
+        tx.execute("DELETE FROM project_include")
+    if source.table_exists("main", "project_include"):  # an older member has none
+        includes.save_rules(tx, includes.list_saved(source))
+    rules = includes.list_rules(tx)
+    for rule in own:
+        if rule.is_included and rule.project not in includes.select_included(rules, rule.pattern):
+            raise Conflict(
+                f"cannot join: {rule.pattern} includes {rule.project} here, but not in the cluster",
+                "remove the rule here with `cortex project include --remove`, and add it again after joining",
+            )
 
 
 def _check_snapshot(source: Tx) -> OrderPosition:

@@ -10,13 +10,14 @@ from typing import BinaryIO
 import msgspec
 
 from cortex.cluster.consensus import shared_keys, snapshot
-from cortex.cluster.consensus.batches import POLICY_VERSION
+from cortex.cluster.consensus.batches import INCLUDES_VERSION, POLICY_VERSION
 from cortex.cluster.etcd import members
 from cortex.cluster.membership import addresses, discovery, joining, leaving, tables, tokens
 from cortex.cluster.membership.member import ClusterMember
 from cortex.cluster.membership.messages import Heartbeat, JoinAnswer, JoinRequest, decode_message
 from cortex.cluster.membership.roster import MEMBERS_MAX, Roster, RosterEntry
 from cortex.errors import Conflict, Invalid, NotFound, Unavailable
+from cortex.memory import includes
 from cortex.memory.admission import policy
 
 # The topics used while joining. A token or cluster.secret authenticates them, instead of a certificate.
@@ -55,6 +56,7 @@ class MemberRoutes:
             return await self._report_membership(body)
         request = decode_message(body, JoinRequest)
         has_reviewed = await self._ctx.database.read(policy.has_reviewed)
+        include_rules = await self._ctx.database.read(includes.list_rules)
         peers = self._peers
         joiner = hashlib.sha256(f"{request.entry.id} {request.attempt}".encode()).hexdigest()
         has_secret = self._listed and hmac.compare_digest(request.secret, self._listed.derive_join_secret(peers.own.id))
@@ -69,6 +71,8 @@ class MemberRoutes:
             raise Conflict(
                 "this cluster has reviewed projects, which an older Cortex cannot enforce", "upgrade this node"
             )
+        if include_rules and request.commands_version < INCLUDES_VERSION:
+            raise Conflict("this cluster has included projects, which an older Cortex ignores", "upgrade this node")
         if topic == "join-check":
             return msgspec.json.encode(peers.roster)
         if topic == "join-snapshot":

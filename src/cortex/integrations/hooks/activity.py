@@ -37,10 +37,11 @@ def read_matching_times(config: Settings) -> tuple[float, float]:
     return flags.get("semantic", 0), flags.get("full-text", 0)
 
 
-def watch_facts(event: Event, facts: Sequence[Revised]) -> None:
+def watch_facts(event: Event, project: str, facts: Sequence[Revised]) -> None:
     """Note in the session's own state which revisions it has. An unsaved note has none yet."""
+    refs = [make_fact_ref(fact, asked=project) for fact in facts if fact.id not in RUN.get().unsaved_ids]
     with sessions.open_session_state(home(), event.context) as state:
-        sessions.mark_received(state, [fact for fact in facts if fact.id not in RUN.get().unsaved_ids])
+        sessions.mark_received(state, refs)
         state.tools_read_at = state.tools_read_at or times.now()
 
 
@@ -49,7 +50,7 @@ def record_reply(
 ) -> None:
     """Record the facts and the size of a reply to the model, unless the hook was installed with --no-keep."""
     invocation.require_client()
-    watch_facts(event, facts)
+    watch_facts(event, project, facts)
     if event.keeps:
         reply = RecordedEvent(
             at=times.now(),

@@ -14,7 +14,7 @@ from cortex.integrations import clients
 from cortex.integrations.hooks.events import Event
 from cortex.integrations.hooks.sessions import Session
 from cortex.memory import captured, kept_sessions
-from cortex.memory.model import Fact
+from cortex.memory.model import Fact, describe_inclusion
 from cortex.memory.recall import ranks
 
 # At most this much of the end of a transcript is searched. A context is smaller, unless it has many images.
@@ -63,7 +63,8 @@ class Conversation:
             return True
         if ranks.is_unconfirmed(fact) or (captured.RULE_TAG in fact.tags and fact.revision == 1):
             return self._quotes(passage)
-        if not all(map(rule_scopes.is_label, fact.caveats)) or any(anchor.is_outdated for anchor in fact.anchors):
+        doubts = [caveat for caveat in fact.caveats if caveat != describe_inclusion(fact.project)]
+        if not all(map(rule_scopes.is_label, doubts)) or any(anchor.is_outdated for anchor in fact.anchors):
             return False
         # Gemini CLI's transcript does not show which tool results are still in its model's context.
         if self._event.host == "gemini" and fact.actor != clients.get_agent_name("gemini"):

@@ -113,7 +113,7 @@ def answer_start(
         _compute_checksum(by_id[fact.id], "…" if fact.abridged or fact.id in outlined else None)
         for fact in briefing.facts
     ]
-    has_news = _record_briefing(event, found, briefing, shown)
+    has_news = _record_briefing(event, location.name, found, briefing, shown)
     if event.source == "fork":
         briefing = _omit_inherited(briefing, by_id, conversation)
         has_news = bool(briefing.facts)
@@ -143,7 +143,9 @@ def _select_for_start(event: Event, query: HookQuery, files: HookFiles, unsaved:
     return _select_with_unsaved(files.settings, event, query, unsaved)
 
 
-def _record_briefing(event: Event, found: HookFacts, briefing: briefings.Briefing, shown: list[int]) -> bool:
+def _record_briefing(
+    event: Event, project: str, found: HookFacts, briefing: briefings.Briefing, shown: list[int]
+) -> bool:
     """Record what the session has seen and what it lacks. Return whether anything was new to it."""
     with sessions.open_session_state(settings.home(), event.context) as state:
         has_news = sessions.mark_shown(state, [*shown, *(zlib.crc32(note.encode()) for note in found.notes)])
@@ -151,7 +153,7 @@ def _record_briefing(event: Event, found: HookFacts, briefing: briefings.Briefin
         if event.source != "fork":
             state.omitted_rules = _list_omitted_rules(found, briefing)
     if event.source == "fork":  # its reply leaves out the inherited facts
-        activity.watch_facts(event, briefing.facts)
+        activity.watch_facts(event, project, briefing.facts)
     return has_news
 
 
@@ -327,6 +329,7 @@ def answer_prompt(event: Event, config: Settings) -> list[str]:
         project = files.locate_project(event.folder).name
         activity.note_use(config, event, project)
         checked = corrections.check_locally(files, state.received)
+        included = files.list_included(project) if checked.corrections else ()
         query = HookQuery(project=project, prompt=prompt, loosely=loosely)
         if state.older_server != config.url:
             asked = {now_id: state.received[fact_id].recorded_at for fact_id, now_id in checked.elsewhere.items()}
@@ -334,7 +337,7 @@ def answer_prompt(event: Event, config: Settings) -> list[str]:
         found = _select(config, event, query, files) if prompt else _ask_for_corrections(config, query)
     if config.url is not None and (prompt or query.received) and RUN.get().outage is None:
         _note_server_age(config.url, event, state, is_older=found.corrections is None)
-    changes = add_remote(checked, found.corrections or [])
+    changes = [each.label_included(included) for each in add_remote(checked, found.corrections or [])]
     notices = _deliver_corrections(config, event, project, state.received, changes)
     room = config.recall_prompt_tokens - sum(map(token_count.count, notices))
     return notices + _deliver_matches(config, event, query, found, room)

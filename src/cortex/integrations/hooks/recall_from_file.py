@@ -19,6 +19,7 @@ from cortex.memory.audience import OWNER
 from cortex.memory.learned.opening import NAMED_FACTS_MAX, open_records
 from cortex.memory.lookup import Filters
 from cortex.memory.project_location import ProjectLocation, locate_project
+from cortex.memory.projects import list_included
 from cortex.memory.prompts import selection
 from cortex.memory.prompts.hook_query import NO_FACTS, HookFacts, HookQuery
 from cortex.memory.sources import FactSource, build_sources, compute_now, has_private_user_project, narrow_sources
@@ -127,6 +128,13 @@ class HookFiles:
             records = open_records(sources, TimeView(times.now()), {}) if sources else None
             return tuple(records.list_server_ids(is_sent)[:NAMED_FACTS_MAX]) if records else ()
 
+    def list_included(self, project: str) -> tuple[str, ...]:
+        """Return the local projects that a project includes. The local copy of a connected project is outdated."""
+        if self.settings.url is not None or stat_or_none(self.settings.db) is None:
+            return ()
+        with self._read(self.settings.db) as tx:
+            return tuple(name for name in list_included(tx, project) if holds_projects(self.settings, name))
+
     def select_facts(
         self, query: HookQuery, remote: HookFacts = NO_FACTS, searches: "PromptSearches | None" = None
     ) -> HookFacts:
@@ -143,6 +151,8 @@ class HookFiles:
                 del sources[0]
             if not sources:
                 return remote
+            if not query.anchored and (included := self.list_included(query.project)):
+                sources[0] = FactSource(sources[0].tx, sources[0].filters.include(included))
             return selection.select_facts(sources, query, compute_now(sources, times.now()), remote, searches)
 
     @contextmanager

@@ -15,7 +15,7 @@ from cortex.base.system import file_lock, invocation
 from cortex.integrations.hooks import folders
 
 if TYPE_CHECKING:
-    from cortex.memory.activity.events import FactRef, Revised
+    from cortex.memory.activity.events import FactRef
 
 # An identical event within this time is a duplicate.
 HOOK_TWICE_SECONDS = 10
@@ -125,7 +125,7 @@ def mark_shown(state: Session, checksums: list[int]) -> bool:
     return bool(unseen)
 
 
-def mark_received(state: Session, facts: "Iterable[Revised | FactRef]", *, is_own: bool = False) -> None:
+def mark_received(state: Session, facts: "Iterable[FactRef]", *, is_own: bool = False) -> None:
     """Watch facts for changes. An earlier revision stays on the list until the session is told that it changed."""
     for fact in facts:
         if fact.project:  # some references name no revision

@@ -5,6 +5,7 @@ from typing import Literal, Protocol, TypeAlias
 from msgspec import Struct
 
 from cortex.base import ids
+from cortex.memory.model import describe_inclusion
 
 EventKind: TypeAlias = Literal["briefing", "prompt", "edit", "map", "tool", "capture"]
 
@@ -39,13 +40,18 @@ class Revised(Protocol):
     def recorded_at(self) -> str: ...
     @property
     def content(self) -> str: ...
+    @property
+    def caveats(self) -> list[str]: ...
 
 
-def make_fact_ref(fact: Revised, reply: str = "") -> FactRef:
-    """Refer to the parts of a fact that the reply quotes. Without a reply, refer to all of it."""
-    return FactRef(
-        fact.id, fact.revision, fact.recorded_at, list_sent_spans(reply, fact.id, fact.content), fact.project
-    )
+def make_fact_ref(fact: Revised, reply: str = "", asked: str = "") -> FactRef:
+    """Refer to the parts of a fact that the reply quotes. Without a reply, refer to all of it.
+
+    An included fact is watched through the project that was `asked`, because its own need not be connected.
+    """
+    is_included = asked and fact.caveats and describe_inclusion(fact.project) in fact.caveats
+    spans = list_sent_spans(reply, fact.id, fact.content)
+    return FactRef(fact.id, fact.revision, fact.recorded_at, spans, asked if is_included else fact.project)
 
 
 def list_sent_spans(reply: str, fact_id: str, content: str) -> tuple[tuple[int, int], ...]:

@@ -9,6 +9,8 @@ from cortex.base.project_patterns import to_glob
 from cortex.base.result import Result
 from cortex.base.user_projects import USER_PROJECT_GLOB
 from cortex.db.connect import Tx, query_value
+from cortex.memory.projects import has_includes
+from cortex.memory.state_records import IncludeRule
 from cortex.settings.project_detection import USER
 
 Admit = Literal["open", "reviewed"]
@@ -31,10 +33,15 @@ class PolicyChanged(Struct, frozen=True):
     """The command that saves rules. Cluster members apply it in the same order as changes of API keys."""
 
     rules: tuple[AdmissionRule, ...]
+    includes: tuple[IncludeRule, ...] = ()
 
     def apply(self, tx: Tx) -> None:
         for rule in self.rules:
             save_rule(tx, rule)
+        if self.includes or has_includes(tx):  # a policy can suspend an include
+            from cortex.memory import includes  # most databases have none
+
+            includes.save_rules(tx, self.includes)
 
 
 def build_is_reviewed_sql(name: str) -> str:

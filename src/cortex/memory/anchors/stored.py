@@ -13,7 +13,7 @@ from cortex.base.anchors import ANCHORS_MAX, Anchor, AnchorRecord, is_within, ma
 from cortex.db.connect import Tx
 from cortex.memory import lookup, projects
 from cortex.memory.model import Fact
-from cortex.memory.recall import fading
+from cortex.memory.recall import fading, ranks
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates.reading import Source
 
@@ -60,12 +60,17 @@ def summarize_records(fields: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def collect_records(facts: Iterable[Fact]) -> list[AnchorRecord]:
-    return list(dict.fromkeys(record for fact in facts if fact.meta for record in read_records(fact.meta)))
+    return list(dict.fromkeys(record for fact in facts if fact.meta for record in _read_checkable(fact)))
+
+
+def _read_checkable(fact: Fact) -> list[AnchorRecord]:
+    """Return the records that refer to the reader's code. Those of an included fact are about another repository."""
+    return [] if ranks.is_included(fact) else read_records(fact.meta)
 
 
 def attach_states(fact: F, states: AnchorStates) -> F:
     """Return the fact with `anchors` filled in. Leave `meta` unchanged, since voters compute the digest from it."""
-    if not (records := read_records(fact.meta)):
+    if not (records := _read_checkable(fact)):
         return fact
     anchors = [
         states.get(record) or make_unchecked_anchor(record, "not compared for this answer") for record in records

@@ -8,7 +8,7 @@ from cortex.base import limits
 from cortex.base.result import Result
 from cortex.memory.audience import OWNER
 from cortex.memory.lookup import Filters
-from cortex.memory.model import Fact
+from cortex.memory.model import Fact, label_included
 from cortex.memory.recall.arranging import Selection
 
 # One notice has at most this many corrections. The others come with the next prompt.
@@ -93,6 +93,12 @@ class Correction(Result, frozen=True, kw_only=True):
     reason: CorrectionReason
     new: Fact | None = None
     changed_at: int = 0
+
+    def label_included(self, projects: tuple[str, ...]) -> "Correction":
+        """Label the new fact if it belongs to one of these included projects."""
+        if self.new is None or self.new.project not in projects:
+            return self
+        return structs.replace(self, new=label_included(self.new))
 
 
 class HookFacts(Selection, frozen=True, kw_only=True):

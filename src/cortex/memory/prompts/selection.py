@@ -10,7 +10,7 @@ from cortex.base.rule_scopes import Viewpoint
 from cortex.memory import lookup, projects
 from cortex.memory.anchors import stored
 from cortex.memory.model import Fact
-from cortex.memory.prompts.hook_query import HookFacts, HookQuery
+from cortex.memory.prompts.hook_query import NO_FACTS, HookFacts, HookQuery
 from cortex.memory.recall import arranging, ranks
 from cortex.memory.recall.arranging import Arrangement
 from cortex.memory.sources import FactSource, narrow_sources, withhold_reasons
@@ -34,6 +34,40 @@ def select_facts(
     searches: "PromptSearches | None" = None,
 ) -> HookFacts:
     """Select, rank and link the facts of the local databases and those that a server returned for the same query."""
+    if not (sources[0].filters.included or any(map(ranks.is_included, remote.facts))):
+        return _select_together(sources, query, now, remote, searches)
+    from cortex.memory.recall import included  # most projects include none
+
+    own_sources, included_sources = included.split_sources(sources)
+    own_remote, offered = included.split_selection(remote)
+    own = _select_together(own_sources, query, now, own_remote, searches)
+    others = structs.replace(remote, facts=offered.facts, notes=[])
+    if included_sources and query.prompt is None:
+        narrowed = narrow_sources(included_sources, viewpoint=Viewpoint(query.folder))
+        essentials = included.select_essentials(own_sources, narrowed, TimeView(now), own, query.max_tokens)
+        return included.append_selection(own, essentials)
+    if included_sources:
+        strict = structs.replace(query, loosely=False, raw_scores=False)
+        others = _select_together(included_sources, strict, now, NO_FACTS, searches)
+        others = included.label_matches(own_sources, TimeView(now), others, sources[0].filters.included)
+    return _add_matches(included.append_selection(own, others), others)
+
+
+def _add_matches(selected: HookFacts, others: HookFacts) -> HookFacts:
+    """Add the passages and note parts of included facts. An older client shows only the facts that have scores."""
+    scores = selected.scores
+    if scores is not None:
+        texts = {fact.id: others.passages.get(fact.id, fact.content) for fact in others.facts}
+        scores = structs.replace(scores, by_words=texts | scores.by_words)
+    passages = others.passages | selected.passages
+    return structs.replace(
+        selected, passages=passages, note_parts=others.note_parts | selected.note_parts, scores=scores
+    )
+
+
+def _select_together(
+    sources: Sequence[FactSource], query: HookQuery, now: str, remote: HookFacts, searches: "PromptSearches | None"
+) -> HookFacts:
     view = TimeView(as_of=now)
     if query.anchored:
         selected = _select_anchored(sources, view, remote)

@@ -52,7 +52,7 @@ def finish_arrangement(
     sources: Sequence[Source], view: TimeView, arranged: Arrangement, remote: Selection
 ) -> Arrangement:
     """Add a server's links, then apply assessments. This comes last, since a link may lead to a hidden fact."""
-    arranged = _add_links(arranged, remote)
+    arranged = add_links(arranged, remote)
     records = open_records(sources, view, remote.named)
     if records is None:
         return structs.replace(arranged, facts=withhold_reasons(sources, arranged.facts))
@@ -72,7 +72,7 @@ def finish_arrangement(
     return Arrangement(facts=facts, later=links.later, repeats=arranged.repeats)
 
 
-def _add_links(arranged: Arrangement, remote: Arrangement) -> Arrangement:
+def add_links(arranged: Arrangement, remote: Arrangement) -> Arrangement:
     """Add the links that a server found among its facts. No local database has them."""
     if not remote.facts:
         return arranged

@@ -18,6 +18,7 @@ from cortex.memory.model import Confidence, Contradicts, Fact, Objection, Record
 from cortex.memory.recall import arranging, fact_lines, folding, ranks
 from cortex.memory.recall.arranging import Arrangement, Selection
 from cortex.memory.recall.line_writer import CHARS_PER_TOKEN, RECALL_LINE_TOKENS, BriefingLine, FindPassage, LineWriter
+from cortex.memory.recall.shares import INCLUDED_SHARE
 from cortex.memory.sources import FactSource
 from cortex.memory.time_view import Period
 from cortex.votes.tally import Verdict
@@ -120,7 +121,8 @@ def build_briefing(
     """Fill the budget with `facts` in order. Collapse repeats, and abridge a fact that does not fit.
 
     A fact that contradicts an earlier one is marked. A text of RECALL_FACT_CHARS is assumed to be truncated. The facts
-    in `apart` must come last. They appear below a line that explains why they are separate.
+    in `apart` must come last. They appear below a line that explains why they are separate. The facts of included
+    projects follow the project's own, and get a share of the budget.
 
     `notes` are appended as Cortex's own words, so the caller must quote any user input in them. If a fact does not fit,
     `passage` picks the part to show instead of its start. The `focused` facts are always reduced to that part.
@@ -130,7 +132,7 @@ def build_briefing(
     the budget, and the last line says how many facts were omitted.
     """
     links = links or Arrangement(facts=[])
-    facts = sorted(arranging.insert_later(facts, links), key=lambda fact: fact.id in apart)
+    facts = sorted(arranging.insert_later(facts, links), key=lambda fact: (fact.id in apart, ranks.is_included(fact)))
     distinct, later = _fold(facts, arranging.resolve_later([*links.facts, *facts], links.later))
     folded = len(facts) - len(distinct) + sum(links.repeats.get(fact.id, 0) for fact in distinct)
     empty = "No fact fits the token budget." if distinct else "No facts recalled."
@@ -225,7 +227,10 @@ def add_handover(briefing: Briefing, handover: str) -> Briefing:
 def limit_briefing(briefing: Briefing, limit: int, *, has_query: bool) -> Briefing:
     """Keep the first `limit` facts and their updates. Pins and preferences come first, so they are not counted."""
     facts = [restore_fact(fact) for fact in briefing.facts]
-    dropped = set([fact.id for fact in facts if not ranks.is_standing(fact)][limit:])
+    own = [fact.id for fact in facts if not (ranks.is_standing(fact) or ranks.is_included(fact))]
+    included = [fact.id for fact in facts if not ranks.is_standing(fact) and ranks.is_included(fact)]
+    share = min(len(included), max(round(INCLUDED_SHARE * limit), limit - len(own)))
+    dropped = {*own[limit - share :], *included[share:]}
     for recalled in briefing.facts:
         if recalled.id not in dropped:
             dropped.difference_update(recalled.later)

@@ -8,7 +8,7 @@ from cortex.base.rule_scopes import Viewpoint
 from cortex.memory.anchors.briefing import BriefingAnchors
 from cortex.memory.model import Fact
 from cortex.memory.recall import arranging, briefings, essentials, fading, ranks
-from cortex.memory.recall.arranging import Selection
+from cortex.memory.recall.arranging import NOTHING, Selection
 from cortex.memory.search import search, session_languages, session_questions
 from cortex.memory.sources import FactSource, narrow_sources
 from cortex.memory.time_view import TimeView
@@ -29,11 +29,14 @@ def brief_on_question(
     max_tokens: int,
     notes: Sequence[str],
     anchors: BriefingAnchors,
+    included: Selection = NOTHING,
 ) -> briefings.Briefing:
     """Build the briefing within `max_tokens`. A long fact is reduced to the passage that matches the query."""
     searched = [FactSource(tx, session_questions.exclude_sessions(filters)) for tx, filters in sources]
     matches, close = _find_matches(searched, wanted, view, remote)
-    apart = briefings.find_unvouched(sources, matches).union(remote.unvouched)
+    if included.facts and not close:
+        matches = []  # the included facts are close
+    apart = briefings.find_unvouched(sources, matches).union(remote.unvouched, included.unvouched)
     if len(matches) == wanted.top_k and wanted.top_k - len(apart) < briefings.estimate_capacity(max_tokens):
         # Otherwise a prolific unvouched agent would crowd out everyone else.
         vouched, _ = _find_matches(narrow_sources(searched, vouched=True), wanted, view, remote)
@@ -46,15 +49,26 @@ def brief_on_question(
     arranged = arranging.arrange_facts(sources, view, anchors.add_nearby([*lasting, *others], apart), apart)
     arranged = arranging.finish_arrangement(sources, view, arranged, remote)
     return briefings.build_briefing(
-        anchors.attach_states(arranged.facts),
+        list({fact.id: fact for fact in (*anchors.attach_states(arranged.facts), *included.facts)}.values()),
         max_tokens=max_tokens,
         now=wanted.now,
         apart=apart,
-        notes=notes if anchors.nearby or (matches and close) else [warning, *notes],
+        notes=notes if anchors.nearby or included.facts or (matches and close) else [warning, *notes],
         passage=partial(search.find_passage, sources, wanted),
         focused=() if session_questions.asks_for_latest(wanted) else set(_list_long_sessions(matches)),
-        links=arranged,
+        links=arranging.add_links(arranged, included),
     )
+
+
+def select_close(sources: Sequence[FactSource], wanted: search.SearchQuery, view: TimeView) -> Selection:
+    """Select the matches of included projects, or nothing if none is close. Their pins and preferences must match."""
+    matches, close = _find_matches(sources, wanted, view, NOTHING)
+    if not close:
+        return NOTHING
+    apart = briefings.find_unvouched(sources, matches)
+    arranged = arranging.arrange_facts(sources, view, matches, apart)
+    arranged = arranging.finish_arrangement(sources, view, arranged, NOTHING)
+    return Selection(facts=arranged.facts, later=arranged.later, repeats=arranged.repeats, unvouched=sorted(apart))
 
 
 def _list_long_sessions(facts: list[Fact]) -> list[str]:

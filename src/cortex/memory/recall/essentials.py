@@ -2,7 +2,7 @@
 
 import heapq
 from collections import Counter
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from datetime import datetime
 from typing import Any
 
@@ -85,19 +85,24 @@ def brief_essentials(
     max_tokens: int,
     now: str,
     anchors: BriefingAnchors,
+    select_included: Callable[[Selection], Selection] = lambda own: NOTHING,
 ) -> Briefing:
-    """Build the briefing within `max_tokens`. `remote` holds the facts that a server selected for it."""
+    """Build the briefing within `max_tokens`. `remote` holds the facts that a server selected for it.
+
+    `select_included` returns the included facts, given the project's own.
+    """
     candidates = select_essentials(sources, view, remote, max_tokens=max_tokens)
     apart = frozenset(candidates.unvouched)
     arranged = arranging.arrange_facts(sources, view, anchors.add_nearby(candidates.facts, apart), apart)
     arranged = arranging.finish_arrangement(sources, view, arranged, remote)
+    others = select_included(candidates)
     return briefings.build_briefing(
-        anchors.attach_states(arranged.facts),
+        [*anchors.attach_states(arranged.facts), *others.facts],
         max_tokens=max_tokens,
         now=now,
-        apart=apart,
-        notes=[*remote.notes, *candidates.notes],
-        links=arranged,
+        apart=apart.union(others.unvouched),
+        notes=[*remote.notes, *candidates.notes, *others.notes],
+        links=arranging.add_links(arranged, others),
         unread=arranging.count_unread(candidates.unread, candidates.facts, arranged),
     )
 
@@ -157,8 +162,11 @@ def _keep_newest_proposals(sources: Sequence[FactSource], view: TimeView, own: l
 
 def _measure_room_for_notes(facts: Sequence[Fact], max_tokens: int) -> int:
     """Return the tokens that the facts leave to the list of notes, up to its largest share."""
-    used = sum(_SHOWN_LINE_TOKENS + len(outline_fact(fact)) // CHARS_PER_TOKEN for fact in facts)
-    return int(min(max_tokens - used, _NOTES_SHARE_MAX * max_tokens))
+    return int(min(max_tokens - estimate_tokens(facts), _NOTES_SHARE_MAX * max_tokens))
+
+
+def estimate_tokens(facts: Sequence[Fact]) -> int:
+    return sum(_SHOWN_LINE_TOKENS + len(outline_fact(fact)) // CHARS_PER_TOKEN for fact in facts)
 
 
 def find_stated(sources: Sequence[FactSource], view: TimeView, remote: Selection) -> list[Fact]:

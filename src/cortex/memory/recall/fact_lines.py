@@ -92,7 +92,7 @@ def format_bracket(fact: Fact, now: datetime, defaults: LineDefaults, remark: st
     record = read_record_part(fact)
     if record is not None and record.status:
         parts.append(f"status={format_label(record.status, _TERSE_NAME_CHARS)}")
-    if fact.project != defaults.project:
+    if fact.project != defaults.project and not ranks.is_included(fact):  # its caveat names the project
         parts.append(f"in {format_label(fact.project, chars)}")
     if fact.actor != defaults.actor:
         parts.append(f"by {format_label(fact.actor, chars)}")

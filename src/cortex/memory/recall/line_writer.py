@@ -126,13 +126,27 @@ class LineWriter:
         room -= token_count.count(heading)
         written: dict[str, BriefingLine] = {}
         chosen = {fact.id for fact in facts}
+        reserved = self._reserve_for_included(facts, room)
         for place, fact in enumerate(facts):
-            if room < RECALL_LINE_TOKENS:
-                break
+            is_included = ranks.is_included(fact)
+            if is_included:
+                reserved = 0
+            if room - reserved < RECALL_LINE_TOKENS:
+                continue
             later = [each for each in self._later.get(fact.id, ()) if each.id in chosen]
             group = [each for each in (fact, *later) if each.id not in written]
-            room = self._write_group(group, facts[place + 1 : place + 1 + _LINES_AHEAD], written, room, defaults)
+            following = facts[place + 1 : place + 1 + _LINES_AHEAD]
+            ahead = [each for each in following if ranks.is_included(each) == is_included]
+            room = reserved + self._write_group(group, ahead, written, room - reserved, defaults)
         return heading, list(written.values())
+
+    def _reserve_for_included(self, facts: list[Fact], room: int) -> int:
+        """Return the tokens that the project's own matches leave to included ones. A prompt's budget is too small."""
+        share = int(shares.INCLUDED_SHARE * room)
+        if self._outlines or share < _AHEAD_TOKENS:  # without a query, the budget is already divided
+            return 0
+        included = filter(ranks.is_included, facts)
+        return min(share, sum(shares.LINE_TOKENS_MIN + len(fact.content) // CHARS_PER_TOKEN for fact in included))
 
     def _write_group(
         self, group: list[Fact], ahead: list[Fact], written: dict[str, BriefingLine], room: int, defaults: LineDefaults

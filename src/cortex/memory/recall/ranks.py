@@ -6,7 +6,7 @@ from typing import TypeVar
 from cortex.memory import kept_sessions
 from cortex.memory.captured import LESSON_TAG
 from cortex.memory.learned.records import LEARNED_TAG
-from cortex.memory.model import PROPOSED, USER_REPEATED, Fact
+from cortex.memory.model import PROPOSED, USER_REPEATED, Fact, describe_inclusion
 
 _Item = TypeVar("_Item")
 
@@ -74,6 +74,11 @@ def is_repeated(fact: Fact) -> bool:
 
 def is_proposed(fact: Fact) -> bool:
     return PROPOSED in fact.caveats
+
+
+def is_included(fact: Fact) -> bool:
+    """Check whether a fact belongs to a project that the reader's project includes."""
+    return bool(fact.caveats) and describe_inclusion(fact.project) in fact.caveats
 
 
 def is_standing(fact: Fact) -> bool:

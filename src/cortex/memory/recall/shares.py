@@ -12,6 +12,8 @@ TYPE_SHARE = 0.4
 TYPE_STEPS = (0.12, 0.2, 0.26, 0.32, TYPE_SHARE)
 DOCUMENT_SHARE = 0.2
 LAST_SESSION_SHARE = 0.08
+# The facts of included projects get more than this only if the project's own leave it unused.
+INCLUDED_SHARE = 0.2
 # Learned facts go before the shares, except for this much of each type, and of the preferences that were not learned.
 RESERVED_SHARE = 0.06
 RESERVED_PREFERENCE_SHARE = 0.2
@@ -34,6 +36,25 @@ def divide_budget(
 
     `facts` are in rank order. `measure` returns the tokens of an unabridged line.
     """
+    own = [fact for fact in facts if not ranks.is_included(fact)]
+    included = [fact for fact in facts if ranks.is_included(fact)]
+    allowed: dict[str, int] = {}
+    if included:
+        share = max(int(INCLUDED_SHARE * room), room - sum(map(measure, own)))
+        allowed = _divide_by_type(included, measure, budget=share, room=share, later=later, apart=apart)
+        room -= sum(min(allowed.get(fact.id, 0), measure(fact)) for fact in included)
+    return allowed | _divide_by_type(own, measure, budget=budget, room=room, later=later, apart=apart)
+
+
+def _divide_by_type(
+    facts: Sequence[Fact],
+    measure: Callable[[Fact], int],
+    *,
+    budget: int,
+    room: int,
+    later: Mapping[str, Sequence[Fact]],
+    apart: Collection[str],
+) -> dict[str, int]:
     plan = _Plan({fact.id: measure(fact) for fact in facts}, later, budget, room)
     if sum(plan.costs.values()) <= room:
         return dict.fromkeys(plan.costs, room)

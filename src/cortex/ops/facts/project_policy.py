@@ -14,7 +14,7 @@ from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import Forbidden, Invalid, NotFound
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import POLICY_SET
-from cortex.memory import marks, projects
+from cortex.memory import includes, marks, projects
 from cortex.memory.admission import policy
 from cortex.memory.admission.actors import name_admitter
 from cortex.memory.admission.policy import AdmissionRule, Admit, PolicyChanged
@@ -50,7 +50,7 @@ class ProjectPolicy(Result, frozen=True, kw_only=True):
     applied: bool = False
     projects: list[PolicyEffect]
     notes: list[str] = []
-    warnings: Annotated[list[str], Meta(description="The ways in which the policy could be bypassed.")] = []
+    warnings: Annotated[list[str], Meta(description="Ways to bypass the policy, and suspended includes.")] = []
     confirmed: Annotated[dict[str, bool], Meta(description="In a cluster: which members have confirmed it.")] = {}
 
     @property
@@ -257,7 +257,20 @@ def _describe_rule(tx: Tx, ctx: Context, rule: AdmissionRule) -> ProjectPolicy:
         if will_have_reviewed:
             notes.append(f"the shared project {USER!r} stays reviewed, because other projects are")
     warnings = [*_warn_of_spellings(tx, ctx, rule), *_warn_of_devices(tx, ctx)] if is_reviewed else []
+    warnings += _warn_of_includes(tx, ctx, effects)
     return ProjectPolicy(rule=rule, projects=effects, notes=notes, warnings=warnings)
+
+
+def _warn_of_includes(tx: Tx, ctx: Context, effects: list[PolicyEffect]) -> list[str]:
+    """Name the includes that will be suspended."""
+    changed = {effect.name: effect.admit == "reviewed" for effect in effects}
+
+    def will_be_reviewed(name: str) -> bool:
+        return changed.get(name, policy.is_reviewed(tx, name))
+
+    rules = [rule for rule in includes.list_rules(tx) if ctx.reach.includes(rule.project)]
+    names = filter(ctx.reach.includes, includes.list_projects(tx)) if rules else ()
+    return includes.describe_suspended(rules, names, will_be_reviewed)
 
 
 def _warn_of_spellings(tx: Tx, ctx: Context, rule: AdmissionRule) -> list[str]:

@@ -15,7 +15,8 @@ from cortex.memory.admission import policy
 from cortex.memory.application_data import PROGRESS_TYPE
 from cortex.memory.model import CurrentFacts
 from cortex.memory.project_aliases import read_renames
-from cortex.memory.projects import IN_USE, ProjectRename, find_number, has_facts
+from cortex.memory.projects import IN_USE, ProjectRename, find_number, has_facts, has_includes
+from cortex.memory.state_records import IncludeRule
 from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops import fields, refuse_secrets, spelling
 from cortex.ops.context import Context
@@ -33,6 +34,7 @@ class ProjectSummary(Result, frozen=True, kw_only=True):
     changed_at: str | None
     current_facts: CurrentFacts = None
     reviewed: bool = False
+    includes: Annotated[list[str], Meta(description="The projects that it includes and the caller may read.")] = []
 
 
 class RenamedProject(ProjectSummary, frozen=True, kw_only=True):
@@ -63,6 +65,7 @@ class Projects(Result, frozen=True, kw_only=True, omit_defaults=True):
         list[policy.AdmissionRule],
         Meta(description="For admins: the rules of `project set`. The last match applies."),
     ] = []
+    include_rules: Annotated[list[IncludeRule], Meta(description="For admins: the rules of `project include`.")] = []
     notes: list[str] = []
     incomplete: Incomplete = False
 
@@ -117,7 +120,7 @@ async def list_projects(ctx: Context, request: ListProjects) -> Projects:
             patterns | bindings,
         )
         rules = policy.list_rules(tx) if ctx.caller.grant.allows("admin") else []
-        return Projects(
+        listed = Projects(
             projects=[
                 ProjectSummary(name=name, facts=total, changed_at=at, current_facts=count, reviewed=bool(is_reviewed))
                 for name, count, total, at, is_reviewed in rows
@@ -125,8 +128,28 @@ async def list_projects(ctx: Context, request: ListProjects) -> Projects:
             rules=[rule for rule in rules if reach.includes(rule.pattern)],
             current=ctx.caller.project if ctx.reach.includes(ctx.caller.project) else None,
         )
+        return _add_includes(tx, ctx, listed) if has_includes(tx) else listed
 
     return await ctx.database.read(read)
+
+
+def _add_includes(tx: Tx, ctx: Context, listed: Projects) -> Projects:
+    from cortex.memory import includes  # most databases have none
+
+    rules = [rule for rule in includes.list_rules(tx) if ctx.reach.includes(rule.project)]
+    summaries = [
+        structs.replace(summary, includes=list(includes.read_included(tx, summary.name, rules)))
+        for summary in listed.projects
+    ]
+    if not ctx.caller.grant.allows("admin"):
+        return structs.replace(listed, projects=summaries)
+    names = [summary.name for summary in summaries]
+    return structs.replace(
+        listed,
+        projects=summaries,
+        include_rules=[rule for rule in rules if ctx.reach.includes(rule.pattern)],
+        notes=includes.describe_suspended(rules, names, partial(policy.is_reviewed, tx)),
+    )
 
 
 class RenameProject(Request[RenamedProject], frozen=True, kw_only=True):

@@ -30,6 +30,7 @@ from cortex.memory.model import (
     SlotValue,
     UserRepeats,
     Versions,
+    label_included,
 )
 from cortex.memory.search import near_duplicates
 from cortex.memory.tally_sql import select_tally
@@ -42,6 +43,7 @@ from cortex.ops.context import Context
 from cortex.ops.facts.authors import FactChange, find_person, list_changes
 from cortex.ops.operation import Access, Cli, Private, Remote, Request, Steps, Terminal, Tool, operation
 from cortex.ops.search import later_facts
+from cortex.ops.sources import find_included
 from cortex.ops.votes.fact_votes import ShownVote, to_shown_vote
 from cortex.ops.votes.last_resolution import AdminResolution, find_last_resolution
 from cortex.votes import log as logs
@@ -154,7 +156,10 @@ async def show(ctx: Context, request: ShowFact) -> FactView:
         )
 
     await ctx.semantic_index.link_before_read(embeds=False)
-    shown = await attach_anchors(ctx, await ctx.database.read(read))
+    shown = await ctx.database.read(read)
+    if shown.project != ctx.caller.project and shown.project in await find_included(ctx, ctx.caller.project):
+        return label_included(shown)  # Its anchors are in another repository.
+    shown = await attach_anchors(ctx, shown)
     return structs.replace(shown, revisions=await attach_to_all(ctx, shown.revisions)) if request.history else shown
 
 

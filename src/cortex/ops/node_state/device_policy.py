@@ -16,10 +16,10 @@ from cortex.errors import Forbidden
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.exchange import heads
 from cortex.ledger.mark_entries import ENDING_DIGITS, FOLLOWS_MOVES
-from cortex.memory import marks, moves, projects
+from cortex.memory import includes, marks, moves, projects
 from cortex.memory.admission import policy
 from cortex.memory.model import PROPOSAL_KEY
-from cortex.memory.state_records import HUB_INFO, HubInfo, HubRule
+from cortex.memory.state_records import HUB_INFO, HubInfo, HubRule, IncludeRule
 from cortex.settings.project_detection import USER
 
 _FACT_KINDS = ("fact", "revise", "retract", "erase")
@@ -132,7 +132,14 @@ def save_hub_info(tx: Tx, hub: HubInfo) -> None:
         policy.delete_rules(tx)  # A later rule of this database would otherwise hide the hub's.
         for rule in hub.policy:
             policy.save_rule(tx, policy.AdmissionRule(**rule.to_dict(), set_by="hub"))
+    if hub.includes != _read_hub_includes(tx):
+        includes.discard_results(tx)
     HUB_INFO.write(tx, hub)
+
+
+def _read_hub_includes(tx: Tx) -> list[IncludeRule]:
+    known = HUB_INFO.read(tx)
+    return [] if known is None else known.includes
 
 
 def read_copied_rules(tx: Tx) -> list[HubRule]:
@@ -143,3 +150,5 @@ def read_copied_rules(tx: Tx) -> list[HubRule]:
 def drop_copied_rules(tx: Tx) -> None:
     if read_copied_rules(tx):
         policy.delete_rules(tx)
+    if _read_hub_includes(tx):
+        includes.discard_results(tx)

@@ -8,11 +8,12 @@ from cortex.base import limits
 from cortex.base.rule_scopes import Viewpoint, extract_words
 from cortex.memory import captured, lookup
 from cortex.memory.search import search, session_questions
+from cortex.memory.search.application_scope import selects_items
 from cortex.memory.search.time_phrases import TimePhrase, find_time_phrase
 from cortex.memory.time_view import TimeView
 from cortex.ops import fields, spelling
 from cortex.ops.context import Context
-from cortex.ops.sources import Sources, open_sources
+from cortex.ops.sources import Sources, find_included, open_sources
 
 R = TypeVar("R", bound=Struct)
 
@@ -75,6 +76,8 @@ async def open_query(ctx: Context, request: FactQuery[Any], *, for_briefing: boo
     if names and ctx.server is not None:  # The server respells the project only for its own facts.
         names = (await spelling.spell_project(ctx, names[0]), *names[1:])
     filters = respelled.build_filters(ctx, names, thread=request.thread).without_false(request.known_at)
+    if names and not selects_items(filters):
+        filters = filters.include(await find_included(ctx, names[0]))
     if request.since or request.until:
         filters = filters.with_dates(request.since, request.until)
     if not for_briefing:

@@ -25,7 +25,7 @@ from cortex.ops.operation import Access, Cli, Private, Steps, operation
 from cortex.ops.search import learned
 from cortex.ops.search.hook_request import SelectHookFacts
 from cortex.ops.search.search_plan import prepare_searches
-from cortex.ops.sources import Sources, open_sources
+from cortex.ops.sources import Sources, find_included, open_sources
 from cortex.retrieval.embed import model_files
 from cortex.settings.embedder_consent import lacks_hook_consent
 
@@ -79,10 +79,13 @@ async def select_hook_facts(ctx: Context, request: SelectHookFacts) -> HookFacts
         is_usable = searches is not None and not any(ctx.semantic_index.find_foreign_embedder(tx) for tx, _ in files)
         return selection.select_facts(files, query, now, remote, searches if is_usable else None)
 
-    selected = await sources.read(query.narrow(fields.filters(ctx, names, [], []), person), read)
+    included = () if request.anchored else await find_included(ctx, names[0])
+    filters = query.narrow(fields.filters(ctx, names, [], []), person).include(included)
+    selected = await sources.read(filters, read)
     if request.named:
         selected = structs.replace(selected, named=await _read_named(sources, briefed, request.named, remote))
-    selected = structs.replace(selected, corrections=await _withhold_outside_texts(ctx, corrections, names))
+    corrections = await _withhold_outside_texts(ctx, corrections, (*names, *included))
+    selected = structs.replace(selected, corrections=[each.label_included(included) for each in corrections])
     if api_key is not None:
         aliases = await ctx.database.read(partial(read_aliases, settings=ctx.settings, has_key=True))
         former = [old for old, new in aliases.items() if new == names[0] and ctx.reach.includes(old)]

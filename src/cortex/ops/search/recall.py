@@ -13,7 +13,7 @@ from cortex.memory.anchors import stored
 from cortex.memory.anchors.briefing import BriefingAnchors, choose_mentioned, choose_nearby
 from cortex.memory.anchors.mentions import find_mentions, find_paths
 from cortex.memory.model import Fact
-from cortex.memory.recall import briefings, by_question, essentials, ranks
+from cortex.memory.recall import briefings, by_question, essentials, included, ranks
 from cortex.memory.recall.arranging import NOTHING, Selection
 from cortex.memory.runtime.answer_cache import CachedResult, read_last_row
 from cortex.memory.search import cache_revalidate, search
@@ -31,6 +31,9 @@ from cortex.ops.search import learned
 from cortex.ops.search.cached_answers import CacheSlot, stamp_result
 from cortex.ops.search.fact_query import FactQuery, Mode, OpenQuery, get_query_fields, open_query
 from cortex.ops.search.search_plan import SearchPlan, check_embedder, plan_search, resolve_period
+
+# A briefing for a query has at most this many matches of included projects.
+_INCLUDED_MATCHES_MAX = 10
 
 
 class _RecallWords(fields.FilteredRequest[briefings.Briefing], frozen=True):
@@ -120,7 +123,7 @@ async def _mention_proposals(ctx: Context, query: OpenQuery, briefing: briefings
 
     def count(tx: Tx) -> int:
         may_review = ctx.caller.describe_writer().may_review(tx, ctx.caller.project)
-        return len(proposals.list_waiting(tx, query.filters, ctx.now())) if may_review else 0
+        return len(proposals.list_waiting(tx, query.filters.without_included(), ctx.now())) if may_review else 0
 
     if not (waiting := await ctx.database.read(count)):
         return briefing
@@ -181,7 +184,7 @@ async def _read_server_briefing(
     hits = [
         search.Hit(fact=fact, score=0.0, snippet="", highlights=[], context=[], explain=[])
         for fact in remote.facts
-        if fact.id not in leading
+        if fact.id not in leading and not ranks.is_included(fact)
     ]
     return remote, ServerMatches(hits, far_notes.isdisjoint(briefing.notes), candidates)
 
@@ -196,7 +199,8 @@ async def _check_anchors(ctx: Context, query: OpenQuery, anchors: BriefingAnchor
     anchored = []
 
     def read(files: list[FactSource], now: str) -> list[Fact]:
-        return [fact for file in files for fact in stored.find_unprompted(*file, query.make_view(now))]
+        own, _ = included.split_sources(files)
+        return [fact for file in own for fact in stored.find_unprompted(*file, query.make_view(now))]
 
     if ctx.code.has_workspaces(ctx.settings):
         if mentions := find_mentions(words) + find_paths(words):
@@ -222,6 +226,8 @@ def _read_briefing(
     view = query.make_view(now)
     plan, period = resolve_period(files, plan, view)
     words = query.request.query
+    own, included_files = included.split_sources(files)
+    remote, others = included.split_selection(remote)
     if query.sources.contexts[0].caller.grant.is_user_view:
         from cortex.memory.recall import chat  # imported late: an agent's briefing does not need it
 
@@ -236,15 +242,24 @@ def _read_briefing(
         wanted = plan.make_query(words, limits.RECALL_FACTS_MAX, now, boosts=boosts)
         own_notes = plan.notes if query.request.mode == "deep" else []
         notes = list(dict.fromkeys([*remote.notes, *own_notes, *_describe_period(period)]))
-        changes = briefings.choose_changes([*_find_changes(files, query, view), *anchors.server_changes], budget)
+        changes = briefings.choose_changes([*_find_changes(own, query, view), *anchors.server_changes], budget)
         room = budget - briefings.measure_changes(changes)
+        if included_files:
+            close = by_question.select_close(included_files, plan.make_query(words, _INCLUDED_MATCHES_MAX, now), view)
+            others = included.label_matches(own, view, close, query.filters.included)
         briefing = by_question.brief_on_question(
-            files, wanted, view, remote, max_tokens=room, notes=notes, anchors=anchors
+            own, wanted, view, remote, max_tokens=room, notes=notes, anchors=anchors, included=others
         )
         briefing = briefings.append_changes(briefing, changes, budget)
         briefing = structs.replace(briefing, period=period, omitted=briefing.omitted + remote.unread)
     else:
-        briefing = essentials.brief_essentials(files, view, remote, max_tokens=budget, now=now, anchors=anchors)
+
+        def select_included(chosen: Selection) -> Selection:
+            return included.select_essentials(own, included_files, view, chosen, budget) if included_files else others
+
+        briefing = essentials.brief_essentials(
+            own, view, remote, max_tokens=budget, now=now, anchors=anchors, select_included=select_included
+        )
     entry = stamp_result(briefing, files, query, plan, now)
     until = min(entry.until, briefings.find_expiry(briefing, now), find_recency_expiry(now))
     # A new section joins its note without having a word of the query.
@@ -278,7 +293,7 @@ def _find_changes(files: list[FactSource], query: OpenQuery, view: TimeView) -> 
 def _can_revalidate(query: OpenQuery, plan: SearchPlan) -> bool:
     """Check whether only a new fact with a word of the query can change the briefing."""
     words = query.request.query
-    if not (words and query.sources.is_single) or plan.near or plan.phrase:
+    if not (words and query.sources.is_single) or plan.near or plan.phrase or query.filters.included:
         return False
     ctx = query.sources.contexts[0]
     if ctx.caller.grant.is_user_view:  # its briefing includes the latest facts

@@ -17,6 +17,7 @@ from cortex.memory.anchors.mentions import find_paths
 from cortex.memory.background import backlog
 from cortex.memory.learned.opening import open_records
 from cortex.memory.model import HOW_TO_VOTE, PROPOSED
+from cortex.memory.recall.ranks import is_included
 from cortex.memory.runtime.answer_cache import CachedResult, read_last_row
 from cortex.memory.runtime.recent_additions import list_result_triggers
 from cortex.memory.search import cache_rerank, cache_revalidate, near_duplicates, relevance, search, session_questions
@@ -130,6 +131,8 @@ async def run_query(ctx: Context, request: SearchFacts, query: OpenQuery) -> Sea
         result = structs.replace(result, notes=[*result.notes, split])
     if result.hits and await learned.has_learned(query.sources):
         result = structs.replace(result, hits=await _add_assessment_caveats(query, result.hits))
+    if query.filters.included or ctx.server is not None:
+        result = await _label_included(query, result)
     if ctx.server is None and any(PROPOSED in hit.fact.caveats for hit in result.hits):
         result = structs.replace(result, notes=[*result.notes, HOW_TO_VOTE])
     unchecked = [hit.fact for hit in result.hits if hit.fact.meta and not hit.fact.anchors]
@@ -151,6 +154,19 @@ def depends_only_on_cached_result(ctx: Context, request: object, result: object)
         return False
     project = request.project or ctx.caller.project
     return result.close and not request.types and any(hit.fact.project == project for hit in result.hits)
+
+
+async def _label_included(query: OpenQuery, result: SearchResult) -> SearchResult:
+    """Label the included hits and rank them. This follows the cache, since any new fact may override one."""
+    names = query.filters.included
+    if not any(hit.fact.project in names or is_included(hit.fact) for hit in result.hits):
+        return result
+    from cortex.memory.recall.included import label_hits  # most projects include none
+
+    hits = await query.sources.read(
+        query.filters, lambda files, now: label_hits(files, query.make_view(now), result.hits)
+    )
+    return structs.replace(result, hits=hits)
 
 
 async def _add_assessment_caveats(query: OpenQuery, hits: list[search.Hit]) -> list[search.Hit]:

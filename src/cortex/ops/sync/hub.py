@@ -16,7 +16,7 @@ from cortex.base.system import files, http_post
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import Conflict, CortexError, Invalid, NotFound, Unavailable
 from cortex.ledger.exchange import heads
-from cortex.memory import private_record
+from cortex.memory import includes, private_record
 from cortex.memory.admission import policy
 from cortex.memory.sources import has_private_user_project
 from cortex.memory.state_records import HUB_INFO, HubInfo, HubRule, clear_hub_records
@@ -145,7 +145,8 @@ def _has_own_reviewed(tx: Tx) -> bool:
 
 def omit_own_policy(ctx: Context, info: HubInfo) -> HubInfo:
     """Drop the rules from the report of a hub that is also this database's device. They are a copy of its own."""
-    return structs.replace(info, policy=[]) if hub_file.identify_database(ctx.settings) in info.route else info
+    is_mutual = hub_file.identify_database(ctx.settings) in info.route
+    return structs.replace(info, policy=[], includes=[]) if is_mutual else info
 
 
 async def _place_user(
@@ -515,6 +516,7 @@ async def read_hub_info(ctx: Context, request: ReadHubInfo) -> HubInfo:
             refuses_personal=ctx.settings.store_personal == "refuse" and not is_unlimited,
             keeps_learned=not ctx.sync.list_doubtful_keepers(),
             policy=[HubRule(rule.pattern, rule.admit, rule.set_at) for rule in policy.list_rules(tx)],
+            includes=includes.list_known(tx),
         )
         upstream = HUB_INFO.read(tx) if files.stat_or_none(ctx.settings.hub_file) else None
         if upstream is None or own in upstream.route:

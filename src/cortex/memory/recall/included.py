@@ -1,0 +1,148 @@
+"""The facts of included projects in briefings, prompts and searches.
+
+Briefings and prompts select them separately, so that a large handbook changes neither the word statistics nor the
+candidates of the project's own facts.
+"""
+
+from collections.abc import Collection, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, TypeVar
+
+from msgspec import structs
+
+from cortex.base import token_count
+from cortex.base.quoting import format_label
+from cortex.memory import lookup
+from cortex.memory.anchors import stored
+from cortex.memory.model import Fact, label_included
+from cortex.memory.recall import arranging, briefings, essentials, ranks, shares
+from cortex.memory.recall.arranging import NOTHING, Selection
+from cortex.memory.sources import FactSource, narrow_sources, withhold_reasons
+from cortex.memory.time_view import TimeView
+
+if TYPE_CHECKING:
+    from cortex.memory.search.query import Hit
+
+S = TypeVar("S", bound=Selection)
+
+# The note about further facts is left out if it would take more of the budget than this.
+_NOTE_SHARE = 0.03
+
+
+def split_sources(sources: Sequence[FactSource]) -> tuple[list[FactSource], list[FactSource]]:
+    """Return the sources of the project's own facts, and those of the included facts."""
+    tx, filters = sources[0]
+    if not filters.included:
+        return list(sources), []
+    own = FactSource(tx, filters.without_included())
+    # The client reads the project's AGENTS.md itself, but not the handbook's.
+    return [own, *sources[1:]], narrow_sources(sources[:1], projects=filters.included, without_documents=())
+
+
+def split_selection(remote: S) -> tuple[S, Selection]:
+    """Take the included facts out of a server's selection. They need no further ranking."""
+    own = [fact for fact in remote.facts if not ranks.is_included(fact)]
+    included = [fact for fact in remote.facts if ranks.is_included(fact)]
+    theirs = Selection(facts=included, later=remote.later, repeats=remote.repeats, unvouched=remote.unvouched)
+    return structs.replace(remote, facts=own), theirs
+
+
+def append_selection(own: S, included: Selection) -> S:
+    return structs.replace(
+        own,
+        facts=list({fact.id: fact for fact in (*own.facts, *included.facts)}.values()),
+        later=included.later | own.later,
+        repeats=included.repeats | own.repeats,
+        unvouched=list(dict.fromkeys([*own.unvouched, *included.unvouched])),
+        notes=[*own.notes, *included.notes],
+    )
+
+
+def select_essentials(
+    own: Sequence[FactSource], sources: Sequence[FactSource], view: TimeView, chosen: Selection, max_tokens: int
+) -> Selection:
+    """Select as many included facts as a briefing without a query has room for. An older client shows all of them."""
+    used = essentials.estimate_tokens(chosen.facts) + token_count.count("".join(chosen.notes))
+    room = int(max(shares.INCLUDED_SHARE * max_tokens, max_tokens - used))
+    candidates = essentials.select_essentials(sources, view, max_tokens=room)
+    apart = frozenset(candidates.unvouched)
+    arranged = arranging.arrange_facts(sources, view, candidates.facts, apart)
+    arranged = arranging.finish_arrangement(sources, view, arranged, NOTHING)
+    facts = label_facts(own, view, arranged.facts, sources[0].filters.included)
+    trial = briefings.build_briefing(facts, max_tokens=room, now=str(view.as_of), links=arranged, unread=0)
+    fitting = {fact.id for fact in trial.facts}
+    names = ", ".join(map(format_label, sources[0].filters.included))
+    note = f"Included, with more facts: {names}. Ask cortex_recall about a subject."
+    has_more = candidates.notes or candidates.unread or trial.omitted
+    return Selection(
+        facts=[drop_anchors(fact) for fact in facts if fact.id in fitting],
+        later=arranged.later,
+        repeats=arranged.repeats,
+        unvouched=candidates.unvouched,
+        notes=[note] if has_more and token_count.count(note) <= _NOTE_SHARE * max_tokens else [],
+    )
+
+
+def label_facts(own: Sequence[FactSource], view: TimeView, facts: Sequence[Fact], names: Collection[str]) -> list[Fact]:
+    """Label the facts of these projects, and name the project's own fact if it has the same key."""
+    labelled = []
+    for fact in facts:
+        if fact.project in names:
+            overriding = find_overriding(own, view, fact)
+            labelled.append(label_included(fact, overriding.id if overriding else None))
+        else:
+            labelled.append(fact)
+    return labelled
+
+
+def find_overriding(own: Sequence[FactSource], view: TimeView, fact: Fact) -> Fact | None:
+    """Return the project's own fact with an included fact's key. A section's key is only its place in a file."""
+    if fact.key is None or ranks.find_document(fact) is not None:
+        return None
+    project = (own[0].filters.projects or ())[:1]
+    visible, bindings = view.to_sql()
+    for tx, filters in own:
+        wanted = lookup.Filters(
+            projects=project, key=fact.key, vouched=True, briefed=filters.briefed, admit=filters.admit
+        )
+        narrow, params = wanted.without_false(view.known_at).to_sql()
+        query = f"SELECT {lookup.COLUMNS} {lookup.FROM} WHERE {narrow} AND {visible} LIMIT 1"
+        if row := tx.execute(query, params | bindings).fetchone():
+            return lookup.decode_fact(row)
+    return None
+
+
+def label_matches(own: Sequence[FactSource], view: TimeView, matches: S, names: Collection[str]) -> S:
+    """Label the included facts that match a query. A fact that overrides one is added, even if it does not match."""
+    overriding = [found for fact in matches.facts if (found := find_overriding(own, view, fact))]
+    labelled = map(drop_anchors, label_facts(own, view, matches.facts, names))
+    return structs.replace(matches, facts=[*withhold_reasons(own, overriding), *labelled])
+
+
+def drop_anchors(fact: Fact) -> Fact:
+    """Remove the anchors, which an older client would look for in the including repository."""
+    return structs.replace(fact, meta=stored.strip_records(fact.meta))
+
+
+def label_hits(sources: Sequence[FactSource], view: TimeView, hits: Sequence["Hit"]) -> list["Hit"]:
+    """Label a search's included facts, and move each one below the project's own hit with the same key."""
+    own, _ = split_sources(sources)
+    label = partial(label_facts, own, view, names=sources[0].filters.included)
+    labelled = [
+        structs.replace(hit, fact=label([hit.fact])[0], later=label(hit.later), context=label(hit.context))
+        for hit in hits
+    ]
+    return put_own_first(labelled)
+
+
+def put_own_first(hits: Sequence["Hit"]) -> list["Hit"]:
+    """Move each included hit below the last own hit with the same key. It takes that hit's score."""
+    last_own = {hit.fact.key: place for place, hit in enumerate(hits) if not ranks.is_included(hit.fact)}
+    placed = []
+    for place, hit in enumerate(hits):
+        own_place = last_own.get(hit.fact.key, 0) if hit.fact.key and ranks.is_included(hit.fact) else 0
+        if own_place > place:
+            placed.append((own_place + 0.5, structs.replace(hit, score=hits[own_place].score)))
+        else:
+            placed.append((place, hit))
+    return [hit for _, hit in sorted(placed, key=lambda pair: pair[0])]
