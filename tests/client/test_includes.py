@@ -248,7 +248,7 @@ def test_briefings_leave_out_what_the_included_project_would(server, connect):
     server.store(f"Write that {RULE}", project=HANDBOOK, type="task")
     server.store(f"Discussed whether {RULE}", project=HANDBOOK, type="episode")
     false = server.store(f"Not true: {RULE}", project=HANDBOOK, type="decision")
-    server.call(r.ResolveFact(id=false.id, verdict="false", reason="wrong"))
+    server.call(r.ResolveFact(id=false.id, truth=False))
     include(server)
     memory = connect(name="ana", scopes=["admin"])
 

@@ -41,7 +41,7 @@ def carry_includes(tx: Tx, side: Side) -> list[IncludeRule]:
         former = {rename.new: rename.old for rename in reverted if rename.at < rule.set_at}
         pattern = former.get(rule.pattern, rule.pattern)
         project = former.get(rule.project, rule.project)
-        includes.save_rules(tx, [rule, structs.replace(rule, pattern=pattern, project=project)])
+        policy.PolicyChanged((), (rule, structs.replace(rule, pattern=pattern, project=project))).apply(tx)
     return later
 
 

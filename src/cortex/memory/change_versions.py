@@ -98,6 +98,10 @@ def mark_changed(tx: Tx, names: Iterable[str]) -> None:
         tx.execute("UPDATE project SET version = random(), altered = random() WHERE name = ?", (name,))
 
 
+def mark_all_changed(tx: Tx) -> None:
+    tx.execute("UPDATE project SET version = random(), altered = random()")
+
+
 def mark_added(tx: Tx, names: Iterable[str]) -> None:
     for name in names:
         tx.execute("UPDATE project SET version = random() WHERE name = ?", (name,))

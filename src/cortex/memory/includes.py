@@ -14,6 +14,7 @@ from cortex.base.project_patterns import match_globs, to_glob
 from cortex.base.subscribed_projects import is_subscribed_project
 from cortex.db.connect import Tx, query_value
 from cortex.memory import projects
+from cortex.memory.admission import policy
 from cortex.memory.state_records import HUB_INFO, IncludeRule
 
 _RENAMES = (
@@ -35,16 +36,6 @@ def list_known(tx: Tx) -> list[IncludeRule]:
     """List the saved rules and, on a device, those of its hub, oldest first."""
     hub = HUB_INFO.read(tx)
     return sorted({*list_saved(tx), *(hub.includes if hub else ())}, key=structs.astuple)
-
-
-def save_rules(tx: Tx, rules: Iterable[IncludeRule]) -> None:
-    tx.executemany("INSERT OR IGNORE INTO project_include VALUES (?, ?, ?, ?, ?)", map(structs.astuple, rules))
-    discard_results(tx)
-
-
-def discard_results(tx: Tx) -> None:
-    """Invalidate the cached results of all projects. A change of a rule or a policy may change what they include."""
-    tx.execute("UPDATE project SET version = random(), altered = random()")
 
 
 def list_rules(tx: Tx) -> list[IncludeRule]:
@@ -126,12 +117,8 @@ def describe_suspended(
 
 def read_included(tx: Tx, name: str, rules: Sequence[IncludeRule]) -> tuple[str, ...]:
     """Return the projects that a project includes, except the suspended ones."""
-    included = select_included(rules, name)
-    if not (included and projects.may_be_reviewed(tx)):
-        return tuple(included)
-    from cortex.memory.admission import policy  # most databases have no reviewed project
-
-    return tuple(each for each in included if not is_suspended(name, each, partial(policy.is_reviewed, tx)))
+    is_reviewed = partial(policy.is_reviewed, tx)
+    return tuple(each for each in select_included(rules, name) if not is_suspended(name, each, is_reviewed))
 
 
 def list_projects(tx: Tx) -> list[str]:

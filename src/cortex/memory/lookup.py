@@ -428,7 +428,8 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
     def _build_exclusions(self, bindings: dict[str, Any]) -> Iterator[str]:
         if self.included:
             is_work = f"r.type = 'task' OR r.type = '{kept_sessions.TYPE}' AND r.thread IS NULL"
-            yield f"NOT (({is_work}) AND p.name IN ({_bind_placeholders('included', self.included, bindings)}))"
+            names = _bind_placeholders("included", self.included, bindings)
+            yield f"NOT (({is_work}) AND r.project_id IN (SELECT id FROM project WHERE name IN ({names})))"
         if self.agent is not None:
             bindings["only_agent"] = self.agent
             yield f"({_BY_AGENT} OR {_BY_PERSON})" if self.matches_person else _BY_AGENT

@@ -149,15 +149,6 @@ def has_includes(tx: Tx) -> bool:
     return tx.table_exists("main", "project_include") and bool(query_value(tx, query))
 
 
-def list_included(tx: Tx, name: str) -> tuple[str, ...]:
-    """Return the projects that a project includes, whoever may read them."""
-    if not has_includes(tx):
-        return ()
-    from cortex.memory import includes  # most databases have none
-
-    return includes.read_included(tx, name, includes.list_rules(tx))
-
-
 def may_be_reviewed(tx: Tx) -> bool:
     """Check for any admission rule. Commands and hooks import the package `admission` only if there is one."""
     # A hook reads a database without migrating it.

@@ -48,6 +48,15 @@ def build_sources(shared: Tx | None, private: Tx | None, filters: Filters) -> li
     return sources
 
 
+def list_included(tx: Tx, name: str) -> tuple[str, ...]:
+    """Return the projects that a project includes, whoever may read them."""
+    if not projects.has_includes(tx):
+        return ()
+    from cortex.memory import includes  # most databases have none
+
+    return includes.read_included(tx, name, includes.list_rules(tx))
+
+
 def narrow_sources(sources: Sequence[FactSource], **changes: Any) -> list[FactSource]:
     """Change the same fields in the filters of every source."""
     return [FactSource(tx, structs.replace(filters, **changes)) for tx, filters in sources]

@@ -104,7 +104,7 @@ def _install_includes(tx: Tx, source: Tx, *, is_joining: bool) -> None:
     if is_joining:
         tx.execute("DELETE FROM project_include")
     if source.table_exists("main", "project_include"):  # an older member has none
-        includes.save_rules(tx, includes.list_saved(source))
+        policy.PolicyChanged((), tuple(includes.list_saved(source))).apply(tx)
     rules = includes.list_rules(tx)
     for rule in own:
         if rule.is_included and rule.project not in includes.select_included(rules, rule.pattern):

@@ -19,10 +19,16 @@ from cortex.memory.audience import OWNER
 from cortex.memory.learned.opening import NAMED_FACTS_MAX, open_records
 from cortex.memory.lookup import Filters
 from cortex.memory.project_location import ProjectLocation, locate_project
-from cortex.memory.projects import list_included
 from cortex.memory.prompts import selection
 from cortex.memory.prompts.hook_query import NO_FACTS, HookFacts, HookQuery
-from cortex.memory.sources import FactSource, build_sources, compute_now, has_private_user_project, narrow_sources
+from cortex.memory.sources import (
+    FactSource,
+    build_sources,
+    compute_now,
+    has_private_user_project,
+    list_included,
+    narrow_sources,
+)
 from cortex.memory.state_records import has_record_table
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates import reading

@@ -9,6 +9,7 @@ from cortex.base.project_patterns import to_glob
 from cortex.base.result import Result
 from cortex.base.user_projects import USER_PROJECT_GLOB
 from cortex.db.connect import Tx, query_value
+from cortex.memory.change_versions import mark_all_changed
 from cortex.memory.projects import has_includes
 from cortex.memory.state_records import IncludeRule
 from cortex.settings.project_detection import USER
@@ -38,10 +39,10 @@ class PolicyChanged(Struct, frozen=True):
     def apply(self, tx: Tx) -> None:
         for rule in self.rules:
             save_rule(tx, rule)
-        if self.includes or has_includes(tx):  # a policy can suspend an include
-            from cortex.memory import includes  # most databases have none
-
-            includes.save_rules(tx, self.includes)
+        rows = map(msgspec.structs.astuple, self.includes)
+        tx.executemany("INSERT OR IGNORE INTO project_include VALUES (?, ?, ?, ?, ?)", rows)
+        if has_includes(tx):  # a policy can also change what a project includes
+            mark_all_changed(tx)
 
 
 def build_is_reviewed_sql(name: str) -> str:
@@ -89,7 +90,7 @@ def list_rules(tx: Tx) -> list[AdmissionRule]:
 
 def delete_rules(tx: Tx) -> None:
     tx.execute("DELETE FROM admission_policy")
-    tx.execute("UPDATE project SET version = random(), altered = random()")
+    mark_all_changed(tx)
 
 
 def save_rule(tx: Tx, rule: AdmissionRule) -> None:

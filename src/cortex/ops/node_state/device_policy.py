@@ -16,7 +16,7 @@ from cortex.errors import Forbidden
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.exchange import heads
 from cortex.ledger.mark_entries import ENDING_DIGITS, FOLLOWS_MOVES
-from cortex.memory import includes, marks, moves, projects
+from cortex.memory import change_versions, marks, moves, projects
 from cortex.memory.admission import policy
 from cortex.memory.model import PROPOSAL_KEY
 from cortex.memory.state_records import HUB_INFO, HubInfo, HubRule, IncludeRule
@@ -133,7 +133,7 @@ def save_hub_info(tx: Tx, hub: HubInfo) -> None:
         for rule in hub.policy:
             policy.save_rule(tx, policy.AdmissionRule(**rule.to_dict(), set_by="hub"))
     if hub.includes != _read_hub_includes(tx):
-        includes.discard_results(tx)
+        change_versions.mark_all_changed(tx)
     HUB_INFO.write(tx, hub)
 
 
@@ -151,4 +151,4 @@ def drop_copied_rules(tx: Tx) -> None:
     if read_copied_rules(tx):
         policy.delete_rules(tx)
     if _read_hub_includes(tx):
-        includes.discard_results(tx)
+        change_versions.mark_all_changed(tx)
