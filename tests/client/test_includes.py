@@ -369,6 +369,20 @@ def test_connected_clone_gets_a_project_that_it_has_not_connected(laptop):
     assert RULE not in laptop.run(DIARY, "recall")[1]
 
 
+def test_subscribed_copy_can_be_included_in_a_reviewed_project(server, tmp_path, cleanup):
+    team = Site(tmp_path / "team")
+    cleanup.callback(team.close)
+    team.call(r.Subscribe(url=server.url, name=HANDBOOK, key=server.make_key(scopes=["read"]), yes=True))
+    [copy] = [project.name for project in team.call(r.ListProjects()).projects]
+    team.call(r.SetProject(project=SHOP, admit="reviewed", yes=True))
+
+    result = include(team, included=copy)
+
+    assert "its publisher decides" in result.notes[-1]
+    assert is_briefed(team)
+    assert [fact.project for fact in team.call(r.SelectHookFacts(prompt=PROMPT, project=SHOP)).facts] == [copy]
+
+
 def test_local_project_cannot_include_a_connected_one(laptop):
     code, shown = laptop.run(DIARY, "project", "include", DIARY, SHOP)
 

@@ -143,6 +143,8 @@ EXAMPLES = {
     "project rename": ("biling billing --join",),
     "project set": ("acme/shop --admit reviewed", "'acme/*' --admit reviewed --publisher ci --yes"),
     "project include": ("'acme/*' acme/handbook", "acme/legacy acme/handbook --remove"),
+    "project subscribe": ("https://platform.example.com acme/handbook --key KEY",),
+    "project unsubscribe": ("subscribed:platform.example.com/acme/handbook",),
     "code search": ('"retry a failed payment"', "'open($PATH, $$$)' --language python"),
     "code show": ("charge_card",),
     "code callers": ("charge_card --depth 2",),
