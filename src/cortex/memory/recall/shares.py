@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
+from functools import partial
 
 from cortex.memory import kept_sessions
 from cortex.memory.model import Fact
@@ -38,12 +39,18 @@ def divide_budget(
     """
     own = [fact for fact in facts if not ranks.is_included(fact)]
     included = [fact for fact in facts if ranks.is_included(fact)]
-    allowed: dict[str, int] = {}
-    if included:
-        share = max(int(INCLUDED_SHARE * room), room - sum(map(measure, own)))
-        allowed = _divide_by_type(included, measure, budget=share, room=share, later=later, apart=apart)
-        room -= sum(min(allowed.get(fact.id, 0), measure(fact)) for fact in included)
-    return allowed | _divide_by_type(own, measure, budget=budget, room=room, later=later, apart=apart)
+    divide = partial(_divide_by_type, measure=measure, later=later, apart=apart)
+    allowed = divide(own, budget=budget, room=room)
+    if not included:
+        return allowed
+    unused = room - sum(min(allowed.get(fact.id, 0), measure(fact)) for fact in own)
+    share = int(INCLUDED_SHARE * room)
+    # To complete the share, the project would give up an entire line, which is often longer than the missing part.
+    if 2 * unused >= share:
+        return allowed | divide(included, budget=unused, room=unused)
+    allowed = divide(included, budget=share, room=share)
+    room -= sum(min(allowed.get(fact.id, 0), measure(fact)) for fact in included)
+    return allowed | divide(own, budget=budget, room=room)
 
 
 def _divide_by_type(
