@@ -84,7 +84,17 @@ from cortex.ops.ledger.ledger import (
     VerifyLedger,
 )
 from cortex.ops.ledger.verify_external import ExternalReport, VerifyExternal
-from cortex.ops.node.api_keys import ApiKey, ApiKeys, CreateKey, KeyInfo, ListKeys, NewApiKey, ReadKeyInfo, RevokeKey
+from cortex.ops.node.api_keys import (
+    ApiKey,
+    ApiKeys,
+    CreateKey,
+    KeyInfo,
+    ListKeys,
+    NewApiKey,
+    ReadKeyInfo,
+    RevokeKey,
+    UpdateKey,
+)
 from cortex.ops.node.database_file import (
     BackedUp,
     Backup,
@@ -900,8 +910,8 @@ class Methods:
     async def include_project(self, pattern: str, included: str, *, remove: bool | None = None) -> ProjectInclude:
         """Add a project's facts to the briefings, prompts and searches of the projects that match a pattern.
 
-        They are labelled, and get a fifth of a full briefing. Only callers who may read the included project get them.
-        Includes do not chain. `cortex projects` lists the rules.
+        They are labelled, and get up to a fifth of a full briefing. Only callers who may read the included project get
+        them. Includes do not chain. `cortex projects` lists the rules.
         """
         return await self.call(IncludeProject(**_drop_unset(locals())))
 
@@ -1460,6 +1470,7 @@ class Methods:
         agent: str | None = None,
         per_minute: int | None = None,
         expires: str | None = None,
+        read_projects: list[str] | None = None,
     ) -> NewApiKey:
         """Create an API key and show it once.
 
@@ -1476,6 +1487,13 @@ class Methods:
     async def key_info(self) -> KeyInfo:
         """Show the permissions and expiry of your own API key."""
         return await self.call(ReadKeyInfo())
+
+    async def update_key(self, *, id: str, read_projects: list[str] | None = None, clear: bool | None = None) -> ApiKey:
+        """Replace the projects that an API key may only read.
+
+        The key keeps its secret. The change applies at once, also to the OAuth grants that came from the key.
+        """
+        return await self.call(UpdateKey(**_drop_unset(locals())))
 
     async def revoke_key(self, *, id: str) -> ApiKey:
         """Revoke an API key.
@@ -2747,6 +2765,7 @@ class SyncMethods:
     create_key = make_blocking(Methods.create_key)
     keys = make_blocking(Methods.keys)
     key_info = make_blocking(Methods.key_info)
+    update_key = make_blocking(Methods.update_key)
     revoke_key = make_blocking(Methods.revoke_key)
     people = make_blocking(Methods.people)
     remove_person = make_blocking(Methods.remove_person)

@@ -2,6 +2,7 @@
 
 import json
 import os
+import shlex
 import subprocess
 import sys
 from contextlib import ExitStack
@@ -162,6 +163,27 @@ def test_limited_admin_needs_both_sides_and_learns_no_names(server, connect):
     [warning] = lead.include_project("acme/*", HANDBOOK).warnings
 
     assert warning.startswith("1 API key and 0 sign-in rules may not read")
+
+
+def test_suggested_command_gives_a_key_the_facts(server, connect):
+    memory = connect(name="ci", projects=[SHOP], read_projects=["docs"])
+    [warning] = include(server).warnings
+    *_, name, _, patterns = shlex.split(warning.split("`")[1])
+
+    updated = server.call(r.UpdateKey(id=name, read_projects=[patterns]))
+
+    assert updated.read_projects == ["docs", HANDBOOK]
+    assert RULE in memory.recall().text
+    assert include(server).warnings == []
+
+
+def test_admin_may_include_a_read_only_project_but_not_change_one(connect):
+    lead = connect(scopes=["admin"], projects=["acme/*", "corp/*"], read_projects=[HANDBOOK])
+
+    assert lead.include_project("acme/*", HANDBOOK).projects == [SHOP]
+    for pattern in (HANDBOOK, "corp/*"):
+        with pytest.raises(Forbidden, match="read-only"):
+            lead.include_project(pattern, SHOP)
 
 
 def test_model_cannot_include(server):

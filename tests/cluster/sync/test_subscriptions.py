@@ -359,6 +359,14 @@ def test_publisher_sees_its_subscriber_once(pair: Pair) -> None:
     assert status.entries == entries
 
 
+def test_key_that_only_reads_the_project_can_subscribe(pair: Pair) -> None:
+    key = pair.publisher.make_key(name="shop", projects=["acme/shop"], read_projects=[BOOK])
+    pair.publish("Tests run in CI")
+
+    assert pair.refresh(key=key).changes.added == 1
+    assert [each.key for each in pair.publisher.call(r.ReadStatus()).subscribers] == ["partner", "shop"]
+
+
 def test_devices_get_the_copy_and_cannot_subscribe(pair: Pair, sites: Sites) -> None:
     device = sites("device").join(pair.reader.serve())
     fact = pair.publish(SECRET)

@@ -12,7 +12,7 @@ from cortex.base.plurals import format_count
 from cortex.base.result import Result
 from cortex.base.subscribed_projects import is_subscribed_project
 from cortex.db.connect import Tx
-from cortex.errors import Conflict, Invalid, NotFound, TooLarge
+from cortex.errors import Conflict, Forbidden, Invalid, NotFound, TooLarge
 from cortex.memory import includes, projects
 from cortex.memory.admission import policy
 from cortex.memory.admission.policy import PolicyChanged
@@ -30,6 +30,11 @@ from cortex.settings.project_detection import check_name
 
 # The rules that a database saves. Hooks replay all of them.
 SAVED_RULES_MAX = 1_000
+
+_LIMITED_KEYS = (
+    "SELECT name, projects, ifnull(read_projects, '[]') FROM api_key"
+    f" WHERE projects IS NOT NULL AND {VALID} AND {IS_API_KEY} ORDER BY name"
+)
 
 _Name = Annotated[str, Meta(min_length=1, max_length=limits.NAME_CHARS_MAX)]
 
@@ -69,6 +74,9 @@ class IncludeProject(Request[ProjectInclude], frozen=True, kw_only=True):
         # The included project need not be connected. With a pattern, the current project chooses the server.
         return [None if "*" in self.pattern else self.pattern]
 
+    def list_targets(self, default_project: str) -> list[str]:
+        return [self.pattern]
+
 
 @operation(
     "project.include",
@@ -92,6 +100,7 @@ async def include_project(ctx: Context, request: IncludeProject) -> ProjectInclu
     included = check_name(await spelling.spell_project(ctx, request.included))
     for name in (pattern, included):
         ctx.caller.grant.check_project(name)
+    _refuse_read_only(ctx, pattern)
     if not (request.remove or holds_projects(ctx.settings, included)):
         raise Invalid(
             f"cannot include {included!r} on this machine: it is connected to a server",
@@ -121,6 +130,18 @@ async def include_project(ctx: Context, request: IncludeProject) -> ProjectInclu
 
     result = await ctx.journal.commit_events(decide)
     return structs.replace(result, confirmed=await ctx.journal.await_members())
+
+
+def _refuse_read_only(ctx: Context, pattern: str) -> None:
+    """Refuse a wildcard that reaches into an API key's read-only projects. `invoke` has checked the pattern itself."""
+    mixed = ctx.caller.grant.mixed
+    if "*" not in pattern or mixed is None or mixed.is_additive:
+        return
+    if any(includes.may_overlap(pattern, each) for each in mixed.read_projects):
+        raise Forbidden(
+            f"cannot change what {pattern!r} includes: it may match a project that is read-only for this API key",
+            "pass a narrower pattern",
+        )
 
 
 def _choose_time(tx: Tx, ctx: Context) -> str:
@@ -182,9 +203,8 @@ def _warn_of_callers(tx: Tx, ctx: Context, rule: IncludeRule) -> list[str]:
         reaches_pattern = any(includes.may_overlap(pattern, rule.pattern) for pattern in patterns)
         return reaches_pattern and not ProjectAccess(tuple(patterns)).includes(rule.project)
 
-    query = f"SELECT name, projects FROM api_key WHERE projects IS NOT NULL AND {VALID} AND {IS_API_KEY} ORDER BY name"
-    rows: Any = tx.execute(query, (ctx.now(),))
-    keys = [name for name, patterns in rows if is_left_out(json.decode(patterns))]
+    rows: Any = tx.execute(_LIMITED_KEYS, (ctx.now(),))
+    keys = {name: json.decode(read) for name, own, read in rows if is_left_out(json.decode(own) + json.decode(read))}
     # A person may match several rules. Only those for the same people certainly apply together.
     people: defaultdict[str, list[str]] = defaultdict(list)
     for access in map(parse_rule, ctx.settings.oidc_rules):
@@ -194,11 +214,11 @@ def _warn_of_callers(tx: Tx, ctx: Context, rule: IncludeRule) -> list[str]:
     if not ctx.caller.grant.has_all_projects and (keys or groups):
         counts = f"{format_count(len(keys), 'API key')} and {format_count(len(groups), 'sign-in rule')}"
         return [f"{counts} {lacks}; an admin of all projects sees their names by repeating this command"]
-    project = shlex.quote(rule.project)
-    warnings = [
-        f"the API key {name!r} {lacks}; run `cortex key update {shlex.quote(name)} --read-projects {project}`"
-        for name in keys
-    ]
+    warnings = []
+    for name, read_projects in keys.items():
+        # The option replaces the key's list.
+        command = ["cortex", "key", "update", name, "--read-projects", ",".join([*read_projects, rule.project])]
+        warnings.append(f"the API key {name!r} {lacks}; run `{shlex.join(command)}`")
     warnings += [
         f"people who sign in as {who} {lacks}, unless another rule allows it;"
         f" add `{_quote_word(who)} read {_quote_word(rule.project)}` to the server's oidc.rules"

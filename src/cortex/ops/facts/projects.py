@@ -120,7 +120,7 @@ async def list_projects(ctx: Context, request: ListProjects) -> Projects:
             f" WHERE {within} AND {IN_USE} GROUP BY p.name ORDER BY p.name",
             patterns | bindings,
         )
-        rules = policy.list_rules(tx) if ctx.caller.grant.allows("admin") else []
+        rules = [rule for rule in policy.list_rules(tx) if ctx.caller.grant.administers(rule.pattern)]
         listed = Projects(
             projects=[
                 ProjectSummary(name=name, facts=total, changed_at=at, current_facts=count, reviewed=bool(is_reviewed))
@@ -144,11 +144,12 @@ def _add_includes(tx: Tx, ctx: Context, listed: Projects) -> Projects:
     ]
     if not ctx.caller.grant.allows("admin"):
         return structs.replace(listed, projects=summaries)
+    administers = ctx.caller.grant.administers
     names = [summary.name for summary in summaries]
     return structs.replace(
         listed,
         projects=summaries,
-        include_rules=[rule for rule in rules if ctx.reach.includes(rule.pattern)],
+        include_rules=[rule for rule in rules if ctx.reach.includes(rule.pattern) and administers(rule.pattern)],
         notes=includes.describe_suspended(rules, names, partial(policy.is_reviewed, tx)),
     )
 
@@ -200,6 +201,7 @@ async def rename(ctx: Context, request: RenameProject) -> RenamedProject:
     for name in (old, new):
         ctx.caller.grant.check_project(name)
         refuse_subscribed(name, "rename a project from or to")
+        ctx.caller.grant.refuse_read_only(name)
     refuse_secrets.check_identifier("new name", new, "choose another name")
     move_workspaces = await asyncio.to_thread(code_files.load_workspace_mover, ctx.settings)  # may refuse
     is_deleted = await ctx.database.read(lambda tx: find_number(tx, new) is not None and not has_facts(tx, new))
