@@ -530,6 +530,7 @@ def test_python_and_mcp_agree(folder: Path) -> None:
     for response in filter(None, found):
         if "current" in response and "projects" in response:  # only MCP writes out this result's defaults
             assert response.pop("notes") == []
+            assert response.pop("include_rules") == []
             assert not response.pop("incomplete")
 
     # The status lists the MCP client itself, and a model may only propose. It cannot list renames.

@@ -381,7 +381,12 @@ ASKED: dict[str, list[Request[Any]]] = {
     "fact.forget_tagged": [ForgetTagged(tags=["dates"], yes=yes, **EVERY) for yes in (False, True)],
     "project.include": [
         IncludeProject(pattern=pattern, included=included, remove=remove)
-        for pattern, included in (("billing-us", "secret"), ("billing-us", "nowhere"), ("*", "billing-us"))
+        for pattern, included in (
+            ("billing*", "secret"),
+            ("billing*", "nowhere"),
+            ("*", "billing"),
+            ("billing*", "billing"),
+        )
         for remove in (False, True)
     ],
     "project.set": [

@@ -7,7 +7,6 @@ from msgspec import Struct, structs
 
 from cortex.db.connect import Tx
 from cortex.memory.lookup import Filters
-from cortex.memory.projects import has_includes
 from cortex.memory.sources import FactSource, build_sources, compute_now, has_private_user_project, list_included
 from cortex.memory.updates.progress import has_waiting_in
 from cortex.ops.context import Context
@@ -63,13 +62,13 @@ class Sources(Struct, frozen=True):
 
 async def find_included(ctx: Context, project: str) -> tuple[str, ...]:
     """Return the projects that a project includes and the caller may read. A server adds them for its client."""
-    if ctx.server is not None or ctx.caller.grant.is_user_view or ctx.database.try_read_cached(has_includes) is False:
+    if ctx.server is not None or ctx.caller.grant.is_user_view:
         return ()
     names = ctx.database.try_read_cached(list_included, project)
     if names is None:
         names = await ctx.database.read(lambda tx: list_included(tx, project))
     # The local copy of a connected project is outdated.
-    return tuple(name for name in names if ctx.reach.includes(name) and holds_projects(ctx.settings, name))
+    return names and tuple(name for name in names if ctx.reach.includes(name) and holds_projects(ctx.settings, name))
 
 
 async def open_sources(ctx: Context) -> Sources:

@@ -72,7 +72,7 @@ def test_every_operation_is_routed_or_known_to_be_shared() -> None:
     shared_only = {f"{group}.{name}" for group, names in SHARED_ONLY.items() for name in names.split()}
     naming = {one.name for one in OPERATIONS if {"id", "ids", "fact", "project"} & set(one.request.__struct_fields__)}
 
-    shared_only |= {"project.feed", "project.subscribe", "project.unsubscribe"}
+    shared_only |= {"project.include", "project.feed", "project.subscribe", "project.unsubscribe"}
     assert {
         one.name
         for one in OPERATIONS
@@ -82,7 +82,6 @@ def test_every_operation_is_routed_or_known_to_be_shared() -> None:
     refusing_private = {"team.read", "team.update"}  # they refuse `user`, the only private project
     published = {"transfer.read_followed", "transfer.update_followed"}  # only shared documents are published
     others = {"memory.candidates", "fact.dismissals", "project.set", "activity.list", "ledger.verify_external"}
-    others.add("project.include")
     others.add("project.feed")  # private facts are never published
     assert not_facts | refusing_private | published | others == naming & shared_only
 

@@ -92,8 +92,8 @@ class IncludeProject(Request[ProjectInclude], frozen=True, kw_only=True):
 async def include_project(ctx: Context, request: IncludeProject) -> ProjectInclude:
     """Add a project's facts to the briefings, prompts and searches of the projects that match a pattern.
 
-    They are labelled, and get up to a fifth of a full briefing. Only callers who may read the included project get them.
-    Includes do not chain. `cortex projects` lists the rules.
+    They are labelled, and get up to a fifth of a full briefing. Only callers who may read the included project get
+    them. Includes do not chain. `cortex projects` lists the rules.
     """
     require_maintainer(ctx, "change what a project includes")
     pattern = check_name(request.pattern)
