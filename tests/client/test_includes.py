@@ -136,7 +136,7 @@ def test_caller_without_access_sees_no_difference(server, connect):
     assert read() == before
 
 
-def test_admin_is_told_who_cannot_read_it(tmp_path, cleanup, monkeypatch):
+def test_admin_is_told_who_cannot_read_it(tmp_path, cleanup):
     rules = ["group:dev write acme/*", "group:ops write acme/*", "group:ops read corp/*", "group:hr write people"]
     site = Site(tmp_path / "server", "node", oidc_rules=rules)
     cleanup.callback(site.close)
@@ -184,6 +184,16 @@ def test_admin_may_include_a_read_only_project_but_not_change_one(connect):
     for pattern in (HANDBOOK, "corp/*"):
         with pytest.raises(Forbidden, match="read-only"):
             lead.include_project(pattern, SHOP)
+
+
+def test_record_of_who_was_told_has_included_facts(server, connect):
+    include(server)
+    [rule] = connect(name="ben").hook_facts(PROMPT).facts
+    admin = connect(name="ana", scopes=["admin"])
+
+    wait_for(lambda: "'ben'" in repr(admin.activity(fact=rule.id)))
+
+    assert rule.project == HANDBOOK
 
 
 def test_model_cannot_include(server):
@@ -298,11 +308,10 @@ def test_reviewed_project_never_gets_an_open_one(server):
 @pytest.mark.parametrize("query", [None, "how do we handle the release"])
 @pytest.mark.parametrize("budget", [300, 1_500, 6_000])
 def test_own_facts_keep_three_quarters_of_a_full_briefing(server, budget, query):
-    for project, count in ((SHOP, 300), (HANDBOOK, 2_000)):
-        texts = (f"Release step {number} of {project} waits for check {number * 7919}" for number in range(count))
-        server.call(
-            r.StoreFacts(facts=[r.NewFact(content=text, type="decision", project=project) for text in texts][:1_000])
-        )
+    for project, kind, count, date in ((SHOP, "decision", 300, "2024-01-01"), (HANDBOOK, "error", 1_000, "2023-01-01")):
+        texts = [f"Release step {number} of {project} waits for check {number * 7919}" for number in range(count)]
+        facts = [r.NewFact(content=text, type=kind, project=project, valid_from=date) for text in texts]
+        server.call(r.StoreFacts(facts=facts))
     for fact in server.call(r.ListFacts(project=HANDBOOK, limit=20)).facts:
         server.call(r.PinFact(id=fact.id))
     request = r.Recall(query=query, project=SHOP, max_tokens=budget)

@@ -63,6 +63,16 @@ def narrow_sources(sources: Sequence[FactSource], **changes: Any) -> list[FactSo
     return [FactSource(tx, structs.replace(filters, **changes)) for tx, filters in sources]
 
 
+def split_included(sources: Sequence[FactSource]) -> tuple[list[FactSource], list[FactSource]]:
+    """Return the sources of the project's own facts, and those of the included facts."""
+    tx, filters = sources[0]
+    if not filters.included:
+        return list(sources), []
+    own = FactSource(tx, filters.without_included())
+    # The client reads the project's AGENTS.md itself, but not the handbook's.
+    return [own, *sources[1:]], narrow_sources(sources[:1], projects=filters.included, without_documents=())
+
+
 def withhold_reasons(sources: Sequence[FactSource], facts: list[Fact]) -> list[Fact]:
     """Remove the text of objections from the facts of reviewed projects, if the sources are for a briefing."""
     databases = [tx for tx, filters in sources if filters.admit == "reviewed"]

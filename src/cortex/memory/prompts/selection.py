@@ -13,7 +13,7 @@ from cortex.memory.model import Fact
 from cortex.memory.prompts.hook_query import NO_FACTS, HookFacts, HookQuery
 from cortex.memory.recall import arranging, ranks
 from cortex.memory.recall.arranging import Arrangement
-from cortex.memory.sources import FactSource, narrow_sources, withhold_reasons
+from cortex.memory.sources import FactSource, narrow_sources, split_included, withhold_reasons
 from cortex.memory.time_view import TimeView
 from cortex.settings import known_folders
 
@@ -38,8 +38,8 @@ def select_facts(
         return _select_together(sources, query, now, remote, searches)
     from cortex.memory.recall import included  # most projects include none
 
-    own_sources, included_sources = included.split_sources(sources)
-    own_remote, offered = included.split_selection(remote)
+    own_sources, included_sources = split_included(sources)
+    own_remote, offered = arranging.split_selection(remote)
     own = _select_together(own_sources, query, now, own_remote, searches)
     others = structs.replace(remote, facts=offered.facts, notes=[])
     if included_sources and query.prompt is None:

@@ -1,6 +1,7 @@
 """Arrangement of ranked facts for a briefing. Repeats are collapsed, and a guessed update follows its fact."""
 
 from collections.abc import Collection, Mapping, Sequence
+from typing import TypeVar
 
 from msgspec import structs
 
@@ -40,6 +41,15 @@ class Selection(Arrangement, frozen=True, kw_only=True):
 
 
 NOTHING = Selection(facts=[])
+S = TypeVar("S", bound=Selection)
+
+
+def split_selection(remote: S) -> tuple[S, Selection]:
+    """Take the included facts out of a server's selection. They need no further ranking."""
+    own = [fact for fact in remote.facts if not ranks.is_included(fact)]
+    included = [fact for fact in remote.facts if ranks.is_included(fact)]
+    theirs = Selection(facts=included, later=remote.later, repeats=remote.repeats, unvouched=remote.unvouched)
+    return structs.replace(remote, facts=own), theirs
 
 
 def prepare_matches(sources: Sequence[Source], view: TimeView, facts: list[Fact], remote: Selection) -> list[Fact]:

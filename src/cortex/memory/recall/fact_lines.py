@@ -38,6 +38,9 @@ NO_DEFAULTS = LineDefaults()
 
 def find_defaults(facts: Sequence[Fact], now: datetime) -> LineDefaults:
     """Return the most common project and author. Also return the type and age if all facts share them."""
+    own = [fact for fact in facts if not ranks.is_included(fact)]
+    if len(own) >= 2:  # included facts must not lengthen the lines of the project's own
+        facts = own
     if len(facts) < 2:
         return NO_DEFAULTS
     majority = len(facts) // 2 + 1

@@ -6,7 +6,7 @@ candidates of the project's own facts.
 
 from collections.abc import Collection, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from msgspec import structs
 
@@ -16,35 +16,15 @@ from cortex.memory import lookup
 from cortex.memory.anchors import stored
 from cortex.memory.model import Fact, label_included
 from cortex.memory.recall import arranging, briefings, essentials, ranks, shares
-from cortex.memory.recall.arranging import NOTHING, Selection
-from cortex.memory.sources import FactSource, narrow_sources, withhold_reasons
+from cortex.memory.recall.arranging import NOTHING, S, Selection
+from cortex.memory.sources import FactSource, split_included, withhold_reasons
 from cortex.memory.time_view import TimeView
 
 if TYPE_CHECKING:
     from cortex.memory.search.query import Hit
 
-S = TypeVar("S", bound=Selection)
-
 # The note about further facts is left out if it would take more of the budget than this.
 _NOTE_SHARE = 0.03
-
-
-def split_sources(sources: Sequence[FactSource]) -> tuple[list[FactSource], list[FactSource]]:
-    """Return the sources of the project's own facts, and those of the included facts."""
-    tx, filters = sources[0]
-    if not filters.included:
-        return list(sources), []
-    own = FactSource(tx, filters.without_included())
-    # The client reads the project's AGENTS.md itself, but not the handbook's.
-    return [own, *sources[1:]], narrow_sources(sources[:1], projects=filters.included, without_documents=())
-
-
-def split_selection(remote: S) -> tuple[S, Selection]:
-    """Take the included facts out of a server's selection. They need no further ranking."""
-    own = [fact for fact in remote.facts if not ranks.is_included(fact)]
-    included = [fact for fact in remote.facts if ranks.is_included(fact)]
-    theirs = Selection(facts=included, later=remote.later, repeats=remote.repeats, unvouched=remote.unvouched)
-    return structs.replace(remote, facts=own), theirs
 
 
 def append_selection(own: S, included: Selection) -> S:
@@ -126,7 +106,7 @@ def drop_anchors(fact: Fact) -> Fact:
 
 def label_hits(sources: Sequence[FactSource], view: TimeView, hits: Sequence["Hit"]) -> list["Hit"]:
     """Label a search's included facts, and move each one below the project's own hit with the same key."""
-    own, _ = split_sources(sources)
+    own, _ = split_included(sources)
     label = partial(label_facts, own, view, names=sources[0].filters.included)
     labelled = [
         structs.replace(hit, fact=label([hit.fact])[0], later=label(hit.later), context=label(hit.context))

@@ -13,14 +13,14 @@ from cortex.memory.anchors import stored
 from cortex.memory.anchors.briefing import BriefingAnchors, choose_mentioned, choose_nearby
 from cortex.memory.anchors.mentions import find_mentions, find_paths
 from cortex.memory.model import Fact
-from cortex.memory.recall import briefings, by_question, essentials, included, ranks
-from cortex.memory.recall.arranging import NOTHING, Selection
+from cortex.memory.recall import briefings, by_question, essentials, ranks
+from cortex.memory.recall.arranging import NOTHING, Selection, split_selection
 from cortex.memory.runtime.answer_cache import CachedResult, read_last_row
 from cortex.memory.search import cache_revalidate, search
 from cortex.memory.search.cache_revalidate import CachedAnswer
 from cortex.memory.search.query import Boost, ServerMatches
 from cortex.memory.search.ranking import find_recency_expiry
-from cortex.memory.sources import FactSource
+from cortex.memory.sources import FactSource, split_included
 from cortex.memory.time_view import Period, TimeView
 from cortex.ops import fields
 from cortex.ops.anchor_states import check_facts, load_code_jobs
@@ -199,7 +199,7 @@ async def _check_anchors(ctx: Context, query: OpenQuery, anchors: BriefingAnchor
     anchored = []
 
     def read(files: list[FactSource], now: str) -> list[Fact]:
-        own, _ = included.split_sources(files)
+        own, _ = split_included(files)
         return [fact for file in own for fact in stored.find_unprompted(*file, query.make_view(now))]
 
     if ctx.code.has_workspaces(ctx.settings):
@@ -226,8 +226,10 @@ def _read_briefing(
     view = query.make_view(now)
     plan, period = resolve_period(files, plan, view)
     words = query.request.query
-    own, included_files = included.split_sources(files)
-    remote, others = included.split_selection(remote)
+    own, included_files = split_included(files)
+    remote, others = split_selection(remote)
+    if included_files:
+        from cortex.memory.recall import included  # most projects include none
     if query.sources.contexts[0].caller.grant.is_user_view:
         from cortex.memory.recall import chat  # imported late: an agent's briefing does not need it
 
