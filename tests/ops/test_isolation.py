@@ -62,7 +62,6 @@ from cortex.ops.search.embed import EmbedFacts
 from cortex.ops.search.hook_request import SelectHookFacts
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
-from cortex.ops.subscriptions.publishing import ReadFeed
 from cortex.ops.transfer.export import ExportFacts
 from cortex.ops.votes.ballots import CastVote, CastVotes, NewVote
 from cortex.ops.votes.fact_votes import ReadVotes
@@ -392,7 +391,6 @@ ASKED: dict[str, list[Request[Any]]] = {
     "project.set": [
         SetProject(project=name, admit="reviewed") for name in ("secret", "nowhere", "billing-us", "billing*", "*")
     ],
-    "project.feed": [ReadFeed(project=name) for name in ("secret", "nowhere")],
     "project.rename": [
         RenameProject(old=old, new=new)
         for old in ("secret", "nowhere", "billing-us", "billing-eu")
@@ -428,6 +426,8 @@ def test_every_operation_for_limited_callers_is_covered() -> None:
         "message.forget",
         "message.expire",
     }
+    # Its checkpoints cover the whole ledger. tests/subscriptions checks that it sends nothing else of other projects.
+    need_view.add("project.feed")
     # tests/client/test_user_routes.py checks these.
     need_view |= {
         "project.list_users",
