@@ -62,6 +62,7 @@ from cortex.ops.facts.graph import EntityPath, FindPath, ListEntities, Neighbour
 from cortex.ops.facts.items import ItemNamespaces, ItemPage, ListItemNamespaces, SearchItems
 from cortex.ops.facts.learned_messages import FactFromMessage, ListUnreadMessages, StoreLearned, UnreadMessages
 from cortex.ops.facts.pin import PinFact, PinResult, UnpinFact
+from cortex.ops.facts.project_includes import IncludeProject, ProjectInclude
 from cortex.ops.facts.project_policy import ProjectPolicy, SetProject
 from cortex.ops.facts.projects import ListProjects, ProjectSummary, RenamedProject, RenameProject
 from cortex.ops.facts.read import FactHistory, FactView, ListFacts, ReadHistory, ShowFact
@@ -905,6 +906,14 @@ class Methods:
         first.
         """
         return await self.call(SetProject(**_drop_unset(locals())))
+
+    async def include_project(self, pattern: str, included: str, *, remove: bool | None = None) -> ProjectInclude:
+        """Add a project's facts to the briefings, prompts and searches of the projects that match a pattern.
+
+        They are labelled, and get up to a fifth of a full briefing. Only callers who may read the included project get
+        them. Includes do not chain. `cortex projects` lists the rules.
+        """
+        return await self.call(IncludeProject(**_drop_unset(locals())))
 
     async def subscribe(
         self,
@@ -2700,6 +2709,7 @@ class SyncMethods:
     projects = make_blocking(Methods.projects)
     rename_project = make_blocking(Methods.rename_project)
     set_project = make_blocking(Methods.set_project)
+    include_project = make_blocking(Methods.include_project)
     subscribe = make_blocking(Methods.subscribe)
     unsubscribe = make_blocking(Methods.unsubscribe)
     read_feed = make_blocking(Methods.read_feed)

@@ -45,6 +45,7 @@ from cortex.ops.facts.dismissals import ListDismissals
 from cortex.ops.facts.graph import FindPath, ListEntities, RelateEntities, ShowGraph
 from cortex.ops.facts.items import ListItemNamespaces, SearchItems
 from cortex.ops.facts.pin import PinFact, UnpinFact
+from cortex.ops.facts.project_includes import IncludeProject
 from cortex.ops.facts.project_policy import SetProject
 from cortex.ops.facts.projects import ListProjects, RenameProject
 from cortex.ops.facts.read import ListFacts, ReadHistory, ShowFact
@@ -61,7 +62,6 @@ from cortex.ops.search.embed import EmbedFacts
 from cortex.ops.search.hook_request import SelectHookFacts
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
-from cortex.ops.subscriptions.publishing import ReadFeed
 from cortex.ops.transfer.export import ExportFacts
 from cortex.ops.votes.ballots import CastVote, CastVotes, NewVote
 from cortex.ops.votes.fact_votes import ReadVotes
@@ -378,10 +378,19 @@ ASKED: dict[str, list[Request[Any]]] = {
     "fact.retract_many": [RetractFacts(tags=["dates"], yes=yes, **EVERY) for yes in (False, True)],
     "fact.forget_many": [ForgetFacts(tags=["dates"], yes=yes, **EVERY) for yes in (False, True)],
     "fact.forget_tagged": [ForgetTagged(tags=["dates"], yes=yes, **EVERY) for yes in (False, True)],
+    "project.include": [
+        IncludeProject(pattern=pattern, included=included, remove=remove)
+        for pattern, included in (
+            ("billing*", "secret"),
+            ("billing*", "nowhere"),
+            ("*", "billing"),
+            ("billing*", "billing"),
+        )
+        for remove in (False, True)
+    ],
     "project.set": [
         SetProject(project=name, admit="reviewed") for name in ("secret", "nowhere", "billing-us", "billing*", "*")
     ],
-    "project.feed": [ReadFeed(project=name) for name in ("secret", "nowhere")],
     "project.rename": [
         RenameProject(old=old, new=new)
         for old in ("secret", "nowhere", "billing-us", "billing-eu")
@@ -417,6 +426,8 @@ def test_every_operation_for_limited_callers_is_covered() -> None:
         "message.forget",
         "message.expire",
     }
+    # Its checkpoints cover the whole ledger. tests/subscriptions checks that it sends nothing else of other projects.
+    need_view.add("project.feed")
     # tests/client/test_user_routes.py checks these.
     need_view |= {
         "project.list_users",

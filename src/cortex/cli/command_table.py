@@ -35,6 +35,7 @@ OPERATION_COMMANDS: dict[str, str] = {
     "projects": "cortex.ops.facts.projects",
     "project rename": "cortex.ops.facts.projects",
     "project set": "cortex.ops.facts.project_policy",
+    "project include": "cortex.ops.facts.project_includes",
     "project subscribe": "cortex.ops.subscriptions.operations",
     "project unsubscribe": "cortex.ops.subscriptions.operations",
     "project delete": "cortex.ops.erasure.operations",

@@ -6,9 +6,12 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from cortex.base.result import Result
+from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, NotFound
 from cortex.memory.project_access import ProjectAccess
+from cortex.memory.state_records import HAS_HUB_INCLUDES
+from cortex.settings.project_detection import USER
 
 if TYPE_CHECKING:
     from cortex.ledger.chain import LogAppender  # only for typing, to keep read-only commands fast
@@ -140,6 +143,17 @@ def would_change_access(tx: Tx, old: str, new: str) -> bool:
         if reach.includes(old) != reach.includes(new):
             return True
     return False
+
+
+def may_include(name: str) -> bool:
+    """Check whether a project can include another, or be included. One person's facts can do neither."""
+    return name != USER and not is_user_project(name)
+
+
+def has_includes(tx: Tx) -> bool:
+    # A hook reads a database without migrating it.
+    query = f"SELECT EXISTS (SELECT 1 FROM project_include) OR {HAS_HUB_INCLUDES}"
+    return tx.table_exists("main", "project_include") and bool(query_value(tx, query))
 
 
 def may_be_reviewed(tx: Tx) -> bool:

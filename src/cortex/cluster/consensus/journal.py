@@ -196,7 +196,10 @@ class ClusterJournal:
         follower = self._follower
         if follower is None:
             return
-        if isinstance(command, PolicyChanged):
+        if isinstance(command, PolicyChanged) and command.includes:
+            action = "change what a project includes"
+            needed = batches.INCLUDES_VERSION
+        elif isinstance(command, PolicyChanged):
             action = "change the policy"
             needed = batches.POLICY_VERSION
         elif isinstance(command, KeysChanged) and any(key.uses_read_projects for key in command.keys):

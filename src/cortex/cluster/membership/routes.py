@@ -10,13 +10,14 @@ from typing import BinaryIO
 import msgspec
 
 from cortex.cluster.consensus import shared_keys, snapshot
-from cortex.cluster.consensus.batches import POLICY_VERSION, READ_PROJECTS_VERSION
+from cortex.cluster.consensus.batches import INCLUDES_VERSION, POLICY_VERSION, READ_PROJECTS_VERSION
 from cortex.cluster.etcd import members
 from cortex.cluster.membership import addresses, discovery, joining, leaving, tables, tokens
 from cortex.cluster.membership.member import ClusterMember
 from cortex.cluster.membership.messages import Heartbeat, JoinAnswer, JoinRequest, decode_message
 from cortex.cluster.membership.roster import MEMBERS_MAX, Roster, RosterEntry
 from cortex.errors import Conflict, Invalid, NotFound, Unavailable
+from cortex.memory import includes
 from cortex.memory.admission import policy
 from cortex.ops.node_state.api_key_records import read_records
 
@@ -56,6 +57,7 @@ class MemberRoutes:
             return await self._report_membership(body)
         request = decode_message(body, JoinRequest)
         has_reviewed = await self._ctx.database.read(policy.has_reviewed)
+        include_rules = await self._ctx.database.read(includes.list_rules)
         api_keys = await self._ctx.database.read(read_records)
         peers = self._peers
         joiner = hashlib.sha256(f"{request.entry.id} {request.attempt}".encode()).hexdigest()
@@ -71,6 +73,8 @@ class MemberRoutes:
             raise Conflict(
                 "this cluster has reviewed projects, which an older Cortex cannot enforce", "upgrade this node"
             )
+        if include_rules and request.commands_version < INCLUDES_VERSION:
+            raise Conflict("this cluster has included projects, which an older Cortex ignores", "upgrade this node")
         if request.commands_version < READ_PROJECTS_VERSION and any(key.uses_read_projects for key in api_keys):
             raise Conflict(
                 "this cluster has API keys with read-only projects, which an older Cortex cannot enforce",

@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
+from functools import partial
 
 from cortex.memory import kept_sessions
 from cortex.memory.model import Fact
@@ -12,6 +13,8 @@ TYPE_SHARE = 0.4
 TYPE_STEPS = (0.12, 0.2, 0.26, 0.32, TYPE_SHARE)
 DOCUMENT_SHARE = 0.2
 LAST_SESSION_SHARE = 0.08
+# The facts of included projects get more than this only if the project's own leave it unused.
+INCLUDED_SHARE = 0.2
 # Learned facts go before the shares, except for this much of each type, and of the preferences that were not learned.
 RESERVED_SHARE = 0.06
 RESERVED_PREFERENCE_SHARE = 0.2
@@ -34,6 +37,31 @@ def divide_budget(
 
     `facts` are in rank order. `measure` returns the tokens of an unabridged line.
     """
+    own = [fact for fact in facts if not ranks.is_included(fact)]
+    included = [fact for fact in facts if ranks.is_included(fact)]
+    divide = partial(_divide_by_type, measure=measure, later=later, apart=apart)
+    allowed = divide(own, budget=budget, room=room)
+    if not included:
+        return allowed
+    unused = room - sum(min(allowed.get(fact.id, 0), measure(fact)) for fact in own)
+    share = int(INCLUDED_SHARE * room)
+    # To complete the share, the project would give up an entire line, which is often longer than the missing part.
+    if 2 * unused >= share:
+        return allowed | divide(included, budget=unused, room=unused)
+    allowed = divide(included, budget=share, room=share)
+    room -= sum(min(allowed.get(fact.id, 0), measure(fact)) for fact in included)
+    return allowed | divide(own, budget=budget, room=room)
+
+
+def _divide_by_type(
+    facts: Sequence[Fact],
+    measure: Callable[[Fact], int],
+    *,
+    budget: int,
+    room: int,
+    later: Mapping[str, Sequence[Fact]],
+    apart: Collection[str],
+) -> dict[str, int]:
     plan = _Plan({fact.id: measure(fact) for fact in facts}, later, budget, room)
     if sum(plan.costs.values()) <= room:
         return dict.fromkeys(plan.costs, room)
