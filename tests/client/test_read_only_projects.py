@@ -61,7 +61,7 @@ class Server:
         )
 
     def read_state(self):
-        tables = ("transactions", "vote_ledger", "admission_policy")
+        tables = ("transactions", "vote_ledger", "admission_policy", "project_include")
         return [self.site.column(f"SELECT count(*) FROM {table}") for table in tables]
 
 
@@ -168,6 +168,7 @@ ATTEMPTS = {
     "fact.forget_many": [attempt(lambda t, other: t.dev.forget_many([other, t.fact], yes=True), store_elsewhere)],
     "fact.forget_tagged": [attempt(lambda t, _: t.dev.forget_tagged([t.user], all_projects=True, yes=True))],
     "project.delete": [attempt(lambda t, _: t.dev.delete_project(t.project, yes=True))],
+    "project.include": [attempt(lambda t, _: t.dev.include_project(t.project, f"acme/{t.user}"), store_in_own_project)],
     "project.rename": [
         attempt(lambda t, _: t.dev.rename_project(f"acme/{t.user}", t.project, join=True), store_in_own_project),
         attempt(lambda t, _: t.dev.rename_project(t.project, "acme/renamed")),
