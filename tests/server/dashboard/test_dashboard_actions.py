@@ -251,3 +251,31 @@ def test_a_locked_admin_key_is_explained_and_nothing_is_decided(memory: Memory, 
         assert answer.status_code == 403
         assert "to its passphrase and restart cortex serve" in Elements(answer.text).text
     assert memory.call(r.ListReview()).items == [item]
+
+
+def offers_actions(visitor: Visitor, path: str) -> bool:
+    response = visitor.get(path)
+    assert response.status_code == 200
+    return any(attributes.get("name") == "action" for _, attributes in Elements(response.text).found)
+
+
+def test_read_only_project_offers_no_actions(memory: Memory) -> None:
+    own = memory.store("Parcels leave at noon", project="shop")
+    rule = memory.store("Logs are JSON", project="handbook")
+
+    visitor = Visitor(memory).enter(projects=["shop"], read_projects=["handbook"])
+
+    assert offers_actions(visitor, f"/facts/{own.id}")
+    assert offers_actions(visitor, "/facts?project=shop")
+    assert not offers_actions(visitor, f"/facts/{rule.id}")
+    assert not offers_actions(visitor, "/facts?project=handbook")
+
+
+def test_subscribed_fact_shows_its_origin_and_offers_no_actions(memory: Memory, visitor: Visitor) -> None:
+    labels = {"id": "0123abcd", "author": "ana", "verdict": "none", "briefed": True}
+    rule = memory.store("Logs are JSON", project="theirs", meta={"cortex.publisher": labels})
+    memory.sql().execute("UPDATE project SET name = 'subscribed:example.com/handbook' WHERE name = 'theirs'")
+
+    assert "example.com/handbook, fact 0123abcd by ana" in Elements(visitor.get(f"/facts/{rule.id}").text).text
+    assert not offers_actions(visitor, f"/facts/{rule.id}")
+    assert not offers_actions(visitor, "/facts?project=subscribed:example.com/handbook")

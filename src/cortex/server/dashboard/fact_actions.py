@@ -41,7 +41,9 @@ class FactAction:
     run: Callable[[PageRequest, Fact], Awaitable[ActionResult]]
 
 
-def list_allowed(request: PageRequest) -> set[str]:
+def list_allowed(request: PageRequest, project: str | None) -> set[str]:
+    if request.is_read_only(project):
+        return set()
     allowed = {name for name, action in ACTIONS.items() if request.may(action.operation)}
     if request.share_with_team is None:
         allowed.discard("share_with_team")

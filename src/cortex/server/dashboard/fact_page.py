@@ -67,7 +67,7 @@ async def show(request: PageRequest, fault: CortexError | None = None) -> Respon
         timeline=_build_timeline(fact, request.context.now()),
         may_verify=request.may(ledger.verify) and not is_remote,
         may_see_agents=request.may(agents.show) and not is_remote,
-        may_prove=request.may(ledger.prove),
+        may_prove=request.may(ledger.prove) and (fact.origin is None or fact.origin.key is not None),
         may_prove_votes=request.may(history_and_proofs.prove),
         offered=_list_offered(request, fact, votes, sharing),
         notice=forms.pop_notice(request),
@@ -98,7 +98,7 @@ async def act(request: PageRequest) -> Response:
 def _list_offered(request: PageRequest, fact: FactView, votes: FactVotes | None, sharing: Sharing | None) -> set[str]:
     offered = {"forget", "unpin"} if fact.pinned else {"forget"}
     if fact.retired_at is not None:
-        return offered & fact_actions.list_allowed(request)
+        return offered & fact_actions.list_allowed(request, fact.project)
     offered |= {"edit", "confirm", "retract"}
     if fact.replaced_by:
         offered.add("reopen")
@@ -117,7 +117,7 @@ def _list_offered(request: PageRequest, fact: FactView, votes: FactVotes | None,
             offered.add("withdraw")
         if fact.resolved:
             offered.add("resolve_open")
-    return offered & fact_actions.list_allowed(request)
+    return offered & fact_actions.list_allowed(request, fact.project)
 
 
 async def download_proof(request: PageRequest) -> Response:

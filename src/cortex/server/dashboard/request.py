@@ -11,6 +11,7 @@ from starlette.requests import Request as HttpRequest
 
 from cortex.app import App
 from cortex.base import limits
+from cortex.base.subscribed_projects import is_subscribed_project
 from cortex.dispatch.invoke import PartialRead, invoke, is_permitted, permit, require_operation
 from cortex.errors import CortexError, Forbidden, Invalid, TooLarge
 from cortex.memory.browsing import Sharing
@@ -95,6 +96,12 @@ class PageRequest:
 
     def may(self, operation: Operation) -> bool:
         return is_permitted(self.context.caller.grant, operation)
+
+    def is_read_only(self, project: str | None) -> bool:
+        """Check whether a project refuses this caller's changes. None stands for all projects."""
+        if project is None:
+            return False
+        return is_subscribed_project(project) or not self.context.caller.grant.may_write(project)
 
     @property
     def is_local(self) -> bool:
