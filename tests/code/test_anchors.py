@@ -3,11 +3,13 @@
 import json
 import shlex
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from textwrap import indent
 from typing import Any
 from unittest.mock import AsyncMock
 
+import apsw
 import pytest
 from msgspec.structs import replace
 from tests.mcp.client import spawn_server
@@ -463,3 +465,13 @@ def test_included_fact_is_not_checked_against_the_including_repository(memory: S
     shown = [memory.show(rule.id), memory.search("chargeback")[0].fact]
     shown += [each for selection in selections for each in selection.facts if each.id == rule.id]
     assert [each.anchors for each in shown] == [[]] * 5
+
+
+def test_code_show_leaves_out_a_subscribed_project(shop: Repository, memory: SyncCortex, fact: str) -> None:
+    memory.store("Audit every chargeback", project="theirs", meta=memory.show(fact).meta)
+    assert len(memory.code_show("charge").facts) == 2
+
+    with closing(apsw.Connection(str(shop.home.settings.db))) as connection:
+        connection.execute("UPDATE project SET name = 'subscribed:example.com/theirs' WHERE name = 'theirs'")
+
+    assert [shown.id for shown in memory.code_show("charge").facts] == [fact]

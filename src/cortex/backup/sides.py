@@ -21,6 +21,7 @@ from cortex.memory import (
     moves,
     team,
 )
+from cortex.memory.audience import IS_COPY
 from cortex.memory.state_records import DROPPED_RETRACTIONS, HUB_INFO
 from cortex.ops.node_state import hub_state
 
@@ -190,7 +191,10 @@ class Side:
         newer = dict.fromkeys(
             one.id for one in self.list_newer() if one.list_documents() or one.read_meta(team.META_KEY)
         )
-        return [fact_id for fact_id in (*newer, *self._list_changed_notes()) if self.is_dismissed(fact_id)]
+        # A subscription's copy follows its publisher, and stops if it has a fact from anywhere else.
+        copied = set(select_ids(self.current, f"SELECT r.fact_id FROM revision AS r WHERE {IS_COPY}"))
+        entries = (fact_id for fact_id in (*newer, *self._list_changed_notes()) if fact_id not in copied)
+        return list(filter(self.is_dismissed, entries))
 
     @cached_property
     def rewritten_episodes(self) -> dict[str, Version]:

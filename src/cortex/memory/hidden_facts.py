@@ -3,6 +3,7 @@
 import shlex
 
 from cortex.base.plurals import format_count
+from cortex.base.subscribed_projects import is_subscribed_project
 from cortex.db.connect import Tx
 from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.settings import Settings
@@ -15,8 +16,9 @@ _CURRENT = (
 
 
 def list_bound_projects(tx: Tx, connection: Connection) -> list[str]:
+    """List the local projects that belong on a connection's server. A subscription's copy is never uploaded."""
     names = [str(name) for (name,) in tx.execute("SELECT name FROM project ORDER BY name")]
-    return list(filter(connection.binds, names))
+    return [name for name in names if connection.binds(name) and not is_subscribed_project(name)]
 
 
 def describe_hidden(tx: Tx, settings: Settings, now: str) -> list[str]:

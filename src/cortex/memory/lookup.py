@@ -194,7 +194,7 @@ def read_outdated_time(mark: object) -> str | None:
 
 
 def _add_publisher_labels(fields: dict[str, Any], labels: Mapping[str, Any], outdated_since: str | None) -> None:
-    fields["caveats"] = []
+    fields.setdefault("caveats", [])
     if labels.get("verdict") in get_args(tally.Verdict):
         fields["verdict"] = labels["verdict"]
     if labels.get("briefed") is False:

@@ -108,10 +108,13 @@ def has_private_user_project(tx: Tx) -> bool:
     return KEEPS_USER.exists(tx)
 
 
+def list_subscribed(tx: Tx) -> tuple[str, ...]:
+    return tuple(str(name) for (name,) in tx.execute(f"SELECT name FROM project WHERE name GLOB '{SUBSCRIBED}*'"))
+
+
 def hide_copies(tx: Tx, filters: Filters) -> Filters:
     """Leave out the subscribed projects, which nobody here can change or import."""
-    names = tuple(str(name) for (name,) in tx.execute(f"SELECT name FROM project WHERE name GLOB '{SUBSCRIBED}*'"))
-    return structs.replace(filters, reach=filters.reach.hide(filters.reach.hidden + names))
+    return structs.replace(filters, reach=filters.reach.hide(filters.reach.hidden + list_subscribed(tx)))
 
 
 def hide_user(shared: Tx, filters: Filters) -> Filters:

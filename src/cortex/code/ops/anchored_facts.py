@@ -28,7 +28,7 @@ from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact, is_resolved_false
 from cortex.memory.recall import arranging
 from cortex.memory.recall.arranging import Arrangement
-from cortex.memory.sources import build_sources, withhold_reasons
+from cortex.memory.sources import build_sources, hide_copies, withhold_reasons
 from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.memory.updates import reading
 from cortex.ops import fields
@@ -116,7 +116,7 @@ async def _read_anchored_facts(ctx: Context) -> Arrangement:
     def read(tx: Tx) -> Arrangement:
         view = TimeView(compute_effective_now(tx, ctx.now()))
         filters = Filters(projects=None, reach=ctx.reach, briefed=ctx.caller.grant.person).without_false()
-        sources = build_sources(tx, None, filters)
+        sources = build_sources(tx, None, hide_copies(tx, filters))
         arranged = arranging.attach_later(sources, view, stored.find_unprompted(*sources[0], view))
         return structs.replace(arranged, facts=withhold_reasons(sources, arranged.facts))
 

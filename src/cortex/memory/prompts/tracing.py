@@ -5,6 +5,7 @@ from os.path import commonprefix
 
 from msgspec import structs
 
+from cortex.base.subscribed_projects import is_subscribed_project
 from cortex.db.connect import Tx, query_value
 from cortex.memory import histories, kept_sessions, lookup, moves, replacements, slots
 from cortex.memory.admission import proposals
@@ -80,6 +81,11 @@ class FactTracer:
             reason = "reworded"
         if reason is None:
             return None
+        # A subscription retracts a fact whose key has a new value at the publisher, as after an edit of its file.
+        is_withdrawn = reason == "retracted" and is_subscribed_project(fact.project)
+        if is_withdrawn and (next_id := slots.find_current_id(tx, fact.project, fact.key, self._now)):
+            reason = "replaced"
+            fact_id = next_id
         new = self._current.follow(fact_id) if reason in {"reworded", "replaced"} else None
         if new is None:
             return Correction(id=received_id, reason=reason)

@@ -22,7 +22,7 @@ from cortex.memory.recall import arranging, briefings, documents, fading, ranks,
 from cortex.memory.recall.arranging import NOTHING, Selection
 from cortex.memory.recall.briefings import Briefing
 from cortex.memory.recall.line_writer import CHARS_PER_TOKEN, RECALL_LINE_TOKENS, outline_fact
-from cortex.memory.sources import FactSource, narrow_sources
+from cortex.memory.sources import FactSource, list_subscribed, narrow_sources
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates import reading
 
@@ -223,7 +223,8 @@ def _find_verified(tx: Tx, filters: Filters, view: TimeView) -> list[Fact]:
 
 def _build_lasting_sql(tx: Tx, filters: Filters, view: TimeView) -> tuple[str, dict[str, Any]]:
     # Preparing these conditions takes longer than running them, so leave out those that cannot exclude a fact.
-    if query_value(tx, "SELECT 1 FROM vote_tally UNION ALL SELECT 1 FROM hub_verdict LIMIT 1") is None:
+    has_votes = query_value(tx, "SELECT 1 FROM vote_tally UNION ALL SELECT 1 FROM hub_verdict LIMIT 1") is not None
+    if not (has_votes or list_subscribed(tx)):  # a copy has its publisher's verdicts
         filters = structs.replace(filters, hide_false=False)
     parts = [filters.to_sql(), view.to_sql(), fading.build_lasting_condition(view)]
     if query_value(tx, "SELECT 1 FROM fact_repeat LIMIT 1") is not None:

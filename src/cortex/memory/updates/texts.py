@@ -6,6 +6,7 @@ from functools import cached_property
 from typing import Any
 
 from cortex.base import rule_scopes
+from cortex.base.subscribed_projects import is_subscribed_project
 from cortex.db.connect import Tx
 from cortex.ledger.fact_fields import RECORD_META_KEY
 from cortex.memory import captured, file_parts, replacements
@@ -87,6 +88,8 @@ class ComparedText:
 
     def list_replacements(self) -> list[tuple[str, str]]:
         """Return the (earlier id, later id) pairs of the explicit replacements recorded in `meta`."""
+        if is_subscribed_project(self.project):  # its ids are the publisher's, and must not select a fact here
+            return []
         meta = json.loads(self._meta or "{}")
         successor = meta.get(replacements.REPLACED_BY)
         shared = meta.get(replacements.REPLACES_SHARED)

@@ -111,7 +111,7 @@ async def _plan_bulk(stores: Stores, request: BulkErasure) -> Erasure:
         erasure.parts += await uploaded_copies.plan_filtered(stores, stores.copies, selector, erasure.parts)
     previews = [part.preview for part in erasure.parts if part.preview is not None]
     selection.check_digest(request.if_digest, selection.combine_previews(previews).digest)
-    if selector.agent is not None:
+    if selector.agent is not None or selector.all_projects:
         outcome.unselected = [preview.unselected for preview in previews]
     # Skip an empty part, because a device's API key may not be allowed to confirm a bulk removal.
     erasure.parts = [part for part in erasure.parts if part.ids]

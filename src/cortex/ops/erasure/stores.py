@@ -8,7 +8,6 @@ from msgspec import Struct, structs
 
 from cortex.base.ids import to_hex
 from cortex.base.request_base import Run
-from cortex.base.subscribed_projects import refuse_subscribed
 from cortex.db.connect import Tx
 from cortex.errors import CortexError, Invalid, NotFound
 from cortex.memory import histories, lookup, moves, slots, team
@@ -113,10 +112,8 @@ class LocalStore(Struct, eq=False):
         plan = plan._replace(follows_moves=follows_moves, spared=visible, has_hidden_spared=len(visible) < len(spared))
         patterns = find_citing_patterns(tx, plan.erased, reach)
         # Refuse before anything changes. Each transaction checks again, since a colleague may write meanwhile.
-        for project in sorted(plan.projects):
-            refuse_subscribed(project, "erase facts in")
-        require_own_text(tx, self.ctx.caller.grant.erases_only_for, [*plan.erased, *patterns])
         require_writable(tx, self.ctx.caller.grant, [*plan.erased, *patterns, *plan.shadowed])
+        require_own_text(tx, self.ctx.caller.grant.erases_only_for, [*plan.erased, *patterns])
         if has_reviewed(tx):
             from cortex.memory.admission.guard import require_erasable  # most databases have only open projects
 

@@ -17,6 +17,7 @@ from cortex.base.ids import shorten_id
 from cortex.base.request_base import FileUse, Request
 from cortex.base.result import Result
 from cortex.base.sensitive import credentials
+from cortex.base.subscribed_projects import is_subscribed_project
 from cortex.errors import Invalid, NotFound
 from cortex.importers import readers
 from cortex.memory.anchors import gone
@@ -295,7 +296,8 @@ def _build_report(request: AuditFacts, sample: AuditSample, findings: list[Audit
         counts[place] += 1
         if listed[place] < request.limit and (request.kinds or not flaw.is_minor):
             listed[place] += 1
-            suggestions.append(_build_suggestion(flaw, commands=not request.paths))
+            is_changeable = not (request.paths or is_subscribed_project(flaw.about[0].project))
+            suggestions.append(_build_suggestion(flaw, commands=is_changeable))
     looked_at: Counter[str] = Counter()
     for each in sample.statements:
         looked_at[each.project] += each.believed

@@ -9,6 +9,7 @@ from cortex.base import ids, limits, times
 from cortex.base.plurals import format_count
 from cortex.base.project_patterns import to_glob
 from cortex.base.result import Result
+from cortex.base.subscribed_projects import is_subscribed_project
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import Forbidden, Invalid, NotFound
@@ -241,7 +242,7 @@ def _list_covered(tx: Tx, rule: AdmissionRule) -> list[str]:
     """List the existing projects whose policy a rule can change."""
     query = f"SELECT name FROM project AS p WHERE (name GLOB ? OR name = '{USER}') AND {IN_USE} ORDER BY name"
     rows: Any = tx.execute(query, (to_glob(rule.pattern),))
-    return [name for (name,) in rows if not is_user_project(name)]
+    return [name for (name,) in rows if not (is_user_project(name) or is_subscribed_project(name))]
 
 
 def _describe_rule(tx: Tx, ctx: Context, rule: AdmissionRule) -> ProjectPolicy:

@@ -2,7 +2,7 @@
 
 import hashlib
 import shlex
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import Annotated, NamedTuple
 
@@ -17,7 +17,7 @@ from cortex.errors import Conflict, Forbidden, Invalid
 from cortex.memory import lookup, moves, versions
 from cortex.memory.changes import bulk_erase
 from cortex.memory.model import Fact
-from cortex.memory.sources import has_private_user_project
+from cortex.memory.sources import has_private_user_project, hide_copies, list_subscribed
 from cortex.memory.state_records import HUB_INFO
 from cortex.ops import fields
 from cortex.ops.context import Context
@@ -182,7 +182,7 @@ async def select_ids(ctx: Context, selector: FactSelector, *, believed_only: boo
         return list(
             bulk_erase.select_facts(
                 tx,
-                filters,
+                hide_copies(tx, filters) if selector.all_projects else filters,
                 ids=named,
                 source=selector.source,
                 containing=selector.containing,
@@ -194,25 +194,27 @@ async def select_ids(ctx: Context, selector: FactSelector, *, believed_only: boo
 
 
 async def describe_unselected(ctx: Context, selector: FactSelector, ids: list[str], *, believed_only: bool) -> str:
-    """If `agent` names a person, count the facts of their other agents that are not in `ids`."""
-    if selector.agent is None:
+    """Count the matches that are not in `ids`: those in subscribed projects, and those by a person's other agents."""
+    if selector.agent is None and not selector.all_projects:
         return ""
     projects = fields.list_projects(ctx, selector.project, every=selector.all_projects)
+    filters = selector.to_filters(ctx, projects)
     select = partial(
-        bulk_erase.select_facts,
-        filters=structs.replace(selector.to_filters(ctx, projects), matches_person=True),
-        ids=[],
-        source=selector.source,
-        containing=selector.containing,
-        believed_only=believed_only,
+        bulk_erase.select_facts, source=selector.source, containing=selector.containing, believed_only=believed_only
     )
-    others = await ctx.database.read(lambda tx: set(select(tx)).difference(ids))
-    if not others:
-        return ""
-    return (
-        f"Not included: {format_count(len(others), 'fact')} by other agents of {selector.agent}. "
-        f"To remove those, pass their ids from `cortex list --agent {shlex.quote(selector.agent)}`."
-    )
+
+    def describe(tx: Tx) -> Iterator[str]:
+        if selector.agent is not None:
+            of_person = structs.replace(hide_copies(tx, filters), matches_person=True)
+            if others := set(select(tx, of_person)).difference(ids):
+                yield f"Not included: {format_count(len(others), 'fact')} by other agents of {selector.agent}."
+                yield f"To remove those, pass their ids from `cortex list --agent {shlex.quote(selector.agent)}`."
+        names = list_subscribed(tx) if selector.all_projects else ()
+        if names and (copied := select(tx, structs.replace(filters, projects=names))):
+            yield f"Not included: {format_count(len(copied), 'fact')} in subscribed projects, which are read-only."
+            yield "To remove those, ask their publisher, or unsubscribe."
+
+    return await ctx.database.read(lambda tx: " ".join(describe(tx)))
 
 
 async def confirm_selection(ctx: Context, selector: FactSelector, ids: list[str]) -> SelectedFacts:

@@ -7,6 +7,7 @@ from typing import TypeVar
 from msgspec import json, structs
 
 from cortex.base import limits, times
+from cortex.base.subscribed_projects import refuse_subscribed
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Forbidden
 from cortex.memory.model import Audience, ChangedFact
@@ -58,15 +59,14 @@ async def may_publish(ctx: Context, project: str) -> bool:
 
 
 def require_writable(tx: Tx, grant: Permissions, fact_ids: Iterable[str]) -> None:
-    """Refuse facts of read-only projects. A change that takes several commits calls this before the first."""
-    if grant.mixed is None:
-        return
+    """Refuse facts of copies and read-only projects. A change that takes several commits calls this first."""
     rows = tx.execute(
         "SELECT DISTINCT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id"
         " WHERE f.id IN (SELECT value FROM json_each(?))",
         (json.encode(list(fact_ids)).decode(),),
     )
     for (project,) in rows.fetchall():
+        refuse_subscribed(str(project))
         grant.refuse_read_only(str(project))
 
 

@@ -13,6 +13,7 @@ from cortex.ledger.exchange import heads
 from cortex.ledger.exchange.messages import LogRange, SyncMessage
 from cortex.ledger.mark_entries import ENDING_DIGITS
 from cortex.memory import change_versions, kept_sessions, lookup, pins, private_record
+from cortex.memory.audience import IS_COPY
 from cortex.memory.changes import bulk_erase, bulk_insert, facts
 from cortex.memory.histories import join, list_earlier
 from cortex.memory.model import Fact, RevisionContent
@@ -35,7 +36,7 @@ EPISODES = (
 )
 _FIRST_REVISIONS = (
     "SELECT r.fact_id, r.log, r.idx FROM revision AS r JOIN project AS p ON p.id = r.project_id"
-    " WHERE {} AND r.parent IS NULL ORDER BY r.rev"
+    f" WHERE {{}} AND r.parent IS NULL AND NOT {IS_COPY} ORDER BY r.rev"
 )
 
 
