@@ -406,3 +406,14 @@ def test_connected_clone_of_a_read_only_project_keeps_its_facts_private(laptop):
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("CORTEX_PROJECT", HANDBOOK)
         assert "you may only read" in laptop.run(SHOP, "status")[1]
+
+
+def test_rename_does_not_make_a_project_writable(server):
+    admin = server.open(server.admin_key, HANDBOOK, "ana")
+    admin.store(RULE)
+
+    with pytest.raises(Conflict, match="read-only for dev, and would be writable as 'acme/rules'"):
+        admin.rename_project(HANDBOOK, "acme/rules")
+    admin.call(UpdateKey(id="dev", read_projects=[HANDBOOK, "acme/rules"]))
+
+    assert admin.rename_project(HANDBOOK, "acme/rules").name == "acme/rules"

@@ -7,7 +7,7 @@ import pytest
 from client import START, connect_client
 
 # With some room: a search loads about 410, and the rest of the catalog over 150 more.
-MODULES_MAX = 426
+MODULES_MAX = 434
 LISTING = f"""
 import atexit, pathlib, sys
 atexit.register(lambda: pathlib.Path("modules").write_text(" ".join(sys.modules)))

@@ -125,7 +125,8 @@ def dismiss(home: Path) -> None:
 def _list_served_files(settings: "Settings") -> list[Path]:
     """Return the files that a client must be able to write, or [] if these settings are unsupported.
 
-    The resident process never calls other machines, because that would need each client's proxies and certificates.
+    The resident process runs no command that calls another machine, because that would need each client's
+    proxies and certificates.
     """
     if not is_enabled(settings) or settings.url is not None or stat_or_none(settings.roster_path) is not None:
         return []

@@ -132,6 +132,23 @@ def has_unknown_date(fact: Fact) -> bool:
     return get_git_state(fact.meta).get("date") in UNKNOWN_DATES
 
 
+class PublishedOrigin(Result, frozen=True, kw_only=True):
+    """The source of a fact in a subscribed project. `author` and `verdict` are the publisher's own statements."""
+
+    publisher: Annotated[str, Meta(description="The server and its project.")]
+    id: Annotated[str, Meta(description="The fact's id at the publisher.")]
+    author: str
+    verdict: str
+    recorded_at: Annotated[str | None, Meta(description="The time of the publisher's ledger entry.")] = None
+    key: Annotated[
+        str | None, Meta(description="The verifier key of its proof. Null if another machine of yours checked it.")
+    ] = None
+
+    def describe(self) -> str:
+        verdict = "" if self.verdict == "none" else f", {self.verdict} there"
+        return f"{self.publisher}, fact {self.id} by {self.author}{verdict}"
+
+
 class RecordPart(Result, frozen=True, kw_only=True, omit_defaults=True):
     """The role of a section in a decision record. `headings` are those of the sections that an outcome took in.
 

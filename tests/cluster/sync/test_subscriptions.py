@@ -124,6 +124,7 @@ def test_only_facts_for_everyone_travel(pair: Pair) -> None:
     pair.publish("I like tabs", type="preference")
     publisher.call(r.PinFact(id=pair.publish("Reply in English", type="preference").id))
     pair.publish("Session in Codex. Asked: help", type="episode")
+    pair.publish("Work like “Fix Jane's login” went well", type="pattern")
     pair.publish("This starts later", valid_from="2999-01-01")
     publisher.store("Another project's fact", project="acme/other")
     publisher.call(r.SetProject(project=BOOK, admit="reviewed", yes=True))
@@ -238,7 +239,7 @@ def test_edited_text_is_refused_and_the_rest_arrives(pair: Pair, caplog: pytest.
     assert result.exit_code == 1
     assert f"refused 1 fact with a wrong proof, such as {forged.id}" in result.subscription.error
     assert pair.list_texts() == [RULE, "Tests run in CI"]
-    assert "wrong_proof" in caplog.text
+    assert "WRONG_PROOF" in caplog.text
 
 
 def test_restore_stops_the_subscription_until_it_is_accepted(pair: Pair, tmp_path: Path, caplog) -> None:
@@ -255,7 +256,7 @@ def test_restore_stops_the_subscription_until_it_is_accepted(pair: Pair, tmp_pat
 
     assert stopped.stopped
     assert "rolled back" in stopped.error
-    assert caplog.text.count("rolled_back") == 1
+    assert caplog.text.count("ROLLED_BACK") == 1
     assert pair.list_texts() == [RULE, "Lost by the restore"]
     assert pair.list_copy()[0].caveats[0].startswith("possibly outdated: not refreshed since")
     assert not is_in_files(pair.reader, "quokka")

@@ -1,33 +1,14 @@
 """The origin of a fact in a subscribed project, as `show` gives it."""
 
-from typing import Annotated, Any
+from typing import Any
 
 import msgspec
-from msgspec import Meta
 
-from cortex.base.result import Result
 from cortex.base.subscribed_projects import PREFIX
 from cortex.db.connect import Tx, query_integer
 from cortex.ledger import encoding
 from cortex.memory import lookup
-from cortex.memory.model import Fact
-
-
-class PublishedOrigin(Result, frozen=True, kw_only=True):
-    """The source of a fact in a subscribed project. `author` and `verdict` are the publisher's own statements."""
-
-    publisher: Annotated[str, Meta(description="The server and its project.")]
-    id: Annotated[str, Meta(description="The fact's id at the publisher.")]
-    author: str
-    verdict: str
-    recorded_at: Annotated[str | None, Meta(description="The time of the publisher's ledger entry.")] = None
-    key: Annotated[
-        str | None, Meta(description="The verifier key of its proof. Null if another machine of yours checked it.")
-    ] = None
-
-    def describe(self) -> str:
-        verdict = "" if self.verdict == "none" else f", {self.verdict} there"
-        return f"{self.publisher}, fact {self.id} by {self.author}{verdict}"
+from cortex.memory.model import Fact, PublishedOrigin
 
 
 def read_origin(tx: Tx, fact: Fact) -> PublishedOrigin | None:

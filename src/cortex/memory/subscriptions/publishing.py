@@ -14,6 +14,7 @@ from cortex.ledger.exchange.messages import WireText
 from cortex.ledger.node_key import NodeKey
 from cortex.memory import audience, kept_sessions, lookup, projects
 from cortex.memory.application_data import PROGRESS_TYPE
+from cortex.memory.episodes.model import PATTERN
 from cortex.memory.lookup import Filters
 from cortex.memory.subscriptions import feed
 from cortex.memory.subscriptions.feed import Absence, Feed, PublishedFact, PublishedLog, PublisherLabels
@@ -72,7 +73,7 @@ class PublishedProject:
         return self._build_feed({fact.origin for fact in facts}, facts=facts, absent=absent)
 
     def _select(self, fact_ids: Sequence[str] | None) -> Iterator[tuple[str, _Published]]:
-        """Yield the current facts that are for everyone. Agent sessions are left out, since they quote prompts."""
+        """Yield the current facts that are for everyone. That excludes episodes and patterns, which quote prompts."""
         visible, bindings = TimeView(self._now).to_sql()
         not_false, _ = Filters(projects=None, hide_false=True).to_sql()
         admit: Any = "reviewed" if projects.may_be_reviewed(self._tx) else "open"
@@ -84,7 +85,7 @@ class PublishedProject:
         rows: Any = self._tx.execute(
             f"SELECT r.fact_id, r.id, r.rev, {lookup.AUTHOR}, ifnull({lookup.VERDICT}, 'none'), {briefed} FROM {source}"
             f" WHERE {'+' if fact_ids else ''}r.project_id = :project AND {visible} AND {not_false}"
-            f" AND r.type NOT IN ('{kept_sessions.TYPE}', '{PROGRESS_TYPE}')"
+            f" AND r.type NOT IN ('{kept_sessions.TYPE}', '{PATTERN}', '{PROGRESS_TYPE}')"
             f" AND {audience.build_briefed_sql(_OUTSIDER)}",
             {**bindings, "project": self._project_id, "person": _OUTSIDER},
         )

@@ -7,10 +7,11 @@ from typing import Annotated, TypeVar
 from msgspec import Meta, structs
 
 from cortex.base import limits
+from cortex.base.plurals import format_count
 from cortex.base.result import Incomplete, Result
 from cortex.base.subscribed_projects import refuse_subscribed
 from cortex.db.connect import Tx
-from cortex.errors import Invalid
+from cortex.errors import Conflict, Invalid
 from cortex.memory import lookup, recent_sessions
 from cortex.memory.admission import policy
 from cortex.memory.application_data import PROGRESS_TYPE
@@ -23,6 +24,7 @@ from cortex.ops import fields, refuse_secrets, spelling
 from cortex.ops.context import Context
 from cortex.ops.facts.commands import ProjectRenamed
 from cortex.ops.node_state import code_files
+from cortex.ops.node_state.api_key_records import list_gaining_write
 from cortex.ops.operation import Access, Cli, Private, Remote, Request, Steps, Terminal, Tool, operation
 from cortex.settings import project_detection
 
@@ -203,6 +205,7 @@ async def rename(ctx: Context, request: RenameProject) -> RenamedProject:
         refuse_subscribed(name, "rename a project from or to")
         ctx.caller.grant.refuse_read_only(name)
     refuse_secrets.check_identifier("new name", new, "choose another name")
+    await _keep_read_only(ctx, old, new)
     move_workspaces = await asyncio.to_thread(code_files.load_workspace_mover, ctx.settings)  # may refuse
     is_deleted = await ctx.database.read(lambda tx: find_number(tx, new) is not None and not has_facts(tx, new))
     join = request.join or is_deleted
@@ -222,3 +225,13 @@ async def rename(ctx: Context, request: RenameProject) -> RenamedProject:
     return RenamedProject(
         name=new, facts=facts, changed_at=ctx.now(), current_facts=current, reviewed=is_reviewed, admitted=admitted or 0
     )
+
+
+async def _keep_read_only(ctx: Context, old: str, new: str) -> None:
+    ctx.caller.grant.refuse_read_only(old)
+    if keys := await ctx.database.read(partial(list_gaining_write, old=old, new=new)):
+        named = ", ".join(keys) if ctx.caller.grant.has_all_projects else format_count(len(keys), "API key")
+        raise Conflict(
+            f"cannot rename {old!r}: it is read-only for {named}, and would be writable as {new!r}",
+            "first add the new name with `cortex key update NAME --read-projects`, or remove the old one",
+        )

@@ -23,6 +23,7 @@ from cortex.memory.model import (
     Contradicts,
     Fact,
     Later,
+    PublishedOrigin,
     Replaced,
     ReplacedBy,
     SimilarTo,
@@ -33,7 +34,6 @@ from cortex.memory.model import (
     label_included,
 )
 from cortex.memory.search import near_duplicates
-from cortex.memory.subscriptions.origins import PublishedOrigin, read_origin
 from cortex.memory.tally_sql import select_tally
 from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.memory.updates.reading import Source
@@ -131,6 +131,7 @@ async def show(ctx: Context, request: ShowFact) -> FactView:
     """
     from cortex.memory import validity  # imported late: a plain list does not need these
     from cortex.memory.admission.describing import describe_admission
+    from cortex.memory.subscriptions.origins import read_origin
 
     def read(tx: Tx) -> FactView:
         resolve = lookup.resolve_displayed_prefix if request.by_prefix else lookup.resolve

@@ -33,7 +33,7 @@ from cortex.ops.node.backup_status import BackupStatus, read_backup_status
 from cortex.ops.node_state import code_files
 from cortex.ops.operation import Access, Cli, Private, Remote, Request, Serving, Steps, Terminal, Tool, operation
 from cortex.ops.review.files import count_waiting
-from cortex.ops.subscriptions.state import SubscriptionState, list_states
+from cortex.ops.subscriptions.state import SubscriptionState
 from cortex.ops.sync.hub_status import HubStatus, read_device_status
 from cortex.ops.verification import run_history
 from cortex.ops.verification.run_history import LastRun
@@ -241,7 +241,7 @@ async def read_figures(ctx: Context) -> Status:
             suggestion=model_advice.suggest_multilingual(tx, ctx),
             workspaces=code_files.measure_workspaces(ctx.settings),
             backup=read_backup_status(ctx.settings),
-            subscriptions=list_states(tx, ctx.settings),
+            subscriptions=_list_subscriptions(tx, ctx),
             subscribers=list_subscribers(tx),
             resident_pid=resident.find_pid(ctx.settings.home) if ctx.caller.face == "cli" else None,
         )
@@ -252,6 +252,15 @@ async def read_figures(ctx: Context) -> Status:
     changed_at = figures.last_entry_at if figures.revisions or figures.forgotten else None
     last = max(filter(None, [changed_at, *(client.last_used_at for client in clients)]), default=None)
     return structs.replace(figures, clients=clients, last_activity_at=last)
+
+
+def _list_subscriptions(tx: Tx, ctx: Context) -> list[SubscriptionState]:
+    has_copies = query_integer(tx, "SELECT EXISTS (SELECT 1 FROM subscribed_fact)")
+    if not (has_copies or ctx.settings.subscriptions_folder.exists()):
+        return []
+    from cortex.ops.subscriptions.listing import list_states  # most databases have no subscription
+
+    return list_states(tx, ctx.settings)
 
 
 def _read_votes_figures(tx: Tx, ctx: Context) -> VotesFigures | None:

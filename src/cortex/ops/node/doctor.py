@@ -37,7 +37,8 @@ from cortex.ops.node_state.api_key_expiry import diagnose_expiry
 from cortex.ops.node_state.devices import diagnose_devices, diagnose_unseen_erasures
 from cortex.ops.node_state.offline_access import diagnose_offline_access
 from cortex.ops.operation import Access, Cli, Private, Remote, Request, Serving, Steps, Terminal, operation
-from cortex.ops.subscriptions.state import SubscriptionState, list_states
+from cortex.ops.subscriptions.listing import list_states
+from cortex.ops.subscriptions.state import SubscriptionState
 from cortex.ops.sync.hub import diagnose_hub
 from cortex.ops.verification import run_history
 from cortex.ops.votes.quiet_month import can_confirm

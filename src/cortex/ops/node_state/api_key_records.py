@@ -3,11 +3,13 @@
 from collections.abc import Sequence
 from typing import Any
 
+import msgspec
 from msgspec import Struct, json, structs
 
 from cortex.base import times
 from cortex.db.connect import Tx
 from cortex.memory.audience import FIRST_KEY
+from cortex.memory.project_access import MixedAccess, ProjectAccess
 from cortex.ops.permissions import Scope
 
 # The SQL condition for a row of `api_key` that is not an OAuth grant.
@@ -87,6 +89,21 @@ def list_key_agents(tx: Tx) -> frozenset[str]:
     """
     rows = tx.execute("SELECT lower(agent) FROM api_key WHERE agent IS NOT NULL AND revoked_at IS NULL").fetchall()
     return frozenset(str(agent) for (agent,) in rows)
+
+
+def list_gaining_write(tx: Tx, old: str, new: str) -> list[str]:
+    """List the API keys that only read a project, and could write it under another name."""
+    query = (
+        "SELECT name, projects, read_projects FROM api_key WHERE read_projects IS NOT NULL AND projects IS NOT NULL"
+        f" AND scope <> 'read' AND revoked_at IS NULL AND {IS_API_KEY} ORDER BY name"
+    )
+    names = []
+    for name, *encoded in tx.execute(query):
+        writing, reading = (msgspec.json.decode(str(patterns), type=tuple[str, ...]) for patterns in encoded)
+        access = MixedAccess(writing, reading)
+        if access.is_read_only(old) and ProjectAccess(writing).includes(new) and not access.is_read_only(new):
+            names.append(str(name))
+    return names
 
 
 def has_key_holders(tx: Tx) -> bool:

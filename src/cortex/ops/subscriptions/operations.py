@@ -21,9 +21,10 @@ from cortex.ops.facts.project_policy import require_maintainer
 from cortex.ops.journal import read_ordering
 from cortex.ops.operation import Access, Cli, Operation, Request, Serving, operation
 from cortex.ops.subscriptions import publishing, records, refresh
+from cortex.ops.subscriptions.listing import describe_record
 from cortex.ops.subscriptions.records import SubscriptionRecord
 from cortex.ops.subscriptions.refresh import CopyChanges, Refresh
-from cortex.ops.subscriptions.state import SubscriptionState, describe_record
+from cortex.ops.subscriptions.state import SubscriptionState
 
 # How long a command waits for a refresh that is running in the background.
 TURN_SECONDS = 60

@@ -25,8 +25,6 @@ from cortex.settings import Settings
 from cortex.settings.project_detection import check_name
 
 SUBSCRIPTIONS_MAX = 100
-# A copy's facts are marked once it has not been refreshed for this long.
-OUTDATED_SECONDS = 24 * 60 * 60
 RECORD_BYTES_MAX = 4 << 20
 WRONG_PROOF = "wrong_proof"
 _LOCK_POLL_SECONDS = 0.05

@@ -27,7 +27,8 @@ from cortex.ops.subscriptions import records
 from cortex.ops.subscriptions.commands import CopyChanged, CopyMarked, commit_as_server
 from cortex.ops.subscriptions.publisher import request_feed
 from cortex.ops.subscriptions.publishing import ReadFeed
-from cortex.ops.subscriptions.records import OUTDATED_SECONDS, WRONG_PROOF, SubscriptionRecord
+from cortex.ops.subscriptions.records import WRONG_PROOF, SubscriptionRecord
+from cortex.ops.subscriptions.state import OUTDATED_SECONDS
 
 # A refresh gives up after this long, and the next one continues.
 REFRESH_SECONDS_MAX = 600
@@ -241,7 +242,7 @@ class Refresh:
         elif self.changes.refused:
             finding = WRONG_PROOF
         if finding is not None and finding != self.record.finding:
-            self._ctx.alerts.report_findings("subscription", "subscription", self.record.name, [finding])
+            self._ctx.alerts.report_findings("subscription", "subscription", self.record.name, [finding.upper()])
         self._save(attempted_at=started_at, error=error.message, hint=error.hint, finding=finding)
 
     def _save(self, **changes: Any) -> None:
