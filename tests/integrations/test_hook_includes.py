@@ -94,3 +94,12 @@ def test_notes_are_announced_and_come_with_a_prompt(home: Home, memory: Any) -> 
     assert "Included, with more facts: handbook." in briefing
     assert "docs/ops.md" not in briefing
     assert LABEL in prompt(home, "are backups compressed after a week?")
+
+
+def test_heading_does_not_name_an_included_project_as_the_default(home: Home, memory: Any) -> None:
+    for text in (RULE, "Trains are booked through the office.", "Laptops are encrypted."):
+        publish(memory, text)
+
+    heading = memory.recall().text.splitlines()[0]
+
+    assert "handbook" not in heading

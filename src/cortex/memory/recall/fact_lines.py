@@ -45,7 +45,7 @@ def find_defaults(facts: Sequence[Fact], now: datetime) -> LineDefaults:
         return NO_DEFAULTS
     majority = len(facts) // 2 + 1
     return LineDefaults(
-        project=_find_commonest([fact.project for fact in facts], majority),
+        project=_find_commonest([fact.project for fact in own], majority) if own else None,
         type=_find_commonest([fact.type for fact in facts], len(facts)),
         actor=_find_commonest([fact.actor for fact in facts], majority),
         age=_find_commonest([format_age(fact.valid_from, now) for fact in facts], len(facts)),
