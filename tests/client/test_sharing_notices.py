@@ -146,6 +146,7 @@ def test_status_of_a_connected_project(laptop):  # noqa: F811
         "url": laptop.acme.url,
         "server_facts": 2,
         "is_read_only": False,
+        "server_subscriptions": [],
         "problem": None,
         "hidden_facts": 1,
         "connections": [{"url": laptop.acme.url, "projects": ["acme/*"]}, {"url": laptop.bank.url, "projects": [PAY]}],

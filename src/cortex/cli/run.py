@@ -1,6 +1,7 @@
 """Execution of operations from the command line: dispatching a request, printing its result, and the exit code."""
 
 import asyncio
+import shlex
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, field, replace
@@ -269,7 +270,30 @@ def _note_searched_project(
     if not is_empty or getattr(request, "all_projects", True):
         return []
     project = getattr(request, "project", None) or locate_project(settings, get_current_folder()).name
-    return [f"searched the project {terminal.one_line(project)}; pass --all-projects to search all of them"]
+    searched = f"searched the project {terminal.one_line(project)}"
+    if url := _find_unasked_server(settings, project):
+        command = terminal.one_line(shlex.join(["cortex", "connect", url, "--projects", project]))
+        return [f"{searched} on this machine only; if your team's server has it, run `{command}`"]
+    return [f"{searched}; pass --all-projects to search all of them"]
+
+
+def _find_unasked_server(settings: Settings, project: str) -> str | None:
+    """Return the server of the current folder's project, if `project` is neither connected nor on this machine."""
+    if not settings.has_connections or project == USER:
+        return None
+    from cortex.ops.facts.projects import ListProjects  # most machines have no connections
+    from cortex.settings.connections import find_connection, ignore_connections
+
+    if find_connection(settings, project) is not None:
+        return None
+    own = locate_project(structs.replace(settings, project=None), get_current_folder())
+    connection = find_connection(settings, own.name)
+    if connection is None:
+        return None
+    local = call_operation(ignore_connections(settings), ListProjects())
+    if any(each.name.lower() == project.lower() for each in local.projects):
+        return None  # connecting it would upload its facts
+    return connection.url
 
 
 def _note_new_project(options: Globals, request: Request[Any], result: Struct) -> list[str]:

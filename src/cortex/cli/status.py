@@ -27,6 +27,7 @@ from cortex.memory import lookup, private_record
 from cortex.memory.state_records import DEVICES
 from cortex.memory.time_view import compute_effective_now
 from cortex.ops.node.database_file import ReadStatus, Status
+from cortex.ops.subscriptions.state import SubscriptionState
 from cortex.settings import Settings, get_default_project
 from cortex.settings.project_detection import USER
 from cortex.settings.settings import PAUSE_FILE
@@ -64,6 +65,7 @@ class ProjectSharing(Struct, kw_only=True):
     url: str | None = None
     server_facts: int | None = None
     is_read_only: bool = False
+    server_subscriptions: list[SubscriptionState] = []
     problem: str | None = None
     hidden_facts: int = 0
     connections: list[ShownConnection] = []
@@ -109,11 +111,12 @@ def _read_remote(settings: Settings) -> tuple[Status | CortexError | None, Proje
 
 def _count_on_server(settings: Settings, sharing: ProjectSharing) -> CortexError | None:
     require_own_process()  # the resident process does not have the caller's proxies and certificates
-    from cortex.client.server_checks import count_server_facts, is_read_only  # slow to import
+    from cortex.client import server_checks  # slow to import
 
     try:
-        sharing.server_facts = asyncio.run(count_server_facts(settings, sharing.project))
-        sharing.is_read_only = asyncio.run(is_read_only(settings, sharing.project))
+        sharing.server_facts = asyncio.run(server_checks.count_server_facts(settings, sharing.project))
+        sharing.is_read_only = asyncio.run(server_checks.is_read_only(settings, sharing.project))
+        sharing.server_subscriptions = asyncio.run(server_checks.list_server_subscriptions(settings, sharing.project))
     except CortexError as error:
         sharing.problem = str(error)
         return error
@@ -217,6 +220,8 @@ def _list_rows(sharing: ProjectSharing) -> Iterator[tuple[str, str]]:
     elif sharing.server_facts is not None:
         access = ", which you may only read" if sharing.is_read_only else ""
         yield "server", f"{format_count(sharing.server_facts, 'fact')} in this project{access}"
+    for state in sharing.server_subscriptions:
+        yield "server's copy", terminal.one_line(f"{state.name}: {state.describe(terminal.detect_screen().now)}")
     for connection in sharing.connections:
         person = f", signed in as {connection.person}" if connection.person else ""
         scope = ", with the scope admin" if connection.is_admin else ""

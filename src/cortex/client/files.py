@@ -39,7 +39,7 @@ class RequestFiles:
         self._blames = {upload.name: upload.blame for upload in uploads if upload.blame}
         # An import has already found and named its files.
         self.files = [(read[0], Path(upload.path), upload.name) for upload in uploads] or [
-            (field, Path(path), "") for field in read for path in fields.get(field, [])
+            (field, Path(path), "") for field in read for path in file_fields.list_paths(fields.get(field))
         ]
 
     async def stream_body(self, multipart: MultipartWriter, progress: Progress) -> AsyncIterator[bytes]:

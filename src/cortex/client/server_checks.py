@@ -16,6 +16,7 @@ from cortex.ops.node.api_keys import ReadKeyInfo
 from cortex.ops.node.doctor import Check
 from cortex.ops.node.health import Health, ReadHealth
 from cortex.ops.node_state.api_key_expiry import expires_soon
+from cortex.ops.subscriptions.state import SubscriptionState
 from cortex.settings import Settings
 
 SERVER_CHECK_SECONDS = 10
@@ -49,6 +50,20 @@ async def is_read_only(settings: Settings, project: str) -> bool:
         return (await read_rights(client, project)).is_read_only
 
 
+async def list_server_subscriptions(settings: Settings, project: str) -> list[SubscriptionState]:
+    async with _open_client(settings, project) as client:
+        return await _read_subscriptions(client)
+
+
+async def _read_subscriptions(client: Client) -> list[SubscriptionState]:
+    try:
+        return (await client.send_request(ReadKeyInfo())).subscriptions
+    except CortexError as error:
+        if error.reason != "unsupported_operation":
+            raise
+        return []  # such an old server has none
+
+
 async def check_server(settings: Settings, project: str) -> list[Check]:
     """Check the server's health, and the API key. `project` is a name or pattern that the server may learn."""
     name = f"server {settings.url}"
@@ -56,6 +71,8 @@ async def check_server(settings: Settings, project: str) -> list[Check]:
         async with _open_client(settings, project) as client:
             key = await _check_key(client)
             checks = [_describe_health(name, await client.send_request(ReadHealth())), key]
+            if settings.is_connection:  # with the setting `url`, the server's own checks include them
+                checks += [_describe_subscription(settings, state) for state in await _read_subscriptions(client)]
     except CortexError as error:
         return [Check(name=name, ok=False, found=error.message, hint=error.hint)]
     if client.warning is not None:
@@ -68,6 +85,19 @@ def _describe_health(name: str, health: Health) -> Check:
     if not faults:
         return Check(name=name, ok=True, found="healthy", hint="")
     return Check(name=name, ok=health.ok, found=faults, hint="tell the server's operator", warning=True)
+
+
+def _describe_subscription(settings: Settings, state: SubscriptionState) -> Check:
+    """Report a problem as a warning, because only the server's operator can fix it."""
+    now = times.now()
+    has_problem = state.error is not None or state.is_old(now)
+    return Check(
+        name=f"subscription of {settings.url}",
+        ok=True,
+        found=f"{state.name}: {state.describe(times.parse(now))}",
+        hint="tell the server's operator" if has_problem else "",
+        warning=has_problem,
+    )
 
 
 async def _check_key(client: Client) -> Check:

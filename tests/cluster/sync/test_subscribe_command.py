@@ -1,13 +1,20 @@
 """`cortex project subscribe` and `unsubscribe` at the terminal, here in a connected clone."""
 
+import json
+import shlex
+from pathlib import Path
+
 import httpx2
 import pytest
 from tests.cli.argv import drive
-from tests.client.connected import ConnectedLaptop, laptop
+from tests.client.connected import DIARY, SHOP, ConnectedLaptop, laptop
+from tests.client.test_remote_client import _certificate
 from tests.cluster.sync.sites import Site, Sites
 
 from cortex.base.subscribed_projects import ACTOR
 from cortex.cli import terminal
+from cortex.errors import Invalid
+from cortex.ops.subscriptions.operations import Subscribe
 
 __all__ = ["laptop"]
 
@@ -81,3 +88,84 @@ def test_no_caller_can_write_as_the_subscription(laptop: ConnectedLaptop) -> Non
 
     assert reply.status_code == 400
     assert "Forged" not in laptop.acme.texts()
+
+
+def test_ca_file_reaches_the_teams_server(laptop: ConnectedLaptop, sites: Sites, tmp_path: Path) -> None:
+    certificate, private_key = _certificate(tmp_path)
+    publisher = sites("publisher").serve(ssl_certfile=certificate, ssl_keyfile=private_key)
+    publisher.store(RULE, project="handbook")
+    words = build_words(publisher, "--key", publisher.make_key(scopes=["read"]), "--yes")
+
+    assert "pass its CA with --ca FILE" in laptop.run(SHOP, *words)[1]
+
+    code, output = laptop.run(SHOP, *words, "--ca", certificate)
+
+    assert code == 0, output
+    assert RULE in laptop.acme.texts()
+
+
+def test_certificate_for_another_host_is_explained(sites: Sites, tmp_path: Path) -> None:
+    certificate, private_key = _certificate(tmp_path)
+    publisher = sites("publisher").serve(ssl_certfile=certificate, ssl_keyfile=private_key)
+    url = publisher.url.replace("127.0.0.1", "localhost")
+
+    with pytest.raises(Invalid, match="is not valid for 'localhost'") as raised:
+        sites("subscriber").call(Subscribe(url=url, name="handbook", key=publisher.make_key(), ca=str(certificate)))
+
+    assert "host name" in raised.value.hint
+
+
+def subscribe_team(laptop: ConnectedLaptop, publisher: Site) -> str:
+    key = publisher.make_key(scopes=["read"])
+    return laptop.acme.call(Subscribe(url=publisher.url, name="handbook", key=key, yes=True)).subscription.name
+
+
+def test_status_and_doctor_show_the_servers_subscription(laptop: ConnectedLaptop, publisher: Site) -> None:
+    copy = subscribe_team(laptop, publisher)
+
+    assert f"{copy}: 1 fact, refreshed" in laptop.run(SHOP, "status")[1]
+    assert copy not in laptop.run(DIARY, "status")[1]
+    assert not find_subscription_check(laptop, copy).get("warning")
+
+    publisher.stop_serving()
+    laptop.acme.call(Subscribe(url=publisher.url, name="handbook"))
+
+    assert "failing: cannot reach the publisher" in laptop.run(SHOP, "status")[1]
+    assert find_subscription_check(laptop, copy)["warning"]
+
+
+def find_subscription_check(laptop: ConnectedLaptop, copy: str) -> dict:
+    checks = json.loads(laptop.run(SHOP, "doctor", "--json")[1])["checks"]
+    (check,) = (check for check in checks if copy in check["found"])
+    return check
+
+
+def test_key_sees_only_the_subscriptions_that_it_may_read(laptop: ConnectedLaptop, publisher: Site) -> None:
+    copy = subscribe_team(laptop, publisher)
+
+    def list_names(**fields: object) -> list[str]:
+        key = laptop.acme.make_key(projects=["acme/*"], **fields)
+        reply = httpx2.get(f"{laptop.acme.url}/v1/key", headers={"Authorization": f"Bearer {key}"})
+        return [state["name"] for state in reply.raise_for_status().json()["subscriptions"]]
+
+    assert list_names(name="ana", read_projects=[copy]) == [copy]
+    assert list_names(name="ben") == []
+
+
+def test_search_of_an_unconnected_copy_says_how_to_reach_it(laptop: ConnectedLaptop, publisher: Site) -> None:
+    copy = subscribe_team(laptop, publisher)
+    search = ["search", "logs", "--project", copy]
+
+    output = laptop.run(SHOP, *search)[1]
+
+    assert f"searched the project {copy} on this machine" in output
+    assert "handbook" not in laptop.read_sent(laptop.acme)
+    assert "cortex connect" not in laptop.run(DIARY, *search)[1]
+    assert "cortex connect" not in laptop.run(SHOP, "search", "rockets", "--project", "acme/site")[1]
+    assert "cortex connect" not in laptop.run(SHOP, "search", "rockets", "--project", "user")[1]
+    laptop.ask(DIARY, "store", "Call the dentist")
+    assert "cortex connect" not in laptop.run(SHOP, "search", "rockets", "--project", DIARY)[1]
+
+    advised = shlex.split(output.split("`")[-2])[1:]
+    assert laptop.run(SHOP, *advised, "--yes")[0] == 0
+    assert RULE in laptop.run(SHOP, *search)[1]

@@ -190,6 +190,8 @@ def _send(
     except URLError as error:
         if isinstance(error.reason, TimeoutError):
             return HttpFailure("slow")
+        if isinstance(error.reason, ssl.SSLCertVerificationError):  # its text has the cause last, where it would be cut
+            return HttpFailure("unreachable", f"{error.reason.reason}: {error.reason.verify_message}")
         return HttpFailure("unreachable", str(error.reason)[:100], isinstance(error.reason, _DROPS))
     except (OSError, http.client.HTTPException, ValueError) as error:
         return HttpFailure("unreachable", type(error).__name__, isinstance(error, _DROPS))

@@ -33,6 +33,7 @@ from cortex.ops.node_state.api_key_records import (
 )
 from cortex.ops.operation import Access, Cli, Request, Serving, Steps, Terminal, operation
 from cortex.ops.permissions import SCOPES, Permissions, Scope
+from cortex.ops.subscriptions.state import SubscriptionState
 
 KEYS_MAX = 10_000
 KEY_PATTERNS_MAX = 64
@@ -304,6 +305,7 @@ class KeyInfo(Result, frozen=True, kw_only=True):
     expires_at: str | None
     person: Annotated[str | None, Meta(description="The person who signed in; null for an API key.")] = None
     read_projects: ReadProjects = []
+    subscriptions: Annotated[list[SubscriptionState], Meta(description="Those whose copy it may read.")] = []
 
 
 class ReadKeyInfo(Request[KeyInfo], frozen=True, kw_only=True):
@@ -321,7 +323,11 @@ class ReadKeyInfo(Request[KeyInfo], frozen=True, kw_only=True):
 )
 async def read_key_info(ctx: Context, request: ReadKeyInfo) -> KeyInfo:
     """Show the permissions and expiry of your own API key."""
-    return describe_permissions(ctx.caller.grant)
+    from cortex.ops.subscriptions.listing import list_states  # every client imports this module
+
+    states = await ctx.database.read(lambda tx: list_states(tx, ctx.settings))
+    readable = [state for state in states if ctx.reach.includes(state.name)]
+    return structs.replace(describe_permissions(ctx.caller.grant), subscriptions=readable)
 
 
 def describe_permissions(grant: Permissions) -> KeyInfo:

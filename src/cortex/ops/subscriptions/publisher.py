@@ -39,7 +39,7 @@ def _send(record: SubscriptionRecord, request: ReadFeed) -> Feed:
         trust=None if record.ca is None else ssl.create_default_context(cadata=record.ca),
     )
     if isinstance(reply, http_post.HttpFailure):
-        raise _explain_failure(reply)
+        raise _explain_failure(reply, has_ca=record.ca is not None)
     if reply.status != HTTPStatus.OK:
         raise _explain_refusal(reply)
     try:
@@ -50,13 +50,14 @@ def _send(record: SubscriptionRecord, request: ReadFeed) -> Feed:
         ) from None
 
 
-def _explain_failure(failure: http_post.HttpFailure) -> CortexError:
+def _explain_failure(failure: http_post.HttpFailure, *, has_ca: bool) -> CortexError:
     if failure.kind == "large":
         return TooLarge(f"the publisher's reply is larger than {REPLY_BYTES_MAX >> 20} MiB", "check the URL")
     if failure.kind == "slow":
         return Unavailable(f"the publisher did not answer within {REQUEST_SECONDS} s", "check the URL and the server")
     if "CERTIFICATE_VERIFY_FAILED" in failure.why:
-        return Invalid(f"the publisher's certificate is not trusted ({failure.why})", "pass its CA with --ca FILE")
+        hint = "check the URL's host name, and the file passed with --ca" if has_ca else "pass its CA with --ca FILE"
+        return Invalid(f"the publisher's certificate is not trusted ({failure.why})", hint)
     return Unavailable(f"cannot reach the publisher ({_quote(failure.why)})", "check the URL and the network")
 
 

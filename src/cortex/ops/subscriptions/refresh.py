@@ -256,7 +256,7 @@ def _advise_on_breach(known: KnownHistory, reply: Feed) -> str:
         return f"{ask}; to trust the new history, unsubscribe and subscribe again"
     return (
         f"{ask}; after a restore or a new key, subscribe again with `--accept KEY`, where KEY is the `vkey` that"
-        " `cortex ledger checkpoint` shows them"
+        " `cortex ledger checkpoint --json` shows them"
     )
 
 

@@ -105,7 +105,7 @@ class Uploads:
     def substitute_paths(self, request: Request[Any]) -> Request[Any]:
         with _translate_disk_errors():
             places = {
-                name: self._map_input_files(name, file_fields.list_paths(getattr(request, name)))
+                name: self._map_input_files(name, getattr(request, name))
                 if use == "read"
                 else self._map_output_file(name, getattr(request, name))
                 for name, use in self._uses.items()
@@ -113,7 +113,8 @@ class Uploads:
             }
         return structs.replace(request, **places)
 
-    def _map_input_files(self, field: str, names: list[str]) -> list[str]:
+    def _map_input_files(self, field: str, value: str | list[str]) -> str | list[str]:
+        names = file_fields.list_paths(value)
         received = self._received.get(field, [])
         if len(received) != len(names):
             raise Invalid(
@@ -125,7 +126,8 @@ class Uploads:
             absent = self._absent.get(path)
             self.called[str(path)] = name if absent is None else absent.getvalue().decode(errors="replace")
             self._shown[str(path)] = shown
-        return [str(path) for path, _ in received]
+        paths = [str(path) for path, _ in received]
+        return paths[0] if isinstance(value, str) else paths
 
     def _map_output_file(self, field: str, name: str) -> str:
         path = self.made[field] = self._allocate_path(name)
