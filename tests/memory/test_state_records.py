@@ -18,7 +18,7 @@ SAMPLES = {
         "info",
         (
             '{"route":["h"],"have":{},"votes_log":null,"votes_head":null,"admin":true,"agent":null,"taken":[],'
-            '"expires_at":null,"refuses_personal":false,"keeps_learned":false,"policy":[]}'
+            '"expires_at":null,"refuses_personal":false,"keeps_learned":false,"policy":[],"includes":[]}'
         ),
     ),
     records.LAST_SYNC: ([AT], "synced_at", AT),

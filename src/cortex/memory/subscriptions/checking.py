@@ -18,7 +18,7 @@ _FAULT_HINT = "check the URL, or ask the publisher's operator"
 class HistoryBroken(Corrupt):
     """The publisher's history does not continue the one that the subscriber has verified."""
 
-    def __init__(self, breach: Breach, message: str) -> None:
+    def __init__(self, message: str, breach: Breach = "rewritten") -> None:
         super().__init__(message)
         self.breach = breach
 
@@ -41,7 +41,7 @@ def extend_history(known: KnownHistory, reply: Feed) -> KnownHistory:
     except Invalid:
         raise Invalid("the publisher's reply has an invalid key", _FAULT_HINT) from None
     if key.public != checkpoint.parse_vkey(known.key).public:
-        raise HistoryBroken("key_changed", "the publisher signs with another key")
+        raise HistoryBroken("the publisher signs with another key", "key_changed")
     if key.name not in reply.logs:
         raise Invalid("the publisher's reply lacks the checkpoint of its own log", _FAULT_HINT)
     checkpoints = {origin: _verify_note(known, origin, log.note) for origin, log in reply.logs.items()}
@@ -50,12 +50,12 @@ def extend_history(known: KnownHistory, reply: Feed) -> KnownHistory:
         size = 0 if now is None else now.size
         if now is None or size < before.size:
             message = f"the publisher's history was rolled back: one of its logs had {before.size:,} entries"
-            raise HistoryBroken("rolled_back", f"{message}, and now has {size:,}")
+            raise HistoryBroken(f"{message}, and now has {size:,}", "rolled_back")
         try:
             hashes = split_hashes(reply.logs[origin].consistency)
             merkle.verify_consistency(before.size, size, hashes, before.root, now.root)
         except Corrupt:
-            raise HistoryBroken("rewritten", "the publisher's history was rewritten") from None
+            raise HistoryBroken("the publisher's history was rewritten", "rewritten") from None
     return KnownHistory(reply.key, checkpoints)
 
 
@@ -63,7 +63,7 @@ def _verify_note(known: KnownHistory, origin: str, note: str) -> Checkpoint:
     try:
         verified = checkpoint.verify(note, [known.derive_vkey(origin)], origin=origin)
     except CortexError:
-        raise HistoryBroken("key_changed", "the publisher's key has not signed its checkpoint") from None
+        raise HistoryBroken("the publisher's key has not signed its checkpoint", "key_changed") from None
     if verified.size == 0:
         raise Invalid("the publisher's reply has the checkpoint of an empty log", _FAULT_HINT)
     return verified

@@ -8,7 +8,7 @@ from collections import defaultdict
 from collections.abc import Mapping
 from typing import Annotated, Literal
 
-from msgspec import Meta, Struct
+from msgspec import Meta
 
 from cortex.base import limits
 from cortex.base.result import Result
@@ -40,7 +40,7 @@ Size = Annotated[int, Meta(ge=1, le=limits.SEQ_MAX)]
 Absence = Literal["withdrawn", "erased", "unknown"]
 
 
-class PublisherLabels(Struct, frozen=True):
+class PublisherLabels(Result, frozen=True):
     """A publisher's statements about a fact, which no proof covers. `briefed` is false if its own agents are spared."""
 
     author: Annotated[str, Meta(max_length=AUTHOR_CHARS_MAX)]

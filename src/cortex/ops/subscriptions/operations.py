@@ -98,14 +98,14 @@ async def subscribe(ctx: Context, request: Subscribe) -> Subscribed:
         if is_applied:
             await run.run(is_new_address=record != saved)
         else:
-            run.changes.added = sum(map(len, (await run.compare()).buckets.values()))
+            run.changes["added"] = sum(map(len, (await run.compare()).buckets.values()))
     state = await ctx.database.read(partial(describe_record, record=run.record))
     notes = [] if saved is not None else await _advise_on_new(ctx, record)
     if run.unscrubbed:
         notes.append("traces of erased facts remain in the raw files until `cortex doctor` or a server sweeps them")
     if request.accept is not None and request.accept != state.key and state.stopped:
         notes.append("the key that you accepted is not the one that the publisher has")
-    return Subscribed(subscription=state, applied=is_applied, changes=run.changes, notes=notes)
+    return Subscribed(subscription=state, applied=is_applied, changes=CopyChanges(**run.changes), notes=notes)
 
 
 def _check_caller(ctx: Context, action: str) -> None:

@@ -3,14 +3,16 @@
 import asyncio
 import threading
 import time
+from collections import Counter
 from collections.abc import Sequence
 from functools import partial
 from typing import Any
 
-from msgspec import Struct, structs
+from msgspec import structs
 
 from cortex.base import times
 from cortex.base.plurals import format_count
+from cortex.base.result import Result
 from cortex.base.subscribed_projects import ACTOR
 from cortex.errors import Conflict, Corrupt, CortexError, NotFound, TooLarge, Unavailable
 from cortex.ledger import chain
@@ -39,7 +41,7 @@ COPY_BYTES_MAX = 1 << 30
 _scrubs: set[threading.Event] = set()
 
 
-class CopyChanges(Struct):
+class CopyChanges(Result, frozen=True, kw_only=True):
     """The number of facts that a refresh has changed, or refused because of their proofs."""
 
     added: int = 0
@@ -57,7 +59,8 @@ class Refresh:
 
     def __init__(self, ctx: Context, record: SubscriptionRecord, accepted_key: str | None = None) -> None:
         self.record = record
-        self.changes = CopyChanges()
+        # The counts for the fields of `CopyChanges`.
+        self.changes = Counter[str]()
         self.unscrubbed = 0
         self._ctx = ctx
         self._accepted_key = accepted_key
@@ -143,9 +146,9 @@ class Refresh:
                 f"the publisher no longer has the project {self.record.project!r}",
                 "unsubscribe, and ask its operator whether it has a new name",
             )
-        if self.changes.refused:
+        if self.changes["refused"]:
             raise Corrupt(
-                f"refused {format_count(self.changes.refused, 'fact')} with a wrong proof, {self._first_refusal}",
+                f"refused {format_count(self.changes['refused'], 'fact')} with a wrong proof, {self._first_refusal}",
                 "ask the publisher's operator to run `cortex ledger verify`",
             )
 
@@ -180,11 +183,11 @@ class Refresh:
             elif remote_id in contents.current_ids:
                 retracted.append(contents.current_ids[remote_id])
         await erase_facts(self._ctx, self.record.name, erased)
-        self.changes.erased += len(erased)
+        self.changes["erased"] += len(erased)
         if retracted:
             command = CopyChanged(actor=ACTOR, at=self._ctx.now(), project=self.record.name, retracted=tuple(retracted))
             await commit_as_server(self._ctx, command)
-            self.changes.retracted += len(retracted)
+            self.changes["retracted"] += len(retracted)
 
     async def _store(self, sent: list[PublishedFact], reply: Feed) -> None:
         ctx = self._ctx
@@ -203,8 +206,8 @@ class Refresh:
             )
         await commit_as_server(ctx, CopyChanged(actor=ACTOR, at=ctx.now(), project=self.record.name, stored=copied))
         added = sum(each.is_new for each in copied)
-        self.changes.added += added
-        self.changes.revised += len(copied) - added
+        self.changes["added"] += added
+        self.changes["revised"] += len(copied) - added
 
     def _verify(self, sent: list[PublishedFact], reply: Feed) -> tuple[CopiedFact, ...]:
         history = self.record.history
@@ -215,7 +218,7 @@ class Refresh:
             try:
                 checking.check_fact(fact, history.checkpoints)
             except CortexError as error:
-                self.changes.refused += 1
+                self.changes["refused"] += 1
                 self._first_refusal = self._first_refusal or f"such as {fact.id}: {error.message}"
                 continue
             local_id = self._contents.current_ids.get(fact.id)
@@ -239,7 +242,7 @@ class Refresh:
         finding = self.record.finding
         if self._breach is not None:
             finding = self._breach.breach
-        elif self.changes.refused:
+        elif self.changes["refused"]:
             finding = WRONG_PROOF
         if finding is not None and finding != self.record.finding:
             self._ctx.alerts.report_findings("subscription", "subscription", self.record.name, [finding.upper()])
