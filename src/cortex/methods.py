@@ -40,6 +40,7 @@ from cortex.memory.recall.briefings import Briefing
 from cortex.memory.search.candidates import Candidates
 from cortex.memory.search.query import Hit
 from cortex.memory.state_records import HubInfo
+from cortex.memory.subscriptions.feed import Feed
 from cortex.ops.activity.model import Activity, ListActivity, LookUpToldFacts, ToldFacts, ToldRevision
 from cortex.ops.agents.admin_key import AdminChange, AdminStatus, LockAdmin, RotateAdmin, ShowAdmin, UnlockAdmin
 from cortex.ops.agents.agents import AddAgent, AgentList, AgentView, ListAgents, ShowAgent
@@ -61,6 +62,7 @@ from cortex.ops.facts.graph import EntityPath, FindPath, ListEntities, Neighbour
 from cortex.ops.facts.items import ItemNamespaces, ItemPage, ListItemNamespaces, SearchItems
 from cortex.ops.facts.learned_messages import FactFromMessage, ListUnreadMessages, StoreLearned, UnreadMessages
 from cortex.ops.facts.pin import PinFact, PinResult, UnpinFact
+from cortex.ops.facts.project_includes import IncludeProject, ProjectInclude
 from cortex.ops.facts.project_policy import ProjectPolicy, SetProject
 from cortex.ops.facts.projects import ListProjects, ProjectSummary, RenamedProject, RenameProject
 from cortex.ops.facts.read import FactHistory, FactView, ListFacts, ReadHistory, ShowFact
@@ -82,7 +84,17 @@ from cortex.ops.ledger.ledger import (
     VerifyLedger,
 )
 from cortex.ops.ledger.verify_external import ExternalReport, VerifyExternal
-from cortex.ops.node.api_keys import ApiKey, ApiKeys, CreateKey, KeyInfo, ListKeys, NewApiKey, ReadKeyInfo, RevokeKey
+from cortex.ops.node.api_keys import (
+    ApiKey,
+    ApiKeys,
+    CreateKey,
+    KeyInfo,
+    ListKeys,
+    NewApiKey,
+    ReadKeyInfo,
+    RevokeKey,
+    UpdateKey,
+)
 from cortex.ops.node.database_file import (
     BackedUp,
     Backup,
@@ -107,6 +119,8 @@ from cortex.ops.search.hook_request import SelectHookFacts
 from cortex.ops.search.model import ModelStatus, PulledModel, PullModel, ReadModelStatus
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
+from cortex.ops.subscriptions.operations import Subscribe, Subscribed, Unsubscribe, Unsubscribed
+from cortex.ops.subscriptions.publishing import ReadFeed
 from cortex.ops.sync.admit import AdmitEntries, AdmittedEntries
 from cortex.ops.sync.hub import HubSynced, ReadHubInfo, ReadHubStatus, SetHub, SyncHub, UnsetHub
 from cortex.ops.sync.hub_status import HubStatus
@@ -893,6 +907,52 @@ class Methods:
         """
         return await self.call(SetProject(**_drop_unset(locals())))
 
+    async def include_project(self, pattern: str, included: str, *, remove: bool | None = None) -> ProjectInclude:
+        """Add a project's facts to the briefings, prompts and searches of the projects that match a pattern.
+
+        They are labelled, and get up to a fifth of a full briefing. Only callers who may read the included project get
+        them. Includes do not chain. `cortex projects` lists the rules.
+        """
+        return await self.call(IncludeProject(**_drop_unset(locals())))
+
+    async def subscribe(
+        self,
+        url: str,
+        name: str,
+        *,
+        key: str | None = None,
+        ca: str | None = None,
+        accept: str | None = None,
+        yes: bool | None = None,
+    ) -> Subscribed:
+        """Keep a read-only copy of another server's project, or refresh it now.
+
+        Each fact is checked against the publisher's signed history. The copy reaches agents only if it is included or
+        searched. A server or the resident process keeps it up to date. Shows a preview first.
+        """
+        return await self.call(Subscribe(**_drop_unset(locals())))
+
+    async def unsubscribe(self, source: str, name: str | None = None, *, yes: bool | None = None) -> Unsubscribed:
+        """End a subscription, and erase its copy.
+
+        The publisher is not contacted. Shows a preview first.
+        """
+        return await self.call(Unsubscribe(**_drop_unset(locals())))
+
+    async def read_feed(
+        self,
+        *,
+        project: str,
+        logs: dict[str, int] | None = None,
+        buckets: dict[str, str] | None = None,
+        facts_wanted: list[str] | None = None,
+    ) -> Feed:
+        """Read a project's current, admitted facts with their proofs, as `project subscribe` does.
+
+        The server records that the API key's holder keeps a copy.
+        """
+        return await self.call(ReadFeed(**_drop_unset(locals())))
+
     async def delete_project(
         self, name: str, *, yes: bool | None = None, if_digest: str | None = None
     ) -> ForgottenFacts:
@@ -1341,7 +1401,8 @@ class Methods:
     ) -> ProofOfFact:
         """Prove to a third party that a fact was recorded.
 
-        The proof contains the fact's entry, its text, and the Merkle path to a signed checkpoint.
+        The proof contains the fact's entry, its text, and the Merkle path to a signed checkpoint. In a subscribed
+        project, it is the publisher's proof.
         """
         return await self.call(ProveFact(**_drop_unset(locals())))
 
@@ -1409,6 +1470,7 @@ class Methods:
         agent: str | None = None,
         per_minute: int | None = None,
         expires: str | None = None,
+        read_projects: list[str] | None = None,
     ) -> NewApiKey:
         """Create an API key and show it once.
 
@@ -1425,6 +1487,13 @@ class Methods:
     async def key_info(self) -> KeyInfo:
         """Show the permissions and expiry of your own API key."""
         return await self.call(ReadKeyInfo())
+
+    async def update_key(self, *, id: str, read_projects: list[str] | None = None, clear: bool | None = None) -> ApiKey:
+        """Replace the projects that an API key may only read.
+
+        The key keeps its secret. The change applies at once, also to the OAuth grants that came from the key.
+        """
+        return await self.call(UpdateKey(**_drop_unset(locals())))
 
     async def revoke_key(self, *, id: str) -> ApiKey:
         """Revoke an API key.
@@ -2640,6 +2709,10 @@ class SyncMethods:
     projects = make_blocking(Methods.projects)
     rename_project = make_blocking(Methods.rename_project)
     set_project = make_blocking(Methods.set_project)
+    include_project = make_blocking(Methods.include_project)
+    subscribe = make_blocking(Methods.subscribe)
+    unsubscribe = make_blocking(Methods.unsubscribe)
+    read_feed = make_blocking(Methods.read_feed)
     delete_project = make_blocking(Methods.delete_project)
     review = make_blocking(Methods.review)
     review_decide = make_blocking(Methods.review_decide)
@@ -2692,6 +2765,7 @@ class SyncMethods:
     create_key = make_blocking(Methods.create_key)
     keys = make_blocking(Methods.keys)
     key_info = make_blocking(Methods.key_info)
+    update_key = make_blocking(Methods.update_key)
     revoke_key = make_blocking(Methods.revoke_key)
     people = make_blocking(Methods.people)
     remove_person = make_blocking(Methods.remove_person)

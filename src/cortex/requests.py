@@ -34,6 +34,7 @@ from cortex.ops.facts.graph import FindPath, ListEntities, RelateEntities, ShowG
 from cortex.ops.facts.items import ListItemNamespaces, SearchItems
 from cortex.ops.facts.learned_messages import FactFromMessage, ListUnreadMessages, StoreLearned
 from cortex.ops.facts.pin import PinFact, UnpinFact
+from cortex.ops.facts.project_includes import IncludeProject
 from cortex.ops.facts.project_policy import SetProject
 from cortex.ops.facts.projects import ListProjects, RenameProject
 from cortex.ops.facts.read import ListFacts, ReadHistory, ShowFact
@@ -51,7 +52,7 @@ from cortex.ops.ledger.ledger import (
     VerifyLedger,
 )
 from cortex.ops.ledger.verify_external import VerifyExternal
-from cortex.ops.node.api_keys import CreateKey, ListKeys, ReadKeyInfo, RevokeKey
+from cortex.ops.node.api_keys import CreateKey, ListKeys, ReadKeyInfo, RevokeKey, UpdateKey
 from cortex.ops.node.database_file import Backup, InitNode, ReadStatus, Reindex
 from cortex.ops.node.doctor import Diagnose
 from cortex.ops.node.edge import InvalidateCache, ReadEdgeHealth, ReadEdgeMetrics
@@ -65,6 +66,8 @@ from cortex.ops.search.hook_request import SelectHookFacts
 from cortex.ops.search.model import PullModel, ReadModelStatus
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
+from cortex.ops.subscriptions.operations import Subscribe, Unsubscribe
+from cortex.ops.subscriptions.publishing import ReadFeed
 from cortex.ops.sync.admit import AdmitEntries
 from cortex.ops.sync.hub import ReadHubInfo, ReadHubStatus, SetHub, SyncHub, UnsetHub
 from cortex.ops.sync.repair_clock import RepairClock
@@ -260,6 +263,7 @@ __all__ = [
     "GetUserCheckpoint",
     "ImportFiles",
     "ImportSource",
+    "IncludeProject",
     "IndexCode",
     "InitCluster",
     "InitNode",
@@ -324,6 +328,7 @@ __all__ = [
     "ReadClusterStatus",
     "ReadEdgeHealth",
     "ReadEdgeMetrics",
+    "ReadFeed",
     "ReadFile",
     "ReadFollowed",
     "ReadHealth",
@@ -394,6 +399,7 @@ __all__ = [
     "StoreFacts",
     "StoreLearned",
     "SubmitEvent",
+    "Subscribe",
     "SyncHub",
     "TakeLock",
     "TeamFile",
@@ -407,8 +413,10 @@ __all__ = [
     "UnretractFact",
     "UnsetCommand",
     "UnsetHub",
+    "Unsubscribe",
     "UpdateFile",
     "UpdateFollowed",
+    "UpdateKey",
     "UpdateSession",
     "UpdateTeamMemory",
     "UseSession",

@@ -3,11 +3,13 @@
 import json
 import shlex
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from textwrap import indent
 from typing import Any
 from unittest.mock import AsyncMock
 
+import apsw
 import pytest
 from msgspec.structs import replace
 from tests.mcp.client import spawn_server
@@ -450,3 +452,26 @@ def test_server_checks_the_local_callers_tree_or_else_the_main_one(shop: Reposit
         assert remote.search("payments")[0].fact.anchors[0].state == "stale"
         assert remote.store("Tax doubles", at=["cart.py:add_tax"]).anchors[0].name == "add_tax"
         assert [remote.record_episode("Retry").id] == [episode.id for episode in remote.list_episodes()]
+
+
+def test_included_fact_is_not_checked_against_the_including_repository(memory: SyncCortex, fact: str) -> None:
+    anchors = json.loads(json.dumps(memory.show(fact).meta).replace("billing.py", "handbook.py"))
+    rule = memory.store("Audit every chargeback", project="handbook", type="decision", meta=anchors)
+    assert memory.show(rule.id).anchors[0].is_outdated
+
+    memory.include_project("shop", "handbook")
+
+    selections = (memory.recall(), memory.recall("chargeback"), memory.hook_facts())
+    shown = [memory.show(rule.id), memory.search("chargeback")[0].fact]
+    shown += [each for selection in selections for each in selection.facts if each.id == rule.id]
+    assert [each.anchors for each in shown] == [[]] * 5
+
+
+def test_code_show_leaves_out_a_subscribed_project(shop: Repository, memory: SyncCortex, fact: str) -> None:
+    memory.store("Audit every chargeback", project="theirs", meta=memory.show(fact).meta)
+    assert len(memory.code_show("charge").facts) == 2
+
+    with closing(apsw.Connection(str(shop.home.settings.db))) as connection:
+        connection.execute("UPDATE project SET name = 'subscribed:example.com/theirs' WHERE name = 'theirs'")
+
+    assert [shown.id for shown in memory.code_show("charge").facts] == [fact]

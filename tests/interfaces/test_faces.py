@@ -41,6 +41,7 @@ from cortex.ops.facts.graph import FindPath, ListEntities, RelateEntities, ShowG
 from cortex.ops.facts.items import ListItemNamespaces, SearchItems
 from cortex.ops.facts.learned_messages import ListUnreadMessages, StoreLearned
 from cortex.ops.facts.pin import PinFact, UnpinFact
+from cortex.ops.facts.project_includes import IncludeProject
 from cortex.ops.facts.project_policy import SetProject
 from cortex.ops.facts.projects import ListProjects, RenameProject
 from cortex.ops.facts.read import ListFacts, ReadHistory, ShowFact
@@ -58,7 +59,7 @@ from cortex.ops.ledger.ledger import (
     VerifyLedger,
 )
 from cortex.ops.ledger.verify_external import VerifyExternal
-from cortex.ops.node.api_keys import CreateKey, ListKeys, ReadKeyInfo, RevokeKey
+from cortex.ops.node.api_keys import CreateKey, ListKeys, ReadKeyInfo, RevokeKey, UpdateKey
 from cortex.ops.node.database_file import Backup, InitNode, ReadStatus, Reindex
 from cortex.ops.node.doctor import Diagnose
 from cortex.ops.node.edge import InvalidateCache, ReadEdgeHealth, ReadEdgeMetrics
@@ -73,6 +74,8 @@ from cortex.ops.search.hook_request import SelectHookFacts
 from cortex.ops.search.model import PullModel, ReadModelStatus
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
+from cortex.ops.subscriptions.operations import Subscribe, Unsubscribe
+from cortex.ops.subscriptions.publishing import ReadFeed
 from cortex.ops.sync.admit import AdmitEntries
 from cortex.ops.sync.hub import ReadHubInfo, ReadHubStatus, SetHub, SyncHub, UnsetHub
 from cortex.ops.sync.repair_clock import RepairClock
@@ -148,6 +151,7 @@ STEPS: list[Step] = [
     lambda s: RenameProject(old="billing", new="invoicing"),
     lambda s: RenameProject(old="nothing", new="else"),
     lambda s: SetProject(project="user", admit="open"),
+    lambda s: IncludeProject(pattern="nothing/*", included="user"),
     lambda s: RetractFact(id=s.id_of(2)),
     lambda s: RetractFact(id=s.id_of(2)),
     lambda s: PinFact(id=s.id_of(0)),
@@ -250,6 +254,8 @@ STEPS: list[Step] = [
     lambda s: CreateKey(name="phone"),
     lambda s: CreateKey(name="desk", scopes=["write", "all"]),
     lambda s: ListKeys(),
+    lambda s: CreateKey(name="laptop", projects=["shop"], read_projects=["wiki"]),
+    lambda s: UpdateKey(id="laptop", read_projects=["handbook"]),
     lambda s: RevokeKey(id="phone"),
     lambda s: RevokeKey(id="none"),
     lambda s: ListKeys(revoked=True),
@@ -287,6 +293,11 @@ STEPS: list[Step] = [
     lambda s: UnsetHub(),
     lambda s: ReadHubInfo(),
     lambda s: SetProject(project="nothing/*", admit="open", yes=True),
+    lambda s: IncludeProject(pattern="nothing/*", included="mail"),
+    lambda s: IncludeProject(pattern="nothing/*", included="mail", remove=True),
+    lambda s: Subscribe(url="no URL", name="handbook"),
+    lambda s: Unsubscribe(source="subscribed:other/handbook"),
+    lambda s: ReadFeed(project="user"),
     lambda s: ListHubVerdicts(),
     lambda s: ListActivity(limit=5),
     lambda s: ListActivity(session="ffffffff"),
@@ -519,6 +530,7 @@ def test_python_and_mcp_agree(folder: Path) -> None:
     for response in filter(None, found):
         if "current" in response and "projects" in response:  # only MCP writes out this result's defaults
             assert response.pop("notes") == []
+            assert response.pop("include_rules") == []
             assert not response.pop("incomplete")
 
     # The status lists the MCP client itself, and a model may only propose. It cannot list renames.

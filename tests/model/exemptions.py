@@ -17,9 +17,13 @@ _NAMES_BY_REASON = {
     "It only sends other operations' requests in a user's view. See tests/client.": (
         "user.add user.revise user.delete user.erase user.erase_messages user.learn_reply"
     ),
-    "It ends access, and no fact changes.": "key.revoke hub.unset people.remove",
+    "It ends access, and no fact changes.": "key.revoke key.update hub.unset people.remove",
     "It lets a person sign in, and no fact changes.": "people.allow",
     "It changes no fact. tests/model/admission covers reviewed projects.": "project.set",
+    "It changes no fact. tests/client/test_includes.py covers it.": "project.include",
+    "It changes only a copy of another server's project. See tests/subscriptions.": (
+        "project.subscribe project.unsubscribe"
+    ),
     "It needs etcd. Members exchange facts with the same code as a hub and its device.": (
         "cluster.init cluster.token cluster.join cluster.leave"
     ),

@@ -8,6 +8,7 @@ from tests.server.in_process_node import InProcessNode
 from tests.sign_in.oauth_flows import PUBLIC_URL, REDIRECT_URI, bearer
 
 from cortex.errors import Invalid
+from cortex.requests import ListPeople
 from cortex.server.oauth.requirements import check_sign_in_settings
 
 
@@ -202,6 +203,38 @@ def test_rules_never_widen_each_other(flow_factory, fields, access):
     assert (granted["scope"], granted["projects"]) == access
 
 
+def store_in(flow, tokens, project):
+    return flow.http.post("/v1/facts", json={"content": "Be kind", "project": project}, headers=bearer(tokens))
+
+
+def test_weaker_rules_add_read_only_projects(flow_factory):
+    flow = flow_factory(oidc_rules="group:dev write acme/*, domain:acme.example read hr acme/wiki */handbook")
+    tokens = flow.sign_in()
+
+    assert flow.read_access(tokens).json()["read_projects"] == ["*/handbook", "hr"]
+    assert flow.http.get("/v1/facts?project=hr", headers=bearer(tokens)).status_code == 200
+    for project in ("hr", "bank/handbook"):
+        assert "read-only for this sign-in" in store_in(flow, tokens, project).text
+    for project in ("acme/wiki", "acme/handbook"):
+        assert store_in(flow, tokens, project).is_success
+
+
+def test_refresh_applies_changed_groups_to_read_only_projects(flow_factory, provider):
+    flow = flow_factory(oidc_rules="group:dev write acme/*, group:staff read hr, group:people write hr")
+    tokens = flow.sign_in()
+
+    for groups, read_projects, can_write in [
+        (["staff"], ["hr"], False),
+        (["staff", "people"], [], True),
+        ([], [], False),
+    ]:
+        provider.accounts["ana"]["groups"] = ["dev", *groups]
+        tokens = flow.refresh(tokens).json()
+
+        assert flow.read_access(tokens).json()["read_projects"] == read_projects
+        assert store_in(flow, tokens, "hr").is_success == can_write
+
+
 def test_a_client_gets_admin_only_if_it_asks(flow, provider):
     provider.account = "root"
     assert flow.sign_in(scope="")["scope"] == "read write"
@@ -237,10 +270,13 @@ def test_a_user_name_cannot_pass_for_a_colleagues_address(flow, provider):
     assert flow.read_access(flow.sign_in()).json()["person"] == "bo@acme.example"
 
 
-def test_the_dashboard_offers_a_lower_scope_for_more_projects(flow_factory):
+def test_the_dashboard_offers_a_lower_scope_to_change_more_projects(flow_factory):
     flow = flow_factory(oidc_rules="group:dev write *, group:dev admin sandbox")
     flow.memory.store("Clay arrives on Tuesday")
     flow.sign_in_to_dashboard()
-    assert "Clay" not in flow.http.get("/facts").text
-    flow.http.get(flow.visit_provider(flow.http.get("/oauth/login?scope=write")))
     assert "Clay" in flow.http.get("/facts").text
+    [grant] = flow.memory.call(ListPeople()).people[0].grants
+    assert (grant.scope, grant.projects, grant.read_projects) == ("admin", ["sandbox"], ["*"])
+    flow.http.get(flow.visit_provider(flow.http.get("/oauth/login?scope=write")))
+    grants = flow.memory.call(ListPeople()).people[0].grants
+    assert ("write", None) in [(each.scope, each.projects) for each in grants]

@@ -221,6 +221,9 @@ class CarryOver:
         for project in sorted(before ^ policy_rules.list_reviewed(tx)):
             actor = name_admitter("maintainer", None, None)
             self._record_change(tx, partial(write_policy_mark, project=project), actor=actor)
+        for include in policy_rules.carry_includes(tx, self._side):
+            verb = "still includes" if include.is_included else "no longer includes"
+            self.changes.append(CarriedChange("policy", include.pattern, f"{include.pattern} {verb} {include.project}"))
         if "admission_policy" in self._side.lost and self._side is self._later.shared and has_key_holders(tx):
             self.warnings.append(policy_rules.UNKNOWN_POLICY)
 
@@ -619,7 +622,7 @@ def _ensure_fact_row(tx: Tx, fact_id: str, former_projects: dict[str, str]) -> s
 
 
 def _revoke_api_keys(tx: Tx) -> Iterator[CarriedChange]:
-    """Reapply API key revocations.
+    """Reapply API key revocations, and changes of their read-only projects.
 
     Revoked keys that the backup lacks are copied too, so that restoring a newer backup cannot reactivate them.
     """
@@ -634,5 +637,9 @@ def _revoke_api_keys(tx: Tx) -> Iterator[CarriedChange]:
     tx.execute(
         "UPDATE main.api_key AS n SET expires_at = o.expires_at FROM replaced.api_key AS o"
         " WHERE o.hash = n.hash AND o.expires_at < coalesce(n.expires_at, '~')"
+    )
+    tx.execute(
+        "UPDATE main.api_key AS n SET read_projects = o.read_projects, read_changes = o.read_changes"
+        " FROM replaced.api_key AS o WHERE o.hash = n.hash AND o.read_changes > n.read_changes"
     )
     return (CarriedChange("api_key", name, f"the API key {name} stays revoked") for (name,) in revoked)

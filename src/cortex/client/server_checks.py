@@ -6,6 +6,7 @@ from contextlib import asynccontextmanager
 
 from cortex.base import times
 from cortex.client.client import Client
+from cortex.client.connecting.checks import read_rights
 from cortex.client.headers import find_sign_in
 from cortex.errors import CortexError, Unavailable
 from cortex.memory.project_access import ProjectAccess
@@ -15,6 +16,7 @@ from cortex.ops.node.api_keys import ReadKeyInfo
 from cortex.ops.node.doctor import Check
 from cortex.ops.node.health import Health, ReadHealth
 from cortex.ops.node_state.api_key_expiry import expires_soon
+from cortex.ops.subscriptions.state import SubscriptionState
 from cortex.settings import Settings
 
 SERVER_CHECK_SECONDS = 10
@@ -43,6 +45,25 @@ async def count_server_facts(settings: Settings, project: str) -> int:
         return 0
 
 
+async def is_read_only(settings: Settings, project: str) -> bool:
+    async with _open_client(settings, project) as client:
+        return (await read_rights(client, project)).is_read_only
+
+
+async def list_server_subscriptions(settings: Settings, project: str) -> list[SubscriptionState]:
+    async with _open_client(settings, project) as client:
+        return await _read_subscriptions(client)
+
+
+async def _read_subscriptions(client: Client) -> list[SubscriptionState]:
+    try:
+        return (await client.send_request(ReadKeyInfo())).subscriptions
+    except CortexError as error:
+        if error.reason != "unsupported_operation":
+            raise
+        return []  # such an old server has none
+
+
 async def check_server(settings: Settings, project: str) -> list[Check]:
     """Check the server's health, and the API key. `project` is a name or pattern that the server may learn."""
     name = f"server {settings.url}"
@@ -50,6 +71,8 @@ async def check_server(settings: Settings, project: str) -> list[Check]:
         async with _open_client(settings, project) as client:
             key = await _check_key(client)
             checks = [_describe_health(name, await client.send_request(ReadHealth())), key]
+            if settings.is_connection:  # with the setting `url`, the server's own checks include them
+                checks += [_describe_subscription(settings, state) for state in await _read_subscriptions(client)]
     except CortexError as error:
         return [Check(name=name, ok=False, found=error.message, hint=error.hint)]
     if client.warning is not None:
@@ -64,6 +87,19 @@ def _describe_health(name: str, health: Health) -> Check:
     return Check(name=name, ok=health.ok, found=faults, hint="tell the server's operator", warning=True)
 
 
+def _describe_subscription(settings: Settings, state: SubscriptionState) -> Check:
+    """Report a problem as a warning, because only the server's operator can fix it."""
+    now = times.now()
+    has_problem = state.error is not None or state.is_old(now)
+    return Check(
+        name=f"subscription of {settings.url}",
+        ok=True,
+        found=f"{state.name}: {state.describe(times.parse(now))}",
+        hint="tell the server's operator" if has_problem else "",
+        warning=has_problem,
+    )
+
+
 async def _check_key(client: Client) -> Check:
     settings = client.settings
     name = f"API key for {settings.url}"
@@ -75,12 +111,15 @@ async def _check_key(client: Client) -> Check:
         await client.send_request(ListProjects())
         return Check(name=name, ok=True, found="accepted; this older server does not report its expiry", hint="")
     access = f"scope {key.scope} in {', '.join(key.projects or ['all projects'])}"
+    if key.read_projects:
+        access += f"; read-only in {', '.join(key.read_projects)}"
+    has_access = key.projects is None or ProjectAccess((*key.projects, *key.read_projects)).includes(client.project)
     if sign_in := find_sign_in(settings):
         finding = f"signed in as {key.person or 'the holder of an API key'}; {access}"
         hint = ""
         if sign_in.read_tokens().refresh_token is None:
             hint = f"it cannot be refreshed, so run `cortex connect {settings.url}` when it ends"
-        if key.projects and not ProjectAccess(tuple(key.projects)).includes(client.project):
+        if not has_access:
             hint = f"it has no access to {client.project!r}: run `cortex connect {settings.url}` there"
         return Check(name=f"sign-in to {settings.url}", ok=True, found=finding, hint=hint, warning=bool(hint))
     expiry = "never expires" if key.expires_at is None else f"expires at {key.expires_at[:19]}Z"
@@ -89,6 +128,6 @@ async def _check_key(client: Client) -> Check:
     if expires_soon(key.expires_at, times.now()):
         command = f"connect {settings.url} --key KEY" if settings.is_connection else "config set key KEY"
         hint = f"ask for a new API key, then run `cortex {command}`"
-    elif key.projects and not ProjectAccess(tuple(key.projects)).includes(client.project):
+    elif not has_access:
         hint = f"it has no access to the current project, {client.project!r}"
     return Check(name=name, ok=True, found=finding, hint=hint, warning=bool(hint))

@@ -19,6 +19,7 @@ from cortex.ops.facts import (
     items,
     learned_messages,
     pin,
+    project_includes,
     project_policy,
     projects,
     read,
@@ -31,6 +32,7 @@ from cortex.ops.node import api_keys, database_file, doctor, edge, health, peopl
 from cortex.ops.operation import Operation
 from cortex.ops.review import deciding, listing, undoing
 from cortex.ops.search import candidates, embed, hook_facts, model, recall, search
+from cortex.ops.subscriptions import operations as subscriptions
 from cortex.ops.sync import hub
 from cortex.ops.transfer import export
 from cortex.ops.users import operations as users
@@ -92,6 +94,8 @@ OPERATIONS: tuple[Operation, ...] = (
     projects.list_projects,
     projects.rename,
     project_policy.set_project,
+    project_includes.include_project,
+    *subscriptions.OPERATIONS,
     erasure.delete_project,
     listing.list_queue,
     deciding.decide,
@@ -113,6 +117,7 @@ OPERATIONS: tuple[Operation, ...] = (
     api_keys.create,
     api_keys.list_keys,
     api_keys.read_key_info,
+    api_keys.update,
     api_keys.revoke,
     people.list_people,
     people.remove_person,

@@ -7,6 +7,8 @@ from typing import Annotated, Any, Generic, Literal, TypeVar
 from msgspec import Meta, ValidationError, convert, structs
 
 from cortex.base.anchors import Anchor
+from cortex.base.ids import shorten_id
+from cortex.base.quoting import format_label
 from cortex.base.result import Result
 from cortex.ledger.fact_fields import FACT_FIELDS, RECORD_META_KEY, list_fields_of_type
 from cortex.votes.tally import Verdict
@@ -29,6 +31,8 @@ UNCONFIRMED_KEY = "cortex.unconfirmed"
 PERSON_KEY = "cortex.person"
 # The `meta` key of a fact that waits for admission to a reviewed project (`admission/proposals.py`).
 PROPOSAL_KEY = "cortex.proposal"
+# The `meta` key of a fact in a subscribed project. It has the publisher's id for it, and its `PublisherLabels`.
+PUBLISHER_KEY = "cortex.publisher"
 # The `caveats` of a fact. They are determined when it is read, and never stored.
 POSSIBLY_OUTDATED = "possibly outdated"
 DIFFERS_FROM_FILE = "unreviewed: differs from the team's file"
@@ -45,6 +49,7 @@ KNOWN_TYPES = frozenset({"knowledge", "decision", "error", "preference", "task",
 Confidence = Literal["stated", "inferred"]
 Tags = TypeVar("Tags")
 Data = TypeVar("Data")
+F = TypeVar("F", bound="Fact")
 
 
 class FactFields(Result, Generic[Tags, Data], frozen=True, kw_only=True):
@@ -106,6 +111,17 @@ class Fact(FactFields[list[str], dict[str, Any]], frozen=True, kw_only=True):
     caveats: list[str] = []
 
 
+def describe_inclusion(project: str) -> str:
+    """Return the caveat of a fact that is read through another project, which includes this one."""
+    return f"included from {format_label(project)}"
+
+
+def label_included(fact: F, overriding_id: str | None = None) -> F:
+    """Add that caveat, and one for the including project's own fact with the same key."""
+    overridden = [f"overridden by {shorten_id(overriding_id)}"] if overriding_id else []
+    return structs.replace(fact, caveats=[describe_inclusion(fact.project), *overridden, *fact.caveats])
+
+
 def get_git_state(meta: dict[str, Any] | None) -> dict[str, Any]:
     state = (meta or {}).get(GIT_META_KEY)
     return state if isinstance(state, dict) else {}
@@ -114,6 +130,23 @@ def get_git_state(meta: dict[str, Any] | None) -> dict[str, Any]:
 def has_unknown_date(fact: Fact) -> bool:
     """Check whether a fact may be far older than its `valid_from`. It is then neither earlier nor later than others."""
     return get_git_state(fact.meta).get("date") in UNKNOWN_DATES
+
+
+class PublishedOrigin(Result, frozen=True, kw_only=True):
+    """The source of a fact in a subscribed project. `author` and `verdict` are the publisher's own statements."""
+
+    publisher: Annotated[str, Meta(description="The server and its project.")]
+    id: Annotated[str, Meta(description="The fact's id at the publisher.")]
+    author: str
+    verdict: str
+    recorded_at: Annotated[str | None, Meta(description="The time of the publisher's ledger entry.")] = None
+    key: Annotated[
+        str | None, Meta(description="The verifier key of its proof. Null if another machine of yours checked it.")
+    ] = None
+
+    def describe(self) -> str:
+        verdict = "" if self.verdict == "none" else f", {self.verdict} there"
+        return f"{self.publisher}, fact {self.id} by {self.author}{verdict}"
 
 
 class RecordPart(Result, frozen=True, kw_only=True, omit_defaults=True):

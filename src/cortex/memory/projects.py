@@ -6,9 +6,12 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from cortex.base.result import Result
+from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, NotFound
 from cortex.memory.project_access import ProjectAccess
+from cortex.memory.state_records import HAS_HUB_INCLUDES
+from cortex.settings.project_detection import USER
 
 if TYPE_CHECKING:
     from cortex.ledger.chain import LogAppender  # only for typing, to keep read-only commands fast
@@ -130,9 +133,27 @@ def rename(tx: Tx, log: "LogAppender", old: str, new: str) -> None:
 
 def would_change_access(tx: Tx, old: str, new: str) -> bool:
     """Check whether any API key has access to only one of two project names."""
-    rows = tx.execute("SELECT projects FROM api_key WHERE revoked_at IS NULL AND projects IS NOT NULL").fetchall()
-    reaches = (ProjectAccess(msgspec.json.decode(str(patterns), type=tuple[str, ...])) for (patterns,) in rows)
-    return any(reach.includes(old) != reach.includes(new) for reach in reaches)
+    # A hook reads a database without migrating it.
+    is_migrated = query_value(tx, "SELECT 1 FROM pragma_table_info('api_key') WHERE name = 'read_projects'")
+    read_projects = "read_projects" if is_migrated else "NULL"
+    query = f"SELECT projects, {read_projects} FROM api_key WHERE revoked_at IS NULL AND projects IS NOT NULL"
+    for row in tx.execute(query).fetchall():
+        lists = [msgspec.json.decode(str(text), type=list[str]) for text in row if text is not None]
+        reach = ProjectAccess(tuple(pattern for patterns in lists for pattern in patterns))
+        if reach.includes(old) != reach.includes(new):
+            return True
+    return False
+
+
+def may_include(name: str) -> bool:
+    """Check whether a project can include another, or be included. One person's facts can do neither."""
+    return name != USER and not is_user_project(name)
+
+
+def has_includes(tx: Tx) -> bool:
+    # A hook reads a database without migrating it.
+    query = f"SELECT EXISTS (SELECT 1 FROM project_include) OR {HAS_HUB_INCLUDES}"
+    return tx.table_exists("main", "project_include") and bool(query_value(tx, query))
 
 
 def may_be_reviewed(tx: Tx) -> bool:

@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 
 from msgspec import structs
 
+from cortex.base.subscribed_projects import PREFIX as SUBSCRIBED
 from cortex.db.connect import Tx
 from cortex.memory import audience, projects
 from cortex.memory.lookup import Filters
@@ -41,16 +42,35 @@ def build_sources(shared: Tx | None, private: Tx | None, filters: Filters) -> li
             visible = structs.replace(visible, briefed=None)  # preparing the condition would only cost time
         sources.append(FactSource(shared, visible))
     if private is not None:
-        filters = structs.replace(filters, briefed=None)
+        filters = structs.replace(filters.without_included(), briefed=None)  # only shared facts are included
         if filters.reach.hidden:  # A connected project's private facts are not copies.
             filters = structs.replace(filters, reach=filters.reach.hide(()))
         sources.append(FactSource(private, filters))
     return sources
 
 
+def list_included(tx: Tx, name: str) -> tuple[str, ...]:
+    """Return the projects that a project includes, whoever may read them."""
+    if not projects.has_includes(tx):
+        return ()
+    from cortex.memory import includes  # most databases have none
+
+    return includes.read_included(tx, name, includes.list_rules(tx))
+
+
 def narrow_sources(sources: Sequence[FactSource], **changes: Any) -> list[FactSource]:
     """Change the same fields in the filters of every source."""
     return [FactSource(tx, structs.replace(filters, **changes)) for tx, filters in sources]
+
+
+def split_included(sources: Sequence[FactSource]) -> tuple[list[FactSource], list[FactSource]]:
+    """Return the sources of the project's own facts, and those of the included facts."""
+    tx, filters = sources[0]
+    if not filters.included:
+        return list(sources), []
+    own = FactSource(tx, filters.without_included())
+    # The client reads the project's AGENTS.md itself, but not the handbook's.
+    return [own, *sources[1:]], narrow_sources(sources[:1], projects=filters.included, without_documents=())
 
 
 def withhold_reasons(sources: Sequence[FactSource], facts: list[Fact]) -> list[Fact]:
@@ -86,6 +106,15 @@ def list_own_rows(source: int, pooled: Iterable[int]) -> list[int]:
 def has_private_user_project(tx: Tx) -> bool:
     """Check whether this private database holds the project `user`. If so, shared `user` facts are other people's."""
     return KEEPS_USER.exists(tx)
+
+
+def list_subscribed(tx: Tx) -> tuple[str, ...]:
+    return tuple(str(name) for (name,) in tx.execute(f"SELECT name FROM project WHERE name GLOB '{SUBSCRIBED}*'"))
+
+
+def hide_copies(tx: Tx, filters: Filters) -> Filters:
+    """Leave out the subscribed projects, which nobody here can change or import."""
+    return structs.replace(filters, reach=filters.reach.hide(filters.reach.hidden + list_subscribed(tx)))
 
 
 def hide_user(shared: Tx, filters: Filters) -> Filters:

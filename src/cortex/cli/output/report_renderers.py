@@ -23,6 +23,7 @@ from cortex.cli.output import (
     project_policy,
     reports,
     review,
+    subscriptions,
     votes,
 )
 from cortex.cli.terminal import Screen, one_line
@@ -40,6 +41,7 @@ from cortex.ops.cluster.rejoin import Rejoined
 from cortex.ops.erasure.requests import ForgottenFacts
 from cortex.ops.facts.audit import AuditReport
 from cortex.ops.facts.graph import EntityList, EntityPath, Neighbourhood
+from cortex.ops.facts.project_includes import ProjectInclude
 from cortex.ops.facts.project_policy import ProjectPolicy
 from cortex.ops.facts.retract_many import RetractedFacts
 from cortex.ops.facts.share_request import SharedFacts
@@ -52,6 +54,7 @@ from cortex.ops.node.health import Health
 from cortex.ops.node.people import People, Person, RemovedPerson
 from cortex.ops.node_state.cluster import ClusterNodes, ClusterStatus, JoinToken, MembershipChange
 from cortex.ops.review.model import ReviewOutcome, ReviewQueue
+from cortex.ops.subscriptions.operations import Subscribed, Unsubscribed
 from cortex.ops.sync.admit import AdmittedEntries
 from cortex.ops.sync.hub import HubSynced
 from cortex.ops.sync.hub_status import HubStatus
@@ -147,7 +150,10 @@ RENDERERS: dict[type[Struct], Callable[[Any, Screen], Iterable[str]]] = {
     AdminStatus: votes.render_admin_status,
     AdminChange: votes.render_admin_change,
     PolicyView: votes.render_policy,
+    ProjectInclude: project_policy.render_include,
     ProjectPolicy: project_policy.render_policy,
+    Subscribed: subscriptions.render_subscribed,
+    Unsubscribed: subscriptions.render_unsubscribed,
     ClockConfirmed: votes.render_clock_confirmation,
     ClusterStatus: cluster.render_status,
     ClusterNodes: cluster.render_nodes,
@@ -162,7 +168,7 @@ RENDERERS: dict[type[Struct], Callable[[Any, Screen], Iterable[str]]] = {
     Rejoined: conflicts.render_rejoined,
     NewApiKey: api_keys.render_new_key,
     ApiKeys: api_keys.render_keys,
-    ApiKey: api_keys.render_revoked_key,
+    ApiKey: api_keys.render_changed_key,
     People: people.render_people,
     Person: people.render_person,
     RemovedPerson: people.render_removed_person,

@@ -23,6 +23,7 @@ from cortex.cli import thin_client
 from cortex.cli.resident.forwarded import ForwardedInvocation
 from cortex.cli.resident.installed_files import InstalledFiles
 from cortex.cli.resident.models import ModelCache
+from cortex.cli.resident.subscriptions import ResidentRefresher
 from cortex.errors import CortexError
 from cortex.retrieval.embed import choose, model_files
 
@@ -89,6 +90,7 @@ class ResidentServer(DaemonServer):
         self._process = thin_client.describe_process()
         self._niceness = channel.read_niceness()
         self._models = ModelCache()
+        self._subscriptions = ResidentRefresher()
         self._warm = threading.Event()
         self._command_at = -float("inf")
         self._needs_trim = False
@@ -117,15 +119,17 @@ class ResidentServer(DaemonServer):
             self._warm.set()
 
     def close(self) -> None:
-        """Wait for running stores to finish. Other commands are simply rerun by their clients."""
+        """Wait for running stores and scrubs to finish. Other commands are simply rerun by their clients."""
         super().close()
         deadline = time.monotonic() + resident.STOP_SECONDS - 2 * CLOSE_SECONDS
         for thread, forwarded in self._storing.copy().items():
             if forwarded.is_accepted:
                 thread.join(max(0, deadline - time.monotonic()))
+        self._subscriptions.close()
 
     def on_idle(self, idle_seconds: float) -> None:
-        """Release the memory used by recent requests to the operating system."""
+        """Refresh subscriptions, and release the memory used by recent requests to the operating system."""
+        self._subscriptions.start_if_due()
         if self._needs_trim and idle_seconds > TRIM_AFTER_SECONDS:
             self._needs_trim = False
             process_memory.trim()
@@ -178,6 +182,7 @@ class ResidentServer(DaemonServer):
             pass
         finally:
             forwarded.finish(code)
+        self._subscriptions.note_client()
 
 
 def _import_commands() -> None:

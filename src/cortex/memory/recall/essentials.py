@@ -2,7 +2,7 @@
 
 import heapq
 from collections import Counter
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from datetime import datetime
 from typing import Any
 
@@ -22,7 +22,7 @@ from cortex.memory.recall import arranging, briefings, documents, fading, ranks,
 from cortex.memory.recall.arranging import NOTHING, Selection
 from cortex.memory.recall.briefings import Briefing
 from cortex.memory.recall.line_writer import CHARS_PER_TOKEN, RECALL_LINE_TOKENS, outline_fact
-from cortex.memory.sources import FactSource, narrow_sources
+from cortex.memory.sources import FactSource, list_subscribed, narrow_sources
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates import reading
 
@@ -85,19 +85,24 @@ def brief_essentials(
     max_tokens: int,
     now: str,
     anchors: BriefingAnchors,
+    select_included: Callable[[Selection], Selection] = lambda own: NOTHING,
 ) -> Briefing:
-    """Build the briefing within `max_tokens`. `remote` holds the facts that a server selected for it."""
+    """Build the briefing within `max_tokens`. `remote` holds the facts that a server selected for it.
+
+    `select_included` returns the included facts, given the project's own.
+    """
     candidates = select_essentials(sources, view, remote, max_tokens=max_tokens)
     apart = frozenset(candidates.unvouched)
     arranged = arranging.arrange_facts(sources, view, anchors.add_nearby(candidates.facts, apart), apart)
     arranged = arranging.finish_arrangement(sources, view, arranged, remote)
+    others = select_included(candidates)
     return briefings.build_briefing(
-        anchors.attach_states(arranged.facts),
+        [*anchors.attach_states(arranged.facts), *others.facts],
         max_tokens=max_tokens,
         now=now,
-        apart=apart,
-        notes=[*remote.notes, *candidates.notes],
-        links=arranged,
+        apart=apart.union(others.unvouched),
+        notes=[*remote.notes, *candidates.notes, *others.notes],
+        links=arranging.add_links(arranged, others),
         unread=arranging.count_unread(candidates.unread, candidates.facts, arranged),
     )
 
@@ -157,8 +162,11 @@ def _keep_newest_proposals(sources: Sequence[FactSource], view: TimeView, own: l
 
 def _measure_room_for_notes(facts: Sequence[Fact], max_tokens: int) -> int:
     """Return the tokens that the facts leave to the list of notes, up to its largest share."""
-    used = sum(_SHOWN_LINE_TOKENS + len(outline_fact(fact)) // CHARS_PER_TOKEN for fact in facts)
-    return int(min(max_tokens - used, _NOTES_SHARE_MAX * max_tokens))
+    return int(min(max_tokens - estimate_tokens(facts), _NOTES_SHARE_MAX * max_tokens))
+
+
+def estimate_tokens(facts: Sequence[Fact]) -> int:
+    return sum(_SHOWN_LINE_TOKENS + len(outline_fact(fact)) // CHARS_PER_TOKEN for fact in facts)
 
 
 def find_stated(sources: Sequence[FactSource], view: TimeView, remote: Selection) -> list[Fact]:
@@ -215,7 +223,8 @@ def _find_verified(tx: Tx, filters: Filters, view: TimeView) -> list[Fact]:
 
 def _build_lasting_sql(tx: Tx, filters: Filters, view: TimeView) -> tuple[str, dict[str, Any]]:
     # Preparing these conditions takes longer than running them, so leave out those that cannot exclude a fact.
-    if query_value(tx, "SELECT 1 FROM vote_tally UNION ALL SELECT 1 FROM hub_verdict LIMIT 1") is None:
+    has_votes = query_value(tx, "SELECT 1 FROM vote_tally UNION ALL SELECT 1 FROM hub_verdict LIMIT 1") is not None
+    if not (has_votes or list_subscribed(tx)):  # a copy has its publisher's verdicts
         filters = structs.replace(filters, hide_false=False)
     parts = [filters.to_sql(), view.to_sql(), fading.build_lasting_condition(view)]
     if query_value(tx, "SELECT 1 FROM fact_repeat LIMIT 1") is not None:

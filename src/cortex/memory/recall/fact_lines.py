@@ -38,11 +38,14 @@ NO_DEFAULTS = LineDefaults()
 
 def find_defaults(facts: Sequence[Fact], now: datetime) -> LineDefaults:
     """Return the most common project and author. Also return the type and age if all facts share them."""
+    own = [fact for fact in facts if not ranks.is_included(fact)]
+    if len(own) >= 2:  # included facts must not lengthen the lines of the project's own
+        facts = own
     if len(facts) < 2:
         return NO_DEFAULTS
     majority = len(facts) // 2 + 1
     return LineDefaults(
-        project=_find_commonest([fact.project for fact in facts], majority),
+        project=_find_commonest([fact.project for fact in own], majority) if own else None,
         type=_find_commonest([fact.type for fact in facts], len(facts)),
         actor=_find_commonest([fact.actor for fact in facts], majority),
         age=_find_commonest([format_age(fact.valid_from, now) for fact in facts], len(facts)),
@@ -92,7 +95,7 @@ def format_bracket(fact: Fact, now: datetime, defaults: LineDefaults, remark: st
     record = read_record_part(fact)
     if record is not None and record.status:
         parts.append(f"status={format_label(record.status, _TERSE_NAME_CHARS)}")
-    if fact.project != defaults.project:
+    if fact.project != defaults.project and not ranks.is_included(fact):  # its caveat names the project
         parts.append(f"in {format_label(fact.project, chars)}")
     if fact.actor != defaults.actor:
         parts.append(f"by {format_label(fact.actor, chars)}")

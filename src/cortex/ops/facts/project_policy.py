@@ -9,12 +9,13 @@ from cortex.base import ids, limits, times
 from cortex.base.plurals import format_count
 from cortex.base.project_patterns import to_glob
 from cortex.base.result import Result
+from cortex.base.subscribed_projects import is_subscribed_project
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import Forbidden, Invalid, NotFound
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import POLICY_SET
-from cortex.memory import marks, projects
+from cortex.memory import includes, marks, projects
 from cortex.memory.admission import policy
 from cortex.memory.admission.actors import name_admitter
 from cortex.memory.admission.policy import AdmissionRule, Admit, PolicyChanged
@@ -50,7 +51,7 @@ class ProjectPolicy(Result, frozen=True, kw_only=True):
     applied: bool = False
     projects: list[PolicyEffect]
     notes: list[str] = []
-    warnings: Annotated[list[str], Meta(description="The ways in which the policy could be bypassed.")] = []
+    warnings: Annotated[list[str], Meta(description="Ways to bypass the policy, and suspended includes.")] = []
     confirmed: Annotated[dict[str, bool], Meta(description="In a cluster: which members have confirmed it.")] = {}
 
     @property
@@ -87,6 +88,9 @@ class SetProject(Request[ProjectPolicy], frozen=True, kw_only=True):
             raise Invalid("cannot set the policy of a user's project: only that user reads it", "name another project")
         if self.publishers and self.admit == "open":
             raise Invalid("an open project has no publishers: every write key may publish", "leave them out")
+
+    def list_targets(self, default_project: str) -> list[str]:
+        return [self.project]
 
     def list_projects(self) -> list[str | None]:
         # A pattern may cover more than a connection binds, so the current project chooses the server.
@@ -128,6 +132,12 @@ async def set_project(ctx: Context, request: SetProject) -> ProjectPolicy:
     pattern = check_name(request.project)
     # Only a wildcard of the caller's own patterns can match a `*`, so this covers every name that `pattern` matches.
     ctx.caller.grant.check_project(pattern)
+    mixed = ctx.caller.grant.mixed
+    if "*" in pattern and mixed is not None and not mixed.is_additive:
+        raise Forbidden(
+            f"cannot set the policy of {pattern!r}: it may match a project that is read-only for this API key",
+            "set it for one project at a time",
+        )
     is_own_laptop = ctx.caller.grant.is_owner and ctx.settings.has_connections and not await is_database_shared(ctx)
     if is_own_laptop and request.admit == "reviewed":
         raise Invalid(
@@ -232,7 +242,7 @@ def _list_covered(tx: Tx, rule: AdmissionRule) -> list[str]:
     """List the existing projects whose policy a rule can change."""
     query = f"SELECT name FROM project AS p WHERE (name GLOB ? OR name = '{USER}') AND {IN_USE} ORDER BY name"
     rows: Any = tx.execute(query, (to_glob(rule.pattern),))
-    return [name for (name,) in rows if not is_user_project(name)]
+    return [name for (name,) in rows if not (is_user_project(name) or is_subscribed_project(name))]
 
 
 def _describe_rule(tx: Tx, ctx: Context, rule: AdmissionRule) -> ProjectPolicy:
@@ -257,7 +267,20 @@ def _describe_rule(tx: Tx, ctx: Context, rule: AdmissionRule) -> ProjectPolicy:
         if will_have_reviewed:
             notes.append(f"the shared project {USER!r} stays reviewed, because other projects are")
     warnings = [*_warn_of_spellings(tx, ctx, rule), *_warn_of_devices(tx, ctx)] if is_reviewed else []
+    warnings += _warn_of_includes(tx, ctx, effects)
     return ProjectPolicy(rule=rule, projects=effects, notes=notes, warnings=warnings)
+
+
+def _warn_of_includes(tx: Tx, ctx: Context, effects: list[PolicyEffect]) -> list[str]:
+    """Name the includes that will be suspended."""
+    changed = {effect.name: effect.admit == "reviewed" for effect in effects}
+
+    def will_be_reviewed(name: str) -> bool:
+        return changed.get(name, policy.is_reviewed(tx, name))
+
+    rules = [rule for rule in includes.list_rules(tx) if ctx.reach.includes(rule.project)]
+    names = filter(ctx.reach.includes, includes.list_projects(tx)) if rules else ()
+    return includes.describe_suspended(rules, names, will_be_reviewed)
 
 
 def _warn_of_spellings(tx: Tx, ctx: Context, rule: AdmissionRule) -> list[str]:

@@ -7,20 +7,24 @@ from typing import Annotated, TypeVar
 from msgspec import Meta, structs
 
 from cortex.base import limits
+from cortex.base.plurals import format_count
 from cortex.base.result import Incomplete, Result
+from cortex.base.subscribed_projects import refuse_subscribed
 from cortex.db.connect import Tx
-from cortex.errors import Invalid
+from cortex.errors import Conflict, Invalid
 from cortex.memory import lookup, recent_sessions
 from cortex.memory.admission import policy
 from cortex.memory.application_data import PROGRESS_TYPE
 from cortex.memory.model import CurrentFacts
 from cortex.memory.project_aliases import read_renames
-from cortex.memory.projects import IN_USE, ProjectRename, find_number, has_facts
+from cortex.memory.projects import IN_USE, ProjectRename, find_number, has_facts, has_includes
+from cortex.memory.state_records import IncludeRule
 from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops import fields, refuse_secrets, spelling
 from cortex.ops.context import Context
 from cortex.ops.facts.commands import ProjectRenamed
 from cortex.ops.node_state import code_files
+from cortex.ops.node_state.api_key_records import list_gaining_write
 from cortex.ops.operation import Access, Cli, Private, Remote, Request, Steps, Terminal, Tool, operation
 from cortex.settings import project_detection
 
@@ -33,6 +37,7 @@ class ProjectSummary(Result, frozen=True, kw_only=True):
     changed_at: str | None
     current_facts: CurrentFacts = None
     reviewed: bool = False
+    includes: Annotated[list[str], Meta(description="The projects that it includes and the caller may read.")] = []
 
 
 class RenamedProject(ProjectSummary, frozen=True, kw_only=True):
@@ -63,6 +68,7 @@ class Projects(Result, frozen=True, kw_only=True, omit_defaults=True):
         list[policy.AdmissionRule],
         Meta(description="For admins: the rules of `project set`. The last match applies."),
     ] = []
+    include_rules: Annotated[list[IncludeRule], Meta(description="For admins: the rules of `project include`.")] = []
     notes: list[str] = []
     incomplete: Incomplete = False
 
@@ -116,8 +122,8 @@ async def list_projects(ctx: Context, request: ListProjects) -> Projects:
             f" WHERE {within} AND {IN_USE} GROUP BY p.name ORDER BY p.name",
             patterns | bindings,
         )
-        rules = policy.list_rules(tx) if ctx.caller.grant.allows("admin") else []
-        return Projects(
+        rules = [rule for rule in policy.list_rules(tx) if ctx.caller.grant.administers(rule.pattern)]
+        listed = Projects(
             projects=[
                 ProjectSummary(name=name, facts=total, changed_at=at, current_facts=count, reviewed=bool(is_reviewed))
                 for name, count, total, at, is_reviewed in rows
@@ -125,8 +131,29 @@ async def list_projects(ctx: Context, request: ListProjects) -> Projects:
             rules=[rule for rule in rules if reach.includes(rule.pattern)],
             current=ctx.caller.project if ctx.reach.includes(ctx.caller.project) else None,
         )
+        return _add_includes(tx, ctx, listed) if has_includes(tx) else listed
 
     return await ctx.database.read(read)
+
+
+def _add_includes(tx: Tx, ctx: Context, listed: Projects) -> Projects:
+    from cortex.memory import includes  # most databases have none
+
+    rules = [rule for rule in includes.list_rules(tx) if ctx.reach.includes(rule.project)]
+    summaries = [
+        structs.replace(summary, includes=list(includes.read_included(tx, summary.name, rules)))
+        for summary in listed.projects
+    ]
+    if not ctx.caller.grant.allows("admin"):
+        return structs.replace(listed, projects=summaries)
+    administers = ctx.caller.grant.administers
+    names = [summary.name for summary in summaries]
+    return structs.replace(
+        listed,
+        projects=summaries,
+        include_rules=[rule for rule in rules if ctx.reach.includes(rule.pattern) and administers(rule.pattern)],
+        notes=includes.describe_suspended(rules, names, partial(policy.is_reviewed, tx)),
+    )
 
 
 class RenameProject(Request[RenamedProject], frozen=True, kw_only=True):
@@ -175,7 +202,10 @@ async def rename(ctx: Context, request: RenameProject) -> RenamedProject:
         new = existing
     for name in (old, new):
         ctx.caller.grant.check_project(name)
+        refuse_subscribed(name, "rename a project from or to")
+        ctx.caller.grant.refuse_read_only(name)
     refuse_secrets.check_identifier("new name", new, "choose another name")
+    await _keep_read_only(ctx, old, new)
     move_workspaces = await asyncio.to_thread(code_files.load_workspace_mover, ctx.settings)  # may refuse
     is_deleted = await ctx.database.read(lambda tx: find_number(tx, new) is not None and not has_facts(tx, new))
     join = request.join or is_deleted
@@ -195,3 +225,13 @@ async def rename(ctx: Context, request: RenameProject) -> RenamedProject:
     return RenamedProject(
         name=new, facts=facts, changed_at=ctx.now(), current_facts=current, reviewed=is_reviewed, admitted=admitted or 0
     )
+
+
+async def _keep_read_only(ctx: Context, old: str, new: str) -> None:
+    ctx.caller.grant.refuse_read_only(old)
+    if keys := await ctx.database.read(partial(list_gaining_write, old=old, new=new)):
+        named = ", ".join(keys) if ctx.caller.grant.has_all_projects else format_count(len(keys), "API key")
+        raise Conflict(
+            f"cannot rename {old!r}: it is read-only for {named}, and would be writable as {new!r}",
+            "first add the new name with `cortex key update NAME --read-projects`, or remove the old one",
+        )

@@ -23,6 +23,7 @@ from cortex.memory.model import (
     Contradicts,
     Fact,
     Later,
+    PublishedOrigin,
     Replaced,
     ReplacedBy,
     SimilarTo,
@@ -30,6 +31,7 @@ from cortex.memory.model import (
     SlotValue,
     UserRepeats,
     Versions,
+    label_included,
 )
 from cortex.memory.search import near_duplicates
 from cortex.memory.tally_sql import select_tally
@@ -42,6 +44,7 @@ from cortex.ops.context import Context
 from cortex.ops.facts.authors import FactChange, find_person, list_changes
 from cortex.ops.operation import Access, Cli, Private, Remote, Request, Steps, Terminal, Tool, operation
 from cortex.ops.search import later_facts
+from cortex.ops.sources import find_included
 from cortex.ops.votes.fact_votes import ShownVote, to_shown_vote
 from cortex.ops.votes.last_resolution import AdminResolution, find_last_resolution
 from cortex.votes import log as logs
@@ -94,6 +97,7 @@ class FactView(Fact, frozen=True, kw_only=True):
     admission: Annotated[
         str | None, Meta(description="In a reviewed project: who admitted it, or what a proposal waits for.")
     ] = None
+    origin: Annotated[PublishedOrigin | None, Meta(description="In a subscribed project: its publisher.")] = None
 
 
 class ShowFact(Request[FactView], frozen=True, kw_only=True):
@@ -127,6 +131,7 @@ async def show(ctx: Context, request: ShowFact) -> FactView:
     """
     from cortex.memory import validity  # imported late: a plain list does not need these
     from cortex.memory.admission.describing import describe_admission
+    from cortex.memory.subscriptions.origins import read_origin
 
     def read(tx: Tx) -> FactView:
         resolve = lookup.resolve_displayed_prefix if request.by_prefix else lookup.resolve
@@ -139,6 +144,7 @@ async def show(ctx: Context, request: ShowFact) -> FactView:
             entry=_read_entry(tx, fact),
             person=find_person(tx, fact),
             admission=None if request.known_at else describe_admission(tx, fact, now),
+            origin=read_origin(tx, fact),
             unchanged=fact_texts.is_recorded(tx, fact.id),
             slot_now=slots.find_current_id(tx, fact.project, fact.key, now, request.known_at),
             similar_to=near_duplicates.find_similar(tx, [fact], view)[0],
@@ -154,7 +160,10 @@ async def show(ctx: Context, request: ShowFact) -> FactView:
         )
 
     await ctx.semantic_index.link_before_read(embeds=False)
-    shown = await attach_anchors(ctx, await ctx.database.read(read))
+    shown = await ctx.database.read(read)
+    if shown.project != ctx.caller.project and shown.project in await find_included(ctx, ctx.caller.project):
+        return label_included(shown)  # Its anchors are in another repository.
+    shown = await attach_anchors(ctx, shown)
     return structs.replace(shown, revisions=await attach_to_all(ctx, shown.revisions)) if request.history else shown
 
 

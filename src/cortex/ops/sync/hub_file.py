@@ -6,13 +6,12 @@ import json
 import msgspec
 from msgspec import Struct
 
+from cortex.base.limits import CA_BYTES_MAX
 from cortex.base.system import files, folder_identity, machine, private_files
 from cortex.base.system.machine_id import read_machine_id
 from cortex.errors import Invalid, Unavailable
 from cortex.memory import private_record
 from cortex.settings import Settings
-
-CA_BYTES_MAX = 1 << 20
 
 
 class HubAddress(Struct, frozen=True, kw_only=True):
