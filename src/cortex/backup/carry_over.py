@@ -45,7 +45,7 @@ from cortex.memory.admission.actors import name_admitter
 from cortex.memory.application_data import PROGRESS_TYPE
 from cortex.memory.changes import bulk_erase, bulk_insert, facts
 from cortex.memory.changes.import_runs import ImportRun
-from cortex.memory.learned.messages import list_learned_ids, map_learned
+from cortex.memory.learned.messages import list_learned_ids, list_needed_spares, map_learned
 from cortex.memory.learned.records import revert_run
 from cortex.memory.messages.rules import KEEP_RECORD_PREFIX, KEPT, add_flag
 from cortex.memory.model import Fact, RevisionContent
@@ -65,7 +65,7 @@ from cortex.memory.state_records import (
 from cortex.memory.time_view import compute_effective_now
 from cortex.ops import fields, journal
 from cortex.ops.agents import signing
-from cortex.ops.facts.commands import withdraw_learned
+from cortex.ops.facts.commands import open_spares, withdraw_learned
 from cortex.ops.facts.project_policy import write_policy_mark
 from cortex.ops.facts.replacing import record_again
 from cortex.ops.node import restore_diff
@@ -199,6 +199,9 @@ class CarryOver:
         if not restore_forgotten:
             self._flag_kept_facts(tx)
             self._copy_keep_records(tx)
+            leaving = [*self._erasures, *(removal.fact_id for removal in self._removals if removal.until is None)]
+            if list_needed_spares(tx, leaving, leaving):
+                self._record_change(tx, partial(open_spares, fact_ids=leaving, leaving=leaving))
             self.changes += self._erase_facts(tx)
             self.changes += [self._remove_fact(tx, removal) for removal in self._removals]
             if retracted := [lookup.get_current(tx, one.fact_id) for one in self._removals if one.until is None]:

@@ -32,6 +32,7 @@ from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.learned import records
 from cortex.memory.learned.records import SHOWN_CHARS_MAX, Quote
 from cortex.memory.model import Fact, RevisionContent
+from cortex.memory.search.word_stems import extract_stems
 from cortex.memory.state_records import FACT_ORIGINS, USER_REPEATS, FactOrigin, ReadTurn, UserRepeat
 from cortex.memory.statements.identity import identify_statement
 from cortex.ops.facts.write import NewFact, decide
@@ -268,8 +269,8 @@ def _has_same_source(fact: Fact, text: str, quote: str) -> bool:
     if stored and stored.text not in quote and quote not in stored.text:
         return False
     # One quote can support several facts.
-    stems = quotes.extract_stems(text)
-    earlier = quotes.extract_stems(fact.content)
+    stems = extract_stems(text)
+    earlier = extract_stems(fact.content)
     return 2 * len(stems & earlier) >= min(len(stems), len(earlier))
 
 

@@ -93,13 +93,15 @@ async def apply_reply(call: Run, asked: ApplyLearningReply) -> LearningOutcome:
     unread = await call(ListUnreadMessages())
     request = await asyncio.to_thread(_restore_labels, ticket, unread)
     facts = await asyncio.to_thread(_check_items, request, items, unread.known)
-    store = StoreLearned(read=ticket.messages, shown=ticket.shown, facts=facts)
+    store = StoreLearned(read=ticket.messages, shown=ticket.shown, facts=facts, refused=asked.refused)
     try:
-        stored = await call(structs.replace(store, refused=asked.refused))
+        stored = await call(store)
     except Invalid:
-        if not asked.refused:
+        # An older server lacks these fields. It keeps no repeats, and each call finds the refused facts again.
+        older = structs.replace(store, facts=[fact for fact in facts if fact.repeats is None], refused={})
+        if older == store:
             raise
-        stored = await call(store)  # an older server lacks the field, so each call finds these facts again
+        stored = await call(older)
     learned = [fact for fact in stored.facts if not fact.duplicate]
     return LearningOutcome(learned=learned, messages=len(ticket.messages), problems=request.problems)
 
@@ -168,23 +170,26 @@ def _prepare_text(message: Fact) -> str:
 
 
 def _check_items(request: _ChatRequest, items: list[object], known: list[Fact]) -> list[FactFromMessage]:
-    """Return the new facts of a reply, and add the reasons for rejecting the others to the request's problems."""
-    statements = {identify_statement(fact.content) for fact in known}
+    """Return the facts of a reply, and add the reasons for rejecting the others to the request's problems."""
+    known_ids = {identify_statement(fact.content): fact.id for fact in known}
+    firsts: dict[str, FactFromMessage] = {}
     replaced: set[str] = set()
     facts = []
     for number, item in enumerate(items, 1):
         with report_rejection(request.problems, "facts", number):
             fact = _check_item(request, item)
             statement = identify_statement(fact.content)
-            if statement in statements:
-                continue
+            if statement in known_ids:
+                fact = structs.replace(fact, repeats=known_ids[statement], replaces=None)
+            elif statement in firsts:
+                fact = structs.replace(firsts[statement], message=fact.message, replaces=None)
             if fact.replaces in replaced:
                 fact = structs.replace(fact, replaces=None)
             if fact.replaces is not None:
                 if len(replaced) == REPLACES_MAX:
                     raise Invalid(f"one reply may replace at most {REPLACES_MAX} facts")
                 replaced.add(fact.replaces)
-            statements.add(statement)
+            firsts.setdefault(statement, fact)
             facts.append(fact)
     return facts
 
@@ -202,4 +207,7 @@ def _check_item(request: _ChatRequest, item: object) -> FactFromMessage:
         request.problems.append(f"did not replace fact {old.id}: it is pinned, verified or too long for the model")
         old = None
     kind = "preference" if proposed.type == "preference" else "knowledge"
-    return FactFromMessage(content=text, type=kind, message=turn.id, replaces=old.id if old else None)
+    fact = FactFromMessage(content=text, type=kind, message=turn.id, replaces=old.id if old else None)
+    if proposed.repeats and not proposed.replaces:
+        return structs.replace(fact, repeats=look_up_label(request.known, proposed.repeats, "K").id)
+    return fact

@@ -8,8 +8,8 @@ from collections.abc import Sequence
 import numpy as np
 from numpy.typing import NDArray
 
-from cortex.learning.quotes import extract_stems
 from cortex.learning.target import LearnTarget
+from cortex.memory.search.word_stems import extract_stems
 
 # Only the candidates that share most words with the queries are embedded.
 EMBEDDED_MAX = 500

@@ -7,8 +7,7 @@ from collections.abc import Sequence
 from cortex.base import quoting
 from cortex.learning.model import UserTurn
 from cortex.memory import text_lines
-from cortex.memory.search.near_duplicates import extract_words
-from cortex.retrieval.index.stemming import stem_word
+from cortex.memory.search.word_stems import extract_stems
 
 # A fact counts as taken from pasted text if it has this many words that only such text has.
 _BORROWED_WORDS_MIN = 2
@@ -76,10 +75,6 @@ def follows_pasted_text(text: str, turn: UserTurn, turns: Sequence[UserTurn]) ->
         if is_source and len(borrowed) >= _BORROWED_WORDS_MIN and len(borrowed) > len(typed):
             return True
     return False
-
-
-def extract_stems(text: str) -> set[str]:
-    return set(map(stem_word, extract_words(text)))
 
 
 def locate_kept_words(original: str, wording: str) -> tuple[tuple[int, int], ...]:

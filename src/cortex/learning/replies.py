@@ -43,6 +43,7 @@ class ProposedUserFact(Citation, frozen=True, kw_only=True):
     text: str
     type: str | None = None
     replaces: Label | None = None
+    repeats: Label | None = None
 
 
 class ProposedRepeat(Citation, frozen=True, kw_only=True):

@@ -59,6 +59,8 @@ _RARE_VALUE_MAX = 20
 _DISMISSED = b"dismissed"
 # The start of a message's hash. There may be millions of these, so imports do not load them.
 _MESSAGE = b"message"
+# The flag for a learned fact that was erased because its message was. Another message may still state it.
+WITH_MESSAGE = _MESSAGE + b" erased"
 # `meta` keys that say where an entry is, rather than what it states.
 _POSITION_KEYS = ("path", "imported")
 DELETE_HASH = "DELETE FROM forgotten_part WHERE mark = ? AND fact_id = ?"
@@ -108,6 +110,10 @@ def hash_forgotten(tx: Tx, key: "NodeKey", fact_ids: Iterable[str], *, with_prop
         has_origin = any(part.source or part.thread or file_parts.list_files(part.meta) for part in parts)
         if parts and (is_team_fact or has_origin or file_parts.is_bulk_entry(tx, *rows[0][:2])):
             store_hashes(tx, secret, fact_id, parts)
+
+
+def flag_erased_with_message(tx: Tx, fact_ids: Iterable[str]) -> None:
+    tx.executemany(_INSERT, [(WITH_MESSAGE, fact_id) for fact_id in fact_ids])
 
 
 def _is_proposed(part: FilePart) -> bool:

@@ -299,9 +299,10 @@ def find_duplicate_row(
 
 
 # An application filters a user's facts by `meta`, so a fact is no duplicate of one that lacks its fields.
-# An import of a file revises the fields instead.
+# An import of a file revises the fields instead. Nor is it one of a fact that was learned from another message.
 _HAS_LABELS = (
-    "NOT EXISTS (SELECT key, type, value FROM json_each(:meta) WHERE key <> 'imported' AND key NOT GLOB 'cortex.*'"
+    "NOT EXISTS (SELECT key, type, value FROM json_each(:meta) WHERE key <> 'imported'"
+    " AND (key NOT GLOB 'cortex.*' OR key = 'cortex.learned_from')"
     """ AND :meta -> '$."cortex.import"' IS NULL"""
     " EXCEPT SELECT key, type, value FROM json_each(r.meta))"
 )

@@ -1,6 +1,7 @@
 """Tracks a model's progress through a user's chat messages, and the facts that it learned from them."""
 
-from collections.abc import Collection
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator
 from typing import Any
 
 import msgspec
@@ -9,6 +10,7 @@ from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
 from cortex.memory import histories, lookup
 from cortex.memory.application_data import PROGRESS_TYPE
+from cortex.memory.learned.records import LEARNED_TAG
 from cortex.memory.messages.rules import EDITED_AT, KEEP_RECORD_PREFIX, KEPT, is_outdated, is_withdrawable
 from cortex.memory.model import Fact
 from cortex.memory.time_view import TimeView
@@ -18,6 +20,10 @@ LEARNED_FROM = "cortex.learned_from"
 READ = "read"
 # A progress fact may also have the revision of each fact that a provider refused.
 REFUSED = "refused"
+# A message that states a fact again gets a fact of its own, which names the first one. While another fact of that
+# statement is current and has all its labels, it is a spare: it has this flag, and has ended.
+REPEATS = "cortex.repeats"
+SPARE = "cortex.spare"
 
 _IN_PROJECT = "r.project_id = (SELECT id FROM project WHERE name = :project)"
 # Both keys hold a message's original id, because an export and import gives it a new one.
@@ -48,6 +54,10 @@ _REFUSED_REVISIONS = (
     f"SELECT j.key, j.value FROM revision AS r, json_each(r.meta, '$.{REFUSED}') AS j"
     f" WHERE {_IN_PROJECT} AND r.type = '{PROGRESS_TYPE}' AND j.type = 'integer'"
 )
+_STATEMENTS = (
+    f"""SELECT r.fact_id, coalesce(r.meta ->> '$."{REPEATS}"', r.meta ->> '$.imported.id', r.fact_id)"""
+    f" FROM revision AS r WHERE {_IN_PROJECT} AND r.number = 1 AND r.thread IS NULL ORDER BY r.valid_from, r.id"
+)
 
 
 def find_original_id(tx: Tx, fact_id: str) -> str:
@@ -75,9 +85,68 @@ def find_question(tx: Tx, message: Fact, now: str) -> Fact | None:
 
 
 def list_statements(tx: Tx, project: str, now: str, limit: int) -> list[Fact]:
-    """List the current facts other than messages and refused facts, most recently changed first."""
+    """List the current facts other than messages, repeats and refused facts, most recently changed first."""
     condition = f"r.thread IS NULL AND (r.fact_id, r.number) NOT IN ({_REFUSED_REVISIONS})"
-    return _select_current(tx, project, now, f"{condition} ORDER BY r.id DESC LIMIT :limit", limit=limit)
+    facts = _select_current(tx, project, now, f"{condition} ORDER BY r.id DESC LIMIT :limit", limit=limit)
+    return fold_repeats(facts, {})
+
+
+def name_statement(fact: Fact) -> str:
+    """Return the id that a fact shares with its repeats."""
+    meta = fact.meta or {}
+    origin = meta.get("imported")
+    return str(meta.get(REPEATS) or (isinstance(origin, dict) and origin.get("id")) or fact.id)
+
+
+def fold_repeats(facts: Iterable[Fact], chosen: dict[str, str]) -> list[Fact]:
+    """Keep one fact of each statement. `chosen` collects their ids, so that several lists can agree."""
+    return [fact for fact in facts if chosen.setdefault(name_statement(fact), fact.id) == fact.id]
+
+
+def list_repeats(tx: Tx, fact_ids: Collection[str]) -> list[Fact]:
+    """List the other facts that make the same statements as these, even spares and ended ones."""
+    return [fact for group in _group_repeats(tx, fact_ids) for fact in group if fact.id not in fact_ids]
+
+
+def is_open(fact: Fact) -> bool:
+    return fact.retired_at is None and fact.valid_until is None
+
+
+def list_needed_spares(tx: Tx, fact_ids: Collection[str], leaving: Collection[str]) -> list[Fact]:
+    """List the spares of these facts' statements that a filter needs once the facts in `leaving` are gone."""
+    gone = set(leaving)
+    needed = []
+    for group in _group_repeats(tx, fact_ids):
+        if not any(map(is_open, group)):  # the statement was replaced or dismissed
+            continue
+        staying = [fact for fact in group if fact.id not in gone and fact.retired_at is None]
+        covered = [_collect_labels(fact) for fact in staying if is_open(fact)]
+        for fact in staying:
+            labels = _collect_labels(fact)
+            if SPARE in (fact.meta or {}) and not any(labels <= others for others in covered):
+                needed.append(fact)
+                covered.append(labels)
+    return needed
+
+
+def _collect_labels(fact: Fact) -> set[object]:
+    """Return the application's own tags and `meta` fields, by which it filters."""
+    own = [
+        field for field in (fact.meta or {}).items() if field[0] != "imported" and not field[0].startswith("cortex.")
+    ]
+    return {*fact.tags, *map(msgspec.json.encode, own)} - {LEARNED_TAG}
+
+
+def _group_repeats(tx: Tx, fact_ids: Collection[str]) -> Iterator[list[Fact]]:
+    """Yield the facts of each repeated statement that one of these facts makes, oldest first."""
+    wanted = set(fact_ids)
+    for project in _list_user_projects(tx, fact_ids):
+        groups = defaultdict(list)
+        for fact_id, statement in tx.execute(_STATEMENTS, {"project": project}):
+            groups[statement].append(str(fact_id))
+        for ids in groups.values():
+            if len(ids) > 1 and not wanted.isdisjoint(ids):
+                yield [lookup.get_current(tx, fact_id) for fact_id in ids]
 
 
 def list_learned_ids(tx: Tx, fact_ids: Collection[str], *, with_kept: bool = False) -> list[str]:
@@ -86,18 +155,22 @@ def list_learned_ids(tx: Tx, fact_ids: Collection[str], *, with_kept: bool = Fal
     return learned if with_kept else omit_kept(tx, learned)
 
 
-def map_learned(tx: Tx, fact_ids: Collection[str]) -> dict[str, str]:
-    """Map each fact that was learned from one of these messages to that message."""
+def _list_user_projects(tx: Tx, fact_ids: Collection[str]) -> list[str]:
     rows: Any = tx.execute(
         "SELECT DISTINCT p.name FROM json_each(?) AS j CROSS JOIN fact AS f ON f.id = j.value"
         " CROSS JOIN project AS p ON p.id = f.project_id",
         (msgspec.json.encode(list(fact_ids)).decode(),),
     )
-    names = [name for (name,) in rows if is_user_project(name)]
+    return [name for (name,) in rows if is_user_project(name)]
+
+
+def map_learned(tx: Tx, fact_ids: Collection[str]) -> dict[str, str]:
+    """Map each fact that was learned from one of these messages to that message."""
+    names = _list_user_projects(tx, fact_ids)
     if not names:
         return {}
     wanted = {name: one for one in fact_ids for name in (one, find_original_id(tx, one))}
-    rows = tx.executemany(
+    rows: Any = tx.executemany(
         f"""SELECT r.fact_id, r.source, r.meta ->> '$."{LEARNED_FROM}"' AS origin FROM revision AS r"""
         f" WHERE {_IN_PROJECT} AND origin IS NOT NULL",
         [{"project": name} for name in names],

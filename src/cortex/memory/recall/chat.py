@@ -11,6 +11,7 @@ from functools import partial
 from cortex.base import limits
 from cortex.memory import lookup
 from cortex.memory.application_data import MESSAGE_TYPE
+from cortex.memory.learned.messages import fold_repeats
 from cortex.memory.meta_filter import MetaFilter
 from cortex.memory.model import Fact
 from cortex.memory.recall import briefings, chat_packing, essentials
@@ -40,6 +41,8 @@ def brief_for_chat(
         standing = [*pinned, *profile]
         if profile and not chat_packing.fits_profile(standing, briefings.find_unvouched(sources, standing), max_tokens):
             profile = _rank_profile(narrow_sources(sources, types=profile_types), wanted, view) + profile
+    chosen: dict[str, str] = {}
+    pinned, profile, matches = (fold_repeats(facts, chosen) for facts in (pinned, profile, matches))
     candidates = chat_packing.ChatCandidates(
         query=wanted.query if wanted else "",
         pinned=pinned,

@@ -13,12 +13,12 @@ from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import MOVED
 from cortex.memory import erasure, forgotten_lines, histories, marks, moves, team, versions
 from cortex.memory.changes import bulk_erase, facts
-from cortex.memory.learned.messages import list_learned_ids
+from cortex.memory.learned.messages import list_learned_ids, list_needed_spares, map_learned
 from cortex.memory.lookup import PROJECT_OF_FACT
 from cortex.memory.state_records import HUB_INFO
 from cortex.ops.context import Context
 from cortex.ops.facts.authors import require_own_text
-from cortex.ops.facts.commands import Erased, FactErased, withdraw_facts
+from cortex.ops.facts.commands import Erased, FactErased, open_spares, withdraw_facts
 from cortex.ops.journal import Command, read_ordering
 from cortex.ops.node_state import hub_state
 from cortex.ops.operation import Order
@@ -108,6 +108,17 @@ class OutdatedFactsWithdrawn(Command[None], frozen=True, kw_only=True, tag="outd
         withdraw_facts(tx, log, erasure.select_unerased(tx, self.fact_ids))
 
 
+class SparesOpened(Command[None], frozen=True, kw_only=True, tag="spares_opened"):
+    """The command that lets the repeats of these facts take their place, before they are erased."""
+
+    order: ClassVar[Order] = "gossip"
+
+    fact_ids: tuple[str, ...]
+
+    def apply(self, tx: Tx, log: LogAppender) -> None:
+        open_spares(tx, log, self.fact_ids, leaving=self.fact_ids)
+
+
 class ShareForgotten(Command[None], frozen=True, kw_only=True, tag="share_forgotten"):
     """The command that records in the private database that a shared statement was forgotten."""
 
@@ -124,6 +135,10 @@ class ShareForgotten(Command[None], frozen=True, kw_only=True, tag="share_forgot
 async def prepare(ctx: Context, fact_ids: Sequence[str]) -> None:
     # Drop the vote reasons first. After a crash, the facts then still exist and `forget` can be repeated.
     await drop_vote_reasons(ctx, fact_ids)
+    if await ctx.database.read(partial(list_needed_spares, fact_ids=fact_ids, leaving=fact_ids)):
+        await ctx.journal.commit(SparesOpened(actor=ctx.caller.actor, at=ctx.now(), fact_ids=tuple(fact_ids)))
+    if learned := await ctx.database.read(partial(map_learned, fact_ids=fact_ids)):
+        await ctx.database.write(partial(forgotten_lines.flag_erased_with_message, fact_ids=learned))
     hash_lines = partial(forgotten_lines.hash_forgotten, key=ctx.node_key, with_proposals=ctx.caller.is_person)
     for start in range(0, len(fact_ids), ERASE_BATCH_FACTS):
         await ctx.database.write(partial(hash_lines, fact_ids=fact_ids[start : start + ERASE_BATCH_FACTS]))

@@ -16,6 +16,7 @@ from cortex.memory.episodes.queries import find_citing_patterns
 from cortex.memory.erasure import Sample
 from cortex.memory.erasure_plan import ErasurePlan, ForgottenText, plan_erasure
 from cortex.memory.file_parts import FilePart
+from cortex.memory.learned.messages import list_repeats
 from cortex.memory.model import Fact, ForgetReceipt
 from cortex.ops import fields, journal, spelling
 from cortex.ops.calls import Backend
@@ -103,10 +104,13 @@ class LocalStore(Struct, eq=False):
         return histories.list_versions(tx, fact_id) or moves.list_copies(tx, [fact_id], self.ctx.reach, onward=True)
 
     def _plan(self, tx: Tx, selected: list[str], role: Role, *, follows_moves: bool) -> "LocalPart":
-        """Add the versions and moved copies of the selected facts, and the facts that were learned from them."""
+        """Add the versions, moved copies and repeats of the selected facts, and the facts learned from them."""
         reach = self.ctx.reach
-        moved = moves.list_copies(tx, selected, reach, onward=True) if follows_moves else []
-        plan = plan_erasure(tx, [*selected, *moved], reach, self.ctx.now())
+        copies = []
+        if follows_moves:
+            copies += moves.list_copies(tx, selected, reach, onward=True)
+            copies += [fact.id for fact in list_repeats(tx, set(selected))]
+        plan = plan_erasure(tx, [*selected, *copies], reach, self.ctx.now())
         spared = moves.map_spared(tx, plan.erased)
         visible = [fact_id for fact_id, project in spared.items() if reach.includes(project)]
         plan = plan._replace(follows_moves=follows_moves, spared=visible, has_hidden_spared=len(visible) < len(spared))

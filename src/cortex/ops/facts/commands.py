@@ -1,6 +1,6 @@
 """Journal commands for facts. They are plain data, so they have the same effect on every machine and on replay."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager
 from typing import ClassVar
 
@@ -217,19 +217,44 @@ def withdraw_learned(tx: Tx, log: LogAppender, changed: list[Fact]) -> None:
 
 def withdraw_facts(tx: Tx, log: LogAppender, fact_ids: Iterable[str]) -> None:
     """Retract learned facts, and restore those that they replaced."""
-    from cortex.memory.messages import queries, rules  # imported late for fast start-up
+    from cortex.memory.learned.messages import is_open, list_repeats  # imported late for fast start-up
+    from cortex.memory.messages import queries, rules
 
     for fact_id in fact_ids:
         revisions = lookup.read_history(tx, fact_id)
         if not rules.is_withdrawable(revisions):
             continue
+        open_spares(tx, log, [fact_id], leaving=[fact_id])
         log.split_batch()  # a hub would take several retractions in one batch for a bulk removal
         learned = revisions[-1]
-        for old in queries.list_replaced(tx, learned):
-            replacing.record_again(tx, log, rules.undo_replacement(lookup.read_history(tx, old.id), learned))
+        if not any(map(is_open, list_repeats(tx, [fact_id]))):
+            for old in queries.list_replaced(tx, learned):
+                replacing.record_again(tx, log, rules.undo_replacement(lookup.read_history(tx, old.id), learned))
         # Without the flag, `learn` would take the retraction for the user's, and never store this text again.
         replacing.record_again(tx, log, rules.add_flag(learned, rules.WITHDRAWN))
         facts.retract(tx, log, fact_id, None)
+
+
+def open_spares(tx: Tx, log: LogAppender, fact_ids: Collection[str], leaving: Collection[str] = ()) -> None:
+    """Make the spares of these facts current that take the place of those in `leaving`, or have other labels."""
+    from cortex.memory.learned.messages import SPARE, list_needed_spares  # imported late for fast start-up
+
+    for spare in list_needed_spares(tx, fact_ids, leaving):
+        meta = {name: value for name, value in (spare.meta or {}).items() if name != SPARE}
+        log.split_batch()
+        replacing.record_again(tx, log, structs.replace(spare, valid_until=None, meta=meta))
+
+
+def _retract_repeats(tx: Tx, log: LogAppender, changed: Fact) -> None:
+    """Retract the repeats of a user's fact that was just retracted or corrected."""
+    if changed.thread is not None or not is_user_project(changed.project):
+        return
+    from cortex.memory.learned.messages import list_repeats  # imported late for fast start-up
+
+    for repeat in list_repeats(tx, [changed.id]):
+        if repeat.retired_at is None:
+            log.split_batch()
+            facts.retract(tx, log, repeat.id, None)
 
 
 class FactRevised(Command[WrittenFact], frozen=True, kw_only=True, tag="fact_revised"):
@@ -255,6 +280,7 @@ class FactRevised(Command[WrittenFact], frozen=True, kw_only=True, tag="fact_rev
                 *_, previous, latest = lookup.read_history(tx, self.new.id)
                 if previous.content != latest.content:
                     withdraw_learned(tx, log, [previous])
+                    _retract_repeats(tx, log, previous)
         fact = lookup.get_current(tx, lookup.resolve(tx, self.new.id, EVERYWHERE))
         if self.is_unchanged and fact.revision != self.if_revision:
             raise RevisionConflict(f"fact {fact.id} is at revision {fact.revision}", "read it again")
@@ -300,6 +326,7 @@ class FactRetracted(Command[ChangedFact], frozen=True, kw_only=True, tag="fact_r
         versions.end_shadowed(tx, log, self.fact_id)
         fact = facts.retract(tx, log, self.fact_id, self.if_revision)
         withdraw_learned(tx, log, [fact])
+        _retract_repeats(tx, log, fact)
         now = slots.find_current_id(tx, fact.project, fact.key, log.ts)
         notes = replacing.describe_retraction(tx, fact, ProjectAccess(self.reach, hidden=self.hidden))
         notes += team.describe_endings(tx, [fact.id])

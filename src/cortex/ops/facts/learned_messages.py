@@ -4,7 +4,7 @@ from typing import Annotated, ClassVar
 
 from msgspec import Meta, Struct, structs
 
-from cortex.base import limits
+from cortex.base import limits, times
 from cortex.base.request_base import Deadline, Instant
 from cortex.base.result import Result
 from cortex.db.connect import Tx, query_value
@@ -15,13 +15,13 @@ from cortex.memory.application_data import PROGRESS_TYPE
 from cortex.memory.learned import messages
 from cortex.memory.learned.records import LEARNED_TAG
 from cortex.memory.messages import rules
-from cortex.memory.model import Fact, StoredFact
+from cortex.memory.model import Fact, RevisionContent, StoredFact
 from cortex.memory.replacements import REPLACED_BY
 from cortex.memory.time_view import compute_effective_now
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.facts import replacing, write
-from cortex.ops.facts.commands import FactsStored
+from cortex.ops.facts.commands import FactsStored, open_spares
 from cortex.ops.facts.threads import require_user
 from cortex.ops.facts.write import NewFact, StoredFacts
 from cortex.ops.journal import Command
@@ -31,11 +31,15 @@ from cortex.ops.operation import Access, Order, Request, Serving, operation
 LEARN_MESSAGES_MAX = 50
 # Its known facts are chosen from this many, most recently changed first.
 LEARN_STATEMENTS_MAX = 1_000
+# A repeat counts as copied if it has this many words that only the first fact's message has.
+_COPIED_WORDS_MIN = 2
 
 _IS_UNCHANGED = f"SELECT 1 {lookup.FROM} WHERE p.name = ? AND r.fact_id = ? AND r.number = ? AND r.retired_at IS NULL"
 _WAS_ERASED = (
     "SELECT 1 FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE p.name = ? AND f.erased_at > ? AND f.id = ?"
+    " AND NOT EXISTS (SELECT 1 FROM forgotten_part WHERE mark = ? AND fact_id = f.id)"
 )
+_TEXT = f"SELECT r.content {lookup.FROM} WHERE p.name = ? AND r.fact_id = ? AND r.retired_at IS NULL"
 _WAS_RETRACTED = (
     f"SELECT 1 {lookup.FROM} WHERE p.name = ? AND r.retired_at > ? AND r.content = ? AND NOT EXISTS"
     " (SELECT 1 FROM revision AS n WHERE n.fact_id = r.fact_id AND n.content = r.content"
@@ -88,12 +92,13 @@ async def list_unread(ctx: Context, request: ListUnreadMessages) -> UnreadMessag
 
 
 class FactFromMessage(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A fact that a model found in a message."""
+    """A fact that a model found in a message. It `repeats` a known fact, or an earlier one here with the same text."""
 
     content: fields.Content
     type: fields.Type
     message: fields.FactId
     replaces: fields.FactId | None = None
+    repeats: fields.FactId | None = None
 
 
 class StoreLearned(Request[StoredFacts], frozen=True, kw_only=True):
@@ -137,12 +142,16 @@ class MessagesLearned(Command[list[StoredFact]], frozen=True, kw_only=True, tag=
     read: tuple[str, ...]
     shown: dict[str, int]
     store: FactsStored
+    spares: FactsStored
 
     def apply(self, tx: Tx, log: LogAppender) -> list[StoredFact]:
         is_unread = set(self.read).issubset(messages.list_unread_ids(tx, self.project, log.ts))
         if not is_unread or not all(query_value(tx, _IS_UNCHANGED, (self.project, *one)) for one in self.shown.items()):
             raise RevisionConflict("the user's memory changed while the model was reading it", "learn again")
-        return self.store.apply(tx, log)
+        stored = self.store.apply(tx, log)
+        log.split_batch()
+        open_spares(tx, log, [spare.id for spare in self.spares.apply(tx, log)])
+        return stored
 
 
 @operation(
@@ -163,20 +172,35 @@ async def store_learned(ctx: Context, request: StoreLearned) -> StoredFacts:
     Nothing is stored if a message has been read meanwhile, or a fact in `shown` has changed.
     """
     project = require_user(ctx, "learn from messages")
+    repeats: list[tuple[NewFact, str | None]] = []
 
     def build(tx: Tx) -> list[NewFact]:
         turns = (lookup.get_current(tx, lookup.resolve(tx, name, ctx.reach)) for name in request.read)
         read = [rules.name_reading(messages.find_original_id(tx, turn.id), turn) for turn in turns]
-        learned = (_build_fact(tx, ctx, fact) for fact in request.facts)
-        return [*filter(None, learned), _build_progress(read, request.refused)]
+        firsts: dict[str, NewFact] = {}
+        for fact in request.facts:
+            if (learned := _build_fact(tx, ctx, fact)) is None:
+                continue
+            if fact.repeats is None and fact.content not in firsts:
+                firsts[fact.content] = learned
+            else:
+                repeats.append((learned, fact.repeats))
+        return [*firsts.values(), _build_progress(read, request.refused)]
 
     new = await ctx.database.read(build)
     store = await write.resolve_replaced(
         ctx, write.decide_all(ctx, new, allow_secret=False), [one.replaces for one in new]
     )
+    spares = await ctx.database.read(lambda tx: [_build_spare(tx, ctx, *repeat, store.facts) for repeat in repeats])
     *stored, _ = await ctx.journal.commit(
         MessagesLearned(
-            actor=store.actor, at=store.at, project=project, read=tuple(request.read), shown=request.shown, store=store
+            actor=store.actor,
+            at=store.at,
+            project=project,
+            read=tuple(request.read),
+            shown=request.shown,
+            store=store,
+            spares=write.decide_all(ctx, list(filter(None, spares)), allow_secret=False),
         )
     )
     duplicates = sum(fact.duplicate for fact in stored)
@@ -209,6 +233,33 @@ def _build_fact(tx: Tx, ctx: Context, fact: FactFromMessage) -> NewFact | None:
     return structs.replace(new, replaces=[old.id])
 
 
+def _build_spare(
+    tx: Tx, ctx: Context, repeat: NewFact, known_id: str | None, new: tuple[RevisionContent, ...]
+) -> NewFact | None:
+    """Build the spare for a known fact, or for the `new` one with the same text."""
+    from cortex.memory.search.word_stems import extract_stems  # imported late for fast start-up
+
+    first: Fact | RevisionContent
+    if known_id is None:
+        first = next(fact for fact in new if fact.content == repeat.content)
+        statement = first.id
+    else:
+        first = lookup.get_current(tx, lookup.resolve(tx, known_id, ctx.reach))
+        statement = messages.name_statement(first)
+        if first.key is not None and file_parts.META_KEY not in (first.meta or {}):
+            return None  # the key's next value would not end the repeat
+    if first.source == repeat.source:
+        return None
+    # The spare outlives the first message, so it must not have that message's details.
+    earlier, own = (str(query_value(tx, _TEXT, (first.project, fact.source)) or "") for fact in (first, repeat))
+    if len(extract_stems(repeat.content) & extract_stems(earlier) - extract_stems(own)) >= _COPIED_WORDS_MIN:
+        return None
+    end = times.from_micros(times.to_micros(str(repeat.valid_from)) + 1)
+    meta = {**(repeat.meta or {}), messages.REPEATS: statement, messages.SPARE: True}
+    meta.pop(REPLACED_BY, None)
+    return structs.replace(repeat, valid_until=Deadline(end), meta=meta, replaces=[])
+
+
 def _describes_message(meta_key: str) -> bool:
     if meta_key in {rules.UTC_OFFSET, rules.EDITED_AT}:
         return False
@@ -220,7 +271,8 @@ def _was_dismissed(tx: Tx, ctx: Context, text: str, message: Fact) -> bool:
     from cortex.memory import forgotten_lines  # imported late for fast start-up
 
     hashed = forgotten_lines.find_by_hash(tx, file_parts.derive_secret(ctx.node_key) or b"", text, "")
-    if any(query_value(tx, _WAS_ERASED, (message.project, message.valid_from, one)) for one in hashed):
+    flag = forgotten_lines.WITH_MESSAGE
+    if any(query_value(tx, _WAS_ERASED, (message.project, message.valid_from, one, flag)) for one in hashed):
         return True
     return bool(query_value(tx, _WAS_RETRACTED, (message.project, message.valid_from, text)))
 

@@ -8,6 +8,7 @@ from msgspec import Meta, structs
 
 from cortex.base import times
 from cortex.base.ids import shorten_id
+from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, Invalid
 from cortex.ledger.chain import LogAppender
@@ -118,6 +119,10 @@ def end_replaced(
 ) -> list[ChainFact]:
     """End each old fact at `since`, and pass its pin to `new`. Skip facts that `new` has already replaced."""
     check_successor(new)
+    if is_user_project(new.project):
+        from cortex.memory.learned.messages import is_open, list_repeats  # imported late for fast start-up
+
+        old_ids = [*old_ids, *(fact.id for fact in list_repeats(tx, old_ids) if is_open(fact) and fact.id != new.id)]
     ended = []
     for fact_id in old_ids:
         old = lookup.get_current(tx, lookup.resolve(tx, fact_id, EVERYWHERE))  # it may have been forgotten meanwhile

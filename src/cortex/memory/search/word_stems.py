@@ -1,0 +1,8 @@
+"""The stems by which two texts are compared word for word."""
+
+from cortex.memory.search.near_duplicates import extract_words
+from cortex.retrieval.index.stemming import stem_word
+
+
+def extract_stems(text: str) -> set[str]:
+    return set(map(stem_word, extract_words(text)))
