@@ -406,7 +406,7 @@ def test_health_reports_an_outage_and_the_server_recovers(user, tmp_path):
         ("GET", "/", 404),
         ("POST", "/mcp", 404),
         ("POST", "/v1/sync", 404),
-        ("GET", "/v1/status", 400),
+        ("GET", "/v1/projects", 400),
         ("GET", "/v1/facts", 400),
     ],
 )
@@ -437,7 +437,7 @@ def test_reference_and_metrics_describe_this_server(site, user):
     paths = site.clients[0].get("/openapi.json").json()["paths"]
 
     assert {"/v1/users/add", "/v1/keys", "/health"} <= paths.keys()
-    assert not {"/v1/sync", "/v1/status"} & paths.keys()
+    assert not {"/v1/sync", "/v1/projects", "/v1/import"} & paths.keys()
     assert "/v1/users/add" in site.clients[0].get("/docs").text
     assert 'route="/v1/users/add"' in site.clients[0].get("/metrics").text
 
@@ -451,6 +451,27 @@ def test_key_commands(site, command, user):
     assert command("key", "revoke", user)[0] == 0
 
     assert site.add(0, user, key).status_code == 401
+
+
+def test_status_and_doctor_work_through_a_server(site, command, user, monkeypatch):
+    site.add(0, user)
+    monkeypatch.setenv("CORTEX_KEY", site.key)
+    url = str(site.clients[0].base_url)
+
+    status = command("status", "--url", url)
+    doctor = command("doctor", "--url", url)
+
+    assert status[0] == 0
+    assert status[1].startswith("users")
+    assert doctor[0] == 0, doctor[1]
+    assert "database: writable" in doctor[1]
+
+
+def test_status_and_doctor_check_the_api_key(site, user):
+    limited = site.create_key(user, scopes=["write"], projects=["users/*"])
+
+    assert site.clients[0].get("/v1/status", headers=limited).status_code == 403
+    assert site.clients[0].get("/v1/doctor", headers=limited).status_code == 403
 
 
 @pytest.mark.parametrize("words", ["config show", "config show --json", "model status", "--version"])

@@ -216,7 +216,7 @@ def _dispatch(
     if request.opens(operation.file) == "unused":
         return _run_on_database(settings, operation, request, stream)
     if settings.postgres_url is not None:
-        return _run_on_postgres(settings, request)
+        return _run_on_postgres(settings, operation, request)
     if operation.serving.changes_access and settings.url is None:
         from cortex.ops.node import disk_reserve  # no other command needs it
 
@@ -331,11 +331,12 @@ def _run_on_database(
             return _run(_prompt_for_passphrase(context, error), operation, request)
 
 
-def _run_on_postgres(settings: Settings, request: Request[Any]) -> Struct:
+def _run_on_postgres(settings: Settings, operation: Operation, request: Request[Any]) -> Struct:
     from cortex.postgres.opening import open_store  # few memories are on PostgreSQL
 
-    # Managing API keys must not depend on having the servers' embedder.
-    with closing(open_store(structs.replace(settings, embedder_kind="none"))) as store:
+    if not operation.terminal.needs_embedder or getattr(request, "mode", None) == "text":
+        settings = structs.replace(settings, embedder_kind="none")  # this machine may lack the hosts' embedder
+    with closing(open_store(settings)) as store:
         return cast("Struct", asyncio.run(store.call(request, replace(store.caller, face="cli"))))
 
 

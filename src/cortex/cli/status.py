@@ -19,7 +19,7 @@ from cortex.cli.forwarding import admit_operation
 from cortex.cli.load_settings import load
 from cortex.cli.operation_command import OperationCommand
 from cortex.cli.output import plain, reports
-from cortex.cli.run import call_operation, encode_json, note_team_memory, require_memory
+from cortex.cli.run import call_operation, encode_json, note_team_memory, print_result, require_memory
 from cortex.db.connect import Tx, connect_reader
 from cortex.db.sqlite_errors import translate
 from cortex.errors import CortexError, Forbidden
@@ -77,8 +77,10 @@ class StatusCommand(OperationCommand):
     """The status operation, plus the servers that this machine uses. It contacts only the current project's."""
 
     def send(self, data: dict[str, object], options: Globals) -> int:
-        settings = load(options).settings
+        settings = load(options, accepts_postgres=True).settings
         admit_operation(settings, self.operation, ReadStatus())
+        if settings.postgres_url is not None:
+            return _print_postgres(call_operation(settings, ReadStatus()), options)
         require_memory(settings, options)
         status: Status | CortexError | None
         if settings.url is None:
@@ -95,6 +97,13 @@ class StatusCommand(OperationCommand):
         resident.start_if_wanted(settings)
         # Scripts use `status --url` to check a server.
         return exit_codes.describe_error(status).exit_code if isinstance(status, CortexError) else exit_codes.DONE
+
+
+def _print_postgres(status: Status, options: Globals) -> int:
+    if options.json:
+        return print_result(status, as_json=True)
+    terminal.say(reports.render_postgres_status(status, terminal.detect_screen()))
+    return exit_codes.DONE
 
 
 def _read_remote(settings: Settings) -> tuple[Status | CortexError | None, ProjectSharing]:
@@ -204,6 +213,9 @@ def _print_json(status: Status | CortexError | None, sharing: ProjectSharing) ->
 
 def _print_text(status: Status | CortexError | None, sharing: ProjectSharing) -> None:
     rows = list(_list_rows(sharing))
+    if isinstance(status, Status) and status.postgres is not None:
+        terminal.say(reports.render_postgres_status(status, terminal.detect_screen()))
+        return
     if isinstance(status, Status):
         label = "local facts" if sharing.connections else "facts"
         terminal.say(reports.render_status(status, terminal.detect_screen(), rows, label))

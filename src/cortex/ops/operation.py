@@ -208,6 +208,8 @@ class Terminal(Struct, frozen=True, kw_only=True):
     step: Literal["activity", "hub", "import", "merge"] | None = None
     # True if its command also runs on PostgreSQL.
     accepts_postgres: bool = False
+    # True if it needs the hosts' embedder there.
+    needs_embedder: bool = False
     # True if it needs the current project although its request has no field for one.
     uses_project: bool = False
     # Builds the response from the current project while nothing is stored, so that no database is created.

@@ -1,4 +1,4 @@
-"""The only two requests that cross users: listing them, and retention. Both read just the table `chain`."""
+"""Two requests that cross users: listing them, and retention. Both read just the table `chain`."""
 
 from collections.abc import Awaitable, Callable, Iterator
 from itertools import islice

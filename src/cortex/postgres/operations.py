@@ -5,6 +5,8 @@ from cortex.ops.erasure.requests import ForgetFacts
 from cortex.ops.erasure.retention import ExpireMessages, ForgetMessages
 from cortex.ops.facts import learned_messages, pin, read, threads, write
 from cortex.ops.node.api_keys import CreateKey, ListKeys, ReadKeyInfo, RevokeKey
+from cortex.ops.node.database_file import ReadStatus
+from cortex.ops.node.doctor import Diagnose
 from cortex.ops.operation import Operation
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
@@ -39,7 +41,7 @@ PARTS_BY_REQUEST: dict[type, tuple[Part, ...]] = {
     pin.PinFact: ALL_PARTS,
     pin.UnpinFact: ALL_PARTS,
 }
-ALL_USERS_REQUESTS = frozenset({ListUsers, ExpireMessages})
+ALL_USERS_REQUESTS = frozenset({ListUsers, ExpireMessages, ReadStatus, Diagnose})
 KEY_REQUESTS = frozenset({CreateKey, ListKeys, ReadKeyInfo, RevokeKey})
 
 

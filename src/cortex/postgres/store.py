@@ -32,6 +32,8 @@ from cortex.ops.erasure.retention import ExpiredMessages, ExpireMessages
 from cortex.ops.facts.read import ShowFact
 from cortex.ops.journal import LocalJournal
 from cortex.ops.node.api_keys import CreateKey, ReadKeyInfo, describe_permissions
+from cortex.ops.node.database_file import ReadStatus
+from cortex.ops.node.doctor import Diagnose
 from cortex.ops.operation import Operation
 from cortex.ops.permissions import ACTING_KEY
 from cortex.ops.search.recall import Recall
@@ -39,7 +41,7 @@ from cortex.ops.search.search import SearchFacts
 from cortex.ops.users.chains import ExportUserLedger, GetUserCheckpoint, VerifyUser
 from cortex.ops.users.listing import ListUsers
 from cortex.ops.users.requests import NarrowedRequest
-from cortex.postgres import all_users, api_keys, chains, operations, saved_responses, schema, signing
+from cortex.postgres import all_users, api_keys, chains, operations, overview, saved_responses, schema, signing
 from cortex.postgres.connections import POSTGRES_CONNECTIONS_MAX, Connections, translate_errors
 from cortex.postgres.indexing import Indexer
 from cortex.postgres.transactions import UserTransactions
@@ -147,6 +149,10 @@ class PostgresStore:
                 return all_users.list_users(self.connections, caller.grant.reach, request)
             case ExpireMessages():
                 return await self._expire_messages(caller, request, idempotency_key)
+            case ReadStatus():
+                return overview.read_status(self.connections)
+            case Diagnose():
+                return overview.diagnose(self.connections, self.embedder)
             case GetUserCheckpoint():
                 return await chains.read_checkpoint(self.transactions, caller.project)
             case ExportUserLedger():

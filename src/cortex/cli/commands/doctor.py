@@ -13,7 +13,7 @@ from cortex.base.plurals import format_count
 from cortex.base.system.invocation import get_current_folder
 from cortex.base.version import DISTRIBUTION, FORMER_DISTRIBUTION
 from cortex.cli import sandbox, url_setup
-from cortex.cli.click_classes import read_globals
+from cortex.cli.click_classes import Globals, read_globals
 from cortex.cli.load_settings import load
 from cortex.cli.operation_command import OperationCommand
 from cortex.cli.run import call_operation, is_new_memory, print_result
@@ -58,9 +58,11 @@ class DoctorCommand(OperationCommand):
 
     def _run(self, **options: object) -> int:
         global_options = read_globals(click.get_current_context())
-        loaded = load(global_options)
+        loaded = load(global_options, accepts_postgres=not options.get("repair_clock"))
         settings = loaded.settings
         sandbox.check_event_loop()
+        if settings.postgres_url is not None:  # no client on this machine can use it
+            return _print_checks(_check_database(settings, is_default=False), global_options)
         repairs = [_repair_clock(settings)] if options.get("repair_clock") else []
         checks = [
             *repairs,
@@ -77,7 +79,11 @@ class DoctorCommand(OperationCommand):
             *_check_former_distribution(),
         ]
         checks += _check_merge_driver()
-        return print_result(Diagnosis(ok=all(check.ok for check in checks), checks=checks), as_json=global_options.json)
+        return _print_checks(checks, global_options)
+
+
+def _print_checks(checks: list[Check], options: Globals) -> int:
+    return print_result(Diagnosis(ok=all(check.ok for check in checks), checks=checks), as_json=options.json)
 
 
 def _repair_clock(settings: Settings) -> Check:

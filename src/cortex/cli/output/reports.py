@@ -40,6 +40,7 @@ def render_status(result: Status, screen: Screen, sharing: Iterable[tuple[str, s
         "resident_pid",
         "subscriptions",
         "subscribers",
+        "postgres",
         *_PRIVATE,
         *_LEADING,
     ]
@@ -78,10 +79,22 @@ def render_status(result: Status, screen: Screen, sharing: Iterable[tuple[str, s
         yield one_line(result.suggestion)
 
 
+def render_postgres_status(result: Status, screen: Screen) -> Iterator[str]:
+    rows = [
+        ("users", f"{result.projects:,}"),
+        *_list_summary_rows(result, screen, "facts"),
+        ("embedder", result.embedder or "none yet"),
+        ("not embedded", format_count(result.pending, "text")),
+        ("database", f"{result.path}, {result.bytes / 1e6:,.0f} MB, schema {result.schema}"),
+        ("versions", f"Cortex {result.version}, PostgreSQL {result.postgres}"),
+    ]
+    yield from plain.format_pairs(rows)
+
+
 def _list_summary_rows(result: Status, screen: Screen, label: str) -> Iterator[tuple[str, str]]:
     yield from activity.list_client_rows(result.clients, screen)
     private = f", and {result.current_private_facts:,} private" if result.current_private_facts else ""
-    if result.current_facts is None:  # an older server
+    if result.current_facts is None:  # PostgreSQL, or an older server
         yield label, f"{result.facts:,} (current or not){private}"
     else:
         yield label, f"{result.current_facts:,}{private}"

@@ -183,6 +183,7 @@ class Status(Result, frozen=True, kw_only=True):
     resident_pid: Annotated[int | None, Meta(description="The id of the resident process (command line only).")] = None
     subscriptions: list[SubscriptionState] = []
     subscribers: Annotated[list[Subscriber], Meta(description="Those who keep copies of projects.")] = []
+    postgres: Annotated[str | None, Meta(description="PostgreSQL's version. `projects` then counts users.")] = None
 
 
 class ReadStatus(Request[Status], frozen=True, kw_only=True):

@@ -99,7 +99,7 @@ class Diagnose(Request[Diagnosis], frozen=True, kw_only=True):
     steps=Steps(following="doctor"),
     private=Private(route="doctor"),
     remote=Remote(on_client="doctor"),
-    terminal=Terminal(shows_target=True),
+    terminal=Terminal(shows_target=True, needs_embedder=True),
 )
 async def doctor(ctx: Context, request: Diagnose) -> Diagnosis:
     """Check for problems and suggest how to fix them.
