@@ -190,6 +190,7 @@ class CarryOver:
             self._keep_team_links(tx, self._side.current)
             self.changes += _revoke_api_keys(tx)
             carry_records(self._side.current, tx)
+            tx.execute("INSERT OR REPLACE INTO main.learn_day SELECT * FROM replaced.learn_day")  # it refunds nothing
             self._carry_agent_revocations(tx)
             self._warn_of_lost_revocations()
             if not has_hub and HUB_INFO.read(tx) is not None:

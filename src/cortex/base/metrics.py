@@ -235,6 +235,12 @@ PROPOSALS_WAITING = gauge("cortex_proposals_waiting", "Proposals to reviewed pro
 EMBEDDING_PENDING = gauge("cortex_embedding_pending", "Facts waiting to be embedded.")
 EMBEDDING_SECONDS = histogram("cortex_embedding_duration_seconds", "Time to embed one batch of texts.", bounds=_SECONDS)
 
+LEARNING_USERS = gauge(
+    "cortex_learning_users", "Users in the queue of background learning. `state` is waiting (all) or failing.", "state"
+)
+LEARNING_TOKENS = gauge("cortex_learning_tokens_today", "Tokens that count against learn.daily_tokens.")
+LEARNING_TURNS = counter("cortex_learning_turns_total", "Turns of background learning, ok or failed.", "result")
+
 VERIFICATION_RUNS = counter(
     "cortex_verification_runs_total", "Verification runs. `result` is valid, tampered or unchecked.", "log", "result"
 )

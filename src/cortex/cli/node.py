@@ -8,7 +8,7 @@ import sys
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractContextManager, AsyncExitStack, ExitStack, asynccontextmanager, nullcontext
 from functools import partial
-from typing import Any, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from starlette.types import ASGIApp
 from uvicorn.middleware.proxy_headers import ProxyHeadersMiddleware
@@ -39,6 +39,9 @@ from cortex.server.rest.health import HealthPart
 from cortex.server.rest.metrics import MetricsPart
 from cortex.server.router import PathRouter, PortRouter, RootRouter
 from cortex.settings import Settings
+
+if TYPE_CHECKING:
+    from cortex.postgres.store import PostgresStore
 
 # The net number of allocations between two garbage collections.
 GC_THRESHOLD = 3_000
@@ -116,6 +119,7 @@ async def _serve_database(
         extra_sockets = []
         if not mcp_alone:
             stack.enter_context(schedule_backups(settings))
+            stack.enter_context(start_learning(app, settings))
             extra_sockets = listen_for_mcp(settings, stack, note)
         authenticator = Authenticator(app)
         site, close_streams = await stack.enter_async_context(
@@ -185,6 +189,14 @@ def schedule_backups(settings: Settings) -> AbstractContextManager[None]:
     from cortex.backup import backup_schedule  # servers without scheduled backups never import it
 
     return backup_schedule.schedule_backups(settings)
+
+
+def start_learning(memory: "App | PostgresStore", settings: Settings) -> AbstractContextManager[None]:
+    if settings.serve_learn == "off":
+        return nullcontext()
+    from cortex.client.background_learning import learn_in_server  # other servers never import it
+
+    return learn_in_server(memory, settings)
 
 
 def resume_garbage_collection() -> None:

@@ -89,7 +89,7 @@ async def _serve(
 
     access = AccessLog()
     serve = serve_http2 if http2 else server.serve
-    with traces.enable_tracing() as traced:
+    with traces.enable_tracing() as traced, node.start_learning(store, settings):
         site = node.add_middleware(_build_router(store, lookups), settings, access, traced)
         await serve(site, settings, listening, on_ready, on_shutdown)
     access.finish()

@@ -18,14 +18,14 @@ from cortex.base.system.blocking import make_blocking
 from cortex.base.system.invocation import make_absolute
 from cortex.base.user_projects import DEFAULT_PREFIX, make_user_project
 from cortex.client.call_hints import explain_wrong_calls
-from cortex.client.lifetime import MemoryLifetime
+from cortex.client.lifetime import LearnOption, MemoryLifetime
 from cortex.client.user_memory import SyncUserMemory, UserMemory
 from cortex.errors import Invalid
 from cortex.memory.messages.shapes import ChatInput
 from cortex.methods import Methods, SyncMethods
 from cortex.ops.facts.messages import AddedMessages, add_messages
 from cortex.ops.operation import Request
-from cortex.ops.users.requests import NarrowedRequest
+from cortex.ops.users.requests import AddUserMessages, NarrowedRequest
 
 if TYPE_CHECKING:
     from cortex.client.client import Client
@@ -52,6 +52,9 @@ class Cortex(Methods):
     `progress` is called during long work with (done, total, label), from any thread. A total of 0 means unknown.
     `embedder` overrides the configured embedder (docs/concepts/search.md). `options` are other settings by name
     (docs/reference/settings.md), such as `batch_size=10`.
+
+    `learn` turns on learning from the users' messages in the background (docs/reference/learning.md). It is a function
+    that takes a prompt and returns a language model's reply, or True for the model in `learn.url` and `learn.model`.
     """
 
     def __init__(
@@ -63,6 +66,7 @@ class Cortex(Methods):
         key: str | None = None,
         progress: Progress = ignore_progress,
         embedder: "Embedder | None" = None,
+        learn: LearnOption = False,
         **options: Any,
     ) -> None:
         if path is not None and "db" in options:
@@ -72,6 +76,7 @@ class Cortex(Methods):
         self._flags = {name: value for name, value in arguments.items() if value is not None}
         self._progress = progress
         self._embedder = embedder
+        self._learn = learn
         self._begin_lifetime()
 
     async def __aenter__(self) -> Self:
@@ -96,7 +101,7 @@ class Cortex(Methods):
         await asyncio.shield(asyncio.get_running_loop().run_in_executor(None, self._lifetime.close))
 
     def _begin_lifetime(self) -> None:
-        self._lifetime = MemoryLifetime(self._flags, self._progress, self._embedder)
+        self._lifetime = MemoryLifetime(self._flags, self._progress, self._embedder, self._learn)
         weakref.finalize(self, self._lifetime.close_in_background).atexit = False
 
     async def _open_app(self) -> "OpenMemory":
@@ -113,6 +118,8 @@ class Cortex(Methods):
     async def _call_in(self, project: str, request: Request[R]) -> R:
         """Run a request as a caller whose default project is `project`."""
         app = await self._open_app()
+        if (learner := self._lifetime.learner) and isinstance(request, AddUserMessages):
+            learner.mark_in_use()
         if isinstance(app, App):
             if isinstance(request, NarrowedRequest) and request.user == project:
                 request = request.to_general()  # as its operation would, but without checking it twice
@@ -223,6 +230,7 @@ def open(  # noqa: A001  # `cortex.open` is the intended name
     key: str | None = None,
     progress: Progress = ignore_progress,
     embedder: "Embedder | None" = None,
+    learn: LearnOption = False,
     **options: Any,
 ) -> SyncCortex:
     """Open a memory: `memory = cortex.open("memory.db")`. The arguments are the same as for `Cortex`.
@@ -230,5 +238,7 @@ def open(  # noqa: A001  # `cortex.open` is the intended name
     It stays open until `close()`, the end of a `with` block, or the end of the program.
     """
     return SyncCortex(
-        Cortex(path, project=project, agent=agent, key=key, progress=progress, embedder=embedder, **options)
+        Cortex(
+            path, project=project, agent=agent, key=key, progress=progress, embedder=embedder, learn=learn, **options
+        )
     )

@@ -24,7 +24,7 @@ _ARGUMENTS = {
     "filters": "filter with meta={...}, and choose the user with memory.for_user(id)",
     "agent_id": 'use meta={"agent_id": ...}',
     "run_id": "pass thread=... to add and search",
-    "infer": "add never calls a language model; for_user(id).learn() extracts facts",
+    "infer": "add never calls a language model; for_user(id).learn() or cortex.open(learn=...) extracts facts",
 }
 # Each name is suggested only if the method takes it.
 _SYNONYMS = {

@@ -25,6 +25,7 @@ from cortex.errors import CortexError, Invalid
 from cortex.settings import Settings
 
 if TYPE_CHECKING:
+    from cortex.client.background_learning import ProgramLearner
     from cortex.client.client import Client
     from cortex.postgres.store import PostgresStore
     from cortex.retrieval.embed.embedder import Embedder
@@ -38,6 +39,8 @@ EXIT_WAIT_SECONDS = 10
 _OPEN_CALLER_DEPTH = 5
 
 T = TypeVar("T")
+# A function from a prompt to the reply, or True for the model in the settings.
+LearnOption: TypeAlias = Callable[[str], str | Awaitable[str]] | bool
 
 # Maps each setting to the `Cortex` argument that sets it, for use in error messages.
 _ARGUMENT_LABELS = {name: f"argument {'path' if name == 'db' else name}" for name in Settings.__struct_fields__}
@@ -46,8 +49,12 @@ _ARGUMENT_LABELS = {name: f"argument {'path' if name == 'db' else name}" for nam
 class MemoryLifetime:
     """The resources behind one `Cortex`. Every method may be called from any thread."""
 
-    def __init__(self, flags: dict[str, Any], progress: Progress, embedder: "Embedder | None") -> None:
+    def __init__(
+        self, flags: dict[str, Any], progress: Progress, embedder: "Embedder | None", learn: LearnOption = False
+    ) -> None:
         self._flags = flags
+        self._learn = learn
+        self.learner: ProgramLearner | None = None
         self._progress = progress
         self._embedder = embedder
         self._is_temporary = flags.get("db") == temporary_memory.NAME
@@ -77,6 +84,7 @@ class MemoryLifetime:
         self._client: Client | None = None
         # A stack, in which None stands for a loop that was not needed yet.
         self._idle_loops: list[BlockingLoop | None] = [None] * BLOCKING_LOOPS_MAX
+        self.learner = self.learner and self.learner.enter_child()
 
     def open(self) -> "OpenMemory":
         """Return this process's app or client, opening it if needed. Raises Invalid after `close`."""
@@ -87,11 +95,15 @@ class MemoryLifetime:
                 raise _make_closed_error()
             if self.app is None:
                 settings = self._settings or self._load_settings()
+                if self._learn and self._settings is None:
+                    self._start_learning(settings)
                 self.app = self._open_backend(settings)
                 self._settings = settings
             return self.app
 
     def close(self) -> None:
+        if self.learner is not None:  # without the lock, for which it may be waiting
+            self.learner.close()
         with self._changing, self._cleanup:
             app = self.app
             self.app = None
@@ -166,6 +178,12 @@ class MemoryLifetime:
         settings = settings_module.load(flags=self._flags, written=_ARGUMENT_LABELS, accepts_postgres=True)
         return structs.replace(settings, follows_connections="db" not in self._flags)
 
+    def _start_learning(self, settings: Settings) -> None:
+        from cortex.client.background_learning import ProgramLearner  # slow to import
+
+        if self.learner is None:
+            self.learner = ProgramLearner(self.open, settings, None if self._learn is True else self._learn)
+
     def _open_backend(self, settings: Settings) -> "OpenMemory":
         if settings.postgres_url is not None:
             return self._open_postgres(settings)
@@ -217,6 +235,12 @@ def _enter_child() -> None:
         lifetime.enter_process()
 
 
+def _enter_parent() -> None:
+    for lifetime in _unclosed.copy():
+        if lifetime.learner is not None:
+            lifetime.learner.enter_parent()
+
+
 def _close_all() -> None:
     for lifetime in _unclosed.copy():
         with suppress(RuntimeError):  # Python 3.12 starts no thread now. The next process links the newest facts.
@@ -228,4 +252,5 @@ def _close_all() -> None:
 _unclosed: set[MemoryLifetime] = set()
 forks.guard_forks()
 forks.call_in_child(_enter_child)
+forks.call_in_parent(_enter_parent)
 atexit.register(_close_all)

@@ -27,12 +27,15 @@ _CONFLICTS_MAX = 3
 _CONTEXTS: dict[RefusalKind | None, Literal["all", "facts", "none"]] = {None: "all", "content": "facts", "size": "none"}
 
 
-async def learn_from_messages(call: Run, user: str, model: LanguageModel) -> UserLearnReport:
+async def learn_from_messages(
+    call: Run, user: str, model: LanguageModel, *, batches: int = LEARN_REQUESTS_MAX, sets_aside: bool = False
+) -> UserLearnReport:
+    """Read the oldest unread messages. With `sets_aside`, one that gets only unusable replies counts as read."""
     report = UserLearnReport()
     work = _MessageWork(call, user, model, report)
-    search = RefusalSearch(work.ask, work.withhold_fact, RefusalProgress(), report.problems, work.skip)
+    search = RefusalSearch(work.ask, work.withhold_fact, RefusalProgress(), report.problems, work.skip, sets_aside)
     conflicts = 0
-    for _ in range(LEARN_REQUESTS_MAX):
+    for _ in range(batches):
         batch = await work.begin_batch()
         if not batch:
             return report

@@ -55,7 +55,8 @@ class DivisibleWork(Protocol):
 class RefusalSearch:
     """Sends work to one model. `problems` receives a line for everything that is left out.
 
-    `skip` leaves an item unread that gets only unusable replies. Without it, such a reply is raised.
+    `skip` leaves an item unread that gets only unusable replies. Without it, such a reply is raised. With
+    `sets_aside`, the item is set aside instead.
     """
 
     ask: Callable[[str], Awaitable[str]]
@@ -63,6 +64,7 @@ class RefusalSearch:
     progress: RefusalProgress
     problems: list[str]
     skip: Callable[[str], Awaitable[None]] | None
+    sets_aside: bool = False
 
     async def send_all(self, work: DivisibleWork, keys: Sequence[str]) -> None:
         """Send the items in one request, or in parts if it is refused. Other failures are raised."""
@@ -142,10 +144,13 @@ class RefusalSearch:
             self._finish([key])  # the model is at fault, and not the item
             self.progress.limits[key] = 1  # the next run finds that out with small requests
             raise
-        await self.skip(key)
-        self.problems.append(
-            f"skipped {work.describe(key)}: the model's replies were cut off or invalid; run `learn` to try it again"
-        )
+        problem = f"{work.describe(key)}: the model's replies were cut off or invalid"
+        if self.sets_aside:
+            await work.set_aside(key)
+            self.problems.append(f"set aside {problem}")
+        else:
+            await self.skip(key)
+            self.problems.append(f"skipped {problem}; run `learn` to try it again")
         self._finish([key])
         self._rejoin_parts()
 

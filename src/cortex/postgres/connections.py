@@ -12,6 +12,7 @@ from typing import Any, Self, TypeAlias
 
 import psycopg
 from psycopg import errors
+from psycopg.abc import Params
 from psycopg.conninfo import conninfo_to_dict
 from psycopg_pool import ConnectionPool, PoolClosed, PoolTimeout
 
@@ -115,7 +116,7 @@ class Connections:
             self._borrowed.remove(connection)
             self._pool.putconn(connection)
 
-    def fetch(self, query: str, parameters: tuple[Any, ...] = ()) -> list[tuple[Any, ...]]:
+    def fetch(self, query: str, parameters: Params = ()) -> list[tuple[Any, ...]]:
         """Run a query that is safe to repeat, on a new connection if the first one was lost."""
         with translate_errors():
             try:
@@ -153,7 +154,7 @@ class Connections:
                     message = f"cannot get a connection to PostgreSQL within {CONNECT_SECONDS} s"
                     raise PoolTimeout(message + self.describe_refusal()) from None
 
-    def _fetch_once(self, query: str, parameters: tuple[Any, ...]) -> list[tuple[Any, ...]]:
+    def _fetch_once(self, query: str, parameters: Params) -> list[tuple[Any, ...]]:
         with forks.GATE.delay_fork(), self.borrow() as connection:
             return connection.execute(query, parameters).fetchall()
 

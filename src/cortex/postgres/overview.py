@@ -68,7 +68,7 @@ def read_status(connections: Connections) -> Status:
     )
 
 
-def diagnose(connections: Connections, embedder: EmbedderHandle) -> Diagnosis:
+def diagnose(connections: Connections, embedder: EmbedderHandle, learning: list[Check]) -> Diagnosis:
     """Check an open store. Opening it has checked the schema, the signing key and the name of the embedding model."""
     [(version, is_read_only, server_seconds)] = connections.fetch(_READ_STATE)
     skew_seconds = abs(times.to_micros(times.now()) / 1e6 - server_seconds)
@@ -78,6 +78,7 @@ def diagnose(connections: Connections, embedder: EmbedderHandle) -> Diagnosis:
         _check_access(is_read_only=is_read_only),
         _check_clock(skew_seconds),
         _check_embeddings(connections, embedder),
+        *learning,
     ]
     with api_keys.edit_keys(connections) as keys:
         if expiry := diagnose_expiry(keys.tx, times.now()):

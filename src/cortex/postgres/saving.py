@@ -40,6 +40,15 @@ _READ_REVISIONS = (
 )
 _RETIRE = "UPDATE cortex.revision SET retired_at = %s, retired_idx = %s WHERE project = %s AND id = %s"
 _CHANGED_AT = f"SELECT recorded_at FROM revision WHERE type <> '{PROGRESS_TYPE}' ORDER BY id DESC LIMIT 1"
+_LAST_MESSAGE = (
+    "SELECT max(r.recorded_at), substr(max(r.valid_from), 1, 10) FROM json_each(?) AS j CROSS JOIN revision AS r"
+    " ON r.id = j.value WHERE r.thread IS NOT NULL AND r.meta ->> '$.role' = 'user'"
+)
+_QUEUE_USER = (
+    "INSERT INTO cortex.learn_user AS u (project, message_at, sent_on, queued_at) VALUES (%s, %s, %s, %s)"
+    " ON CONFLICT (project) DO UPDATE SET messages = u.messages + 1, message_at = excluded.message_at,"
+    " sent_on = greatest(u.sent_on, excluded.sent_on), queued_at = coalesce(u.queued_at, excluded.queued_at)"
+)
 
 
 class RowChange(NamedTuple):
@@ -101,6 +110,7 @@ class CopySaver:
         """Write all changes, and return the user's new row."""
         with self._connection.pipeline():
             written_ids = self._save_revisions()
+            self._queue_for_learning(written_ids)
             self._save_vectors()
             for table in tables.PLAIN_TABLES:
                 self._save_plain_table(table)
@@ -127,6 +137,11 @@ class CopySaver:
         escaped = ((tables.escape_content(row[0]), *row[1:]) for row in rows)
         self._insert("revision", (*REVISION_COLUMNS, "minhashes"), escaped)
         return written_ids
+
+    def _queue_for_learning(self, written_ids: list[int]) -> None:
+        stored_at, sent_on = self._tx.execute(_LAST_MESSAGE, (str(written_ids),)).get
+        if stored_at is not None:
+            self._connection.execute(_QUEUE_USER, (self._project, stored_at, sent_on, stored_at))
 
     def _save_vectors(self) -> None:
         """Delete the vectors of erased texts and changed windows, and move the new ones out of the copy."""

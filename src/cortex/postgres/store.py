@@ -2,6 +2,7 @@
 
 import asyncio
 import contextvars
+import re
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
 from contextlib import ExitStack, closing, suppress
@@ -23,6 +24,7 @@ from cortex.dispatch.invoke import permit, require_operation, validate
 from cortex.dispatch.local_backend import run_on_database
 from cortex.errors import CortexError, Invalid, TooLarge
 from cortex.memory.background.embedder_handle import QUERY_REMEMBERED_CHARS_MAX, EmbedderHandle
+from cortex.memory.learned.queue import LearningQueue, Rows
 from cortex.memory.runtime.answer_cache import AnswerCache
 from cortex.memory.runtime.store_pace import StorePace
 from cortex.memory.search.period_ranking import choose_words
@@ -33,7 +35,7 @@ from cortex.ops.facts.read import ShowFact
 from cortex.ops.journal import LocalJournal
 from cortex.ops.node.api_keys import CreateKey, ReadKeyInfo, describe_permissions
 from cortex.ops.node.database_file import ReadStatus
-from cortex.ops.node.doctor import Diagnose
+from cortex.ops.node.doctor import Diagnose, check_learning
 from cortex.ops.operation import Operation
 from cortex.ops.permissions import ACTING_KEY
 from cortex.ops.search.recall import Recall
@@ -77,6 +79,7 @@ class PostgresStore:
             self.connections = cleanup.enter_context(closing(Connections(settings.postgres_url)))
             with translate_errors(), closing(self.connections.connect()) as connection:
                 info = schema.prepare_schema(connection, signing.compute_public_key(seed))
+            self.learning = LearningQueue(self._run_queue_statement, settings)
             self.vectors = StoredVectors(self.connections, info, self.embedder)
             self.transactions = UserTransactions(self.connections, info.id, seed)
             cleanup.callback(self.transactions.copies.close)
@@ -141,6 +144,10 @@ class PostgresStore:
             raise Invalid("the memory is closed", "open it again") from None
         return await asyncio.wrap_future(future)
 
+    async def _run_queue_statement(self, statement: str, values: dict[str, Any]) -> Rows:
+        query = re.sub(r":(\w+)", r"%(\1)s", statement.replace("@", "cortex."))
+        return await asyncio.to_thread(self.connections.fetch, query, values)
+
     async def _run(self, caller: Caller, request: Request[Any], idempotency_key: str | None = None) -> Any:
         match request:
             case NarrowedRequest():
@@ -150,9 +157,10 @@ class PostgresStore:
             case ExpireMessages():
                 return await self._expire_messages(caller, request, idempotency_key)
             case ReadStatus():
-                return overview.read_status(self.connections)
+                learning = await self.learning.read_status()
+                return structs.replace(overview.read_status(self.connections), message_learning=learning)
             case Diagnose():
-                return overview.diagnose(self.connections, self.embedder)
+                return overview.diagnose(self.connections, self.embedder, await check_learning(self.learning))
             case GetUserCheckpoint():
                 return await chains.read_checkpoint(self.transactions, caller.project)
             case ExportUserLedger():

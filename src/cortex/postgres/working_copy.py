@@ -49,6 +49,7 @@ class WorkingCopy(Database):
         migrate.create_tables(self.tx)
         for index in (full_text.FACTS, full_text.WINDOWS):  # an erasure discards the whole copy
             self.tx.execute(f"INSERT INTO {index.table} ({index.table}, rank) VALUES ('secure-delete', 0)")
+        self.tx.execute("DROP TRIGGER learn_user_wrote")  # a load would fire it, so `saving.py` does its work
         self.project = ""
         self.used_at = 0.0
         self.size_bytes = 0

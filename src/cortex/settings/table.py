@@ -72,6 +72,9 @@ class Settings(Struct, frozen=True, kw_only=True):
     learn_model: str | None = None
     learn_key: value_types.Secret | None = None
     learn_timeout_seconds: int = 600
+    learn_pause_seconds: int = 300
+    learn_daily_tokens: int = 1_000_000
+    learn_prefixes: tuple[str, ...] = ("users",)
     vectors_sidecar_from: int
     search_fusion: Literal["scores", "rrf"]
     admin_key: Path | None
@@ -108,6 +111,7 @@ class Settings(Struct, frozen=True, kw_only=True):
     serve_workers: int = 1
     serve_deadline_ms: int
     serve_activity: Literal["on", "off"] = "on"
+    serve_learn: Literal["on", "off"] = "off"
     serve_public_url: str | None = None
     serve_token_seconds: int = 3_600
     serve_client_hosts: tuple[str, ...] = ()
@@ -296,7 +300,13 @@ SETTINGS: tuple[Setting, ...] = (
             "The model to request from that API or, without `learn.url`, from Claude Code and Codex."),
     Setting("learn.key", "config", value_types.KEY, None, "The API key for `learn.url`.", secret=True),
     Setting("learn.timeout_seconds", "config", value_types.SECONDS, 600,
-            "How long `cortex learn` waits for one reply from a client or an API."),
+            "How long `cortex learn` and background learning wait for one reply."),
+    Setting("learn.pause_seconds", "config", value_types.SECONDS, 300,
+            "Background learning reads a user's messages once they have written nothing for this long."),
+    Setting("learn.daily_tokens", "config", value_types.DAILY_TOKENS, 1_000_000,
+            "The most that background learning sends to the model in a day, for all users and processes together."),
+    Setting("learn.prefixes", "config", value_types.USER_PREFIXES, ("users",),
+            "Background learning reads only the users with one of these values of `for_user`'s `prefix`."),
     Setting("vectors.sidecar_from", "config", value_types.SIDECAR_FROM, 500_000,
             "Build a separate vector index at this many vectors. It needs the `scale` extra. 0 never builds one."),
     Setting("search.fusion", "config", value_types.FUSION, "scores",
@@ -357,6 +367,8 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("serve.deadline_ms", "config", value_types.DEADLINE, 30_000, "The time limit for one request."),
     Setting("serve.activity", "config", value_types.SWITCH, "on",
             "Record for 30 days which facts the server sent to whom, for `cortex activity`."),
+    Setting("serve.learn", "config", value_types.SWITCH, "off",
+            "Learn from the messages of an application's users in the background, with the model at `learn.url`."),
     Setting("serve.public_url", "config", value_types.PUBLIC_URL, None,
             "The URL at which people reach the server. Setting it turns on OAuth."),
     Setting("serve.token_seconds", "config", value_types.TOKEN_SECONDS, 3_600,

@@ -140,6 +140,11 @@ class ProviderError(Unavailable):
         """Whether the texts in the request are at fault, so that a part of them may be accepted."""
         return self.cause in {"content_refused", "too_large"}
 
+    @property
+    def may_be_billed(self) -> bool:
+        """Whether a model may have read the request."""
+        return self.is_refusal or self.cause in {"timeout", "bad_response"}
+
 
 class ProviderLabel(NamedTuple):
     """A provider's name in errors, and the caller's hints. The hint for `unknown` serves causes that have none."""

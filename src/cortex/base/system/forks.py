@@ -127,6 +127,12 @@ def call_in_child(reset: Callable[[], object]) -> None:
         os.register_at_fork(after_in_child=reset)
 
 
+def call_in_parent(notify: Callable[[], object]) -> None:
+    """Call `notify` in the parent after every fork."""
+    if sys.platform != "win32":
+        os.register_at_fork(after_in_parent=notify)
+
+
 def make_lock() -> threading.Lock:
     """Return a lock for a module's state. It is free in a child, which lacks the thread that may have held it."""
     lock = threading.Lock()

@@ -41,6 +41,7 @@ def render_status(result: Status, screen: Screen, sharing: Iterable[tuple[str, s
         "subscriptions",
         "subscribers",
         "postgres",
+        "message_learning",
         *_PRIVATE,
         *_LEADING,
     ]
@@ -110,6 +111,8 @@ def _list_summary_rows(result: Status, screen: Screen, label: str) -> Iterator[t
         yield "subscription", one_line(f"{state.name}: {state.describe(screen.now)}")
     for subscriber in result.subscribers:
         yield "subscriber", one_line(f"{subscriber.describe()} keeps a copy of {subscriber.project}")
+    if result.message_learning is not None:
+        yield "users' messages", one_line(result.message_learning.describe())
     if result.learning is not None:
         yield from _list_learning_rows(result.learning, screen)
 

@@ -156,7 +156,7 @@ class _ConsentedModel:
         try:
             return await self.model.ask(prompt)
         except ProviderError as error:
-            if not error.is_refusal and error.cause not in {"timeout", "bad_response"}:  # no model read the request
+            if not error.may_be_billed:
                 daily.add_usage(self.home, current.id, -tokens)
             raise
 

@@ -1,10 +1,11 @@
-"""The state of `cortex learn` in one project, for `status` and `doctor`."""
+"""The state of `cortex learn` in one project, and of learning from users' messages, for `status` and `doctor`."""
 
 import os
 from pathlib import Path
 from typing import Literal
 
 from cortex.base import times
+from cortex.base.plurals import format_count
 from cortex.base.result import Result
 from cortex.base.system import file_lock
 from cortex.db.connect import Tx
@@ -14,6 +15,7 @@ from cortex.memory.state_records import LEARN_RUNS, USER_REPEATS, LearnRun
 from cortex.settings import Settings
 
 _LEFT_OUT_SECONDS = 30 * 86_400
+_BACKLOG_SECONDS_MAX = 86_400
 _INTERRUPTED = "the run was stopped before it finished; `cortex learn` continues it"
 
 LearnRunState = Literal["running", "finished", "incomplete", "failed", "interrupted", "undone"]
@@ -61,6 +63,38 @@ class LearningStatus(Result, frozen=True, kw_only=True):
     repeats: int
     repeats_after_shown: int
     left_out: list[str] = []
+
+
+class MessageLearning(Result, frozen=True):
+    """The state of background learning from the messages of an application's users.
+
+    `users_waiting` may have unread messages, and the last turn failed for `users_failing` of them. `day` is the last
+    day, in UTC, on which a process looked for work. The later fields describe that day.
+    """
+
+    users_waiting: int
+    users_failing: int
+    waiting_since: str | None
+    day: str
+    tokens: int
+    daily_tokens: int
+    problems: int
+    last_problem: str | None
+
+    def describe(self) -> str:
+        backlog = f"{format_count(self.users_waiting, 'user')} waiting, {self.users_failing:,} failing"
+        problems = (
+            f"; {format_count(self.problems, 'problem')}, the last in {self.last_problem}" if self.problems else ""
+        )
+        return f"{backlog}; {self.tokens:,} of {self.daily_tokens:,} tokens on {self.day}{problems}"
+
+    def advise(self, now: str) -> str:
+        """Say what to do about failures or an old backlog, if there are any."""
+        if self.users_failing:
+            return "fix the cause, which the log also names; each user is tried again within an hour"
+        if self.waiting_since and self.waiting_since < times.add_seconds(now, seconds=-_BACKLOG_SECONDS_MAX):
+            return "users have waited for over a day: check that a process is learning, or raise learn.daily_tokens"
+        return ""
 
 
 def read_learning_status(tx: Tx, settings: Settings, project: str) -> LearningStatus | None:

@@ -16,10 +16,10 @@ from cortex.memory.learned.messages import select_records
 from cortex.memory.model import ForgetReceipt
 from cortex.ops.context import Context
 from cortex.ops.erasure import places, plan, report, scrub
-from cortex.ops.erasure.commands import FollowingStopped
+from cortex.ops.erasure.commands import FollowingStopped, erase_batches
 from cortex.ops.erasure.requests import DeleteProject, ErasureRequest, ForgetFacts, ForgetTagged, ForgottenFacts
 from cortex.ops.erasure.stores import Stores, open_stores
-from cortex.ops.facts.selection import SELECTOR_OPTIONS, bulk_removal
+from cortex.ops.facts.selection import SELECTOR_OPTIONS, bulk_removal, select_ids
 from cortex.ops.facts.write import ForgetFact
 from cortex.ops.operation import Access, Cli, Serving, Steps, Tool, operation
 from cortex.settings.project_detection import check_name
@@ -138,6 +138,9 @@ async def erase_for_user(ctx: Context, request: ForgetFacts, more_ids: Sequence[
     records = await ctx.database.read(partial(select_records, fact_ids=selected))
     await places.apply(erasure)
     if not erasure.stores.is_postgres:
+        if request.whole_project:  # `learn` may have stored a reply since the plan, whose facts are erased already
+            late = await ctx.database.read(partial(select_records, fact_ids=await select_ids(ctx, request)))
+            await erase_batches(ctx, sorted(late))
         await _sweep_user(ctx, request, erasure)
     for peer, result in rounds.items():
         if isinstance(result, CortexError):

@@ -20,7 +20,7 @@ from cortex.ledger.node_key import NodeKey
 from cortex.memory import counts, lookup
 from cortex.memory.background import backlog
 from cortex.memory.changes import derived_data
-from cortex.memory.learned.status import LearningStatus
+from cortex.memory.learned.status import LearningStatus, MessageLearning
 from cortex.memory.model import CurrentFacts, Unscrubbed
 from cortex.memory.subscriptions.readers import Subscriber, list_subscribers
 from cortex.memory.time_view import compute_effective_now
@@ -176,6 +176,7 @@ class Status(Result, frozen=True, kw_only=True):
     private_facts: int | None = None
     current_private_facts: int | None = None
     learning: Annotated[LearningStatus | None, Meta(description="Shown only to the local owner.")] = None
+    message_learning: MessageLearning | None = None
     clients: list[ClientActivity] = []
     last_activity_at: Annotated[str | None, Meta(description="The last change, or the last use by a client.")] = None
     review_waiting: Annotated[int, Meta(description="Items awaiting review in the current project.")] = 0
@@ -208,10 +209,13 @@ async def status(ctx: Context, request: ReadStatus) -> Status:
     Also shows the size of the database and the state of the ledger. The counts cover all projects of one database. The
     command also says where the current project's facts go, and lists your connections.
     """
+    from cortex.memory.learned.queue import open_queue  # imported late for fast start-up
+
     figures = await read_figures(ctx)
+    learning = await open_queue(ctx.database, ctx.settings).read_status()
     # A damaged timestamp must not break this command. `doctor` and `ledger verify` report it.
     waiting, pending = await count_waiting(ctx) if times.is_stored(figures.last_entry_at or "") else (0, 0)
-    return structs.replace(figures, review_waiting=waiting, review_pending=pending)
+    return structs.replace(figures, review_waiting=waiting, review_pending=pending, message_learning=learning)
 
 
 async def read_figures(ctx: Context) -> Status:

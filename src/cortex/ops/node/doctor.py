@@ -25,6 +25,7 @@ from cortex.ledger.checkpoint import parse_vkey
 from cortex.ledger.exchange import heads
 from cortex.memory import erasure
 from cortex.memory.background import backlog
+from cortex.memory.learned.queue import LearningQueue, open_queue
 from cortex.ops.agents import signing
 from cortex.ops.cluster.status import read_status
 from cortex.ops.context import Context
@@ -125,6 +126,7 @@ async def doctor(ctx: Context, request: Diagnose) -> Diagnosis:
             checks.append(Check(name="sign-in", ok=True, found=offline[0], hint=offline[1], warning=True))
         subscriptions = await ctx.database.read(lambda tx: list_states(tx, ctx.settings))
         checks += [_check_subscription(state, ctx.now()) for state in subscriptions]
+        checks += await check_learning(open_queue(ctx.database, ctx.settings))
     if stat_or_none(ctx.settings.hub_file) is not None:
         finding, hint = await diagnose_hub(ctx)
         checks.append(Check(name="hub", ok=not hint, found=finding, hint=hint))
@@ -144,6 +146,15 @@ def _report_ok(name: str, finding: str) -> Check:
 
 def _report_problem(name: str, finding: str, hint: str) -> Check:
     return Check(name=name, ok=False, found=finding, hint=hint)
+
+
+async def check_learning(queue: LearningQueue) -> list[Check]:
+    """Check background learning, if it is in use. A backlog alone is only a warning."""
+    if (status := await queue.read_status()) is None:
+        return []
+    hint = status.advise(times.now())
+    ok = not status.users_failing
+    return [Check(name="users' messages", ok=ok, found=status.describe(), hint=hint, warning=ok and bool(hint))]
 
 
 def _check_subscription(state: SubscriptionState, now: str) -> Check:

@@ -1,0 +1,132 @@
+"""The users who wait for a model to read their messages, and the tokens that it may read in a day.
+
+The same SQL runs on SQLite and PostgreSQL. Each statement is atomic and names one row, so none needs a transaction.
+"""
+
+import secrets
+from collections.abc import Awaitable, Callable
+from typing import Any, NamedTuple, TypeAlias
+
+from cortex.base import times
+from cortex.db.database import Database
+from cortex.memory.learned.status import MessageLearning
+from cortex.settings import Settings
+
+# Another process takes over a user this long after the last renewal of the lease.
+LEASE_SECONDS = 30
+# A user who never pauses gets a turn after this many times the length of a pause.
+PAUSES_MAX = 12
+# Hardly any request is smaller.
+_REQUEST_TOKENS_MIN = 1_000
+_DAY_SECONDS = 86_400
+_STATUS_DAYS = 7
+
+Rows: TypeAlias = list[tuple[Any, ...]]
+# Runs a statement with `:name` parameters, in which `@` stands for the schema.
+RunSql: TypeAlias = Callable[[str, dict[str, Any]], Awaitable[Rows]]
+
+_BEGIN_DAY = """
+INSERT INTO @learn_day (day, daily_tokens) VALUES (:day, :limit)
+ON CONFLICT (day) DO UPDATE SET daily_tokens = :limit RETURNING tokens, daily_tokens"""
+# Nobody may spend more than is left for the others, and those who have not written lately leave half of the limit.
+_FIND_DUE = """
+SELECT project FROM @learn_user WHERE {waiting} AND turn_at <= :now AND sent_on >= :oldest_day
+AND (message_at <= :paused_at OR queued_at <= :overdue_at) AND (day <> :day OR tokens < :left)
+ORDER BY sent_on DESC, turn_at LIMIT 1"""
+_CLAIM = """
+UPDATE @learn_user SET holder = :holder, turn_at = :until, tokens = CASE WHEN day = :day THEN tokens ELSE 0 END,
+day = :day WHERE project = :project AND turn_at <= :now RETURNING messages, failures"""
+_RENEW = "UPDATE @learn_user SET turn_at = :until WHERE project = :project AND holder = :holder RETURNING 1"
+_RELEASE = """
+UPDATE @learn_user SET holder = NULL, turn_at = :until, failures = :failures, tokens = tokens + :tokens,
+queued_at = CASE WHEN :has_unread THEN queued_at WHEN messages <> :messages THEN message_at END
+WHERE project = :project AND holder = :holder RETURNING 1"""
+_CHARGE = "UPDATE @learn_day SET tokens = tokens + :tokens WHERE day = :day AND tokens + :tokens <= :limit RETURNING 1"
+_REPORT = "UPDATE @learn_day SET problems = problems + :count, last_problem = :problem WHERE day = :day RETURNING 1"
+_READ_DAY = """
+SELECT day, tokens, daily_tokens, problems, last_problem FROM @learn_day WHERE day >= :day ORDER BY day DESC LIMIT 1"""
+_COUNT_WAITING = "SELECT count(*), count(nullif(failures, 0)), min(queued_at) FROM @learn_user WHERE {waiting}"
+
+
+class LearningTurn(NamedTuple):
+    """One process's lease on a user. `messages` is the user's counter at its start."""
+
+    project: str
+    holder: str
+    day: str
+    messages: int
+    failures: int
+
+
+class LearningQueue:
+    """The waiting users of the applications in `learn.prefixes`."""
+
+    def __init__(self, run: RunSql, settings: Settings) -> None:
+        self._run = run
+        self._settings = settings
+        self._limit = settings.learn_daily_tokens
+        # A prefix has no quotes, and 36 characters follow it.
+        prefixes = "', '".join(settings.learn_prefixes)
+        self._waiting = f"queued_at IS NOT NULL AND substr(project, 1, length(project) - 36) IN ('{prefixes}')"
+
+    async def claim_turn(self) -> LearningTurn | None:
+        """Lease the next user who is due. Those who wrote last come first, and take turns."""
+        now = times.now()
+        pause = self._settings.learn_pause_seconds
+        left = await self._count_tokens_left(now[:10])
+        due = {
+            "now": now,
+            "day": now[:10],
+            "left": left,
+            "oldest_day": "" if left > self._limit // 2 else times.add_seconds(now, seconds=-_DAY_SECONDS)[:10],
+            "paused_at": times.add_seconds(now, seconds=-pause),
+            "overdue_at": times.add_seconds(now, seconds=-pause * PAUSES_MAX),
+        }
+        while left >= _REQUEST_TOKENS_MIN and (users := await self._run(_FIND_DUE.format(waiting=self._waiting), due)):
+            lease = {"project": users[0][0], "holder": secrets.token_hex(8), "day": now[:10]}
+            for messages, failures in await self._run(_CLAIM, lease | {"now": now, "until": _from_now(LEASE_SECONDS)}):
+                return LearningTurn(**lease, messages=messages, failures=failures)
+        return None
+
+    async def renew_lease(self, turn: LearningTurn) -> None:
+        await self._run(_RENEW, turn._asdict() | {"until": _from_now(LEASE_SECONDS)})
+
+    async def end_turn(self, turn: LearningTurn, *, tokens: int, has_unread: bool, rest_seconds: float) -> None:
+        """Release the user, who stays in the queue if they have unread messages or have written during the turn."""
+        ending = {"tokens": tokens, "has_unread": has_unread, "until": _from_now(rest_seconds)}
+        await self._run(_RELEASE, turn._asdict() | ending)
+
+    async def charge(self, turn: LearningTurn, tokens: int) -> bool:
+        """Add to the day's tokens, unless that would exceed the limit. A negative number is a refund."""
+        return bool(await self._run(_CHARGE, {"day": turn.day, "tokens": tokens, "limit": self._limit}))
+
+    async def record_problems(self, turn: LearningTurn, problems: list[str]) -> None:
+        last = f"{turn.project}: {problems[-1]}"
+        await self._run(_REPORT, {"day": turn.day, "count": len(problems), "problem": last})
+
+    async def read_status(self) -> MessageLearning | None:
+        """Return the backlog and the failures, or None if no process has learned in the background lately."""
+        for day in await self._run(_READ_DAY, {"day": _from_now(-_STATUS_DAYS * _DAY_SECONDS)[:10]}):
+            (waiting,) = await self._run(_COUNT_WAITING.format(waiting=self._waiting), {})
+            return MessageLearning(*waiting, *day)
+        return None
+
+    async def _count_tokens_left(self, day: str) -> int:
+        rows = await self._run("SELECT tokens, daily_tokens FROM @learn_day WHERE day = :day", {"day": day})
+        if not rows or rows[0][1] != self._limit:
+            rows = await self._run(_BEGIN_DAY, {"day": day, "limit": self._limit})
+        return self._limit - int(rows[0][0])
+
+
+def open_queue(database: Database, settings: Settings) -> LearningQueue:
+    """Return the queue of an SQLite database."""
+
+    async def run(statement: str, values: dict[str, Any]) -> Rows:
+        access = database.write if "RETURNING" in statement else database.read
+        return await access(lambda tx: tx.execute(statement.replace("@", ""), values).fetchall())
+
+    return LearningQueue(run, settings)
+
+
+def _from_now(seconds: float) -> str:
+    return times.add_seconds(times.now(), seconds=seconds)

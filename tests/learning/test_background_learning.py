@@ -1,0 +1,343 @@
+"""The turns, limits and status of background learning. The tests take its turns one by one, and set its clock."""
+
+import asyncio
+import os
+import subprocess
+import sys
+import time
+from functools import partial
+
+import pytest
+from learning_hosts import STORES, create_database, list_items, list_learned_items, open_host, read_items
+from mock_model import RawResponse, serve_replies
+from msgspec import structs
+
+import cortex
+import forked
+from cortex.base import times, token_count
+from cortex.client import background_learning
+from cortex.learning import background
+from cortex.memory.learned import queue
+from cortex.ops.erasure import commands
+from earlier_releases import use_release
+from postgres_servers import SIGNING_KEY, wait_until
+from user_stores import list_stored
+
+PAUSE = 300
+HOUR = 3_600
+DAY = 86_400
+
+
+class Chat:
+    """A database, a model that records its prompts, and a clock that starts at the next midnight."""
+
+    def __init__(self, memory, settings):
+        self.memory = memory
+        self.prompts = []
+        self.reply = read_items
+        self.settings = settings
+        self._offset_seconds = DAY - int(time.time()) % DAY
+
+    def time_ns(self):
+        return time.time_ns() + self._offset_seconds * 10**9
+
+    def say(self, user, *items, **fields):
+        self.memory.for_user(user).add([{"role": "user", "content": f"I own {item}", **fields} for item in items])
+
+    def wait(self, seconds):
+        self._offset_seconds += seconds
+
+    def learn(self, after=PAUSE + 1, model=None, **settings):
+        """Let time pass, take every turn that is due, and return the items in each prompt."""
+        self.wait(after)
+        first = len(self.prompts)
+        settings = structs.replace(self.settings, **settings)
+        site = asyncio.run(background_learning._find_site(self.memory._lifetime.app))
+        site = site._replace(queue=queue.LearningQueue(site.queue._run, settings))
+        model = model or background_learning.choose_model(settings, self._ask)
+        learner = background.BackgroundLearner(partial(asyncio.sleep, 0, site), model, settings)
+        while asyncio.run(learner._learn_next()) is not None:
+            pass
+        return [list_items(prompt) for prompt in self.prompts[first:]]
+
+    def list_learned(self, user):
+        return list_learned_items(self.memory.for_user(user))
+
+    def read_status(self):
+        return self.memory.status().message_learning
+
+    def find_check(self):
+        (check,) = [check for check in self.memory.doctor().checks if check.name == "users' messages"]
+        return check
+
+    def _ask(self, prompt):
+        self.prompts.append(prompt)
+        return self.reply(prompt)
+
+
+@pytest.fixture(params=STORES)
+def database(request, tmp_path):
+    return create_database(request, request.param, tmp_path)
+
+
+@pytest.fixture
+def open_chat(tmp_path, monkeypatch):
+    def open_chat(memory):
+        chat = Chat(memory, cortex.settings.load(flags={"home": tmp_path}))
+        monkeypatch.setattr(times, "time", chat)
+        return chat
+
+    return open_chat
+
+
+@pytest.fixture
+def chat(database, tmp_path, open_chat):
+    with open_host(database, tmp_path) as memory:
+        yield open_chat(memory)
+
+
+def fail_for(item):
+    return lambda prompt: 1 / 0 if item in list_items(prompt) else read_items(prompt)
+
+
+def test_learning_waits_for_a_pause(chat):
+    chat.say("ana", "kite")
+    assert chat.learn(after=PAUSE - 60) == []
+    chat.say("ana", "canoe")
+    assert chat.learn(after=PAUSE - 60) == []
+
+    assert chat.learn(after=61) == [["kite", "canoe"]]
+    assert chat.list_learned("ana") == ["canoe", "kite"]
+    assert chat.learn(after=DAY) == []
+    assert chat.read_status().users_waiting == 0
+
+
+def test_a_user_who_never_pauses_is_read_once_an_hour(chat):
+    requests = 0
+    for number in range(20):
+        chat.say("ana", f"kite{number}")
+        requests += len(chat.learn(after=PAUSE - 60))
+
+    assert requests == 1
+
+
+def test_a_message_that_arrives_during_a_turn_is_read_after_its_pause(chat):
+    chat.say("ana", "kite")
+    chat.reply = lambda prompt: chat.say("ana", "canoe") or read_items(prompt)
+    assert chat.learn() == [["kite"]]
+
+    chat.reply = read_items
+
+    assert chat.learn() == [["canoe"]]
+
+
+def test_an_edited_message_is_read_again(chat):
+    chat.say("ana", "kite")
+    chat.learn()
+    ana = chat.memory.for_user("ana")
+
+    ana.revise(ana.list_messages().messages[0].id, content="I own canoe")
+
+    assert chat.learn() == [["canoe"]]
+
+
+def test_only_unread_messages_of_the_chosen_prefixes_are_sent(chat):
+    chat.say("ana", "kite")
+    chat.memory.for_user("ana").learn(read_items)
+    chat.memory.for_user("ben").store("Likes tea")
+    chat.memory.for_user("cem").add({"role": "assistant", "content": "Hello"})
+    chat.memory.for_user("dora", "users/shop").add("I own canoe")
+
+    assert chat.learn() == []
+    assert chat.read_status().users_waiting == 0
+    assert chat.learn(learn_prefixes=("users", "users/shop")) == [["canoe"]]
+
+
+def test_a_leased_user_is_left_alone_until_the_lease_ends(chat):
+    chat.say("ana", "kite")
+    chat.wait(PAUSE + 1)
+    other = asyncio.run(background_learning._find_site(chat.memory._lifetime.app)).queue
+    turn = asyncio.run(other.claim_turn())
+    chat.wait(queue.LEASE_SECONDS * 2 // 3)
+    asyncio.run(other.renew_lease(turn))
+
+    assert chat.learn(after=queue.LEASE_SECONDS // 2) == []
+    assert chat.learn(after=queue.LEASE_SECONDS) == [["kite"]]
+
+
+def test_a_failing_user_is_reported_and_tried_later(chat):
+    chat.say("ana", "kite")
+    chat.say("ben", "canoe")
+    chat.reply = fail_for("kite")
+
+    assert sorted(chat.learn()) == [["canoe"], ["kite"]]
+    assert chat.learn(after=background.POLL_SECONDS) == [["kite"]]
+    assert chat.learn(after=background.POLL_SECONDS) == []
+    status = chat.read_status()
+    assert (status.users_waiting, status.users_failing, status.problems) == (1, 1, 2)
+    assert status.last_problem.startswith(f"{chat.memory.for_user('ana').project}: the model function raised Zero")
+    assert not chat.find_check().ok
+
+    chat.reply = read_items
+    assert chat.learn(after=HOUR) == [["kite"]]
+    assert chat.find_check().ok
+
+
+def test_a_message_with_only_unusable_replies_is_set_aside_in_the_end(chat):
+    chat.say("ana", "kite", "riddle")
+    chat.reply = lambda prompt: "Pardon?" if "riddle" in prompt else read_items(prompt)
+    chat.learn()
+    assert chat.list_learned("ana") == ["kite"]
+    assert chat.read_status().users_failing == 1
+
+    for _ in range(background.FAILURES_BEFORE_SETTING_ASIDE):
+        chat.learn(after=HOUR)
+
+    assert chat.read_status().users_waiting == 0
+    assert "set aside message" in chat.read_status().last_problem
+
+
+def test_a_function_that_hangs_is_given_up(chat):
+    async def hang(_):
+        await asyncio.Event().wait()
+
+    chat.say("ana", "kite")
+    chat.reply = hang
+
+    chat.learn(learn_timeout_seconds=0.01)
+
+    assert "did not reply within" in chat.read_status().last_problem
+
+
+def test_a_huge_user_takes_turns_and_leaves_tokens_for_the_others(chat):
+    chat.say("huge", *(f"kite{number}" for number in range(400)))
+    chat.say("ana", "canoe")
+    chat.reply = lambda _: '{"facts": []}'
+
+    first = chat.learn(learn_daily_tokens=6_000)
+    chat.say("ben", "drum")
+
+    assert ["canoe"] in first[:2]
+    assert 2 < len(first) < 9
+    assert chat.learn(learn_daily_tokens=6_000) == [["drum"]]
+    assert sum(map(len, [*first, *chat.learn(after=DAY)])) == 401
+
+
+def test_an_old_history_comes_last_and_leaves_half_of_the_limit(chat):
+    for number in range(10):
+        chat.say(f"former{number}", "kite", created_at="2020-01-01")
+    chat.say("ana", "canoe")
+
+    assert chat.learn(learn_daily_tokens=5_000)[0] == ["canoe"]
+    assert 2_500 <= chat.read_status().tokens < 3_500
+    chat.say("ben", "drum")
+    assert chat.learn(learn_daily_tokens=5_000) == [["drum"]]
+
+    chat.wait(DAY)
+    assert chat.find_check().warning
+    chat.learn()
+    assert not chat.find_check().warning
+
+
+def test_the_daily_limit_is_never_exceeded(chat):
+    for number in range(4):
+        chat.say(f"user{number}", "kite " + "and a long tail " * 500)
+
+    assert chat.learn(learn_daily_tokens=2_000) == []
+    assert "raise learn.daily_tokens" in chat.read_status().last_problem
+    assert 0 < len(chat.learn(learn_daily_tokens=8_000)) < 4
+    assert chat.read_status().tokens == sum(map(token_count.count, chat.prompts)) <= 8_000
+    chat.learn(after=DAY, learn_daily_tokens=8_000)
+    assert len(chat.prompts) == 4
+
+
+def test_an_outage_is_not_charged(chat):
+    chat.say("ana", "kite")
+    with serve_replies(RawResponse(503)) as mock:
+        settings = structs.replace(chat.settings, learn_url=mock.url, learn_model="mock")
+        chat.learn(model=background_learning.choose_model(settings, None))
+
+    assert chat.read_status().users_failing == 1
+    assert chat.read_status().tokens == 0
+
+
+def test_a_reply_that_is_stored_during_an_erasure_is_erased_too(tmp_path, monkeypatch):
+    prepare = commands.prepare
+
+    async def learn_first(ctx, fact_ids):
+        monkeypatch.setattr(commands, "prepare", prepare)
+        await asyncio.to_thread(ana.learn, read_items)
+        await prepare(ctx, fact_ids)
+
+    with open_host(str(tmp_path / "chat.db"), tmp_path) as memory:
+        ana = memory.for_user("ana")
+        ana.add("I own kite")
+        monkeypatch.setattr(commands, "prepare", learn_first)
+
+        ana.erase()
+
+        assert list_stored(memory, ana) == []
+
+
+def test_the_last_releases_messages_are_read(database, tmp_path, open_chat):
+    program = (
+        "import cortex; memory = cortex.open(); memory.for_user('ana').add('I own kite');"
+        " memory.for_user('ben').add('I own canoe'); memory.for_user('ben').learn(lambda _: '{\"facts\": []}')"
+    )
+    variables = {"CORTEX_DB": database, "CORTEX_SIGNING_KEY": SIGNING_KEY, "CORTEX_EMBEDDER_KIND": "none"}
+    variables |= use_release("2f9b56ae") | {"CORTEX_HOME": str(tmp_path)}
+    subprocess.run([sys.executable, "-c", program], env=os.environ | variables, check=True)
+
+    with open_host(database, tmp_path) as memory:
+        chat = open_chat(memory)
+        assert chat.read_status() is None
+        assert chat.learn() == [["kite"]]
+        assert chat.read_status().users_waiting == 0
+
+
+def test_a_restore_reads_the_backups_messages_again_and_refunds_nothing(tmp_path, open_chat):
+    database = str(tmp_path / "chat.db")
+    with open_host(database, tmp_path) as memory:
+        memory.for_user("ana").add("I own kite")
+        memory.backup(str(tmp_path / "backup.db"))
+        chat = open_chat(memory)
+        chat.wait(-chat._offset_seconds)
+        chat.learn(after=2, learn_pause_seconds=1)
+        spent = chat.read_status().tokens
+
+    forked.run([sys.executable, "-m", "cortex", "--db", database, "restore", tmp_path / "backup.db"], check=True)
+
+    with open_host(database, tmp_path) as chat.memory:
+        assert chat.read_status().tokens == spent > 0
+        assert chat.learn() == [["kite"]]
+
+
+def test_an_async_program_learns_with_an_async_function(database, tmp_path):
+    async def ask(prompt):
+        return read_items(prompt)
+
+    async def serve(reader):
+        options = {"home": tmp_path, "embedder_kind": "none", "signing_key": SIGNING_KEY, "learn_pause_seconds": 1}
+        async with cortex.Cortex(database, learn=ask, **options) as memory:
+            await memory.for_user("ana").add("I own kite")
+            await asyncio.to_thread(wait_until, lambda: list_learned_items(reader.for_user("ana")))
+
+    with open_host(database, tmp_path) as reader:
+        asyncio.run(serve(reader))
+        assert list_learned_items(reader.for_user("ana")) == ["kite"]
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ({"learn": True}, "no model is configured"),
+        ({"learn": "on"}, "not a function"),
+        ({"learn": read_items, "learn_prefixes": "it's"}, "prefixes such as users"),
+        ({"learn": read_items, "url": "http://127.0.0.1:1"}, "set serve.learn on the server"),
+    ],
+)
+def test_opening_fails_if_learning_cannot_work(tmp_path, options, message):
+    with pytest.raises(cortex.Invalid) as caught:
+        cortex.open(home=tmp_path, **options)
+
+    assert message in str(caught.value)
