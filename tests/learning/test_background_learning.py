@@ -131,6 +131,15 @@ def test_a_message_that_arrives_during_a_turn_is_read_after_its_pause(chat):
     assert chat.learn() == [["canoe"]]
 
 
+def test_an_erasure_during_a_turn_is_no_failure(chat):
+    chat.say("ana", "kite")
+    chat.reply = lambda prompt: chat.memory.for_user("ana").erase() and read_items(prompt)
+
+    assert chat.learn() == [["kite"]]
+    assert list_stored(chat.memory, chat.memory.for_user("ana")) == []
+    assert chat.read_status().users_waiting == chat.read_status().problems == 0
+
+
 def test_an_edited_message_is_read_again(chat):
     chat.say("ana", "kite")
     chat.learn()

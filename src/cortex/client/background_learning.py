@@ -51,16 +51,13 @@ class ProgramLearner:
     leaves the learning to its children until it adds one. The children of any other process do not learn.
     """
 
-    def __init__(
-        self, open_memory: Callable[[], Any], settings: Settings, function: Callable[[str], Any] | None
-    ) -> None:
+    def __init__(self, open_memory: Callable[[], Any], settings: Settings, model: LanguageModel) -> None:
         self._has_handed_over = False
         self._open_memory = open_memory
         self._settings = settings
-        self._function = function
         self._is_in_use = False
-        self._model = choose_model(settings, function)
-        self.recipient = self._model.recipient
+        self._model = model
+        self.recipient = model.recipient
         self._thread = LoopThread("cortex-learning", partial(asyncio.sleep, 0), lambda: Invalid("the memory is closed"))
         self._thread.submit(self._run())
 
@@ -72,7 +69,7 @@ class ProgramLearner:
         self._has_handed_over = not self._is_in_use
 
     def enter_child(self) -> "ProgramLearner | None":
-        return None if self._is_in_use else ProgramLearner(self._open_memory, self._settings, self._function)
+        return None if self._is_in_use else ProgramLearner(self._open_memory, self._settings, self._model)
 
     def close(self) -> None:
         self._thread.close()

@@ -179,10 +179,10 @@ class MemoryLifetime:
         return structs.replace(settings, follows_connections="db" not in self._flags)
 
     def _start_learning(self, settings: Settings) -> None:
-        from cortex.client.background_learning import ProgramLearner  # slow to import
+        from cortex.client.background_learning import ProgramLearner, choose_model  # slow to import
 
-        if self.learner is None:
-            self.learner = ProgramLearner(self.open, settings, None if self._learn is True else self._learn)
+        model = choose_model(settings, None if isinstance(self._learn, bool) else self._learn)
+        self.learner = self.learner or ProgramLearner(self.open, settings, model)
 
     def _open_backend(self, settings: Settings) -> "OpenMemory":
         if settings.postgres_url is not None:

@@ -17,7 +17,7 @@ from cortex.memory.state_records import RefusalProgress
 from cortex.ops.facts.learned_messages import LEARN_MESSAGES_MAX
 from cortex.ops.users.requests import ApplyLearningReply, BuildLearningPrompt, LearningOutcome, LearningPrompt
 
-# One call of `learn` asks the model at most this often, unless requests are refused.
+# One call of `learn` asks the model at most this often, unless requests are refused or out of date.
 LEARN_REQUESTS_MAX = 20
 # With the parts of refused requests, it stops after this many, once it has read or set aside a message.
 LEARN_PARTS_MAX = 100
@@ -35,12 +35,10 @@ async def learn_from_messages(
     work = _MessageWork(call, user, model, report)
     search = RefusalSearch(work.ask, work.withhold_fact, RefusalProgress(), report.problems, work.skip, sets_aside)
     conflicts = 0
-    for _ in range(batches):
-        batch = await work.begin_batch()
-        if not batch:
-            return report
+    while batches and (batch := await work.begin_batch()):
         try:
             await search.send_all(work, batch)
+            batches -= 1
         except CortexError as error:
             conflicts += 1
             if conflicts == _CONFLICTS_MAX or not isinstance(error, RevisionConflict | NotFound):

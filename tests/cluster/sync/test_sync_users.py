@@ -25,6 +25,7 @@ from cortex.memory.state_records import HubInfo
 from cortex.ops.sync import exchange
 from cortex.ops.sync.answer import answer_message
 from cortex.requests import Backup, ExpireMessages, ForgetMessages, UnretractFact
+from postgres_servers import wait_until
 
 HOME_FACTS = ["The user knows Vienna well.", "The user lives in Vienna."]
 
@@ -507,3 +508,35 @@ def test_a_restored_member_keeps_the_facts_that_arrive_again(
         send_logs(hub, second)
 
     assert list_learned(open_view(second)) == HOME_FACTS
+
+
+def test_only_the_hub_learns_in_the_background(hub: Site, laptop: Site, open_view: OpenView) -> None:
+    def model(_: str) -> str:
+        return json.dumps({"facts": [{"text": HOME_FACTS[1], "turn": "U1", "quote": "Vienna"}]})
+
+    options = {"embedder_kind": "none", "learn": model, "learn_pause_seconds": 1}
+    with pytest.raises(cortex.Invalid, match="on a device"):
+        cortex.open(laptop.db, home=laptop.folder, **options)
+    open_view(laptop).add("I live in Vienna")
+    laptop.sync()
+
+    with cortex.open(hub.db, home=hub.folder, **options) as memory:
+        wait_until(lambda: memory.for_user("ana").list_facts(tags=["learned"]))
+
+
+def test_a_repeated_fact_outlives_its_first_thread_on_both_machines(
+    sites: Sites, hub: Site, open_view: OpenView
+) -> None:
+    facts = [{"text": HOME_FACTS[1], "turn": turn, "quote": "Vienna"} for turn in ("U1", "U2")]
+    device = sites("desk").join(hub, scopes=["admin"])
+    views = [open_view(hub), open_view(device)]
+    for thread in ("first", "second"):
+        views[0].add("I live in Vienna", thread=thread)
+    views[0].learn(lambda _: json.dumps({"facts": facts}))
+
+    views[1].erase(thread="first")
+    device.sync()
+
+    for view in views:
+        assert [fact.content for fact in view.list_facts(tags=["learned"], every=True)] == [HOME_FACTS[1]]
+        assert len(view.list_facts(tags=["learned"])) == 1

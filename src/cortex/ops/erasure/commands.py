@@ -137,7 +137,7 @@ async def prepare(ctx: Context, fact_ids: Sequence[str]) -> None:
     await drop_vote_reasons(ctx, fact_ids)
     if await ctx.database.read(partial(list_needed_spares, fact_ids=fact_ids, leaving=fact_ids)):
         await ctx.journal.commit(SparesOpened(actor=ctx.caller.actor, at=ctx.now(), fact_ids=tuple(fact_ids)))
-    if learned := await ctx.database.read(partial(map_learned, fact_ids=fact_ids)):
+    if learned := set(fact_ids).intersection(await ctx.database.read(partial(map_learned, fact_ids=fact_ids))):
         await ctx.database.write(partial(forgotten_lines.flag_erased_with_message, fact_ids=learned))
     hash_lines = partial(forgotten_lines.hash_forgotten, key=ctx.node_key, with_proposals=ctx.caller.is_person)
     for start in range(0, len(fact_ids), ERASE_BATCH_FACTS):

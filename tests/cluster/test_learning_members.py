@@ -1,0 +1,44 @@
+"""Background learning in a cluster of real processes."""
+
+import shutil
+import sys
+
+import pytest
+from tests.learning.learning_hosts import list_items, read_items
+from tests.learning.mock_model import serve_replies
+
+from cortex.bench.cluster.local_cluster import start_cluster
+from cortex.bench.cluster.local_node import wait_for
+from suites import needs
+
+pytestmark = needs("etcd", sys.platform == "linux" and shutil.which("etcd"))
+
+
+def add_and_wait(nodes, round_name):
+    """Add a message for another user on each node, and wait until all nodes have their facts."""
+    items = [f"{round_name}-{node.name}" for node in nodes]
+    for node, item in zip(nodes, items, strict=True):
+        node.call("POST", "/v1/users/add", {"user": node.name, "messages": [f"I own {item}"]})
+
+    def has_fact(node, item):
+        page = node.call("POST", "/v1/users/list", {"user": item.partition("-")[2], "tags": ["learned"]})
+        return any(item in fact["content"] for fact in page["facts"])
+
+    wait_for("the facts", lambda: all(has_fact(node, item) for node in nodes for item in items))
+    return items
+
+
+@pytest.mark.usefixtures("forked_nodes")
+def test_one_member_learns_and_another_takes_over(tmp_path):
+    with serve_replies(read_items) as model:
+
+        def turn_on(node):
+            node.environment = model.environ | {"CORTEX_SERVE_LEARN": "on", "CORTEX_LEARN_PAUSE_SECONDS": "1"}
+
+        with start_cluster(tmp_path, prepare=turn_on) as cluster:
+            items = add_and_wait(cluster.nodes, "first")
+            followers = cluster.list_followers()
+            cluster.wait_for_leader().kill()
+            items += add_and_wait(followers, "second")
+
+    assert sorted(item for prompt in model.prompts for item in list_items(prompt)) == items
