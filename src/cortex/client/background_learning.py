@@ -11,7 +11,7 @@ from cortex.app import App
 from cortex.base.system.loop_thread import LoopThread
 from cortex.errors import Invalid
 from cortex.learning.background import BackgroundLearner, LearningSite, choose_poll_seconds
-from cortex.learning.model import LanguageModel
+from cortex.learning.messages import Ask
 from cortex.learning.models.choosing import choose_application_model
 from cortex.memory.learned.queue import open_queue
 from cortex.ops.cluster.status import read_status
@@ -22,14 +22,14 @@ if TYPE_CHECKING:
     from cortex.postgres.store import PostgresStore
 
 
-def choose_model(settings: Settings, function: Callable[[str], Any] | None) -> LanguageModel:
+def choose_model(settings: Settings, function: Callable[[str], Any] | None) -> Ask:
     """Return the model. Raises Invalid if there is none, or if the messages are another machine's to learn from."""
     if settings.url is not None or settings.has_hub_file or settings.hub_url:
         raise Invalid(
             "cannot learn in the background on a server's client or on a device",
             "set serve.learn on the server or hub, or call `for_user(id).learn`",
         )
-    return choose_application_model(settings, function)
+    return choose_application_model(settings, function).ask
 
 
 @contextmanager
@@ -51,13 +51,12 @@ class ProgramLearner:
     leaves the learning to its children until it adds one. The children of any other process do not learn.
     """
 
-    def __init__(self, open_memory: Callable[[], Any], settings: Settings, model: LanguageModel) -> None:
+    def __init__(self, open_memory: Callable[[], Any], settings: Settings, model: Ask) -> None:
         self._has_handed_over = False
         self._open_memory = open_memory
         self._settings = settings
         self._is_in_use = False
         self._model = model
-        self.recipient = model.recipient
         self._thread = LoopThread("cortex-learning", partial(asyncio.sleep, 0), lambda: Invalid("the memory is closed"))
         self._thread.submit(self._run())
 
@@ -74,13 +73,13 @@ class ProgramLearner:
     def close(self) -> None:
         self._thread.close()
 
-    async def ask(self, prompt: str) -> str:
+    async def _ask(self, prompt: str) -> str:
         self.mark_in_use()
-        return await self._model.ask(prompt)
+        return await self._model(prompt)
 
     async def _run(self) -> None:
         await asyncio.sleep(choose_poll_seconds(self._settings))  # the process may be about to fork or exit
-        await BackgroundLearner(self._find_site, self, self._settings).run()
+        await BackgroundLearner(self._find_site, self._ask, self._settings).run()
 
     async def _find_site(self) -> LearningSite | None:
         if self._has_handed_over:

@@ -6,13 +6,12 @@ import logging
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 from cortex.base import metrics, token_count
 from cortex.base.providers.causes import ProviderError
 from cortex.errors import CortexError, Unavailable
-from cortex.learning.messages import learn_from_messages
-from cortex.learning.model import LanguageModel
+from cortex.learning.messages import Ask, learn_from_messages
 from cortex.learning.models.failures import make_timeout_error
 from cortex.memory.learned import queue as queues
 from cortex.memory.learned.queue import LearningQueue, LearningTurn
@@ -38,10 +37,6 @@ class LearningSite(NamedTuple):
     call_in: Callable[[str, Any], Awaitable[Any]]
 
 
-# Returns None while another process or machine is to learn instead.
-FindSite: TypeAlias = Callable[[], Awaitable[LearningSite | None]]
-
-
 def choose_poll_seconds(settings: Settings) -> float:
     return min(POLL_SECONDS, settings.learn_pause_seconds)
 
@@ -50,8 +45,9 @@ def choose_poll_seconds(settings: Settings) -> float:
 class BackgroundLearner:
     """The learning of one process. Cancelling it is as safe as killing the process: its leases expire."""
 
-    find_site: FindSite
-    model: LanguageModel
+    # Returns None while another process or machine is to learn instead.
+    find_site: Callable[[], Awaitable[LearningSite | None]]
+    ask: Ask
     settings: Settings
 
     async def run(self) -> None:
@@ -98,7 +94,7 @@ class BackgroundLearner:
         call = partial(site.call_in, turn.project)
         sets_aside = turn.failures >= FAILURES_BEFORE_SETTING_ASIDE
         try:
-            report = await learn_from_messages(call, turn.project, model, batches=1, sets_aside=sets_aside)
+            report = await learn_from_messages(call, turn.project, model.ask, batches=1, sets_aside=sets_aside)
             problems = report.problems
             has_unread = report.messages_left > 0
             has_failed = bool(problems) and has_unread and not report.messages
@@ -126,10 +122,6 @@ class _MeteredModel:
     turn: LearningTurn
     tokens: int = 0
 
-    @property
-    def recipient(self) -> str:
-        return self.learner.model.recipient
-
     async def ask(self, prompt: str) -> str:
         tokens = token_count.count(prompt)
         if not await self.queue.charge(self.turn, tokens):
@@ -138,7 +130,7 @@ class _MeteredModel:
         seconds = self.learner.settings.learn_timeout_seconds
         try:
             async with asyncio.timeout(seconds):
-                reply = await self.learner.model.ask(prompt)
+                reply = await self.learner.ask(prompt)
         except TimeoutError:
             raise make_timeout_error("the model", seconds) from None
         except ProviderError as error:

@@ -1,15 +1,15 @@
 """Asks a model about the messages of an application's user, in smaller parts if it refuses them."""
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Literal
+from typing import Literal, TypeAlias
 
 from cortex.base import token_count
 from cortex.base.request_base import Run
 from cortex.errors import CortexError, NotFound, RevisionConflict, TooLarge
 from cortex.learning import instructions
-from cortex.learning.model import LanguageModel, UserLearnReport
+from cortex.learning.model import UserLearnReport
 from cortex.learning.refusals import PreparedRequest, RefusalKind, RefusalSearch
 from cortex.learning.replies import parse_reply
 from cortex.memory.model import Fact
@@ -24,11 +24,13 @@ LEARN_PARTS_MAX = 100
 # It gives up after this many replies that were out of date when they arrived.
 _CONFLICTS_MAX = 3
 
+Ask: TypeAlias = Callable[[str], Awaitable[str]]
+
 _CONTEXTS: dict[RefusalKind | None, Literal["all", "facts", "none"]] = {None: "all", "content": "facts", "size": "none"}
 
 
 async def learn_from_messages(
-    call: Run, user: str, model: LanguageModel, *, batches: int = LEARN_REQUESTS_MAX, sets_aside: bool = False
+    call: Run, user: str, model: Ask, *, batches: int = LEARN_REQUESTS_MAX, sets_aside: bool = False
 ) -> UserLearnReport:
     """Read the oldest unread messages. With `sets_aside`, one that gets only unusable replies counts as read."""
     report = UserLearnReport()
@@ -53,7 +55,7 @@ class _MessageWork:
 
     call: Run
     user: str
-    model: LanguageModel
+    model: Ask
     report: UserLearnReport
     task: str = instructions.LEARN_USER
     refused: dict[str, int] = field(default_factory=dict)
@@ -76,7 +78,7 @@ class _MessageWork:
             )
         self.requests += 1
         self.report.tokens += token_count.count(text)
-        return await self.model.ask(text)
+        return await self.model(text)
 
     async def prepare(self, keys: Sequence[str], reduced: RefusalKind | None) -> PreparedRequest | None:
         prompt = self.unsent

@@ -209,10 +209,12 @@ async def status(ctx: Context, request: ReadStatus) -> Status:
     Also shows the size of the database and the state of the ledger. The counts cover all projects of one database. The
     command also says where the current project's facts go, and lists your connections.
     """
-    from cortex.memory.learned.queue import open_queue  # imported late for fast start-up
-
     figures = await read_figures(ctx)
-    learning = await open_queue(ctx.database, ctx.settings).read_status()
+    learning = None
+    if await ctx.database.read(lambda tx: query_integer(tx, "SELECT count(*) FROM learn_day")):
+        from cortex.memory.learned.queue import open_queue  # most databases never learn in the background
+
+        learning = await open_queue(ctx.database, ctx.settings).read_status()
     # A damaged timestamp must not break this command. `doctor` and `ledger verify` report it.
     waiting, pending = await count_waiting(ctx) if times.is_stored(figures.last_entry_at or "") else (0, 0)
     return structs.replace(figures, review_waiting=waiting, review_pending=pending, message_learning=learning)
