@@ -335,6 +335,31 @@ def test_included_facts_take_the_room_that_is_unused(server):
     assert len(server.call(r.Recall(project=SHOP)).facts) == 22
 
 
+def test_handbooks_short_pages_are_briefed_only_if_pinned(server):
+    pages = {"CODE_OF_CONDUCT.md": "Be kind", "python.md": "Follow PEP 8", "AGENTS.md": "Never push to main"}
+    facts = {
+        name: server.store(text, project=HANDBOOK, key=f"{name}#top", source=f"{name}#top")
+        for name, text in pages.items()
+    }
+    server.call(r.PinFact(id=facts["python.md"].id))
+    include(server)
+
+    briefing = server.call(r.Recall(project=SHOP))
+
+    assert {fact.content for fact in briefing.facts} == {OWN, RULE, "Follow PEP 8", "Never push to main"}
+    assert f"Included: {HANDBOOK}. For more facts" in briefing.text
+    assert "Be kind" in server.call(r.Recall(project=HANDBOOK)).text
+
+
+def test_listing_names_an_included_project_that_is_gone(server):
+    include(server)
+    assert server.call(r.ListProjects()).notes == []
+
+    server.call(r.DeleteProject(name=HANDBOOK, yes=True))
+
+    assert server.call(r.ListProjects()).notes == [f"{HANDBOOK} is included, but no longer exists"]
+
+
 @pytest.mark.parametrize("pattern", [SHOP, "acme/*"])
 def test_rules_follow_renames_of_both_sides(server, pattern):
     include(server, pattern)

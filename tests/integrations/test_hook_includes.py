@@ -91,7 +91,7 @@ def test_notes_are_announced_and_come_with_a_prompt(home: Home, memory: Any) -> 
 
     briefing = home.answer("codex", "SessionStart")
 
-    assert "Included, with more facts: handbook." in briefing
+    assert "Included: handbook. For more facts" in briefing
     assert "docs/ops.md" not in briefing
     assert LABEL in prompt(home, "are backups compressed after a week?")
 

@@ -52,7 +52,7 @@ _TRAITS = (
 )
 _SECTIONS_CHECKED = 3
 # A file with one short statement is a fact like any other. This is NULL if the reader may see none of a file.
-_IS_BRIEFED = f"iif(count(*), max(is_rule) OR count(*) = 1 AND max(bytes) <= {_STATEMENT_BYTES_MAX}, NULL)"
+_IS_BRIEFED = "iif(count(*), max(is_rule) OR count(*) = 1 AND max(bytes) <= :statement_bytes, NULL)"
 
 
 class Documents(NamedTuple):
@@ -75,6 +75,8 @@ def read_documents(source: FactSource, place: int, view: TimeView) -> Documents:
     narrow, params = source.filters.to_sql()
     visible, bindings = view.to_sql()
     sections = f"SELECT {_TRAITS} {_OF_DOCUMENT} AND {ranks.IS_SECTION} AND {narrow} AND {visible}"
+    # An included handbook's shortest pages are stubs, which every session of every project would get.
+    params["statement_bytes"] = 0 if source.filters.included else _STATEMENT_BYTES_MAX
     rows = source.tx.execute(
         f"SELECT d.value, (SELECT {_IS_BRIEFED} FROM ({sections} LIMIT {_SECTIONS_CHECKED}))"
         " FROM json_each(:names) AS d",

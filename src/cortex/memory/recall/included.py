@@ -52,7 +52,7 @@ def select_essentials(
     trial = briefings.build_briefing(facts, max_tokens=room, now=str(view.as_of), links=arranged, unread=0)
     fitting = {fact.id for fact in trial.facts}
     names = ", ".join(map(format_label, sources[0].filters.included))
-    note = f"Included, with more facts: {names}. Ask cortex_recall about a subject."
+    note = f"Included: {names}. For more facts, ask cortex_recall about a subject."
     has_more = candidates.notes or candidates.unread or trial.omitted
     return Selection(
         facts=[drop_anchors(fact) for fact in facts if fact.id in fitting],

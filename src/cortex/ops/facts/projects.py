@@ -148,11 +148,14 @@ def _add_includes(tx: Tx, ctx: Context, listed: Projects) -> Projects:
         return structs.replace(listed, projects=summaries)
     administers = ctx.caller.grant.administers
     names = [summary.name for summary in summaries]
+    notes = includes.describe_suspended(rules, names, partial(policy.is_reviewed, tx))
+    included = sorted({name for summary in summaries for name in summary.includes})
+    notes += [f"{name} is included, but no longer exists" for name in included if not has_facts(tx, name)]
     return structs.replace(
         listed,
         projects=summaries,
         include_rules=[rule for rule in rules if ctx.reach.includes(rule.pattern) and administers(rule.pattern)],
-        notes=includes.describe_suspended(rules, names, partial(policy.is_reviewed, tx)),
+        notes=notes,
     )
 
 

@@ -144,7 +144,7 @@ async def _advise_on_new(ctx: Context, record: SubscriptionRecord) -> list[str]:
 
 
 class Unsubscribed(Result, frozen=True, kw_only=True):
-    """An ended subscription, and the number of its copy's `facts`. Unless `applied` is true, it is a preview."""
+    """An ended subscription, and its copy's number of current `facts`. Unless `applied` is true, it is a preview."""
 
     name: str
     facts: int
@@ -200,11 +200,12 @@ async def unsubscribe(ctx: Context, request: Unsubscribe) -> Unsubscribed:
         fact_ids = await ctx.database.read(partial(copies.list_fact_ids, project=name))
         if record is None and not fact_ids:
             raise NotFound(f"no such subscription: {name!r}", "`cortex status` lists the subscriptions")
+        count = await ctx.database.read(partial(copies.count_current, project=name))
         notes = []
         if await ctx.database.read(partial(copies.has_foreign_facts, project=name)):
             notes.append("another cluster member made this copy, and makes it again unless you unsubscribe there")
         if not request.yes:
-            return Unsubscribed(name=name, facts=len(fact_ids), applied=False, notes=notes)
+            return Unsubscribed(name=name, facts=count, applied=False, notes=notes)
         # If this is interrupted, nothing refreshes the rest of the copy, and `doctor` names it.
         records.delete_record(ctx.settings, name)
         await refresh.erase_facts(ctx, name, fact_ids)
@@ -212,7 +213,7 @@ async def unsubscribe(ctx: Context, request: Unsubscribe) -> Unsubscribed:
         outcome = await refresh.scrub_copy(ctx, name)
     await places.tell_peers(ctx, outcome)
     notes += report.describe_erased_copy(outcome)
-    return Unsubscribed(name=name, facts=len(fact_ids), applied=True, notes=notes, unscrubbed=outcome.unscrubbed)
+    return Unsubscribed(name=name, facts=count, applied=True, notes=notes, unscrubbed=outcome.unscrubbed)
 
 
 OPERATIONS: tuple[Operation, ...] = (subscribe, unsubscribe, publishing.read_feed)

@@ -58,7 +58,9 @@ def _explain_failure(failure: http_post.HttpFailure, *, has_ca: bool) -> CortexE
     if "CERTIFICATE_VERIFY_FAILED" in failure.why:
         hint = "check the URL's host name, and the file passed with --ca" if has_ca else "pass its CA with --ca FILE"
         return Invalid(f"the publisher's certificate is not trusted ({failure.why})", hint)
-    return Unavailable(f"cannot reach the publisher ({_quote(failure.why)})", "check the URL and the network")
+    return Unavailable(
+        f"cannot reach the publisher ({_quote(failure.why)})", "check the network, the URL, and whether it needs https"
+    )
 
 
 def _explain_refusal(reply: http_post.HttpReply) -> CortexError:

@@ -31,8 +31,11 @@ class SubscriptionState(Result, frozen=True, kw_only=True):
         return self.refreshed_at is None or times.add_seconds(self.refreshed_at, seconds=OUTDATED_SECONDS) < now
 
     def describe(self, now: datetime) -> str:
-        age = "never refreshed in full"
         if self.refreshed_at is not None:
             age = f"refreshed {format_age(self.refreshed_at, now)} ago"
+        elif self.url is None:
+            age = "age unknown"
+        else:
+            age = "never refreshed in full"
         problem = "" if self.error is None else f"; {'stopped' if self.stopped else 'failing'}: {self.error}"
         return f"{format_count(self.facts, 'fact')}, {age}{problem}"
