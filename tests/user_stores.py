@@ -49,5 +49,5 @@ def on_postgres(contract_url, tmp_path):
     own_prefix = f"app{uuid.uuid4().hex[:8]}"
     with cortex.open(contract_url, signing_key=SIGNING_KEY, home=tmp_path, embedder_kind="none") as memory:
         for_user = memory.for_user
-        memory.for_user = lambda user, prefix=own_prefix: for_user(user, prefix)
+        memory.for_user = lambda id="", prefix=own_prefix, **named: for_user(id, prefix, **named)  # noqa: A006
         yield memory

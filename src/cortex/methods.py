@@ -628,14 +628,15 @@ class Methods:
         *,
         thread: str | UnsetType = UNSET,
         before: Time | UnsetType = UNSET,
+        meta: dict[str, Any] | UnsetType = UNSET,
         keep_learned: bool | None = None,
         wait: bool | None = None,
     ) -> ForgottenFacts:
-        """Permanently erase a conversation or old messages in a user's view.
+        """Permanently erase a conversation, old messages, or whatever matches `meta`, in a user's view.
 
-        The facts that were learned from them are erased too, unless `keep_learned` is set. There is no preview.
+        The facts that were learned from the messages are erased too, unless `keep_learned` is set. There is no preview.
         """
-        return await self.call(ForgetMessages(**_drop_unset(locals(), "thread", "before")))
+        return await self.call(ForgetMessages(**_drop_unset(locals(), "thread", "before", "meta")))
 
     async def expire_messages(
         self, before: Time, *, prefix: str | None = None, keep_learned: bool | None = None, wait: bool | None = None
@@ -670,7 +671,7 @@ class Methods:
     ) -> UserPage:
         """List a page of the users who have messages or facts.
 
-        Ids are not stored, so each user appears as the name of their project.
+        Ids are not stored, so each user appears as the name of their project, which `for_user(project=name)` opens.
         """
         return await self.call(ListUsers(**_drop_unset(locals())))
 
@@ -749,6 +750,7 @@ class Methods:
         containing: str | None = None,
         types: list[str] | None = None,
         thread: str | None = None,
+        meta: dict[str, Any] | None = None,
         agent: str | None = None,
         since: Time | None = None,
         until: Time | None = None,
@@ -781,6 +783,7 @@ class Methods:
         containing: str | None = None,
         types: list[str] | None = None,
         thread: str | None = None,
+        meta: dict[str, Any] | None = None,
         agent: str | None = None,
         since: Time | None = None,
         until: Time | None = None,

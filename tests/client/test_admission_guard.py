@@ -170,6 +170,8 @@ ATTEMPTS = {
     "cluster.settle": [expect_refusal(lambda a: a.ben.settle_conflict(a.rule, keep="other"), NotFound)],
     "user.add": [lambda a: a.send_as_user("add", messages=WRONG)],
     "user.revise": [lambda a: a.send_as_user("revise", id=a.rule, content=WRONG)],
+    "user.store": [lambda a: a.send_as_user("store", content=WRONG)],
+    "user.retract": [lambda a: a.send_as_user("retract", id=a.rule)],
     "user.delete": [lambda a: a.send_as_user("delete", id=a.rule)],
     "user.erase": [lambda a: a.send_as_user("erase")],
     "user.erase_messages": [lambda a: a.send_as_user("erase/messages", thread="notes.md")],

@@ -224,6 +224,8 @@ ATTEMPTS = {
     ],
     "user.add": [attempt(lambda t, _: t.send_as_user("add", messages=[{"role": "user", "content": OTHER}]))],
     "user.revise": [attempt(lambda t, fact: t.send_as_user("revise", id=fact, content=OTHER), store_for_user)],
+    "user.store": [attempt(lambda t, _: t.send_as_user("store", content=OTHER))],
+    "user.retract": [attempt(lambda t, fact: t.send_as_user("retract", id=fact), store_for_user)],
     "user.delete": [attempt(lambda t, fact: t.send_as_user("delete", id=fact), store_for_user)],
     "user.erase": [attempt(lambda t, _: t.send_as_user("erase"), store_for_user)],
     "user.erase_messages": [attempt(lambda t, _: t.send_as_user("erase/messages", thread="chat"), Target.add_message)],

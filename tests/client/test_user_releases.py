@@ -6,6 +6,7 @@ import os
 import subprocess
 import sys
 from collections.abc import Iterator
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -40,6 +41,12 @@ def old_environment(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
 
 @pytest.fixture(scope="module")
 def old_server(old_environment: dict[str, str]) -> Iterator[tuple[str, str]]:
+    with run_old_server(old_environment) as server:
+        yield server
+
+
+@contextmanager
+def run_old_server(old_environment: dict[str, str]) -> Iterator[tuple[str, str]]:
     command = [sys.executable, "-m", "cortex"]
     key = json.loads(subprocess.check_output([*command, "init", "--json"], env=old_environment))["api_key"]
     with subprocess.Popen([*command, "serve", "--port=0"], env=old_environment, stdout=subprocess.PIPE) as server:
@@ -73,6 +80,7 @@ def test_old_server_refuses_new_features(memory: SyncCortex, prefix: str) -> Non
         lambda: ana.forget(message.id, wait=False),
         lambda: memory.forget(message.id, wait=False),
         lambda: ana.erase(thread="other"),
+        lambda: ana.erase(meta={"agent_id": "a1"}),
         lambda: ana.erase(before="90d", keep_learned=True),
         lambda: ana.search("tea", thread="other"),
         ana.list_messages,
@@ -82,6 +90,23 @@ def test_old_server_refuses_new_features(memory: SyncCortex, prefix: str) -> Non
         with pytest.raises(cortex.CortexError, match=r"older Cortex|version of Cortex"):
             attempt()
     assert len(ana.export()) == 1
+
+
+def test_last_release_erases_nothing_by_meta(old_environment: dict[str, str], tmp_path: Path) -> None:
+    """That server knows the routes for erasures, but not their field `meta`."""
+    environment = old_environment | use_release("2f9b56ae") | {"CORTEX_HOME": str(tmp_path / "old")}
+    with run_old_server(environment) as (url, key), cortex.open(url, key=key) as memory:
+        ana = memory.for_user("ana")
+        ana.add("I like tea")
+        for attempt in (
+            lambda: ana.erase(meta={"agent_id": "a1"}),
+            lambda: ana.erase(thread="chat", meta={"agent_id": "a1"}),
+            lambda: memory.forget_many(project=ana.project, thread="chat", meta={"agent_id": "a1"}, yes=True),
+        ):
+            with pytest.raises(cortex.Invalid, match="meta"):
+                attempt()
+
+        assert len(ana.export()) == 1
 
 
 def test_change_of_a_message_warns_that_an_old_server_keeps_learned_facts(memory: SyncCortex, prefix: str) -> None:

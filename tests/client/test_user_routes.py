@@ -63,8 +63,8 @@ def write_reply(*facts: tuple[str, str]) -> str:
 
 def test_random_requests_leak_nothing(routes: UserRoutes) -> None:
     source = random.Random(65)
-    project = make_user_project("a", routes.prefix)
-    users = [*(user for user in AWKWARD_IDS if user not in SURROGATES), "\ufffd", "%61", project, project[-32:]]
+    digest = make_user_project("a", routes.prefix)[-32:]
+    users = [*(user for user in AWKWARD_IDS if user not in SURROGATES), "\ufffd", "%61", digest]
     owned: dict[str, set[str]] = {user: set() for user in users}
     for step, user in enumerate(users + source.choices(users, k=15)):
         post = partial(routes.post, user=user)
@@ -84,7 +84,8 @@ def test_random_requests_leak_nothing(routes: UserRoutes) -> None:
         assert not [fact_id for fact_id in foreign if fact_id in shown]
         if foreign:
             post("revise", status=404, id=source.choice(foreign), content="changed")
-            post("delete", status=404, id=source.choice(foreign))
+            for route in ("show", "history", "retract", "delete"):
+                post(route, status=404, id=source.choice(foreign))
     assert [{fact["id"] for fact in routes.export(user, limit=3)} for user in users] == list(owned.values())
 
 
@@ -119,6 +120,7 @@ def test_api_key_limits_apply_to_every_route(routes: UserRoutes, shared_node: No
             routes.post(route, status=403, prefix="another", **body)
             reader.post(route, status=403, **body | {"user": "bob"})
             permitted = 400 if route in {"checkpoint", "verify", "ledger"} else 200  # SQLite has no chain per user
+            permitted = 404 if "id" in body else permitted
             reader.post(route, status=permitted if operation.effect == "read" else 403, **body)
         listed = http.get("/v1/users", params={"prefix": routes.prefix}).json()
     assert [user["project"] for user in listed["users"]] == [project]
@@ -132,7 +134,7 @@ def test_id_is_in_no_file_log_metric_or_response(tmp_path: Path, capfd: pytest.C
             for mistake in ({}, {}, {}, {"prefix": "?"}, {"unknown": 1}):
                 body = {**(operation.example or {}), "user": "quokka@example.com", **mistake}
                 shown += http.post(operation.http[0].split()[1], json=body, headers={"idempotency-key": "1"}).text
-        assert len(UserRoutes(http, "users").export("quokka@example.com")) == 1
+        assert len(UserRoutes(http, "users").export("quokka@example.com")) == 2
         metrics = http.get("/metrics", headers={"authorization": f"Bearer {node.key}"}).text
     log = capfd.readouterr().err
     assert "user.search" in metrics
@@ -237,7 +239,15 @@ def test_view_lists_searches_and_erases_a_thread(any_memory: SyncCortex, prefix:
     assert [summary.thread for summary in ana.list_threads().threads] == ["black"]
 
 
-@pytest.mark.parametrize("filters", [{"thread": None, "before": "now"}, {"thread": "chat", "before": None}])
+@pytest.mark.parametrize(
+    "filters",
+    [
+        {"thread": None, "before": "now"},
+        {"thread": "chat", "before": None},
+        {"thread": "chat", "meta": None},
+        {"meta": {"agent_id": None}},
+    ],
+)
 def test_null_filter_erases_nothing(routes: UserRoutes, shared_node: Node, filters: dict) -> None:
     project = routes.post("add", "ana", messages=["I like tea"])["facts"][0]["project"]
 
@@ -251,6 +261,86 @@ def test_null_filter_erases_nothing(routes: UserRoutes, shared_node: Node, filte
             memory.call(requests.EraseUserMessages(user="ana", prefix=routes.prefix, **filters))
 
     assert len(routes.export("ana")) == 1
+
+
+def test_fact_is_stored_shown_and_retracted(routes: UserRoutes) -> None:
+    fact_id = routes.post("store", "ana", content="Likes tea", type="preference", meta={"agent_id": "a1"})["id"]
+    routes.post("revise", "ana", id=fact_id, content="Likes green tea")
+
+    assert routes.post("show", "ana", id=fact_id)["meta"] == {"agent_id": "a1"}
+    routes.post("retract", "ana", 409, id=fact_id, if_revision=1)
+    routes.post("retract", "ana", id=fact_id, if_revision=2)
+    assert routes.post("list", "ana")["facts"] == []
+    assert len(routes.post("history", "ana", id=fact_id)["revisions"]) == 2
+
+
+def test_listed_name_opens_its_user_only_as_a_project(any_memory: SyncCortex, prefix: str) -> None:
+    any_memory.for_user("ana", prefix).store("Likes tea")
+    (listed,) = any_memory.list_users(prefix=prefix).users
+
+    assert [fact.content for fact in any_memory.for_user(project=listed.project).list_facts()] == ["Likes tea"]
+    with pytest.raises(cortex.Invalid, match=r"for_user\(project="):
+        any_memory.for_user(listed.project)
+    for arguments in ({}, {"project": "ana"}, {"project": ""}, {"id": "bob", "project": listed.project}):
+        with pytest.raises(cortex.Invalid):
+            any_memory.for_user(**arguments)
+
+
+def test_route_refuses_a_listed_name_as_an_id(routes: UserRoutes) -> None:
+    project = routes.post("store", "ana", content="Likes tea")["project"]
+
+    assert "name of a user's project" in routes.post("list", project, 400)["detail"]
+
+
+def tell_two_agents(user: Any) -> None:
+    """Store a message and a fact for each agent, and learn a fact from each message."""
+    for agent, drink in (("a1", "tea"), ("a2", "milk")):
+        user.add(f"I like {drink}", thread="drinks", meta={"agent_id": agent})
+        user.learn(lambda _, drink=drink: write_reply((f"Likes {drink}", f"I like {drink}")))
+        user.store(f"Pays {agent}", meta={"agent_id": agent})
+
+
+@pytest.mark.parametrize(
+    ("filters", "spared"),
+    [
+        ({}, []),
+        ({"thread": "drinks"}, ["Pays a1"]),
+        ({"before": "now"}, ["Pays a1"]),
+        ({"keep_learned": True}, ["Likes tea", "Pays a1"]),
+    ],
+)
+def test_erase_by_meta_spares_the_rest(any_memory: SyncCortex, prefix: str, filters: dict, spared: list[str]) -> None:
+    ana = any_memory.for_user("ana", prefix)
+    tell_two_agents(ana)
+
+    ana.erase(meta={"agent_id": "a1"}, wait=False, **filters)
+
+    assert {fact.content for fact in ana.export()} == {"user: I like milk", "Likes milk", "Pays a2", *spared}
+
+
+@pytest.mark.parametrize("filters", [{}, {"thread": "drinks"}, {"before": "now"}])
+def test_erase_by_meta_spares_other_kept_facts(any_memory: SyncCortex, prefix: str, filters: dict) -> None:
+    ana = any_memory.for_user("ana", prefix)
+    tell_two_agents(ana)
+    ana.erase(thread="drinks", keep_learned=True, wait=False)
+
+    ana.erase(meta={"agent_id": "a1"}, wait=False, **filters)
+
+    assert [fact.content for fact in ana.list_facts(tags=["learned"])] == ["Likes milk"]
+
+
+def test_open_meta_filter_erases_nothing(any_memory: SyncCortex, prefix: str) -> None:
+    ana = any_memory.for_user("ana", prefix)
+    ana.add("I like tea")
+
+    for meta in (None, {}, [], "", {"a": None}, {"a": {"$ne": 1}}, {"a": {"$nin": []}}, {"a": {"$in": [1, None]}}):
+        with pytest.raises(cortex.Invalid):
+            ana.erase(meta=meta)
+        with pytest.raises(cortex.Invalid):
+            ana.erase(thread="chat", meta=meta)
+
+    assert ana.erase(meta={"a": {"$in": []}}, wait=False).facts == 0
+    assert len(ana.export()) == 1
 
 
 def test_users_are_listed_in_pages(any_memory: SyncCortex, prefix: str) -> None:

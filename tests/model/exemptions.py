@@ -15,7 +15,7 @@ _NAMES_BY_REASON = {
     "It needs a user's view, and stores with the code of `fact.store_batch`. See tests/learning.": "message.learn",
     "It runs `fact.forget_many` in users' views. See tests/client.": "message.forget message.expire",
     "It only sends other operations' requests in a user's view. See tests/client.": (
-        "user.add user.revise user.delete user.erase user.erase_messages user.learn_reply"
+        "user.add user.store user.retract user.revise user.delete user.erase user.erase_messages user.learn_reply"
     ),
     "It ends access, and no fact changes.": "key.revoke key.update hub.unset people.remove",
     "It lets a person sign in, and no fact changes.": "people.allow",

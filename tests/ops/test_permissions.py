@@ -15,7 +15,7 @@ IN_REACH: dict[Scope, str] = {
         graph.show graph.path project.list vote.read vote_ledger.history ledger.history memory.days node.health
         memory.candidates fact.dismissals item.search item.namespaces
         message.unread message.list message.threads project.list_users
-        user.search user.recall user.list user.messages user.threads user.export user.learn_prompt
+        user.search user.recall user.list user.messages user.threads user.export user.learn_prompt user.show user.history
         user.checkpoint user.verify user.ledger
         agent.list memory.audit transfer.documents memory.hook_facts code.search search.semantic code.similar
         code.embed code.map code.show code.outline code.callers code.callees code.references code.hierarchy
@@ -28,7 +28,7 @@ IN_REACH: dict[Scope, str] = {
     """,
     "write": """
         fact.store fact.store_batch transfer.import transfer.end_documents fact.revise cluster.settle fact.retract
-        user.add user.revise user.delete user.erase user.erase_messages user.learn_reply
+        user.add user.store user.retract user.revise user.delete user.erase user.erase_messages user.learn_reply
         message.learn fact.pin fact.unpin fact.move fact.unretract review.decide review.propose
         fact.forget memory.relate vote.cast vote.cast_batch vote_ledger.prove ledger.prove code.index
         vfs.write vfs.create_file vfs.update_file vfs.edit vfs.move vfs.copy vfs.delete vfs.restore vfs.snapshot

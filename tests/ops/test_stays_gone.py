@@ -39,7 +39,7 @@ REMOVALS = {
 }
 # These write the same ledger entries as one of REMOVALS.
 BULK_REMOVALS = {"fact.retract_many", "fact.forget_many", "fact.forget_tagged", "project.delete", "review.decide"}
-BULK_REMOVALS |= {"user.delete", "user.erase", "user.erase_messages"}
+BULK_REMOVALS |= {"user.retract", "user.delete", "user.erase", "user.erase_messages"}
 TESTED_ELSEWHERE = {"key.revoke", "agent.revoke", "agent.trust", "vfs.forget", "message.forget", "message.expire"}
 TESTED_ELSEWHERE |= {"people.remove", "people.allow", "project.set", "project.include", "key.update"}
 TESTED_ELSEWHERE |= {"project.subscribe", "project.unsubscribe"}
@@ -51,7 +51,7 @@ ROLLED_BACK = {
     "command.unset", "edge.invalidate", "episode.record", "fact.revise", "fact.store", "fact.store_batch",
     "hub.admit", "node.repair_clock", "fact.pin", "fact.unpin", "review.propose", "review.undo",
     "fact.move", "fact.unretract", "message.learn", "team.link", "team.update", "transfer.update_followed",
-    "user.add", "user.revise", "user.learn_reply",
+    "user.add", "user.store", "user.revise", "user.learn_reply",
     "flush.resolve", "flush.run", "hub.set", "hub.sync", "hub.unset", "key.create", "ledger.checkpoint",
     "ledger.export", "ledger.prove", "lock.release", "lock.take", "memory.embed", "memory.relate", "node.init",
     "node.reindex", "pattern.draw", "policy.confirm_clock", "private.enable",

@@ -408,6 +408,7 @@ def test_health_reports_an_outage_and_the_server_recovers(user, tmp_path):
         ("POST", "/v1/sync", 404),
         ("GET", "/v1/projects", 400),
         ("GET", "/v1/facts", 400),
+        ("POST", "/v1/import", 400),
     ],
 )
 def test_other_routes_are_refused(site, method, path, status):
@@ -465,6 +466,17 @@ def test_status_and_doctor_work_through_a_server(site, command, user, monkeypatc
     assert status[1].startswith("users")
     assert doctor[0] == 0, doctor[1]
     assert "database: writable" in doctor[1]
+
+
+def test_user_commands_work_through_a_server(site, command, user, monkeypatch):
+    site.add(0, user)
+    monkeypatch.setenv("CORTEX_KEY", site.key)
+    options = ("--user", user, "--url", str(site.clients[0].base_url))
+
+    for words in (["list"], ["search", "peanuts"], ["export"]):
+        assert TEXT in command(*words, *options)[1]
+    assert command("forget", "--all", "--yes", *options)[0] == 0
+    assert site.list_texts(user) == []
 
 
 def test_status_and_doctor_check_the_api_key(site, user):

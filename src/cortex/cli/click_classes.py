@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 import click
 
+from cortex.base.user_projects import DEFAULT_PREFIX, is_user_project, make_user_project
 from cortex.cli import terminal
 from cortex.errors import Invalid
 
@@ -22,6 +23,11 @@ _GLOBAL_OPTIONS = {
     "project": ("--project", "NAME", "The project to work in."),
     "json": ("--json", None, "Print the result as one JSON document."),
 }
+# Only the commands that can work on one user of an application have these.
+_USER_OPTIONS = {
+    "user": ("--user", "ID", "Work only on this user of your application."),
+    "user_prefix": ("--user-prefix", "PREFIX", f"The prefix that it passes to `for_user`. [default: {DEFAULT_PREFIX}]"),
+}
 
 
 @dataclass(frozen=True)
@@ -31,6 +37,8 @@ class Globals:
     project: str | None = None
     json: bool = False
     flags: Mapping[str, str] = field(default_factory=dict)
+    # True with --user. The default project in `flags` is then that user's.
+    has_user: bool = False
     # Set by the commands that have --ids.
     ids_only: bool = False
     # Set by `list`. They apply only at a terminal.
@@ -42,7 +50,25 @@ def read_globals(ctx: click.Context) -> Globals:
     """Return the global options, wherever they appear on the command line."""
     values: dict[str, Any] = ctx.meta.get(_GLOBALS_META_KEY, {})
     flags: dict[str, str] = {name: values[name] for name in ("db", "url", "project") if name in values}
-    return Globals(project=values.get("project"), json=bool(values.get("json")), flags=flags)
+    has_user = not values.keys().isdisjoint(_USER_OPTIONS) and not ctx.resilient_parsing
+    if has_user:
+        flags["project"] = _read_user_project(values)
+    return Globals(project=values.get("project"), json=bool(values.get("json")), flags=flags, has_user=has_user)
+
+
+def _read_user_project(values: Mapping[str, str]) -> str:
+    """Replace the user's id by their project, so that no server, log or file receives it."""
+    if "user" not in values:
+        raise Invalid("--user-prefix needs --user", "pass the user's id too")
+    if "project" in values:
+        raise Invalid("cannot combine --user with --project", "pass only one of them")
+    if is_user_project(values["user"]):  # as `list_users` and error messages name a user
+        return values["user"]
+    return make_user_project(values["user"], values.get("user_prefix", DEFAULT_PREFIX))
+
+
+def make_user_options() -> list[click.Option]:
+    return list(map(_make_global_option, _USER_OPTIONS))
 
 
 def complete_as(kind: str) -> Callable[[click.Context, click.Parameter, str], Any]:
@@ -63,11 +89,11 @@ def add_global_options(command: click.Command) -> click.Command:
 
 
 class _GlobalOption(click.Option):
-    """An option that every command accepts."""
+    """An option that many commands share."""
 
 
 def _make_global_option(name: str) -> click.Option:
-    option, metavar, about = _GLOBAL_OPTIONS[name]
+    option, metavar, about = (_GLOBAL_OPTIONS | _USER_OPTIONS)[name]
     return _GlobalOption(
         [option, f"global_{name}"],
         metavar=metavar,

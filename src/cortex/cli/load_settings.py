@@ -31,6 +31,7 @@ def load(
         raise Invalid("cannot combine --db with --url", "pass only one of them")
     flags = {**global_options.flags, **{name: value for name, (_, value) in options.items()}}
     origins = {name: f"flag {option}" for name, (option, _) in options.items()}
+    accepts_postgres = accepts_postgres or global_options.has_user
     try:
         loaded = settings.resolve(flags=flags, written=origins, accepts_postgres=accepts_postgres)
     except Forbidden as error:  # The repository's config names a project that needs the user's consent.

@@ -14,6 +14,7 @@ from cortex.cli.click_classes import (
     Globals,
     complete_as,
     list_global_options,
+    make_user_options,
     read_explicit_options,
     read_globals,
 )
@@ -64,6 +65,8 @@ class OperationCommand(CommandLine):
             callback=self._run,
             remote=True,
         )
+        if operation.terminal.takes_user:
+            self.params += make_user_options()
 
     def format_option(self, name: str) -> str:
         return "--" + self.line.rename.get(name, name).replace("_", "-")
@@ -119,7 +122,7 @@ class OperationCommand(CommandLine):
         """Run the operation, print its result, and return the exit code."""
         from cortex.cli.run import run_operation
 
-        if "project" in self.fields:
+        if "project" in self.fields and not options.has_user:
             # The project is a request field here, and the operation validates it.
             flags = {name: value for name, value in options.flags.items() if name != "project"}
             options = replace(options, flags=flags)

@@ -15,6 +15,7 @@ from msgspec import Struct, structs
 from cortex.app import create_context_without_database
 from cortex.base import resident
 from cortex.base.system.invocation import get_current_folder, require_own_process
+from cortex.base.user_projects import is_user_project
 from cortex.cli import exit_codes, local_node, sandbox, terminal
 from cortex.cli.click_classes import Globals
 from cortex.cli.forwarding import admit_operation, await_interruptibly
@@ -42,6 +43,7 @@ if TYPE_CHECKING:
 
 R = TypeVar("R", bound=Struct)
 
+USER_ID_HINT = "check the user's id, which must match exactly, and --user-prefix"
 MERGE_SESSION = PartSlot[Callable[[Callable[[Request[Any]], Struct], Request[Any], Globals], Struct]]("session merge")
 
 
@@ -270,6 +272,8 @@ def _note_searched_project(
     if not is_empty or getattr(request, "all_projects", True):
         return []
     project = getattr(request, "project", None) or locate_project(settings, get_current_folder()).name
+    if is_user_project(project):
+        return [USER_ID_HINT]
     searched = f"searched the project {terminal.one_line(project)}"
     if url := _find_unasked_server(settings, project):
         command = terminal.one_line(shlex.join(["cortex", "connect", url, "--projects", project]))
@@ -336,8 +340,9 @@ def _run_on_postgres(settings: Settings, operation: Operation, request: Request[
 
     if not operation.terminal.needs_embedder or getattr(request, "mode", None) == "text":
         settings = structs.replace(settings, embedder_kind="none")  # this machine may lack the hosts' embedder
-    with closing(open_store(settings)) as store:
-        return cast("Struct", asyncio.run(store.call(request, replace(store.caller, face="cli"))))
+    with closing(open_store(settings)) as store, show_progress(log=operation.terminal.step == "import") as progress:
+        caller = replace(store.caller, face="cli", project=settings.project or "")
+        return cast("Struct", asyncio.run(store.call(request, caller, progress=progress)))
 
 
 def _run_on_server(

@@ -16,7 +16,7 @@ from cortex.app import App
 from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system.blocking import make_blocking
 from cortex.base.system.invocation import make_absolute
-from cortex.base.user_projects import DEFAULT_PREFIX, make_user_project
+from cortex.base.user_projects import DEFAULT_PREFIX, is_user_project, make_user_project
 from cortex.client.call_hints import explain_wrong_calls
 from cortex.client.lifetime import MemoryLifetime
 from cortex.client.user_memory import SyncUserMemory, UserMemory
@@ -106,9 +106,9 @@ class Cortex(Methods):
     async def call(self, request: Request[R]) -> R:
         """Run any request and return the complete response."""
         app = await self._open_app()
-        if isinstance(app, App) or self._lifetime.postgres:
+        if isinstance(app, App):
             return await app.call(request)
-        return await cast("Client", app).call(request, progress=self._progress)
+        return await app.call(request, progress=self._progress)
 
     async def _call_in(self, project: str, request: Request[R]) -> R:
         """Run a request as a caller whose default project is `project`."""
@@ -122,12 +122,19 @@ class Cortex(Methods):
             return await store.call(request, replace(store.caller, project=project))
         return await cast("Client", app).for_project(project).call(request, progress=self._progress)
 
-    def for_user(self, id: str, prefix: str = DEFAULT_PREFIX) -> UserMemory:  # noqa: A002
-        """Return the view of one user of your application. Any non-empty string is an id, and ids must match exactly.
+    def for_user(self, id: str = "", prefix: str = DEFAULT_PREFIX, *, project: str | None = None) -> UserMemory:  # noqa: A002
+        """Return the view of one user of your application. An id is a non-empty string, and must match exactly.
 
-        `prefix` keeps the users of several applications apart. An API key for `users/*` covers the default.
+        `prefix` keeps the users of several applications apart. An API key for `users/*` covers the default. To open a
+        user from `list_users`, pass their `project` in place of the id.
         """
-        return UserMemory(make_user_project(id, prefix), self._call_in, self._open_app)
+        if project is None:
+            project = make_user_project(id, prefix)
+        elif id or not is_user_project(str(project)):
+            raise Invalid(
+                "`project` must be a name from `list_users`, without an id", "pass either that name or the id"
+            )
+        return UserMemory(project, self._call_in, self._open_app)
 
     async def add(
         self,
@@ -206,9 +213,9 @@ class SyncCortex(SyncMethods):
         """Run any request and return the complete response."""
         return self._run(partial(self._memory.call, request))
 
-    def for_user(self, id: str, prefix: str = DEFAULT_PREFIX) -> SyncUserMemory:  # noqa: A002
+    def for_user(self, id: str = "", prefix: str = DEFAULT_PREFIX, *, project: str | None = None) -> SyncUserMemory:  # noqa: A002
         """Return the view of one user of your application. See `Cortex.for_user`."""
-        return SyncUserMemory(self._memory.for_user(id, prefix), self._run)
+        return SyncUserMemory(self._memory.for_user(id, prefix, project=project), self._run)
 
     def _run(self, work: Callable[[], Awaitable[T]]) -> T:
         """Run an async function that uses the async memory, and wait for its result."""

@@ -23,7 +23,7 @@ _ARGUMENTS = {
     "user_id": "choose the user with memory.for_user(id), and call the method on that view",
     "filters": "filter with meta={...}, and choose the user with memory.for_user(id)",
     "agent_id": 'use meta={"agent_id": ...}',
-    "run_id": "pass thread=... to add and search",
+    "run_id": 'pass thread=... to add, and meta={"run_id": ...} to add and search',
     "infer": "add never calls a language model; for_user(id).learn() extracts facts",
 }
 # Each name is suggested only if the method takes it.

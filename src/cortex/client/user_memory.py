@@ -3,12 +3,10 @@
 # ruff: noqa: A002  # The arguments are the requests' fields, and are passed on through `locals()`.
 
 from collections.abc import Awaitable, Callable, Mapping
-from itertools import chain, groupby
 from typing import Any, TypeVar
 
 from msgspec import UNSET, Struct, UnsetType
 
-from cortex.base import limits
 from cortex.base.system.blocking import make_blocking
 from cortex.client.call_hints import explain_wrong_calls
 from cortex.errors import CortexError, Invalid, Unavailable
@@ -28,6 +26,7 @@ from cortex.ops.facts.write import Clearable, RetractFact, StoreFact
 from cortex.ops.operation import Request
 from cortex.ops.users import chains, requests
 from cortex.ops.users.chains import UserCheckpoint, UserLedger, UserVerification
+from cortex.ops.users.operations import export_all
 from cortex.server.headers import USER_VIEW_PREFIX
 
 R = TypeVar("R", bound=Struct)
@@ -257,29 +256,22 @@ class UserMemory:
 
         `history` adds their earlier revisions. These and the retracted facts have a `retired_at`.
         """
-        latest: dict[str, list[Fact]] = {}
-        cursor = None
-        while True:
-            page = await self.call(
-                requests.ExportUser(user=self.project, history=history, limit=limits.PAGE_MAX, cursor=cursor)
-            )
-            for fact_id, revisions in groupby(page.facts, lambda fact: fact.id):
-                latest[fact_id] = list(revisions)
-            if (cursor := page.next) is None:
-                return sorted(chain(*reversed(latest.values())), key=lambda fact: fact.recorded_at)
+        return await export_all(self.call, self.project, history=history)
 
     async def erase(
         self,
         *,
         thread: str | UnsetType = UNSET,
         before: Time | UnsetType = UNSET,
+        meta: dict[str, Any] | UnsetType = UNSET,
         keep_learned: bool = False,
         wait: bool = True,
     ) -> ForgottenFacts:
         """Permanently erase everything about the user, and remove its traces from the database's files.
 
         `thread` erases only that conversation, and `before` only older messages. The facts that were learned from them
-        are erased too, unless `keep_learned` is set.
+        are erased too, unless `keep_learned` is set. `meta` narrows these two. Alone, it erases the messages and facts
+        whose metadata matches.
 
         Raises Unavailable if traces may remain there; calling it again finishes the work. Backups keep the text, and so
         do the synced machines in `unconfirmed` until they sync. The id can be used again, with an empty memory. While
@@ -288,9 +280,9 @@ class UserMemory:
         With `wait=False`, the text becomes unreadable at once, and a later sweep removes its traces. PostgreSQL has no
         sweep, and keeps traces until it reuses the space.
         """
-        if None in (thread, before):  # a missing value must not widen the erasure
-            raise Invalid("`thread` and `before` cannot be None", "pass a value, or leave the argument out")
-        if thread is UNSET and before is UNSET and not keep_learned:
+        if None in (thread, before, meta):  # a missing value must not widen the erasure
+            raise Invalid("`thread`, `before` and `meta` cannot be None", "pass a value, or leave the argument out")
+        if thread is UNSET and before is UNSET and meta is UNSET and not keep_learned:
             return await self._run_as_user(requests.EraseUser, {"wait": wait})
         arguments = {name: value for name, value in locals().items() if value is not UNSET}
         return await self._run_as_user(requests.EraseUserMessages, arguments)

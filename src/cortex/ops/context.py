@@ -270,6 +270,8 @@ class Context:
     # The database of the unconnected projects. Set only next to `server`, for a read of all projects.
     local_projects: "Context | None" = None
     code: CodeHandle = field(default_factory=CodeHandle)
+    # Runs an import's work in one user's transaction. Set only on PostgreSQL, where `database` has no users.
+    run_for_user: "Callable[[str, Callable[[Context], Awaitable[Any]]], Awaitable[Any]] | None" = None
     # Records the facts that a server sends. None in other processes.
     sent: "SentRecorder | None" = None
     # None unless this process runs a cluster member.

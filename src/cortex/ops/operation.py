@@ -208,6 +208,8 @@ class Terminal(Struct, frozen=True, kw_only=True):
     step: Literal["activity", "hub", "import", "merge"] | None = None
     # True if its command also runs on PostgreSQL.
     accepts_postgres: bool = False
+    # True if its command has the option --user, with which it also runs on PostgreSQL.
+    takes_user: bool = False
     # True if it needs the hosts' embedder there.
     needs_embedder: bool = False
     # True if it needs the current project although its request has no field for one.

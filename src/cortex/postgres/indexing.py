@@ -7,6 +7,7 @@ import logging
 import math
 import threading
 import time
+from collections.abc import Callable
 from contextlib import closing
 from functools import partial
 
@@ -71,6 +72,14 @@ class Indexer:
         until = time.monotonic() + EMBED_OWN_FACTS_MS / 1_000
         try:
             while time.monotonic() < until and await self._run_round(project, until, embeds=embeds):
+                pass
+        except CortexError as error:
+            _log.warning("cannot index a user's new texts: %s", error)
+
+    async def index_user(self, project: str, is_stopped: Callable[[], bool]) -> None:
+        """Do the thread's work for one user now. After a failure, the rest stays pending."""
+        try:
+            while not is_stopped() and await self._take_step(project):
                 pass
         except CortexError as error:
             _log.warning("cannot index a user's new texts: %s", error)

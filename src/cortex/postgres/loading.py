@@ -20,7 +20,7 @@ from cortex.postgres.working_copy import WorkingCopy
 from cortex.retrieval.index import full_text
 
 # Every copy has the revisions, their full-text index, the marks and the links. The other parts are loaded on demand:
-# the minhashes, the hashes of forgotten texts, and the whole chain with its API keys and erased facts.
+# the minhashes, the hashes of forgotten texts, and the whole chain with its API keys, imports and erasures.
 Part: TypeAlias = Literal["likeness", "forgotten", "history"]
 ALL_PARTS: tuple[Part, ...] = ("likeness", "forgotten", "history")
 
@@ -127,6 +127,7 @@ class CopyLoader:
         if "history" in self._copy.parts:
             last_seq = query_integer(tx, "SELECT ifnull(max(seq), 0) FROM attribution")
             self._load_plain_table("attribution", f"seq > {last_seq:d}")
+            self._load_plain_table("import_run", f"idx >= {entries[0][0]:d}")
 
     def _insert_revisions(self, rows: Rows) -> None:
         tx = self._tx
@@ -170,6 +171,7 @@ class CopyLoader:
         self._tx.executemany(_INSERT_ENTRY, self._select("entry", ENTRY_COLUMNS))
         self._tx.execute(_INSERT_ERASED)
         self._load_plain_table("attribution")
+        self._load_plain_table("import_run")
 
     def _load_plain_table(self, table: str, condition: str = "true") -> None:
         columns = tables.PLAIN_TABLES[table]

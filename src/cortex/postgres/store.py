@@ -13,21 +13,25 @@ from msgspec import Struct, json, structs
 
 from cortex.app import get_default_actor
 from cortex.base import metrics, times, tracing
+from cortex.base.progress import Progress, ignore_progress
 from cortex.base.request_base import Instant, R, Request, encode_custom
 from cortex.base.system import blocking
 from cortex.base.system.thread_pool import ThreadPool
-from cortex.base.user_projects import is_user_project
-from cortex.db.connect import query_value
+from cortex.base.user_projects import DEFAULT_PREFIX, is_user_project
+from cortex.db.connect import query_integer, query_value
 from cortex.dispatch.idempotency import build_claim
 from cortex.dispatch.invoke import permit, require_operation, validate
 from cortex.dispatch.local_backend import run_on_database
-from cortex.errors import CortexError, Invalid, TooLarge
+from cortex.errors import CortexError, Invalid, TooLarge, Unavailable
+from cortex.ingest.imports.import_files import note_pending
+from cortex.ingest.imports.import_request import ImportFiles, ImportReport
 from cortex.memory.background.embedder_handle import QUERY_REMEMBERED_CHARS_MAX, EmbedderHandle
 from cortex.memory.runtime.answer_cache import AnswerCache
 from cortex.memory.runtime.store_pace import StorePace
 from cortex.memory.search.period_ranking import choose_words
 from cortex.memory.search.time_phrases import find_time_phrase
 from cortex.ops.context import Caller, Context
+from cortex.ops.erasure.requests import ForgetFacts
 from cortex.ops.erasure.retention import ExpiredMessages, ExpireMessages
 from cortex.ops.facts.read import ShowFact
 from cortex.ops.journal import LocalJournal
@@ -44,6 +48,8 @@ from cortex.ops.users.requests import NarrowedRequest
 from cortex.postgres import all_users, api_keys, chains, operations, overview, saved_responses, schema, signing
 from cortex.postgres.connections import POSTGRES_CONNECTIONS_MAX, Connections, translate_errors
 from cortex.postgres.indexing import Indexer
+from cortex.postgres.loading import ALL_PARTS
+from cortex.postgres.tables import ChainRow
 from cortex.postgres.transactions import UserTransactions
 from cortex.postgres.vectors import StoredVectors, UserSemanticIndex
 from cortex.postgres.working_copy import WorkingCopy
@@ -103,6 +109,7 @@ class PostgresStore:
         *,
         decoded: bool = False,
         idempotency_key: str | None = None,
+        progress: Progress = ignore_progress,
     ) -> R:
         """Check and run a request. A caller whose project is a user's is confined to that user.
 
@@ -118,7 +125,10 @@ class PostgresStore:
                 if operation.access.for_user:
                     caller = _confine(caller, checked.choose_default_project(caller.project))
                 threads = self._key_threads if operation.request in operations.KEY_REQUESTS else None
-                response = await self.run_blocking(partial(self._run, caller, checked, idempotency_key), threads)
+                work = partial(self._run, caller, checked, idempotency_key)
+                if isinstance(checked, ImportFiles):
+                    work = partial(self._import_users, caller, checked, progress)
+                response = await self.run_blocking(work, threads)
             result = "ok"
             return cast("R", response)
         except CortexError as error:
@@ -162,7 +172,8 @@ class PostgresStore:
         operation = require_operation(request)
         if operation.request in operations.KEY_REQUESTS:
             return await self._manage_keys(caller, operation, request)
-        if operation.effect == "read":
+        is_preview = isinstance(request, ForgetFacts) and not request.yes  # a write would record an erasure
+        if operation.effect == "read" or is_preview:
             return await self._read(caller, operation, request)
         return await self._write(caller, operation, request, idempotency_key)
 
@@ -177,6 +188,39 @@ class PostgresStore:
             request,
             lambda project, own: self._run(_confine(caller, project), own),
         )
+
+    async def _import_users(self, caller: Caller, request: ImportFiles, progress: Progress) -> ImportReport:
+        """Import each user in one transaction, and then embed their texts without the lock."""
+        request = structs.replace(request, user_prefix=request.user_prefix or DEFAULT_PREFIX)
+        request.check()
+        pending: dict[str, int] = {}
+
+        async def count_pending(copy: WorkingCopy) -> int:
+            return query_integer(copy.tx, "SELECT count(DISTINCT revision_id) FROM pending")
+
+        async def run_for_user(project: str, work: Callable[[Context], Awaitable[T]]) -> T:
+            async def run(copy: WorkingCopy) -> T:
+                _check_size(copy)
+                self.transactions.start_chain(copy, caller.actor)
+                return await work(self._create_context(_confine(caller, project), copy))
+
+            if self._is_closed:
+                raise Unavailable("the import was interrupted", "run it again")
+            result = await self.transactions.write(project, run, ALL_PARTS, is_slow=True)
+            if not request.dry_run:
+                await self.indexer.index_user(project, lambda: self._is_closed)
+                pending[project] = await self.transactions.read(project, count_pending)
+            return result
+
+        with closing(WorkingCopy()) as empty:
+            empty.row = ChainRow()
+            ctx = self._create_context(replace(caller, project=str(request.user_prefix)), empty)
+            ctx = replace(ctx, progress=progress, run_for_user=run_for_user)
+            report = await run_on_database(ctx, require_operation(request), request)
+        cause = None
+        if any(pending.values()) and not self.embedder.unwanted:
+            cause = self.embedder.explain_unavailable() or "a host embeds them after their user's next request"
+        return note_pending(report, sum(pending.values()), cause)
 
     async def _manage_keys(self, caller: Caller, operation: Operation, request: Request[Any]) -> Any:
         if isinstance(request, ReadKeyInfo):  # any key may ask for this, so it must not take the lock
@@ -220,10 +264,8 @@ class PostgresStore:
         claim = None if key is None else build_claim(caller, request, operation.name, key, times.now())
 
         async def run(copy: WorkingCopy) -> R:
-            if operation.serving.growing and copy.measure_bytes() >= USER_BYTES_MAX:
-                raise TooLarge(
-                    f"this user's memory has reached {USER_BYTES_MAX >> 20} MiB", "erase some of their old messages"
-                )
+            if operation.serving.growing:
+                _check_size(copy)
             api_keys.add_key_name(copy.tx, caller.grant)
             response = await self._run_on_copy(caller, operation, request, copy)
             if operation.serving.slow:  # The slow writes are the erasures.
@@ -270,7 +312,9 @@ def admit_caller(caller: Caller, operation: Operation) -> Caller:
     """Confine a user's view to its user, and check that PostgreSQL and the caller's API key allow the operation."""
     if is_user_project(caller.project):
         caller = _confine(caller, caller.project)
-    operations.check_supported(operation, is_user_view=caller.grant.is_user_view)
+    # A server accepts no uploads, and must never read the paths in a request.
+    if not (operation.request is ImportFiles and caller.grant.is_owner):
+        operations.check_supported(operation, is_user_view=caller.grant.is_user_view)
     permit(caller.grant, operation)
     return caller
 
@@ -278,6 +322,11 @@ def admit_caller(caller: Caller, operation: Operation) -> Caller:
 def _confine(caller: Caller, project: str) -> Caller:
     # No other caller uses the working copy, so an erasure need not pause for them.
     return replace(caller, project=project, grant=caller.grant.confine_to(project), folder=None, alone=True)
+
+
+def _check_size(copy: WorkingCopy) -> None:
+    if copy.measure_bytes() >= USER_BYTES_MAX:
+        raise TooLarge(f"this user's memory has reached {USER_BYTES_MAX >> 20} MiB", "erase some of their old messages")
 
 
 def _lacks_near_duplicates(copy: WorkingCopy) -> bool:

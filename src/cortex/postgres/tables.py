@@ -21,7 +21,11 @@ PLAIN_TABLES = {
     "pending": ("task", "revision_id"),
     "forgotten_part": ("mark", "fact_id"),
     "attribution": ("seq", "origin", "first", "last", "entry_hash", "key_id", "key_name", "synced"),
-}
+    "import_run": (
+        "id", "project_id", "name", "format", "digest", "salt", "position", "stored", "duplicates", "skipped",
+        "started_at", "finished_at", "log", "idx",
+    ),
+}  # fmt: skip
 # The tables in `chain.links`. They are small, because messages are never linked.
 LINK_TABLES = ("link_queue", "link_progress", "revision_trait", "fact_repeat", "fact_link")
 

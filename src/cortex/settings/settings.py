@@ -124,7 +124,7 @@ def _locate_database(resolved: ResolvedValues, *, accepts_postgres: bool) -> dic
     if not accepts_postgres:
         raise Invalid(
             f"{origin}: this command cannot use PostgreSQL, which holds only the memory of an application's users",
-            "use PostgreSQL with `cortex serve`, `cortex key` or Python, or pass an SQLite database with --db",
+            "pass --user ID if the command has that option, or pass an SQLite database with --db",
         )
     return {"db": NO_FILE, "postgres_url": location}
 

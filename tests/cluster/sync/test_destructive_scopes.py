@@ -27,7 +27,7 @@ BULK: dict[str, Callable[[list[str]], Request[Any]]] = {
 }
 # A write key may do these: each adds something, keeps what it replaces, or removes one thing that the caller names.
 WRITE = """
-    user.add user.revise user.delete user.erase user.erase_messages user.learn_reply
+    user.add user.store user.retract user.revise user.delete user.erase user.erase_messages user.learn_reply
     message.learn fact.move fact.unretract
     fact.store fact.store_batch fact.revise fact.retract fact.forget memory.relate transfer.import fact.pin fact.unpin
     transfer.end_documents episode.record pattern.draw cluster.settle vote.cast vote.cast_batch event.submit

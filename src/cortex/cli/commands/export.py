@@ -48,7 +48,11 @@ class ExportCommand(OperationCommand):
                 "cannot export to one Markdown file: a Markdown export is a folder, with files for each project",
                 f"run `cortex export --format markdown --output {shlex.quote(stem)}`, or pass --format jsonl",
             )
-        if not (is_encrypted or passphrase_file or is_url(output)):
+        is_plain = not (is_encrypted or passphrase_file or is_url(output))
+        options = read_globals(ctx)
+        if options.has_user and not is_plain:
+            raise Invalid("cannot encrypt or upload the export of a user", "export it to a file first")
+        if is_plain:
             if stem and extension.lower() in _OTHER_FORMATS and ctx.params["format"] is None:
                 raise Invalid(
                     f"cannot export to a .{extension} file: the formats are JSON Lines, CSV and Markdown",
@@ -56,8 +60,12 @@ class ExportCommand(OperationCommand):
                 )
             if stem and extension.lower() == "json" and ctx.params["format"] is None and terminal.is_interactive():
                 terminal.note(["note: the format is JSON Lines, with one object per line; `jq -s` makes it one array"])
-            return self.send(data, read_globals(ctx))
+            if options.has_user:
+                from cortex.cli.commands.export_user import export_user  # other exports do not need it
+
+                return export_user(cast("ExportFacts", decode(self.operation, data)), options)
+            return self.send(data, options)
         from cortex.cli.commands.encrypted_transfer import export_encrypted  # help and plain exports do not need it
 
         request = cast("ExportFacts", decode(self.operation, data))
-        return export_encrypted(request, read_globals(ctx), passphrase_file)
+        return export_encrypted(request, options, passphrase_file)

@@ -17,7 +17,7 @@ from cortex.cli import exit_codes, terminal
 from cortex.cli.click_classes import Globals, complete_as, read_explicit_options, read_globals
 from cortex.cli.load_settings import load
 from cortex.cli.operation_command import OperationCommand
-from cortex.cli.run import call_operation, print_result, run_operation
+from cortex.cli.run import USER_ID_HINT, call_operation, print_result, run_operation
 from cortex.cli.usage import unmark_dash_values
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.dispatch.invoke import decode
@@ -115,7 +115,7 @@ class RemoveCommand(OperationCommand):
         }
         if ctx.params.get("wait") is False:
             data["wait"] = False
-        has_scope = ids or global_options.project or selector.keys() & {"all_projects", "whole_project"}
+        has_scope = ids or "project" in global_options.flags or selector.keys() & {"all_projects", "whole_project"}
         if not (has_scope or global_options.json):
             terminal.note(["the filters cover only the current project; add --all-projects to cover every project"])
         return _remove_many(BY_REQUEST[_choose_removal(self.operation).many], data, global_options)
@@ -187,6 +187,8 @@ def _remove_many(operation: Operation, data: dict[str, object], options: Globals
     if not options.json:
         terminal.note(_describe_cutoffs(request))
     result = call_operation(settings, request)
+    if options.has_user and not result.facts:
+        raise NotFound("nothing was removed: this user has no such facts, or they are gone already", USER_ID_HINT)
     code = print_result(result, as_json=options.json)
     if data.get("source") and not (result.facts or options.json):
         terminal.note(["--source must match exactly; `cortex list --source TEXT --ids` lists the ids for part of one"])

@@ -7,13 +7,13 @@ from pathlib import Path
 
 from msgspec import structs
 
+from cortex.base.user_projects import is_user_project
 from cortex.errors import Invalid, TooLarge
 from cortex.importers import decoding, files
 from cortex.importers.dates import DateReader
 from cortex.importers.items import Entry, Notice, ReadOptions, Skip
 from cortex.importers.memories import mem0, openmemory
 from cortex.importers.memories.memory_items import build_memory, find_user
-from cortex.importers.records import record_ids
 from cortex.importers.records.json_records import Record
 
 # The users of a file can come in any order, so all its entries are held in memory.
@@ -21,7 +21,7 @@ USERS_FILE_BYTES_MAX = 256 << 20
 
 
 def read_by_user(path: Path, form: str, name: str, options: ReadOptions) -> dict[str | None, list[Entry]]:
-    """Return the entries of each user id. Notices and all other entries are under None."""
+    """Return the entries of each user id, without fact keys. Notices and all other entries are under None."""
     if path.stat().st_size > USERS_FILE_BYTES_MAX:
         raise TooLarge(f"cannot keep users apart in a file of over {USERS_FILE_BYTES_MAX >> 20} MiB", "split the file")
     groups: dict[str | None, list[Entry]] = defaultdict(list, {None: []})
@@ -35,7 +35,7 @@ def read_by_user(path: Path, form: str, name: str, options: ReadOptions) -> dict
         user, entry = (None, record) if isinstance(record, Skip) else _build_entry(record, name, dates)
         groups[user].append(entry)
     groups[None] += dates.list_notices()
-    return {user: list(record_ids.assign_keys(entries.copy, name)) for user, entries in groups.items()}
+    return groups
 
 
 def _read_records(path: Path, form: str, options: ReadOptions) -> Iterator[Record | Skip]:
@@ -56,4 +56,6 @@ def _build_entry(record: Record, name: str, dates: DateReader) -> tuple[str | No
         return None, build_memory(record, name, "mem0", dates)
     if type(user) not in {str, int}:
         return None, Skip(record.where, "the user id is neither a string nor an integer")
+    if is_user_project(str(user)):
+        return None, Skip(record.where, "the user id is the name of a user's project")
     return str(user), build_memory(record, name, "mem0", dates, is_for_user=True)

@@ -49,7 +49,7 @@ _IS_KNOWN = (
     steps=Steps(waits_for="hub", following="import"),
     private=Private(route="import"),
     remote=Remote(on_client="import"),
-    terminal=Terminal(step="import"),
+    terminal=Terminal(step="import", accepts_postgres=True, needs_embedder=True),
 )
 async def import_files(ctx: Context, request: ImportFiles) -> ImportReport:
     """Import facts from files, folders and zip archives.
@@ -107,6 +107,11 @@ async def embed_imported(report: ImportReport, *contexts: Context) -> ImportRepo
         pending += left
         if left and ctx.caller.alone and not index.embedder.unwanted:
             cause = index.embedder.explain_unavailable() or index.trouble or "run `cortex embed`"
+    return note_pending(report, pending, cause)
+
+
+def note_pending(report: ImportReport, pending: int, cause: str | None) -> ImportReport:
+    """Add the number of facts that are not embedded. With a `cause`, also add a notice to the last changed file."""
     files = list(report.files)
     if cause and (changed := [place for place, file in enumerate(files) if file.stored or file.revised]):
         notice = f"{format_count(pending, 'fact')} not embedded yet, so found only by full-text search: {cause}"

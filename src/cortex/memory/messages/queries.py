@@ -103,6 +103,16 @@ def list_kept_ids(tx: Tx, project: str, thread: str | None, before: str | None) 
     return [str(fact_id) for (fact_id,) in rows]
 
 
+def list_imported_ids(tx: Tx, project: str, thread: str, before: str | None) -> list[str]:
+    """List the memories of this age that mem0 learned in a thread, which it calls a run."""
+    rows = tx.execute(
+        f"SELECT DISTINCT r.fact_id FROM revision AS r WHERE {_IN_PROJECT} AND r.thread IS NULL"
+        " AND CAST(r.meta ->> '$.mem0.run_id' AS TEXT) = :thread AND (:before IS NULL OR r.valid_from < :before)",
+        {"project": project, "thread": thread, "before": before and str(before)},
+    )
+    return [str(fact_id) for (fact_id,) in rows]
+
+
 def list_stranded_ids(tx: Tx, project: str, before: str | None) -> list[str]:
     """List the facts of this age whose message is erased, and that no flag or keep record ties to a thread.
 

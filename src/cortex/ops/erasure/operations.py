@@ -11,7 +11,7 @@ from typing import cast
 from msgspec import structs
 
 from cortex.errors import CortexError, NotFound, Unavailable
-from cortex.memory import team
+from cortex.memory import forgotten_lines, team
 from cortex.memory.learned.messages import select_records
 from cortex.memory.model import ForgetReceipt
 from cortex.ops.context import Context
@@ -21,7 +21,7 @@ from cortex.ops.erasure.requests import DeleteProject, ErasureRequest, ForgetFac
 from cortex.ops.erasure.stores import Stores, open_stores
 from cortex.ops.facts.selection import SELECTOR_OPTIONS, bulk_removal
 from cortex.ops.facts.write import ForgetFact
-from cortex.ops.operation import Access, Cli, Serving, Steps, Tool, operation
+from cortex.ops.operation import Access, Cli, Serving, Steps, Terminal, Tool, operation
 from cortex.settings.project_detection import check_name
 
 
@@ -59,6 +59,7 @@ async def _run_steps(stores: Stores, request: ErasureRequest) -> ForgetReceipt |
     access=Access(confined=True),
     serving=Serving(slow=True),
     steps=Steps(removes="erase"),
+    terminal=Terminal(takes_user=True),
 )
 async def forget(ctx: Context, request: ForgetFact) -> ForgetReceipt:
     """Permanently erase a fact and its history.
@@ -94,6 +95,7 @@ async def forget_tagged(ctx: Context, request: ForgetTagged) -> ForgottenFacts:
     # An application must be able to erase a user without an admin's key.
     access=Access(scope="admin", user_scope="write", confined=True),
     steps=Steps(removes="erase"),
+    terminal=Terminal(takes_user=True),
 )
 async def forget_many(ctx: Context, request: ForgetFacts) -> ForgottenFacts:
     """Permanently erase facts by id, filter or project.
@@ -132,6 +134,8 @@ async def erase_for_user(ctx: Context, request: ForgetFacts, more_ids: Sequence[
     # Sync first, because an erasure names its facts and would miss those that only a peer has.
     rounds = await ctx.sync.sync_now() if request.whole_project else {}
     erasure = await plan.make_plan(await open_stores(ctx), request)
+    if request.whole_project:
+        await ctx.database.write(lambda tx: forgotten_lines.record_user_erasure(tx, ctx.caller.project, ctx.now()))
     if more_ids:
         erasure.parts.insert(0, await erasure.stores.local[0].plan_selected(request, list(more_ids)))
     selected = {fact_id for part in erasure.parts for fact_id in part.ids}

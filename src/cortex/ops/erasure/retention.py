@@ -9,9 +9,9 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from functools import partial
-from typing import Annotated, ClassVar
+from typing import Annotated, Any, ClassVar
 
-from msgspec import UNSET, Meta, UnsetType
+from msgspec import UNSET, Meta, UnsetType, structs
 
 from cortex.base import limits, times
 from cortex.base.request_base import Instant, LastInstant
@@ -65,24 +65,31 @@ class LearnedFactsKept(Command[None], frozen=True, kw_only=True, tag="learned_fa
 
 
 class ForgetMessages(Request[ForgottenFacts], frozen=True, kw_only=True):
-    """Permanently erase a user's conversation or old messages."""
+    """Permanently erase a part of a user's memory."""
 
     # These refuse null, so that a caller's missing value cannot widen the erasure.
     thread: fields.Thread | UnsetType = UNSET
     before: SentBefore | UnsetType = UNSET
+    meta: fields.HasMeta | UnsetType = UNSET
     keep_learned: KeepLearned = False
     wait: fields.WaitForSweep = True
 
     def check(self) -> None:
         fields.check_name("thread", self.thread or None)
-        if self.thread is UNSET and self.before is UNSET:
-            raise Invalid("no messages were selected", 'pass `thread` or `before`; `before="now"` selects them all')
+        if self.meta is not UNSET:
+            selection.check_removal_meta(self.meta)
+        elif self.thread is UNSET and self.before is UNSET:
+            raise Invalid(
+                "no messages were selected", 'pass `thread`, `before` or `meta`; `before="now"` selects them all'
+            )
 
     def to_erasure(self) -> ForgetFacts:
+        erasure = ForgetFacts(thread=self.thread or None, meta=self.meta or None, yes=True, wait=self.wait)
         if self.before is UNSET:
-            return ForgetFacts(thread=self.thread or None, yes=True, wait=self.wait)
+            spares_facts = self.keep_learned and self.thread is UNSET
+            return structs.replace(erasure, types=[MESSAGE_TYPE]) if spares_facts else erasure
         until = LastInstant(times.from_micros(times.to_micros(max(self.before, _EARLIEST)) - 1))
-        return ForgetFacts(thread=self.thread or None, types=[MESSAGE_TYPE], until=until, yes=True, wait=self.wait)
+        return structs.replace(erasure, types=[MESSAGE_TYPE], until=until)
 
 
 @selection.bulk_removal(
@@ -94,9 +101,9 @@ class ForgetMessages(Request[ForgottenFacts], frozen=True, kw_only=True):
     example={"thread": "dinner-plans"},
 )
 async def forget_messages(ctx: Context, request: ForgetMessages) -> ForgottenFacts:
-    """Permanently erase a conversation or old messages in a user's view.
+    """Permanently erase a conversation, old messages, or whatever matches `meta`, in a user's view.
 
-    The facts that were learned from them are erased too, unless `keep_learned` is set. There is no preview.
+    The facts that were learned from the messages are erased too, unless `keep_learned` is set. There is no preview.
     """
     require_user(ctx, "erase messages")
     async with _sync_first(ctx):
@@ -214,20 +221,33 @@ async def _erase_messages(ctx: Context, request: ForgetMessages) -> ForgottenFac
 
 
 async def _erase_with_learned(ctx: Context, erasure: ForgetFacts, before: str | None) -> ForgottenFacts:
-    """Erase messages, and the facts that an earlier erasure of this thread and age has left."""
+    """Erase messages, and the facts that an earlier erasure or an import has left of this thread and age."""
     project = ctx.caller.project
     kept = await ctx.database.read(lambda tx: queries.list_kept_ids(tx, project, erasure.thread, before))
     list_stranded = partial(queries.list_stranded_ids, project=project, before=before)
     if erasure.thread is None:
-        return await erase_for_user(ctx, erasure, [*kept, *await ctx.database.read(list_stranded)])
-    erased = await erase_for_user(ctx, erasure, kept)
+        kept += await ctx.database.read(list_stranded)
+    else:
+        kept += await ctx.database.read(
+            partial(queries.list_imported_ids, project=project, thread=erasure.thread, before=before)
+        )
+    erased = await erase_for_user(ctx, erasure, await _keep_matching(ctx, kept, erasure.meta))
+    if erasure.thread is None:
+        return erased
     # They may belong to another thread, whose facts were meant to be kept.
-    if stranded := await ctx.database.read(list_stranded):
+    if stranded := await _keep_matching(ctx, await ctx.database.read(list_stranded), erasure.meta):
         raise Conflict(
             f"the thread is erased, except perhaps for learned facts whose thread is unknown: {', '.join(stranded)}",
             "sync the machine that erased their messages and erase again, or forget these facts",
         )
     return erased
+
+
+async def _keep_matching(ctx: Context, fact_ids: list[str], meta: dict[str, Any] | None) -> list[str]:
+    if meta is None:
+        return fact_ids
+    matching = set(await selection.select_ids(ctx, ForgetFacts(meta=meta)))
+    return [fact_id for fact_id in fact_ids if fact_id in matching]
 
 
 def _build_keep_records(tx: Tx, ctx: Context, ids: list[str]) -> list[write.NewFact]:

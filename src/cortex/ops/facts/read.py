@@ -121,6 +121,7 @@ class ShowFact(Request[FactView], frozen=True, kw_only=True):
     access=Access(confined=True),
     steps=Steps(repository="facts"),
     private=Private(route="show", shared_ids="report"),
+    terminal=Terminal(takes_user=True),
     example={"id": "4f3a9c2e"},
 )
 async def show(ctx: Context, request: ShowFact) -> FactView:
@@ -232,6 +233,7 @@ class ReadHistory(Request[FactHistory], frozen=True, kw_only=True):
     http=("GET /v1/facts/{id}/history",),
     access=Access(confined=True),
     private=Private(route="history", shared_ids="report"),
+    terminal=Terminal(takes_user=True),
 )
 async def history(ctx: Context, request: ReadHistory) -> FactHistory:
     """Show every revision of a fact.
@@ -355,7 +357,7 @@ class _CursorState(Struct, frozen=True, array_like=True, omit_defaults=True):
     steps=Steps(follows_renames=True, repository="listing", labels="filter"),
     private=Private(route="facts"),
     remote=Remote(outage_flag="incomplete"),
-    terminal=Terminal(lists="facts", empty=lambda _project: FactPage(facts=[], next=None)),
+    terminal=Terminal(lists="facts", empty=lambda _project: FactPage(facts=[], next=None), takes_user=True),
     example={"project": "billing", "limit": 20},
 )
 async def list_facts(ctx: Context, request: ListFacts) -> FactPage:

@@ -4,7 +4,7 @@ import hashlib
 import shlex
 from collections.abc import Iterable, Iterator
 from functools import partial
-from typing import Annotated, NamedTuple
+from typing import Annotated, Any, NamedTuple
 
 from msgspec import Meta, Struct, structs
 
@@ -55,7 +55,7 @@ Digest = Annotated[
 
 
 class FactSelector(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A selection of facts. The filters (text, tags, source, types, thread, agent, dates) may be combined."""
+    """A selection of facts. The filters (text, tags, source, types, thread, meta, agent, dates) combine."""
 
     ids: Annotated[list[fields.FactId], Meta(description="Ids of the facts.", max_length=limits.BATCH_FACTS_MAX)] = []
     tags: Annotated[
@@ -70,6 +70,7 @@ class FactSelector(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
     containing: Containing | None = None
     types: fields.Types = []
     thread: Annotated[fields.Thread, Meta(description="The turns of this thread.")] | None = None
+    meta: fields.HasMeta | None = None
     agent: (
         Annotated[
             str,
@@ -94,9 +95,10 @@ class FactSelector(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
         fields.check_range(self.since, self.until)
         if self.containing is not None and not self.containing.strip():
             raise Invalid("`containing` is empty", "pass the text to look for")
-        filtered = any(
-            (self.containing, self.tags, self.source, self.types, self.thread, self.agent, self.since, self.until)
-        )
+        if self.meta is not None:
+            check_removal_meta(self.meta)
+        labels = (self.tags, self.source, self.types, self.thread, self.meta, self.agent)
+        filtered = any((self.containing, *labels, self.since, self.until))
         if (ways := bool(self.ids) + filtered + self.whole_project) != 1:
             raise Invalid(
                 "ids, filters and the whole project cannot be combined" if ways else "no facts were selected",
@@ -115,8 +117,29 @@ class FactSelector(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
         filters = fields.filters(ctx, projects, self.types, self.tags, thread=self.thread).with_dates(
             self.since, self.until
         )
+        if self.meta is not None:
+            from cortex.memory.meta_filter import compile_filter  # most removals have no such filter
+
+            filters = structs.replace(filters, meta=compile_filter(self.meta))
         # A removal must not reach further than the agent that it names. `describe_unselected` reports the rest.
         return structs.replace(filters, agent=self.agent, matches_person=False)
+
+
+def check_removal_meta(meta: dict[str, Any]) -> None:
+    """Refuse a filter that matches the facts without its fields. A caller's missing value must not widen a removal."""
+    fields.encode_meta(meta)
+    if _matches_absence(meta):
+        raise Invalid(
+            "cannot remove facts by a `meta` filter that is empty, or has null, $ne or $nin",
+            'name the values to remove, as in {"agent_id": "a1"}',
+        )
+
+
+def _matches_absence(condition: object) -> bool:
+    if isinstance(condition, dict):
+        is_negated = "$ne" in condition or "$nin" in condition
+        return not condition or is_negated or any(map(_matches_absence, condition.values()))
+    return condition is None or (isinstance(condition, list | tuple) and None in condition)
 
 
 class SelectedFacts(NamedTuple):

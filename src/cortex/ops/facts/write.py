@@ -134,7 +134,7 @@ class StoreFact(NewFact, Request[StoredFact], frozen=True, kw_only=True, forbid_
     serving=Serving(growing=True),
     steps=Steps(labels="new"),
     private=Private(route="store"),
-    terminal=Terminal(is_store=True, local_server="store"),
+    terminal=Terminal(is_store=True, local_server="store", takes_user=True),
     example={"content": "Invoices are sent on the 3rd", "project": "billing", "tags": ["dates"]},
 )
 async def store(ctx: Context, request: StoreFact) -> StoredFact:
@@ -367,6 +367,7 @@ class ReviseFact(Request[WrittenFact], frozen=True, kw_only=True):
     serving=Serving(growing=True),
     steps=Steps(repository="revision", labels="revised"),
     private=Private(route="revise", shared_ids="report"),
+    terminal=Terminal(takes_user=True),
     example={"id": "4f3a9c2e", "content": "Invoices are sent on the 5th"},
 )
 async def revise(ctx: Context, request: ReviseFact) -> WrittenFact:
@@ -461,6 +462,7 @@ class RetractFact(Request[ChangedFact], frozen=True, kw_only=True):
     access=Access(confined=True),
     steps=Steps(removes="retract"),
     private=Private(route="by_id", shared_ids="follow"),
+    terminal=Terminal(takes_user=True),
 )
 async def retract(ctx: Context, request: RetractFact) -> ChangedFact:
     """Withdraw a fact that turned out to be wrong.

@@ -108,7 +108,9 @@ _NO_HITS = SearchResult(hits=[], terms=[], ignored=[], mode="text", pending=0, n
     steps=Steps(follows_renames=True, repository="facts"),
     private=Private(reads_sources=True),
     remote=Remote(outage_flag="incomplete"),
-    terminal=Terminal(lists="hits", empty=lambda _project: _NO_HITS, local_server="unchanged"),
+    terminal=Terminal(
+        lists="hits", empty=lambda _project: _NO_HITS, local_server="unchanged", takes_user=True, needs_embedder=True
+    ),
     example={"query": "when do invoices go out", "top_k": 5},
 )
 async def find(ctx: Context, request: SearchFacts) -> SearchResult:

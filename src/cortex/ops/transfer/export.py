@@ -19,7 +19,7 @@ from cortex.memory.review import exporting
 from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops import fields
 from cortex.ops.context import Context
-from cortex.ops.operation import Access, Cli, Private, Remote, Request, Serving, Steps, operation
+from cortex.ops.operation import Access, Cli, Private, Remote, Request, Serving, Steps, Terminal, operation
 from cortex.ops.transfer import export_markdown
 from cortex.ops.transfer.export_retired import RetiredRevisions
 
@@ -108,6 +108,7 @@ class ExportFacts(Request[ExportReport], frozen=True, kw_only=True):
     steps=Steps(follows_renames=True),
     private=Private(route="export"),
     remote=Remote(outage_flag="incomplete"),
+    terminal=Terminal(takes_user=True),
 )
 async def export_facts(ctx: Context, request: ExportFacts) -> ExportReport:
     """Export facts as JSON lines, CSV or a folder of Markdown.

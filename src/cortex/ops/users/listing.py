@@ -56,7 +56,7 @@ class ListUsers(Request[UserPage], frozen=True, kw_only=True):
 async def list_users(ctx: Context, request: ListUsers) -> UserPage:
     """List a page of the users who have messages or facts.
 
-    Ids are not stored, so each user appears as the name of their project.
+    Ids are not stored, so each user appears as the name of their project, which `for_user(project=name)` opens.
     """
     start = make_name_start(request.prefix)
     # The plus sign makes SQLite start at the cursor, and not at the beginning of an API key's range.

@@ -5,6 +5,7 @@ They have no SQL, and only send general requests as that user. So a client runs 
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from itertools import chain, groupby
 from typing import Any, Protocol
 
 import msgspec
@@ -12,11 +13,11 @@ import msgspec
 from cortex.base import limits
 from cortex.base.request_base import R, Request
 from cortex.errors import Invalid, NotFound
-from cortex.memory.model import Fact, ForgetReceipt, WrittenFact
+from cortex.memory.model import ChangedFact, Fact, ForgetReceipt, StoredFact, WrittenFact
 from cortex.memory.recall.briefings import Briefing
 from cortex.ops.erasure.requests import ForgetFacts, ForgottenFacts
 from cortex.ops.facts.messages import AddedMessages, add_messages
-from cortex.ops.facts.read import FactPage, ListFacts, ReadHistory
+from cortex.ops.facts.read import FactHistory, FactPage, FactView, ListFacts, ReadHistory
 from cortex.ops.facts.threads import MessagePage, ThreadPage
 from cortex.ops.operation import Access, Effect, Operation, Serving, Steps, operation
 from cortex.ops.search.search import SearchResult
@@ -63,6 +64,15 @@ async def add(store: UserStore, request: requests.AddUserMessages) -> AddedMessa
     )
 
 
+@user_operation("store", "write", {"content": "Drinks green tea", "key": "drink"}, growing=True)
+async def store_fact(store: UserStore, request: requests.StoreUserFact) -> StoredFact:
+    """Store one fact about a user.
+
+    A newer fact with the same `key` replaces the older one.
+    """
+    return await store.call(request.to_general())
+
+
 @user_operation("search", "read", {"query": "tea"})
 async def search(store: UserStore, request: requests.SearchUser) -> SearchResult:
     """Search a user's messages and facts."""
@@ -96,12 +106,30 @@ async def list_threads(store: UserStore, request: requests.ListUserThreads) -> T
     return await store.call(request.to_general())
 
 
+@user_operation("show", "read", {"id": "4f3a9c2e"})
+async def show(store: UserStore, request: requests.ShowUserFact) -> FactView:
+    """Show one message or fact of a user."""
+    return await store.call(request.to_general())
+
+
+@user_operation("history", "read", {"id": "4f3a9c2e"})
+async def read_history(store: UserStore, request: requests.ReadUserHistory) -> FactHistory:
+    """Show every revision of a user's message or fact."""
+    return await store.call(request.to_general())
+
+
 @user_operation("revise", "write", {"id": "4f3a9c2e", "content": "I like coffee"}, growing=True)
 async def revise(store: UserStore, request: requests.ReviseUserFact) -> WrittenFact:
     """Change a user's message or fact.
 
     Omitted fields keep their values. Editing a message withdraws the facts that were learned from it.
     """
+    return await store.call(request.to_general())
+
+
+@user_operation("retract", "write", {"id": "4f3a9c2e"})
+async def retract(store: UserStore, request: requests.RetractUserFact) -> ChangedFact:
+    """Hide a user's message or fact, but keep its history."""
     return await store.call(request.to_general())
 
 
@@ -135,6 +163,20 @@ async def export(store: UserStore, request: requests.ExportUser) -> UserExportPa
     return UserExportPage(facts=facts, next="retracted" if stage == "active" else None)
 
 
+async def export_all(
+    read_page: Callable[[requests.ExportUser], Awaitable[UserExportPage]], project: str, *, history: bool
+) -> list[Fact]:
+    """Read all pages of a user's export. Return each fact once, least recently changed first."""
+    latest: dict[str, list[Fact]] = {}
+    cursor = None
+    while True:
+        page = await read_page(requests.ExportUser(user=project, history=history, limit=limits.PAGE_MAX, cursor=cursor))
+        for fact_id, revisions in groupby(page.facts, lambda fact: fact.id):
+            latest[fact_id] = list(revisions)
+        if (cursor := page.next) is None:
+            return sorted(chain(*reversed(latest.values())), key=lambda fact: fact.recorded_at)
+
+
 async def _add_revisions(store: UserStore, facts: list[Fact]) -> list[Fact] | None:
     """Return all revisions of the facts, or None if they need several pages."""
     revisions = []
@@ -157,16 +199,16 @@ async def erase(store: UserStore, request: requests.EraseUser) -> ForgottenFacts
     """Permanently erase a user.
 
     There is no preview. If it fails because traces may remain in the files, repeating it finishes the work. To erase
-    only a conversation or old messages, use `/v1/users/erase/messages`.
+    only a part, use `/v1/users/erase/messages`.
     """
     return await store.call(ForgetFacts(whole_project=True, yes=True, wait=request.wait))
 
 
 @user_operation("erase_messages", "write", {"thread": "dinner-plans"}, slow=True)
 async def erase_messages(store: UserStore, request: requests.EraseUserMessages) -> ForgottenFacts:
-    """Permanently erase a user's conversation or old messages.
+    """Permanently erase a user's conversation, old messages, or whatever matches `meta`.
 
-    The facts that were learned from them are erased too, unless `keep_learned` is set. There is no preview.
+    The facts that were learned from the messages are erased too, unless `keep_learned` is set. There is no preview.
     """
     return await store.call(request.to_general())
 
@@ -205,12 +247,16 @@ def _make_shared_ledger_error(command: str) -> Invalid:
 
 OPERATIONS = (
     add,
+    store_fact,
     search,
     recall,
     list_facts,
     list_messages,
     list_threads,
+    show,
+    read_history,
     revise,
+    retract,
     delete,
     export,
     erase,

@@ -11,7 +11,7 @@ from cortex.base.result import Result
 from cortex.base.user_projects import DEFAULT_PREFIX, is_user_project, make_user_project
 from cortex.errors import Invalid
 from cortex.memory.messages.rules import DEFAULT_THREAD
-from cortex.memory.model import Confidence, Fact, ForgetReceipt, StoredFact, WrittenFact
+from cortex.memory.model import ChangedFact, Confidence, Fact, ForgetReceipt, StoredFact, WrittenFact
 from cortex.memory.recall.briefings import Briefing
 from cortex.memory.search.search import Boost
 from cortex.ops import fields
@@ -19,10 +19,10 @@ from cortex.ops.erasure.requests import ForgottenFacts
 from cortex.ops.erasure.retention import ForgetMessages, KeepLearned, SentBefore
 from cortex.ops.facts.learned_messages import LEARN_MESSAGES_MAX
 from cortex.ops.facts.messages import AddedMessages
-from cortex.ops.facts.read import FactPage, ListFacts
+from cortex.ops.facts.read import FactHistory, FactPage, FactView, ListFacts, ReadHistory, ShowFact
 from cortex.ops.facts.replacing import Replaces
 from cortex.ops.facts.threads import LastMessages, ListMessages, ListThreads, MessageId, MessagePage, ThreadPage
-from cortex.ops.facts.write import Clearable, ForgetFact, ReviseFact
+from cortex.ops.facts.write import Clearable, Compare, ForgetFact, RetractFact, ReviseFact, StoreFact
 from cortex.ops.refuse_secrets import AllowSecret
 from cortex.ops.search.fact_query import Mode, SearchWords
 from cortex.ops.search.recall import Recall
@@ -32,6 +32,7 @@ TICKET_CHARS_MAX = 100_000
 
 UserId = Annotated[str, Meta(description="Your id for the user, compared exactly.", extra={"confidential": True})]
 Prefix = Annotated[str, Meta(description="Keeps the users of several applications apart.")]
+_Confidence = Annotated[Confidence, Meta(description="Whether the fact was stated or inferred.")]
 
 # The schema only guides generated clients. The formats of the models' SDKs have many more fields.
 _MESSAGE_SCHEMA = {
@@ -90,6 +91,27 @@ class AddUserMessages(UserRequest[AddedMessages], frozen=True, kw_only=True):
             msgspec.json.encode((self.messages, self.thread, self.tags))
         except UnicodeEncodeError:
             raise Invalid("a message, thread or tag contains a lone surrogate", "use valid Unicode text") from None
+
+
+class StoreUserFact(NarrowedRequest[StoredFact], frozen=True, kw_only=True):
+    """Store a fact about a user."""
+
+    general = StoreFact
+
+    content: fields.Content
+    type: fields.Type | None = None
+    tags: fields.Tags = []
+    key: fields.Key | None = None
+    source: fields.Source | None = None
+    meta: fields.MetaObject | None = None
+    confidence: _Confidence = "stated"
+    thread: fields.Thread | None = None
+    seq: fields.Seq | None = None
+    valid_from: fields.ValidFrom | None = None
+    valid_until: fields.ValidUntil | None = None
+    replaces: Replaces = []
+    allow_secret: AllowSecret = False
+    compare: Compare | None = None
 
 
 class _UserRead(NarrowedRequest[R], frozen=True, kw_only=True):
@@ -171,6 +193,24 @@ class ListUserThreads(NarrowedRequest[ThreadPage], frozen=True, kw_only=True):
     cursor: fields.Cursor | None = None
 
 
+class ShowUserFact(NarrowedRequest[FactView], frozen=True, kw_only=True):
+    """Show a user's message or fact."""
+
+    general = ShowFact
+
+    id: fields.FactId
+    known_at: fields.KnownAt | None = None
+    history: Annotated[bool, Meta(description="Include all revisions, and all values of its key.")] = False
+
+
+class ReadUserHistory(NarrowedRequest[FactHistory], frozen=True, kw_only=True):
+    """Read the history of a user's message or fact."""
+
+    general = ReadHistory
+
+    id: fields.FactId
+
+
 class ReviseUserFact(NarrowedRequest[WrittenFact], frozen=True, kw_only=True):
     """Change a user's message or fact."""
 
@@ -183,7 +223,7 @@ class ReviseUserFact(NarrowedRequest[WrittenFact], frozen=True, kw_only=True):
     key: fields.Key | None = None
     source: fields.Source | None = None
     meta: fields.MetaObject | None = None
-    confidence: Annotated[Confidence, Meta(description="Whether the fact was stated or inferred.")] | None = None
+    confidence: _Confidence | None = None
     thread: fields.Thread | None = None
     seq: fields.Seq | None = None
     valid_from: fields.ValidFrom | None = None
@@ -192,6 +232,15 @@ class ReviseUserFact(NarrowedRequest[WrittenFact], frozen=True, kw_only=True):
     clear: Annotated[list[Clearable], Meta(description="Fields to clear.")] = []
     if_revision: fields.IfRevision | None = None
     allow_secret: AllowSecret = False
+
+
+class RetractUserFact(NarrowedRequest[ChangedFact], frozen=True, kw_only=True):
+    """Retract a user's message or fact."""
+
+    general = RetractFact
+
+    id: fields.FactId
+    if_revision: fields.IfRevision | None = None
 
 
 class DeleteUserFact(NarrowedRequest[ForgetReceipt], frozen=True, kw_only=True):
@@ -226,12 +275,13 @@ class EraseUser(UserRequest[ForgottenFacts], frozen=True, kw_only=True):
 
 # This is a request of its own, so that a caller's missing `thread` cannot erase the whole user.
 class EraseUserMessages(NarrowedRequest[ForgottenFacts], frozen=True, kw_only=True):
-    """Permanently erase a user's conversation or old messages."""
+    """Permanently erase a part of a user's memory."""
 
     general = ForgetMessages
 
     thread: fields.Thread | UnsetType = UNSET
     before: SentBefore | UnsetType = UNSET
+    meta: fields.HasMeta | UnsetType = UNSET
     keep_learned: KeepLearned = False
     wait: fields.WaitForSweep = True
 

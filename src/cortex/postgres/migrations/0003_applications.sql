@@ -1,0 +1,20 @@
+-- The imports into a user's memory, with the columns of SQLite's table. `idx` is the import's entry in the chain,
+-- `digest` is a keyed hash of the file, and `name` is empty.
+CREATE TABLE cortex.import_run (
+    project text COLLATE "C",
+    idx bigint,
+    id text NOT NULL,
+    project_id integer NOT NULL,
+    name text NOT NULL,
+    format text NOT NULL,
+    digest bytea NOT NULL,
+    salt bytea NOT NULL,
+    position bigint NOT NULL,
+    stored bigint NOT NULL,
+    duplicates bigint NOT NULL,
+    skipped bigint NOT NULL,
+    started_at text NOT NULL,
+    finished_at text NOT NULL,
+    log integer NOT NULL,
+    PRIMARY KEY (project, idx)
+);

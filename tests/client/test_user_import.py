@@ -1,0 +1,206 @@
+"""Importing mem0's users again and again, into SQLite and PostgreSQL, while the application is in use."""
+
+import json
+import os
+import subprocess
+import sys
+import uuid
+
+import pytest
+
+import cortex
+from cortex.base import times
+from cortex.requests import ForgetFacts
+from earlier_releases import use_release
+from user_stores import ON_POSTGRES, has_projects
+
+PEANUTS = "User is allergic to peanuts"
+LEEDS = "User lives in Leeds"
+
+
+def row(number, text, user="ana", **fields):
+    return {
+        "id": str(uuid.UUID(int=number)),
+        "memory": text,
+        "metadata": None,
+        "created_at": "2024-01-05T08:00:00.950945+00:00",
+        "user_id": user,
+        **fields,
+    }
+
+
+@pytest.fixture(params=["local", ON_POSTGRES])
+def memory(request):
+    return request.getfixturevalue(request.param)
+
+
+@pytest.fixture
+def ana(memory, prefix):
+    return memory.for_user("ana", prefix)
+
+
+@pytest.fixture
+def load(memory, prefix, tmp_path):
+    """A function that imports rows, each time from a file with another name."""
+
+    def run(*rows, file_name=None, **options):
+        path = tmp_path / (file_name or f"export-{uuid.uuid4().int % 10**6}.json")
+        path.write_text(json.dumps({"results": rows}))
+        report = memory.import_files([str(path)], user_prefix=prefix, **options)
+        assert report.complete, report.files
+        return report
+
+    return run
+
+
+def texts(user, **filters):
+    return sorted(fact.content for fact in user.list_facts(**filters))
+
+
+def test_second_run_doubles_nothing(load, ana):
+    ana.add("Hello")
+    rows = (row(1, PEANUTS), row(2, LEEDS), row(3, LEEDS, "bob"))
+
+    assert load(*rows).stored == 3
+    before = ana.export(history=True)
+
+    assert load(*rows).duplicates == 3
+    assert ana.export(history=True) == before
+    assert texts(ana) == [PEANUTS, LEEDS, "user: Hello"]
+
+
+def test_changed_memories_are_updated(load, memory, ana):
+    load(row(1, PEANUTS), row(2, LEEDS))
+    changed = (row(1, "Eats anything"), row(2, "Moved to York"))
+
+    load(*changed)
+
+    assert texts(ana) == ["Eats anything", "Moved to York"]
+    assert load(*changed).duplicates == 2
+    load(row(1, PEANUTS), row(2, "Moved to York", metadata={"stars": 4}))
+    assert texts(ana) == ["Moved to York", PEANUTS]
+    assert texts(ana, meta={"stars": 4}) == ["Moved to York"]
+    assert has_projects(memory) or ana.verify().ok
+
+
+def test_pages_of_one_user_add_up(load, ana):
+    for _ in range(2):
+        load(row(1, PEANUTS))
+        load(row(2, LEEDS))
+
+    assert texts(ana) == [PEANUTS, LEEDS]
+
+
+def test_same_text_of_two_agents_stays_apart(load, ana):
+    ana.store(PEANUTS)
+    load(row(1, PEANUTS, agent_id="a1"))
+    load(row(2, PEANUTS, agent_id="a2"))
+
+    assert [texts(ana, meta={"agent_id": agent}) for agent in ("a1", "a2")] == [[PEANUTS], [PEANUTS]]
+
+
+@pytest.mark.parametrize("remove", ["forget", "retract"])
+@pytest.mark.parametrize("text", [PEANUTS, "Cannot eat cashews or peanuts"])
+def test_removed_memory_stays_away(load, ana, remove, text):
+    load(row(1, PEANUTS))
+    getattr(ana, remove)(ana.list_facts()[0].id)
+
+    report = load(row(1, text), row(2, LEEDS))
+
+    assert report.skipped == 1
+    assert texts(ana) == [LEEDS]
+    load(row(1, text), row(2, LEEDS), restore_forgotten=True)
+    load(row(1, text), row(2, LEEDS))
+    assert texts(ana) == sorted([text, LEEDS])
+
+
+def test_correction_is_kept(load, ana):
+    load(row(1, LEEDS))
+    ana.revise(ana.list_facts()[0].id, content="User lives in Hull")
+
+    load(row(1, LEEDS))
+
+    assert texts(ana) == ["User lives in Hull"]
+
+
+@pytest.mark.parametrize("has_chatted", [False, True])
+def test_user_who_was_erased_before_the_import_stays_erased(load, memory, prefix, ana, has_chatted):
+    if has_chatted:
+        ana.add("Delete my account")
+    ana.erase()
+
+    report = load(row(1, PEANUTS), row(2, LEEDS, created_at=None), row(3, LEEDS, "bob"))
+
+    assert ana.export() == []
+    assert report.stored == 1
+    assert "its user was erased here" in report.files[0].skips[0].reason
+    assert load(row(4, "Came back", created_at=times.now())).stored == 1
+
+
+def test_partial_erasure_and_preview_hold_back_nothing(load, ana):
+    ana.add("Hello")
+    ana.erase(thread="chat")
+    ana.call(ForgetFacts(whole_project=True))
+
+    assert load(row(1, PEANUTS)).stored == 1
+
+
+def test_one_filter_finds_imported_and_new_memories(load, ana):
+    load(row(1, PEANUTS, agent_id="a1", run_id="r1"), row(2, LEEDS, agent_id="a2", run_id="r2"))
+    ana.add("I like tea", thread="r1", meta={"agent_id": "a1", "run_id": "r1"})
+
+    assert texts(ana, meta={"agent_id": "a1"}) == [PEANUTS, "user: I like tea"]
+    assert texts(ana, meta={"run_id": "r1"}) == [PEANUTS, "user: I like tea"]
+    assert texts(ana, meta={"mem0.agent_id": "a1"}) == [PEANUTS]
+
+
+@pytest.mark.parametrize(
+    ("filters", "left"),
+    [
+        ({"thread": "r1"}, [LEEDS]),
+        ({"meta": {"agent_id": "a1"}}, [LEEDS]),
+        ({"thread": "r1", "keep_learned": True}, [PEANUTS, LEEDS]),
+        ({"thread": "r1", "before": "2020-01-01"}, [PEANUTS, LEEDS]),
+        ({"before": "now"}, [PEANUTS, LEEDS]),
+    ],
+)
+def test_partial_erasure_includes_imported_memories(load, ana, filters, left):
+    rows = (row(1, PEANUTS, agent_id="a1", run_id="r1"), row(2, LEEDS, agent_id="a2", run_id="r2"))
+    load(*rows)
+
+    ana.erase(**filters)
+    load(*rows)
+
+    assert texts(ana) == left
+
+
+def test_id_is_not_stored(load, memory, prefix):
+    load(row(1, PEANUTS, "quokka", metadata={"user_id": "quokka"}), file_name="mem0-quokka.json")
+
+    (fact,) = memory.for_user("quokka", prefix).export()
+
+    assert "quokka" not in repr(fact)
+
+
+def test_dry_run_creates_no_user(load, memory, prefix):
+    assert load(row(1, PEANUTS), dry_run=True).stored == 1
+    assert memory.list_users(prefix=prefix).users == []
+
+
+def test_import_of_the_last_release_is_continued(tmp_path):
+    rows = [row(1, PEANUTS, agent_id="a1"), row(2, LEEDS), row(3, "Plays chess"), row(4, "Has a dog")]
+    (tmp_path / "first.json").write_text(json.dumps({"results": rows}))
+    command = [sys.executable, "-m", "cortex", "--db", "chat.db", "import", "first.json", "--user-prefix", "users"]
+    variables = {"CORTEX_EMBEDDER_KIND": "none", "CORTEX_RESIDENT": "off", "CORTEX_HOME": str(tmp_path)}
+    subprocess.run(command, env=os.environ | use_release("2f9b56ae") | variables, cwd=tmp_path, check=True)
+    rows[1]["memory"] = "Moved to York"
+    (tmp_path / "second.json").write_text(json.dumps({"results": [*rows, row(5, "Is new")]}))
+
+    with cortex.open(tmp_path / "chat.db", home=tmp_path, embedder_kind="none") as memory:
+        ana = memory.for_user("ana")
+        assert texts(ana, meta={"mem0.agent_id": "a1"}) == [PEANUTS]
+        ana.forget(ana.search("chess")[0].fact.id)
+        memory.import_files([str(tmp_path / "second.json")], user_prefix="users")
+
+        assert texts(ana) == ["Has a dog", "Is new", "Moved to York", PEANUTS]
+        assert texts(ana, meta={"agent_id": "a1", "mem0.agent_id": "a1"}) == [PEANUTS]
