@@ -131,7 +131,12 @@ def test_service_keeps_every_write_and_erases_a_user(writes: int, tmp_path: Path
 
 
 def test_learning_example(tmp_path: Path) -> None:
-    (tmp_path / "chat.py").write_text(SERVICE, encoding="utf-8")
+    setup = "import os, time\nos.environ['CORTEX_LEARN_PAUSE_SECONDS'] = '1'\n"
+    waiting = """
+while not (facts := memory.for_user("ana").list_facts(tags=["learned"])):
+    time.sleep(0.1)
+print(facts[0].content)
+"""
     with cortex.open(tmp_path / "chat.db", embedder_kind="none") as memory:
         memory.for_user("ana").add("I am allergic to peanuts")
     fact = {
@@ -143,7 +148,7 @@ def test_learning_example(tmp_path: Path) -> None:
     echoed = {"input": [{"role": "user", "content": json.dumps({"facts": [fact]})}]}
 
     with serve_responses(lambda request: respond_as_openai(request | echoed)) as (url, _):
-        assert run_python(LEARNING, tmp_path, url) == [fact["text"]]
+        assert run_python(setup + LEARNING + waiting, tmp_path, url) == [fact["text"]]
 
 
 @contextmanager

@@ -189,6 +189,28 @@ def test_a_keyed_fact_gets_no_copy_that_would_outlive_its_next_value(ana):
     assert list_learned(ana, every=True) == []
 
 
+def test_a_memory_from_mem0_is_repeated_like_a_learned_fact(memory, tmp_path):
+    record = {"id": "m1", "memory": SESAME, "user_id": str(uuid.uuid4()), "agent_id": "chef", "run_id": "first"}
+    (tmp_path / "mem0.json").write_text(json.dumps({"results": [record]}))
+    memory.import_files([str(tmp_path / "mem0.json")], user_prefix="users")
+    ana = memory.for_user(record["user_id"], "users")
+    tell(ana, "second")
+    assert ana.recall().text.count(SESAME) == 1
+    assert list_learned(ana) == []
+
+    ana.erase(thread="first")
+
+    assert list_learned(ana) == [SESAME]
+
+
+def test_erasing_one_agents_memory_leaves_the_others_fact(ana):
+    tell(ana, "chef", "doctor", has_agents=True)
+
+    ana.erase(meta={"agent_id": "chef"})
+
+    assert [fact.meta["agent_id"] for fact in ana.list_facts(tags=["learned"])] == ["doctor"]
+
+
 @pytest.mark.parametrize(
     ("change", "expected"),
     [
