@@ -245,5 +245,6 @@ def test_hosts_that_are_killed_learn_every_message_once(deployment):
 
 
 @pytest.mark.soak
+@pytest.mark.timeout(0)
 def test_hosts_that_are_killed_for_minutes(deployment):
     run_chaos(deployment, seed=int(os.environ.get("MODEL_SEED", random.randrange(10**6))), rounds=60, users=12)
