@@ -35,7 +35,7 @@ def test_status_of_an_empty_database(command):
     code, output = command("status")
 
     assert code == 0
-    assert output.split()[:2] == ["users", "0"]
+    assert output.split()[:4] == ["users", "0", "facts", "0"]
 
 
 def test_status_counts_users_and_facts(command, open_host):

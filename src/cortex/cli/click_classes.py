@@ -26,7 +26,11 @@ _GLOBAL_OPTIONS = {
 # Only the commands that can work on one user of an application have these.
 _USER_OPTIONS = {
     "user": ("--user", "ID", "Work only on this user of your application."),
-    "user_prefix": ("--user-prefix", "PREFIX", f"The prefix that it passes to `for_user`. [default: {DEFAULT_PREFIX}]"),
+    "user_prefix": (
+        "--user-prefix",
+        "PREFIX",
+        f"That user's prefix, as passed to `for_user`. [default: {DEFAULT_PREFIX}]",
+    ),
 }
 
 

@@ -80,9 +80,11 @@ def render_status(result: Status, screen: Screen, sharing: Iterable[tuple[str, s
 
 
 def render_postgres_status(result: Status, screen: Screen) -> Iterator[str]:
+    last = result.last_activity_at
     rows = [
         ("users", f"{result.projects:,}"),
-        *_list_summary_rows(result, screen, "facts"),
+        ("facts", f"{result.facts:,} (with messages, current or not)"),
+        ("last activity", "none yet" if last is None else f"{format_age(last, screen.now)} ago"),
         ("embedder", result.embedder or "none yet"),
         ("not embedded", format_count(result.pending, "text")),
         ("database", f"{result.path}, {result.bytes / 1e6:,.0f} MB, schema {result.schema}"),
@@ -94,7 +96,7 @@ def render_postgres_status(result: Status, screen: Screen) -> Iterator[str]:
 def _list_summary_rows(result: Status, screen: Screen, label: str) -> Iterator[tuple[str, str]]:
     yield from activity.list_client_rows(result.clients, screen)
     private = f", and {result.current_private_facts:,} private" if result.current_private_facts else ""
-    if result.current_facts is None:  # PostgreSQL, or an older server
+    if result.current_facts is None:  # an older server
         yield label, f"{result.facts:,} (current or not){private}"
     else:
         yield label, f"{result.current_facts:,}{private}"

@@ -41,8 +41,13 @@ def read_by_user(path: Path, form: str, name: str, options: ReadOptions) -> dict
 def _read_records(path: Path, form: str, options: ReadOptions) -> Iterator[Record | Skip]:
     if form == "openmemory":
         return openmemory.read_memories(path, options)
-    if form != "mem0":
-        raise Invalid(f"cannot keep users apart in the format {form}", "pass --format mem0, or leave out --user-prefix")
+    # The export of a user without memories has nothing by which to detect its format.
+    is_empty = form == "jsonl" and path.stat().st_size > 0 and not any(mem0.read_records(path, options))
+    if form != "mem0" and not is_empty:
+        raise Invalid(
+            f"cannot keep users apart in the format {form}",
+            "save mem0's results as JSON, or pass --format mem0; --user-prefix and PostgreSQL take no other files",
+        )
     if files.is_sqlite(path):
         raise Invalid(f"cannot keep users apart: {mem0.NO_USERS}", "import the results of mem0's `get_all` as JSON")
     return mem0.read_records(path, options)

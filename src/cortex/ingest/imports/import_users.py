@@ -27,7 +27,7 @@ from cortex.ingest.imports.import_task import ImportTask
 from cortex.memory.changes.import_runs import ImportRun
 from cortex.ops.context import Context
 
-_NEEDS_USER = "it has no `user_id`, and PostgreSQL holds only users; give it one, such as `shared`"
+_NEEDS_USER = "it has no `user_id`, and PostgreSQL holds only users; give it one in the file"
 
 
 class _UserTask(ImportTask):
