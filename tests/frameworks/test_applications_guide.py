@@ -22,7 +22,9 @@ from nodes import Node
 from suites import needs
 
 GUIDE = (Path(__file__).parents[2] / "docs" / "guides" / "applications.md").read_text(encoding="utf-8")
-FIRST_EXAMPLE, SERVICE, LEARNING = re.findall(r"^```python\n(.*?)^```", GUIDE, re.DOTALL | re.MULTILINE)
+FIRST_EXAMPLE, SERVICE, LEARNING, SHARING, MEM0_EXPORT = re.findall(
+    r"^```python\n(.*?)^```", GUIDE, re.DOTALL | re.MULTILINE
+)
 [COMMAND] = re.findall(r"^gunicorn .*", GUIDE, re.MULTILINE)
 [TYPESCRIPT_SERVICE] = re.findall(r"^```ts\n(.*?)^```", GUIDE, re.DOTALL | re.MULTILINE)
 NODE_MODULES = Path(sys.prefix) / "typescript" / "node_modules"
@@ -188,3 +190,20 @@ def test_typescript_service(shared_node: Node, tmp_path: Path) -> None:
         assert client.get("/memories").status_code == 400
         assert send(client, "aB3x", "DELETE /memories")["erased"]
         assert [len(send(client, user, "GET /memories")["facts"]) for user in ("aB3x", "Ab3X")] == [0, 2]
+
+
+def test_shared_knowledge_is_found(tmp_path: Path) -> None:
+    assert run_python(SHARING, tmp_path) == ["['The shop opens at 9.']"]
+
+
+def test_export_from_mem0_is_imported(tmp_path: Path) -> None:
+    stand_in = """
+user_ids = ["ana", "bob"]
+class m:
+    get_all = lambda filters, top_k: {"results": [{"id": "m1", "memory": "Likes tea", **filters}]}
+"""
+    importing = """
+import cortex
+print(cortex.open(":memory:").import_files(["mem0.jsonl"], user_prefix="users").stored)
+"""
+    assert run_python(stand_in + MEM0_EXPORT + importing, tmp_path) == ["2"]
