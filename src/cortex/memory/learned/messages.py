@@ -129,12 +129,12 @@ def list_needed_spares(tx: Tx, fact_ids: Collection[str], leaving: Collection[st
     return needed
 
 
-def _collect_labels(fact: Fact) -> set[object]:
+def _collect_labels(fact: Fact) -> set[str]:
     """Return the application's own tags and `meta` fields, by which it filters."""
     own = [
         field for field in (fact.meta or {}).items() if field[0] != "imported" and not field[0].startswith("cortex.")
     ]
-    return {*fact.tags, *map(msgspec.json.encode, own)} - {LEARNED_TAG}
+    return {*fact.tags, *(msgspec.json.encode(field).decode() for field in own)} - {LEARNED_TAG}
 
 
 def _group_repeats(tx: Tx, fact_ids: Collection[str]) -> Iterator[list[Fact]]:
