@@ -156,8 +156,8 @@ VERIFY_INLINE_LEAVES = 5_000
 FINDING_SAID_CHARS = 200
 LEDGER_BATCH_MAX = 10_000
 NODE_LEVEL_MIN = 8
-# Room for 16 post-quantum signatures of 5 kB in base64, which C2SP signed-note requires.
 CA_BYTES_MAX = 1 << 20
+# Room for 16 post-quantum signatures of 5 kB in base64, which C2SP signed-note requires.
 NOTE_BYTES_MAX = 128 << 10
 PROOF_HASHES_MAX = 53
 TIMESTAMP_ROOTS_BYTES_MAX = 1 << 20
