@@ -7,6 +7,7 @@ import pytest
 
 from cortex.base import times
 from cortex.mcp.output.hits import format_hits
+from cortex.memory.recall.briefings import limit_briefing
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
 from cortex.retrieval.embed.stub import WordEmbedder
@@ -131,9 +132,11 @@ def test_a_long_session_shows_its_title_and_the_matching_turn(memory: Memory) ->
     memory.store(LONG_SESSION, type="episode", key="session long")
 
     snippet = memory.call(SearchFacts(query=WHY)).hits[0].snippet
-    briefing = memory.call(Recall(query=WHY, max_tokens=8_000)).text
+    briefing = memory.call(Recall(query=WHY, max_tokens=8_000))
+    limited = limit_briefing(briefing, 1, has_query=True)
 
-    for text in (snippet, briefing):
+    assert len(limited.facts) < len(briefing.facts)
+    for text in (snippet, briefing.text, limited.text):
         assert TITLE in text
         assert REASON in text
         assert "Step 3 " not in text

@@ -194,6 +194,7 @@ def rebuild_briefing(briefing: Briefing, facts: list[Fact], notes: Sequence[str]
     """Write a briefing again with changed facts or more notes, since both count towards its token budget."""
     later = {fact.id: fact.later for fact in briefing.facts if fact.later}
     repeats = {fact.id: fact.repeats for fact in briefing.facts}
+    abridged = {fact.id for fact in briefing.facts if fact.abridged and has_query}
     room = briefing.max_tokens - measure_handover(briefing.handover)
     rebuilt = build_briefing(
         facts,
@@ -202,6 +203,7 @@ def rebuild_briefing(briefing: Briefing, facts: list[Fact], notes: Sequence[str]
         apart={fact.id for fact in briefing.facts if not fact.vouched},
         notes=list(dict.fromkeys((*briefing.notes, *notes))),
         passage=partial(_find_sent_passage, briefing) if has_query else None,
+        focused={fact.id for fact in facts if fact.id in abridged and ranks.is_session(fact)},
         links=Arrangement(facts=facts, later=later, repeats=repeats),
         unread=None if has_query else briefing.omitted,
     )
