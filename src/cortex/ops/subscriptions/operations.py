@@ -78,7 +78,7 @@ class Subscribe(Request[Subscribed], frozen=True, kw_only=True):
     method="subscribe",
     cli=(Cli("project subscribe URL NAME", stdin="key"),),
     http=("POST /v1/subscriptions",),
-    example={"url": "https://platform.example.com", "name": "acme/handbook", "key": "KEY", "yes": True},
+    example={"url": "http://127.0.0.1:8485", "name": "acme/handbook", "key": "KEY", "yes": True},
     access=Access(scope="admin", allows_tokens=False),
     serving=Serving(slow=True),
 )
