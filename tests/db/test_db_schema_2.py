@@ -86,11 +86,7 @@ def memory(memory_factory: MemoryFactory) -> Memory:
 
 def test_windows_and_pending_rows_match_newly_stored_facts(memory_factory: MemoryFactory, memory: Memory) -> None:
     windows = set(rows(memory, "SELECT * FROM turn_window"))
-    made = {
-        row
-        for table, kind in (("revision", 1), ("turn_window", 2))
-        for row in rows(memory, f"SELECT {kind}, id FROM {table}")
-    }
+    made = set(rows(memory, "SELECT 1, id FROM revision"))
 
     assert embed(memory).pending == 0
     memory.call(Reindex())

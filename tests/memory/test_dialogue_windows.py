@@ -3,6 +3,7 @@
 import itertools
 import tempfile
 from contextlib import ExitStack, closing
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -11,6 +12,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import Bundle, RuleBasedStateMachine, consumes, invariant, multiple, rule
 
+from cortex.base import limits
 from cortex.memory.changes import derived_data
 from cortex.memory.erasure import take_samples
 from cortex.memory.search.search import Explanation
@@ -20,7 +22,6 @@ from cortex.ops.node.database_file import Reindex
 from cortex.ops.node.doctor import Diagnose
 from cortex.ops.search.search import SearchFacts
 from cortex.retrieval.embed.stub import WordEmbedder
-from cortex.retrieval.index.vector_segments import quantise
 from embedders import MemoryFactory, embed, forget, search_semantic
 from memory_harness import Clock, Memory
 from sampling import examples
@@ -106,13 +107,6 @@ class DialogueMachine(RuleBasedStateMachine):
     @rule()
     def embed(self) -> None:
         assert embed(self.memory).pending == 0
-        asked = (
-            "SELECT v.codes, w.content FROM vector AS v JOIN window_text AS w ON w.id = v.revision_id WHERE v.kind = 2"
-        )
-        # Neighbours are embedded where they touch the turn: the same for short ones.
-        short = [(codes, content) for codes, content in rows(self.memory, asked) if len(content) < 500]
-        right = [self.codes(content) for _, content in short]
-        assert right == [codes for codes, _ in short]
 
     @rule(one_in=st.sampled_from([0, 1_000]))
     def join(self, one_in: int) -> None:
@@ -147,13 +141,10 @@ class DialogueMachine(RuleBasedStateMachine):
 
     @invariant()
     def check_embedded_or_pending(self) -> None:
-        unmade = "SELECT id FROM {0} WHERE id NOT IN (SELECT revision_id FROM vector WHERE kind = {1}) AND id NOT IN (SELECT revision_id FROM pending WHERE task = {1})"
-        stray = "SELECT revision_id FROM {2} WHERE {3} = {1} AND revision_id NOT IN (SELECT id FROM {0})"
         # One statement each, since a thread embeds meanwhile.
-        for table, kind in (("revision", 1), ("turn_window", 2)):
-            assert rows(self.memory, unmade.format(table, kind)) == []
-            assert rows(self.memory, stray.format(table, kind, "vector", "kind")) == []
-            assert rows(self.memory, stray.format(table, kind, "pending", "task")) == []
+        covered = "SELECT revision_id FROM vector UNION SELECT revision_id FROM pending WHERE task = 1"
+        assert rows(self.memory, f"SELECT id FROM revision WHERE id NOT IN ({covered})") == []
+        assert rows(self.memory, f"{covered} EXCEPT SELECT id FROM revision") == []
         wrong = "SELECT 1 FROM vector AS v LEFT JOIN revision AS r ON r.id = v.revision_id WHERE v.retired IS NOT (r.retired_at IS NOT NULL)"
         assert rows(self.memory, wrong) == []
 
@@ -162,11 +153,6 @@ class DialogueMachine(RuleBasedStateMachine):
         assert [
             check.found for check in self.memory.call(Diagnose()).checks if check.name == "text index" and not check.ok
         ] == []
-
-    def codes(self, content: str) -> bytes:
-        vector = self.embedder.embed([content])
-        ((_, codes),) = quantise(vector / (vector.astype("f8") ** 2).sum() ** 0.5)
-        return codes
 
 
 TestTalking = DialogueMachine.TestCase
@@ -198,6 +184,57 @@ def test_turn_is_found_by_its_neighbours_in_both_search_modes(memory: Memory) ->
 
     assert {one.list for one in found} == {"text-window", "vector", "vector-window"}
     assert "yes, the blue one" in by_meaning
+
+
+def find_cosines(memory: Memory, query: str, name: str, **request: Any) -> dict[str, float]:
+    hits = search_semantic(memory, query, explain=True, **request).hits
+    return {hit.fact.id: place.score for hit in hits for place in hit.explain if place.list == name}
+
+
+def test_window_has_the_weighted_mean_of_its_turns_cosines(memory: Memory) -> None:
+    first, second, third = say(memory, "the boat sails", "which boat do you mean", "blue")
+    embed(memory)
+
+    own = find_cosines(memory, "blue boat", "vector")
+
+    assert find_cosines(memory, "blue boat", "vector-window") == pytest.approx(
+        {
+            first: (own[first] + own[second] / 2) / 1.5,
+            second: (own[first] + own[second] + own[third] / 2) / 2.5,
+            third: (own[second] + own[third]) / 2,
+        },
+        abs=1e-5,
+    )
+
+
+@pytest.mark.parametrize("change", [ForgetFact, RetractFact, partial(ReviseFact, content="shall we go")])
+def test_changed_neighbour_stops_counting_without_embedding(memory: Memory, change: Any) -> None:
+    question, answer, _ = say(memory, "take the zeppelin", "yes", "good")
+    embed(memory)
+    assert find_cosines(memory, "zeppelin", "vector-window")[answer] > 0.1
+
+    memory.call(change(id=question))
+
+    assert find_cosines(memory, "zeppelin", "vector-window")[answer] < 0.1
+
+
+def test_short_message_is_found_by_a_long_neighbour_outside_the_nearest(memory_factory: MemoryFactory) -> None:
+    memory = memory_factory(embedder=WordEmbedder(384))
+    reply = memory.store("assistant: " + "The blue zeppelin. " * 40, type="message", thread="a")
+    answer = memory.store("user: Yes", type="message", thread="a")
+    others = [NewFact(content=f"zeppelin a{number} b{number} c{number} d e f") for number in range(limits.LIST_DEPTH)]
+    memory.call(StoreFacts(facts=others))
+    embed(memory)
+
+    assert list(find_cosines(memory, "blue zeppelin", "vector-window", top_k=2)) == [reply.id, answer.id]
+
+
+def test_window_of_a_filtered_out_turn_is_not_returned(memory: Memory) -> None:
+    question = memory.store("take the zeppelin", thread="talk", tags=["question"])
+    memory.store("yes", thread="talk")
+    embed(memory)
+
+    assert list(find_cosines(memory, "zeppelin", "vector-window", tags=["question"])) == [question.id]
 
 
 def test_turn_appears_in_all_four_result_lists(memory: Memory) -> None:
@@ -281,7 +318,7 @@ def test_long_message_has_no_window_but_is_in_its_neighbours(memory_factory: Mem
     memory.call(Reindex())
     assert windows(memory) == {(1, None, 2), (3, 2, None)}
     with closing(memory.sql()) as connection:
-        assert [sample.of for sample in take_samples(connection, reply.id)].count("vector") == 3
+        assert [sample.of for sample in take_samples(connection, reply.id)].count("vector") == 1
 
     memory.call(ForgetFact(id=reply.id))
 

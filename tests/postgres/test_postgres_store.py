@@ -117,7 +117,7 @@ def test_an_added_place_is_cleaned_on_both_stores(store_kind, open_host, tmp_pat
     assert cleaned == ({"sqlite": [fact.id]} if store_kind == "sqlite" else {})
 
 
-def test_forget_removes_the_vectors_of_neighbouring_windows(open_host, database_url):
+def test_forget_leaves_only_the_neighbours_own_vectors(open_host, database_url):
     memory = open_host()
     _, secret, _ = memory.for_user("ana").add(["Hello", "My secret", "Goodbye"]).facts
     finish_indexing(memory)

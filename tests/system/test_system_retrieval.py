@@ -68,14 +68,12 @@ def _live_and_die(path: Path, life: int, chance: random.Random) -> None:
 
 
 def _check(path: Path) -> None:
-    """Each revision and each window has its vectors or is pending, never half of them, nothing twice."""
-    for table, kind in (("revision", 1), ("turn_window", 2)):
-        made = f"SELECT revision_id FROM vector WHERE kind = {kind}"
-        pending = f"SELECT revision_id FROM pending WHERE task = {kind}"
-        assert _rows(path, f"SELECT id FROM {table} WHERE id NOT IN ({made}) AND id NOT IN ({pending})") == []
-        assert _rows(path, f"SELECT id FROM {table} WHERE id IN ({made}) AND id IN ({pending})") == []
-        assert _rows(path, f"{made} AND revision_id NOT IN (SELECT id FROM {table})") == []
-        assert _rows(path, f"{pending} AND revision_id NOT IN (SELECT id FROM {table})") == []
+    """Each revision has its vectors or is pending, never half of them, nothing twice."""
+    made = "SELECT revision_id FROM vector"
+    pending = "SELECT revision_id FROM pending WHERE task = 1"
+    assert _rows(path, f"SELECT id FROM revision WHERE id NOT IN ({made}) AND id NOT IN ({pending})") == []
+    assert _rows(path, f"{made} INTERSECT {pending}") == []
+    assert _rows(path, f"{made} UNION {pending} EXCEPT SELECT id FROM revision") == []
     twice = "SELECT 1 FROM vector GROUP BY revision_id, kind, part_start HAVING count(*) > 1"
     assert _rows(path, twice) == []
     assert len(_rows(path, "SELECT 1 FROM embedder")) <= 1

@@ -15,8 +15,6 @@ from cortex.db.sqlite_errors import translate
 from cortex.ledger.fact_fields import list_fields_of_type
 from cortex.ledger.mark_entries import HELD_BACK
 from cortex.memory import histories
-from cortex.memory.search import dialogue_windows
-from cortex.retrieval.index.vector_store import WINDOW
 from cortex.settings.project_detection import USER
 
 # The actor of an adopted `erase` entry in a user's project. The original entry may still arrive, after the flags and
@@ -77,13 +75,11 @@ def take_samples(tx: Tx, fact_id: str) -> tuple[Sample, ...]:
 
 
 def _read_vector_codes(tx: Tx, fact_id: str) -> list[bytes]:
-    """Return the vectors of a fact's last passages, and of the dialogue windows that contain it."""
+    """Return the vectors of a fact's last passages."""
     rows = tx.execute(
-        "SELECT codes FROM (SELECT v.id, v.codes FROM vector AS v JOIN revision AS r ON r.id = v.revision_id"
-        " WHERE r.fact_id = ?1 UNION SELECT v.id, v.codes FROM json_each(?4) AS adjacent"
-        " CROSS JOIN vector AS v ON v.revision_id = adjacent.value AND v.kind = ?2)"
-        " ORDER BY id DESC LIMIT ?3",
-        (fact_id, WINDOW, _VECTORS_MAX, str(dialogue_windows.list_adjacent(tx, fact_id))),
+        "SELECT v.codes FROM vector AS v JOIN revision AS r ON r.id = v.revision_id WHERE r.fact_id = ?"
+        " ORDER BY v.id DESC LIMIT ?",
+        (fact_id, _VECTORS_MAX),
     )
     return [codes for (codes,) in rows]
 

@@ -40,8 +40,8 @@ class Indexer:
         self._embedder = vectors.embedder
         # A search waits for the thread's round instead of embedding the same texts.
         self._rounds = UserLocks()
-        # The (project, task, revision) of each text that the embedder rejected since the last tidying.
-        self._refused: set[tuple[str, int, int]] = set()
+        # The (project, revision) of each text that the embedder rejected since the last tidying.
+        self._refused: set[tuple[str, int]] = set()
         self._waiting: dict[str, None] = {}
         self._changed = threading.Condition()
         self._is_working = False
@@ -155,7 +155,7 @@ class Indexer:
             return []
         if is_urgent and backlog.count_tasks_up_to(copy.tx, EMBED_BEFORE_SEARCH_TASKS + 1) > EMBED_BEFORE_SEARCH_TASKS:
             return []
-        refused = {(task, row_id) for project, task, row_id in self._refused.copy() if project == copy.project}
+        refused = {row_id for project, row_id in self._refused.copy() if project == copy.project}
         bytes_max = EMBED_BEFORE_SEARCH_BYTES if is_urgent else None
         return backlog.choose_batch(copy.tx, refused, bytes_max=bytes_max, limit=limits.EMBED_BATCH)
 
@@ -169,7 +169,7 @@ class Indexer:
         has_room = len(self._refused) < REFUSED_MAX
         if result.refused and has_room:
             _log.warning("the embedder refused %d texts, which only full-text search will find", len(result.refused))
-            self._refused.update((project, task.task, task.revision_id) for task, _ in result.refused)
+            self._refused.update((project, task.revision_id) for task, _ in result.refused)
         if not result.done:
             return bool(result.refused) and has_room
         if embedder.dimension is not None:

@@ -149,7 +149,7 @@ class CopyLoader:
         tx.execute("UPDATE file_state SET attribution_head = ?", (row.attribution_head,))
         change_versions.mark_changed(tx, [self._copy.project])
         tx.execute("DELETE FROM pending")
-        self._load_plain_table("pending")
+        self._load_plain_table("pending", f"task <> {tables.WINDOW_KIND}")
         if row.links != (self._copy.row or ChainRow()).links:
             links = msgspec.json.decode(row.links)
             for table in tables.LINK_TABLES:

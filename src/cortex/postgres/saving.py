@@ -22,14 +22,14 @@ from cortex.postgres.connections import Connection
 from cortex.postgres.tables import ENTRY_COLUMNS, LOG_ID, REVISION_COLUMNS, ChainRow
 from cortex.postgres.working_copy import WorkingCopy
 from cortex.retrieval.index import full_text
-from cortex.retrieval.index.vector_query import PASSAGE, WINDOW
+from cortex.retrieval.index.vector_query import PASSAGE
 
-_WATCHED_TABLES = frozenset({"revision", "turn_window", *tables.PLAIN_TABLES, *tables.LINK_TABLES})
+_WATCHED_TABLES = frozenset({"revision", *tables.PLAIN_TABLES, *tables.LINK_TABLES})
 # These are saved without a record of their changes, or a load derives them, or they serve a database file's caches.
 _UNWATCHED_TABLES = frozenset({
     "transactions", "ledger_log", "file_state", "vector", "likeness", "likeness_recent",
     "project", "fact", "ledger_node", "ledger_checkpoint", "embedder", "api_key",
-    "answer_lock", "vector_change", "vector_epoch",
+    "answer_lock", "vector_change", "vector_epoch", "turn_window",
     *(f"{index.table}_{name}" for index in (full_text.FACTS, full_text.WINDOWS) for name in ("data", "idx", "docsize")),
 })  # fmt: skip
 _VECTOR_COLUMNS = ("kind", "revision_id", "part_start", "part_end", "scale", "codes")
@@ -102,6 +102,8 @@ class CopySaver:
         with self._connection.pipeline():
             written_ids = self._save_revisions()
             self._save_vectors()
+            if self._changes["revision"]:
+                self._delete_window_vectors()
             for table in tables.PLAIN_TABLES:
                 self._save_plain_table(table)
             entries = f"SELECT {', '.join(ENTRY_COLUMNS)} FROM transactions WHERE log = {LOG_ID} AND idx >= ?"
@@ -129,15 +131,19 @@ class CopySaver:
         return written_ids
 
     def _save_vectors(self) -> None:
-        """Delete the vectors of erased texts and changed windows, and move the new ones out of the copy."""
+        """Delete the vectors of erased texts, and move the new ones out of the copy."""
         added: list[Any] = self._tx.execute(f"DELETE FROM vector RETURNING {', '.join(_VECTOR_COLUMNS)}").fetchall()
-        outdated = {PASSAGE: set(self.erased_ids), WINDOW: set(self.erased_ids)}
-        outdated[WINDOW].update(old["id"] for old, _ in self._changes["turn_window"] if old)
-        for kind, revision_id, *_ in added:
-            outdated[kind].add(revision_id)
-        for kind, ids in outdated.items():
-            self._delete("vector", "revision_id", list(ids), f"kind = {kind}")
+        self._delete("vector", "revision_id", list({*self.erased_ids, *(row[1] for row in added)}), f"kind = {PASSAGE}")
         self._insert("vector", _VECTOR_COLUMNS, ((*row[:-1], _format_codes(row[-1])) for row in added))
+
+    def _delete_window_vectors(self) -> None:
+        """Delete the vectors of messages with their neighbours, which could hold traces of an erased or edited text.
+
+        Only hosts of format 2 write them. A migration would be too slow, and such a host may still run afterwards.
+        """
+        for table, column in (("vector", "kind"), ("pending", "task")):
+            query = f"DELETE FROM cortex.{table} WHERE project = %s AND {column} = {tables.WINDOW_KIND}"
+            self._connection.execute(query, (self._project,))
 
     def _save_plain_table(self, table: str) -> None:
         columns = tables.PLAIN_TABLES[table]

@@ -7,6 +7,8 @@ from cortex.ledger.fact_fields import FACT_FIELDS
 # A working copy has one project and one log.
 PROJECT_ID = 1
 LOG_ID = 1
+# The kind and the task of the vectors that format 2 has for dialogue windows.
+WINDOW_KIND = 2
 
 # The columns that both sides have. `content` comes first, because it alone is escaped.
 REVISION_COLUMNS = (

@@ -176,7 +176,7 @@ class UserSemanticIndex(SemanticIndex):
     async def try_embed_pending(self, progress: Progress = ignore_progress, *, for_ms: int | None = None) -> None:
         return
 
-    async def embed_revisions(self, list_pending: Callable[[Tx], list[tuple[int, int]]], *, for_ms: int) -> None:
+    async def embed_revisions(self, list_pending: Callable[[Tx], list[int]], *, for_ms: int) -> None:
         return
 
 

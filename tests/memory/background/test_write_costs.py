@@ -16,7 +16,7 @@ from cortex.memory.application_data import ITEM_TYPE
 from cortex.memory.background import embed_lock, semantic_index
 from cortex.memory.background.link_schedule import LinkThread
 from cortex.memory.changes import facts
-from cortex.requests import NewFact, SearchFacts, StoreFacts
+from cortex.requests import ForgetFact, NewFact, SearchFacts, StoreFacts
 from cortex.retrieval.embed.stub import WordEmbedder
 from cortex.retrieval.index import vector_segments, vector_store
 from embedders import WAIT_SECONDS, BlockingEmbedder, MemoryFactory, contents
@@ -151,18 +151,29 @@ def test_adding_turns_rewrites_only_the_previous_window(statements: list[str], m
         assert tx.execute("SELECT count(*) FROM turn_window").get == 8
 
 
-def test_continuing_a_dialogue_rewrites_one_small_segment(
+def test_each_turn_is_embedded_once_and_alone(memory_factory: MemoryFactory) -> None:
+    embedder = RecordingEmbedder()
+    memory = stop_threads(memory_factory(embedder=embedder))
+
+    for word in ("tea", "coffee"):
+        add_turns(memory, ANNA, 2, word)
+        memory.run(memory.app.context.semantic_index.embed_pending())
+
+    assert sorted(embedder.texts) == ["coffee 0", "coffee 1", "tea 0", "tea 1"]
+
+
+def test_forgetting_a_turn_rewrites_one_small_segment(
     memory_factory: MemoryFactory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(vector_store, "SEGMENT_VECTORS", 40)
     monkeypatch.setattr(vector_segments, "DIALOGUE_SEGMENT_VECTORS", 16)
     memory = stop_threads(memory_factory(embedder=RecordingEmbedder()))
-    add_turns(memory, ANNA, 20)
+    add_turns(memory, ANNA, 40)
     memory.run(memory.app.context.semantic_index.embed_pending())
     with closing(memory.sql()) as tx:
         before = tx.execute("SELECT first_id, last_id, packed FROM vector_segment").fetchall()
 
-        add_turns(memory, ANNA, 1)
+        memory.call(ForgetFact(id=tx.execute("SELECT fact_id FROM revision WHERE id = 7").get), project=ANNA)
 
         after = tx.execute("SELECT first_id, last_id, packed FROM vector_segment").fetchall()
         stored = tx.execute("SELECT id FROM vector ORDER BY id").get

@@ -23,7 +23,7 @@ from cortex.ops.node.doctor import Check, Diagnose
 from cortex.retrieval.embed.stub import WordEmbedder
 from cortex.retrieval.index import hnsw, vector_index
 from cortex.retrieval.index.vector_index import VectorIndex
-from cortex.retrieval.index.vector_store import PASSAGE, WINDOW
+from cortex.retrieval.index.vector_store import PASSAGE
 from embedders import contents, embed, search_semantic
 from memory_harness import Clock, Memory
 from sampling import examples
@@ -315,16 +315,15 @@ def test_selective_filter_finds_all_matches(memory: Memory) -> None:
     assert {hit.fact.project for hit in far.hits} == {"far"}
 
 
-def test_windows_over_dialogues_have_a_graph_of_their_own(memory: Memory) -> None:
+def test_dialogues_need_only_one_graph(memory: Memory) -> None:
     facts = [NewFact(content=f"{WORDS[n % 8]} turn{n}", thread=f"talk {n // 20}", seq=n) for n in range(300)]
     memory.call(StoreFacts(facts=facts))
     embed(memory)
 
     hits = search_semantic(memory, "turn41", explain=True).hits
 
-    assert list_sidecar_files(memory) == ["memory.db.hnsw-1", "memory.db.hnsw-2"]
+    assert list_sidecar_files(memory) == ["memory.db.hnsw-1"]
     assert count_graph_vectors(memory) == 300
-    assert count_graph_vectors(memory, WINDOW) == 300
     assert "turn41" in hits[0].fact.content
 
 

@@ -108,16 +108,7 @@ def test_forgotten_turn_leaves_no_text_or_vector_on_disk_or_in_memory(memory: Me
     search_semantic(memory, SECRET)
     memory.call(SearchFacts(query=f"{SECRET} Acme"))
     revisions = revisions_of(memory, gone)
-    neighbours = [row_id for (row_id,) in rows(memory, "SELECT id FROM revision WHERE content IN ('before', 'after')")]
-    windows = [
-        codes
-        for (codes,) in rows(
-            memory, f"SELECT codes FROM vector WHERE kind = 2 AND revision_id IN ({neighbours[0]}, {neighbours[1]})"
-        )
-    ]
     traces = Traces(memory, [SECRET], revisions)
-    traces.codes += windows
-    traces.bits += [signs(codes) for codes in windows]
     before = traces.find_remaining(memory.path)
     assert {*traces.texts} <= {*before}
     assert len(before) == len(traces.texts) + 2 * len(traces.codes) + 2 * len(traces.bits)

@@ -1,4 +1,4 @@
-"""Work that follows a commit: extracting entities, then embedding passages and dialogue windows.
+"""Work that follows a commit: extracting entities, then embedding passages.
 
 The work runs in small rounds. A round reads pending tasks, does the slow part outside any transaction, and writes the
 results. If a revision changed meanwhile, it was queued again or deleted, so the round skips it. Rounds of several
@@ -21,20 +21,19 @@ from cortex.errors import Conflict
 from cortex.memory import change_versions, kept_sessions, session_turns
 from cortex.memory.background.embed_batch import EmbedTask, TextSpan, Vectored
 from cortex.memory.changes import derived_data
-from cortex.memory.changes.derived_data import EMBED_PASSAGES, EMBED_WINDOW, EXTRACT
+from cortex.memory.changes.derived_data import EMBED_PASSAGES, EXTRACT
 from cortex.memory.graph import tables
 from cortex.memory.project_access import EVERYWHERE, ProjectAccess
-from cortex.memory.search import dialogue_windows, passages
+from cortex.memory.search import passages
 from cortex.memory.updates import tables as updates
 from cortex.memory.updates import weights
 from cortex.retrieval.index import small_projects, vector_store
 
 PENDING_LOOKED = 1_000
 EXTRACT_BATCH_BYTES = 64 << 10
-# A round stops adding texts for a task once it has this many characters.
+# A round stops adding texts once it has this many characters.
 ROUND_CHARS = 1 << 20
 
-_EMBED_TASKS = (EMBED_PASSAGES, EMBED_WINDOW)
 _TURN_PROMPTS = (
     f"SELECT coalesce(r.meta -> '$.{session_turns.PROMPTS_KEY}', r.meta -> '$.asked', '[]') FROM revision AS r"
     f" WHERE r.id = ? AND {kept_sessions.IS_SAVED_SESSION}"
@@ -50,12 +49,12 @@ _UNSPLIT_SESSIONS = (
 
 
 def count_pending(tx: Tx, reach: ProjectAccess = EVERYWHERE) -> int:
-    """Count the accessible facts whose passages or dialogue window still need embedding."""
-    return _count_tasks(tx, (EMBED_PASSAGES, EMBED_WINDOW), reach)
+    """Count the accessible facts that still need embedding."""
+    return _count_tasks(tx, EMBED_PASSAGES, reach)
 
 
 def has_few_pending(tx: Tx) -> bool:
-    return _count_tasks(tx, (EMBED_PASSAGES, EMBED_WINDOW), EVERYWHERE, limits.EMBED_BATCH + 1) <= limits.EMBED_BATCH
+    return count_tasks_up_to(tx, limits.EMBED_BATCH + 1) <= limits.EMBED_BATCH
 
 
 def count_pending_in(tx: Tx, projects: tuple[str, ...] | None, reach: ProjectAccess) -> tuple[int, bool]:
@@ -64,29 +63,28 @@ def count_pending_in(tx: Tx, projects: tuple[str, ...] | None, reach: ProjectAcc
     Also return whether the count is limited to `projects`. If more than PENDING_LOOKED facts are pending, the project
     filter is skipped. All accessible facts are then counted, up to PENDING_COUNTED_MAX.
     """
-    total = _count_tasks(tx, (EMBED_PASSAGES, EMBED_WINDOW), reach, limits.PENDING_COUNTED_MAX)
+    total = _count_tasks(tx, EMBED_PASSAGES, reach, limits.PENDING_COUNTED_MAX)
     if projects is None or not 0 < total <= PENDING_LOOKED:
         return total, projects is None or total == 0
     return query_integer(
         tx,
-        "SELECT count(DISTINCT w.revision_id) FROM pending AS w CROSS JOIN revision AS r ON r.id = w.revision_id"
-        " CROSS JOIN project AS p ON p.id = r.project_id WHERE w.task IN (?, ?)"
+        "SELECT count(*) FROM pending AS w CROSS JOIN revision AS r ON r.id = w.revision_id"
+        " CROSS JOIN project AS p ON p.id = r.project_id WHERE w.task = ?"
         " AND p.name IN (SELECT value FROM json_each(?))",
-        (EMBED_PASSAGES, EMBED_WINDOW, json.dumps(projects)),
+        (EMBED_PASSAGES, json.dumps(projects)),
     ), True
 
 
 def count_tasks_up_to(tx: Tx, limit: int) -> int:
-    sql = f"SELECT count(*) FROM (SELECT 1 FROM pending WHERE task IN {_EMBED_TASKS} LIMIT ?)"
-    return query_integer(tx, sql, (limit,))
+    return _count_tasks(tx, EMBED_PASSAGES, EVERYWHERE, limit)
 
 
 def has_pending(tx: Tx) -> bool:
-    return query_value(tx, f"SELECT 1 FROM pending WHERE task IN {_EMBED_TASKS} LIMIT 1") is not None
+    return query_value(tx, f"SELECT 1 FROM pending WHERE task = {EMBED_PASSAGES} LIMIT 1") is not None
 
 
-def list_pending_in(tx: Tx, projects: tuple[int, ...], limit: int) -> list[tuple[int, int]]:
-    """Return pending embeddings as (task, revision). For small projects, the backlog of the others is not read."""
+def list_pending_in(tx: Tx, projects: tuple[int, ...], limit: int) -> list[int]:
+    """Return the revisions that await embedding. For small projects, the backlog of the others is not read."""
     if small_projects.has_few_rows(tx, projects, PENDING_LOOKED):
         source = f"{small_projects.REVISIONS} CROSS JOIN pending AS w ON w.revision_id = r.id"
     else:
@@ -94,17 +92,17 @@ def list_pending_in(tx: Tx, projects: tuple[int, ...], limit: int) -> list[tuple
             "pending AS w CROSS JOIN revision AS r ON r.id = w.revision_id"
             " AND +r.project_id IN (SELECT value FROM json_each(:project_ids))"
         )
-    sql = f"SELECT w.task, r.id FROM {source} WHERE w.task IN {_EMBED_TASKS} LIMIT {limit}"
-    rows: list[Any] = tx.execute(sql, small_projects.bind_projects(projects)).fetchall()
-    return rows
+    sql = f"SELECT r.id FROM {source} WHERE w.task = {EMBED_PASSAGES} LIMIT {limit}"
+    rows: Any = tx.execute(sql, small_projects.bind_projects(projects))
+    return [row_id for (row_id,) in rows]
 
 
-def read_tasks(tx: Tx, pending: Sequence[tuple[int, int]], bytes_max: int, limit: int) -> list[EmbedTask]:
-    """Return the texts for up to `limit` of these (task, revision) pairs. Skip contents over `bytes_max`."""
+def read_tasks(tx: Tx, pending: Sequence[int], bytes_max: int, limit: int) -> list[EmbedTask]:
+    """Return the texts for up to `limit` of these revisions. Skip contents over `bytes_max`."""
     sql = "SELECT content, rev FROM revision WHERE id = ? AND octet_length(content) <= ?"
     tasks = (
-        _make_task(tx, task, row_id, str(content), str(rev))
-        for task, row_id in pending
+        _make_task(tx, row_id, str(content), str(rev))
+        for row_id in pending
         for content, rev in tx.execute(sql, (row_id, bytes_max)).fetchall()
     )
     return list(islice(tasks, limit))
@@ -122,10 +120,10 @@ def count_missed(tx: Tx) -> int:
 
 
 def count_unextracted(tx: Tx, reach: ProjectAccess = EVERYWHERE) -> int:
-    return _count_tasks(tx, (EXTRACT,), reach)
+    return _count_tasks(tx, EXTRACT, reach)
 
 
-def _count_tasks(tx: Tx, tasks: tuple[int, ...], reach: ProjectAccess, limit: int = -1) -> int:
+def _count_tasks(tx: Tx, task: int, reach: ProjectAccess, limit: int = -1) -> int:
     within, patterns = reach.to_sql("p.name")
     inside = (
         " AND EXISTS (SELECT 1 FROM revision AS r JOIN project AS p ON p.id = r.project_id"
@@ -133,9 +131,8 @@ def _count_tasks(tx: Tx, tasks: tuple[int, ...], reach: ProjectAccess, limit: in
         if reach.limited
         else ""
     )
-    # With ORDER BY, SQLite merges the sorted runs and stops at the limit. DISTINCT would build a table of all rows.
-    runs = " UNION ".join(f"SELECT revision_id FROM pending WHERE task = {task}{inside}" for task in tasks)
-    return query_integer(tx, f"SELECT count(*) FROM ({runs} ORDER BY 1 LIMIT :most)", {**patterns, "most": limit})
+    sql = f"SELECT count(*) FROM (SELECT 1 FROM pending WHERE task = {task}{inside} LIMIT :most)"
+    return query_integer(tx, sql, {**patterns, "most": limit})
 
 
 def find_other_embedder(tx: Tx, name: str, dimension: int | None) -> str | None:
@@ -196,30 +193,28 @@ async def extract_entities(database: Database) -> int:
 
 
 def choose_batch(
-    tx: Tx, excluded: Collection[tuple[int, int]] = (), *, bytes_max: int | None = None, limit: int = limits.EMBED_BATCH
+    tx: Tx, excluded: Collection[int] = (), *, bytes_max: int | None = None, limit: int = limits.EMBED_BATCH
 ) -> list[EmbedTask]:
-    """Choose up to `limit` revisions to embed for each task, normally the newest.
+    """Choose up to `limit` revisions to embed, normally the newest.
 
-    In a large backlog the batch often starts at a random revision, so that processes share the work. The (task,
-    revision) pairs in `excluded` are skipped, and so are contents larger than `bytes_max`.
+    In a large backlog the batch often starts at a random revision, so that processes share the work. The revisions in
+    `excluded` are skipped, and so are contents larger than `bytes_max`.
     """
+    span: Any = tx.execute(_SPAN, (EMBED_PASSAGES,)).fetchone()
+    low, high = span
+    if high is None:
+        return []
+    # Below a random start, only excluded revisions might remain, which would look like the end of the backlog.
+    is_large = high - low > 4 * limits.EMBED_BATCH and low not in excluded
+    pivot = random.randint(low, high) if is_large and random.random() < _RANDOM_START_RATE else high  # noqa: S311
+    rows: Any = tx.execute(_NEXT, (EMBED_PASSAGES, pivot, json.dumps(list(excluded)), bytes_max, limit))
     chosen: list[EmbedTask] = []
-    for task in (EMBED_PASSAGES, EMBED_WINDOW):
-        span: Any = tx.execute(_SPAN, (task,)).fetchone()
-        low, high = span
-        if high is None:
-            continue
-        # Below a random start, only excluded revisions might remain, which would look like the end of the backlog.
-        is_large = high - low > 4 * limits.EMBED_BATCH and (task, low) not in excluded
-        pivot = random.randint(low, high) if is_large and random.random() < _RANDOM_START_RATE else high  # noqa: S311
-        excluded_ids = json.dumps([row_id for other, row_id in excluded if other == task])
-        rows: Any = tx.execute(_NEXT, (task, pivot, excluded_ids, bytes_max, limit))
-        chars = 0
-        with closing(rows):
-            for row_id, content, rev in rows:
-                chosen.append(_make_task(tx, task, row_id, content, rev))
-                if (chars := chars + len(content)) >= ROUND_CHARS:
-                    break
+    chars = 0
+    with closing(rows):
+        for row_id, content, rev in rows:
+            chosen.append(_make_task(tx, row_id, content, rev))
+            if (chars := chars + len(content)) >= ROUND_CHARS:
+                break
     return chosen
 
 
@@ -237,13 +232,9 @@ _SPAN = (
 _RANDOM_START_RATE = 0.75
 
 
-def _make_task(tx: Tx, task: int, row_id: int, content: str, rev: str) -> EmbedTask:
-    if task == EMBED_PASSAGES:
-        parts = _split_session(tx, row_id, content) if session_turns.has_turns(content) else _split_text(content)
-        return EmbedTask(task, row_id, tuple(parts), rev)
-    window_text = dialogue_windows.read_window_text(tx, row_id)
-    window = () if window_text is None else (TextSpan(window_text, 0, len(content)),)
-    return EmbedTask(task, row_id, window, _read_window_revs(tx, row_id))
+def _make_task(tx: Tx, row_id: int, content: str, rev: str) -> EmbedTask:
+    parts = _split_session(tx, row_id, content) if session_turns.has_turns(content) else _split_text(content)
+    return EmbedTask(row_id, tuple(parts), rev)
 
 
 def _split_text(content: str) -> list[TextSpan]:
@@ -279,14 +270,6 @@ def _queue_unsplit_sessions(tx: Tx) -> None:
     tx.execute(f"INSERT OR IGNORE INTO pending {_UNSPLIT_SESSIONS}")
 
 
-def _read_window_revs(tx: Tx, row_id: int) -> Any:
-    return tx.execute(
-        "SELECT r.rev, b.rev, a.rev FROM turn_window AS w JOIN revision AS r ON r.id = w.id"
-        " LEFT JOIN revision AS b ON b.id = w.before_id LEFT JOIN revision AS a ON a.id = w.after_id WHERE w.id = ?",
-        (row_id,),
-    ).fetchone()
-
-
 def store_vectors(tx: Tx, name: str, embedded: Sequence[Vectored]) -> int:
     """Store the vectors of embedder `name`, skipping changed revisions. Return the number of tasks processed.
 
@@ -299,32 +282,29 @@ def store_vectors(tx: Tx, name: str, embedded: Sequence[Vectored]) -> int:
             f"embedder mismatch: the stored vectors come from {other}, not from {name} with {dimension} dimensions"
         )
         raise Conflict(message, "run `cortex embed` to rebuild them")
-    for task in {unit.task for unit, _ in embedded}:
-        done = _select_still_pending(tx, task, [one for one in embedded if one[0].task == task])
-        if dimension is not None and (vectors := {row_id: rows for row_id, rows in done.items() if rows}):
-            vector_store.insert(tx, vector_store.ensure_embedder(tx, name, dimension), task, vectors)
-            if task == EMBED_PASSAGES and name in weights.LINKS:
-                updates.queue_again(tx, list(vectors))  # these facts may have been linked before they had vectors
-        tx.execute(
-            "DELETE FROM pending WHERE task = ? AND revision_id IN (SELECT value FROM json_each(?))",
-            (task, json.dumps(list(done))),
-        )
+    done = _select_still_pending(tx, embedded)
+    if dimension is not None and (vectors := {row_id: rows for row_id, rows in done.items() if rows}):
+        vector_store.insert(tx, vector_store.ensure_embedder(tx, name, dimension), vector_store.PASSAGE, vectors)
+        if name in weights.LINKS:
+            updates.queue_again(tx, list(vectors))  # these facts may have been linked before they had vectors
+    tx.execute(
+        "DELETE FROM pending WHERE task = ? AND revision_id IN (SELECT value FROM json_each(?))",
+        (EMBED_PASSAGES, json.dumps(list(done))),
+    )
     change_versions.mark_added_by(tx, [unit.revision_id for unit, _ in embedded])
     return len(embedded)
 
 
-def _select_still_pending(tx: Tx, task: int, embedded: Sequence[Vectored]) -> dict[int, list[Any]]:
+def _select_still_pending(tx: Tx, embedded: Sequence[Vectored]) -> dict[int, list[Any]]:
     """Return the vectors by revision. Omit a revision if its text changed or another process stored its vectors."""
     rows: Any = tx.execute(
         "SELECT r.id, r.rev FROM pending AS p CROSS JOIN revision AS r ON r.id = p.revision_id"
         " WHERE p.task = ? AND p.revision_id IN (SELECT value FROM json_each(?))",
-        (task, json.dumps([unit.revision_id for unit, _ in embedded])),
+        (EMBED_PASSAGES, json.dumps([unit.revision_id for unit, _ in embedded])),
     ).fetchall()
-    states = dict(rows) if task == EMBED_PASSAGES else {row_id: _read_window_revs(tx, row_id) for row_id, _ in rows}
+    revs = dict(rows)
     return {
-        unit.revision_id: vectors
-        for unit, vectors in embedded
-        if not vectors or states.get(unit.revision_id) == unit.state
+        unit.revision_id: vectors for unit, vectors in embedded if not vectors or revs.get(unit.revision_id) == unit.rev
     }
 
 

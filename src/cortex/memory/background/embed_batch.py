@@ -21,15 +21,11 @@ class TextSpan(Struct, frozen=True):
 
 
 class EmbedTask(Struct, frozen=True):
-    """A pending embedding of a revision's passages or of its dialogue window.
+    """A pending embedding of a revision's passages. It has the `rev`, because SQLite reuses the ids of deleted rows."""
 
-    `state` identifies the source revisions by their `rev`, because SQLite reuses the ids of deleted rows.
-    """
-
-    task: int
     revision_id: int
     parts: tuple[TextSpan, ...]
-    state: Any
+    rev: str
 
 
 # A task with its vectors in the stored form: start, end, scale, codes.

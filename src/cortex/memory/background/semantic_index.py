@@ -97,8 +97,8 @@ class SemanticIndex:
         self.take_extraction_turn: Callable[[], AbstractContextManager[object]] = nullcontext
         self._index: VectorIndex | None = None
         self._index_lock = threading.Lock()
-        # The (task, revision) pairs that the embedder rejected. `cortex embed` and the next process try them again.
-        self._refused: OrderedDict[tuple[int, int], None] = OrderedDict()
+        # The revisions that the embedder rejected. `cortex embed` and the next process try them again.
+        self._refused: OrderedDict[int, None] = OrderedDict()
         self.trouble: str | None = None
         self._home = home
         self._shown_notices: set[str] = set()
@@ -304,8 +304,8 @@ class SemanticIndex:
         except CortexError as error:
             self.record_error(error)
 
-    async def embed_revisions(self, list_pending: Callable[[Tx], list[tuple[int, int]]], *, for_ms: int) -> None:
-        """Embed some (task, revision) pairs ahead of the backlog, for about `for_ms`. Errors are only recorded."""
+    async def embed_revisions(self, list_pending: Callable[[Tx], list[int]], *, for_ms: int) -> None:
+        """Embed some revisions ahead of the backlog, for about `for_ms`. Errors are only recorded."""
         if self._database.try_read_now(backlog.has_pending) is False:
             return
         if self.embedder.name is None or not self._database.writable or self.hindered():
@@ -314,7 +314,7 @@ class SemanticIndex:
         def choose_tasks(tx: Tx) -> list[embed_batch.EmbedTask]:
             if self.find_foreign_embedder(tx) is not None:
                 return []
-            pending = [pair for pair in list_pending(tx) if pair not in self._refused]
+            pending = [row_id for row_id in list_pending(tx) if row_id not in self._refused]
             return backlog.read_tasks(tx, pending, EMBED_BEFORE_SEARCH_BYTES, limits.EMBED_BATCH)
 
         until = time.monotonic() + for_ms / 1000
@@ -486,7 +486,7 @@ class SemanticIndex:
         if not self._refused:
             self.trouble = None
         for unit, error in result.refused:
-            self._refused[unit.task, unit.revision_id] = None
+            self._refused[unit.revision_id] = None
             self.trouble = f"cannot embed {format_count(len(self._refused), 'text')}; the last error was: {error}"
         while len(self._refused) > REFUSED_MAX:
             self._refused.popitem(last=False)

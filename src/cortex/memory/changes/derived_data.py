@@ -19,12 +19,9 @@ from cortex.retrieval.index import full_text, vector_store
 # inserting N texts.
 JOINED_ONE_IN = 20
 
-EMBED_PASSAGES = 1
-EMBED_WINDOW = dialogue_windows.EMBED
+# The tasks in the table `pending`. The first is numbered like its kind of vector.
+EMBED_PASSAGES = vector_store.PASSAGE
 EXTRACT = 3
-assert (EMBED_PASSAGES, EMBED_WINDOW) == (vector_store.PASSAGE, vector_store.WINDOW), (
-    "embedding tasks are numbered like vector kinds"
-)
 
 
 def index_revision(tx: Tx, row_id: int, *, turn: bool) -> None:
@@ -150,8 +147,7 @@ def remove_revision(tx: Tx, row_id: int) -> None:
     tables.remove(tx, row_id)
     vector_store.remove(tx, row_id)
     updates.remove_revision(tx, row_id)
-    tx.execute("DELETE FROM pending WHERE revision_id = ? AND task IN (?, ?, ?)",
-               (row_id, EMBED_PASSAGES, EMBED_WINDOW, EXTRACT))  # fmt: skip
+    tx.execute("DELETE FROM pending WHERE revision_id = ? AND task IN (?, ?)", (row_id, EMBED_PASSAGES, EXTRACT))
 
 
 def rebuild(tx: Tx) -> int:
@@ -174,11 +170,6 @@ def rebuild(tx: Tx) -> int:
         "INSERT OR IGNORE INTO pending SELECT ?, id FROM revision WHERE id NOT IN"
         " (SELECT revision_id FROM vector WHERE kind = ?)",
         (EMBED_PASSAGES, vector_store.PASSAGE),
-    )
-    tx.execute(
-        "INSERT OR IGNORE INTO pending SELECT ?, id FROM turn_window WHERE id NOT IN"
-        " (SELECT revision_id FROM vector WHERE kind = ?)",
-        (EMBED_WINDOW, vector_store.WINDOW),
     )
     updates.rebuild(tx)  # do this first: it empties the table that holds the graph's version
     tables.rebuild(tx)

@@ -21,7 +21,7 @@ from cortex.memory.time_view import TimeView
 from cortex.retrieval.index import full_text, small_projects, spellings
 from cortex.retrieval.index.fuse import ListName, Ranked
 from cortex.retrieval.index.vector_query import VectorFilter, VectorHit, VectorSearch
-from cortex.retrieval.index.vector_store import PASSAGE, WINDOW
+from cortex.retrieval.index.vector_store import PASSAGE
 from cortex.votes import tally
 
 # In a user's dialogue, at least this many results of each list are scored.
@@ -204,22 +204,14 @@ def _read_revisions(tx: Tx, rows: list[int], traits: defaultdict[int, CandidateT
 
 
 def _find_unembedded(tx: Tx, lists: Mapping[ListName, Ranked]) -> dict[int, frozenset[ListName]]:
-    """Map each result that has no embedding yet to the vector lists that it is missing from."""
+    """Map each result that has no embedding yet to the vector lists, which cannot score it."""
     if "vector" not in lists or "text" not in lists:
         return {}
     if tx.execute("SELECT 1 FROM pending LIMIT 1").fetchone() is None:
         return {}
     row_ids = {row_id for ranked in lists.values() for row_id, _ in ranked}
-    rows: list[Any] = tx.execute(
-        "SELECT p.revision_id, p.task FROM json_each(?) AS j CROSS JOIN pending AS p ON p.revision_id = j.value"
-        " AND p.task IN (?, ?)",
-        (json.dumps(list(row_ids)), PASSAGE, WINDOW),
-    ).fetchall()
-    placed = {name: {row_id for row_id, _ in lists.get(name, ())} for name in VECTOR_LISTS}
-    unjudged: dict[int, frozenset[ListName]] = {}
-    for row_id, task in rows:
-        # A fact without a window is represented in the window list by its passages.
-        names = {name for name in VECTOR_LISTS if name in lists and (task == PASSAGE or name == "vector-window")}
-        missing = {name for name in names if row_id not in placed[name]}
-        unjudged[row_id] = unjudged.get(row_id, frozenset()) | missing
-    return unjudged
+    rows: Any = tx.execute(
+        "SELECT p.revision_id FROM json_each(?) AS j CROSS JOIN pending AS p ON p.revision_id = j.value AND p.task = ?",
+        (json.dumps(list(row_ids.difference(dict(lists["vector"])))), PASSAGE),
+    )
+    return {row_id: frozenset(lists.keys() & VECTOR_LISTS) for (row_id,) in rows}

@@ -2,21 +2,20 @@
 
 A turn often makes sense only with its neighbours ("Yes, the blue one"). Turns are therefore indexed both alone and as
 windows, and the result lists are fused. A window belongs to its middle turn, and changes when a neighbour is added,
-revised or removed.
+revised or removed. Only its text is indexed. Its cosine is the mean of its turns' cosines, so no vector has two texts.
 """
 
+import json
 from collections.abc import Sequence
 from typing import Any
 
 from cortex.db.connect import Tx, query_value
 from cortex.memory.application_data import MESSAGE_TYPE
-from cortex.retrieval.index import full_text, vector_store
-from cortex.retrieval.index.vector_store import WINDOW
+from cortex.retrieval.index import full_text
+from cortex.retrieval.index.vector_query import VectorFilter
 
 WINDOW_TURN_CHARS_MAX = 8_000
-WINDOW_SIDE_EMBEDDED_CHARS = 600
-# A longer chat message makes sense alone. Its window would be embedded again when the next message arrives, and would
-# mostly repeat its first passage.
+# A longer chat message makes sense alone.
 WINDOW_MESSAGE_CHARS_MAX = 600
 _IS_SHORT = f"length(content) <= iif(type = '{MESSAGE_TYPE}', {WINDOW_MESSAGE_CHARS_MAX}, {WINDOW_TURN_CHARS_MAX})"
 
@@ -26,7 +25,19 @@ _ALL_WINDOWS = (
     " AND seq IS NOT NULL WINDOW turns AS (PARTITION BY project_id, thread ORDER BY seq, rev))"
     " WHERE coalesce(before_id, after_id) IS NOT NULL AND is_short"
 )
-EMBED = 2  # the task number in the table `pending`
+# The weights of a turn, the one before and the one after. A turn depends more on what it answers.
+_WEIGHTS = (1.0, 1.0, 0.5)
+_ADJACENT = (
+    "(SELECT id FROM revision WHERE project_id = t.project_id AND thread = t.thread AND retired_at IS NULL"
+    " AND (seq, rev) {0} (t.seq, t.rev) ORDER BY seq {1}, rev {1} LIMIT 1)"
+)
+# Some turns and their neighbours. A long turn has no window that would name them.
+_WITH_NEIGHBOURS = (
+    f"SELECT t.id, iif(w.id, w.before_id, {_ADJACENT.format('<', 'DESC')}),"
+    f" iif(w.id, w.after_id, {_ADJACENT.format('>', 'ASC')})"
+    " FROM json_each(?) AS j CROSS JOIN revision AS t ON t.id = j.value LEFT JOIN turn_window AS w ON w.id = t.id"
+    " WHERE t.thread IS NOT NULL"
+)
 
 
 def add_turn(tx: Tx, row_id: int) -> None:
@@ -43,7 +54,7 @@ def add_turns(tx: Tx, row_ids: Sequence[int]) -> None:
 
 
 def add_all(tx: Tx) -> None:
-    """Create and index the windows of a database that has none. Their vectors are not queued."""
+    """Create and index the windows of a database that has none."""
     tx.execute(f"INSERT INTO turn_window {_ALL_WINDOWS}")
     full_text.add_after(tx, 0, full_text.WINDOWS)
 
@@ -67,41 +78,40 @@ def detach_turns(tx: Tx, row_ids: Sequence[int]) -> None:
         _update_window(tx, row_id)
 
 
-def list_adjacent(tx: Tx, fact_id: str) -> list[int]:
-    """Return the turns before and after a current fact. Their windows contain its text."""
-    sql = "SELECT project_id, thread, seq, rev FROM revision WHERE fact_id = ? AND +retired_at IS NULL"
-    return [row_id for turn in tx.execute(sql, (fact_id,)).fetchall() for row_id in _list_neighbours(tx, turn)]
-
-
 def has_window(tx: Tx, row_id: int) -> bool:
     return query_value(tx, "SELECT 1 FROM turn_window WHERE id = ?", (row_id,)) is not None
 
 
 def rebuild(tx: Tx) -> None:
-    """Rebuild all windows, keeping the rows that are already correct. The caller rebuilds the full-text index."""
-    wanted: list[Any] = tx.execute(_ALL_WINDOWS).fetchall()
-    stored: set[Any] = set(tx.execute("SELECT id, before_id, after_id FROM turn_window").fetchall())
-    for row_id, _, _ in stored - set(wanted):
-        tx.execute("DELETE FROM turn_window WHERE id = ?", (row_id,))
-        tx.execute("DELETE FROM pending WHERE task = ? AND revision_id = ?", (EMBED, row_id))
-        vector_store.remove(tx, row_id, WINDOW)
-    for row in set(wanted) - stored:
-        tx.execute("INSERT INTO turn_window VALUES (?, ?, ?)", row)
-        tx.execute("INSERT OR IGNORE INTO pending VALUES (?, ?)", (EMBED, row[0]))
+    """Rebuild all windows. The caller rebuilds the full-text index."""
+    tx.execute(f"DELETE FROM turn_window; INSERT INTO turn_window {_ALL_WINDOWS}")
 
 
-def read_window_text(tx: Tx, row_id: int) -> str | None:
-    """Return a window's text for embedding: the turn plus the adjacent parts of its neighbours. None if deleted."""
-    row = tx.execute(
-        "SELECT b.content, r.content, a.content FROM turn_window AS w JOIN revision AS r ON r.id = w.id"
-        " LEFT JOIN revision AS b ON b.id = w.before_id LEFT JOIN revision AS a ON a.id = w.after_id WHERE w.id = ?",
-        (row_id,),
-    ).fetchone()
-    if row is None:
-        return None
-    before, middle, after = row
-    side = WINDOW_SIDE_EMBEDDED_CHARS
-    return "\n".join(part for part in ((before or "")[-side:], middle, (after or "")[:side]) if part)
+def rank_windows(
+    tx: Tx, nearest: Sequence[tuple[int, float]], narrow: VectorFilter, depth: int
+) -> list[tuple[int, float]]:
+    """Rank the windows that pass `narrow` and have one of the `nearest` revisions, by the cosines of their turns."""
+    cosines = dict(nearest)
+    # Reading the cosines of the other turns would cost a second vector search, and finds no more.
+    unlisted = nearest[-1][1] if len(nearest) >= depth else min([0.0, *cosines.values()])
+    groups: Any = tx.execute(_WITH_NEIGHBOURS, (json.dumps(list(cosines)),))
+    row_ids = list({row_id for group in groups for row_id in group if row_id is not None})
+    windows: Any = tx.execute(
+        "SELECT w.id, w.before_id, w.after_id FROM json_each(:windows) AS j CROSS JOIN turn_window AS w"
+        " ON w.id = j.value CROSS JOIN revision AS r ON r.id = w.id CROSS JOIN project AS p ON p.id = r.project_id"
+        f" WHERE {narrow.sql}",
+        {**narrow.bindings, "windows": json.dumps(row_ids)},
+    )
+    ranked = []
+    for window in windows:
+        total = 0.0
+        total_weight = 0.0
+        for row_id, weight in zip(window, _WEIGHTS, strict=True):
+            if row_id is not None:
+                total += weight * cosines.get(row_id, unlisted)
+                total_weight += weight
+        ranked.append((window[0], round(total / total_weight, 6)))
+    return sorted(ranked, key=lambda entry: (-entry[1], entry[0]))[:depth]
 
 
 def _read_turn(tx: Tx, row_id: int) -> tuple[Any, ...] | None:
@@ -137,7 +147,6 @@ def _update_window(tx: Tx, row_id: int, without: int | None = None) -> None:
     if (before or after) and query_value(tx, f"SELECT {_IS_SHORT} FROM revision WHERE id = ?", (row_id,)):
         tx.execute("INSERT INTO turn_window VALUES (?, ?, ?)", (row_id, before, after))
         full_text.add(tx, row_id, full_text.WINDOWS)
-        tx.execute("INSERT OR IGNORE INTO pending VALUES (?, ?)", (EMBED, row_id))
 
 
 def _drop_window(tx: Tx, row_id: int) -> None:
@@ -145,5 +154,3 @@ def _drop_window(tx: Tx, row_id: int) -> None:
         return
     full_text.remove(tx, row_id, full_text.WINDOWS)
     tx.execute("DELETE FROM turn_window WHERE id = ?", (row_id,))
-    tx.execute("DELETE FROM pending WHERE task = ? AND revision_id = ?", (EMBED, row_id))
-    vector_store.remove(tx, row_id, WINDOW)

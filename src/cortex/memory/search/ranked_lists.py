@@ -13,13 +13,13 @@ from cortex.base import limits
 from cortex.db.connect import Tx, query_value
 from cortex.memory import change_order
 from cortex.memory.kept_sessions import Sessions
-from cortex.memory.search import scoped_bm25
+from cortex.memory.search import dialogue_windows, scoped_bm25
 from cortex.memory.search.scoped_bm25 import ScopedMatches, WordStatistics
 from cortex.retrieval.index import full_text
 from cortex.retrieval.index.fuse import ListName, Ranked
 from cortex.retrieval.index.small_projects import bind_projects
 from cortex.retrieval.index.vector_query import VectorFilter, VectorHit, VectorSearch
-from cortex.retrieval.index.vector_store import PASSAGE, WINDOW
+from cortex.retrieval.index.vector_store import PASSAGE
 
 # Projects make up most of a database if they lack at most this many of a sample of evenly spaced rows.
 SAMPLED_ROWS = 13
@@ -72,7 +72,7 @@ class ListReader:
             self.parts |= {one.revision_id: one for one in near}
             lists["vector"], self.spare = to_ranked(near[:depth]), to_ranked(near[depth:])
             if self.has_windows:
-                lists["vector-window"] = to_ranked(self.near(tx, WINDOW, depth, narrow, among))
+                lists["vector-window"] = dialogue_windows.rank_windows(tx, lists["vector"], narrow, depth)
         return lists
 
     def rank_by_text(self, name: str, parsed: full_text.Query | None, narrow: VectorFilter) -> Ranked:

@@ -285,8 +285,7 @@ def _run_search(
 
 def _count_pending(files: list[FactSource]) -> list[tuple[int, bool]]:
     if selects_user_data(files[0].filters):
-        lists = (list_own_pending(file, 2 * limits.PENDING_COUNTED_MAX) for file in files)  # up to two tasks a fact
-        return [(min(len({row for _, row in pending}), limits.PENDING_COUNTED_MAX), True) for pending in lists]
+        return [(len(list_own_pending(file, limits.PENDING_COUNTED_MAX)), True) for file in files]
     return [backlog.count_pending_in(tx, filters.projects, filters.reach) for tx, filters in files]
 
 

@@ -28,8 +28,8 @@ from cortex.retrieval.index.fuse import Fusion
 from cortex.retrieval.index.vector_query import VectorSearch
 
 EMBED_BEFORE_SEARCH_MS = 1_000
-# A user's search first embeds up to this many of that user's passages and windows, for about this long.
-EMBED_BEFORE_SEARCH_TASKS = 2 * limits.BATCH_FACTS_MAX + 1
+# A user's search first embeds up to this many of that user's facts, for about this long.
+EMBED_BEFORE_SEARCH_TASKS = 2 * limits.BATCH_FACTS_MAX
 EMBED_OWN_FACTS_MS = 10_000
 
 # Cosine thresholds by embedder name. Other embedders get no threshold, because their scales are unknown.
@@ -131,15 +131,15 @@ async def prepare_searches(sources: Sources, text: str, *, alike: bool) -> dict[
 async def _embed_own_facts(query: OpenQuery) -> None:
     """Embed the facts that the user has just stored. A large backlog is left to the indexing thread."""
 
-    def list_few(tx: Tx) -> list[tuple[int, int]]:
+    def list_few(tx: Tx) -> list[int]:
         pending = list_own_pending(FactSource(tx, query.filters), EMBED_BEFORE_SEARCH_TASKS + 1)
         return pending if len(pending) <= EMBED_BEFORE_SEARCH_TASKS else []
 
     await query.sources.contexts[0].semantic_index.embed_revisions(list_few, for_ms=EMBED_OWN_FACTS_MS)
 
 
-def list_own_pending(source: FactSource, limit: int) -> list[tuple[int, int]]:
-    """Return the pending embeddings of the user data that the source's filters select, as (task, revision)."""
+def list_own_pending(source: FactSource, limit: int) -> list[int]:
+    """Return the revisions that await embedding, among the user data that the source's filters select."""
     tx, filters = source
     if not backlog.has_pending(tx):
         return []

@@ -50,17 +50,17 @@ def copy_vectors(source: Tx, tx: Tx, name: str, dimension: int) -> None:
         f"SELECT part_start, part_end, scale, codes, {vector_store.SOUND} FROM vector WHERE {_SAME_REVISION}"
         " AND kind = ? AND embedder_id = (SELECT id FROM embedder WHERE name = ?)"
     )
-    for kind in (vector_store.PASSAGE, vector_store.WINDOW):
-        tasks: Any = tx.execute(
-            "SELECT id, fact_id, number FROM pending JOIN revision ON id = revision_id WHERE task = ?", (kind,)
-        )
-        parts = {}
-        for row_id, fact_id, number in tasks:
-            rows: list[Any] = source.execute(query, (dimension, fact_id, number, kind, name)).fetchall()
-            if rows and all(row[-1] for row in rows):
-                parts[row_id] = [row[:-1] for row in rows]
-        vector_store.insert(tx, embedder, kind, parts)
-        tx.executemany("DELETE FROM pending WHERE task = ? AND revision_id = ?", [(kind, row_id) for row_id in parts])
+    kind = vector_store.PASSAGE
+    tasks: Any = tx.execute(
+        "SELECT id, fact_id, number FROM pending JOIN revision ON id = revision_id WHERE task = ?", (kind,)
+    )
+    parts = {}
+    for row_id, fact_id, number in tasks:
+        rows: list[Any] = source.execute(query, (dimension, fact_id, number, kind, name)).fetchall()
+        if rows and all(row[-1] for row in rows):
+            parts[row_id] = [row[:-1] for row in rows]
+    vector_store.insert(tx, embedder, kind, parts)
+    tx.executemany("DELETE FROM pending WHERE task = ? AND revision_id = ?", [(kind, row_id) for row_id in parts])
 
 
 def copy_links(source: Tx, tx: Tx) -> None:

@@ -23,7 +23,7 @@ from cortex.base.system import files
 from cortex.db.connect import Tx, is_writable, query_integer
 from cortex.errors import Corrupt, CortexError, Unavailable, advise_extra
 from cortex.retrieval.index import vector_store
-from cortex.retrieval.index.vector_store import PASSAGE, WINDOW
+from cortex.retrieval.index.vector_store import PASSAGE
 
 if TYPE_CHECKING:
     import numpy as np
@@ -33,7 +33,9 @@ if TYPE_CHECKING:
 SIDECAR_NEWER_ONE_IN = 4
 SIDECAR_CLAIM_SECONDS = 60
 
-KINDS = (PASSAGE, WINDOW)
+KINDS = (PASSAGE,)
+# Up to schema 21, dialogue windows had vectors and a graph. Its file may remain.
+_WINDOW_KIND = 2
 INSTALL_HINT = advise_extra("scale")
 
 _LIBRARY = "usearch"
@@ -79,7 +81,7 @@ def get_graph_path(database: Path, kind: int) -> Path:
 
 def delete(database: Path) -> bool:
     """Delete a database's graph files, including unfinished ones. Return False if any cannot be deleted."""
-    names = (name(database, kind) for kind in KINDS for name in (get_graph_path, _get_claim_path))
+    names = (name(database, kind) for kind in (*KINDS, _WINDOW_KIND) for name in (get_graph_path, _get_claim_path))
     # Cortex never creates a folder with such a name, so a folder cannot hold data from the database.
     existing = [path for path in names if os.path.lexists(path) and (path.is_symlink() or not path.is_dir())]
     try:

@@ -25,7 +25,7 @@ from cortex.retrieval.index import small_projects, vector_segments, vector_store
 from cortex.retrieval.index.hnsw import GraphInput, Sidecars
 from cortex.retrieval.index.sign_bits import SignBits
 from cortex.retrieval.index.vector_query import VectorFilter, VectorHit
-from cortex.retrieval.index.vector_store import PASSAGE, REMOVED, WINDOW
+from cortex.retrieval.index.vector_store import PASSAGE, REMOVED
 
 CANDIDATES_MIN = 200
 CANDIDATES_ONE_IN = 200
@@ -327,11 +327,11 @@ class VectorIndex:
             self._signs[kind] = signs.compact()
 
     def _add_records(self, records: NDArray[Any]) -> None:
-        for kind in (PASSAGE, WINDOW):
-            these = records[records["kind"] == kind]
-            if len(these):
-                signs = self._signs.setdefault(kind, SignBits(vector_store.count_sign_words(self._dimension)))
-                signs.add(these["id"], these["revision"], these["project"], these["signs"])
+        # A database that is read without being migrated has other kinds too.
+        passages = records[records["kind"] == PASSAGE]
+        if len(passages):
+            signs = self._signs.setdefault(PASSAGE, SignBits(vector_store.count_sign_words(self._dimension)))
+            signs.add(passages["id"], passages["revision"], passages["project"], passages["signs"])
 
     def _rank_vectors(
         self, tx: Tx, query: Query, ids: NDArray[np.int64], depth: int, narrow: VectorFilter

@@ -7,9 +7,8 @@ from msgspec import Struct, json
 
 from cortex.db.connect import Tx
 
-# The kinds of vectors.
+# The only kind of vector.
 PASSAGE = 1
-WINDOW = 2
 
 
 class VectorFilter(Struct, frozen=True):
@@ -49,7 +48,7 @@ class VectorHit(Struct, frozen=True, gc=False):
 class VectorSearch(Protocol):
     """A search for the `depth` revisions nearest to an already embedded query, nearest first.
 
-    `kind` is PASSAGE or WINDOW. `among` restricts the search to a few revisions. With `among`, `each_passage`
+    `kind` is PASSAGE. `among` restricts the search to a few revisions. With `among`, `each_passage`
     returns the `depth` nearest passages instead, so a revision may appear several times.
     """
 

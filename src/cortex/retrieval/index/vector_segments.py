@@ -8,12 +8,17 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from cortex.db.connect import Tx
+from cortex.db.connect import Tx, query_value
 from cortex.retrieval.index import vector_store
 
 VECTOR_CHANGES_MAX = 100_000
-# Continuing a dialogue replaces its last window, which rewrites that window's segment. These are therefore smaller.
+# Turns are often erased in bulk, and each erasure rewrites a segment. Their segments are therefore smaller.
 DIALOGUE_SEGMENT_VECTORS = 256
+
+_HAS_TURNS = (
+    "SELECT 1 FROM vector AS v CROSS JOIN revision AS r ON r.id = v.revision_id WHERE v.id BETWEEN ? AND ?"
+    " AND r.thread IS NOT NULL LIMIT 1"
+)
 
 
 def quantise(vectors: NDArray[np.float32]) -> list[tuple[float, bytes]]:
@@ -68,8 +73,7 @@ def pack_segment(tx: Tx, embedder: str, damaged: Sequence[int] = ()) -> int:
     if row is None or span is None:
         return 0
     records, _ = read_records(tx, row[0], row[1], *span)
-    has_windows = (records["kind"] == vector_store.WINDOW).any()
-    size = DIALOGUE_SEGMENT_VECTORS if has_windows else vector_store.SEGMENT_VECTORS
+    size = DIALOGUE_SEGMENT_VECTORS if query_value(tx, _HAS_TURNS, span) else vector_store.SEGMENT_VECTORS
     starts = [span[0], *records["id"][size::size].tolist(), span[1] + 1]
     for number, (first, following) in enumerate(pairwise(starts)):
         packed = records[number * size : (number + 1) * size].tobytes()

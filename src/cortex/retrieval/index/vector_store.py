@@ -16,13 +16,12 @@ from cortex.retrieval.index import vector_query
 SEGMENT_VECTORS = 4_096
 
 PASSAGE = vector_query.PASSAGE
-WINDOW = vector_query.WINDOW
 RETIRED = 1
 REMOVED = 2
 
 # An SQL condition for an intact `vector` row. Its one parameter is the dimension. Searches skip damaged rows, and
 # `reindex` rebuilds them. The scale of a unit vector is at most 1 / 127.
-SOUND = "length(codes) = ? AND scale > 0 AND scale < 0.01 AND kind IN (1, 2) AND project_id BETWEEN 1 AND 2147483647"
+SOUND = "length(codes) = ? AND scale > 0 AND scale < 0.01 AND kind = 1 AND project_id BETWEEN 1 AND 2147483647"
 
 _HEAD = struct.Struct("<qqii")
 HEAD_BYTES = _HEAD.size
@@ -104,12 +103,10 @@ def retire(tx: Tx, revision_id: int) -> None:
         tx.executemany("INSERT INTO vector_change (vector_id, change) VALUES (?, ?)", [(i, RETIRED) for (i,) in rows])
 
 
-def remove(tx: Tx, revision_id: int, kind: int | None = None) -> None:
-    narrow, bindings = ("", (revision_id,)) if kind is None else (" AND kind = ?", (revision_id, kind))
-    if kind is None:
-        # The revision is being erased, so invalidate everything derived from its vectors or its neighbours' windows.
-        tx.execute("UPDATE vector_epoch SET forgotten = forgotten + 1")
-    rows: list[Any] = tx.execute(f"SELECT id FROM vector WHERE revision_id = ?{narrow}", bindings).fetchall()
+def remove(tx: Tx, revision_id: int) -> None:
+    # The revision is being erased, so invalidate everything derived from its vectors.
+    tx.execute("UPDATE vector_epoch SET forgotten = forgotten + 1")
+    rows: list[Any] = tx.execute("SELECT id FROM vector WHERE revision_id = ?", (revision_id,)).fetchall()
     _remove(tx, [vector_id for (vector_id,) in rows])
 
 
