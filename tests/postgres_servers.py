@@ -102,6 +102,14 @@ class PostgresServer:
         run_sql(url, "SELECT pg_reload_conf()")
         wait_until(lambda: run_sql(url, "SELECT pid FROM pg_stat_replication WHERE sync_state = 'sync'"))
 
+    def follow(self, primary: "PostgresServer") -> None:
+        """Start a former primary as the standby of its successor, and wait until it has caught up."""
+        url = primary.make_url()
+        (self.data / "postgresql.auto.conf").write_text(f"primary_conninfo = '{url}'\n")
+        (self.data / "standby.signal").touch()
+        self.start()
+        wait_until(lambda: run_sql(url, "SELECT pid FROM pg_stat_replication WHERE replay_lsn = pg_current_wal_lsn()"))
+
     def stop(self, mode: str = "immediate") -> None:
         if (self.data / "postmaster.pid").exists():
             self.run("pg_ctl", "stop", "-D", self.data, "-m", mode)

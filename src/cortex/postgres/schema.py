@@ -136,6 +136,9 @@ def _identify_store(connection: Connection, public_key: bytes) -> tuple[str, str
 def _distribute_tables(connection: Connection) -> None:
     """Put all rows of one user on one worker, so that a request needs no distributed transaction."""
     for (table,) in connection.execute(_UNDISTRIBUTED).fetchall():
+        # One unlogged table would keep Citus from moving any user's shards while they take writes.
+        if table == "cortex.image":
+            connection.execute("ALTER TABLE cortex.image SET LOGGED")
         colocate_with = "none" if table == "cortex.chain" else "cortex.chain"
         connection.execute(
             "SELECT create_distributed_table(%s, 'project', colocate_with => %s)", (table, colocate_with)
