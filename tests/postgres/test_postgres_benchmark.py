@@ -48,6 +48,26 @@ def test_benchmark_measures_and_leaves_the_server_as_it_was(postgres, database_u
     assert run_sql(database_url, "SELECT content FROM cortex.revision") == [("user: I live in Oslo",)]
 
 
+@needs_model
+def test_turns_are_measured_on_longmemeval(postgres, tmp_path):
+    turns = [
+        {"role": role, "content": f"The {role} talks about boat {number}.", "has_answer": True}
+        for number in range(5)
+        for role in ("user", "assistant")
+    ]
+    question = {"question_id": "1", "question": "Which boat?", "haystack_sessions": [turns]}
+    data = tmp_path / "oracle.json"
+    data.write_text(json.dumps([question | {"haystack_session_ids": ["boats"], "answer_session_ids": ["boats"]}]))
+
+    result = run_benchmark(postgres.make_url(), "--users", "20", "--data", data)
+
+    assert result.returncode == 0, result.stdout + result.stderr
+    values = {figure["name"]: figure["value"] for figure in json.loads(result.stdout)["figures"]}
+    for name in ("host", "host, a warm recall", "host, the cold recall", "server", "WAL"):
+        assert values[f"turn, user of 20 messages: {name}"] > 0
+    assert values["disk per message, 20 messages: vector"] > 2 * 384
+
+
 def test_failed_step_drops_its_database(postgres):
     databases = list_databases(postgres)
 

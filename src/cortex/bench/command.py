@@ -65,13 +65,35 @@ class _Sizes(click.ParamType[tuple[int, ...]]):
     " sessions.",
 )
 @click.option(
-    "--questions", default="", metavar="FILE", help="Score whether the notes reach the agent for these prompts (notes)."
+    "--questions",
+    default="",
+    metavar="FILE",
+    help="Score whether the notes reach the agent for these prompts (notes), or the gold answers for --labels"
+    " (applications).",
 )
 @click.option(
-    "--results", default="", metavar="FILE", help="Write the details to a new file (retrieval, sessions, month, notes)."
+    "--results",
+    default="",
+    metavar="PATH",
+    help="Write the details to a new file (retrieval, sessions, month, notes), or questions with their recalled texts"
+    " to a new folder (applications).",
+)
+@click.option(
+    "--conversations", type=_Sizes(), default=(), metavar="LIST", help="Write questions only about these: 6,7,8."
+)
+@click.option("--sample", type=click.IntRange(min=1), metavar="N", help="Write N random questions instead of 200.")
+@click.option("--seed", type=int, default=0, metavar="N", help="Draw another sample of questions.")
+@click.option("--budgets", type=_Sizes(), default=(), metavar="LIST", help="Tokens of the recalled texts: 2000,6000.")
+@click.option(
+    "--learn", is_flag=True, help="Also recall after `learn`, which sends the data to the model at learn.url."
 )
 @click.option("--first", type=click.IntRange(min=0), default=0, metavar="N", help="Replay only the N oldest sessions.")
-@click.option("--labels", default="", metavar="FILE", help="Score a results file of sessions that you have labelled.")
+@click.option(
+    "--labels",
+    default="",
+    metavar="FILE",
+    help="Score a results file that you have labelled (sessions), or a file of answers and verdicts (applications).",
+)
 @click.option("--agent", default="", metavar="KIND", help="Run the month suite with one agent: noisy, tidy or silent.")
 @click.option("--plot", default="", metavar="FILE", help="Plot the trust suite to a new .svg or .png file.")
 @click.option("--only", multiple=True, metavar="TEXT", help="Run only the steps with this text in their name.")
@@ -93,7 +115,9 @@ def benchmark(ctx: click.Context, /, named_suite: str | None, **flags: Any) -> i
 
     names = tuple(name.strip() for name in flags.pop("against").split(",") if name.strip())
     options = steps.Options(against=names, **flags)
-    if options.postgres or options.questions:  # Drop temporary databases and stop processes, as after Ctrl-C.
+    if (
+        options.postgres or options.questions or options.learn
+    ):  # Drop temporary databases and stop processes, as after Ctrl-C.
         signal.signal(signal.SIGTERM, signal.default_int_handler)
     with show_progress() as progress:
         result = suites.run(options, progress)

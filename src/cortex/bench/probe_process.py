@@ -6,6 +6,7 @@ import signal
 import site
 import subprocess
 import sys
+from collections.abc import Mapping
 from pathlib import Path
 from types import MappingProxyType
 
@@ -26,7 +27,7 @@ _EMBEDDER_PREFIX = "CORTEX_EMBEDDER_"
 _ETCD = "CORTEX_ETCD_BIN"
 
 
-def measure(task: Task) -> Answer:
+def measure(task: Task, variables: Mapping[str, str] = MappingProxyType({})) -> Answer:
     """Run a probe until it finishes or times out. Its process has exited when this function returns or raises."""
     stderr_path = task.path / "complaints"
     # Nothing is written to this pipe. Closing it makes the worker exit.
@@ -38,7 +39,7 @@ def measure(task: Task) -> Answer:
                 stdin=reading,
                 stdout=subprocess.PIPE,
                 stderr=errors,
-                env=build_environment(task.path),
+                env={**build_environment(task.path), **variables},
                 cwd=task.path,
                 # Ctrl-C reaches only this process, which then kills the worker and its children.
                 start_new_session=True,

@@ -38,6 +38,11 @@ class Options(Struct, frozen=True, kw_only=True):
     data: str = ""
     questions: str = ""
     results: str = ""
+    conversations: tuple[int, ...] = ()
+    sample: int | None = None
+    seed: int = 0
+    budgets: tuple[int, ...] = ()
+    learn: bool = False
     first: int = 0
     labels: str = ""
     agent: str = ""

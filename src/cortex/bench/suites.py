@@ -15,6 +15,7 @@ from cortex.base.system import files
 from cortex.bench import figures, machine, steps
 from cortex.bench.applications import products
 from cortex.bench.applications import suite as applications
+from cortex.bench.applications.verdicts import AnswerScore
 from cortex.bench.attacks import matrix
 from cortex.bench.figures import AttackRow, Benchmark, Figure
 from cortex.bench.memory import peers
@@ -66,7 +67,7 @@ _SUITE_OPTIONS = MappingProxyType(
         "commands": {"facts"},
         "vectors": {"against", "facts"},
         "retrieval": {"data", "results"},
-        "applications": {"against", "data", "facts", "users", "postgres"},
+        "applications": applications.OPTIONS,
         "month": {"data", "results", "agent"},
         "sessions": {"data", "results", "first", "labels"},
         "notes": {"data", "questions", "results"},
@@ -83,7 +84,7 @@ SUITES = tuple(_SUITE_OPTIONS)
 
 def run(
     options: Options, progress: Progress = ignore_progress
-) -> Benchmark | Retrieval | RetrievalSets | MonthResult | SessionsResult | LabelScore:
+) -> Benchmark | Retrieval | RetrievalSets | MonthResult | SessionsResult | LabelScore | AnswerScore:
     """Run a suite in a temporary folder. This blocks for minutes unless `quick` is set.
 
     Raises Invalid for unknown values or options that the suite does not accept, Unavailable if disk space or matplotlib

@@ -3,6 +3,7 @@
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import groupby
 
+from cortex.bench.applications.verdicts import AnswerRate, AnswerScore
 from cortex.bench.figures import AttackRow, Benchmark, Figure, Machine, PeerProduct
 from cortex.bench.month.suite import MonthResult, MonthScore
 from cortex.bench.node.rates import LOAD_MEASURES
@@ -19,7 +20,12 @@ _MONTH_HEAD = (
 )  # fmt: skip
 
 
-def lines(result: Benchmark | Retrieval | RetrievalSets | MonthResult | SessionsResult | LabelScore) -> Iterator[str]:
+def lines(
+    result: Benchmark | Retrieval | RetrievalSets | MonthResult | SessionsResult | LabelScore | AnswerScore,
+) -> Iterator[str]:
+    if isinstance(result, AnswerScore):
+        yield from _format_table([("", "right", "rate", "95% interval"), *map(_format_rate, result.rates)], {1, 2})
+        return
     if isinstance(result, LabelScore):
         share = f"{result.relevant} of {result.labelled} labelled lines ({result.relevant / result.labelled:.0%})"
         yield f"Relevant: {share}. Not labelled: {result.lines - result.labelled}."
@@ -39,6 +45,11 @@ def lines(result: Benchmark | Retrieval | RetrievalSets | MonthResult | Sessions
                 yield from format_month(list(runs))
         case SessionsResult():
             yield from _format_sessions(result)
+
+
+def _format_rate(rate: AnswerRate) -> tuple[str, ...]:
+    interval = f"{rate.low:.1%} to {rate.high:.1%}"
+    return terminal.printable(rate.name), f"{rate.right} of {rate.questions}", f"{rate.rate:.1%}", interval
 
 
 def _format_sessions(result: SessionsResult) -> Iterator[str]:

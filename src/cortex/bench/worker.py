@@ -48,6 +48,8 @@ _PROBES = {
     "sweep": "cortex.bench.applications.scale:measure_sweep",
     "searches on PostgreSQL": "cortex.bench.applications.postgres:compare_searches",
     "growth on PostgreSQL": "cortex.bench.applications.postgres:measure_growth",
+    "turns on PostgreSQL": "cortex.bench.applications.postgres:measure_turns",
+    "questions": "cortex.bench.applications.questions:probe",
     "recalled text": "cortex.bench.applications.conversations:probe_text",
     "conversations": "cortex.bench.applications.conversations:probe",
     "play month": "cortex.bench.month.player:play",

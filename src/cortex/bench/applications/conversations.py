@@ -53,7 +53,7 @@ def probe(task: Task) -> list[Figure]:
     collection = plan.conversations
     assert collection is not None, "this probe runs only with --data"
     embedder = open_embedder(task)
-    exchanges = _split_exchanges(collection)
+    exchanges = split_exchanges(collection)
     samples = _compare_products(task, plan, embedder, exchanges, collection.questions)
     if POSTGRES in samples:
         return list(_list_figures(samples, POSTGRES))
@@ -71,7 +71,7 @@ def probe_text(task: Task) -> list[Figure]:
     add_ms = []
     with api.open(task.path / "text.db", embedder=open_embedder(task)) as memory:
         product = products.ViewProduct(memory)
-        for user, chat in _split_exchanges(collection).items():
+        for user, chat in split_exchanges(collection).items():
             with products.time_writes(FOR_USER, quick=task.quick) as lap:
                 for exchange in chat:
                     product.add(user, exchange)
@@ -89,7 +89,7 @@ def open_embedder(task: Task) -> Embedder:
     return choose.open_embedder(settings)
 
 
-def _split_exchanges(collection: Collection) -> _Exchanges:
+def split_exchanges(collection: Collection) -> _Exchanges:
     """Pair the turns of each session. Between two people, the first speaker is the user."""
     exchanges: _Exchanges = defaultdict(list)
     first_speakers: dict[str, str] = {}

@@ -1,10 +1,12 @@
 """The cost of one user's calls on PostgreSQL, as the user and the database grow."""
 
 import gc
+import random
+import statistics
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
-from itertools import cycle, groupby, islice, product
+from itertools import chain, cycle, groupby, islice, product
 
 from cortex.base.user_projects import make_user_project
 from cortex.bench import corpus, figures
@@ -32,6 +34,11 @@ _SENTENCES = (1, 4)
 _MESSAGES_PER_SIZE = 5_000
 # A round has fewer searches if they would load more messages than this.
 _MESSAGES_PER_ROUND = 20_000
+_TURN_USER_SIZES = (500, 5_000)
+_TURN_TOKENS = 2_000
+_CHAT_TURNS = 8
+# Copies of each user, so that empty pages and replaced images hardly count in the size of the tables.
+_TURN_USER_CLONES = 9
 _SEARCH_TARGET = figures.at_most(2)
 _SEARCH_TARGET_MESSAGES_MAX = 500
 _GROWTH_TARGET = figures.at_most(1.3)
@@ -67,17 +74,17 @@ class _PostgresHost:
         self._sql = stack.enter_context(scratch_server.connect(database.url))
         self._tables: dict[str, str] = dict(self._sql.execute(_USER_TABLES).fetchall())
 
-    def fill(self, sizes: dict[str, int], clones: int = 0) -> None:
+    def fill(self, texts: dict[str, list[str]], clones: int = 0) -> None:
         """Add users through the API, and then copies of their rows. The copies' chains would not verify."""
-        for user, size in sizes.items():
-            self._add_user(user, size)
+        for user, messages in texts.items():
+            self._add_user(user, messages)
         for table, columns in self._tables.items():
             self._sql.cursor().executemany(
                 f"INSERT INTO cortex.{table} (project, {columns}) SELECT %s, {columns} FROM cortex.{table}"
                 " WHERE project = %s",
                 (
                     (make_user_project(f"clone {number}"), make_user_project(user))
-                    for number, user in enumerate(islice(cycle(sizes), clones))
+                    for number, user in enumerate(islice(cycle(texts), clones))
                 ),
             )
         # Otherwise the server would do this work during the measurements.
@@ -104,6 +111,30 @@ class _PostgresHost:
                     copies.discard_idle(0)
         return lap
 
+    def time_chat(self, user: str, exchanges: Sequence[list[str]]) -> dict[tuple[str, str], float]:
+        """Return the mean cost of a turn by name and unit. The chat starts on a cold host, after a checkpoint."""
+        view = self.memory.for_user(user)
+        self._store.transactions.copies.discard_idle(0)
+        self._store.embedder.forget_queries()
+        self._sql.execute("CHECKPOINT")
+        wal_before = self.read_wal_bytes()
+        recalls_ms = []
+        with ServerLap(self._server_pid) as total:
+            for exchange in exchanges:
+                with Lap() as lap:
+                    view.recall(exchange[0], max_tokens=_TURN_TOKENS)
+                recalls_ms.append(lap.cpu_ms)
+                view.add(scale.to_messages(exchange), thread=f"chat {wal_before}")
+                self._wait_for_indexer()
+        count = len(exchanges)
+        return {
+            ("host", "ms"): (total.cpu_ms - total.server_ms) / count,
+            ("host, a warm recall", "ms"): statistics.fmean(recalls_ms[1:]),
+            ("host, the cold recall", "ms"): recalls_ms[0],
+            ("server", "ms"): total.server_ms / count,
+            ("WAL", "KiB"): (self.read_wal_bytes() - wal_before) / 1_024 / count,
+        }
+
     def measure_copy_bytes(self, user: str) -> int:
         _search(self.memory, user, "warm up")
         with self._store.transactions.copies.borrow(make_user_project(user)) as copy:
@@ -119,10 +150,10 @@ class _PostgresHost:
     def read_wal_bytes(self) -> int:
         return self._select_number("pg_current_wal_insert_lsn() - '0/0'")
 
-    def _add_user(self, user: str, size: int) -> None:
+    def _add_user(self, user: str, texts: list[str]) -> None:
         """Leave the user's image halfway between two renewals, as a typical cold call finds it."""
+        size = len(texts)
         imaged = max(1, size - max(_AFTER_IMAGE_MIN, size // _AFTER_IMAGE_ONE_IN))
-        texts = _generate_texts(user, size)
         _add_messages(self.memory, user, texts, range(imaged))
         self._wait_for_indexer()
         self._sql.execute(_OUTDATE_IMAGE, (make_user_project(user),))
@@ -143,17 +174,17 @@ def compare_searches(task: Task) -> list[Figure]:
     plan = read_plan(task)
     total = 0 if task.quick else _MESSAGES_PER_SIZE
     users = {size: [f"{size}-{number}" for number in range(max(1, total // size))] for size in plan.users}
-    sizes = {user: size for size in users for user in users[size]}
+    texts = {user: _generate_texts(user, size) for size in users for user in users[size]}
     model = conversations.open_embedder(task)
     embedder = _CostlyEmbedder()
     results: list[Figure] = []
     with ExitStack() as stack:
         host = _PostgresHost(stack, plan.databases[task.probe], embedder)
-        host.fill(sizes)
+        host.fill(texts)
         sqlite = stack.enter_context(scale.open_memory(task, 0, embedder, vectors_sidecar_from=0))
         with products.time_writes(products.FOR_USER, quick=task.quick):
-            for user, size in sizes.items():
-                _add_messages(sqlite, user, _generate_texts(user, size), range(size))
+            for user, messages in texts.items():
+                _add_messages(sqlite, user, messages, range(len(messages)))
             sqlite.embed()
         gc.freeze()
         for size, names in users.items():
@@ -199,8 +230,9 @@ def measure_growth(task: Task) -> list[Figure]:
         raise Unavailable(f"too few messages: pass --facts of at least {len(users) * MESSAGES_PER_USER}")
     with ExitStack() as stack:
         hosts = {size: _PostgresHost(stack, plan.databases[str(size)], CachedWordEmbedder()) for size in plan.messages}
+        texts = {user: _generate_texts(user, MESSAGES_PER_USER) for user in users}
         for size, host in hosts.items():
-            host.fill(dict.fromkeys(users, MESSAGES_PER_USER), clones=size // MESSAGES_PER_USER - len(users))
+            host.fill(texts, clones=size // MESSAGES_PER_USER - len(users))
         results = list(hosts[plan.messages[-1]].measure_disk())
         gc.freeze()
         for operation, count in (("search", _CALLS), ("add", _CALLS), ("erase", _CALLS // _ROUNDS)):
@@ -214,6 +246,40 @@ def measure_growth(task: Task) -> list[Figure]:
             if operation != "search":
                 results.append(figures.make_mean_figure(f"WAL per {operation}", "KiB", wal_kib[plan.messages[-1]]))
     return results
+
+
+def measure_turns(task: Task) -> list[Figure]:
+    """Measure chats with the data's messages. A turn recalls with the user's message, and adds it with the reply."""
+    plan = read_plan(task)
+    assert plan.conversations is not None, "this probe runs only with --data"
+    chats = conversations.split_exchanges(plan.conversations).values()
+    exchanges = [
+        [turn.text for turn in exchange]
+        for exchange in chain(*chats)
+        if [turn.role for turn in exchange] == ["user", "assistant"]
+    ]
+    turns = 2 if task.quick else _CHAT_TURNS
+    count = turns * (1 if task.quick else _ROUNDS)
+    if len(exchanges) <= count:
+        raise Unavailable(f"too few exchanges: the data has {len(exchanges)}, and needs more than {count}")
+    random.Random(0).shuffle(exchanges)  # noqa: S311
+    stored = list(chain(*exchanges[count:]))
+    sizes = plan.users or (_TURN_USER_SIZES[:1] if task.quick else _TURN_USER_SIZES)
+    texts = {f"user of {size:,} messages": list(islice(cycle(stored), size)) for size in sizes}
+    results = [figures.make_mean_figure("length of a message", "characters", list(map(len, chain(*exchanges))))]
+    embedder = _CostlyEmbedder()
+    model = conversations.open_embedder(task)
+    samples = defaultdict(list)
+    with ExitStack() as stack:
+        host = _PostgresHost(stack, plan.databases[task.probe], embedder)
+        host.fill(texts, clones=0 if task.quick else _TURN_USER_CLONES * len(texts))
+        results += host.measure_disk()
+        embedder.model = model
+        gc.freeze()
+        for start, user in product(range(0, count, turns), texts):
+            for (name, unit), value in host.time_chat(user, exchanges[start : start + turns]).items():
+                samples[f"turn, {user}: {name}", unit].append(value)
+    return results + [figures.make_mean_figure(name, unit, values) for (name, unit), values in samples.items()]
 
 
 def _plan_rounds(label: str, users: list[str], count: int, *, quick: bool) -> list[_Calls]:

@@ -11,7 +11,7 @@ from msgspec import Struct
 from cortex.base import times
 from cortex.base.progress import Progress
 from cortex.bench import figures, machine, steps
-from cortex.bench.applications import products
+from cortex.bench.applications import products, verdicts
 from cortex.bench.applications.products import ScratchDatabase
 from cortex.bench.figures import Benchmark, Figure, PeerProduct
 from cortex.bench.memory.peers import find_version
@@ -34,7 +34,14 @@ _USERS = (100, 1_000, 10_000)
 _USERS_QUICK = (2, 4)
 _USER_SIZES = (50, 500, 5_000, 50_000)
 _POSTGRES_SEARCHES = "searches on PostgreSQL"
+_POSTGRES_TURNS = "turns on PostgreSQL"
 _PLAN_FILE = "plan.json"
+
+# The options of the suite's three jobs: measuring, writing questions for a reader, and scoring a judge's verdicts.
+_MEASURING = frozenset({"against", "data", "facts", "users", "postgres"})
+_WRITING = frozenset({"results", "data", "conversations", "sample", "seed", "budgets", "learn"})
+_SCORING = frozenset({"questions", "labels"})
+OPTIONS = _MEASURING | _WRITING | _SCORING
 
 
 class ApplicationsPlan(Struct, frozen=True):
@@ -50,7 +57,36 @@ class ApplicationsPlan(Struct, frozen=True):
     databases: dict[str, ScratchDatabase] = {}
 
 
-def run(options: Options, progress: Progress) -> Benchmark:
+def run(options: Options, progress: Progress) -> Benchmark | verdicts.AnswerScore:
+    passed = {name for name in OPTIONS if getattr(options, name)}
+    if passed == _SCORING:
+        return verdicts.score_verdicts(Path(options.questions), Path(options.labels))
+    if options.results and passed <= _WRITING:
+        return _write_questions(options)
+    if passed <= _MEASURING:
+        return _measure(options, progress)
+    raise Invalid(
+        f"cannot run the applications suite with {' '.join(f'--{name}' for name in sorted(passed))}",
+        "to write questions, pass --data and --results; to score answers, pass only --questions and --labels",
+    )
+
+
+def _write_questions(options: Options) -> Benchmark:
+    from cortex.bench.applications import questions  # it imports this module
+
+    started_at = times.now()
+    started = time.monotonic()
+    collection = _read_conversations(options)
+    with steps.make_temporary_folder(0) as folder:
+        results = questions.write_questions(options, collection, folder)
+        described = machine.describe(folder, quick=True)
+    seconds = round(time.monotonic() - started, 1)
+    return Benchmark(
+        suite=options.suite, started_at=started_at, seconds=seconds, machine=described, figures=results, peers=[]
+    )
+
+
+def _measure(options: Options, progress: Progress) -> Benchmark:
     started_at = times.now()
     started = time.monotonic()
     own = (products.FOR_USER, products.POSTGRES) if options.postgres else products.OWN
@@ -58,23 +94,16 @@ def run(options: Options, progress: Progress) -> Benchmark:
     names = [name for name, why in reasons.items() if why is None]
     plan = ApplicationsPlan(names, _choose_users(options), sorted(set(options.facts)), _read_conversations(options))
     items = ITEMS_PER_USER * sum(plan.users)
-    probes = ["many users"] if plan.users else []
-    if options.postgres and plan.users:
+    if options.postgres:
         items = sum(plan.users)
-        probes = [_POSTGRES_SEARCHES]
     if plan.conversations is not None:
         items += len(plan.conversations.documents)
-        if plan.conversations.form == locomo.FORM:
-            probes.append("conversations")
-        else:
-            probes.append("recalled text")
-    if options.postgres and plan.messages:
-        probes.append("growth on PostgreSQL")
+    probes = _choose_probes(plan, on_postgres=bool(options.postgres))
     planned = [Step(name=probe, probe=probe, seconds=BENCH_APPLICATIONS_SECONDS) for probe in probes]
     needed_bytes = BENCH_ITEM_BYTES * items + BENCH_MESSAGE_BYTES * sum(plan.messages)
     with ExitStack() as databases, steps.make_temporary_folder(needed_bytes) as folder:
         if options.postgres:
-            _create_databases(databases, options.postgres, plan)
+            _create_databases(databases, options.postgres, plan, probes)
         else:
             planned += _plan_message_steps(plan.messages)
         described = machine.describe(folder, quick=options.quick)
@@ -100,16 +129,31 @@ def name_peak_memory(messages: int) -> str:
     return f"peak memory, {messages:,} messages"
 
 
-def _create_databases(stack: ExitStack, url: str, plan: ApplicationsPlan) -> None:
+def _choose_probes(plan: ApplicationsPlan, *, on_postgres: bool) -> list[str]:
+    form = plan.conversations.form if plan.conversations else None
+    probes = []
+    if on_postgres and form == longmemeval.FORM:
+        probes.append(_POSTGRES_TURNS)
+    elif plan.users:
+        probes.append(_POSTGRES_SEARCHES if on_postgres else "many users")
+    if form == locomo.FORM:
+        probes.append("conversations")
+    elif form == longmemeval.FORM and not on_postgres:
+        probes.append("recalled text")
+    if on_postgres and plan.messages:
+        probes.append("growth on PostgreSQL")
+    return probes
+
+
+def _create_databases(stack: ExitStack, url: str, plan: ApplicationsPlan, probes: list[str]) -> None:
     """Add the databases to the plan. This process drops them, because a probe may be killed."""
     try:
         from cortex.bench.applications import scratch_server  # it needs an extra
     except ImportError as error:
         raise Unavailable(f"cannot use PostgreSQL: {error}", advise_extra("postgres")) from None
     keys = [str(size) for size in plan.messages]
-    if plan.users:
-        keys.append(_POSTGRES_SEARCHES)
-    if plan.conversations is not None:
+    keys += [probe for probe in probes if probe in (_POSTGRES_SEARCHES, _POSTGRES_TURNS)]
+    if "conversations" in probes:
         keys += [name for name in plan.products if name in (products.POSTGRES, products.MEM0_PGVECTOR)]
     for key in keys:
         plan.databases[key] = stack.enter_context(scratch_server.create_database(url))
@@ -164,8 +208,8 @@ def _read_conversations(options: Options) -> Collection | None:
     collection = longmemeval.pool_answer_sessions(path) if longmemeval.has_format(path) else datasets.read(path)
     if collection.form not in (locomo.FORM, longmemeval.FORM):
         raise Invalid(f"{options.data} has no conversations", "pass a file in the format of LoCoMo or LongMemEval")
-    if collection.form == longmemeval.FORM and (options.against or options.postgres):
-        raise Invalid("cannot compare other products on LongMemEval", "omit --against and --postgres, or pass LoCoMo")
+    if collection.form == longmemeval.FORM and options.against:
+        raise Invalid("cannot compare other products on LongMemEval", "omit --against, or pass LoCoMo")
     return shorten_collection(collection) if options.quick else collection
 
 

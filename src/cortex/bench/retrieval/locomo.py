@@ -28,13 +28,17 @@ def is_sample(value: Any) -> bool:
     return isinstance(value, dict) and isinstance(value.get("conversation"), dict)
 
 
+def name_part(number: int) -> str:
+    return f"conversation-{number}"
+
+
 def read(source: str, samples: list[Any]) -> Collection:
     intake = Intake(source)
     for number, sample in enumerate(samples, 1):
         where = f"sample {number}"
         if not is_sample(sample):
             raise intake.make_error(where, "expected an object with `conversation` and `qa`")
-        part = f"conversation-{number}"
+        part = name_part(number)
         _add_turns(intake, where, part, sample["conversation"])
         _add_questions(intake, where, part, sample)
     return intake.build_collection(FORM)
@@ -105,7 +109,8 @@ def _add_questions(intake: Intake, where: str, part: str, sample: dict[str, Any]
             intake.leave_out(f"questions of category {_ADVERSARIAL}")
             continue
         turns = {name: 1.0 for name in _parse_evidence(entry.get("evidence")) if (part, name) in intake.documents}
-        intake.add_question(place, Question(f"{part}/{number}", text, turns, part, category))
+        answer = to_text(entry.get("answer")) or ""
+        intake.add_question(place, Question(f"{part}/{number}", text, turns, part, category, answer=answer))
 
 
 def _parse_category(value: Any) -> int | None:
