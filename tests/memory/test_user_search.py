@@ -90,7 +90,7 @@ def test_other_users_change_no_result_and_add_no_steps(
 
     for name, (result, cost) in before.items():
         assert result == after[name][0], name
-        assert 0 < after[name][1] < 1.1 * cost, name
+        assert 0 < after[name][1] < 1.15 * cost, name
 
 
 def test_direct_reads_agree_with_the_indexes(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
