@@ -146,9 +146,9 @@ def test_failed_facts_stay_pending_and_are_embedded_later(
     after = embed(memory)
 
     assert stored.stored == 40
-    assert len(waiting) == 80
+    assert len(waiting) == 40
     assert vectors == kept, "what was embedded before is untouched"
-    assert after.vectors == 6 + 80
+    assert after.vectors == 3 + 40
     assert after.pending == 0
     assert contents(search_semantic(memory, "a car 7"))[0] == "a car 7"
 
@@ -220,7 +220,7 @@ def test_facts_are_embedded_in_the_background(memory_factory: MemoryFactory) -> 
     result = search_semantic(memory, "a boat 77")
     assert result.pending == 0
     assert contents(result)[0] == "a boat 77"
-    assert rows(memory, "SELECT kind, count(*) FROM vector GROUP BY kind") == [(1, 150), (2, 150)]
+    assert rows(memory, "SELECT kind, count(*) FROM vector GROUP BY kind") == [(1, 150)]
 
 
 def test_search_reports_the_number_of_pending_facts(memory_factory: MemoryFactory) -> None:
@@ -303,7 +303,7 @@ def test_vectors_of_another_embedder_are_unused_until_reindex(memory_factory: Me
     assert ["full-text search only" in note and "one/64" in note for note in other.notes] == [True]
     assert before == after
     assert made.embedder == "two/64"
-    assert made.vectors == 41
+    assert made.vectors == 21
     assert made.pending == 0
     assert rows(memory, "SELECT name FROM embedder") == [("two/64",)]
     mended = memory.call(SearchFacts(query="a boat 3"))

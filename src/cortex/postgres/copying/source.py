@@ -45,7 +45,13 @@ _READ_MARKS = (
 _IS_DISPUTED = select_tally("iif(v.resolved, v.resolved < 0, v.verdict = 'disputed')")
 
 # These migrations change no users' data, and running them would lock out an application that runs an earlier release.
-_OPTIONAL_MIGRATIONS = ("0018_people.sql", "0019_anchors.sql", "0020_admission.sql", "0021_federation.sql")
+_OPTIONAL_MIGRATIONS = (
+    "0018_people.sql",
+    "0019_anchors.sql",
+    "0020_admission.sql",
+    "0021_federation.sql",
+    "0022_applications.sql",
+)
 
 
 class SourceUsers:
