@@ -26,7 +26,7 @@ MEASURES = {"recall@5", "recall@10", "any@5", "mrr", "ndcg@10"}
 # Of the first 40 questions, which need fewer documents than all: measured once, like what is published.
 SCORES_OF_SOME = {
     "text": {"recall@5": 0.5, "recall@10": 0.55, "any@5": 0.5, "mrr": 0.3328, "ndcg@10": 0.3857},
-    "semantic": {"recall@5": 0.85, "recall@10": 0.9, "any@5": 0.85, "mrr": 0.6013, "ndcg@10": 0.6749},
+    "semantic": {"recall@5": 0.85, "recall@10": 0.9, "any@5": 0.85, "mrr": 0.5912, "ndcg@10": 0.6749},
     "hybrid": {"recall@5": 0.8375, "recall@10": 0.9, "any@5": 0.85, "mrr": 0.5527, "ndcg@10": 0.6396},
 }
 

@@ -13,8 +13,8 @@ from cortex.base import limits, times
 from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system import files
 from cortex.bench import figures, machine, steps
+from cortex.bench.applications import jobs as applications
 from cortex.bench.applications import products
-from cortex.bench.applications import suite as applications
 from cortex.bench.applications.verdicts import AnswerScore
 from cortex.bench.attacks import matrix
 from cortex.bench.figures import AttackRow, Benchmark, Figure

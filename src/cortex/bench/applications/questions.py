@@ -2,6 +2,7 @@
 
 import hashlib
 import shutil
+import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -12,13 +13,13 @@ import msgspec
 from msgspec import Struct, structs
 
 from cortex import settings
-from cortex.base import limits
+from cortex.base import limits, times
 from cortex.base.system import files
-from cortex.bench import figures, probe_process
+from cortex.bench import figures, machine, probe_process, steps
 from cortex.bench.applications import conversations, products
-from cortex.bench.applications.suite import BENCH_APPLICATIONS_SECONDS
+from cortex.bench.applications.suite import BENCH_APPLICATIONS_SECONDS, read_conversations
 from cortex.bench.applications.verdicts import GoldAnswer
-from cortex.bench.figures import Figure
+from cortex.bench.figures import Benchmark, Figure
 from cortex.bench.retrieval import locomo
 from cortex.bench.retrieval.collection import Collection, Question
 from cortex.bench.steps import Options
@@ -44,8 +45,11 @@ class QuestionsPlan(Struct, frozen=True):
     learns: bool
 
 
-def write_questions(options: Options, collection: Collection | None, folder: Path) -> list[Figure]:
-    """Create the folder `options.results`, with all its files or not at all. `folder` is a temporary one."""
+def write_questions(options: Options) -> Benchmark:
+    """Create the folder `options.results`, with all its files or not at all."""
+    started_at = times.now()
+    started = time.monotonic()
+    collection = read_conversations(options)
     if collection is None or collection.form != locomo.FORM:
         raise Invalid("cannot write questions without conversations", "pass --data with a file in LoCoMo's format")
     budgets = sorted(set(options.budgets or _BUDGETS))
@@ -54,8 +58,9 @@ def write_questions(options: Options, collection: Collection | None, folder: Pat
         raise Invalid(f"invalid --budgets: {', '.join(map(str, budgets))}", hint)
     sample = draw_sample(collection, options)
     variables = _read_model_variables() if options.learn else {}
-    (folder / _PLAN_FILE).write_bytes(msgspec.json.encode(QuestionsPlan(sample, budgets, options.learn)))
-    with files.create_folder(Path(options.results)) as results:
+    with steps.make_temporary_folder(0) as folder, files.create_folder(Path(options.results)) as results:
+        (folder / _PLAN_FILE).write_bytes(msgspec.json.encode(QuestionsPlan(sample, budgets, options.learn)))
+        described = machine.describe(folder, quick=True)
         task = Task(probe="questions", folder=str(folder), quick=options.quick, seconds=BENCH_APPLICATIONS_SECONDS)
         answer = probe_process.measure(task, variables)
         if answer.failed:
@@ -63,7 +68,10 @@ def write_questions(options: Options, collection: Collection | None, folder: Pat
         shutil.copytree(folder / _READER_FOLDER, results / _READER_FOLDER)
         gold = [GoldAnswer(item.id, item.text, item.answer, item.category) for item in sample.questions]
         (results / "gold.jsonl").write_bytes(msgspec.json.Encoder().encode_lines(gold))
-    return answer.figures
+    seconds = round(time.monotonic() - started, 1)
+    return Benchmark(
+        suite=options.suite, started_at=started_at, seconds=seconds, machine=described, figures=answer.figures, peers=[]
+    )
 
 
 def draw_sample(collection: Collection, options: Options) -> Collection:

@@ -11,7 +11,7 @@ from msgspec import Struct
 from cortex.base import times
 from cortex.base.progress import Progress
 from cortex.bench import figures, machine, steps
-from cortex.bench.applications import products, verdicts
+from cortex.bench.applications import products
 from cortex.bench.applications.products import ScratchDatabase
 from cortex.bench.figures import Benchmark, Figure, PeerProduct
 from cortex.bench.memory.peers import find_version
@@ -37,12 +37,6 @@ _POSTGRES_SEARCHES = "searches on PostgreSQL"
 _POSTGRES_TURNS = "turns on PostgreSQL"
 _PLAN_FILE = "plan.json"
 
-# The options of the suite's three jobs: measuring, writing questions for a reader, and scoring a judge's verdicts.
-_MEASURING = frozenset({"against", "data", "facts", "users", "postgres"})
-_WRITING = frozenset({"results", "data", "conversations", "sample", "seed", "budgets", "learn"})
-_SCORING = frozenset({"questions", "labels"})
-OPTIONS = _MEASURING | _WRITING | _SCORING
-
 
 class ApplicationsPlan(Struct, frozen=True):
     """The probes' input: the products that can run, the numbers of users and messages, and the conversations.
@@ -57,42 +51,13 @@ class ApplicationsPlan(Struct, frozen=True):
     databases: dict[str, ScratchDatabase] = {}
 
 
-def run(options: Options, progress: Progress) -> Benchmark | verdicts.AnswerScore:
-    passed = {name for name in OPTIONS if getattr(options, name)}
-    if passed == _SCORING:
-        return verdicts.score_verdicts(Path(options.questions), Path(options.labels))
-    if options.results and passed <= _WRITING:
-        return _write_questions(options)
-    if passed <= _MEASURING:
-        return _measure(options, progress)
-    raise Invalid(
-        f"cannot run the applications suite with {' '.join(f'--{name}' for name in sorted(passed))}",
-        "to write questions, pass --data and --results; to score answers, pass only --questions and --labels",
-    )
-
-
-def _write_questions(options: Options) -> Benchmark:
-    from cortex.bench.applications import questions  # it imports this module
-
-    started_at = times.now()
-    started = time.monotonic()
-    collection = _read_conversations(options)
-    with steps.make_temporary_folder(0) as folder:
-        results = questions.write_questions(options, collection, folder)
-        described = machine.describe(folder, quick=True)
-    seconds = round(time.monotonic() - started, 1)
-    return Benchmark(
-        suite=options.suite, started_at=started_at, seconds=seconds, machine=described, figures=results, peers=[]
-    )
-
-
-def _measure(options: Options, progress: Progress) -> Benchmark:
+def run(options: Options, progress: Progress) -> Benchmark:
     started_at = times.now()
     started = time.monotonic()
     own = (products.FOR_USER, products.POSTGRES) if options.postgres else products.OWN
     reasons = {name: _explain_skipped(name, options) for name in (*own, *options.against)}
     names = [name for name, why in reasons.items() if why is None]
-    plan = ApplicationsPlan(names, _choose_users(options), sorted(set(options.facts)), _read_conversations(options))
+    plan = ApplicationsPlan(names, _choose_users(options), sorted(set(options.facts)), read_conversations(options))
     items = ITEMS_PER_USER * sum(plan.users)
     if options.postgres:
         items = sum(plan.users)
@@ -201,7 +166,7 @@ def _choose_users(options: Options) -> list[int]:
     return list(_USERS_QUICK if options.quick else _USERS)
 
 
-def _read_conversations(options: Options) -> Collection | None:
+def read_conversations(options: Options) -> Collection | None:
     if not options.data:
         return None
     path = Path(options.data)
