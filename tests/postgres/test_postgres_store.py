@@ -290,7 +290,7 @@ def test_other_operations_are_refused(on_postgres):
         lambda: on_postgres.add("A message"),
         lambda: on_postgres.learn(str),
         lambda: on_postgres.for_user("ana").call(ListProjects()),
-        on_postgres.status,
+        on_postgres.projects,
     )
     for attempt in attempts:
         with pytest.raises(cortex.Invalid, match=r"PostgreSQL.*for_user"):

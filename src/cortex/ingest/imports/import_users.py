@@ -67,7 +67,7 @@ async def import_by_user(
         try:
             user, failure = await (ctx.run_for_user(name, work) if ctx.run_for_user else work(ctx))
         except (Corrupt, TooLarge) as error:  # Otherwise no run would ever reach the later users.
-            for entry in entries:
+            for entry in total.count_remarks(entries):
                 total.skip(entry.where, f"{name}: {error.message}")
             continue
         except CortexError as error:
