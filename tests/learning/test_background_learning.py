@@ -140,6 +140,16 @@ def test_an_erasure_during_a_turn_is_no_failure(chat):
     assert chat.read_status().users_waiting == chat.read_status().problems == 0
 
 
+def test_an_erased_user_leaves_the_queue(chat):
+    chat.learn()
+    chat.say("ana", "kite")
+    chat.say("ben", "canoe")
+
+    chat.memory.for_user("ana").erase()
+
+    assert chat.read_status().users_waiting == 1
+
+
 def test_an_edited_message_is_read_again(chat):
     chat.say("ana", "kite")
     chat.learn()

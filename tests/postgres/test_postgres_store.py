@@ -60,7 +60,8 @@ def test_every_index_of_users_data_starts_with_the_user(open_host, database_url)
     open_host()
     indexes = run_sql(database_url, "SELECT tablename, indexdef FROM pg_indexes WHERE schemaname = 'cortex'")
 
-    assert {table for table, definition in indexes if "(project" not in definition} == {"store", "migration", "api_key"}
+    shared = {"store", "migration", "api_key", "learn_day", "learn_user"}  # the queue is also ordered across users
+    assert {table for table, definition in indexes if "(project" not in definition} == shared
 
 
 def test_postgres_has_every_column_of_a_working_copy():
@@ -117,7 +118,7 @@ def test_an_added_place_is_cleaned_on_both_stores(store_kind, open_host, tmp_pat
     assert cleaned == ({"sqlite": [fact.id]} if store_kind == "sqlite" else {})
 
 
-def test_forget_removes_the_vectors_of_neighbouring_windows(open_host, database_url):
+def test_forget_leaves_only_the_neighbours_own_vectors(open_host, database_url):
     memory = open_host()
     _, secret, _ = memory.for_user("ana").add(["Hello", "My secret", "Goodbye"]).facts
     finish_indexing(memory)
@@ -290,7 +291,7 @@ def test_other_operations_are_refused(on_postgres):
         lambda: on_postgres.add("A message"),
         lambda: on_postgres.learn(str),
         lambda: on_postgres.for_user("ana").call(ListProjects()),
-        on_postgres.status,
+        on_postgres.projects,
     )
     for attempt in attempts:
         with pytest.raises(cortex.Invalid, match=r"PostgreSQL.*for_user"):

@@ -237,6 +237,7 @@ def test_settings_can_be_set_in_the_config_file(person: Path, repo: Path) -> Non
         workers = 3
         deadline_ms = 300
         activity = "off"
+        learn = "on"
         public_url = "https://node.example/"
         token_seconds = 60
         client_hosts = ["client.example"]
@@ -282,6 +283,9 @@ def test_settings_can_be_set_in_the_config_file(person: Path, repo: Path) -> Non
         model = "small"
         key = "sk-2"
         timeout_seconds = 16
+        pause_seconds = 17
+        daily_tokens = 18000
+        prefixes = ["shop"]
         [sync]
         seconds = 11
         [surreal]
@@ -320,7 +324,8 @@ def test_settings_can_be_set_in_the_config_file(person: Path, repo: Path) -> Non
     tls = (home / "cert.pem", Path("/key.pem"))
     oauth = ("https://node.example", 60, ("client.example",))
     oidc = ("https://id.example/", "cortex", "word", ("group:Dev read *",), "roles", "openid email")
-    serve = ("0.0.0.0", 1, ("node.example", "node"), origins, proxies, *tls, 2, 3, 300, "off", *oauth, *oidc, 10)
+    serve = ("0.0.0.0", 1, ("node.example", "node"), origins, proxies, *tls, 2, 3, 300, "off", "on")
+    serve = (*serve, *oauth, *oidc, 10)
     rest = ("on", "on", 0, 8, "redis://:word@127.0.0.1:6379/0", 9, "json", "error")
     node = ("https://node.example", "ctx_1", home / "ca.pem", "https://team.example", *serve, *rest)
     figures = (1, 2, 0, 4, 5, 66, 0, "refuse", ("trust", "memory"), "dotted", 777, "on")
@@ -329,7 +334,8 @@ def test_settings_can_be_set_in_the_config_file(person: Path, repo: Path) -> Non
     cluster = (*member, home / "etcd", ("http://host:2379",), home / "ca", home / "cert", home / "key", *hub, 11)
     surreal = (("ws://one", "wss://two"), "ns", "db", "ann", "word", "database", 160, 0, "off")
     code = ("off", "off", 12, 53, 14, 15, 15, "on")
-    models = (*embedder, "query: ", "passage: ", "http://host/e", "http://host/v1", "small", "sk-2", 16)
+    learn = ("http://host/v1", "small", "sk-2", 16, 17, 18_000, ("shop",))
+    models = (*embedder, "query: ", "passage: ", "http://host/e", *learn)
     expected = (*paths_and_names, *figures, *models, 999, "rrf", *votes, *node, *cluster, *surreal, *code, "on")
     assert msgspec.structs.astuple(loaded.settings)[: len(SETTINGS)] == expected
     assert {name for name, origin in loaded.origins.items() if origin == "default"} == {
@@ -355,6 +361,8 @@ def test_every_setting_has_an_environment_variable(person: Path, repo: Path) -> 
         "embedder_url": "https://host/v1",
         "embedder_hooks_consent": "https://host/v1",
         "learn_url": "https://host/v1",
+        "learn_daily_tokens": "6400",
+        "serve_learn": "on",
         "search_fusion": "rrf",
         "store_personal": "refuse",
         "witnesses": "file:a, git:~/b",

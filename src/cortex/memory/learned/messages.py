@@ -204,6 +204,15 @@ def select_records(tx: Tx, fact_ids: Collection[str]) -> set[str]:
     return {str(fact_id) for (fact_id,) in rows}
 
 
+def leave_queue(tx: Tx, project: str) -> None:
+    """Take an erased user out of the queue of background learning, unless they have written again."""
+    tx.execute(
+        "DELETE FROM learn_user WHERE project = :project"
+        f" AND NOT EXISTS (SELECT 1 FROM revision AS r WHERE {_IN_PROJECT})",
+        {"project": project},
+    )
+
+
 def _select_current(tx: Tx, project: str, now: str, condition: str, **values: Any) -> list[Fact]:
     visible, bindings = TimeView(now).to_sql()
     query = f"SELECT {lookup.COLUMNS} {lookup.FROM} WHERE {_IN_PROJECT} AND {visible} AND {condition}"

@@ -12,7 +12,7 @@ from msgspec import structs
 
 from cortex.errors import CortexError, NotFound, Unavailable
 from cortex.memory import forgotten_lines, team
-from cortex.memory.learned.messages import select_records
+from cortex.memory.learned.messages import leave_queue, select_records
 from cortex.memory.model import ForgetReceipt
 from cortex.ops.context import Context
 from cortex.ops.erasure import places, plan, report, scrub
@@ -145,6 +145,7 @@ async def erase_for_user(ctx: Context, request: ForgetFacts, more_ids: Sequence[
         if request.whole_project:  # `learn` may have stored a reply since the plan, whose facts are erased already
             late = await ctx.database.read(partial(select_records, fact_ids=await select_ids(ctx, request)))
             await erase_batches(ctx, sorted(late))
+            await ctx.database.write(partial(leave_queue, project=ctx.caller.project))
         await _sweep_user(ctx, request, erasure)
     for peer, result in rounds.items():
         if isinstance(result, CortexError):
