@@ -26,6 +26,8 @@ USER_REST_SECONDS_MAX = 3_600
 SLOT_REST_SECONDS_MAX = 240
 # After this many failed turns in a row, a message that gets only unusable replies is set aside.
 FAILURES_BEFORE_SETTING_ASIDE = 8
+# A large backlog takes long to count, so its metrics are updated less often.
+_USERS_COUNTED_PER_SECOND = 5_000
 
 logger = logging.getLogger("cortex.learning")
 
@@ -77,6 +79,7 @@ class BackgroundLearner:
         metrics.LEARNING_USERS.labels("waiting").set(status.users_waiting if status else 0)
         metrics.LEARNING_USERS.labels("failing").set(status.users_failing if status else 0)
         metrics.LEARNING_TOKENS.labels().set(status.tokens if status else 0)
+        await asyncio.sleep(status.users_waiting / _USERS_COUNTED_PER_SECOND if status else 0)
 
     async def _learn_next(self) -> bool | None:
         site = await self.find_site()

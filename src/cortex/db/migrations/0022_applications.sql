@@ -24,7 +24,8 @@ CREATE TABLE learn_user (
     day        TEXT NOT NULL DEFAULT '',
     tokens     INTEGER NOT NULL DEFAULT 0
 ) STRICT, WITHOUT ROWID;
-CREATE INDEX learn_user_queued ON learn_user (sent_on DESC, turn_at) WHERE queued_at IS NOT NULL;
+-- The last two columns let the status count a backlog without reading the table.
+CREATE INDEX learn_user_queued ON learn_user (sent_on DESC, turn_at, queued_at, failures) WHERE queued_at IS NOT NULL;
 
 CREATE TABLE learn_day (
     day          TEXT PRIMARY KEY,
