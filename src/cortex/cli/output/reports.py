@@ -91,6 +91,8 @@ def render_postgres_status(result: Status, screen: Screen) -> Iterator[str]:
         ("database", f"{result.path}, {result.bytes / 1e6:,.0f} MB, schema {result.schema}"),
         ("versions", f"Cortex {result.version}, PostgreSQL {result.postgres}"),
     ]
+    if result.message_learning is not None:
+        rows.append(("users' messages", one_line(result.message_learning.describe())))
     yield from plain.format_pairs(rows)
 
 
