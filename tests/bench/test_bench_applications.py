@@ -79,6 +79,7 @@ def test_every_product_finds_the_answers_and_leaves_home_alone(
     for name in (*INSTALLED, "for_user, searched at once", "for_user, role and content only"):
         assert values.get(f"{name}: recall@10") == 1, result.figures
     assert values["loader minus for_user, searched at once: recall@10"] == 0
+    assert values["recall: evidence in 2,000 tokens"] == 1
     assert not home.exists()
 
 

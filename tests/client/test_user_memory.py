@@ -159,7 +159,8 @@ def test_recall_suits_a_system_prompt(any_memory: SyncCortex, prefix: str) -> No
     for query in ("thesis", None):
         assert ana.recall(query).text.splitlines()[1:] == [
             '- [2024-01-01] "Prefers short answers"',
-            '- [2024-03-05] "user: Currently working on my \\"thesis\\""',
+            "Chat on Tuesday 2024-03-05:",
+            '- "user: Currently working on my \\"thesis\\""',
         ]
 
 

@@ -142,9 +142,23 @@ class UserMemory:
         as_of: Time | None = None,
         known_at: Time | None = None,
         mode: Mode | None = None,
+        count_tokens: Callable[[str], int] | None = None,
     ) -> Briefing:
-        """Recall the user's profile, then as many matches as fit. Put `text` in the system prompt."""
-        return await self._run_as_user(requests.RecallUser, locals())
+        """Recall the user's profile and standing requests, then as many matches as fit, for the system prompt.
+
+        `max_tokens` is an estimate of OpenAI's o200k tokens. For an exact limit, pass your own `count_tokens` function.
+        """
+        arguments = {name: value for name, value in locals().items() if name != "count_tokens"}
+
+        def recall(budget: int | None) -> Awaitable[Briefing]:
+            return self._run_as_user(requests.RecallUser, {**arguments, "max_tokens": budget})
+
+        briefing = await recall(max_tokens)
+        if count_tokens is None:
+            return briefing
+        from cortex.client.token_fitting import fit_briefing  # imported late to keep start-up fast
+
+        return await fit_briefing(briefing, recall, count_tokens)
 
     async def list_facts(
         self,

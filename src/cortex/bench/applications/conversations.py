@@ -61,7 +61,8 @@ def probe(task: Task) -> list[Figure]:
     samples[_AT_ONCE] = _ask_at_once(task.path / "at-once.db", embedder, exchanges, collection.questions)
     samples[_BARE] = _ask_at_once(task.path / "bare.db", embedder, bare, collection.questions)
     samples[_LOADER] = _run_loader(task, collection, sum(map(len, exchanges.values())))
-    return list(_list_figures(samples, FOR_USER))
+    with api.open(task.path / "at-once.db", embedder=embedder) as memory:
+        return [*_list_figures(samples, FOR_USER), *evidence.measure_evidence(memory, collection)]
 
 
 def probe_text(task: Task) -> list[Figure]:

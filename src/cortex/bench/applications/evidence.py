@@ -5,13 +5,14 @@ import statistics
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 
-from cortex.base import limits, token_count
+from cortex.base import limits
 from cortex.base.quoting import quote_lines, read_quoted
 from cortex.bench import figures
 from cortex.bench.figures import Figure
 from cortex.bench.retrieval.collection import Collection, Question
 from cortex.client.api import SyncCortex
 from cortex.memory.model import Fact
+from cortex.memory.recall import chat_tokens
 from cortex.retrieval.index.full_text import STOP_WORDS
 
 BUDGETS = (800, 2_000, 6_000)
@@ -99,7 +100,7 @@ def _pack_whole(facts: Iterable[Fact], room: int) -> str:
     lines = []
     for fact in facts:
         line = f"\n- [{fact.valid_from[:10]}] {quote_lines(fact.content)}"
-        if (tokens := token_count.count(line)) <= room:
+        if (tokens := chat_tokens.estimate(line)) <= room:
             lines.append(line)
             room -= tokens
     return "".join(lines)

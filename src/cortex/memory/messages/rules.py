@@ -57,6 +57,10 @@ def compute_local_date(fact: Fact) -> date:
     return moment.date()
 
 
+def locate_in_time(fact: Fact) -> tuple[str, str, int]:
+    return fact.valid_from, fact.thread or "", fact.seq or 0
+
+
 def read_message_id(meta: str | None) -> str | None:
     """Return the caller's id from the JSON of a message's `meta`."""
     if not meta or MESSAGE_ID not in meta:

@@ -1,75 +1,136 @@
-"""The briefing of a user's view, for the system prompt of a chat application. `chat_packing` has its rules.
+"""The briefing of a user's view, for the system prompt of a chat application. `chat_packing` writes its lines.
 
-It has dates instead of ids, authors and tool hints. Nothing fades from it, because the rules that recognize an agent's
-status reports would also hide "I am currently looking for a flat".
+The profile and the standing requests come first, because "Suggest a dinner" does not match "Allergic to peanuts", but
+needs it. The best matches fill the rest.
+
+The text has dates instead of ids, authors and tool hints. Nothing fades from it, because the rules that recognize an
+agent's status reports would also hide "I am currently looking for a flat".
 """
 
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
+from itertools import count
 
 from cortex.base import limits
 from cortex.memory import lookup
 from cortex.memory.application_data import MESSAGE_TYPE
+from cortex.memory.messages.rules import locate_in_time
 from cortex.memory.meta_filter import MetaFilter
 from cortex.memory.model import Fact
-from cortex.memory.recall import briefings, chat_packing, essentials
-from cortex.memory.recall.line_writer import RECALL_LINE_TOKENS
+from cortex.memory.recall import briefings, chat_packing, essentials, standing_requests
+from cortex.memory.recall.chat_packing import ChatPage
 from cortex.memory.search import search
+from cortex.memory.search.dialogue_roles import find_asked_role
 from cortex.memory.sources import FactSource, narrow_sources
 from cortex.memory.time_view import TimeView
+
+# The profile and the requests may take these fractions of the budget.
+_PROFILE_PART = 2
+_REQUESTS_PART = 4
+_REQUESTS_TOKENS_MIN = 64
+# A longer fact is a document, which competes with the messages unless it is pinned or a preference.
+_PROFILE_FACT_BYTES = 800
+# The search returns one match for so many tokens of the budget. Its cost grows with their number.
+_TOKENS_PER_MATCH = 25
+_MATCHES_MIN = 20
+_LINE_TOKENS_MIN = 6
+_BEST_MATCHES = 2
+# Even a cut reply costs as much as several messages of the user, so the rank of a long text counts this many times.
+_LONG_RANK_FACTOR = 4
+# Only strong matches come before the rest of a larger profile. Their cosine is this far above the model's threshold
+# for a close result. At least one match for so many tokens of the budget counts as strong.
+_STRONG_MARGIN = 0.1
+_TOKENS_PER_STRONG_MATCH = 300
+_DATED_MATCHES = 10
 
 
 def brief_for_chat(
     sources: Sequence[FactSource], wanted: search.SearchQuery | None, view: TimeView, *, max_tokens: int
 ) -> briefings.Briefing:
+    """Choose the profile, the standing requests, the matches, then the latest texts. Without any, the text is empty."""
     (source,) = sources
-    types = {kind for _, kind in lookup.list_types(*source)}
-    profile_types = tuple(sorted(types - {MESSAGE_TYPE}))
+    profile_source = _narrow_to_profile(source)
     pinned = essentials.find_pinned(sources, view)
-    profile = _list_latest(sources, view, profile_types, max_tokens // RECALL_LINE_TOKENS)
-    latest = _list_latest(sources, view, tuple(types & {MESSAGE_TYPE}), briefings.estimate_capacity(max_tokens))
-    matches = []
-    cosines = []
-    if wanted is not None:
-        hits, _, ranking = search.search(sources, wanted, view, chars=limits.RECALL_FACT_CHARS)
-        matches = [hit.fact for hit in hits]
-        if any(map(chat_packing.is_long_reply, matches)):
-            matches = chat_packing.merge_user_matches(matches, _search_user_messages(source, wanted, view))
-        cosines = [cosine for _, cosine in ranking.lists.get("vector", ())]
-        standing = [*pinned, *profile]
-        if profile and not chat_packing.fits_profile(standing, briefings.find_unvouched(sources, standing), max_tokens):
-            profile = _rank_profile(narrow_sources(sources, types=profile_types), wanted, view) + profile
-    candidates = chat_packing.ChatCandidates(
-        query=wanted.query if wanted else "",
-        pinned=pinned,
-        profile=profile,
-        matches=matches,
-        cosines=cosines,
-        floor=wanted.floor if wanted else None,
-        latest=sorted(latest, key=chat_packing.locate_in_time, reverse=True),
-        unvouched=briefings.find_unvouched(sources, [*pinned, *profile, *matches, *latest]),
-        find_passage=partial(search.find_passage, sources, wanted) if wanted else None,
-    )
-    return chat_packing.pack_briefing(candidates, max_tokens)
+    profile = _list_latest(profile_source, view, max_tokens)
+    requests = standing_requests.find_requests(source, view)
+    matches, strong_count = _find_matches(source, wanted, view, max_tokens) if wanted else ([], 0)
+    strong = matches[:strong_count]
+
+    page = ChatPage(max_tokens, partial(search.find_passage, sources, wanted) if wanted else None)
+    page.best = {fact.id for fact in pinned}
+    if wanted is not None and find_asked_role(wanted.query) != "user":
+        page.best |= {fact.id for fact in matches[:_BEST_MATCHES]}
+    page.unvouched |= briefings.find_unvouched(sources, [*pinned, *profile, *matches, *(fact for fact, _ in requests)])
+    share = max_tokens // _PROFILE_PART
+    if profile and page.measure({fact.id: fact for fact in (*pinned, *profile)}.values()) > share:
+        preferences = [fact for fact in profile if fact.type == "preference"]
+        if wanted is not None:
+            profile = _rank_profile(profile_source, wanted, view) + profile
+            page.unvouched |= briefings.find_unvouched(sources, profile)
+        # A date takes a third of a typical fact's line, and the embedder often ranks the needed fact low.
+        page.undated = {fact.id for fact in profile} - {fact.id for fact in strong[:_DATED_MATCHES]}
+        before = page.room
+        page.fill([*pinned, *preferences], max_tokens // briefings.LASTING_PART)
+        share -= before - page.room
+    page.fill([*pinned, *profile], share)
+    page.add_requests(requests, max(_REQUESTS_TOKENS_MIN, max_tokens // _REQUESTS_PART))
+    page.fill([*strong, *profile, *matches[strong_count:]])
+
+    # Reading the latest texts even without room shows whether anything was omitted.
+    latest = sorted(_list_latest(source, view, page.room, len(page.lines)), key=locate_in_time, reverse=True)
+    page.unvouched |= briefings.find_unvouched(sources, latest)
+    page.fill(sorted(latest, key=chat_packing.is_long))
+    page.complete_lines()
+    return page.write()
 
 
-def _list_latest(sources: Sequence[FactSource], view: TimeView, types: tuple[str, ...], limit: int) -> list[Fact]:
+def _narrow_to_profile(source: FactSource) -> FactSource | None:
+    """Restrict a source to the short facts that are not messages. Return None if it has only messages."""
+    types = {kind for _, kind in lookup.list_types(*source)} - {MESSAGE_TYPE}
     if not types:
+        return None
+    meta = source.filters.meta or MetaFilter("1", ())
+    is_short = f"({meta.sql}) AND (octet_length(r.content) <= {_PROFILE_FACT_BYTES} OR r.type = 'preference')"
+    return narrow_sources([source], types=tuple(sorted(types)), meta=MetaFilter(is_short, meta.bindings))[0]
+
+
+def _list_latest(source: FactSource | None, view: TimeView, tokens: int, shown: int = 0) -> list[Fact]:
+    if source is None:
         return []
-    ((tx, filters),) = narrow_sources(sources, types=types)
+    limit = tokens // _LINE_TOKENS_MIN + shown + 1
     return lookup.list_ranked_facts(
-        tx, filters, view, ranks={"preference": 0}, other=1, limit=limit, chars=limits.RECALL_FACT_CHARS
+        *source, view, ranks={"preference": 0}, other=1, limit=limit, chars=limits.RECALL_FACT_CHARS
     )
 
 
-def _search_user_messages(source: FactSource, wanted: search.SearchQuery, view: TimeView) -> list[Fact]:
-    meta = source.filters.meta or MetaFilter("1", ())
-    own = narrow_sources([source], meta=MetaFilter(f"({meta.sql}) AND r.meta ->> '$.role' = 'user'", meta.bindings))
-    return [hit.fact for hit in search.search(own, wanted, view, chars=limits.RECALL_FACT_CHARS)[0]]
+def _find_matches(
+    source: FactSource, wanted: search.SearchQuery, view: TimeView, max_tokens: int
+) -> tuple[list[Fact], int]:
+    """Return the matches in the order in which they get room, and the number of strong ones."""
+    wanted = replace(wanted, top_k=min(wanted.top_k, max(_MATCHES_MIN, max_tokens // _TOKENS_PER_MATCH)))
+    hits, _, ranking = search.search([source], wanted, view, chars=limits.RECALL_FACT_CHARS)
+    matches = [hit.fact for hit in hits]
+    if find_asked_role(wanted.query) != "assistant":
+        matches = _defer_long_texts(matches)
+    cosines = [cosine for _, cosine in ranking.lists.get("vector", ())]
+    if wanted.floor is None or not cosines:
+        return matches, len(matches)
+    close = sum(cosine >= wanted.floor.close_from + _STRONG_MARGIN for cosine in cosines)
+    return matches, max(1, max_tokens // _TOKENS_PER_STRONG_MATCH, close)
 
 
-def _rank_profile(sources: Sequence[FactSource], wanted: search.SearchQuery, view: TimeView) -> list[Fact]:
+def _defer_long_texts(matches: Sequence[Fact]) -> list[Fact]:
+    """Order the short texts by their rank among themselves, and the long ones by a multiple of their rank among all."""
+    short_ranks = count(1)
+    places = {
+        fact.id: rank * _LONG_RANK_FACTOR if chat_packing.is_long(fact) else next(short_ranks)
+        for rank, fact in enumerate(matches, 1)
+    }
+    return sorted(matches, key=lambda fact: places[fact.id])
+
+
+def _rank_profile(source: FactSource, wanted: search.SearchQuery, view: TimeView) -> list[Fact]:
     """Rank the facts however far they are from the query. Its "tonight" says nothing about when they were stored."""
     plain = replace(wanted, query=wanted.words, floor=None, keeps_far=True, phrase=None, windows=False, speakers=None)
-    return [hit.fact for hit in search.search(sources, plain, view, chars=limits.RECALL_FACT_CHARS)[0]]
+    return [hit.fact for hit in search.search([source], plain, view, chars=limits.RECALL_FACT_CHARS)[0]]

@@ -1,0 +1,122 @@
+"""A user's standing requests, such as "Always give prices in euros". They apply to queries that do not match them.
+
+A request is recognized by its grammar, and only in English: an imperative with an adverbial such as "always".
+"""
+
+import re
+from collections.abc import Iterable, Iterator
+from typing import Any, NamedTuple
+
+from cortex.base.sentences import split_sentences
+from cortex.memory import lookup, projects
+from cortex.memory.application_data import MESSAGE_TYPE
+from cortex.memory.messages.rules import locate_in_time, split_speaker
+from cortex.memory.model import Fact
+from cortex.memory.sources import FactSource
+from cortex.memory.time_view import TimeView
+from cortex.memory.updates.wording import Wording
+from cortex.retrieval.index import full_text
+
+_CHECKED_MESSAGES_MAX = 1_000
+# A longer message is probably pasted text.
+_MESSAGE_BYTES_MAX = 2_500
+# A later message may change a request if it is this short, and has this share of the request's words.
+_CHANGE_BYTES_MAX = 400
+_CHANGE_SHARE = 1 / 3
+_CHANGES_PER_REQUEST = 2
+
+_BEFORE_VERB = ("always", "never", "ever")
+_ANYWHERE = ("from now on", "going forward", "in future", "in the future", "by default")
+_CONDITIONS = ("whenever", "every time", "each time", "when i ask")
+_CUES = (*_BEFORE_VERB, *_ANYWHERE, *_CONDITIONS)
+_CHANGES = ("instead", "no longer", "anymore", "any more", "actually", "forget", "stop", "switch", "change")
+
+_ADVERBIAL = re.compile(rf"\b(?:{'|'.join(_ANYWHERE)})\b|\b((?:{'|'.join(_CONDITIONS)})\b[^,]*)")
+# The words that can come before an imperative's verb, as in "Oh, and could you please always".
+_OPENING = (
+    r"(?:\W|(?:oh|ok|okay|and|but|also|so|please|just|do|don't|not|always|never|ever|(?:can|could|would) you"
+    r"|you (?:should|must)|i(?: want| need| would like|'d like) you to|(?:make sure|be sure|remember) (?:to|you))\b)*+"
+)
+# A condition or a reason may come first: "If I ask for a hotel, always", "I am Irish, so always".
+_LEAD = r"(?:when|if|for|before|after) [^,]*,|.*?\b(?=(?:so|please) (?:always|never) )|"
+_CLAUSE = re.compile(rf"(?P<lead>{_LEAD})(?P<opening>{_OPENING})(?P<command>(?P<verb>[a-z]+) .*)")
+# A clause that begins with one of these words or forms has a subject, or is a report such as "Always wanted to go".
+_FUNCTION_WORDS = full_text.STOP_WORDS - {"be"} | {"he", "she", "here", "mind", "let"}
+_INFLECTED = re.compile(r"(?:[^e]ed|[^su]s|\w{3}ing)$")
+# A unit, language or format, of which a reply can have only one.
+_FINAL_CHOICE = re.compile(r" in \w+\W*$")
+
+
+class StandingRequest(NamedTuple):
+    """A message, and its sentences that state or change a request."""
+
+    message: Fact
+    sentences: list[str]
+
+
+def find_requests(source: FactSource, view: TimeView) -> list[StandingRequest]:
+    """Return the requests that no later one replaces, latest first, each after the messages that may change it."""
+    requests = []
+    replaced: set[frozenset[str]] = set()
+    for message in _list_messages(source, view, _CUES, _MESSAGE_BYTES_MAX):
+        subjects = dict(read_requests(split_speaker(message)[1]))
+        if sentences := [sentence for sentence, own in subjects.items() if replaced.isdisjoint(own)]:
+            requests.append(StandingRequest(message, sentences))
+        replaced.update(*subjects.values())
+    if not requests:
+        return []
+    return list(_add_changes(requests, _list_messages(source, view, _CHANGES, _CHANGE_BYTES_MAX)))
+
+
+def read_requests(text: str) -> Iterator[tuple[str, set[frozenset[str]]]]:
+    """Yield each sentence that is a request, with its subjects. A later request with one of them replaces it."""
+    prose = "\n".join(text.split("```")[::2])
+    lines = "\n".join(filter(_has_cue, prose.splitlines()))
+    for sentence in filter(_has_cue, split_sentences(lines)):
+        plain = sentence.lower().replace("’", "'")
+        conditions = _ADVERBIAL.findall(plain)
+        clause = _CLAUSE.match(_ADVERBIAL.sub("", plain))
+        if clause is None or clause["verb"] in _FUNCTION_WORDS or _INFLECTED.search(clause["verb"]):
+            continue
+        if conditions or _has_cue(clause["opening"]):
+            command = " ".join([*conditions, clause["lead"], clause["command"]])
+            is_prohibition = re.search(r"never|not|n't", clause["opening"])  # these add up
+            wordings = [command] if is_prohibition else [command, _FINAL_CHOICE.sub("", command)]
+            yield sentence, {terms for wording in wordings if (terms := Wording(wording).terms)}
+
+
+def _has_cue(text: str) -> bool:
+    return any(map(text.lower().__contains__, _CUES))
+
+
+def _add_changes(requests: Iterable[StandingRequest], messages: Iterable[Fact]) -> Iterator[StandingRequest]:
+    """Add messages such as "Use dollars instead of euros". Only a language model can tell whether they cancel one."""
+    changes = [(fact, Wording(fact.content).terms) for fact in messages]
+    for request in requests:
+        terms = Wording(" ".join(request.sentences)).terms
+        needed = max(1, _CHANGE_SHARE * len(terms))
+        related = [(fact, shared) for fact, own in changes if (shared := len(terms & own)) >= needed]
+        later = [pair for pair in related if locate_in_time(pair[0]) > locate_in_time(request.message)]
+        for fact, _ in sorted(later, key=lambda pair: -pair[1])[:_CHANGES_PER_REQUEST]:
+            yield StandingRequest(fact, [split_speaker(fact)[1]])
+        yield request
+
+
+def _list_messages(source: FactSource, view: TimeView, cues: Iterable[str], bytes_max: int) -> list[Fact]:
+    """Return the user's own messages that have all the words of a cue, latest first."""
+    tx, filters = source
+    numbers = projects.find_numbers(tx, filters.projects, filters.reach)
+    if not numbers:
+        return []
+    narrow, params = filters.to_sql()
+    visible, bindings = view.to_sql()
+    # With the project in each alternative, and no phrases, the index skips the other users' rows.
+    alternatives = (full_text.match_phrases([cue.replace(" ", " AND ")], numbers, full_text.FACTS) for cue in cues)
+    rows: Any = tx.execute(
+        f"SELECT {lookup.COLUMNS} FROM revision_fts AS f CROSS JOIN revision AS r ON r.id = f.rowid"
+        " CROSS JOIN project AS p ON p.id = r.project_id WHERE f.revision_fts MATCH :match"
+        f" AND octet_length(r.content) <= {bytes_max} AND r.type = '{MESSAGE_TYPE}' AND r.meta ->> '$.role' = 'user'"
+        f" AND {narrow} AND {visible} ORDER BY r.valid_from DESC, r.seq DESC, r.rev DESC LIMIT {_CHECKED_MESSAGES_MAX}",
+        {**params, **bindings, "match": " OR ".join(f"({each})" for each in alternatives)},
+    )
+    return [lookup.decode_fact(row) for row in rows]
