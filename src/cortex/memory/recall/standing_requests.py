@@ -25,8 +25,8 @@ _CHANGE_BYTES_MAX = 400
 _CHANGE_SHARE = 1 / 3
 _CHANGES_PER_REQUEST = 2
 
-_BEFORE_VERB = ("always", "never", "ever")
-_ANYWHERE = ("from now on", "going forward", "in future", "in the future", "by default")
+_BEFORE_VERB = ("always", "never", "ever", "in future", "in the future")
+_ANYWHERE = ("from now on", "going forward", "by default")
 _CONDITIONS = ("whenever", "every time", "each time", "when i ask")
 _CUES = (*_BEFORE_VERB, *_ANYWHERE, *_CONDITIONS)
 _CHANGES = ("instead", "no longer", "anymore", "any more", "actually", "forget", "stop", "switch", "change")
@@ -34,14 +34,14 @@ _CHANGES = ("instead", "no longer", "anymore", "any more", "actually", "forget",
 _ADVERBIAL = re.compile(rf"\b(?:{'|'.join(_ANYWHERE)})\b|\b((?:{'|'.join(_CONDITIONS)})\b[^,]*)")
 # The words that can come before an imperative's verb, as in "Oh, and could you please always".
 _OPENING = (
-    r"(?:\W|(?:oh|ok|okay|and|but|also|so|please|just|do|don't|not|always|never|ever|(?:can|could|would) you"
+    rf"(?:\W|(?:oh|ok|okay|and|but|also|so|please|just|do|don't|not|{'|'.join(_BEFORE_VERB)}|(?:can|could|would) you"
     r"|you (?:should|must)|i(?: want| need| would like|'d like) you to|(?:make sure|be sure|remember) (?:to|you))\b)*+"
 )
 # A condition or a reason may come first: "If I ask for a hotel, always", "I am Irish, so always".
 _LEAD = r"(?:when|if|for|before|after) [^,]*,|.*?\b(?=(?:so|please) (?:always|never) )|"
 _CLAUSE = re.compile(rf"(?P<lead>{_LEAD})(?P<opening>{_OPENING})(?P<command>(?P<verb>[a-z]+) .*)")
 # A clause that begins with one of these words or forms has a subject, or is a report such as "Always wanted to go".
-_FUNCTION_WORDS = full_text.STOP_WORDS - {"be"} | {"he", "she", "here", "mind", "let"}
+_FUNCTION_WORDS = full_text.STOP_WORDS - {"be"} | {"he", "she", "here", "mind", "let", "since"}
 _INFLECTED = re.compile(r"(?:[^e]ed|[^su]s|\w{3}ing)$")
 # A unit, language or format, of which a reply can have only one.
 _FINAL_CHOICE = re.compile(r" in \w+\W*$")

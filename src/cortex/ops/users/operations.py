@@ -69,7 +69,7 @@ async def search(store: UserStore, request: requests.SearchUser) -> SearchResult
     return await store.call(request.to_general())
 
 
-@user_operation("recall", "read", {"query": "What should I drink?", "max_tokens": 800})
+@user_operation("recall", "read", {"query": "What should I drink?", "max_tokens": 4000})
 async def recall(store: UserStore, request: requests.RecallUser) -> Briefing:
     """Recall a user's profile and the best matches.
 
