@@ -216,15 +216,16 @@ def test_short_message_is_whole_or_absent(local: SyncCortex, budget: int) -> Non
     assert ("Leeds" in text) == ("against it" in text) == (budget > 140)
 
 
-def test_reply_is_never_a_bare_heading(ana: SyncUserMemory) -> None:
-    table = "|" + " word |" * 300
-    ana.add({"role": "assistant", "content": f"Here it is:\n\n## Ferries\n\n```\n{table}\n```"})
+@pytest.mark.parametrize("heading", ["## Ferries", "**Ferries**", "These are the ferries:"])
+def test_reply_is_never_a_bare_heading(ana: SyncUserMemory, heading: str) -> None:
+    item = f"- Ferry {'1-2-3-4-5 ' * 45}\n"
+    ana.add({"role": "assistant", "content": f"Here it is.\n\n{heading}\n\n{item * 2}"})
     ana.add({"role": "assistant", "content": f"## Ferries\n\nThe night ferry has cabins.\n\n## Garden\n{ADVICE}"})
 
     lines = [line for line in ana.recall("ferries", max_tokens=300).text.splitlines() if "assistant" in line]
 
     assert any("cabins" in line for line in lines)
-    assert all("cabins" in line or "word" in line for line in lines)
+    assert all("cabins" in line or "1-2-3" in line for line in lines)
 
 
 def test_parallel_chats_are_kept_apart(ana: SyncUserMemory) -> None:

@@ -140,7 +140,8 @@ class ChatPage:
         else:
             spans = excerpts.cut_passage(source, fits, focus)
         body = "\n\n".join(text[start:end] for start, end in spans).removeprefix(label)
-        if all(block.is_label for block in parse_blocks(body)):
+        blocks = parse_blocks(f"{body}\n\n- item")  # a line in bold is a heading only if something follows it
+        if all(block.is_label for block in blocks if block.start < len(body)):
             return None
         return add_label(excerpts.join_spans(text, spans))
 
