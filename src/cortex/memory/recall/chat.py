@@ -63,7 +63,7 @@ def brief_for_chat(
         page.best |= {fact.id for fact in matches[:_BEST_MATCHES]}
     page.unvouched |= briefings.find_unvouched(sources, [*pinned, *profile, *matches, *(fact for fact, _ in requests)])
     share = max_tokens // _PROFILE_PART
-    if profile and page.measure({fact.id: fact for fact in (*pinned, *profile)}.values()) > share:
+    if profile_source and page.measure({fact.id: fact for fact in (*pinned, *profile)}.values()) > share:
         preferences = [fact for fact in profile if fact.type == "preference"]
         if wanted is not None:
             profile = _rank_profile(profile_source, wanted, view) + profile

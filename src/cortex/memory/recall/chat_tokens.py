@@ -20,10 +20,10 @@ _ENGLISH_LETTER = 0.065
 _OTHER_LETTER = 0.38
 # Each word such as "the" shows that the text around it is English, which saves this many tokens.
 _STOP_WORD_SAVING = 3.5
-# The tokens for a character of the scripts that the vocabulary covers well, and for any other, such as an emoji.
+# The tokens for a character of the common alphabets up to Thai, of CJK and typography, and for any other one.
 _SCRIPTS = (
-    (re.compile("[\u0080-\u02ff\u0370-\u06ff\u0900-\u0aff\u0b80-\u0d7f\u0e00-\u0e7f]"), 0.6),  # alphabets, from accents to Thai
-    (re.compile("[\u1e00-\u1eff\u2010-\u2027\u3000-\u30ff\u4e00-\u9fff\uac00-\ud7af\uff00-\uff5e]"), 1.1),  # mostly CJK
+    (re.compile("[\u0080-\u02ff\u0370-\u06ff\u0900-\u0aff\u0b80-\u0d7f\u0e00-\u0e7f]"), 0.6),
+    (re.compile("[\u1e00-\u1eff\u2010-\u2027\u3000-\u30ff\u4e00-\u9fff\uac00-\ud7af\uff00-\uff5e]"), 1.1),
 )
 _RARE_CHARACTER = 2.5
 
