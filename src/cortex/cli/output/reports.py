@@ -40,6 +40,7 @@ def render_status(result: Status, screen: Screen, sharing: Iterable[tuple[str, s
         "resident_pid",
         "subscriptions",
         "subscribers",
+        "postgres",
         *_PRIVATE,
         *_LEADING,
     ]
@@ -76,6 +77,20 @@ def render_status(result: Status, screen: Screen, sharing: Iterable[tuple[str, s
     if result.suggestion is not None:
         yield ""
         yield one_line(result.suggestion)
+
+
+def render_postgres_status(result: Status, screen: Screen) -> Iterator[str]:
+    last = result.last_activity_at
+    rows = [
+        ("users", f"{result.projects:,}"),
+        ("facts", f"{result.facts:,} (with messages, current or not)"),
+        ("last activity", "none yet" if last is None else f"{format_age(last, screen.now)} ago"),
+        ("embedder", result.embedder or "none yet"),
+        ("not embedded", format_count(result.pending, "text")),
+        ("database", f"{result.path}, {result.bytes / 1e6:,.0f} MB, schema {result.schema}"),
+        ("versions", f"Cortex {result.version}, PostgreSQL {result.postgres}"),
+    ]
+    yield from plain.format_pairs(rows)
 
 
 def _list_summary_rows(result: Status, screen: Screen, label: str) -> Iterator[tuple[str, str]]:

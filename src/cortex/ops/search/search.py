@@ -108,7 +108,9 @@ _NO_HITS = SearchResult(hits=[], terms=[], ignored=[], mode="text", pending=0, n
     steps=Steps(follows_renames=True, repository="facts"),
     private=Private(reads_sources=True),
     remote=Remote(outage_flag="incomplete"),
-    terminal=Terminal(lists="hits", empty=lambda _project: _NO_HITS, local_server="unchanged"),
+    terminal=Terminal(
+        lists="hits", empty=lambda _project: _NO_HITS, local_server="unchanged", takes_user=True, needs_embedder=True
+    ),
     example={"query": "when do invoices go out", "top_k": 5},
 )
 async def find(ctx: Context, request: SearchFacts) -> SearchResult:
@@ -285,8 +287,7 @@ def _run_search(
 
 def _count_pending(files: list[FactSource]) -> list[tuple[int, bool]]:
     if selects_user_data(files[0].filters):
-        lists = (list_own_pending(file, 2 * limits.PENDING_COUNTED_MAX) for file in files)  # up to two tasks a fact
-        return [(min(len({row for _, row in pending}), limits.PENDING_COUNTED_MAX), True) for pending in lists]
+        return [(len(list_own_pending(file, limits.PENDING_COUNTED_MAX)), True) for file in files]
     return [backlog.count_pending_in(tx, filters.projects, filters.reach) for tx, filters in files]
 
 
