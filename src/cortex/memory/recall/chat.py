@@ -34,7 +34,6 @@ _PROFILE_FACT_BYTES = 800
 # The search returns one match for so many tokens of the budget. Its cost grows with their number.
 _TOKENS_PER_MATCH = 25
 _MATCHES_MIN = 20
-_LINE_TOKENS_MIN = 6
 _BEST_MATCHES = 2
 # Even a cut reply costs as much as several messages of the user, so the rank of a long text counts this many times.
 _LONG_RANK_FACTOR = 4
@@ -66,7 +65,7 @@ def brief_for_chat(
     if profile_source and page.measure({fact.id: fact for fact in (*pinned, *profile)}.values()) > share:
         preferences = [fact for fact in profile if fact.type == "preference"]
         if wanted is not None:
-            profile = _rank_profile(profile_source, wanted, view) + profile
+            profile = _rank_profile(profile_source, wanted, view, matches) + profile
             page.unvouched |= briefings.find_unvouched(sources, profile)
         # A date takes a third of a typical fact's line, and the embedder often ranks the needed fact low.
         page.undated = {fact.id for fact in profile} - {fact.id for fact in strong[:_DATED_MATCHES]}
@@ -98,7 +97,7 @@ def _narrow_to_profile(source: FactSource) -> FactSource | None:
 def _list_latest(source: FactSource | None, view: TimeView, tokens: int, shown: int = 0) -> list[Fact]:
     if source is None:
         return []
-    limit = tokens // _LINE_TOKENS_MIN + shown + 1
+    limit = tokens // chat_packing.LINE_TOKENS_MIN + shown + 1
     return lookup.list_ranked_facts(
         *source, view, ranks={"preference": 0}, other=1, limit=limit, chars=limits.RECALL_FACT_CHARS
     )
@@ -130,7 +129,13 @@ def _defer_long_texts(matches: Sequence[Fact]) -> list[Fact]:
     return sorted(matches, key=lambda fact: places[fact.id])
 
 
-def _rank_profile(source: FactSource, wanted: search.SearchQuery, view: TimeView) -> list[Fact]:
+def _rank_profile(
+    source: FactSource, wanted: search.SearchQuery, view: TimeView, matches: Sequence[Fact]
+) -> list[Fact]:
     """Rank the facts however far they are from the query. Its "tonight" says nothing about when they were stored."""
     plain = replace(wanted, query=wanted.words, floor=None, keeps_far=True, phrase=None, windows=False, speakers=None)
-    return [hit.fact for hit in search.search([source], plain, view, chars=limits.RECALL_FACT_CHARS)[0]]
+    if wanted.near and wanted.understood:  # the matches have the facts with the query's words, and BM25 is slow
+        plain = replace(plain, mode="semantic", rerank=None)
+    ranked = [hit.fact for hit in search.search([source], plain, view, chars=limits.RECALL_FACT_CHARS)[0]]
+    ids = {fact.id for fact in ranked}
+    return [fact for fact in matches if fact.id in ids] + ranked

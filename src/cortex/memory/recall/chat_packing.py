@@ -26,9 +26,9 @@ _TEXT_TOKENS = 400
 # The limit for pins and the best matches. The query may be about all of a list or a recipe.
 _BEST_TOKENS = 600
 _EXCERPT_TOKENS_MIN = 60
+LINE_TOKENS_MIN = 6
 # Of a longer message, only the sentences with a standing request are in every recall.
 _REQUEST_TOKENS = 80
-_REQUEST_TOKENS_MIN = 12
 _FOCUS_REACH_CHARS = 3_000
 # A text with more characters for each token need not be counted.
 _CHARS_PER_TOKEN_MAX = 8
@@ -56,7 +56,7 @@ class ChatPage:
     def add_requests(self, requests: Iterable[StandingRequest], room: int) -> None:
         reserve = max(0, self.room - room)
         for message, sentences in requests:
-            if message.id in self.lines or self.room - reserve < _REQUEST_TOKENS_MIN:
+            if message.id in self.lines or self.room - reserve < LINE_TOKENS_MIN:
                 continue
             self._requests.add(message.id)
             text = message.content
@@ -71,9 +71,10 @@ class ChatPage:
         for fact in facts:
             self._offered.add(fact.id)
             shown = self.lines.get(fact.id)
-            if shown is not None and not (shown.abridged and fact.id in self._requests):
-                continue
             available = self.room - reserve
+            is_final = shown is not None and not (shown.abridged and fact.id in self._requests)
+            if is_final or available < LINE_TOKENS_MIN:
+                continue
             limit = _BEST_TOKENS if fact.id in self.best else _choose_limit(fact)
             if not _exceeds(fact.content, min(limit, available)) and self._put(fact, fact.content, reserve):
                 continue
