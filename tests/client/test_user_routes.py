@@ -367,4 +367,5 @@ def test_view_takes_the_fields_of_the_requests() -> None:
         name = operation.name.removeprefix("user.")
         if name not in {"erase", "export", "learn_prompt", "learn_reply"}:  # each is only a part of a method
             parameters = inspect.signature(getattr(cortex.UserMemory, methods.get(name, name))).parameters
-            assert {*parameters, "user", "prefix"} == {*operation.request.__struct_fields__, "self"}
+            sent = parameters.keys() - {"count_tokens"}  # this function runs in the caller's process
+            assert {*sent, "user", "prefix"} == {*operation.request.__struct_fields__, "self"}
