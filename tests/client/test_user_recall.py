@@ -175,6 +175,8 @@ def test_later_request_replaces_the_earlier(ana: SyncUserMemory, later: str) -> 
         ["Always give prices in euros", "Always give distances in miles"],
         ["Always give prices in euros", "Use dollars instead of euros"],
         ["Always give prices in euros", "Stop giving prices in euros"],
+        ["Always give prices in euros", "Please stop doing that."],
+        ["Always answer in French", "Switch back to English."],
     ],
 )
 def test_request_stays_if_its_replacement_is_uncertain(ana: SyncUserMemory, messages: list[str]) -> None:
@@ -198,12 +200,31 @@ def test_standing_request_follows_edits_and_filters(ana: SyncUserMemory) -> None
     assert "briefly" not in ana.recall("hotel", max_tokens=300).text
 
 
-def test_long_message_with_a_request_is_whole_only_if_it_matches(ana: SyncUserMemory) -> None:
+def test_long_message_with_a_request_is_whole_if_it_matches_or_fits(ana: SyncUserMemory) -> None:
     ana.add("We sailed to Elba and it was lovely. " * 12 + "Please always answer briefly.", thread="first")
     add_hotel_chat(ana)
 
-    assert '"user: … Please always answer briefly. …"' in ana.recall("hotel", max_tokens=400).text
+    assert '"user: … Please always answer briefly."' in ana.recall("hotel", max_tokens=400).text
     assert ana.recall("Elba", max_tokens=400).text.count("Elba") == 12
+    assert ana.recall("hotel", max_tokens=800).text.count("Elba") == 12
+
+
+@pytest.mark.parametrize("budget", [300, 800])
+def test_request_keeps_the_words_that_take_it_back(ana: SyncUserMemory, budget: int) -> None:
+    opening = "We sailed to Elba and it was lovely. " * 12
+    ana.add(f"{opening}Always book the cheapest room. No, scratch that.", thread="first")
+    add_hotel_chat(ana)
+
+    assert 'Always book the cheapest room. No, scratch that."' in ana.recall("hotel", max_tokens=budget).text
+
+
+def test_long_message_with_a_request_leaves_room_for_short_ones(ana: SyncUserMemory) -> None:
+    ana.add("Always give prices in euros", thread="first")
+    ana.add("Always answer briefly. " + "We sailed to Elba and it was lovely. " * 12, thread="first")
+    add_hotel_chat(ana)
+
+    for budget in range(500, 700, 20):
+        assert "euros" in ana.recall("hotel", max_tokens=budget).text
 
 
 @pytest.mark.parametrize("budget", range(70, 200, 20))
@@ -243,6 +264,29 @@ def test_parallel_chats_are_kept_apart(ana: SyncUserMemory) -> None:
     ]
 
 
+def test_later_message_of_an_earlier_chat_comes_last(ana: SyncUserMemory) -> None:
+    turns = [("a", 8, "Hello"), ("a", 9, "Still there?"), ("b", 10, "I fly on Monday"), ("a", 15, "I fly on Friday")]
+    for thread, hour, text in turns:
+        ana.add({"role": "user", "content": text, "created_at": f"2024-03-05T{hour:02}:00:00Z"}, thread=thread)
+
+    assert ana.recall("fly").text.splitlines()[1:] == [
+        "Chat on Tuesday 2024-03-05:",
+        '- "user: Hello"',
+        '- "user: Still there?"',
+        "Chat on Tuesday 2024-03-05:",
+        '- "user: I fly on Monday"',
+        "Chat on Tuesday 2024-03-05:",
+        '… "user: I fly on Friday"',
+    ]
+
+
+def test_missing_start_of_a_chat_is_marked(ana: SyncUserMemory) -> None:
+    added = ana.add(["Order the cake?", "Yes"])
+    ana.retract(added.facts[0].id)
+
+    assert ana.recall().text.splitlines()[2:] == ['… "user: Yes"']
+
+
 def test_missing_messages_are_marked(ana: SyncUserMemory) -> None:
     added = ana.add(["Sell the boat?", "Or paint it?", "Yes"])
     ana.retract(added.facts[1].id)
@@ -276,6 +320,11 @@ def test_own_counter_sets_the_budget(any_memory: SyncCortex, prefix: str, per_wo
     assert 510 <= count_tokens(briefing.text) <= 600
     assert briefing.tokens == count_tokens(briefing.text)
     assert briefing.max_tokens == 600
+
+
+def test_counter_must_return_a_number(ana: SyncUserMemory) -> None:
+    with pytest.raises(Invalid, match="must return a number, not a list"):
+        ana.recall(count_tokens=str.split)
 
 
 def test_budget_below_the_shortest_recall_is_refused(local: SyncCortex) -> None:

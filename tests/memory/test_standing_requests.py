@@ -20,6 +20,8 @@ from cortex.memory.recall.standing_requests import read_requests
         "When I ask about flights, mention the baggage allowance.",
         "List the calories whenever I want a recipe.",
         "If you name a hotel, always add its address.",
+        "Please stop using emojis.",
+        "Switch back to English.",
         "I live in Dublin, so always give prices in euros.",
     ],
 )
@@ -43,6 +45,9 @@ def test_request_is_found_among_other_sentences(request_text: str) -> None:
         "From now on I will go running.",
         "Every time I open the app, it crashes.",
         "Tell me what it may cost in the future.",
+        "Stop the server.",
+        "I should stop smoking.",
+        "Switch the order of the columns.",
         "Ever since May, it has been broken.",
         "Have you ever been to Oslo?",
         "Fix this:\n```\nalways run the job\n```",

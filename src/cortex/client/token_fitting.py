@@ -1,6 +1,6 @@
 """A recall that fits the caller's own token counter. A server cannot run that function, so the budget is scaled."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sized
 
 from msgspec import structs
 
@@ -19,6 +19,8 @@ async def fit_briefing(
     """Recall with other budgets until the text has at most `briefing.max_tokens` by `count_tokens`."""
     budget = briefing.max_tokens
     tokens = count_tokens(briefing.text)
+    if isinstance(tokens, Sized):  # a tokenizer's `encode` was passed
+        raise Invalid(f"`count_tokens` must return a number, not a {type(tokens).__name__}", "return its `len`")
     has_more = briefing.omitted or any(fact.abridged for fact in briefing.facts)
     if has_more and 0 < tokens < _FULL_SHARE * budget:
         briefing = await recall(_scale_budget(briefing, budget / tokens))

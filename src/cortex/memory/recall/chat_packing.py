@@ -1,6 +1,8 @@
 """The lines of a user's recall: how a text is quoted or cut to fit, and the layout. It reads no database itself."""
 
 from collections.abc import Callable, Iterable, Sequence
+from itertools import groupby
+from typing import NamedTuple
 
 from cortex.base import excerpts, limits
 from cortex.base.blocks import parse_blocks
@@ -27,11 +29,19 @@ _TEXT_TOKENS = 400
 _BEST_TOKENS = 600
 _EXCERPT_TOKENS_MIN = 60
 LINE_TOKENS_MIN = 6
-# Of a longer message, only the sentences with a standing request are in every recall.
-_REQUEST_TOKENS = 80
+# A longer message with a standing request gets only the room that the other requests leave.
+_REQUEST_TOKENS = 100
 _FOCUS_REACH_CHARS = 3_000
 # A text with more characters for each token need not be counted.
 _CHARS_PER_TOKEN_MAX = 8
+
+
+class _Section(NamedTuple):
+    """A heading. A chat has one for each hour, so that its later messages do not come before another chat's."""
+
+    heading: str
+    thread: str | None = None
+    hour: str = ""
 
 
 class ChatPage:
@@ -46,7 +56,7 @@ class ChatPage:
         self._max_tokens = max_tokens
         self._find_passage = find_passage
         self._requests: set[str] = set()
-        self._sections: set[tuple[str, str | None]] = set()
+        self._sections: set[_Section] = set()
         self._offered: set[str] = set()
 
     def measure(self, facts: Iterable[Fact]) -> int:
@@ -54,15 +64,17 @@ class ChatPage:
         return sum(estimate(self._start_line(fact) + quote_lines(fact.content)) for fact in facts)
 
     def add_requests(self, requests: Iterable[StandingRequest], room: int) -> None:
+        """Add each request's message. If that is too long, leave out its start, since its end may take it back."""
         reserve = max(0, self.room - room)
-        for message, sentences in requests:
+        for message, sentences in sorted(requests, key=lambda each: _exceeds(each.message.content, _REQUEST_TOKENS)):
             if message.id in self.lines or self.room - reserve < LINE_TOKENS_MIN:
                 continue
             self._requests.add(message.id)
-            text = message.content
-            if _exceeds(text, _REQUEST_TOKENS):
-                text = f" {GAP} ".join([f"{split_speaker(message)[0]}:", *sentences, ""]).rstrip()
-            if not self._put(message, text, reserve):
+            if self._put(message, message.content, reserve):
+                continue
+            speaker, text = split_speaker(message)
+            start = text.find(sentences[0])
+            if start <= 0 or not self._put(message, f"{speaker}: {GAP} {text[start:]}", reserve):
                 self._requests.remove(message.id)
 
     def fill(self, facts: Iterable[Fact], room: int | None = None) -> None:
@@ -91,11 +103,12 @@ class ChatPage:
 
     def write(self) -> briefings.Briefing:
         """Write the facts, then the requests, then the messages of each day and thread."""
-        sections: dict[tuple[str, str | None], list[BriefingLine]] = {("", None): [], (_REQUESTS_HEADING, None): []}
+        sections: dict[_Section, list[BriefingLine]] = {_Section(""): [], _Section(_REQUESTS_HEADING): []}
         for line in sorted(self.lines.values(), key=lambda line: locate_in_time(line.fact)):
             sections.setdefault(self._find_section(line.fact), []).append(line)
         parts = [HEADING] if self.lines else []
-        for (heading, thread), lines in sections.items():
+        for (heading, thread), hours in groupby(sections, lambda section: (section.heading, section.thread)):
+            lines = [line for section in hours for line in sections[section]]
             parts += [heading] if lines else []
             parts += [line.text for line in lines] if thread is None else _mark_gaps(lines)
         shown = [line for lines in sections.values() for line in lines]
@@ -146,18 +159,18 @@ class ChatPage:
             return None
         return add_label(excerpts.join_spans(text, spans))
 
-    def _find_section(self, fact: Fact) -> tuple[str, str | None]:
-        """Return the heading of a fact's section and, for a chat, its thread."""
+    def _find_section(self, fact: Fact) -> _Section:
         if fact.id in self._requests:
-            return _REQUESTS_HEADING, None
+            return _Section(_REQUESTS_HEADING)
         if fact.type != MESSAGE_TYPE:
-            return "", None
-        return f"\nChat on {compute_local_date(fact):%A %Y-%m-%d}:", fact.thread or ""
+            return _Section("")
+        hour = fact.valid_from.partition(":")[0]
+        return _Section(f"\nChat on {compute_local_date(fact):%A %Y-%m-%d}:", fact.thread or "", hour)
 
     def _name_section(self, fact: Fact) -> str:
         """Return the heading that a fact's line would add to the text."""
         section = self._find_section(fact)
-        return "" if section in self._sections else section[0]
+        return "" if section in self._sections else section.heading
 
     def _start_line(self, fact: Fact) -> str:
         labels = []
@@ -184,7 +197,8 @@ def _exceeds(text: str, tokens: int) -> bool:
 
 def _mark_gaps(lines: Sequence[BriefingLine]) -> Iterable[str]:
     """Begin a line with an ellipsis if messages before it are missing, so that a "Yes" answers no other question."""
-    expected = lines[0].fact.seq
+    expected = 0
     for line in lines:
-        yield line.text if line.fact.seq == expected else line.text.replace("-", GAP, 1)
-        expected = None if line.fact.seq is None else line.fact.seq + 1
+        seq = line.fact.seq or 0
+        yield line.text if seq <= expected else line.text.replace("-", GAP, 1)
+        expected = seq + 1

@@ -1,6 +1,7 @@
 """A user's standing requests, such as "Always give prices in euros". They apply to queries that do not match them.
 
-A request is recognized by its grammar, and only in English: an imperative with an adverbial such as "always".
+A request is recognized by its grammar, and only in English: an imperative with an adverbial such as "always", or one
+that ends a habit, such as "Stop using emojis".
 """
 
 import re
@@ -28,7 +29,7 @@ _CHANGES_PER_REQUEST = 2
 _BEFORE_VERB = ("always", "never", "ever", "in future", "in the future")
 _ANYWHERE = ("from now on", "going forward", "by default")
 _CONDITIONS = ("whenever", "every time", "each time", "when i ask")
-_CUES = (*_BEFORE_VERB, *_ANYWHERE, *_CONDITIONS)
+_CUES = (*_BEFORE_VERB, *_ANYWHERE, *_CONDITIONS, "stop", "switch back")
 _CHANGES = ("instead", "no longer", "anymore", "any more", "actually", "forget", "stop", "switch", "change")
 
 _ADVERBIAL = re.compile(rf"\b(?:{'|'.join(_ANYWHERE)})\b|\b((?:{'|'.join(_CONDITIONS)})\b[^,]*)")
@@ -44,6 +45,7 @@ _CLAUSE = re.compile(rf"(?P<lead>{_LEAD})(?P<opening>{_OPENING})(?P<command>(?P<
 # A clause that begins with one of these words or forms has a subject, or is a report such as "Always wanted to go".
 _FUNCTION_WORDS = full_text.STOP_WORDS - {"be"} | {"he", "she", "here", "mind", "let", "since"}
 _INFLECTED = re.compile(r"(?:[^e]ed|[^su]s|\w{3}ing)$")
+_ENDS_HABIT = re.compile(r"stop \w+ing\b|switch back\b")
 # A unit, language or format, of which a reply can have only one.
 _FINAL_CHOICE = re.compile(r" in \w+\W*$")
 
@@ -79,7 +81,7 @@ def read_requests(text: str) -> Iterator[tuple[str, set[frozenset[str]]]]:
         clause = _CLAUSE.match(_ADVERBIAL.sub("", plain))
         if clause is None or clause["verb"] in _FUNCTION_WORDS or _INFLECTED.search(clause["verb"]):
             continue
-        if conditions or _has_cue(clause["opening"]):
+        if conditions or _has_cue(clause["opening"]) or _ENDS_HABIT.match(clause["command"]):
             command = " ".join([*conditions, clause["lead"], clause["command"]])
             is_prohibition = re.search(r"never|not|n't", clause["opening"])  # these add up
             wordings = [command] if is_prohibition else [command, _FINAL_CHOICE.sub("", command)]
