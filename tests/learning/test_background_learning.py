@@ -216,6 +216,15 @@ def test_a_message_with_only_unusable_replies_is_set_aside_in_the_end(chat):
     assert "set aside message" in chat.read_status().last_problem
 
 
+def test_an_allowed_secret_in_a_messages_meta_does_not_block_its_user(chat):
+    token = "ghp_" + "aB3dE5gH7jK9mN1pQ2rS4tU6vW8xY0zC1dF3"
+    chat.memory.for_user("ana").add("I own kite", meta={"token": token}, allow_secret=True)
+
+    chat.learn()
+
+    assert chat.list_learned("ana") == ["kite"]
+
+
 def test_a_function_that_hangs_is_given_up(chat):
     async def hang(_):
         await asyncio.Event().wait()

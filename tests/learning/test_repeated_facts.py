@@ -1,5 +1,6 @@
 """A learned fact that several messages of an application's user state."""
 
+import asyncio
 import json
 import re
 import sys
@@ -9,6 +10,9 @@ import pytest
 
 import cortex
 import forked
+from cortex.ops.erasure import scrub
+from cortex.ops.facts.pin import PinFact
+from cortex.ops.facts.retract_many import RetractFacts
 from user_stores import ON_POSTGRES, list_stored
 
 SESAME = "The user is allergic to sesame."
@@ -22,6 +26,11 @@ def read_allergies(prompt):
 
 def reply_with(text, quote, **more):
     return lambda _: json.dumps({"facts": [{"text": text, "turn": "U1", "quote": quote, **more}]})
+
+
+def reply_for_two(text, first, second):
+    items = [{"text": text, "turn": turn, "quote": "sesame", **more} for turn, more in (("U1", first), ("U2", second))]
+    return lambda _: json.dumps({"facts": items})
 
 
 def open_local(folder):
@@ -102,6 +111,50 @@ def test_a_repeat_that_copies_the_first_messages_words_is_not_stored(memory, ana
     assert "Zanzibar" not in str(list_stored(memory, ana))
 
 
+@pytest.mark.parametrize(
+    ("start", "is_kept"), [("", False), ("Hello again. " * 400, False), ("", True)], ids=["short", "long", "kept"]
+)
+def test_one_copied_word_does_not_outlive_its_thread(memory, ana, start, is_kept):
+    detailed = reply_with("Daughter Philippa is allergic to sesame.", "sesame")
+    ana.add(f"{start}My daughter Philippa is allergic to sesame", thread="first")
+    ana.learn(detailed)
+    if is_kept:
+        ana.erase(thread="first", keep_learned=True)
+    ana.add("My daughter is allergic to sesame", thread="second")
+    ana.learn(detailed)
+
+    ana.erase(thread="first")
+
+    assert "Philippa" not in str(list_stored(memory, ana))
+
+
+@pytest.mark.parametrize("threads", [("named", "plain"), ("plain", "named")])
+@pytest.mark.parametrize("is_known", [False, True])
+def test_a_text_that_two_messages_share_belongs_to_the_one_with_its_words(memory, ana, threads, is_known):
+    text = "Philippa is allergic to sesame."
+    repeats = {"repeats": "K1"} if is_known else {}
+    if is_known:
+        tell(ana, "earlier")
+    for thread in threads:
+        ana.add(f"{'Philippa' if thread == 'named' else 'She'} is allergic to sesame", thread=thread)
+    ana.learn(reply_for_two(text, repeats, repeats))
+    assert text in list_stored(memory, ana)
+
+    ana.erase(thread="named")
+
+    assert "Philippa" not in str(list_stored(memory, ana))
+
+
+def test_a_reply_may_repeat_a_fact_in_the_words_of_its_question(ana):
+    tell(ana, "first")
+    ana.add([{"role": "assistant", "content": "Are you allergic to sesame?"}, {"role": "user", "content": "Yes"}])
+    ana.learn(reply_with(SESAME, "Yes"))
+
+    ana.erase(thread="first")
+
+    assert list_learned(ana) == [SESAME]
+
+
 def test_a_paraphrase_counts_as_a_repeat(ana):
     tell(ana, "first")
     ana.add("Mind my sesame allergy", thread="second")
@@ -149,6 +202,105 @@ def test_removing_the_fact_removes_its_repeats(ana, removal):
 
     assert list_learned(ana) == []
     assert (SESAME in str(ana.export())) == (removal == "retract")
+
+
+def test_retracting_many_by_id_retracts_their_repeats(tmp_path):
+    with open_local(tmp_path) as memory:
+        ana = memory.for_user("ana")
+        tell(ana, "chef", "doctor", has_agents=True)
+
+        ana.call(RetractFacts(ids=[ana.list_facts(tags=["learned"])[0].id], yes=True))
+
+        assert list_learned(ana) == []
+
+
+def test_forgetting_reaches_the_repeats_of_a_fact_with_new_meta(memory, ana):
+    tell(ana, "first", "second")
+    ana.erase(thread="first")
+    (fact,) = ana.list_facts(tags=["learned"])
+    ana.revise(fact.id, meta={"checked": True})
+    tell(ana, "third")
+
+    ana.forget(fact.id)
+
+    assert SESAME not in list_stored(memory, ana)
+
+
+@pytest.mark.parametrize(
+    ("erase", "expected"),
+    [
+        (lambda user: user.forget(user.list_facts(tags=["learned"])[0].id), []),
+        (lambda user: user.erase(thread="first"), ["Has a sesame allergy."]),
+    ],
+    ids=["fact", "thread"],
+)
+def test_a_repeat_that_is_stored_during_an_erasure_is_treated_like_the_others(tmp_path, monkeypatch, erase, expected):
+    take_samples = scrub.take_samples
+
+    async def learn_first(ctx, fact_ids):
+        monkeypatch.setattr(scrub, "take_samples", take_samples)
+        await asyncio.to_thread(ana.learn, reply_with("Has a sesame allergy.", "sesame", repeats="K1"))
+        return await take_samples(ctx, fact_ids)
+
+    with open_local(tmp_path) as memory:
+        ana = memory.for_user("ana")
+        tell(ana, "first")
+        ana.add("Mind my sesame allergy", thread="second")
+        monkeypatch.setattr(scrub, "take_samples", learn_first)
+
+        erase(ana)
+
+        assert list_learned(ana) == expected
+        assert list_learned(ana, every=True) == expected
+
+
+def test_facts_with_the_same_foreign_id_are_no_repeats(ana):
+    tea = ana.store("Likes tea", meta={"imported": {"id": "batch-1"}})
+    ana.store("Owns a boat", meta={"imported": {"id": "batch-1"}})
+    assert "tea" in ana.recall().text
+
+    ana.forget(tea.id)
+
+    assert [fact.content for fact in ana.list_facts()] == ["Owns a boat"]
+
+
+def test_a_pinned_fact_is_not_replaced_through_its_repeat(ana):
+    tell(ana, "chef", "doctor", has_agents=True)
+    ana.call(PinFact(id=ana.list_facts(tags=["learned"], meta={"agent_id": "chef"})[0].id))
+    ana.add("My allergy is cured", thread="later")
+
+    ana.learn(reply_with("Has no allergy.", "cured", replaces="K1"))
+
+    assert SESAME in list_learned(ana, meta={"agent_id": "chef"})
+
+
+def test_the_second_of_two_equal_items_can_replace_a_fact(ana):
+    ana.store("Eats everything.", valid_from="2020-01-01")
+    ana.add(["I am allergic to sesame", "Yes, allergic to sesame"])
+
+    ana.learn(reply_for_two(SESAME, {}, {"replaces": "K1"}))
+
+    assert "Eats everything." not in ana.recall().text
+
+
+def test_a_fact_that_repeats_an_unknown_label_is_stored(ana):
+    ana.add("I am allergic to sesame")
+
+    ana.learn(reply_with(SESAME, "sesame", repeats="none"))
+
+    assert list_learned(ana) == [SESAME]
+
+
+def test_a_replaced_fact_returns_when_the_last_repeat_is_withdrawn(ana):
+    ana.store("Eats everything.", valid_from="2020-01-01")
+    (first,) = ana.add("I am allergic to sesame").facts
+    ana.learn(reply_with(SESAME, "sesame", replaces="K1"))
+    (second,) = tell(ana, "second")
+
+    ana.retract(first.id)
+    ana.retract(second)
+
+    assert [fact.content for fact in ana.list_facts()] == ["Eats everything."]
 
 
 def test_a_correction_is_not_undone_by_a_repeat(ana):

@@ -2,6 +2,7 @@
 
 import asyncio
 import base64
+from contextlib import suppress
 from dataclasses import dataclass, field
 
 import msgspec
@@ -182,7 +183,7 @@ def _check_items(request: _ChatRequest, items: list[object], known: list[Fact]) 
             if statement in known_ids:
                 fact = structs.replace(fact, repeats=known_ids[statement], replaces=None)
             elif statement in firsts:
-                fact = structs.replace(firsts[statement], message=fact.message, replaces=None)
+                fact = structs.replace(firsts[statement], message=fact.message, replaces=fact.replaces)
             if fact.replaces in replaced:
                 fact = structs.replace(fact, replaces=None)
             if fact.replaces is not None:
@@ -209,5 +210,6 @@ def _check_item(request: _ChatRequest, item: object) -> FactFromMessage:
     kind = "preference" if proposed.type == "preference" else "knowledge"
     fact = FactFromMessage(content=text, type=kind, message=turn.id, replaces=old.id if old else None)
     if proposed.repeats and not proposed.replaces:
-        return structs.replace(fact, repeats=look_up_label(request.known, proposed.repeats, "K").id)
+        with suppress(Invalid):  # the fact is stated by its message, whatever it was meant to repeat
+            return structs.replace(fact, repeats=look_up_label(request.known, proposed.repeats, "K").id)
     return fact

@@ -42,7 +42,7 @@ from cortex.memory import (
 )
 from cortex.memory.application_data import MESSAGE_ID
 from cortex.memory.file_parts import FilePart, hash_words
-from cortex.memory.learned.messages import LEARNED_FROM
+from cortex.memory.learned.messages import LEARNED_FROM, WITH_MESSAGE
 from cortex.memory.marks import was_marked
 from cortex.memory.messages.rules import identify_message
 from cortex.memory.model import PROPOSAL_KEY, Fact, RevisionContent
@@ -60,8 +60,7 @@ _RARE_VALUE_MAX = 20
 _DISMISSED = b"dismissed"
 # The start of a message's hash. There may be millions of these, so imports do not load them.
 _MESSAGE = b"message"
-# The flag for a learned fact that was erased because its message was. Another message may still state it.
-WITH_MESSAGE = _MESSAGE + b" erased"
+assert WITH_MESSAGE.startswith(_MESSAGE), "imports do not load these flags either"
 # `meta` keys that say where an entry is, rather than what it states.
 _POSITION_KEYS = ("path", "imported")
 DELETE_HASH = "DELETE FROM forgotten_part WHERE mark = ? AND fact_id = ?"

@@ -24,6 +24,8 @@ REFUSED = "refused"
 # statement is current and has all its labels, it is a spare: it has this flag, and has ended.
 REPEATS = "cortex.repeats"
 SPARE = "cortex.spare"
+# The flag in `forgotten_part` for a learned fact that is erased because its message is. Another one may still state it.
+WITH_MESSAGE = b"message erased"
 
 _IN_PROJECT = "r.project_id = (SELECT id FROM project WHERE name = :project)"
 # Both keys hold a message's original id, because an export and import gives it a new one.
@@ -55,9 +57,11 @@ _REFUSED_REVISIONS = (
     f" WHERE {_IN_PROJECT} AND r.type = '{PROGRESS_TYPE}' AND j.type = 'integer'"
 )
 _STATEMENTS = (
-    f"""SELECT r.fact_id, coalesce(r.meta ->> '$."{REPEATS}"', r.meta ->> '$.imported.id', r.fact_id)"""
-    f" FROM revision AS r WHERE {_IN_PROJECT} AND r.number = 1 AND r.thread IS NULL ORDER BY r.valid_from, r.id"
+    f"""SELECT r.fact_id, coalesce(r.meta ->> '$."{REPEATS}"', r.meta ->> '$.imported.id', r.fact_id),"""
+    f""" r.meta ->> '$."{REPEATS}"' IS NOT NULL FROM revision AS r"""
+    f" WHERE {_IN_PROJECT} AND r.number = 1 AND r.thread IS NULL ORDER BY r.valid_from, r.id"
 )
+_IS_LEAVING = "SELECT 1 FROM forgotten_part WHERE mark = ? AND fact_id = ?"
 
 
 def find_original_id(tx: Tx, fact_id: str) -> str:
@@ -88,7 +92,9 @@ def list_statements(tx: Tx, project: str, now: str, limit: int) -> list[Fact]:
     """List the current facts other than messages, repeats and refused facts, most recently changed first."""
     condition = f"r.thread IS NULL AND (r.fact_id, r.number) NOT IN ({_REFUSED_REVISIONS})"
     facts = _select_current(tx, project, now, f"{condition} ORDER BY r.id DESC LIMIT :limit", limit=limit)
-    return fold_repeats(facts, {})
+    # A pinned or verified fact stands for its repeats, or it would be replaced together with them.
+    chosen = {name_statement(fact): fact for fact in facts if fact.pinned or fact.verdict == "verified"}
+    return fold_repeats(facts, chosen)
 
 
 def name_statement(fact: Fact) -> str:
@@ -98,14 +104,30 @@ def name_statement(fact: Fact) -> str:
     return str(meta.get(REPEATS) or (isinstance(origin, dict) and origin.get("id")) or fact.id)
 
 
-def fold_repeats(facts: Iterable[Fact], chosen: dict[str, str]) -> list[Fact]:
-    """Keep one fact of each statement. `chosen` collects their ids, so that several lists can agree."""
-    return [fact for fact in facts if chosen.setdefault(name_statement(fact), fact.id) == fact.id]
+def fold_repeats(facts: Iterable[Fact], chosen: dict[str, Fact]) -> list[Fact]:
+    """Keep one fact of each statement. `chosen` collects them, so that several lists can agree."""
+
+    def stays(fact: Fact) -> bool:
+        first = chosen.setdefault(name_statement(fact), fact)
+        return first.id == fact.id or not any(REPEATS in (either.meta or {}) for either in (first, fact))
+
+    return list(filter(stays, facts))
 
 
 def list_repeats(tx: Tx, fact_ids: Collection[str]) -> list[Fact]:
     """List the other facts that make the same statements as these, even spares and ended ones."""
     return [fact for group in _group_repeats(tx, fact_ids) for fact in group if fact.id not in fact_ids]
+
+
+def name_statements(tx: Tx, fact_ids: Collection[str]) -> set[str]:
+    """Return the ids by which repeats name these facts."""
+    wanted = set(fact_ids)
+    return {statement for fact_id, statement, _ in _list_stating(tx, fact_ids) if fact_id in wanted}
+
+
+def list_remaining_repeats(tx: Tx, erased_ids: Collection[str], statements: set[str]) -> list[str]:
+    rows = _list_stating(tx, erased_ids)
+    return [fact_id for fact_id, statement, is_repeat in rows if is_repeat and statement in statements]
 
 
 def is_open(fact: Fact) -> bool:
@@ -119,6 +141,8 @@ def list_needed_spares(tx: Tx, fact_ids: Collection[str], leaving: Collection[st
     for group in _group_repeats(tx, fact_ids):
         if not any(map(is_open, group)):  # the statement was replaced or dismissed
             continue
+        # A reply can arrive between the preparation of an erasure and the erasure itself.
+        gone.update(fact.id for fact in group if query_value(tx, _IS_LEAVING, (WITH_MESSAGE, fact.id)))
         staying = [fact for fact in group if fact.id not in gone and fact.retired_at is None]
         covered = [_collect_labels(fact) for fact in staying if is_open(fact)]
         for fact in staying:
@@ -142,11 +166,19 @@ def _group_repeats(tx: Tx, fact_ids: Collection[str]) -> Iterator[list[Fact]]:
     wanted = set(fact_ids)
     for project in _list_user_projects(tx, fact_ids):
         groups = defaultdict(list)
-        for fact_id, statement in tx.execute(_STATEMENTS, {"project": project}):
+        repeated = set()
+        for fact_id, statement, is_repeat in tx.execute(_STATEMENTS, {"project": project}):
             groups[statement].append(str(fact_id))
-        for ids in groups.values():
-            if len(ids) > 1 and not wanted.isdisjoint(ids):
+            if is_repeat:
+                repeated.add(statement)
+        for statement, ids in groups.items():
+            if statement in repeated and len(ids) > 1 and not wanted.isdisjoint(ids):
                 yield [lookup.get_current(tx, fact_id) for fact_id in ids]
+
+
+def _list_stating(tx: Tx, fact_ids: Collection[str]) -> list[Any]:
+    """List each fact of these facts' users with its statement, and whether it is a repeat."""
+    return [row for name in _list_user_projects(tx, fact_ids) for row in tx.execute(_STATEMENTS, {"project": name})]
 
 
 def list_learned_ids(tx: Tx, fact_ids: Collection[str], *, with_kept: bool = False) -> list[str]:

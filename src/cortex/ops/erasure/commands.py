@@ -135,10 +135,11 @@ class ShareForgotten(Command[None], frozen=True, kw_only=True, tag="share_forgot
 async def prepare(ctx: Context, fact_ids: Sequence[str]) -> None:
     # Drop the vote reasons first. After a crash, the facts then still exist and `forget` can be repeated.
     await drop_vote_reasons(ctx, fact_ids)
-    if await ctx.database.read(partial(list_needed_spares, fact_ids=fact_ids, leaving=fact_ids)):
-        await ctx.journal.commit(SparesOpened(actor=ctx.caller.actor, at=ctx.now(), fact_ids=tuple(fact_ids)))
+    # The flags come before the spares, so that a spare that is stored later sees them and opens by itself.
     if learned := set(fact_ids).intersection(await ctx.database.read(partial(map_learned, fact_ids=fact_ids))):
         await ctx.database.write(partial(forgotten_lines.flag_erased_with_message, fact_ids=learned))
+    if await ctx.database.read(partial(list_needed_spares, fact_ids=fact_ids, leaving=fact_ids)):
+        await ctx.journal.commit(SparesOpened(actor=ctx.caller.actor, at=ctx.now(), fact_ids=tuple(fact_ids)))
     hash_lines = partial(forgotten_lines.hash_forgotten, key=ctx.node_key, with_proposals=ctx.caller.is_person)
     for start in range(0, len(fact_ids), ERASE_BATCH_FACTS):
         await ctx.database.write(partial(hash_lines, fact_ids=fact_ids[start : start + ERASE_BATCH_FACTS]))

@@ -16,7 +16,7 @@ from cortex.memory.episodes.queries import find_citing_patterns
 from cortex.memory.erasure import Sample
 from cortex.memory.erasure_plan import ErasurePlan, ForgottenText, plan_erasure
 from cortex.memory.file_parts import FilePart
-from cortex.memory.learned.messages import list_repeats
+from cortex.memory.learned.messages import list_remaining_repeats, list_repeats, name_statements
 from cortex.memory.model import Fact, ForgetReceipt
 from cortex.ops import fields, journal, spelling
 from cortex.ops.calls import Backend
@@ -147,6 +147,8 @@ class LocalPart(Struct):
         plan = self.plan
         fact_ids = [*self.patterns, *plan.erased]
         outcome.has_team_file |= await ctx.database.read(lambda tx: any(map(partial(team.is_team_fact, tx), self.ids)))
+        named_ids = self.selected if plan.follows_moves else []
+        statements = await ctx.database.read(partial(name_statements, fact_ids=named_ids))
         # While the text exists: drop the reasons of votes, hash the lines for imports, and sample the bytes.
         await commands.prepare(ctx, fact_ids)
         samples = await scrub.take_samples(ctx, fact_ids)
@@ -163,8 +165,9 @@ class LocalPart(Struct):
             results = await commands.erase_singly(ctx, plan.erased)
             if not results:
                 raise NotFound(f"no such fact: {self.selected[0]}", "it may have been forgotten already")
-        # Another process may have imported an edit since the plan.
-        results |= await commands.erase_remaining(ctx, self.selected, follows_moves=plan.follows_moves)
+        # Another process may have imported an edit or learned a repeat since the plan.
+        late = await ctx.database.read(partial(list_remaining_repeats, erased_ids=named_ids, statements=statements))
+        results |= await commands.erase_remaining(ctx, [*self.selected, *late], follows_moves=plan.follows_moves)
         self.ids = list(dict.fromkeys([*self.ids, *results]))
         self.store.erased += [*self.patterns, *self.ids]
         self.store.samples += samples

@@ -227,8 +227,10 @@ def withdraw_facts(tx: Tx, log: LogAppender, fact_ids: Iterable[str]) -> None:
         open_spares(tx, log, [fact_id], leaving=[fact_id])
         log.split_batch()  # a hub would take several retractions in one batch for a bulk removal
         learned = revisions[-1]
-        if not any(map(is_open, list_repeats(tx, [fact_id]))):
-            for old in queries.list_replaced(tx, learned):
+        repeats = list_repeats(tx, [fact_id])
+        if not any(map(is_open, repeats)):
+            withdrawn = [fact for fact in repeats if rules.WITHDRAWN in (fact.meta or {})]
+            for old in (old for fact in (learned, *withdrawn) for old in queries.list_replaced(tx, fact)):
                 replacing.record_again(tx, log, rules.undo_replacement(lookup.read_history(tx, old.id), learned))
         # Without the flag, `learn` would take the retraction for the user's, and never store this text again.
         replacing.record_again(tx, log, rules.add_flag(learned, rules.WITHDRAWN))

@@ -1,8 +1,11 @@
 """The operations behind a user view's `learn`. The caller asks the model in between, so a server needs none."""
 
+from collections import defaultdict
+from collections.abc import Iterator
+from functools import cache, partial
 from typing import Annotated, ClassVar
 
-from msgspec import Meta, Struct, structs
+from msgspec import Meta, Struct, json, structs
 
 from cortex.base import limits, times
 from cortex.base.request_base import Deadline, Instant
@@ -31,15 +34,15 @@ from cortex.ops.operation import Access, Order, Request, Serving, operation
 LEARN_MESSAGES_MAX = 50
 # Its known facts are chosen from this many, most recently changed first.
 LEARN_STATEMENTS_MAX = 1_000
-# A repeat counts as copied if it has this many words that only the first fact's message has.
-_COPIED_WORDS_MIN = 2
+# Two stems of this length count as one word if one begins with the other, as those of "allergic" and "allergy" do.
+_STEM_CHARS_MIN = 5
 
 _IS_UNCHANGED = f"SELECT 1 {lookup.FROM} WHERE p.name = ? AND r.fact_id = ? AND r.number = ? AND r.retired_at IS NULL"
 _WAS_ERASED = (
     "SELECT 1 FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE p.name = ? AND f.erased_at > ? AND f.id = ?"
     " AND NOT EXISTS (SELECT 1 FROM forgotten_part WHERE mark = ? AND fact_id = f.id)"
 )
-_TEXT = f"SELECT r.content {lookup.FROM} WHERE p.name = ? AND r.fact_id = ? AND r.retired_at IS NULL"
+_IS_READABLE = f"SELECT 1 {lookup.FROM} WHERE p.name = ? AND r.fact_id = ? AND r.retired_at IS NULL"
 _WAS_RETRACTED = (
     f"SELECT 1 {lookup.FROM} WHERE p.name = ? AND r.retired_at > ? AND r.content = ? AND NOT EXISTS"
     " (SELECT 1 FROM revision AS n WHERE n.fact_id = r.fact_id AND n.content = r.content"
@@ -175,17 +178,14 @@ async def store_learned(ctx: Context, request: StoreLearned) -> StoredFacts:
     repeats: list[tuple[NewFact, str | None]] = []
 
     def build(tx: Tx) -> list[NewFact]:
-        turns = (lookup.get_current(tx, lookup.resolve(tx, name, ctx.reach)) for name in request.read)
+        turns = (_get_fact(tx, ctx, name) for name in request.read)
         read = [rules.name_reading(messages.find_original_id(tx, turn.id), turn) for turn in turns]
-        firsts: dict[str, NewFact] = {}
-        for fact in request.facts:
-            if (learned := _build_fact(tx, ctx, fact)) is None:
-                continue
-            if fact.repeats is None and fact.content not in firsts:
-                firsts[fact.content] = learned
-            else:
-                repeats.append((learned, fact.repeats))
-        return [*firsts.values(), _build_progress(read, request.refused)]
+        firsts = []
+        for first, others in _group_statements(tx, ctx, request.facts):
+            if first is not None:
+                firsts.append(_build_fact(tx, ctx, first))
+            repeats.extend((_build_fact(tx, ctx, fact), fact.repeats) for fact in others)
+        return [*firsts, _build_progress(read, request.refused)]
 
     new = await ctx.database.read(build)
     store = await write.resolve_replaced(
@@ -207,16 +207,74 @@ async def store_learned(ctx: Context, request: StoreLearned) -> StoredFacts:
     return StoredFacts(facts=stored, stored=len(stored) - duplicates, duplicates=duplicates)
 
 
-def _build_fact(tx: Tx, ctx: Context, fact: FactFromMessage) -> NewFact | None:
-    message = lookup.get_current(tx, lookup.resolve(tx, fact.message, ctx.reach))
-    if _was_dismissed(tx, ctx, fact.content, message):
-        return None
+def _group_statements(
+    tx: Tx, ctx: Context, facts: list[FactFromMessage]
+) -> Iterator[tuple[FactFromMessage | None, list[FactFromMessage]]]:
+    """Yield the fact that first makes each statement, or None for a known one, and its repeats.
+
+    A repeat outlives the statement's other messages, so it is dropped if it has a word that only they have.
+    """
+    read_stems = cache(partial(_read_stems, tx, ctx))
+    groups = defaultdict(list)
+    for fact in facts:
+        if not _was_dismissed(tx, ctx, fact.content, _get_fact(tx, ctx, fact.message)):
+            groups[fact.content, fact.repeats].append(fact)
+    for (content, known_id), group in groups.items():
+        if known_id is None and len(group) == 1:
+            yield group[0], []
+            continue
+        stated = set().union(*(read_stems(fact.message) for fact in group))
+        if known_id is not None:
+            known = _get_fact(tx, ctx, known_id)
+            has_source = query_value(tx, _IS_READABLE, (known.project, known.source))
+            stated |= read_stems(str(known.source) if has_source else known.id)
+        stated &= _extract_all_stems(content)
+        repeats = [fact for fact in group if _has_stems(read_stems(fact.message), stated)]
+        if known_id is not None:
+            yield None, repeats
+            continue
+        replaced_id = next((fact.replaces for fact in group if fact.replaces), None)
+        yield structs.replace((repeats or group)[0], replaces=replaced_id), repeats[1:]
+
+
+def _get_fact(tx: Tx, ctx: Context, name: str) -> Fact:
+    return lookup.get_current(tx, lookup.resolve(tx, name, ctx.reach))
+
+
+def _read_stems(tx: Tx, ctx: Context, name: str) -> set[str]:
+    """Return the stems of a fact, or of a message and the question to which it replies."""
+    fact = _get_fact(tx, ctx, name)
+    question = messages.find_question(tx, fact, compute_effective_now(tx, ctx.now()))
+    return _extract_all_stems(f"user {fact.content} {question.content if question else ''}")
+
+
+def _extract_all_stems(text: str) -> set[str]:
+    from cortex.memory.search.word_stems import extract_stems  # imported late for fast start-up
+
+    size = limits.LIKENESS_CHARS  # it reads no further
+    return set().union(*(extract_stems(text[start : start + size]) for start in range(0, len(text), size // 2)))
+
+
+def _has_stems(stems: set[str], wanted: set[str]) -> bool:
+    def is_variant(one: str, other: str) -> bool:
+        return min(len(one), len(other)) >= _STEM_CHARS_MIN and (one.startswith(other) or other.startswith(one))
+
+    return all(any(is_variant(missing, stem) for stem in stems) for missing in wanted - stems)
+
+
+def _build_fact(tx: Tx, ctx: Context, fact: FactFromMessage) -> NewFact:
+    message = _get_fact(tx, ctx, fact.message)
     # The application's own labels carry over, so that a filter finds a fact wherever it finds the message.
-    meta = {name: value for name, value in (message.meta or {}).items() if not _describes_message(name)}
+    meta = {
+        name: value
+        for name, value in (message.meta or {}).items()
+        if not _describes_message(name) and not _has_secret("meta", {name: value})
+    }
+    tags = [tag for tag in message.tags if not _has_secret("tags", [tag])]
     new = NewFact(
         content=fact.content,
         type=fact.type,
-        tags=list(dict.fromkeys([*message.tags, LEARNED_TAG]))[: limits.TAGS_MAX],
+        tags=list(dict.fromkeys([*tags, LEARNED_TAG]))[: limits.TAGS_MAX],
         source=message.id,
         meta={**meta, messages.LEARNED_FROM: messages.find_original_id(tx, message.id)},
         confidence="inferred",
@@ -225,7 +283,7 @@ def _build_fact(tx: Tx, ctx: Context, fact: FactFromMessage) -> NewFact | None:
     new.check()
     if fact.replaces is None:
         return new
-    old = lookup.get_current(tx, lookup.resolve(tx, fact.replaces, ctx.reach))
+    old = _get_fact(tx, ctx, fact.replaces)
     if old.valid_from > message.valid_from:  # an old conversation was added late
         return structs.replace(
             new, valid_until=Deadline(old.valid_from), meta={**(new.meta or {}), REPLACED_BY: old.id}
@@ -237,27 +295,28 @@ def _build_spare(
     tx: Tx, ctx: Context, repeat: NewFact, known_id: str | None, new: tuple[RevisionContent, ...]
 ) -> NewFact | None:
     """Build the spare for a known fact, or for the `new` one with the same text."""
-    from cortex.memory.search.word_stems import extract_stems  # imported late for fast start-up
-
     first: Fact | RevisionContent
     if known_id is None:
         first = next(fact for fact in new if fact.content == repeat.content)
         statement = first.id
     else:
-        first = lookup.get_current(tx, lookup.resolve(tx, known_id, ctx.reach))
-        statement = messages.name_statement(first)
+        first = _get_fact(tx, ctx, known_id)
+        statement = messages.name_statement(lookup.read_history(tx, first.id)[0])  # a revision can replace `meta`
         if first.key is not None and file_parts.META_KEY not in (first.meta or {}):
             return None  # the key's next value would not end the repeat
     if first.source == repeat.source:
-        return None
-    # The spare outlives the first message, so it must not have that message's details.
-    earlier, own = (str(query_value(tx, _TEXT, (first.project, fact.source)) or "") for fact in (first, repeat))
-    if len(extract_stems(repeat.content) & extract_stems(earlier) - extract_stems(own)) >= _COPIED_WORDS_MIN:
         return None
     end = times.from_micros(times.to_micros(str(repeat.valid_from)) + 1)
     meta = {**(repeat.meta or {}), messages.REPEATS: statement, messages.SPARE: True}
     meta.pop(REPLACED_BY, None)
     return structs.replace(repeat, valid_until=Deadline(end), meta=meta, replaces=[])
+
+
+def _has_secret(field: str, value: object) -> bool:
+    """Check a label of a message, which may have been added with `allow_secret`."""
+    from cortex.memory.fact_secrets import find_secrets  # imported late for fast start-up
+
+    return bool(find_secrets(field, json.encode(value).decode(), in_application=True))
 
 
 def _describes_message(meta_key: str) -> bool:
@@ -271,7 +330,7 @@ def _was_dismissed(tx: Tx, ctx: Context, text: str, message: Fact) -> bool:
     from cortex.memory import forgotten_lines  # imported late for fast start-up
 
     hashed = forgotten_lines.find_by_hash(tx, file_parts.derive_secret(ctx.node_key) or b"", text, "")
-    flag = forgotten_lines.WITH_MESSAGE
+    flag = messages.WITH_MESSAGE
     if any(query_value(tx, _WAS_ERASED, (message.project, message.valid_from, one, flag)) for one in hashed):
         return True
     return bool(query_value(tx, _WAS_RETRACTED, (message.project, message.valid_from, text)))

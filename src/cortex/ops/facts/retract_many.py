@@ -7,6 +7,7 @@ from cortex.db.connect import Tx, query_value
 from cortex.ledger.chain import LogAppender
 from cortex.memory import team, versions
 from cortex.memory.changes import facts
+from cortex.memory.learned.messages import list_repeats
 from cortex.memory.model import Fact
 from cortex.ops.context import Context
 from cortex.ops.facts.commands import withdraw_learned
@@ -74,6 +75,9 @@ async def retract_many(ctx: Context, request: RetractFacts) -> RetractedFacts:
     Shows a preview first. The facts keep their history.
     """
     ids = await select_ids(ctx, request, believed_only=True)
+    if request.names_statements:
+        repeats = await ctx.database.read(lambda tx: list_repeats(tx, set(ids)))
+        ids += [fact.id for fact in repeats if fact.retired_at is None]
     await ctx.database.read(lambda tx: require_writable(tx, ctx.caller.grant, ids))
     _, digest, newest, note, _ = await confirm_selection(ctx, request, ids)
     note = f"{note} {await describe_unselected(ctx, request, ids, believed_only=True)}".strip()
