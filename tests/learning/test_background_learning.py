@@ -355,6 +355,22 @@ def test_an_async_program_learns_with_an_async_function(database, tmp_path):
         assert list_learned_items(reader.for_user("ana")) == ["kite"]
 
 
+@pytest.mark.parametrize("error", [SystemExit, asyncio.CancelledError])
+def test_a_function_that_exits_or_is_cancelled_only_fails_its_turn(tmp_path, error):
+    errors = [error]
+
+    async def ask(prompt):
+        if errors:
+            raise errors.pop()
+        return read_items(prompt)
+
+    with open_host(str(tmp_path / "chat.db"), tmp_path, learn=ask, learn_pause_seconds=1) as memory:
+        memory.for_user("ana").add("I own kite")
+        wait_until(lambda: list_learned_items(memory.for_user("ana")))
+
+        assert error.__name__ in str(memory.status().message_learning.last_problem)
+
+
 @pytest.mark.parametrize(
     ("options", "message"),
     [

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from cortex.app import App
 from cortex.base.system.loop_thread import LoopThread
-from cortex.errors import Invalid
+from cortex.errors import Invalid, Unavailable
 from cortex.learning.background import BackgroundLearner, LearningSite, choose_poll_seconds
 from cortex.learning.messages import Ask
 from cortex.learning.models.choosing import choose_application_model
@@ -75,7 +75,12 @@ class ProgramLearner:
 
     async def _ask(self, prompt: str) -> str:
         self.mark_in_use()
-        return await self._model(prompt)
+        try:
+            return await self._model(prompt)
+        except (SystemExit, asyncio.CancelledError) as error:  # either would end the learning without a trace
+            if (task := asyncio.current_task()) and task.cancelling():
+                raise
+            raise Unavailable(f"the model function raised {type(error).__name__}", "raise an Exception") from None
 
     async def _run(self) -> None:
         await asyncio.sleep(choose_poll_seconds(self._settings))  # the process may be about to fork or exit

@@ -540,3 +540,21 @@ def test_a_repeated_fact_outlives_its_first_thread_on_both_machines(
     for view in views:
         assert [fact.content for fact in view.list_facts(tags=["learned"], every=True)] == [HOME_FACTS[1]]
         assert len(view.list_facts(tags=["learned"])) == 1
+
+
+@pytest.mark.parametrize(("kind", "expected"), [("knowledge", 0), ("message", 1)])
+def test_forgetting_considers_the_repeats_that_only_the_hub_has(
+    hub: Site, laptop: Site, open_view: OpenView, kind: str, expected: int
+) -> None:
+    reply = json.dumps({"facts": [{"text": HOME_FACTS[1], "turn": "U1", "quote": "Vienna"}]})
+    views = [open_view(hub), open_view(laptop)]
+    for _ in range(2):
+        laptop.sync()
+        views[0].add("I live in Vienna")
+        views[0].learn(lambda _: reply)
+
+    views[1].forget(views[1].list_facts(types=[kind])[0].id)
+    laptop.sync()
+
+    assert len(views[0].list_facts(tags=["learned"])) == expected
+    assert len(views[0].list_facts(tags=["learned"], every=True)) == expected

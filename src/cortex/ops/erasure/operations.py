@@ -4,7 +4,9 @@ They are not routed. Locally, an operation runs once and opens the private datab
 `dispatch/erasing.py` calls `erase` with the server as the shared store, and the server then runs the operation.
 """
 
+import asyncio
 from collections.abc import Sequence
+from contextlib import suppress
 from functools import partial
 from typing import cast
 
@@ -23,6 +25,9 @@ from cortex.ops.facts.selection import SELECTOR_OPTIONS, bulk_removal, select_id
 from cortex.ops.facts.write import ForgetFact
 from cortex.ops.operation import Access, Cli, Serving, Steps, Terminal, Tool, operation
 from cortex.settings.project_detection import check_name
+
+# In a user's view, `forget` waits at most this long for the changes of its peers.
+_FORGET_SYNC_SECONDS = 3
 
 
 async def erase(stores: Stores, request: ErasureRequest) -> ForgetReceipt | ForgottenFacts:
@@ -67,6 +72,9 @@ async def forget(ctx: Context, request: ForgetFact) -> ForgetReceipt:
     Removes every revision from the database, its indexes and its raw files. The ledger records the erasure, but not the
     text. This cannot be undone; use `retract` to keep the history.
     """
+    if ctx.caller.grant.is_user_view:  # A peer may have learned a repeat. Forgetting must also work offline.
+        with suppress(TimeoutError):
+            await asyncio.wait_for(ctx.sync.sync_now(), _FORGET_SYNC_SECONDS)
     return cast("ForgetReceipt", await erase(await open_stores(ctx), request))
 
 
