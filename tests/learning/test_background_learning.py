@@ -216,6 +216,15 @@ def test_a_message_with_only_unusable_replies_is_set_aside_in_the_end(chat):
     assert "set aside message" in chat.read_status().last_problem
 
 
+def test_an_allowed_secret_in_a_messages_meta_does_not_block_its_user(chat):
+    token = "ghp_" + "aB3dE5gH7jK9mN1pQ2rS4tU6vW8xY0zC1dF3"
+    chat.memory.for_user("ana").add("I own kite", meta={"token": token}, allow_secret=True)
+
+    chat.learn()
+
+    assert chat.list_learned("ana") == ["kite"]
+
+
 def test_a_function_that_hangs_is_given_up(chat):
     async def hang(_):
         await asyncio.Event().wait()
@@ -344,6 +353,22 @@ def test_an_async_program_learns_with_an_async_function(database, tmp_path):
     with open_host(database, tmp_path) as reader:
         asyncio.run(serve(reader))
         assert list_learned_items(reader.for_user("ana")) == ["kite"]
+
+
+@pytest.mark.parametrize("error", [SystemExit, asyncio.CancelledError])
+def test_a_function_that_exits_or_is_cancelled_only_fails_its_turn(tmp_path, error):
+    errors = [error]
+
+    async def ask(prompt):
+        if errors:
+            raise errors.pop()
+        return read_items(prompt)
+
+    with open_host(str(tmp_path / "chat.db"), tmp_path, learn=ask, learn_pause_seconds=1) as memory:
+        memory.for_user("ana").add("I own kite")
+        wait_until(lambda: list_learned_items(memory.for_user("ana")))
+
+        assert error.__name__ in str(memory.status().message_learning.last_problem)
 
 
 @pytest.mark.parametrize(
