@@ -279,6 +279,18 @@ def test_the_daily_limit_is_never_exceeded(chat):
     assert len(chat.prompts) == 4
 
 
+def test_reaching_the_daily_limit_is_no_failure(chat):
+    for number in range(4):
+        chat.say(f"user{number}", "kite " + "and a long tail " * 500)
+
+    assert len(chat.learn(learn_daily_tokens=5_000)) == 1
+
+    status = chat.read_status()
+    assert (status.users_waiting, status.users_failing, status.problems) == (3, 0, 0)
+    assert status.daily_tokens - status.tokens > 1_000
+    assert chat.find_check().ok
+
+
 def test_an_outage_is_not_charged(chat):
     chat.say("ana", "kite")
     with serve_replies(RawResponse(503)) as mock:

@@ -105,6 +105,9 @@ class BackgroundLearner:
             problems = [_describe_error(error)]
             has_unread = True
             has_failed = True
+        if model.lacks_tokens:  # the last problem says only that the user has to wait
+            problems = problems[:-1]
+            has_failed = False
         for problem in problems:
             logger.warning(json.dumps({"event": "learning", "project": turn.project, "why": problem}))
         if problems:
@@ -112,8 +115,10 @@ class BackgroundLearner:
         metrics.LEARNING_TURNS.labels("failed" if has_failed else "ok").inc()
         turn = turn._replace(failures=turn.failures + 1 if has_failed else 0)
         rest = self._choose_rest(turn.failures, USER_REST_SECONDS_MAX) if has_failed else 0
+        if model.lacks_tokens:
+            rest = USER_REST_SECONDS_MAX
         await site.queue.end_turn(turn, tokens=model.tokens, has_unread=has_unread, rest_seconds=rest)
-        return not has_failed
+        return not (has_failed or model.lacks_tokens)
 
 
 @dataclass
@@ -124,10 +129,13 @@ class _MeteredModel:
     queue: LearningQueue
     turn: LearningTurn
     tokens: int = 0
+    # True if a request did not fit in the rest of today's limit, but would fit in a new day's.
+    lacks_tokens: bool = False
 
     async def ask(self, prompt: str) -> str:
         tokens = token_count.count(prompt)
         if not await self.queue.charge(self.turn, tokens):
+            self.lacks_tokens = tokens <= self.learner.settings.learn_daily_tokens
             raise Unavailable(f"a request of {tokens:,} tokens would exceed today's limit", "raise learn.daily_tokens")
         self.tokens += tokens
         seconds = self.learner.settings.learn_timeout_seconds

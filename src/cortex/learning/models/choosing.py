@@ -48,7 +48,9 @@ def choose_application_model(
     if function is not None:
         return FunctionModel(function)
     if settings.learn_url is None:
-        raise Invalid("no model is configured", "pass a function as `model`, or set learn.url and learn.model")
+        raise Invalid(
+            "no model is configured", "set learn.url and learn.model; a Python program can pass a function instead"
+        )
     return _choose_endpoint(settings, settings.learn_url)
 
 
