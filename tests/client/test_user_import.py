@@ -5,12 +5,14 @@ import os
 import subprocess
 import sys
 import uuid
+from functools import partial
 
 import pytest
 
 import cortex
 from cortex.base import times
-from cortex.requests import ForgetFacts
+from cortex.cli.main import main
+from cortex.requests import Backup, ForgetFacts
 from earlier_releases import use_release
 from user_stores import ON_POSTGRES, has_projects
 
@@ -137,6 +139,36 @@ def test_user_who_was_erased_before_the_import_stays_erased(load, memory, prefix
     assert load(row(4, "Came back", created_at=times.now())).stored == 1
 
 
+@pytest.mark.parametrize("method", ["forget_many", "delete_project"])
+def test_user_whose_project_was_erased_stays_erased(local, tmp_path, method):
+    ana = local.for_user("ana")
+    ana.add("Delete my account")
+    (tmp_path / "mem0.json").write_text(json.dumps({"results": [row(1, PEANUTS)]}))
+
+    if method == "forget_many":
+        local.forget_many(project=ana.project, whole_project=True, yes=True)
+    else:
+        local.delete_project(ana.project, yes=True)
+    local.import_files([str(tmp_path / "mem0.json")], user_prefix="users")
+
+    assert ana.export() == []
+
+
+def test_erased_user_stays_erased_after_a_restore(tmp_path):
+    (tmp_path / "mem0.json").write_text(json.dumps({"results": [row(1, PEANUTS), row(2, LEEDS, "bob")]}))
+    open_memory = partial(cortex.open, tmp_path / "chat.db", embedder_kind="none")
+    with open_memory() as memory:
+        memory.for_user("bob").add("Hello")
+        memory.call(Backup(target=str(tmp_path / "backup.db")))
+        memory.for_user("ana").erase()
+
+    assert main(["--db", str(tmp_path / "chat.db"), "restore", str(tmp_path / "backup.db")]) == 0
+
+    with open_memory() as memory:
+        assert memory.import_files([str(tmp_path / "mem0.json")], user_prefix="users").stored == 1
+        assert memory.for_user("ana").export() == []
+
+
 def test_partial_erasure_and_preview_hold_back_nothing(load, ana):
     ana.add("Hello")
     ana.erase(thread="chat")
@@ -175,7 +207,7 @@ def test_partial_erasure_includes_imported_memories(load, ana, filters, left):
 
 
 def test_id_is_not_stored(load, memory, prefix):
-    load(row(1, PEANUTS, "quokka", metadata={"user_id": "quokka"}), file_name="mem0-quokka.json")
+    load(row(1, PEANUTS, "quokka"), file_name="mem0-quokka.json")
 
     (fact,) = memory.for_user("quokka", prefix).export()
 
@@ -191,12 +223,39 @@ def test_dry_run_creates_no_user(load, memory, prefix):
     assert memory.list_users(prefix=prefix).users == []
 
 
+def import_with_last_release(folder, rows):
+    (folder / "first.json").write_text(json.dumps({"results": rows}))
+    command = [sys.executable, "-m", "cortex", "--db", "chat.db", "import", "first.json", "--user-prefix", "users"]
+    variables = {"CORTEX_EMBEDDER_KIND": "none", "CORTEX_RESIDENT": "off", "CORTEX_HOME": str(folder)}
+    subprocess.run(command, env=os.environ | use_release("2f9b56ae") | variables, cwd=folder, check=True)
+
+
+@pytest.mark.parametrize("file_name", ["first.json", "second.json"])
+def test_file_of_the_last_release_undoes_no_decision(tmp_path, file_name):
+    memories = (PEANUTS, LEEDS, "Plays chess", "Has a dog", "Drives a van")
+    rows = [row(number, text, agent_id="a1", metadata={"user_id": "ana"}) for number, text in enumerate(memories)]
+    import_with_last_release(tmp_path, rows)
+    rows[4]["memory"] = "Owns a lorry"
+    (tmp_path / file_name).write_text(json.dumps({"results": rows}))
+
+    with cortex.open(tmp_path / "chat.db", home=tmp_path, embedder_kind="none") as memory:
+        ana = memory.for_user("ana")
+        ids = {fact.content: fact.id for fact in ana.list_facts()}
+        ana.revise(ids[LEEDS], content="User lives in Hull")
+        ana.retract(ids["Plays chess"])
+        ana.forget(ids["Has a dog"])
+        ana.forget(ids["Drives a van"])
+        for _ in range(2):
+            assert memory.import_files([str(tmp_path / file_name)], user_prefix="users").complete
+
+            assert texts(ana) == [PEANUTS, "User lives in Hull"]
+            assert texts(ana, meta={"user_id": "ana"}) == [PEANUTS, "User lives in Hull"]
+            assert ana.show(ids[PEANUTS]).key == f"first.json#{rows[0]['id']}"
+
+
 def test_import_of_the_last_release_is_continued(tmp_path):
     rows = [row(1, PEANUTS, agent_id="a1"), row(2, LEEDS), row(3, "Plays chess"), row(4, "Has a dog")]
-    (tmp_path / "first.json").write_text(json.dumps({"results": rows}))
-    command = [sys.executable, "-m", "cortex", "--db", "chat.db", "import", "first.json", "--user-prefix", "users"]
-    variables = {"CORTEX_EMBEDDER_KIND": "none", "CORTEX_RESIDENT": "off", "CORTEX_HOME": str(tmp_path)}
-    subprocess.run(command, env=os.environ | use_release("2f9b56ae") | variables, cwd=tmp_path, check=True)
+    import_with_last_release(tmp_path, rows)
     rows[1]["memory"] = "Moved to York"
     (tmp_path / "second.json").write_text(json.dumps({"results": [*rows, row(5, "Is new")]}))
 

@@ -109,6 +109,24 @@ def test_last_release_erases_nothing_by_meta(old_environment: dict[str, str], tm
         assert len(ana.export()) == 1
 
 
+def test_erasure_of_a_user_passes_through_an_old_hub(old_server: tuple[str, str], tmp_path: Path) -> None:
+    url, key = old_server
+    export = tmp_path / "mem0.json"
+    export.write_text('{"results": [{"id": "m1", "memory": "Likes tea", "user_id": "gone"}]}')
+    with cortex.open(tmp_path / "first.db", home=tmp_path / "first", embedder_kind="none") as first:
+        first.for_user("gone").erase()
+        first.call(SetHub(url=url, key=key))
+        assert first.call(SyncHub()).ok
+
+    with cortex.open(tmp_path / "second.db", home=tmp_path / "second", embedder_kind="none") as second:
+        second.call(SetHub(url=url, key=key))
+        assert second.call(SyncHub()).ok
+
+        assert second.import_files([str(export)], user_prefix="users").stored == 0
+    with cortex.open(url, key=key) as hub:
+        assert hub.verify().ok
+
+
 def test_change_of_a_message_warns_that_an_old_server_keeps_learned_facts(memory: SyncCortex, prefix: str) -> None:
     ana = memory.for_user("ana", prefix)
     [message] = ana.add("I am allergic to cashews").facts

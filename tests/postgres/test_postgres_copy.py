@@ -6,6 +6,7 @@ import signal
 import subprocess
 import sys
 import time
+import uuid
 from contextlib import closing, contextmanager
 from pathlib import Path
 
@@ -192,6 +193,76 @@ def test_forgotten_text_stays_forgotten(old, copy, open_host):
         user = host.for_user(name)
         learn(user, "The user is Viennese.", "live in Vienna")
         assert ("The user is Viennese." in list_texts(user)) == is_learned
+
+
+def write_mem0_export(path, memories):
+    """Write (user, text) pairs. A memory's id is its position."""
+    rows = [
+        {"id": str(uuid.UUID(int=number)), "memory": text, "user_id": user, "created_at": "2024-01-05T08:00:00Z"}
+        for number, (user, text) in enumerate(memories)
+    ]
+    path.write_text(json.dumps({"results": rows}))
+    return [str(path)]
+
+
+def test_erased_users_stay_erased_in_a_later_import(old, copy, open_host, tmp_path):
+    old.for_user("ana").add("Delete my account")
+    old.for_user("ana").erase()
+    old.for_user("bob").erase()
+    export = write_mem0_export(tmp_path / "mem0.json", [(name, "Likes tea") for name in ("ana", "bob", "cy")])
+
+    copy()
+    host = open_host()
+    host.import_files(export)
+
+    assert [user.project for user in host.list_users().users] == [host.for_user("cy").project]
+    assert host.for_user("bob").verify().findings == []
+
+
+def test_user_who_was_erased_on_both_sides_is_no_conflict(old, copy, open_host):
+    old.for_user("ana").add(SECRET_MESSAGE)
+    copy()
+    for memory in (old, open_host()):
+        memory.for_user("ana").erase()
+
+    assert copy()["already_copied"] == 1
+
+
+def test_import_continues_after_a_copy(old, copy, open_host, tmp_path):
+    def export(name, *texts):
+        return write_mem0_export(tmp_path / name, [("ana", text) for text in texts])
+
+    old.import_files(export("1.json", "Likes tea", "Lives in Leeds", "Plays chess", "Has a dog"), user_prefix="users")
+    second = export("2.json", "Drinks only coffee", "Lives in Leeds", "Plays chess", "Has a dog")
+    old.import_files(second, user_prefix="users")
+    ana = old.for_user("ana")
+    ids = {fact.content: fact.id for fact in ana.list_facts()}
+    ana.revise(ids["Lives in Leeds"], content="Lives in Hull")
+    ana.forget(ids["Has a dog"])
+    copy()
+    host = open_host()
+
+    assert host.import_files(second).stored == 0
+    assert {fact.content for fact in host.for_user("ana").list_facts()} == {fact.content for fact in ana.list_facts()}
+    host.import_files(export("3.json", "Likes tea", "Lives in Leeds", "Took up go", "Owns a poodle"))
+
+    current = sorted(fact.content for fact in host.for_user("ana").list_facts())
+    assert current == ["Likes tea", "Lives in Hull", "Took up go"]
+    assert host.for_user("ana").verify().findings == []
+
+
+def test_catch_up_applies_an_import(old, copy, open_host, tmp_path):
+    old.import_files(write_mem0_export(tmp_path / "1.json", [("ana", "Likes tea")]), user_prefix="users")
+    copy()
+    old.import_files(write_mem0_export(tmp_path / "2.json", [("ana", "Drinks only coffee")]), user_prefix="users")
+    old.for_user("ana").add("Hello")
+
+    assert copy("--catch-up")["messages"] == 1
+
+    ana = open_host().for_user("ana")
+    assert ana.export(history=True) == old.for_user("ana").export(history=True)
+    assert ana.verify().findings == []
+    assert copy()["already_copied"] == 1
 
 
 def test_forgotten_text_needs_the_right_key(source, copy, tmp_path, database_url):
@@ -410,6 +481,25 @@ with cortex.open() as memory:
     with cortex.open(source) as memory:
         assert ana.export(history=True) == memory.for_user("ana").export(history=True)
     assert ana.verify().findings == []
+
+
+def test_source_of_the_last_release_gives_no_window_vectors(source, copy, open_host, database_url):
+    program = """
+import cortex
+from cortex.retrieval.embed.stub import WordEmbedder
+with cortex.open(embedder=WordEmbedder()) as memory:
+    memory.for_user("ana").add(["I like tea", "I live in Leeds", "Goodbye"])
+    memory.embed()
+"""
+    variables = use_release("2f9b56ae") | {"CORTEX_DB": str(source)}
+    subprocess.run([sys.executable, "-c", program], env=os.environ | variables, check=True)
+    original = source.read_bytes()
+
+    assert copy()["pending_vectors"] == 0
+
+    assert source.read_bytes() == original
+    assert run_sql(database_url, "SELECT kind FROM cortex.vector") == [(1,)] * 3
+    assert open_host().for_user("ana").search("Leeds", mode="semantic")[0].fact.content == "user: I live in Leeds"
 
 
 def test_wrong_arguments_are_explained(source, copy, run_cortex, database_url):

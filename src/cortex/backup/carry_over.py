@@ -32,6 +32,7 @@ from cortex.memory import (
     change_order,
     change_versions,
     dismissals,
+    erased_users,
     erasure,
     forgotten_lines,
     histories,
@@ -204,6 +205,7 @@ class CarryOver:
             if list_needed_spares(tx, leaving, leaving):
                 self._record_change(tx, partial(open_spares, fact_ids=leaving, leaving=leaving))
             self.changes += self._erase_facts(tx)
+            self._mark_erased_users(tx)
             self.changes += [self._remove_fact(tx, removal) for removal in self._removals]
             if retracted := [lookup.get_current(tx, one.fact_id) for one in self._removals if one.until is None]:
                 self._record_change(tx, partial(withdraw_learned, changed=retracted))
@@ -465,6 +467,12 @@ class CarryOver:
             hub_state.drop_forgotten(tx)
             separators.replace_stale(tx, separators.list_stale(tx))
             erasure.mark_scrubbed(tx, erased, times.now())
+
+    def _mark_erased_users(self, tx: Tx) -> None:
+        if self._side.current is None or "transactions" in self._side.lost:
+            return
+        for project in erased_users.list_erased_since(tx, self._side.current):
+            self._record_change(tx, partial(erased_users.mark_erased, project=project))
 
     def _select_adopted(self, erased: list[str]) -> set[str]:
         """Select the erasures that did not extend to learned facts. A peer may send those again before their flags."""

@@ -44,6 +44,8 @@ POLICY_SET = f"{PREFIX}31"  #: A project became reviewed (1), which admits the f
 # The marks of subscriptions (`memory/subscriptions/DESIGN.md`).
 COPY_OUTDATED = f"{PREFIX}40"  #: A copy has stopped or has failed for long. The value is the time of its last refresh
 COPY_KEPT = f"{PREFIX}41"  #: The API key that the actor names keeps a copy of the project
+# The mark of `memory/erased_users.py`.
+USER_ERASED = f"{PREFIX}50"  #: An application's user was erased completely
 # The `meta` key for the ids of the previous and the next version of a fact in an export. Either can be null.
 VERSIONS_EXPORT_KEY = "cortex.versions"
 

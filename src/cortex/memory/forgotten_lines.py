@@ -14,7 +14,6 @@ Sharing a private fact erases it too, and leaves the same hashes. If a person di
 lines out of the private database.
 
 A chat message with the caller's id leaves one hash of its project, thread, id and text, which only a retry matches.
-An erased user leaves a hash of their project, which holds back the older memories that are still to be imported.
 """
 
 import re
@@ -123,23 +122,6 @@ def _is_proposed(part: FilePart) -> bool:
 
 def hash_message(secret: bytes, identity: bytes) -> bytes:
     return _MESSAGE + hash_words(secret, _MESSAGE, [identity.decode()])
-
-
-def record_user_erasure(tx: Tx, project: str, now: str) -> None:
-    """Record that a user was erased, even one without facts. The row has the time in place of a fact's id."""
-    tx.execute(_INSERT, (_hash_user(project), now))
-
-
-def find_user_erasure(tx: Tx, project: str) -> str | None:
-    """Return the time at which a user was last erased completely."""
-    query = "SELECT max(fact_id) FROM forgotten_part WHERE mark = ?"
-    erased_at: str | None = tx.execute(query, (_hash_user(project),)).get
-    return erased_at
-
-
-def _hash_user(project: str) -> bytes:
-    # A new database has no signing key yet, and the ledger shows the names of projects anyway.
-    return hash_message(b"", project.encode())
 
 
 def hash_shared_entries(tx: Tx, key: "NodeKey", entries: Iterable[tuple[str, RevisionContent]]) -> None:

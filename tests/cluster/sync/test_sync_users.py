@@ -24,7 +24,7 @@ from cortex.memory.replication import outgoing
 from cortex.memory.state_records import HubInfo
 from cortex.ops.sync import exchange
 from cortex.ops.sync.answer import answer_message
-from cortex.requests import Backup, ExpireMessages, ForgetMessages, UnretractFact
+from cortex.requests import Backup, ExpireMessages, ForgetMessages, ImportFiles, UnretractFact
 from postgres_servers import wait_until
 
 HOME_FACTS = ["The user knows Vienna well.", "The user lives in Vienna."]
@@ -53,6 +53,17 @@ def test_messages_added_on_two_machines_are_all_kept(hub: Site, laptop: Site, op
     for view in views:
         assert sorted(fact.seq for fact in view.list_facts()) == [0, 0, 1, 1, 2]
         assert view.search("figs")[0].fact.content == "user: I like figs"
+
+
+def test_import_on_a_device_skips_a_user_whom_the_hub_erased(hub: Site, laptop: Site, open_view: OpenView) -> None:
+    export = laptop.folder / "mem0.json"
+    export.write_text('{"results": [{"id": "m1", "memory": "Likes tea", "user_id": "ana"}]}')
+    open_view(hub).erase()
+    laptop.sync()
+
+    laptop.call(ImportFiles(paths=[str(export)], user_prefix="users"))
+
+    assert open_view(laptop).export() == []
 
 
 def test_write_key_cannot_erase_and_keeps_syncing(hub: Site, laptop: Site, open_view: OpenView) -> None:

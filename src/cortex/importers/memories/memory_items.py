@@ -18,7 +18,6 @@ _TEXT = ("memory", "text", "content", "data")
 _DROPPED = frozenset({"score", "embedding", "vector"})
 _INACTIVE = frozenset({"archived", "paused", "expired", "superseded", "inactive"})
 _QUALIFYING_METADATA = frozenset({"user_id", "agent_id", "run_id", "actor_id", "user", "author", "status"})
-_USER_KEYS = ("user_id", "userId")
 # An application passes these in the `meta` of new messages. An imported memory has them there too.
 _SCOPES = ("agent_id", "app_id", "run_id")
 _CAMEL_HUMP = re.compile(r"(?<=[a-z])(?=[A-Z])")
@@ -38,7 +37,6 @@ def build_memory(
     text = next((rest.pop(key) for key in _TEXT if isinstance(rest.get(key), str)), None)
     if is_for_user:
         rest.pop("user_id", None)
-        meta = {key: value for key, value in meta.items() if key not in _USER_KEYS or value != find_user(record)}
         meta |= {key: rest[key] for key in _SCOPES if key in rest and key not in meta}
         qualifiers = record_roles.UNQUALIFIED
     else:
@@ -92,7 +90,7 @@ def build_memory(
 def find_user(record: Record) -> object:
     """Return the id of a memory's user, or None if it has none."""
     for values in (record.value, _take_metadata(dict(record.value))):
-        for key in _USER_KEYS:
+        for key in ("user_id", "userId"):
             if values.get(key) not in (None, ""):
                 return values[key]
     return None

@@ -15,7 +15,7 @@ from cortex.importers.items import Entry, Item, Skip, SkippedEntry
 from cortex.ingest.imports import statements
 from cortex.ingest.imports.document_facts import DocumentIndex
 from cortex.ingest.imports.import_task import ImportTask
-from cortex.memory import file_parts, forgotten_lines
+from cortex.memory import erased_users, file_parts
 
 DOCUMENT = "mem0"
 
@@ -54,7 +54,9 @@ class UserIndex(DocumentIndex):
         rows: Any = tx.execute(_VERSIONS, (task.project,))
         versions = [version for version in map(_Version._make, rows) if is_uuid(version.record_id)]
         self._latest = {version.record_id: version for version in versions}
-        self._erased_at = forgotten_lines.find_user_erasure(tx, task.project)
+        # An earlier release named a memory's document after its file.
+        self._names = {DOCUMENT, task.name, *(version.document for version in versions if version.document)}
+        self._erased_at = erased_users.find_erasure(tx, task.project)
         in_file = {entry.record_id for entry in entries if isinstance(entry, Item | SkippedEntry)}
         # Whether each fact of an absent memory is open.
         self.absent = {version.fact_id: version.is_open for version in versions if version.record_id not in in_file}
@@ -90,7 +92,7 @@ class UserIndex(DocumentIndex):
         if self._erased_at is not None and (item.valid_from or "") < self._erased_at:
             return "its user was erased here"
         forgotten = task.decisions.read_forgotten(tx, task.ctx)
-        keys = (f"{document}#{item.record_id}" for document in (DOCUMENT, task.name))
+        keys = (f"{document}#{item.record_id}" for document in self._names)
         if is_uuid(item.record_id) and any(forgotten.has_entry(key, task.project) for key in keys):
             return "it was forgotten here"
         return ""

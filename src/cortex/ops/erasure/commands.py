@@ -11,7 +11,7 @@ from cortex.db.connect import Tx, query_value
 from cortex.errors import NotFound
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import MOVED
-from cortex.memory import erasure, forgotten_lines, histories, marks, moves, team, versions
+from cortex.memory import erased_users, erasure, forgotten_lines, histories, marks, moves, team, versions
 from cortex.memory.changes import bulk_erase, facts
 from cortex.memory.learned.messages import list_learned_ids, list_needed_spares, map_learned
 from cortex.memory.lookup import PROJECT_OF_FACT
@@ -224,6 +224,17 @@ async def erase_remaining(ctx: Context, fact_ids: Sequence[str], *, follows_move
 
 async def close_share(private: Context, shared_id: str) -> None:
     await private.journal.commit(ShareForgotten(actor=private.caller.actor, at=private.now(), shared_id=shared_id))
+
+
+class UserErased(Command[None], frozen=True, kw_only=True, tag="user_erased"):
+    """The command that keeps a later import from bringing back an application's user."""
+
+    order: ClassVar[Order] = "gossip"
+
+    project: str
+
+    def apply(self, tx: Tx, log: LogAppender) -> None:
+        erased_users.mark_erased(tx, log, self.project)
 
 
 class FollowingStopped(Command[None], frozen=True, kw_only=True, tag="following_stopped"):

@@ -10,16 +10,17 @@ from typing import cast
 
 from msgspec import structs
 
+from cortex.base.user_projects import is_user_project
 from cortex.errors import CortexError, NotFound, Unavailable
-from cortex.memory import forgotten_lines, team
+from cortex.memory import team
 from cortex.memory.learned.messages import leave_queue, select_records
 from cortex.memory.model import ForgetReceipt
 from cortex.ops.context import Context
 from cortex.ops.erasure import places, plan, report, scrub
-from cortex.ops.erasure.commands import FollowingStopped, erase_batches
+from cortex.ops.erasure.commands import FollowingStopped, UserErased, erase_batches
 from cortex.ops.erasure.requests import DeleteProject, ErasureRequest, ForgetFacts, ForgetTagged, ForgottenFacts
-from cortex.ops.erasure.stores import Stores, open_stores
-from cortex.ops.facts.selection import SELECTOR_OPTIONS, bulk_removal, select_ids
+from cortex.ops.erasure.stores import LocalStore, Stores, open_stores
+from cortex.ops.facts.selection import SELECTOR_OPTIONS, FactSelector, bulk_removal, select_ids
 from cortex.ops.facts.write import ForgetFact
 from cortex.ops.operation import Access, Cli, Serving, Steps, Terminal, Tool, operation
 from cortex.settings.project_detection import check_name
@@ -42,8 +43,18 @@ async def _run_steps(stores: Stores, request: ErasureRequest) -> ForgetReceipt |
         await places.apply(erasure)
         return report.build_receipt(erasure.outcome)
     if request.yes:
+        await _mark_erased_user(stores, request.to_selector())
         await places.apply(erasure)
     return report.build_bulk_receipt(erasure.outcome, request.to_selector())
+
+
+async def _mark_erased_user(stores: Stores, selector: FactSelector) -> None:
+    if not selector.whole_project or not isinstance(stores.shared, LocalStore):  # a server marks its own users
+        return
+    ctx = stores.shared.ctx
+    project = check_name(selector.project or ctx.caller.project)
+    if is_user_project(project):
+        await ctx.journal.commit(UserErased(actor=ctx.caller.actor, at=ctx.now(), project=project))
 
 
 @operation(
@@ -134,8 +145,7 @@ async def erase_for_user(ctx: Context, request: ForgetFacts, more_ids: Sequence[
     # Sync first, because an erasure names its facts and would miss those that only a peer has.
     rounds = await ctx.sync.sync_now() if request.whole_project else {}
     erasure = await plan.make_plan(await open_stores(ctx), request)
-    if request.whole_project:
-        await ctx.database.write(lambda tx: forgotten_lines.record_user_erasure(tx, ctx.caller.project, ctx.now()))
+    await _mark_erased_user(erasure.stores, request)
     if more_ids:
         erasure.parts.insert(0, await erasure.stores.local[0].plan_selected(request, list(more_ids)))
     selected = {fact_id for part in erasure.parts for fact_id in part.ids}

@@ -3,12 +3,14 @@
 from itertools import groupby
 from typing import Any
 
-from cortex.base import limits
+from cortex.base import ids, limits, times
+from cortex.base.system import random_bytes
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.ledger import chain
 from cortex.ledger.chain import EntryPosition
 from cortex.ledger.fact_fields import FACT_FIELDS
-from cortex.memory.changes import derived_data, facts
+from cortex.memory import file_parts
+from cortex.memory.changes import derived_data, facts, import_runs
 from cortex.memory.replication.rule import MergeEntry
 from cortex.memory.updates import tables as links
 from cortex.postgres.tables import PROJECT_ID
@@ -29,7 +31,7 @@ _SAME_REVISION = "revision_id = (SELECT id FROM revision WHERE fact_id = ? AND n
 def replay_entries(source: Tx, tx: Tx, project: str, entries: list[MergeEntry]) -> None:
     """Apply the entries with their original authors and times. The texts that the source has erased are skipped."""
     tx.execute("INSERT OR IGNORE INTO project (id, name) VALUES (?, ?)", (PROJECT_ID, project))
-    appended = _append_entries(tx, project, entries)
+    appended = _append_entries(source, tx, project, entries)
     last_id = query_integer(tx, "SELECT ifnull(max(id), 0) FROM revision")
     for entry, parent, position in appended:
         if row := source.execute(_READ_REVISION, (entry.rev,)).fetchone():
@@ -85,7 +87,7 @@ def copy_links(source: Tx, tx: Tx) -> None:
 
 
 def _append_entries(
-    tx: Tx, project: str, entries: list[MergeEntry]
+    source: Tx, tx: Tx, project: str, entries: list[MergeEntry]
 ) -> list[tuple[MergeEntry, str | None, EntryPosition]]:
     """Return each entry with its new parent and position. A `rev` names its log, so every revision gets a new one."""
     state = chain.find_active_log(tx)
@@ -94,10 +96,14 @@ def _append_entries(
     stored: Any = tx.execute("SELECT subject, rev FROM transactions WHERE rev IS NOT NULL ORDER BY idx")
     latest_revs: dict[str, str] = dict(stored)
     appended = []
-    for (ts, actor), batch in groupby(entries, lambda entry: (entry.ts, entry.actor)):
+
+    def identify_batch(entry: MergeEntry) -> tuple[str, str, bool]:
+        return entry.ts, entry.actor, file_parts.is_import_entry(source, entry.log, entry.idx)
+
+    for (ts, actor, is_import), batch in groupby(entries, identify_batch):
         log.begin(ts, actor)
         for entry in batch:
-            if len(log.entries) == limits.LEDGER_BATCH_MAX:
+            if len(log.entries) == limits.LEDGER_BATCH_MAX - 1:  # an import needs one more entry
                 log.split_batch()
             parent = latest_revs[entry.subject] if entry.kind in {"revise", "retract"} else None
             position = log.add(
@@ -111,9 +117,20 @@ def _append_entries(
             if position.rev is not None:
                 latest_revs[entry.subject] = position.rev
             appended.append((entry, parent, position))
+        if is_import:
+            _record_import(tx, log, project)
         log.end()
     log.flush(tx)
     return appended
+
+
+def _record_import(tx: Tx, log: chain.LogAppender, project: str) -> None:
+    """End a batch as an import does. Otherwise the next import would take its changes for a person's decisions."""
+    run = import_runs.ImportRun(
+        id=ids.uuid7(times.to_micros(log.ts)), project=project, name="", format="copied", digest=b"",
+        salt=random_bytes.take_random_block(), position=0, stored=0, duplicates=0, skipped=0, finished=True,
+    )  # fmt: skip
+    import_runs.advance(tx, log, run, ())
 
 
 def _insert_revision(tx: Tx, row: tuple[Any, ...], parent: str | None, position: EntryPosition) -> None:

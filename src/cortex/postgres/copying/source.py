@@ -42,6 +42,11 @@ _READ_MARKS = (
     f" WHERE m.subject GLOB '{mark_entries.PREFIX}*' AND m.kind = '{mark_entries.ENTRY_KIND}'"
     f" AND (substr(m.subject, 1, 8) NOT IN ('{mark_entries.PIN}', '{mark_entries.DECISION}') OR {marks.COUNTS})"
 )
+# A user without facts may have been erased before their import from mem0.
+_LIST_USERS = (
+    "SELECT project FROM user_fact UNION SELECT project FROM user_mark"
+    f" WHERE subject GLOB '{mark_entries.USER_ERASED}*' ORDER BY 1"
+)
 _IS_DISPUTED = select_tally("iif(v.resolved, v.resolved < 0, v.verdict = 'disputed')")
 
 # These migrations change no users' data, and running them would lock out an application that runs an earlier release.
@@ -61,7 +66,7 @@ class SourceUsers:
         self.tx = tx
         tx.execute(_CREATE_INDEXES)
         self._index_marks()
-        names: Any = tx.execute("SELECT DISTINCT project FROM user_fact ORDER BY 1")
+        names: Any = tx.execute(_LIST_USERS)
         self.projects: list[str] = [name for (name,) in names if is_user_project(name)]
         self.hash_secret = self._derive_secret(key)
 
