@@ -114,12 +114,29 @@ def test_empty_list_suggests_checking_the_id(command):
     assert "check the user's id" in command("list", user="nobody")[2]
 
 
-def test_listed_name_stands_for_its_user(command, memory, prefix):
-    assert PEANUTS in command("list", user=memory.for_user(ANA, prefix).project)[1]
+def test_listed_name_opens_its_user(memory, prefix, capfd):
+    assert main(["export", "--user-project", memory.for_user(ANA, prefix).project]) == 0
+    assert PEANUTS in capfd.readouterr().out
+
+
+def test_id_that_looks_like_a_listed_name_reaches_no_other_user(command, memory, prefix):
+    code, output, errors = command("export", user=memory.for_user(ANA, prefix).project)
+
+    assert code == 1
+    assert output == ""
+    assert "--user-project" in errors
 
 
 @pytest.mark.parametrize(
-    "options", [["--user", ""], ["--user-prefix", "shop"], ["--user", "ana", "--project", "shop"], ["--user"]]
+    "options",
+    [
+        ["--user", ""],
+        ["--user-prefix", "shop"],
+        ["--user", "ana", "--project", "shop"],
+        ["--user"],
+        ["--user-project", "shop"],
+        ["--user-project", "users/id=" + "0" * 32, "--user", "ana"],
+    ],
 )
 def test_incomplete_options_erase_nothing(options, tmp_path):
     database = ["--db", str(tmp_path / "chat.db")]

@@ -214,6 +214,15 @@ def test_id_is_not_stored(load, memory, prefix):
     assert "quokka" not in repr(fact)
 
 
+def test_id_may_look_like_a_project(load, memory, prefix):
+    user_id = f"shop/id={uuid.uuid4().hex}"
+
+    load(row(1, PEANUTS, user_id))
+
+    with pytest.warns(UserWarning, match="project"):
+        assert texts(memory.for_user(user_id, prefix)) == [PEANUTS]
+
+
 def test_export_of_a_user_without_memories_is_accepted(load):
     assert load().parts == 0
 

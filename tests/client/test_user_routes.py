@@ -63,8 +63,8 @@ def write_reply(*facts: tuple[str, str]) -> str:
 
 def test_random_requests_leak_nothing(routes: UserRoutes) -> None:
     source = random.Random(65)
-    digest = make_user_project("a", routes.prefix)[-32:]
-    users = [*(user for user in AWKWARD_IDS if user not in SURROGATES), "\ufffd", "%61", digest]
+    project = make_user_project("a", routes.prefix)
+    users = [*(user for user in AWKWARD_IDS if user not in SURROGATES), "\ufffd", "%61", project, project[-32:]]
     owned: dict[str, set[str]] = {user: set() for user in users}
     for step, user in enumerate(users + source.choices(users, k=15)):
         post = partial(routes.post, user=user)
@@ -279,17 +279,14 @@ def test_listed_name_opens_its_user_only_as_a_project(any_memory: SyncCortex, pr
     (listed,) = any_memory.list_users(prefix=prefix).users
 
     assert [fact.content for fact in any_memory.for_user(project=listed.project).list_facts()] == ["Likes tea"]
-    with pytest.raises(cortex.Invalid, match=r"for_user\(project="):
-        any_memory.for_user(listed.project)
+    with pytest.warns(UserWarning, match=r"for_user\(project="):
+        lookalike = any_memory.for_user(listed.project, prefix)
+    assert lookalike.list_facts() == []
+    lookalike.store("Is someone else")
+    assert len(any_memory.list_users(prefix=prefix).users) == 2
     for arguments in ({}, {"project": "ana"}, {"project": ""}, {"id": "bob", "project": listed.project}):
         with pytest.raises(cortex.Invalid):
             any_memory.for_user(**arguments)
-
-
-def test_route_refuses_a_listed_name_as_an_id(routes: UserRoutes) -> None:
-    project = routes.post("store", "ana", content="Likes tea")["project"]
-
-    assert "name of a user's project" in routes.post("list", project, 400)["detail"]
 
 
 def tell_two_agents(user: Any) -> None:

@@ -27,12 +27,6 @@ def make_user_project(user_id: object, prefix: str = DEFAULT_PREFIX) -> str:
         raise Invalid(f"invalid user id of type {type(user_id).__name__}", "pass a string, such as `str(user.id)`")
     if not user_id:
         raise Invalid("the user id is empty", "pass the id that your application has for this user")
-    # Opening that project instead would let anyone who can choose their id read another user's memory.
-    if is_user_project(user_id):
-        raise Invalid(
-            "the user id is the name of a user's project",
-            "pass the id itself; to open a name from `list_users`, use `for_user(project=name)` or `--user NAME`",
-        )
     digest = hashlib.sha256(user_id.encode(errors="surrogatepass")).hexdigest()
     return make_name_start(prefix) + digest[:_DIGEST_CHARS]
 

@@ -31,6 +31,7 @@ _USER_OPTIONS = {
         "PREFIX",
         f"That user's prefix, as passed to `for_user`. [default: {DEFAULT_PREFIX}]",
     ),
+    "user_project": ("--user-project", "NAME", "Like --user, for a name from `list_users`."),
 }
 
 
@@ -62,12 +63,18 @@ def read_globals(ctx: click.Context) -> Globals:
 
 def _read_user_project(values: Mapping[str, str]) -> str:
     """Replace the user's id by their project, so that no server, log or file receives it."""
+    if "project" in values:
+        raise Invalid("cannot combine a user with --project", "pass only one of them")
+    # An id may look like such a name, so only the option can say which is meant.
+    if (project := values.get("user_project")) is not None:
+        if "user" in values or "user_prefix" in values or not is_user_project(project):
+            raise Invalid(
+                "--user-project must be a name from `list_users`, without --user or --user-prefix",
+                "pass either that name or the id",
+            )
+        return project
     if "user" not in values:
         raise Invalid("--user-prefix needs --user", "pass the user's id too")
-    if "project" in values:
-        raise Invalid("cannot combine --user with --project", "pass only one of them")
-    if is_user_project(values["user"]):  # as `list_users` and error messages name a user
-        return values["user"]
     return make_user_project(values["user"], values.get("user_prefix", DEFAULT_PREFIX))
 
 

@@ -43,7 +43,7 @@ if TYPE_CHECKING:
 
 R = TypeVar("R", bound=Struct)
 
-USER_ID_HINT = "check the user's id, which must match exactly, and --user-prefix"
+USER_ID_HINT = "check the user's id, which must match exactly, and --user-prefix; a listed name needs --user-project"
 MERGE_SESSION = PartSlot[Callable[[Callable[[Request[Any]], Struct], Request[Any], Globals], Struct]]("session merge")
 
 

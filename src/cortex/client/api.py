@@ -2,6 +2,7 @@
 
 import asyncio
 import re
+import warnings
 import weakref
 from collections.abc import Awaitable, Callable, Collection
 from dataclasses import replace
@@ -37,6 +38,11 @@ R = TypeVar("R", bound=Struct)
 T = TypeVar("T")
 
 _URL = re.compile("https?://", re.IGNORECASE)
+
+_LOOKS_LIKE_PROJECT = (
+    "Cortex opens a separate user for this id, although it looks like a name from `list_users`;"
+    " to open the listed user, call `for_user(project=name)`"
+)
 
 
 @explain_wrong_calls
@@ -137,6 +143,9 @@ class Cortex(Methods):
         """
         if project is None:
             project = make_user_project(id, prefix)
+            # Opening the named project instead would let anyone who can choose their id read another user's memory.
+            if is_user_project(id):
+                warnings.warn(_LOOKS_LIKE_PROJECT, stacklevel=2)
         elif id or not is_user_project(str(project)):
             raise Invalid(
                 "`project` must be a name from `list_users`, without an id", "pass either that name or the id"

@@ -7,7 +7,6 @@ from pathlib import Path
 
 from msgspec import structs
 
-from cortex.base.user_projects import is_user_project
 from cortex.errors import Invalid, TooLarge
 from cortex.importers import decoding, files
 from cortex.importers.dates import DateReader
@@ -61,6 +60,4 @@ def _build_entry(record: Record, name: str, dates: DateReader) -> tuple[str | No
         return None, build_memory(record, name, "mem0", dates)
     if type(user) not in {str, int}:
         return None, Skip(record.where, "the user id is neither a string nor an integer")
-    if is_user_project(str(user)):
-        return None, Skip(record.where, "the user id is the name of a user's project")
     return str(user), build_memory(record, name, "mem0", dates, is_for_user=True)
