@@ -209,13 +209,15 @@ def test_erased_users_stay_erased_in_a_later_import(old, copy, open_host, tmp_pa
     old.for_user("ana").add("Delete my account")
     old.for_user("ana").erase()
     old.for_user("bob").erase()
-    export = write_mem0_export(tmp_path / "mem0.json", [(name, "Likes tea") for name in ("ana", "bob", "cy")])
+    old.for_user("cy").erase()
+    host = open_host()
+    host.for_user("cy").add("I am back")
+    names = ("ana", "bob", "cy", "di")
 
     copy()
-    host = open_host()
-    host.import_files(export)
+    host.import_files(write_mem0_export(tmp_path / "mem0.json", [(name, "Likes tea") for name in names]))
 
-    assert [user.project for user in host.list_users().users] == [host.for_user("cy").project]
+    assert [list_texts(host.for_user(name)) for name in names] == [[], [], ["user: I am back"], ["Likes tea"]]
     assert host.for_user("bob").verify().findings == []
 
 

@@ -13,7 +13,6 @@ from cortex.base.progress import Progress
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import Conflict, Corrupt, TooLarge
 from cortex.ledger import mark_entries
-from cortex.memory import erased_users
 from cortex.memory.application_data import MESSAGE_TYPE
 from cortex.memory.changes.derived_data import EXTRACT
 from cortex.memory.replication.rule import MergeEntry
@@ -25,13 +24,7 @@ from cortex.postgres.store import USER_BYTES_MAX, PostgresStore
 from cortex.postgres.working_copy import WorkingCopy
 
 _CATCH_UP_HINT = "stop all writes to the source, then run again with --catch-up, which also applies its erasures"
-_HAD_ERASURE = "the user had an erasure on PostgreSQL, which may concern texts that only the source has"
 _NAMED_IDS_MAX = 20
-# Each side has its own entries for imports.
-_READ_COMPARABLE = (
-    "SELECT subject, kind, digest FROM transactions WHERE idx > 0"
-    f" AND (kind <> '{mark_entries.ENTRY_KIND}' OR subject GLOB '{mark_entries.PREFIX}*') ORDER BY idx"
-)
 
 
 class FailedUser(Struct, frozen=True):
@@ -122,23 +115,27 @@ class UserCopier:
     async def _fill(self, entries: list[MergeEntry], copy: WorkingCopy) -> _Added | None:
         assert copy.row is not None, "the copy is loaded"
         tx = copy.tx
-        stored = tx.execute(_READ_COMPARABLE).fetchall()
-        last_idx = query_integer(tx, "SELECT ifnull(max(idx), 0) FROM transactions")
+        stored = tx.execute("SELECT subject, kind, digest FROM transactions WHERE idx > 0 ORDER BY idx").fetchall()
         missing = _list_missing(entries, stored)
         if not missing:  # another run was faster
             return None
-        if len(stored) + len(missing) != len(entries):
-            was_copied = len(missing) < len(entries)
-            if not was_copied and erased_users.find_erasure(tx, copy.project):
-                raise Conflict(_HAD_ERASURE, _suggest_manual_merge(missing))
-            raise _make_conflict(tx, missing, was_copied=was_copied)
-        if stored and not self._catches_up:
+        own = sum(_is_change(subject, kind) for subject, kind, _ in stored)
+        lacking = sum(_is_change(entry.subject, entry.kind) for entry in missing)
+        total = sum(_is_change(entry.subject, entry.kind) for entry in entries)
+        if lacking and own + lacking != total:
+            raise _make_conflict(tx, missing, was_copied=lacking < total)
+        if lacking and own and not self._catches_up:
             raise Conflict("the user has changed in the source since the copy", _CATCH_UP_HINT)
         with tx:  # An error must undo all of this, or the part before it would be committed.
             self._store.transactions.start_chain(copy, self._store.caller.actor, missing[0].ts)
             replay.replay_entries(self._source.tx, tx, copy.project, missing)
-            if copy.row.has_erasure and query_value(tx, "SELECT 1 FROM revision WHERE idx > ?", (last_idx,)):
-                raise Conflict(_HAD_ERASURE, _suggest_manual_merge(missing))
+            if not lacking:  # The user's other rows may be newer than the source's.
+                return _Added(0, 0)
+            if copy.row.has_erasure and query_value(tx, "SELECT 1 FROM revision WHERE idx > ?", (len(stored),)):
+                raise Conflict(
+                    "the user had an erasure on PostgreSQL, which may concern texts that only the source has",
+                    _suggest_manual_merge(missing),
+                )
             if copy.measure_bytes() >= USER_BYTES_MAX:
                 raise TooLarge(
                     f"the user's memory exceeds {USER_BYTES_MAX >> 20} MiB", "erase their old messages in the source"
@@ -152,7 +149,7 @@ class UserCopier:
             saved_responses.clear_responses(copy.connection, copy.project)
         count_messages = "SELECT count(*) FROM revision WHERE idx > ? AND number = 1 AND type = ?"
         return _Added(
-            query_integer(tx, count_messages, (last_idx, MESSAGE_TYPE)),
+            query_integer(tx, count_messages, (len(stored), MESSAGE_TYPE)),
             query_integer(tx, "SELECT count(*) FROM pending WHERE task <> ?", (EXTRACT,)),
         )
 
@@ -182,6 +179,13 @@ class UserCopier:
             f"{source.tx.filename} still holds the users' data, and an erasure on PostgreSQL does not reach it;"
             " after the switch, delete it and its backups, or erase its users"
         )
+
+
+def _is_change(subject: object, kind: object) -> bool:
+    """Check whether an entry can conflict. The record of an import and the mark of a user's erasure change no fact."""
+    if kind != mark_entries.ENTRY_KIND:
+        return True
+    return str(subject).startswith(mark_entries.PREFIX) and not str(subject).startswith(mark_entries.USER_ERASED)
 
 
 def _list_missing(entries: list[MergeEntry], stored: Iterable[tuple[Any, ...]]) -> list[MergeEntry]:
