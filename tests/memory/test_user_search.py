@@ -32,13 +32,14 @@ REQUESTS = {
 
 @pytest.fixture
 def steps(monkeypatch: pytest.MonkeyPatch) -> list[int]:
-    """The steps of each statement on new connections, including those that FTS5 runs itself."""
+    """A 1 for each step on new connections. FTS5's own statements never reset their counters, so those are no use."""
     counted: list[int] = []
 
-    def count(event: dict[str, Any]) -> None:
-        counted.append(event["stmt_status"]["SQLITE_STMTSTATUS_VM_STEP"])
+    def count() -> bool:
+        counted.append(1)
+        return False
 
-    monkeypatch.setattr(apsw, "connection_hooks", [lambda tx: tx.trace_v2(apsw.SQLITE_TRACE_PROFILE, count)])
+    monkeypatch.setattr(apsw, "connection_hooks", [lambda tx: tx.set_progress_handler(count, 1, id="steps")])
     return counted
 
 
@@ -90,6 +91,7 @@ def test_other_users_change_no_result_and_add_no_steps(
 
     for name, (result, cost) in before.items():
         assert result == after[name][0], name
+        # The other users add about 190 steps, however many they are. That is a tenth of the cheapest request.
         assert 0 < after[name][1] < 1.15 * cost, name
 
 
