@@ -158,8 +158,10 @@ def test_existing_results_and_missing_gold_answers_are_refused(data: Path, tmp_p
         (json.dumps(JUDGED[:4]) + json.dumps(JUDGED[4:])).encode(),
         f"{TABLE},,\r\n".encode("utf-8-sig"),
         TABLE.replace(",", ";").replace("a; b", "Café\r\nau lait").encode("cp1252"),
+        TABLE.replace("id,", "ID ,", 1).replace("correct", "Correct ", 1).encode(),
+        f"```json\n{LINES}\n```\n".encode(),
     ],
-    ids=["lines", "utf-16", "joined", "lax values", "array", "two arrays", "csv", "european csv"],
+    ids=["lines", "utf-16", "joined", "lax values", "array", "two arrays", "csv", "european csv", "header", "fence"],
 )
 def test_files_are_read_as_people_save_them(tmp_path: Path, content: bytes) -> None:
     assert score(tmp_path, content).rates == [

@@ -23,6 +23,8 @@ _Z_95 = 1.96
 _IDS_SHOWN = 5
 # Files that were joined with `cat` have a byte order mark at the start of each part.
 _JSON_START = re.compile(r"[^\s\ufeff]")
+# A model that judges often puts its reply into a Markdown code block.
+_FENCED = re.compile(r"```\w*\s(.*)```", re.DOTALL)
 
 T = TypeVar("T")
 
@@ -101,7 +103,9 @@ def _read_rows(path: Path, row_type: type[T]) -> list[T]:
     """Read JSON Lines, JSON arrays or a CSV table, in any usual encoding."""
     files.check_size(path)
     try:
-        text = files.read_text(path, limits.BENCH_DATA_BYTES_MAX).lstrip()
+        text = files.read_text(path, limits.BENCH_DATA_BYTES_MAX).strip()
+        if fenced := _FENCED.fullmatch(text):
+            text = fenced[1].lstrip()
         parse = _parse_json if text.startswith(("{", "[")) else _parse_table
         values = list(parse(text))
     except (OSError, ValueError, RecursionError, csv.Error) as error:
@@ -127,4 +131,5 @@ def _parse_json(text: str) -> Iterator[object]:
 def _parse_table(text: str) -> Iterator[object]:
     delimiter = max(",;\t", key=text.partition("\n")[0].count)
     rows = csv.DictReader(io.StringIO(text), delimiter=delimiter, restkey="", skipinitialspace=True, strict=True)
+    rows.fieldnames = [name.strip().lower() for name in rows.fieldnames or ()]
     return (row for row in rows if any(row.values()))  # a spreadsheet may save empty rows
