@@ -94,6 +94,20 @@ def test_user_is_erased_only_after_a_confirmation(command, memory, prefix):
     assert len(memory.for_user("bob", prefix).export()) == 1
 
 
+@pytest.mark.parametrize("has_chatted", [False, True])
+def test_erasure_on_a_server_holds_back_a_later_import(own_node, tmp_path, monkeypatch, has_chatted):
+    monkeypatch.setenv("CORTEX_KEY", own_node.key)
+    export = tmp_path / "mem0.json"
+    export.write_text('{"results": [{"id": "m1", "memory": "Likes tea", "user_id": "ana"}]}')
+    with cortex.open(own_node.url, key=own_node.key) as memory:
+        if has_chatted:
+            memory.for_user("ana").add("Delete my account")
+
+        main(["forget", "--all", "--yes", "--user", "ana", "--url", own_node.url])
+
+        assert memory.import_files([str(export)], user_prefix="users").stored == 0
+
+
 def test_facts_are_erased_by_meta(command):
     command("store", "Likes tea")
 

@@ -262,6 +262,19 @@ def test_file_of_the_last_release_undoes_no_decision(tmp_path, file_name):
             assert ana.show(ids[PEANUTS]).key == f"first.json#{rows[0]['id']}"
 
 
+def test_only_memory_of_the_last_release_stays_forgotten(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)  # the file then has the same name for both versions
+    import_with_last_release(tmp_path, [row(1, PEANUTS)])
+    (tmp_path / "first.json").write_text(json.dumps({"results": [row(1, "Cannot eat cashews")]}))
+
+    with cortex.open(tmp_path / "chat.db", home=tmp_path, embedder_kind="none") as memory:
+        ana = memory.for_user("ana")
+        ana.forget(ana.list_facts()[0].id)
+        memory.import_files([str(tmp_path / "first.json")], user_prefix="users")
+
+        assert texts(ana) == []
+
+
 def test_import_of_the_last_release_is_continued(tmp_path):
     rows = [row(1, PEANUTS, agent_id="a1"), row(2, LEEDS), row(3, "Plays chess"), row(4, "Has a dog")]
     import_with_last_release(tmp_path, rows)

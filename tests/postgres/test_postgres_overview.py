@@ -54,6 +54,13 @@ def test_status_counts_users_and_facts(command, open_host):
     assert "3 texts" in command("status")[1]
 
 
+def test_dialogue_windows_of_format_2_are_not_pending(command, open_host, database_url):
+    project = open_host(embedder=None, embedder_kind="none").for_user("ana").store("Likes tea").project
+    run_sql(database_url, "UPDATE cortex.pending SET task = 2 WHERE project = %s", project)
+
+    assert json.loads(command("status", "--json")[1])["pending"] == 0
+
+
 def test_status_estimates_large_tables(open_host, monkeypatch):
     memory = open_host(embedder=None, embedder_kind="none")
     memory.for_user("ana").add([f"Message {number} " + "tea " * 100 for number in range(1_000)])

@@ -13,6 +13,7 @@ from cortex.ops.node.doctor import Check, Diagnosis
 from cortex.ops.node_state.api_key_expiry import diagnose_expiry
 from cortex.postgres import api_keys
 from cortex.postgres.connections import Connections
+from cortex.retrieval.index.vector_query import PASSAGE
 
 # With more entries than this, the large tables are counted in a sample of about this size.
 COUNTED_ENTRIES_MAX = 1_000_000
@@ -22,7 +23,7 @@ _DESCRIBE_STORE = (
     " (SELECT max(number) FROM cortex.migration) FROM cortex.store"
 )
 _COUNT_USERS = "SELECT count(changed_at), count(*), coalesce(sum(size), 0)::bigint, max(ts) FROM cortex.chain"
-_COUNT_PENDING = "SELECT count(*) FROM (SELECT DISTINCT project, revision_id FROM cortex.pending) AS texts"
+_COUNT_PENDING = f"SELECT count(*) FROM cortex.pending WHERE task = {PASSAGE}"
 _READ_STATE = (
     "SELECT current_setting('server_version'), current_setting('transaction_read_only') = 'on',"
     " extract(epoch FROM clock_timestamp())::float8"
@@ -60,7 +61,7 @@ def read_status(connections: Connections) -> Status:
         last_entry_at=last_entry_at,
         last_activity_at=last_entry_at,
         embedder=embedder,
-        vectors=count_rows("vector"),
+        vectors=count_rows("vector", f"kind = {PASSAGE}"),
         pending=pending,
         trouble=None,
         votes_log=None,
