@@ -94,6 +94,20 @@ def test_user_is_erased_only_after_a_confirmation(command, memory, prefix):
     assert len(memory.for_user("bob", prefix).export()) == 1
 
 
+@pytest.mark.parametrize("has_chatted", [False, True])
+def test_erasure_on_a_server_holds_back_a_later_import(own_node, tmp_path, monkeypatch, has_chatted):
+    monkeypatch.setenv("CORTEX_KEY", own_node.key)
+    export = tmp_path / "mem0.json"
+    export.write_text('{"results": [{"id": "m1", "memory": "Likes tea", "user_id": "ana"}]}')
+    with cortex.open(own_node.url, key=own_node.key) as memory:
+        if has_chatted:
+            memory.for_user("ana").add("Delete my account")
+
+        main(["forget", "--all", "--yes", "--user", "ana", "--url", own_node.url])
+
+        assert memory.import_files([str(export)], user_prefix="users").stored == 0
+
+
 def test_facts_are_erased_by_meta(command):
     command("store", "Likes tea")
 
@@ -114,12 +128,29 @@ def test_empty_list_suggests_checking_the_id(command):
     assert "check the user's id" in command("list", user="nobody")[2]
 
 
-def test_listed_name_stands_for_its_user(command, memory, prefix):
-    assert PEANUTS in command("list", user=memory.for_user(ANA, prefix).project)[1]
+def test_listed_name_opens_its_user(memory, prefix, capfd):
+    assert main(["export", "--user-project", memory.for_user(ANA, prefix).project]) == 0
+    assert PEANUTS in capfd.readouterr().out
+
+
+def test_id_that_looks_like_a_listed_name_reaches_no_other_user(command, memory, prefix):
+    code, output, errors = command("export", user=memory.for_user(ANA, prefix).project)
+
+    assert code == 1
+    assert output == ""
+    assert "--user-project" in errors
 
 
 @pytest.mark.parametrize(
-    "options", [["--user", ""], ["--user-prefix", "shop"], ["--user", "ana", "--project", "shop"], ["--user"]]
+    "options",
+    [
+        ["--user", ""],
+        ["--user-prefix", "shop"],
+        ["--user", "ana", "--project", "shop"],
+        ["--user"],
+        ["--user-project", "shop"],
+        ["--user-project", "users/id=" + "0" * 32, "--user", "ana"],
+    ],
 )
 def test_incomplete_options_erase_nothing(options, tmp_path):
     database = ["--db", str(tmp_path / "chat.db")]

@@ -12,6 +12,7 @@ from cortex.base.plurals import format_count
 from cortex.base.progress import Progress
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import Conflict, Corrupt, TooLarge
+from cortex.ledger import mark_entries
 from cortex.memory.application_data import MESSAGE_TYPE
 from cortex.memory.changes.derived_data import EXTRACT
 from cortex.memory.replication.rule import MergeEntry
@@ -118,13 +119,18 @@ class UserCopier:
         missing = _list_missing(entries, stored)
         if not missing:  # another run was faster
             return None
-        if len(stored) + len(missing) != len(entries):
-            raise _make_conflict(tx, missing, was_copied=len(missing) < len(entries))
-        if stored and not self._catches_up:
+        own = sum(_is_change(subject, kind) for subject, kind, _ in stored)
+        lacking = sum(_is_change(entry.subject, entry.kind) for entry in missing)
+        total = sum(_is_change(entry.subject, entry.kind) for entry in entries)
+        if lacking and own + lacking != total:
+            raise _make_conflict(tx, missing, was_copied=lacking < total)
+        if lacking and own and not self._catches_up:
             raise Conflict("the user has changed in the source since the copy", _CATCH_UP_HINT)
         with tx:  # An error must undo all of this, or the part before it would be committed.
             self._store.transactions.start_chain(copy, self._store.caller.actor, missing[0].ts)
             replay.replay_entries(self._source.tx, tx, copy.project, missing)
+            if not lacking:  # The user's other rows may be newer than the source's.
+                return _Added(0, 0)
             if copy.row.has_erasure and query_value(tx, "SELECT 1 FROM revision WHERE idx > ?", (len(stored),)):
                 raise Conflict(
                     "the user had an erasure on PostgreSQL, which may concern texts that only the source has",
@@ -173,6 +179,13 @@ class UserCopier:
             f"{source.tx.filename} still holds the users' data, and an erasure on PostgreSQL does not reach it;"
             " after the switch, delete it and its backups, or erase its users"
         )
+
+
+def _is_change(subject: object, kind: object) -> bool:
+    """Check whether an entry can conflict. The record of an import and the mark of a user's erasure change no fact."""
+    if kind != mark_entries.ENTRY_KIND:
+        return True
+    return str(subject).startswith(mark_entries.PREFIX) and not str(subject).startswith(mark_entries.USER_ERASED)
 
 
 def _list_missing(entries: list[MergeEntry], stored: Iterable[tuple[Any, ...]]) -> list[MergeEntry]:
