@@ -125,6 +125,46 @@ def test_correction_is_kept(load, ana):
     assert texts(ana) == ["User lives in Hull"]
 
 
+def test_correction_outlasts_a_change_in_mem0(load, ana):
+    load(row(1, LEEDS))
+    ana.revise(ana.list_facts()[0].id, content="User lives in Hull")
+
+    for _ in range(2):
+        report = load(row(1, "User lives in York"))
+
+        assert texts(ana) == ["User lives in Hull"]
+        assert any("corrected here" in notice for notice in report.files[0].notices)
+
+
+def test_updated_memory_has_the_date_of_its_update(load, ana):
+    rows = [row(1, LEEDS, updated_at="2026-02-03T08:00:00+00:00"), row(2, PEANUTS)]
+    load(*rows)
+    before = ana.export(history=True)
+
+    assert ana.recall().text.splitlines()[1:] == [f'- [2024-01-05] "{PEANUTS}"', f'- [2026-02-03] "{LEEDS}"']
+    assert load(*rows).duplicates == 2
+    assert ana.export(history=True) == before
+
+    rows[1] = row(2, "Eats anything", updated_at="2026-03-04T08:00:00+00:00")
+    load(*rows)
+    before = ana.export(history=True)
+    assert load(*rows).duplicates == 2
+    assert ana.export(history=True) == before
+    assert texts(ana) == ["Eats anything", LEEDS]
+
+
+def test_assistants_words_are_not_taken_for_the_users(load, ana):
+    load(row(1, "I am a pilot", role="assistant"), row(2, "I am a nurse", role="user"))
+
+    assert texts(ana) == ["I am a nurse", "assistant: I am a pilot"]
+
+
+def test_update_does_not_bring_back_an_erased_users_memory(load, ana):
+    ana.erase()
+
+    assert load(row(1, LEEDS, updated_at=times.now())).stored == 0
+
+
 @pytest.mark.parametrize("has_chatted", [False, True])
 def test_user_who_was_erased_before_the_import_stays_erased(load, memory, prefix, ana, has_chatted):
     if has_chatted:
@@ -242,7 +282,8 @@ def import_with_last_release(folder, rows):
 @pytest.mark.parametrize("file_name", ["first.json", "second.json"])
 def test_file_of_the_last_release_undoes_no_decision(tmp_path, file_name):
     memories = (PEANUTS, LEEDS, "Plays chess", "Has a dog", "Drives a van")
-    rows = [row(number, text, agent_id="a1", metadata={"user_id": "ana"}) for number, text in enumerate(memories)]
+    fields = {"agent_id": "a1", "metadata": {"user_id": "ana"}, "updated_at": "2025-02-03T08:00:00+00:00"}
+    rows = [row(number, text, **fields) for number, text in enumerate(memories)]
     import_with_last_release(tmp_path, rows)
     rows[4]["memory"] = "Owns a lorry"
     (tmp_path / file_name).write_text(json.dumps({"results": rows}))

@@ -10,6 +10,7 @@ from cortex.base.anchors import Anchor
 from cortex.base.ids import shorten_id
 from cortex.base.quoting import format_label
 from cortex.base.result import Result
+from cortex.base.user_projects import is_user_project
 from cortex.ledger.fact_fields import FACT_FIELDS, RECORD_META_KEY, list_fields_of_type
 from cortex.votes.tally import Verdict
 
@@ -270,7 +271,7 @@ class StoredFact(WrittenFact, frozen=True, kw_only=True):
 
     def describe_audience(self) -> list[str]:
         """Return the sentence that says who can read the fact, unless `notes` has it."""
-        if self.audience is None or PRIVATE_NOTE in self.notes:
+        if self.audience is None or PRIVATE_NOTE in self.notes or is_user_project(self.project):
             return []
         return [_AUDIENCE_TEXTS[self.audience]]
 

@@ -55,7 +55,8 @@ def check_supported(operation: Operation, *, is_user_view: bool) -> None:
     if not is_supported(operation):
         raise Invalid(
             f"`{operation.method}` is not available on PostgreSQL, which holds only an application's users",
-            "use `memory.for_user(id)` or the routes under /v1/users, and an SQLite database for everything else",
+            "use `memory.for_user(id)` or the routes under /v1/users, and an SQLite database for everything else; "
+            "an import from mem0 needs the database's URL in --db",
             reason="users_only",
         )
     if not is_supported(operation, is_user_view=is_user_view):

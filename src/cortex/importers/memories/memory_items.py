@@ -28,7 +28,7 @@ def build_memory(
 ) -> Item | Skip:
     """Build an item. Its meta holds the memory's metadata, plus all other keys nested under `program`.
 
-    If it `is_for_user`, its project says whose it is. The user's id is then left out, and the text stays as it is.
+    If it `is_for_user`, its project says whose it is. The user's id is then left out, and the text names no person.
     """
     # JavaScript clients write the same names in camel case.
     rest = {_CAMEL_HUMP.sub("_", key).lower(): value for key, value in record.value.items() if value is not None}
@@ -39,6 +39,8 @@ def build_memory(
         rest.pop("user_id", None)
         meta |= {key: rest[key] for key in _SCOPES if key in rest and key not in meta}
         qualifiers = record_roles.UNQUALIFIED
+        if rest.get("role") == "assistant" and text and text.strip():  # mem0 stores replies too with `infer=False`
+            text = f"assistant: {text}"
     else:
         qualifiers = _read_qualifiers(meta, rest, state)
     record_id = record_ids.read_id(rest.get("id", rest.get("memory_id")))

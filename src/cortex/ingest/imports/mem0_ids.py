@@ -11,7 +11,9 @@ from typing import Any, NamedTuple
 from msgspec import structs
 
 from cortex.db.connect import Tx
+from cortex.importers.dates import DateReader
 from cortex.importers.items import Entry, Item, Skip, SkippedEntry
+from cortex.importers.records.record_ids import IdentifiedItem
 from cortex.ingest.imports import statements
 from cortex.ingest.imports.document_facts import DocumentIndex
 from cortex.ingest.imports.import_task import ImportTask
@@ -21,8 +23,9 @@ DOCUMENT = "mem0"
 
 _UUID = re.compile(r"[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}")
 _VERSIONS = (
-    f"SELECT r.meta ->> '$.mem0.id' AS record_id, r.fact_id, ({file_parts.FILES}) ->> 0, r.source, EXISTS"
-    " (SELECT 1 FROM revision WHERE fact_id = r.fact_id AND retired_at IS NULL AND valid_until IS NULL)"
+    f"SELECT r.meta ->> '$.mem0.id' AS record_id, r.fact_id, ({file_parts.FILES}) ->> 0, r.source, r.content,"
+    " r.valid_from,"
+    " EXISTS (SELECT 1 FROM revision WHERE fact_id = r.fact_id AND retired_at IS NULL AND valid_until IS NULL)"
     " FROM revision AS r WHERE r.project_id = (SELECT id FROM project WHERE name = ?) AND r.number = 1"
     " AND record_id IS NOT NULL ORDER BY r.id"
 )
@@ -35,6 +38,8 @@ class _Version(NamedTuple):
     fact_id: str
     document: str | None
     source: str | None
+    content: str
+    valid_from: str
     is_open: bool
 
 
@@ -51,6 +56,7 @@ class UserIndex(DocumentIndex):
     def __init__(self, tx: Tx, task: ImportTask, entries: list[Entry], source: str) -> None:
         super().__init__(task.project)
         self._task = task
+        self._dates = DateReader(task.request.read_options())
         rows: Any = tx.execute(_VERSIONS, (task.project,))
         versions = [version for version in map(_Version._make, rows) if is_uuid(version.record_id)]
         self._latest = {version.record_id: version for version in versions}
@@ -81,7 +87,28 @@ class UserIndex(DocumentIndex):
             return Skip(item.where, f"{reason}; --restore-forgotten stores it again", loss=False)
         if not is_uuid(item.record_id):
             return item
-        return structs.replace(item, source=stored.source if stored else source)
+        if stored is None:
+            return structs.replace(item, source=source, valid_from=self._choose_date(item))
+        if item.content == stored.content or self._keeps_correction(tx, stored):
+            return structs.replace(item, source=stored.source, content=stored.content, valid_from=stored.valid_from)
+        return structs.replace(item, source=stored.source, valid_from=self._choose_date(item))
+
+    def _choose_date(self, item: Item) -> str | None:
+        """Return the time of a memory's last update, because mem0 replaces its text but keeps its `created_at`."""
+        changed = item.changed if isinstance(item, IdentifiedItem) else None
+        updated = self._dates.read_if_possible(changed, local=False)
+        now = self._task.ctx.now()
+        if updated is not None and (item.valid_from or "") < updated < min(now, item.valid_until or now):
+            return updated
+        return item.valid_from
+
+    def _keeps_correction(self, tx: Tx, stored: _Version) -> bool:
+        """Check for a correction, and report it. A user has no review that could ask which text is right."""
+        statement = statements.read_statement(tx, stored.fact_id, self._task.ctx.now())
+        if statement is None or statement.decision != "corrected":
+            return False
+        self._task.notice(f"kept the fact {stored.fact_id} of {self._task.project}: it was corrected here")
+        return True
 
     def _explain_removal(self, tx: Tx, item: Item, stored: _Version | None) -> str:
         """Return why a memory must stay away, or an empty string. A changed one usually still states the old text."""

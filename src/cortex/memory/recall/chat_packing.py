@@ -67,6 +67,7 @@ class ChatPage:
         """Add each request's message. If that is too long, leave out its start, since its end may take it back."""
         reserve = max(0, self.room - room)
         for message, sentences in sorted(requests, key=lambda each: _exceeds(each.message.content, _REQUEST_TOKENS)):
+            self._offered.add(message.id)
             if message.id in self.lines or self.room - reserve < LINE_TOKENS_MIN:
                 continue
             self._requests.add(message.id)
