@@ -126,6 +126,7 @@ def test_a_server_without_a_model_does_not_start(deployment):
     assert "no model is configured" in server.stderr
 
 
+@pytest.mark.system("gunicorn")
 def test_gunicorns_workers_learn_without_a_request_and_its_master_does_not(deployment):
     pytest.importorskip("gunicorn")
     items = deployment.add_backlog(9)
