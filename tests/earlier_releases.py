@@ -48,6 +48,8 @@ def return_to_schema_19(home: Path) -> None:
             continue
         with closing(apsw.Connection(str(path))) as connection:
             connection.set_busy_timeout(60_000)
+            if connection.pragma("user_version") <= 19:
+                continue
             with connection:
                 for kind, name in reversed(created):
                     connection.execute(f"DROP {kind} IF EXISTS {name}")

@@ -83,12 +83,15 @@ def serve(control: socket.socket) -> list[int]:
     wakeup, wakeup_writer = os.pipe2(os.O_NONBLOCK)
     signal.set_wakeup_fd(wakeup_writer)
     signal.signal(signal.SIGCHLD, lambda *_: None)
+    poll = select.poll()  # `select` refuses a descriptor above 1023, which a long test run can pass
+    poll.register(control, select.POLLIN)
+    poll.register(wakeup, select.POLLIN)
     while True:
-        ready, _, _ = select.select([control, wakeup], [], [])
+        ready = [descriptor for descriptor, _ in poll.poll()]
         if wakeup in ready:
             os.read(wakeup, 1024)
             report_exits(connections)
-        if control not in ready:
+        if control.fileno() not in ready:
             continue
         message, descriptors, _, _ = socket.recv_fds(control, 1, REQUEST_DESCRIPTORS)
         if not message:

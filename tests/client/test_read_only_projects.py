@@ -13,6 +13,7 @@ from tests.cluster.sync.sites import Site
 
 import cortex
 from cortex.base import ids
+from cortex.base.mixed_access import MixedAccess
 from cortex.base.user_projects import make_user_project
 from cortex.dispatch.catalog import load_operations
 from cortex.dispatch.invoke import is_permitted
@@ -20,7 +21,6 @@ from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound
 from cortex.ingest.imports.documents import FollowedEntry
 from cortex.ingest.team.files import TeamFile
 from cortex.ingest.team.model import TeamLink
-from cortex.memory.project_access import MixedAccess
 from cortex.ops.facts.write import NewFact
 from cortex.ops.node.api_key_cache import build_permissions
 from cortex.ops.node.api_keys import CreateKey, RevokeKey, UpdateKey

@@ -48,9 +48,9 @@ def command(memory, prefix, capfd):
     "line", ["list", "list --all-projects", "list --changes", "search peanuts", "recall peanuts", "export"]
 )
 def test_reads_show_only_the_user(command, line):
-    code, output, _ = command(*line.split())
+    code, output, errors = command(*line.split())
 
-    assert code == 0
+    assert code == 0, errors
     assert PEANUTS in output
     assert "I sell" not in output
 

@@ -11,11 +11,12 @@ import pytest
 from tests.mcp.client import INITIALIZE, connect_client, spawn_server
 
 import cortex
+from cortex.base.mixed_access import MixedAccess
 from cortex.code.jobs import WorkspaceJob
 from cortex.code.worker import launch
 from cortex.dispatch.catalog import BY_NAME, OPERATIONS
 from cortex.mcp import initialize, tools
-from cortex.memory.project_access import MixedAccess, ProjectAccess
+from cortex.memory.project_access import ProjectAccess
 from cortex.ops.permissions import Permissions
 from cortex.requests import CreateWorkspace, ListWorkspaces
 from nodes import run_server

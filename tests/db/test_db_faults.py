@@ -285,6 +285,7 @@ def test_writes_resume_after_a_full_disk_is_freed(small_disk: Path) -> None:
         ballast.unlink()
         asyncio.run(app.call(StoreFact(content="there is space again")))
 
+    assert stored, "the schema has outgrown the disk"
     assert kinds([result]) == ["unavailable"]
     # If not even one more page fits, the writer cannot confirm that the commit failed, and quotes SQLite.
     assert "no space left" in str(result) or "disk is full" in str(result)

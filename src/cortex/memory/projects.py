@@ -152,8 +152,9 @@ def may_include(name: str) -> bool:
 
 def has_includes(tx: Tx) -> bool:
     # A hook reads a database without migrating it.
-    query = f"SELECT EXISTS (SELECT 1 FROM project_include) OR {HAS_HUB_INCLUDES}"
-    return tx.table_exists("main", "project_include") and bool(query_value(tx, query))
+    if not (tx.table_exists("main", "project_include") and tx.table_exists("main", "hub_state")):
+        return False
+    return bool(query_value(tx, f"SELECT EXISTS (SELECT 1 FROM project_include) OR {HAS_HUB_INCLUDES}"))
 
 
 def may_be_reviewed(tx: Tx) -> bool:

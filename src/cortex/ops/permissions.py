@@ -6,10 +6,11 @@ from contextvars import ContextVar
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Literal
 
+from cortex.base.mixed_access import MixedAccess
 from cortex.base.user_projects import is_user_project
 from cortex.errors import Forbidden
 from cortex.memory.audience import name_person
-from cortex.memory.project_access import EVERYWHERE, MixedAccess, ProjectAccess
+from cortex.memory.project_access import EVERYWHERE, ProjectAccess
 from cortex.settings.project_detection import USER
 
 if TYPE_CHECKING:

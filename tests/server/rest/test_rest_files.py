@@ -47,6 +47,8 @@ def ask(web: Web, operation: Operation, fields: dict[str, Any], **options: Any) 
         path = path.replace(f"{{{name}}}", fields.pop(name, "x"))
     if operation.name == "hub.set":
         fields["url"] = "https://hub.invalid"  # never called: the request has no key
+    if operation.name == "project.subscribe":  # never called either: the file is refused first
+        fields |= {"url": "https://publisher.invalid", "name": "acme/handbook"}
     return web.ask(method, path, **({"params": fields} if method == "GET" else {"json": fields}), **options)
 
 

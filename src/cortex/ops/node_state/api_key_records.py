@@ -7,9 +7,10 @@ import msgspec
 from msgspec import Struct, json, structs
 
 from cortex.base import times
+from cortex.base.mixed_access import MixedAccess
 from cortex.db.connect import Tx
 from cortex.memory.audience import FIRST_KEY
-from cortex.memory.project_access import MixedAccess, ProjectAccess
+from cortex.memory.project_access import ProjectAccess
 from cortex.ops.permissions import Scope
 
 # The SQL condition for a row of `api_key` that is not an OAuth grant.
