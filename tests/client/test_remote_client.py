@@ -543,6 +543,7 @@ def test_stalled_server_times_out(node: Node, monkeypatch: pytest.MonkeyPatch) -
         try:
             with monkeypatch.context() as patched:
                 patched.setattr(remote_client, "CLIENT_SILENCE_SECONDS", 0.2)
+                patched.setattr(remote_client, "_paused_until", {})  # later tests' commands use this server too
                 with pytest.raises(cortex.Unavailable, match="stopped responding"):
                     memory.status()
         finally:
