@@ -13,7 +13,7 @@ from tests.cluster.sync.sites import Site
 
 import cortex
 from cortex.base import ids
-from cortex.base.mixed_access import MixedAccess
+from cortex.base.project_patterns import MixedAccess
 from cortex.base.user_projects import make_user_project
 from cortex.dispatch.catalog import load_operations
 from cortex.dispatch.invoke import is_permitted

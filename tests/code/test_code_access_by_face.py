@@ -11,7 +11,7 @@ import pytest
 from tests.mcp.client import INITIALIZE, connect_client, spawn_server
 
 import cortex
-from cortex.base.mixed_access import MixedAccess
+from cortex.base.project_patterns import MixedAccess
 from cortex.code.jobs import WorkspaceJob
 from cortex.code.worker import launch
 from cortex.dispatch.catalog import BY_NAME, OPERATIONS

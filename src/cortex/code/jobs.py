@@ -10,8 +10,7 @@ from typing import Annotated, Any, ClassVar, TypeVar
 
 from msgspec import Meta, Struct
 
-from cortex.base.mixed_access import MixedAccess
-from cortex.base.project_patterns import match_globs, to_glob
+from cortex.base.project_patterns import MixedAccess, match_globs, to_glob
 from cortex.base.request_base import PlaceName, Request
 
 R = TypeVar("R", bound=Struct)

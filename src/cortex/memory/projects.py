@@ -10,7 +10,7 @@ from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, NotFound
 from cortex.memory.project_access import ProjectAccess
-from cortex.memory.state_records import HAS_HUB_INCLUDES
+from cortex.memory.state_records import HAS_HUB_INCLUDES, has_record_table
 from cortex.settings.project_detection import USER
 
 if TYPE_CHECKING:
@@ -152,7 +152,7 @@ def may_include(name: str) -> bool:
 
 def has_includes(tx: Tx) -> bool:
     # A hook reads a database without migrating it.
-    if not (tx.table_exists("main", "project_include") and tx.table_exists("main", "hub_state")):
+    if not (tx.table_exists("main", "project_include") and has_record_table(tx)):
         return False
     return bool(query_value(tx, f"SELECT EXISTS (SELECT 1 FROM project_include) OR {HAS_HUB_INCLUDES}"))
 

@@ -6,7 +6,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Literal
 
-from cortex.base.mixed_access import MixedAccess
+from cortex.base.project_patterns import MixedAccess
 from cortex.base.user_projects import is_user_project
 from cortex.errors import Forbidden
 from cortex.memory.audience import name_person

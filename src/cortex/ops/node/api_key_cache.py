@@ -10,7 +10,7 @@ from typing import Any
 from msgspec import structs
 
 from cortex.base import limits, times
-from cortex.base.mixed_access import MixedAccess
+from cortex.base.project_patterns import MixedAccess
 from cortex.base.system import server_state
 from cortex.db.connect import Tx
 from cortex.db.database import Database

@@ -7,7 +7,7 @@ import msgspec
 from msgspec import Struct, json, structs
 
 from cortex.base import times
-from cortex.base.mixed_access import MixedAccess
+from cortex.base.project_patterns import MixedAccess
 from cortex.db.connect import Tx
 from cortex.memory.audience import FIRST_KEY
 from cortex.memory.project_access import ProjectAccess
