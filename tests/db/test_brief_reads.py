@@ -2,13 +2,12 @@
 
 import asyncio
 import threading
-import time
 from types import SimpleNamespace
 
 import pytest
 
 from cortex.base import queue_pace
-from cortex.db import brief_reads, writer
+from cortex.db import brief_reads
 from cortex.db.connect import Tx, query_integer
 from memory_harness import Memory
 
@@ -83,25 +82,3 @@ def test_slow_reads_use_threads_until_they_are_brief_again(reads: TimedReads) ->
         reads.read(0.001)
 
     assert reads.read(0.001) == ["loop"]
-
-
-@pytest.mark.parametrize("is_crowded", [False, True])
-def test_write_waits_for_others_only_while_many_reads_wait(
-    reads: TimedReads, monkeypatch: pytest.MonkeyPatch, is_crowded: bool
-) -> None:
-    pauses: list[float] = []
-    monkeypatch.setattr(writer, "time", SimpleNamespace(**{**vars(time), "sleep": pauses.append}))
-    database = reads.memory.app.context.database
-    has_written = threading.Event()
-
-    async def block_loop() -> None:
-        assert has_written.wait(60)
-
-    async def run() -> None:
-        # The first read does not wait.
-        queued = [database.read_briefly(lambda _: None) for _ in range(brief_reads.CROWDED_READS + is_crowded)]
-        await asyncio.gather(*queued, database.write(lambda _: has_written.set()), block_loop())
-
-    reads.memory.run(run())
-
-    assert (writer.CROWDED_GATHER_MS / 1000 in pauses) == is_crowded

@@ -330,27 +330,3 @@ def test_waiting_connections_are_accepted_together() -> None:
         return iterations
 
     assert uvloop.run(count_iterations()) < 50
-
-
-def read_single_messages(header_value: bytes) -> bytes:
-    """Return the responses to two pipelined requests, of which the second closes the connection."""
-
-    async def site(scope: Scope, _receive: Receive, send: Send) -> None:
-        assert http1.SINGLE_MESSAGE in scope
-        headers = [(b"content-length", b"2"), (b"etag", header_value)]
-        await send({"type": "http.response.start", "status": 200, "headers": headers, "body": b"{}"})
-
-    async def talk(streams: Streams) -> None:
-        streams[1].write(GET + GET.replace(b"host:", b"connection: close\r\nhost:"))
-
-    return read_until_closed(talk, site)
-
-
-def test_response_in_a_single_message_has_the_usual_bytes() -> None:
-    head = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\netag: a\r\n"
-
-    assert read_single_messages(b"a") == head + b"\r\n{}" + head + b"connection: close\r\n\r\n{}"
-
-
-def test_response_in_a_single_message_cannot_forge_a_header() -> None:
-    assert read_single_messages(b"a\r\nforged: 1") == b""

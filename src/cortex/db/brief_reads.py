@@ -25,8 +25,6 @@ _AVERAGED_READS = 16
 _PAUSE_FACTOR = 20
 # Time without the processor counts less. It may be spent on a slow disk, but usually another thread has the GIL.
 _WAITING_WEIGHT = 0.25
-# This many reads wait only if the event loop has no spare time.
-CROWDED_READS = 5
 
 
 class _Stopwatch:
@@ -59,9 +57,6 @@ class BriefReads:
 
     def is_overloaded(self) -> bool:
         return self._pace.is_overloaded(self._waiting)
-
-    def is_crowded(self) -> bool:
-        return self._waiting >= CROWDED_READS
 
     async def try_run(self, read: Callable[[Tx], Any]) -> Any:
         """Run `read`, or return BUSY if it needs a thread.

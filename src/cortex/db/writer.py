@@ -34,10 +34,6 @@ from cortex.errors import CortexError, Unavailable
 # up to BATCH_GATHER_MS so that callers can queue more writes.
 BATCH_WORK_MS = 20
 BATCH_GATHER_MS = 1
-# Each commit empties the page cache of every reader in every process. While reads already wait this long for the
-# processor, a small batch therefore waits for more writes.
-CROWDED_GATHER_MS = 30
-SMALL_BATCH_OPS = 4
 # How long a writer waits for SQLite's lock before it passes its turn to the next process.
 TURN_LOCK_WAIT_MS = 50
 
@@ -102,7 +98,6 @@ class Writer:
         self.pace = QueuePace()
         # Entered for each batch, to wait for the writers of other processes.
         self.take_turn: Callable[[], AbstractContextManager[object]] = nullcontext
-        self.are_reads_crowded: Callable[[], bool] = lambda: False
         self._turn = ExitStack()
         self._lock_wait_ms = 0
 
@@ -161,8 +156,6 @@ class Writer:
 
     def _process_queue(self) -> None:
         while (job := self._queue.get()) is not None:
-            if self.waiting < SMALL_BATCH_OPS and self.are_reads_crowded():
-                time.sleep(CROWDED_GATHER_MS / 1000)
             drain = _Drain(self._queue, job, self._batch_ops, self.pace)
             started = time.monotonic()
             with self._busy:

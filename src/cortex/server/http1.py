@@ -1,12 +1,10 @@
 """uvicorn's HTTP/1.1 connections, with limits on header size and on slow clients."""
 
 import asyncio
-from collections.abc import Awaitable
-from functools import partial
 from typing import Any
 
-from starlette.types import ASGIApp, Receive, Scope, Send
-from uvicorn.protocols.http.httptools_impl import STATUS_LINE, HttpToolsProtocol, RequestResponseCycle
+from starlette.types import Receive, Scope, Send
+from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 
 from cortex.base import limits, metrics
 from cortex.errors import Unavailable
@@ -20,9 +18,6 @@ HTTP_QUIET_SECONDS = 2
 # The scope key for the task of a read-only request. If the client disconnects, the task is cancelled with LEFT.
 READING = "cortex.reading"
 LEFT = "the client left"
-# If the scope has this key, a response's start message may carry the complete `body`. The app must supply its
-# Content-Length, and the request must not be HEAD.
-SINGLE_MESSAGE = "cortex.single_message"
 
 # Copying a body of up to this size costs less than passing two buffers to the event loop.
 _JOINED_BYTES_MAX = 32 << 10
@@ -45,7 +40,6 @@ class Http1Connection(HttpToolsProtocol):
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(CoalescingTransport(transport))  # type: ignore[arg-type]
-        self.app = partial(_offer_single_message, self.app)
         limit = self.limit_concurrency
         # Enforce the limit here, because uvicorn would refuse with plain text instead of a problem response.
         self.limit_concurrency = None
@@ -151,32 +145,6 @@ class CoalescingTransport:
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._transport, name)
-
-
-def _offer_single_message(site: ASGIApp, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
-    cycle = getattr(send, "__self__", None)
-    if isinstance(cycle, RequestResponseCycle):
-        scope[SINGLE_MESSAGE] = True
-        send = partial(_send_message, cycle)
-    return site(scope, receive, send)
-
-
-async def _send_message(cycle: RequestResponseCycle, message: Any) -> None:
-    """Write a complete response directly, which saves a tenth of a cached request. uvicorn handles the other cases."""
-    if "status" not in message or "body" not in message:
-        await cycle.send(message)
-        return
-    headers = cycle.default_headers + message["headers"]
-    lines = b"\r\n".join(map(b": ".join, headers))
-    is_well_formed = lines.count(b"\n") == lines.count(b"\r") == len(headers) - 1
-    if is_well_formed and cycle.keep_alive and not (cycle.disconnected or cycle.flow.write_paused):
-        cycle.response_started = True
-        cycle.transport.write(b"".join((STATUS_LINE[message["status"]], lines, b"\r\n\r\n", message["body"])))
-        cycle.response_complete = True
-        cycle.on_response()
-    else:
-        await cycle.send(message)
-        await cycle.send({"type": "http.response.body", "body": message["body"]})
 
 
 def _is_urgent(scope: Scope) -> bool:

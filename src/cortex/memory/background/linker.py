@@ -24,8 +24,8 @@ if TYPE_CHECKING:
 ROUND_FACTS = 256
 ROUND_FACTS_BY_WORDS = 64
 PROVISIONAL_FACTS = 8
-# A brief round is this many times smaller, and takes a few milliseconds.
-BRIEF_ROUND_DIVISOR = 16
+# A brief round takes no further fact once it has used this much processor time.
+BRIEF_ROUND_SECONDS = 0.004
 # A new fact needs up to three rounds: discard links of older rules, link within its database, link across databases.
 ROUNDS_OF_A_STORE = 3
 # The time that a read waits for another writer before it continues without the newest links.
@@ -124,12 +124,15 @@ class Linker:
             if task == tables.BACKLOG and progress.needs_upgrade_step(tx):
                 return partial(self.database.write, progress.take_upgrade_step)
             method = self.choose_method(tx)
-            size = method.round_facts // BRIEF_ROUND_DIVISOR if is_brief else method.round_facts
-            rows = progress.choose_rows(tx, task, min(limit, size), embedded=method.embeds)
+            rows = progress.choose_rows(tx, task, min(limit, method.round_facts), embedded=method.embeds)
             if rows:
                 from cortex.memory.updates import linking
 
-                judged = linking.judge_rows(self.open_reader(tx, 0, method.model), rows, method.model)
+                reader = self.open_reader(tx, 0, method.model)
+                if is_brief:
+                    judged, rows = linking.judge_for(reader, rows, method.model, BRIEF_ROUND_SECONDS)
+                else:
+                    judged = linking.judge_rows(reader, rows, method.model)
                 self._release_pages(tx, len(rows))
                 return partial(self.database.write, partial(self._write_judgements, judged, rows))
             if progress.has_stray_rows(tx, task):

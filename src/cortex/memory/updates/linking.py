@@ -1,5 +1,6 @@
 """One round of linking. It compares facts with their neighbours in a snapshot, then writes the results."""
 
+import time
 from collections.abc import Collection, Sequence
 from functools import partial
 from typing import Any
@@ -46,6 +47,21 @@ def judge_rows(reader: FileReader, row_ids: Sequence[int], model: str) -> list[J
     subjects += (later := reader.read_subjects(affected_ids))
     near |= reader.find_neighbours(later)
     return [judging.judge(text, near.get(text, []), model) for text in sorted(subjects, key=lambda text: text.order)]
+
+
+def judge_for(
+    reader: FileReader, row_ids: Sequence[int], model: str, seconds: float
+) -> tuple[list[Judgement], list[int]]:
+    """Judge revisions one by one, until this thread has worked for `seconds`. Also return the rows that were judged."""
+    until = time.thread_time() + seconds
+    judgements: list[Judgement] = []
+    done = []
+    for row_id in row_ids:
+        judgements += judge_rows(reader, [row_id], model)
+        done.append(row_id)
+        if time.thread_time() >= until:
+            break
+    return sorted(judgements, key=lambda judgement: judgement.text.order), done
 
 
 def judge_across(readers: Sequence[FileReader], row_ids: Sequence[Sequence[int]], model: str) -> list[Judgement]:

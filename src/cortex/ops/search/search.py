@@ -79,6 +79,9 @@ class SearchFacts(FactQuery[SearchResult], frozen=True, kw_only=True):
         int, Meta(description="Turns of the same thread to show around each hit.", ge=0, le=limits.CONTEXT_MAX)
     ] = 0
     explain: Annotated[bool, Meta(description="Show each hit's rank and score in every ranking that found it.")] = False
+    related: Annotated[
+        bool, Meta(description="Set to false to leave out each hit's near duplicates and later facts, which is faster.")
+    ] = True
     use_cache: Annotated[bool, Meta(description="Set to false to bypass the query cache.")] = True
     consistency: Consistency = "local"
 
@@ -345,7 +348,7 @@ def _rank_hits(
         from cortex.memory.search.anchored_hits import add_anchored_hits  # few queries have a path
 
         hits, ranking = add_anchored_hits(files, wanted, view, paths, hits, ranking)
-    if not selects_items(files[0].filters):
+    if request.related and not selects_items(files[0].filters):
         hits = _add_related(files, hits, view)
     if request.context:
         hits = [_add_turns(files, hit, view, request.context) for hit in hits]

@@ -29,7 +29,7 @@ from cortex.server import problems
 from cortex.server.authentication import Authenticator
 from cortex.server.body_budget import replay_first
 from cortex.server.headers import decode_headers
-from cortex.server.http1 import LEFT, READING, SINGLE_MESSAGE
+from cortex.server.http1 import LEFT, READING
 from cortex.server.overload import REST_REFUSAL, SEARCHES
 from cortex.server.problems import HttpError
 from cortex.server.request_info import CLIENT_LEFT, request_info
@@ -50,7 +50,6 @@ _CLUSTER_STATUS_PATH = "/v1/cluster/status"
 _NEVER_REFUSED = frozenset({ListKeys, ListPeople, ReadEdgeHealth, ReadEdgeMetrics})
 # The frequent requests that wait for the embedder.
 _EMBEDDING = frozenset({*SEARCHES, StoreFact})
-_START = "http.response.start"
 
 logger = logging.getLogger("cortex.rest.rest")
 
@@ -139,10 +138,7 @@ class Rest(RestBase):
         if not first.get("more_body"):
             cached = self._response_cache.get(scope, first.get("body", b""), request_info(scope))
         if cached is not None:  # even in overload, since a refusal would cost as much
-            if SINGLE_MESSAGE in scope:
-                await send({"type": _START, "status": cached.status, "headers": cached.headers, "body": cached.body})
-            else:
-                await _send(cached, scope, send)
+            await _send(cached, scope, send)
             return
         if first:
             receive = replay_first(first, receive)
@@ -233,7 +229,7 @@ class Rest(RestBase):
 
 
 async def _send(reply: EncodedResponse, scope: Scope, send: Send) -> None:
-    await send({"type": _START, "status": reply.status, "headers": reply.headers})
+    await send({"type": "http.response.start", "status": reply.status, "headers": reply.headers})
     await send({"type": "http.response.body", "body": b"" if scope["method"] == "HEAD" else reply.body})
 
 
