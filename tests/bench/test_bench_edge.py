@@ -9,6 +9,7 @@ from cortex.bench import suites
 from cortex.bench.figures import Benchmark
 from cortex.bench.node.rates import LOAD_MEASURES
 from cortex.bench.table import lines
+from earlier_releases import use_release
 from local_model import MODELS, needs_model
 
 CLIENTS = ("1 client", "32 clients")
@@ -32,11 +33,12 @@ LOADS = [
 
 @needs_model
 def test_a_quick_run_loads_nodes_and_no_request_fails(tmp_path: Path) -> None:
+    baseline = use_release("2f9b56ae")["PYTHONPATH"]
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("CORTEX_EMBEDDER_KIND", "local")
         patch.setenv("CORTEX_EMBEDDER_FOLDER", str(MODELS))
         patch.setattr("tempfile.tempdir", str(tmp_path))
-        found = suites.run(suites.Options(suite="edge", facts=(60,), quick=True))
+        found = suites.run(suites.Options(suite="edge", baseline=baseline, facts=(60,), quick=True))
 
     assert isinstance(found, Benchmark)
     names = {figure.name for figure in found.figures}
@@ -46,7 +48,12 @@ def test_a_quick_run_loads_nodes_and_no_request_fails(tmp_path: Path) -> None:
     ] == []
     assert [figure for figure in found.figures if "failed" in figure.note] == []
     assert [figure.value for figure in found.figures if figure.name.endswith("wrong answers")] == [0]
-    assert [figure.value for figure in found.figures if figure.name.endswith("1,000 requests/s: errors")] == [0] * 5
+    assert [figure.value for figure in found.figures if figure.name.endswith("1,000 requests/s: errors")] == [0] * 9
+    assert len(names) == len(found.figures)
+    assert "steady full-text load without related facts, 500 requests/s: p99 against the baseline" in names
+    assert "steady hybrid load, 1,000 requests/s: p99 against the bare server" in names
+    assert "cached search: CPU against the baseline" in names
+    assert "baseline, 500 requests/s: backlog drained in" in names
     assert "steady team load, 1,000 requests/s: waiting for links at the end" in names
     assert "capacity of two workers against one" in names
     assert "overload with new queries: recovery" in names

@@ -6,12 +6,15 @@ from collections import Counter
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from pathlib import Path
 
 import pytest
 
+from cortex.bench import suites
 from cortex.bench.node import capacity, mixes, open_load, steady
 from cortex.bench.node.node_process import ServedNode
 from cortex.bench.node.open_load import ScheduledLoad, TimedReply
+from cortex.errors import Invalid
 
 REPLY = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}"
 
@@ -78,13 +81,65 @@ def test_overload_counts_only_accepted_requests_and_the_time_to_recover() -> Non
     assert [(figure.value, figure.verdict) for figure in figures] == [(70, "met"), (300, "met"), (2.5, "missed")]
 
 
+def test_mixes_differ_only_in_the_related_field() -> None:
+    default = mixes.RequestMix(ServedNode(0, 0, "key"), 100, "text").take(50)
+    lean = mixes.RequestMix(ServedNode(0, 0, "key"), 100, "text", related=False).take(50)
+
+    bodies = [request.partition(b"\r\n\r\n")[2] for request in lean]
+    assert sum(b',"related":false' in body for body in bodies) == 45
+    assert [body.replace(b',"related":false', b"") for body in bodies] == [
+        request.partition(b"\r\n\r\n")[2] for request in default
+    ]
+
+
+def make_turn(
+    seconds: float = 0.001, status: int = 200, planned: int = 1, cpu_ms: float | None = None
+) -> steady.SteadyTurn:
+    load = ScheduledLoad(1, array("d", [seconds]), Counter([status]))
+    return steady.SteadyTurn(planned, load, 0.8, cpu_ms, {}, 0)
+
+
 def test_slow_failing_or_overloaded_rates_do_not_hold() -> None:
-    def make_run(rate: int, seconds: float = 0.001, status: int = 200, planned: int = 1) -> steady.SteadyRun:
-        return steady.SteadyRun(rate, planned, ScheduledLoad(1, array("d", [seconds]), Counter([status])), 0.8, None)
+    turns = {
+        1_000: [make_turn(seconds=0.02)],
+        750: [make_turn(), make_turn(), make_turn(status=503)],
+        500: [make_turn(planned=2)],
+        350: [make_turn()],
+    }
 
-    runs = [make_run(1_000, seconds=0.02), make_run(750, status=503), make_run(500, planned=2), make_run(350)]
+    figures = {figure.name: figure.value for figure in steady.report_highest_rates("load", turns)}
+    assert figures["load: highest rate with p99 below 20 ms"] == 350
+    assert figures["load: highest rate with p99 below 100 ms"] == 1_000
 
-    figures = {figure.name: figure for figure in steady.report_runs("load", runs)}
-    assert figures["load, 1,000 requests/s: p99"].verdict == "missed"
-    assert figures["load: highest rate with p99 below 20 ms"].value == 350
-    assert figures["load: highest rate with p99 below 100 ms"].value == 1_000
+
+def test_turns_report_their_spread_and_every_error() -> None:
+    turns = [make_turn(0.01), make_turn(0.02), make_turn(0.09, status=500)]
+
+    figures = {figure.name: figure for figure in steady.report_turns("load", 1_000, turns)}
+    p99 = figures["load, 1,000 requests/s: p99"]
+    assert (p99.low, p99.value, p99.high) == (10, 20, 90)
+    assert p99.verdict == "missed"
+    assert figures["load, 1,000 requests/s: errors"].value == 1
+
+
+def test_ratios_compare_turns_of_the_same_round() -> None:
+    own = [make_turn(0.02, cpu_ms=3), make_turn(0.2, cpu_ms=6), make_turn(0.04, planned=2)]
+    bare = [make_turn(0.01, cpu_ms=1), make_turn(0.1, cpu_ms=2), make_turn(0.005, cpu_ms=1)]
+
+    p99, cpu = steady.report_ratios("load", own, "bare server", bare)
+
+    assert (p99.low, p99.value, p99.high) == (2, 2, 8)
+    assert "not sent" in p99.note
+    assert (cpu.value, cpu.samples) == (3, 2)
+
+
+def test_baseline_must_hold_a_cortex_package(tmp_path: Path) -> None:
+    with pytest.raises(Invalid, match="has no cortex package"):
+        suites.run(suites.Options(suite="edge", baseline=str(tmp_path)))
+
+
+def test_baseline_is_refused_if_no_step_uses_it() -> None:
+    sources = Path(suites.__file__).parents[2]
+
+    with pytest.raises(Invalid, match="no selected step uses --baseline"):
+        suites.run(suites.Options(suite="edge", baseline=str(sources), only=("overload",)))

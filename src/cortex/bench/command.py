@@ -42,6 +42,13 @@ class _Sizes(click.ParamType[tuple[int, ...]]):
     help="Products to compare with, if installed: chromadb, lancedb, sqlite-vec, usearch. For applications:"
     " SqliteStore, mem0, mem0-faiss, mem0-pgvector.",
 )
+@click.option(
+    "--baseline",
+    default="",
+    metavar="FOLDER",
+    help="Compare the steady full-text load (edge) with the `cortex` package in this folder, such as another"
+    " checkout's src.",
+)
 @click.option("--facts", type=_Sizes(), default=(), metavar="LIST", help="Numbers of facts or messages: 10000,100000.")
 @click.option("--entries", type=_Sizes(), default=(), metavar="LIST", help="Ledger sizes to verify: 10000,100000.")
 @click.option(

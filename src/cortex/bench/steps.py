@@ -29,6 +29,7 @@ class Options(Struct, frozen=True, kw_only=True):
 
     suite: str = "memory"
     against: tuple[str, ...] = ()
+    baseline: str = ""
     facts: tuple[int, ...] = ()
     entries: tuple[int, ...] = ()
     files: tuple[int, ...] = ()

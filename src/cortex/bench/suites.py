@@ -73,7 +73,7 @@ _SUITE_OPTIONS = MappingProxyType(
         "notes": {"data", "questions", "results"},
         "trust": {"plot"},
         "ledger": {"entries", "only"},
-        "edge": {"facts", "entries", "only"},
+        "edge": {"baseline", "facts", "entries", "only"},
         "cluster": {"only"},
         "code": {"files", "repository", "only"},
     }
@@ -93,6 +93,7 @@ def run(
     _check_options(options)
     _check_plot(options)
     _check_repository(options)
+    _check_baseline(options)
     if options.suite == "applications":
         return applications.run(options, progress)
     if options.suite == "sessions":
@@ -177,6 +178,15 @@ def _check_repository(options: Options) -> None:
         raise Invalid("cannot use both --files and --repository", "--files is for generated projects; choose one")
     if options.repository and not any(Path(options.repository, name).exists() for name in (".git", "HEAD")):
         raise Invalid(f"{options.repository} is not a git repository", "pass the root folder of a local repository")
+
+
+def _check_baseline(options: Options) -> None:
+    if not options.baseline:
+        return
+    if not Path(options.baseline, "cortex", "__init__.py").is_file():
+        raise Invalid(f"{options.baseline} has no cortex package", "pass a checkout's src folder, or site-packages")
+    if not any(step.peer for step in steps.select_steps(_list_edge_steps(_apply_default_sizes(options)), options.only)):
+        raise Invalid("no selected step uses --baseline", 'add --only "steady full-text load,"')
 
 
 def _apply_default_sizes(options: Options) -> Options:
@@ -309,6 +319,7 @@ def _list_ledger_steps(options: Options) -> list[Step]:
 
 
 def _list_edge_steps(options: Options) -> list[Step]:
+    baseline = str(Path(options.baseline).resolve()) if options.baseline else ""
     plan = []
     for size in options.facts:
         probes = {
@@ -332,7 +343,11 @@ def _list_edge_steps(options: Options) -> list[Step]:
         }
         plan += [
             Step(
-                name=f"{name}, {size:,} facts", probe=probe, size=size, prepares=probe in {"edge file", "edge vectors"}
+                name=f"{name}, {size:,} facts",
+                probe=probe,
+                size=size,
+                peer=baseline if probe == "edge steady" else "",
+                prepares=probe in {"edge file", "edge vectors"},
             )
             for name, probe in probes.items()
         ]

@@ -11,8 +11,8 @@ from cortex.bench.figures import Figure
 class Task(Struct, frozen=True, kw_only=True):
     """A probe to run, and its time limit.
 
-    `size` is the number of facts or entries, `peer` is another product's name, and `mode` is the search mode or
-    scenario. Unused fields are empty.
+    `size` is the number of facts or entries, `peer` is another product's name or the folder of another Cortex, and
+    `mode` is the search mode or scenario. Unused fields are empty.
     """
 
     probe: str

@@ -10,8 +10,9 @@ from cortex.bench.node import rest
 from cortex.bench.node.node_process import ServedNode
 
 REQUESTS_PER_STORE = 10
-# Each number of repeated queries is tried in turn, until they alone reach the wanted cache hit rate.
-REPEATED_QUERIES = (100, 30, 10)
+REPEATED_QUERIES = 100
+# Stores invalidate some results of the repeated queries. With this share of new ones, about 80% of searches are cached.
+NEW_SHARE = 0.12
 # With this many agents, none stores fast enough to count as a bulk load.
 TEAM_AGENTS = 100
 REQUESTS_PER_VOTE = 50
@@ -23,16 +24,19 @@ class RequestMix:
     `new_share` is the share of searches that have a new query. The others are drawn from `repeated`.
     """
 
-    def __init__(self, served: ServedNode, size: int, mode: str) -> None:
+    def __init__(self, served: ServedNode, size: int, mode: str, *, related: bool = True) -> None:
+        self.mode = mode
         self._served = served
         self._random = random.Random("cortex benchmark: steady")  # noqa: S311  # seeded for repeatable runs
         self._facts = corpus.generate_facts(10_000_000, label="steady")
+        # Earlier releases refuse `related`, so default requests leave it out.
+        fields = {"mode": mode} if related else {"mode": mode, "related": False}
         self._searches = (
-            rest.build_search(served, query, project=corpus.make_project_name(number % corpus.PROJECTS), mode=mode)
+            rest.build_search(served, query, project=corpus.make_project_name(number % corpus.PROJECTS), **fields)
             for number, query in enumerate(rest.generate_new_queries(size))
         )
-        self.repeated = list(islice(self._searches, REPEATED_QUERIES[0]))
-        self.new_share = 0.0
+        self.repeated = list(islice(self._searches, REPEATED_QUERIES))
+        self.new_share = NEW_SHARE
 
     def take(self, count: int) -> list[bytes]:
         return [self._build_request(number) for number in range(1, count + 1)]
@@ -40,9 +44,6 @@ class RequestMix:
     def list_preparations(self) -> list[bytes]:
         """Return the requests that a server in daily use would have had long ago."""
         return []
-
-    def describe(self) -> str:
-        return f"{len(self.repeated)} repeated queries, and {self.new_share:.0%} new ones"
 
     def _build_request(self, number: int) -> bytes:
         if number % REQUESTS_PER_STORE == 0:

@@ -4,7 +4,6 @@ Latency counts from a request's scheduled time, so a stall counts against every 
 `select` directly, because event loops round their timers to a millisecond.
 """
 
-import math
 import select
 import socket
 import time
@@ -42,9 +41,7 @@ class ScheduledLoad(Load):
 class _ScheduledConnections:
     """Persistent connections, each with at most one outstanding request."""
 
-    def __init__(self, idle: list[socket.socket], late_seconds: float) -> None:
-        self._late_seconds = late_seconds
-        self.late = 0
+    def __init__(self, idle: list[socket.socket]) -> None:
         self.load = ScheduledLoad()
         self.started = time.perf_counter()
         self.idle = idle
@@ -96,48 +93,34 @@ class _ScheduledConnections:
         seconds = time.perf_counter() - scheduled
         self.load.replies.append(TimedReply(scheduled - self.started, seconds, reply.status))
         self.load.record(reply, seconds)
-        if seconds >= self._late_seconds:
-            self.late += 1
 
 
 def send_at_rate(
-    port: int,
-    requests: Sequence[bytes],
-    per_second: float,
-    connections: int = CONNECTIONS,
-    *,
-    p99_ms_max: float = math.inf,
-    greeting: bytes = b"",
+    port: int, requests: Sequence[bytes], per_second: float, connections: int = CONNECTIONS, *, greeting: bytes = b""
 ) -> ScheduledLoad:
     """Send the requests at even intervals, like `send_on_schedule`."""
     schedule = [number / per_second for number in range(len(requests))]
-    return send_on_schedule(port, requests, schedule, connections, p99_ms_max=p99_ms_max, greeting=greeting)
+    return send_on_schedule(port, requests, schedule, connections, greeting=greeting)
 
 
 def send_on_schedule(
-    port: int,
-    requests: Sequence[bytes],
-    schedule: Sequence[float],
-    connections: int,
-    *,
-    p99_ms_max: float = math.inf,
-    greeting: bytes = b"",
+    port: int, requests: Sequence[bytes], schedule: Sequence[float], connections: int, *, greeting: bytes = b""
 ) -> ScheduledLoad:
     """Send each request at its time in `schedule`, in seconds from the start.
 
-    Stop early if the server falls too far behind, or once the complete run's p99 could not be below `p99_ms_max`.
+    Stop early if the server falls too far behind.
     Each connection first sends the request `greeting`, so that the server has accepted it before the schedule starts.
     """
     with ExitStack() as stack:
         opened = [stack.enter_context(_connect(port)) for _ in range(connections)]
         if greeting:
             _greet(opened, greeting)
-        pool = _ScheduledConnections(opened, p99_ms_max / 1000)
+        pool = _ScheduledConnections(opened)
         sent = 0
         while sent < len(requests):
             scheduled = pool.started + schedule[sent]
             behind = time.perf_counter() - scheduled
-            if behind > BEHIND_SECONDS_MAX or pool.late > len(requests) / 100:
+            if behind > BEHIND_SECONDS_MAX:
                 break
             if not pool.idle:
                 pool.receive(BEHIND_SECONDS_MAX)
@@ -152,7 +135,7 @@ def send_on_schedule(
 
 
 def _greet(connections: list[socket.socket], request: bytes) -> None:
-    pool = _ScheduledConnections(list(connections), math.inf)
+    pool = _ScheduledConnections(list(connections))
     for _ in connections:
         pool.send(request, time.perf_counter())
     pool.finish()

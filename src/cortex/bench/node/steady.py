@@ -1,232 +1,215 @@
-"""Latency at a steady request rate, with nine searches to one store and a query cache hit rate of about 80%.
+"""Latency and CPU time at a steady request rate, against the bare server and optionally another Cortex."""
 
-A warm-up measures how often the repeated queries still hit. New queries are then mixed in to lower the hit rate to 80%.
-"""
+import statistics
+from collections.abc import Mapping
+from contextlib import ExitStack
+from dataclasses import dataclass
+from functools import partial
 
-import math
-from collections.abc import Iterator
-from contextlib import contextmanager
-from dataclasses import dataclass, field, replace
-from pathlib import Path
+from msgspec import structs
 
-from cortex.base import limits
-from cortex.bench import figures, fixture
+from cortex.bench import figures, process_tree
 from cortex.bench.figures import Figure
-from cortex.bench.node import node_files, node_process, open_load, rest
-from cortex.bench.node.mixes import REPEATED_QUERIES, RequestMix, TeamMix
-from cortex.bench.node.node_process import ServedNode
+from cortex.bench.node import node_process, open_load, turns
+from cortex.bench.node.turns import LiveServer
 from cortex.bench.task import Task
 from cortex.errors import Unavailable
 
-# The first rate is the target. The others are tried in turn until one holds.
-RATES = (1_000, 750, 500, 350, 250, 150, 100, 50)
+TARGET_RATE = 1_000
+# Servers are compared at a rate that they can sustain, because refusals remove the expensive requests from the mix.
+COMPARED_RATE = 500
+# If neither rate holds, these are tried in turn until one does.
+LOWER_RATES = (250, 100, 50)
 P99_MS_MAX = 20
 # On a slow machine, one hybrid search can exceed the target by itself. This limit shows the rate that is still usable.
 USABLE_P99_MS_MAX = 100
-HIT_SHARE = 0.8
 
-_RATES_QUICK = RATES[:1]
-_SECONDS = 30
-_SECONDS_QUICK = 0.2
-_WARM_UP_SHARE = 1 / 5
-
-
-@dataclass(frozen=True)
-class SteadySetup:
-    """A kind of server and of load. `name` begins the names of its figures."""
-
-    name: str
-    mode: str = "text"
-    workers: int = 1
-    is_team: bool = False
+# A busy server links facts every five seconds. A shorter turn would miss the delay that this causes.
+_TURN_SECONDS = 6
+_TURN_SECONDS_QUICK = 0.2
+_ROUNDS = 3
+_COMPARED_ROUNDS = 5
+_CACHED_ROUNDS = 11
+# How often a turn of cached searches sends each repeated query.
+_CACHED_REPEATS = 30
 
 
 @dataclass(frozen=True)
-class SteadyRun:
-    """The measurements at one rate. `cpu_ms` is the server's total, or None if the system does not report it.
+class SteadyTurn:
+    """The measurements of one turn.
 
-    `backlog` has the number of facts that wait for each kind of background work at the end.
+    `backlog` has the number of facts that wait for each kind of background work when the load ends. `cpu_ms` is per
+    request and includes that work. It is None if the system does not report it or the server left out requests.
     """
 
-    rate: int
     planned: int
     load: open_load.ScheduledLoad
     hit_share: float
     cpu_ms: float | None
-    queries: str = ""
-    backlog: dict[str, int] = field(default_factory=dict)
+    backlog: dict[str, int]
+    drain_seconds: float
 
     @property
     def unsent(self) -> int:
         return self.planned - self.load.statuses.total() - self.load.broken
 
-    @property
-    def cpu_ms_per_request(self) -> float | None:
-        """The cost of a request. It is None after refusals, which remove the expensive requests from the mix."""
-        return None if self.cpu_ms is None or self.load.refused else self.cpu_ms / len(self.load.times)
-
-    @property
-    def is_held(self) -> bool:
-        return self.is_within(P99_MS_MAX)
-
-    def is_within(self, p99_ms_max: float) -> bool:
-        return not (self.unsent or self.load.failed) and self.load.percentile_ms(99) < p99_ms_max
-
 
 def measure_full_text(task: Task) -> list[Figure]:
-    setup = SteadySetup("steady full-text load")
-    runs = _step_down(task, setup)
-    # The cost of a request depends on the rate, so compare both servers at the highest rate without refusals.
-    compared = next((run for run in runs if not run.load.refused), runs[-1])
-    floor = _run_on_bare_server(task, compared.rate)
-    results = [*report_runs(setup.name, runs), *_report_run("bare server", floor)]
-    if compared.cpu_ms_per_request and floor.cpu_ms_per_request:
-        ratio = compared.cpu_ms_per_request / floor.cpu_ms_per_request
-        results.append(figures.make_figure(f"{setup.name}: CPU against the bare server", "times", [ratio]))
-    return results
+    name = "steady full-text load"
+    with ExitStack() as stack:
+        own = stack.enter_context(turns.serve_copy(task, "steady"))
+        lean = stack.enter_context(turns.serve_copy(task, "steady-unrelated", related=False))
+        references = {"bare server": stack.enter_context(turns.serve_bare(task))}
+        if task.peer:
+            references["baseline"] = stack.enter_context(turns.serve_baseline(task))
+        cached = _compare_cached_searches(task, own, references)
+        results = _compare_rates(task, {name: own, f"{name} without related facts": lean}, references)
+    # Programs may look for this ratio under its name without a rate.
+    ratio = "CPU against the bare server"
+    compared = [figure for figure in results if figure.name == f"{name}, {COMPARED_RATE} requests/s: {ratio}"]
+    return [*results, *(structs.replace(figure, name=f"{name}: {ratio}") for figure in compared), *cached]
 
 
 def measure_two_workers(task: Task) -> list[Figure]:
-    return _measure(task, SteadySetup("steady full-text load on two workers", workers=2))
+    with turns.serve_copy(task, "steady", workers=2) as own:
+        return _compare_with_bare(task, "steady full-text load on two workers", own)
 
 
 def measure_team(task: Task) -> list[Figure]:
-    return _measure(task, SteadySetup("steady team load", is_team=True))
+    with turns.serve_copy(task, "steady", is_team=True) as own:
+        return _compare_with_bare(task, "steady team load", own)
 
 
 def measure_hybrid(task: Task) -> list[Figure]:
-    return _measure(task, SteadySetup("steady hybrid load", mode="hybrid"))
+    with turns.serve_copy(task, "steady", mode="hybrid") as own:
+        return _compare_with_bare(task, "steady hybrid load", own)
 
 
-def _measure(task: Task, setup: SteadySetup) -> list[Figure]:
-    return report_runs(setup.name, _step_down(task, setup))
+def _compare_with_bare(task: Task, name: str, own: LiveServer) -> list[Figure]:
+    with turns.serve_bare(task) as bare:
+        return _compare_rates(task, {name: own}, {"bare server": bare}, suffix=f" next to the {name}")
 
 
-def _step_down(task: Task, setup: SteadySetup) -> list[SteadyRun]:
-    runs: list[SteadyRun] = []
-    for rate in _RATES_QUICK if task.quick else RATES:
-        runs.append(_run_on_new_server(task, setup, rate, _choose_stop_limit_ms(runs)))
-        if runs[-1].is_held:
+def _compare_rates(
+    task: Task, subjects: Mapping[str, LiveServer], references: Mapping[str, LiveServer], suffix: str = ""
+) -> list[Figure]:
+    """Compare each subject with each reference. Only the first subject runs at other rates than COMPARED_RATE."""
+    name, own = next(iter(subjects.items()))
+    results: list[Figure] = []
+    own_turns: dict[int, list[SteadyTurn]] = {}
+    for rate in (COMPARED_RATE, TARGET_RATE, *LOWER_RATES):
+        if rate in LOWER_RATES and (task.quick or _find_highest_rate(own_turns, P99_MS_MAX)):
             break
-    return runs
+        rounds = _COMPARED_ROUNDS if rate == COMPARED_RATE else _ROUNDS
+        count = round(rate * (_TURN_SECONDS_QUICK if task.quick else _TURN_SECONDS))
+        servers = [*subjects.values(), *references.values()]
+        taken = turns.take_turns(servers, 1 if task.quick else rounds, partial(_run_turn, rate=rate, count=count))
+        for subject, server in subjects.items():
+            results += report_turns(subject, rate, taken[server])
+            for reference, other in references.items():
+                results += report_ratios(f"{subject}, {rate:,} requests/s", taken[server], reference, taken[other])
+        for reference, other in references.items():
+            results += report_turns(reference + suffix, rate, taken[other])
+        own_turns[rate] = taken[own]
+        subjects = {name: own}
+    return results + report_highest_rates(name, own_turns)
 
 
-def _choose_stop_limit_ms(earlier: list[SteadyRun]) -> float:
-    """Return the p99 at which the next run may end early. A rate below the target needs only a verdict."""
-    if not earlier:
-        return math.inf
-    if any(run.is_within(USABLE_P99_MS_MAX) for run in earlier):
-        return P99_MS_MAX
-    return USABLE_P99_MS_MAX
-
-
-def _count_requests(task: Task, rate: int) -> int:
-    return round(rate * (_SECONDS_QUICK if task.quick else _SECONDS))
-
-
-@contextmanager
-def serve_copy(task: Task, mode: str, workers: int) -> Iterator[tuple[ServedNode, Path]]:
-    """Run a server on a new copy of the suite's database, on all cores. Yield it with the path of the copy."""
-    path = node_files.copy_database(fixture.locate_facts_db(task.path, task.size), f"steady-{workers}")
-    options = () if workers == 1 else ("--workers", str(workers))
-    with node_process.run_server(path, *options, embedding=mode == "hybrid", is_pinned=False) as served:
-        yield served, path
-    node_files.delete_database(path)
-
-
-def _run_on_new_server(task: Task, setup: SteadySetup, rate: int, p99_ms_max: float) -> SteadyRun:
-    count = _count_requests(task, rate)
-    warm_up_count = round(count * _WARM_UP_SHARE)
-
-    def run_mix(served: ServedNode, path: Path) -> SteadyRun:
-        run = _run_requests(served, mix.take(count), rate, p99_ms_max)
-        backlog = node_files.count_backlog(path, embedding=setup.mode == "hybrid")
-        return replace(run, queries=mix.describe(), backlog=backlog)
-
-    with serve_copy(task, setup.mode, 1) as (served, path):
-        if setup.is_team:
-            mix: RequestMix = TeamMix(served, task.size, setup.mode, node_files.read_fact_ids(path))
-        else:
-            mix = RequestMix(served, task.size, setup.mode)
-        calibrate_mix(served, mix, setup.mode, warm_up_count, rate)
-        if setup.workers == 1:
-            return run_mix(served, path)
-    # Several workers get the same mix as one, although each has its own cache and so more misses.
-    with serve_copy(task, setup.mode, setup.workers) as (served, path):
-        warm_up(served, mix.take(warm_up_count), rate)
-        return run_mix(served, path)
-
-
-def _run_on_bare_server(task: Task, rate: int) -> SteadyRun:
-    count = _count_requests(task, rate)
-    with node_process.run_bare_server(task.path / f"bare-{task.size}.db", task.size) as served:
-        mix = RequestMix(served, task.size, "text")
-        calibrate_mix(served, mix, "text", round(count * _WARM_UP_SHARE), rate)
-        return replace(_run_requests(served, mix.take(count), rate), queries=mix.describe())
-
-
-def calibrate_mix(served: ServedNode, mix: RequestMix, mode: str, count: int, rate: int) -> None:
-    """Warm the server up, and choose the repeated queries and the share of new ones that give HIT_SHARE."""
-    for request in mix.list_preparations():
-        node_process.send_request(served, request)
-    for request in mix.repeated:
-        rest.require_search_mode(node_process.send_request(served, request), mode)
-    for repeated in REPEATED_QUERIES:
-        del mix.repeated[repeated:]
-        run = warm_up(served, mix.take(count), rate)
-        if run.hit_share >= HIT_SHARE or run.unsent:
-            break
-    mix.new_share = 1 - HIT_SHARE / max(HIT_SHARE, run.hit_share)
-
-
-def warm_up(served: ServedNode, requests: list[bytes], rate: int) -> SteadyRun:
-    """Send requests on too few connections for the server to refuse any, which would distort the hit rate."""
-    return _run_requests(served, requests, rate, connections=limits.OVERLOAD_WAITING_MIN)
-
-
-def _run_requests(
-    served: ServedNode,
-    requests: list[bytes],
-    rate: int,
-    p99_ms_max: float = math.inf,
-    connections: int = open_load.CONNECTIONS,
-) -> SteadyRun:
+def _run_turn(server: LiveServer, *, rate: int, count: int) -> SteadyTurn:
+    served = server.served
+    requests = server.mix.take(count)
     lookups = node_process.read_cache_lookups(served)
     before_ms = served.read_cpu_ms()
-    load = open_load.send_at_rate(
-        served.port, requests, rate, connections, p99_ms_max=p99_ms_max, greeting=served.encode_greeting()
-    )
-    after_ms = served.read_cpu_ms()
+    load = open_load.send_at_rate(served.port, requests, rate, greeting=served.encode_greeting())
     if not load.times:
         raise Unavailable("the server did not reply to any request")
-    cpu_ms = None if before_ms is None or after_ms is None else after_ms - before_ms
-    return SteadyRun(rate, len(requests), load, node_process.measure_hit_share(served, since=lookups), cpu_ms)
+    backlog = server.count_backlog()
+    drain_seconds = server.drain_backlog()
+    after_ms = served.read_cpu_ms()
+    cpu_ms = None
+    if before_ms is not None and after_ms is not None and len(load.times) == count:
+        cpu_ms = (after_ms - before_ms) / count
+    hit_share = node_process.measure_hit_share(served, since=lookups)
+    return SteadyTurn(count, load, hit_share, cpu_ms, backlog, drain_seconds)
 
 
-def report_runs(name: str, runs: list[SteadyRun]) -> list[Figure]:
-    """Return the figures of every run, and the highest rate within each limit. That rate is 0 if there is none."""
-    results = [figure for run in runs for figure in _report_run(name, run)]
-    for limit_ms, target in ((USABLE_P99_MS_MAX, None), (P99_MS_MAX, figures.at_least(RATES[0]))):
-        highest = max((run.rate for run in runs if run.is_within(limit_ms)), default=0)
+def _compare_cached_searches(task: Task, own: LiveServer, references: Mapping[str, LiveServer]) -> list[Figure]:
+    if own.served.read_cpu_ms() is None:
+        return [figures.skip_figure("cached search: CPU", "ms", "this system does not report it")]
+
+    def measure_cpu_ms(server: LiveServer) -> float:
+        requests = server.mix.repeated * (1 if task.quick else _CACHED_REPEATS)
+        with process_tree.ServerLap(server.served.pid) as lap:
+            server.measure_rate(requests)
+        return lap.server_ms / len(requests)
+
+    taken = turns.take_turns([own, *references.values()], 1 if task.quick else _CACHED_ROUNDS, measure_cpu_ms)
+    results = [figures.make_figure("cached search: CPU", "ms", taken[own])]
+    for reference, other in references.items():
+        results.append(
+            figures.make_ratio_figure(f"cached search: CPU against the {reference}", taken[own], taken[other])
+        )
+    return results
+
+
+def report_turns(server: str, rate: int, taken: list[SteadyTurn]) -> list[Figure]:
+    """Return a server's median and range over its turns. Refusals and errors are totals, so that none is hidden."""
+    name = f"{server}, {rate:,} requests/s"
+    target = figures.below(P99_MS_MAX) if rate == TARGET_RATE else None
+    planned = sum(turn.planned for turn in taken)
+    refused = sum(turn.load.refused for turn in taken)
+    errors = sum(turn.load.failed for turn in taken) - refused
+    unsent = sum(turn.unsent for turn in taken)
+    note = f"stopped early: {unsent:,} of {planned:,} requests were not sent" if unsent else ""
+    results = [
+        figures.make_figure(f"{name}: p50", "ms", [turn.load.percentile_ms(50) for turn in taken]),
+        figures.make_figure(f"{name}: p99", "ms", _list_p99_ms(taken), target, note),
+        figures.make_figure(f"{name}: refused", "%", [100 * refused / planned], figures.at_most(0)),
+        figures.make_figure(f"{name}: errors", "", [errors], figures.at_most(0)),
+        figures.make_figure(f"{name}: cache hit rate", "%", [100 * turn.hit_share for turn in taken]),
+    ]
+    if costs := [turn.cpu_ms for turn in taken if turn.cpu_ms is not None]:
+        results.append(figures.make_figure(f"{name}: CPU", "ms", costs))
+    for work in taken[0].backlog:
+        counts = [turn.backlog[work] for turn in taken]
+        results.append(figures.make_figure(f"{name}: waiting for {work} at the end", "facts", counts))
+    if taken[0].backlog:
+        results.append(figures.make_figure(f"{name}: backlog drained in", "s", [turn.drain_seconds for turn in taken]))
+    return results
+
+
+def report_ratios(name: str, taken: list[SteadyTurn], reference: str, others: list[SteadyTurn]) -> list[Figure]:
+    """Return the median and range of the ratios between two servers' turns in the same round."""
+    p99 = figures.make_ratio_figure(f"{name}: p99 against the {reference}", _list_p99_ms(taken), _list_p99_ms(others))
+    if not _is_complete(taken + others):
+        p99 = structs.replace(p99, note="some requests were refused, failed or not sent")
+    costs = [own.cpu_ms / other.cpu_ms for own, other in zip(taken, others, strict=True) if own.cpu_ms and other.cpu_ms]
+    if not costs:
+        return [p99]
+    return [p99, figures.make_figure(f"{name}: CPU against the {reference}", "times", costs)]
+
+
+def report_highest_rates(name: str, turns_by_rate: Mapping[int, list[SteadyTurn]]) -> list[Figure]:
+    results = []
+    for limit_ms, target in ((USABLE_P99_MS_MAX, None), (P99_MS_MAX, figures.at_least(TARGET_RATE))):
+        highest = _find_highest_rate(turns_by_rate, limit_ms)
         results.append(
             figures.make_figure(f"{name}: highest rate with p99 below {limit_ms} ms", "/s", [highest], target)
         )
     return results
 
 
-def _report_run(setup_name: str, run: SteadyRun) -> list[Figure]:
-    name = f"{setup_name}, {run.rate:,} requests/s"
-    target = figures.below(P99_MS_MAX) if run.rate == RATES[0] else None
-    note = f"stopped early: {run.unsent:,} of {run.planned:,} requests were not sent" if run.unsent else ""
-    results = [
-        figures.make_figure(f"{name}: p50", "ms", [run.load.percentile_ms(50)]),
-        figures.make_figure(f"{name}: p99", "ms", [run.load.percentile_ms(99)], target, note),
-        figures.make_figure(f"{name}: refused", "%", [100 * run.load.refused / run.planned], figures.at_most(0)),
-        figures.make_figure(f"{name}: errors", "", [run.load.failed - run.load.refused], figures.at_most(0)),
-        figures.make_figure(f"{name}: cache hit rate", "%", [100 * run.hit_share], note=run.queries),
-    ]
-    if run.cpu_ms_per_request is not None:
-        results.append(figures.make_figure(f"{name}: CPU", "ms", [run.cpu_ms_per_request]))
-    for work, count in run.backlog.items():
-        results.append(figures.make_figure(f"{name}: waiting for {work} at the end", "facts", [count]))
-    return results
+def _find_highest_rate(turns_by_rate: Mapping[int, list[SteadyTurn]], p99_ms_max: float) -> int:
+    """Return the highest rate at which every request succeeded and the median p99 was below the limit, or 0."""
+    for rate, taken in sorted(turns_by_rate.items(), reverse=True):
+        if _is_complete(taken) and statistics.median(_list_p99_ms(taken)) < p99_ms_max:
+            return rate
+    return 0
+
+
+def _is_complete(taken: list[SteadyTurn]) -> bool:
+    return not any(turn.unsent or turn.load.failed for turn in taken)
+
+
+def _list_p99_ms(taken: list[SteadyTurn]) -> list[float]:
+    return [turn.load.percentile_ms(99) for turn in taken]

@@ -1,0 +1,122 @@
+"""Live servers that take a load in short turns, in random order.
+
+The speed of a virtual machine can halve for seconds, so only turns of the same round are compared.
+"""
+
+import random
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TypeVar
+
+from msgspec import structs
+
+from cortex.base import limits
+from cortex.bench import fixture, probe_process, process_tree
+from cortex.bench.node import http_load, node_files, node_process, rest
+from cortex.bench.node.mixes import RequestMix, TeamMix
+from cortex.bench.node.node_process import ServedNode
+from cortex.bench.task import Task
+from cortex.errors import Unavailable
+
+T = TypeVar("T")
+
+# With at most this many clients, the server refuses no request.
+CLIENTS = limits.OVERLOAD_WAITING_MIN
+
+_BACKLOG_SECONDS_MAX = 120
+_POLL_SECONDS = 0.2
+
+
+@dataclass(frozen=True, eq=False)
+class LiveServer:
+    """A server and its mix. Mixes have the same seed, so servers that take the same turns get the same requests."""
+
+    served: ServedNode
+    mix: RequestMix
+    # The bare server has no background work, and so no path.
+    path: Path | None = None
+
+    def count_backlog(self) -> dict[str, int]:
+        if self.path is None:
+            return {}
+        return node_files.count_backlog(self.path, embedding=self.mix.mode == "hybrid")
+
+    def drain_backlog(self) -> float:
+        """Wait until the postponed work is done and every server is idle. Return the seconds that the work took."""
+        started = time.monotonic()
+        while any(self.count_backlog().values()):
+            if time.monotonic() - started > _BACKLOG_SECONDS_MAX:
+                raise Unavailable(f"a server did not finish its background work within {_BACKLOG_SECONDS_MAX} s")
+            time.sleep(_POLL_SECONDS)
+        seconds = time.monotonic() - started
+        process_tree.wait_until_idle(_POLL_SECONDS)
+        return seconds
+
+    def fill_cache(self) -> None:
+        for request in self.mix.repeated:
+            rest.require_search_mode(node_process.send_request(self.served, request), self.mix.mode)
+
+    def measure_rate(self, requests: list[bytes]) -> float:
+        """Return the rate at which clients that each wait for their reply get through the requests."""
+        unsent = iter(requests[CLIENTS:])
+
+        def talk(first: bytes) -> http_load.Talk:
+            yield first
+            yield from rest.send_each_once(unsent)
+
+        load = http_load.drive(self.served.port, map(talk, requests[:CLIENTS]), limits.BENCH_PROBE_SECONDS)
+        if load.failed:
+            raise Unavailable(f"{load.failed} of {len(requests)} requests failed")
+        return load.per_second
+
+
+def take_turns(servers: Sequence[LiveServer], rounds: int, run: Callable[[LiveServer], T]) -> dict[LiveServer, list[T]]:
+    """Call `run` for each server in each round, and return the results. `run` must leave its server idle."""
+    results: dict[LiveServer, list[T]] = {server: [] for server in servers}
+    for _ in range(rounds):
+        for server in random.sample(servers, len(servers)):
+            server.fill_cache()  # The links of its last turn have invalidated the cached results.
+            results[server].append(run(server))
+    return results
+
+
+@contextmanager
+def serve_copy(
+    task: Task, name: str, *, mode: str = "text", workers: int = 1, is_team: bool = False, related: bool = True
+) -> Iterator[LiveServer]:
+    """Run a server on a new copy of the suite's database, on all cores."""
+    path = node_files.copy_database(fixture.locate_facts_db(task.path, task.size), name)
+    options = () if workers == 1 else ("--workers", str(workers))
+    with node_process.run_server(path, *options, embedding=mode == "hybrid", is_pinned=False) as served:
+        if is_team:
+            mix: RequestMix = TeamMix(served, task.size, mode, node_files.read_fact_ids(path))
+        else:
+            mix = RequestMix(served, task.size, mode, related=related)
+        for request in mix.list_preparations():
+            node_process.send_request(served, request)
+        yield LiveServer(served, mix, path)
+    node_files.delete_database(path)
+
+
+@contextmanager
+def serve_bare(task: Task) -> Iterator[LiveServer]:
+    path = task.path / "bare.db"
+    node_files.delete_database(path)
+    with node_process.run_bare_server(path, task.size) as served:
+        yield LiveServer(served, RequestMix(served, task.size, "text"))
+
+
+@contextmanager
+def serve_baseline(task: Task) -> Iterator[LiveServer]:
+    """Run the Cortex in the folder `task.peer`. It creates its own database, because it may not read this one's."""
+    folder = task.path / f"baseline-{task.size}"
+    folder.mkdir()
+    creation = structs.replace(task, probe="edge file", folder=str(folder), peer="")
+    if reason := probe_process.measure(creation, {"PYTHONPATH": task.peer}).failed:
+        raise Unavailable(f"the baseline cannot create its database: {reason}")
+    path = fixture.locate_facts_db(folder, task.size)
+    with node_process.run_server(path, embedding=False, is_pinned=False, PYTHONPATH=task.peer) as served:
+        yield LiveServer(served, RequestMix(served, task.size, "text"), path)
