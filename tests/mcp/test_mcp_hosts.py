@@ -14,7 +14,8 @@ from sdk_answers import sdk_answers
 from client import INITIALIZE, Client, ToolError, connect_client, message, spawn_server
 from cortex import settings
 from cortex.base import limits, token_count
-from cortex.mcp import lists
+from cortex.dispatch.catalog import OPERATIONS
+from cortex.mcp import initialize, lists
 from mcp import types
 from nodes import Node
 
@@ -56,12 +57,30 @@ def test_the_client_and_the_setting_decide_on_output_schemas(name: str, setting:
     assert listed == lists.handle_list_request(asked, chosen, name)
 
 
-def test_the_seven_tools_take_6000_characters_at_most() -> None:
+def test_store_tool_explains_the_user_project() -> None:
     tools = tools_of("claude-code")
 
-    assert len(tools) == 7
-    assert len(json.dumps(list(tools.values()))) <= 6_000
     assert 'project: "user"' in tools["cortex_store"]["description"]
+
+
+@pytest.mark.parametrize(("tool_sets", "chars_max"), [("memory", 4_580), ("memory,code", 11_000)])
+def test_definitions_and_instructions_fit_their_budget(tool_sets: str, chars_max: int) -> None:
+    """The budgets are 1,100 and 2,600 tokens of o200k_base, which has about 4.2 characters to a token here."""
+    tools = tools_of("claude-code", CORTEX_MCP_TOOLS=tool_sets).values()
+    definitions = [{key: tool[key] for key in ("name", "description", "inputSchema")} for tool in tools]
+    instructions = initialize.compose_instructions(tuple(tool_sets.split(",")))
+
+    assert len(json.dumps(definitions, separators=(",", ":")) + instructions) <= chars_max
+
+
+def test_code_tools_list_every_argument() -> None:
+    operations = {operation.tool_name: operation for operation in OPERATIONS}
+
+    for name, tool in tools_of("claude-code", CORTEX_MCP_TOOLS="code").items():
+        operation = operations[name]
+        assert operation.mcp is not None
+        arguments = set(operation.request.__struct_fields__) - set(operation.mcp.hidden)
+        assert arguments - tool["inputSchema"]["properties"].keys() == set(), name
 
 
 def test_no_tool_has_an_integer_enum_or_an_object_without_properties() -> None:

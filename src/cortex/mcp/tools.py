@@ -93,13 +93,13 @@ def normalize_tool_name(name: str) -> str:
 
 
 def describe_tool(operation: Operation, settings: Settings) -> Tool:
-    from cortex.mcp.tool_texts import META_FILTER, TOOL_TEXTS  # it loads operations that a call may not need
+    from cortex.mcp.tool_texts import CODE_TOOL_TEXTS, META_FILTER, TOOL_TEXTS  # a call may not need its imports
 
     assert operation.mcp is not None
     assert len(operation.about) <= MCP_TEXT_CHARS_MAX, f"the description of {operation.name} is too long"
     assert len(f"{NAME}{operation.tool_name}") <= MCP_NAME_CHARS_MAX, f"the name of {operation.name} is too long"
     reads = operation.effect == "read"
-    text = TOOL_TEXTS.get(operation.request)
+    text = TOOL_TEXTS.get(operation.request) or CODE_TOOL_TEXTS.get(operation.tool_name)
     arguments = json_schema.build_request_schema(operation.request, operation.mcp.hidden)
     if "next_offset" in operation.response.__struct_fields__:  # the budget decides where a page ends
         arguments["properties"].setdefault("max_tokens", _MAX_TOKENS)
@@ -119,7 +119,7 @@ def describe_tool(operation: Operation, settings: Settings) -> Tool:
             idempotent_hint=reads or operation.mcp.idempotent,
             open_world_hint=False,
         ),
-        _meta=ALWAYS_LOAD if text and should_mark_default_tools(settings) else None,
+        _meta=ALWAYS_LOAD if operation.request in TOOL_TEXTS and should_mark_default_tools(settings) else None,
     )
 
 

@@ -7,7 +7,6 @@ from typing import Any
 import msgspec
 from msgspec import Struct
 
-from cortex.base import limits
 from cortex.ops.operation import schema_custom, to_json_pattern
 
 Schema = dict[str, Any]
@@ -17,6 +16,8 @@ _PLAIN = {str, int, float, bool}
 _DROPPED = {"title", "$ref", "$defs", "anyOf", "oneOf"}
 # The keywords that a short schema keeps. Length limits are omitted, because a call's error reports them.
 _ESSENTIAL = {"type", "enum", "format", "minimum", "maximum"}
+# Nor does it show a maximum above this, which a model is unlikely to reach.
+_SHOWN_MAXIMUM_MAX = 1_000
 
 
 def build_request_schema(request: type[Struct], hidden: tuple[str, ...] = ()) -> Schema:
@@ -55,7 +56,7 @@ def shorten(schema: Schema, descriptions: Mapping[str, str]) -> Schema:
 
 def _keep_essentials(schema: Schema) -> Schema:
     essentials = {word: value for word, value in schema.items() if word in _ESSENTIAL}
-    if essentials.get("maximum") == limits.SEQ_MAX:
+    if essentials.get("maximum", 0) > _SHOWN_MAXIMUM_MAX:
         del essentials["maximum"]
     return essentials | ({"items": _keep_essentials(schema["items"])} if "items" in schema else {})
 
