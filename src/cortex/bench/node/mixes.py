@@ -12,7 +12,7 @@ from cortex.bench.node.node_process import ServedNode
 REQUESTS_PER_STORE = 10
 REPEATED_QUERIES = 100
 # Stores invalidate some results of the repeated queries. With this share of new ones, about 80% of searches are cached.
-NEW_SHARE = 0.12
+NEW_SHARE = 0.15
 # With this many agents, none stores fast enough to count as a bulk load.
 TEAM_AGENTS = 100
 REQUESTS_PER_VOTE = 50

@@ -24,6 +24,7 @@ P99_MS_MAX = 20
 # On a slow machine, one hybrid search can exceed the target by itself. This limit shows the rate that is still usable.
 USABLE_P99_MS_MAX = 100
 
+_BARE = "bare server"
 # A busy server links facts every five seconds. A shorter turn would miss the delay that this causes.
 _TURN_SECONDS = 6
 _TURN_SECONDS_QUICK = 0.2
@@ -59,7 +60,7 @@ def measure_full_text(task: Task) -> list[Figure]:
     with ExitStack() as stack:
         own = stack.enter_context(turns.serve_copy(task, "steady"))
         lean = stack.enter_context(turns.serve_copy(task, "steady-unrelated", related=False))
-        references = {"bare server": stack.enter_context(turns.serve_bare(task))}
+        references = {_BARE: stack.enter_context(turns.serve_bare(task))}
         if task.peer:
             references["baseline"] = stack.enter_context(turns.serve_baseline(task))
         cached = _compare_cached_searches(task, own, references)
@@ -87,7 +88,7 @@ def measure_hybrid(task: Task) -> list[Figure]:
 
 def _compare_with_bare(task: Task, name: str, own: LiveServer) -> list[Figure]:
     with turns.serve_bare(task) as bare:
-        return _compare_rates(task, {name: own}, {"bare server": bare}, suffix=f" next to the {name}")
+        return _compare_rates(task, {name: own}, {_BARE: bare}, suffix=f" next to the {name}")
 
 
 def _compare_rates(
@@ -98,8 +99,10 @@ def _compare_rates(
     results: list[Figure] = []
     own_turns: dict[int, list[SteadyTurn]] = {}
     for rate in (COMPARED_RATE, TARGET_RATE, *LOWER_RATES):
-        if rate in LOWER_RATES and (task.quick or _find_highest_rate(own_turns, P99_MS_MAX)):
-            break
+        if rate in LOWER_RATES:
+            if task.quick or _find_highest_rate(own_turns, P99_MS_MAX):
+                break
+            references = {_BARE: references[_BARE]}
         rounds = _COMPARED_ROUNDS if rate == COMPARED_RATE else _ROUNDS
         count = round(rate * (_TURN_SECONDS_QUICK if task.quick else _TURN_SECONDS))
         servers = [*subjects.values(), *references.values()]
