@@ -413,6 +413,7 @@ class Methods:
         boost: list[Literal["recency", "consensus"]] | None = None,
         context: int | None = None,
         explain: bool | None = None,
+        related: bool | None = None,
         use_cache: bool | None = None,
         consistency: Literal["local", "linearizable"] | None = None,
     ) -> list[Hit]:

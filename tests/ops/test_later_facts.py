@@ -8,6 +8,7 @@ from contextlib import closing
 from types import SimpleNamespace
 
 import pytest
+from msgspec import structs
 
 from cortex.base import times
 from cortex.base.system import process_memory
@@ -321,6 +322,36 @@ def test_loaded_server_links_once_it_has_spare_time(memory: Memory, monkeypatch:
 
     assert unread_at_round == [0]
     assert later_of(memory, "Frankfurt") == [MIDDLE]
+
+
+@pytest.mark.parametrize(("seconds", "left"), [(0, [2, 1, 0]), (600, [0])])
+def test_brief_round_ends_when_its_time_is_used(
+    memory: Memory, monkeypatch: pytest.MonkeyPatch, seconds: float, left: list[int]
+) -> None:
+    monkeypatch.setattr(linker, "BRIEF_ROUND_SECONDS", seconds)
+    index = memory.app.context.semantic_index
+    index.links_before_reads = False
+    index.close()
+    store_all(memory, OLD, MIDDLE, NEW)
+
+    waiting = []
+    while memory.run(index.linker.run_round(large=False, is_brief=True)):
+        with closing(memory.sql()) as tx:
+            waiting.append(progress.count_waiting(tx).fresh)
+
+    assert waiting == left
+    assert later_of(memory, "Frankfurt") == [NEW]
+
+
+@pytest.mark.parametrize("order", [(True, False), (False, True)])
+def test_search_without_related_facts_differs_only_in_them(memory: Memory, order: tuple[bool, bool]) -> None:
+    store_all(memory, OLD, MIDDLE, f"{OLD} again")
+
+    hits = {related: memory.call(SearchFacts(query="nightly backup", related=related)).hits for related in order}
+
+    assert any(hit.later for hit in hits[True])
+    assert any(hit.similar_to for hit in hits[True])
+    assert hits[False] == [structs.replace(hit, similar_to=[], later=[]) for hit in hits[True]]
 
 
 def test_steady_writes_do_not_starve_a_large_backlog(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -125,6 +125,7 @@ class UserMemory:
         boost: list[Boost] | None = None,
         context: int | None = None,
         explain: bool | None = None,
+        related: bool | None = None,
         use_cache: bool | None = None,
     ) -> list[Hit]:
         """Search the user's messages and facts, best first. `context` adds that many turns around each hit."""

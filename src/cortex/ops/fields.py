@@ -107,6 +107,9 @@ FromSource = Annotated[
 ]
 WaitForSweep = Annotated[bool, Meta(description="Scrub the raw files now. If false, a later sweep does it.")]
 AllProjects = Annotated[bool, Meta(description="Include all projects.")]
+Related = Annotated[
+    bool, Meta(description="Set to false to leave out each hit's near duplicates and later facts, which is faster.")
+]
 ProjectPrefix = Annotated[
     str,
     Meta(

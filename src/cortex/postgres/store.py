@@ -251,7 +251,7 @@ class PostgresStore:
         async def run_if_prepared(copy: WorkingCopy) -> R | None:
             if uses_index and self.indexer.has_unindexed(copy):
                 return None
-            if isinstance(request, SearchFacts) and _lacks_near_duplicates(copy):
+            if isinstance(request, SearchFacts) and request.related and _lacks_near_duplicates(copy):
                 return None
             return await run(copy)
 

@@ -35,7 +35,7 @@ LINK_SHARE = 0.05
 # links, and linking runs in brief rounds at short intervals, because a full round would delay hundreds of requests.
 BUSY_READS = 20
 BUSY_SECONDS = 2
-BUSY_WAIT_SECONDS = 0.25
+BUSY_WAIT_SECONDS = 0.1
 # Even a brief round delays requests, and its links invalidate cached results. While a busy server uses more than this
 # share of a core, rounds are therefore QUIET_WAIT_SECONDS_MAX apart.
 LOADED_CPU_SHARE = 0.15

@@ -257,7 +257,9 @@ def _rank_similar(tx: Tx, fact: Fact, words: frozenset[str], sharing: list[int],
 
 
 def _choose_candidates(sharing: list[int]) -> list[int]:
-    """Return the revisions that share the most minhashes, the latest first among equals."""
+    """Return the revisions that share the most minhashes. Among equals, the latest are chosen."""
+    if len(distinct := set(sharing)) <= LIKENESS_CHANCES:
+        return list(distinct)  # the usual case, in which no row is left out
     hits = Counter(sorted(sharing, reverse=True))
     best = sorted(hits, key=hits.__getitem__, reverse=True)[: limits.LIKENESS_CANDIDATES]
     several = sum(hits[row_id] > 1 for row_id in best)

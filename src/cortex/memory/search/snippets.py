@@ -37,7 +37,7 @@ class Matcher:
     def __init__(self, tx: Tx, query: Query) -> None:
         self._tokenizer = open_tokenizer(tx)
         self._stems = {stem for _, _, stem in self._tokenize(" ".join((*query.terms, *query.spellings)))}
-        self._prefixes = tuple(stem for _, _, stem in self._tokenize(" ".join(query.prefixes)))
+        self._prefixes = tuple(stem for prefix in query.prefixes for _, _, stem in self._tokenize(prefix))
         self._query = query
 
     def make_snippet(self, fact: Fact) -> Snippet:

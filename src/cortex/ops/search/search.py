@@ -79,9 +79,7 @@ class SearchFacts(FactQuery[SearchResult], frozen=True, kw_only=True):
         int, Meta(description="Turns of the same thread to show around each hit.", ge=0, le=limits.CONTEXT_MAX)
     ] = 0
     explain: Annotated[bool, Meta(description="Show each hit's rank and score in every ranking that found it.")] = False
-    related: Annotated[
-        bool, Meta(description="Set to false to leave out each hit's near duplicates and later facts, which is faster.")
-    ] = True
+    related: fields.Related = True
     use_cache: Annotated[bool, Meta(description="Set to false to bypass the query cache.")] = True
     consistency: Consistency = "local"
 
@@ -385,14 +383,18 @@ def _add_related(files: list[FactSource], hits: list[search.Hit], view: TimeView
     facts = [hit.fact for hit in hits if hit.fact.thread is None or not is_user_project(hit.fact.project)]
     if not facts:
         return hits
-    similar = {hit.fact.id: list(hit.similar_to) for hit in hits}
+    similar: dict[str, list[str]] = {}
     for file in files:
         for fact, ids in zip(facts, near_duplicates.find_similar(file.tx, facts, view), strict=True):
-            similar[fact.id] += [one for one in ids if _passes_meta(file, one)]
+            if ids:
+                similar.setdefault(fact.id, []).extend(one for one in ids if _passes_meta(file, one))
     later = later_facts.find_later(files, view, facts)
-    return [
-        structs.replace(hit, similar_to=similar[hit.fact.id], later=later.get(hit.fact.id, hit.later)) for hit in hits
-    ]
+
+    def add_to(hit: search.Hit) -> search.Hit:
+        similar_to = [*hit.similar_to, *similar.get(hit.fact.id, ())]
+        return structs.replace(hit, similar_to=similar_to, later=later.get(hit.fact.id, hit.later))
+
+    return [add_to(hit) if hit.fact.id in similar or hit.fact.id in later else hit for hit in hits]
 
 
 def _passes_meta(file: FactSource, fact_id: str) -> bool:

@@ -138,6 +138,7 @@ class SearchUser(_UserRead[SearchResult], frozen=True, kw_only=True):
     boost: Annotated[list[Boost], Meta(description="Rank recent or vouched-for facts higher.", max_length=2)] = []
     context: Annotated[int, Meta(description="Messages to show around each hit.", ge=0, le=limits.CONTEXT_MAX)] = 0
     explain: Annotated[bool, Meta(description="Show each hit's rank and score in every ranking that found it.")] = False
+    related: fields.Related = True
     use_cache: Annotated[bool, Meta(description="Set to false to bypass the query cache.")] = True
 
 

@@ -8,6 +8,7 @@ texts rarely share a whole sentence. Non-English words are also looked up by the
 
 import re
 import unicodedata
+from functools import lru_cache
 from typing import Any
 
 from msgspec import Struct
@@ -139,7 +140,8 @@ def match_phrases(phrases: list[str], project_ids: tuple[int, ...] | None, index
     return Query(" OR ".join(phrases), _build_project_filter(project_ids), (), ()).to_expression(index)
 
 
-def _choose_terms(words: str) -> tuple[tuple[str, ...], dict[str, None], languages.Language | None]:
+@lru_cache(maxsize=1)  # A search parses its query up to three times in a row.
+def _choose_terms(words: str) -> tuple[tuple[str, ...], tuple[str, ...], languages.Language | None]:
     if words.isascii() and len(words) <= _TERM_CHARS_MAX:
         typed = _ASCII_WORD.findall(words)
         all_words = dict.fromkeys(map(str.lower, typed))
@@ -150,7 +152,7 @@ def _choose_terms(words: str) -> tuple[tuple[str, ...], dict[str, None], languag
     latin = languages.detect_latin(typed, STOP_WORDS)
     stop_words = STOP_WORDS if latin is None else STOP_WORDS | (latin.stop_words - languages.find_acronyms(typed))
     content_words = [word for word in all_words if word not in stop_words and word not in languages.RUSSIAN.stop_words]
-    return tuple((content_words or list(all_words))[: limits.QUERY_TERMS_MAX]), all_words, latin
+    return tuple((content_words or list(all_words))[: limits.QUERY_TERMS_MAX]), tuple(all_words), latin
 
 
 def _build_project_filter(project_ids: tuple[int, ...] | None) -> str:
