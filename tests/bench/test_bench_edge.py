@@ -32,6 +32,7 @@ LOADS = [
 
 
 @needs_model
+@pytest.mark.timeout(600)
 def test_a_quick_run_loads_nodes_and_no_request_fails(tmp_path: Path) -> None:
     baseline = use_release("2f9b56ae")["PYTHONPATH"]
     with pytest.MonkeyPatch.context() as patch:

@@ -39,6 +39,8 @@ def register(group: str) -> None:
             MERGE_DRIVER.fill(git_driver)
         case "operations":
             import cortex.code.ops.operations
+        case "tool texts":
+            import cortex.code.tool_texts
         case "anchors":
             import cortex.code.ops.anchor_jobs
         case "workspaces":

@@ -99,7 +99,8 @@ def describe_tool(operation: Operation, settings: Settings) -> Tool:
     assert len(operation.about) <= MCP_TEXT_CHARS_MAX, f"the description of {operation.name} is too long"
     assert len(f"{NAME}{operation.tool_name}") <= MCP_NAME_CHARS_MAX, f"the name of {operation.name} is too long"
     reads = operation.effect == "read"
-    text = TOOL_TEXTS.get(operation.request) or CODE_TOOL_TEXTS.get(operation.tool_name)
+    texts = CODE_TOOL_TEXTS.require("list the code tools") if operation.mcp.preset == "code" else TOOL_TEXTS
+    text = texts.get(operation.request)
     arguments = json_schema.build_request_schema(operation.request, operation.mcp.hidden)
     if "next_offset" in operation.response.__struct_fields__:  # the budget decides where a page ends
         arguments["properties"].setdefault("max_tokens", _MAX_TOKENS)
