@@ -185,7 +185,7 @@ def report_ratios(name: str, taken: list[SteadyTurn], reference: str, others: li
     """Return the median and range of the ratios between two servers' turns in the same round."""
     p99 = figures.make_ratio_figure(f"{name}: p99 against the {reference}", _list_p99_ms(taken), _list_p99_ms(others))
     if not _is_complete(taken + others):
-        p99 = structs.replace(p99, note="some requests were refused, failed or not sent")
+        p99 = structs.replace(p99, note="some requests got an error or were not sent")
     costs = [own.cpu_ms / other.cpu_ms for own, other in zip(taken, others, strict=True) if own.cpu_ms and other.cpu_ms]
     if not costs:
         return [p99]
