@@ -37,7 +37,7 @@ class RequestObserver:
                 info.status = message["status"]
                 # Copy the message, because a cached response may reuse it.
                 headers = [*message.get("headers", ()), (b"x-request-id", info.id.encode())]
-                message = {**message, "headers": headers}
+                return send({**message, "headers": headers})
             info.bytes += len(message.get("body", b""))
             return send(message)
 

@@ -55,6 +55,16 @@ class _CacheEntry:
     sent: SentReply | None
 
 
+@dataclass(slots=True)
+class _State:
+    """The conditions for reusing a response. They hold for one loop iteration, whose requests all arrived before it."""
+
+    iteration: object
+    version: int
+    now: str
+    lacking: str | None
+
+
 class ResponseCache:
     """A cache of recent responses. Use it on one event loop."""
 
@@ -67,8 +77,7 @@ class ResponseCache:
         self._bytes = 0
         self._restore_plan = os.fsencode(locate_restore_plan(context.settings.db))
         self._following = IdleCheck(context.settings)
-        # The iteration of the event loop in which the files were last checked.
-        self._checked_in: object = None
+        self._state: _State | None = None
         context.answers.followers.append(self._clear)
 
     def __len__(self) -> int:
@@ -81,30 +90,35 @@ class ResponseCache:
         if not self._entries:
             return None
         entry = self._entries.get(_build_cache_key(scope, body))
-        database = self._context.database
-        # Check the files first, because the import of a followed file would be a commit.
-        if entry is None or not (database.get_iteration() is self._checked_in or self._check_files()):
+        if entry is None:
             return None
-        version = database.version()
-        self._checked_in = database.get_iteration()
-        now = self._context.clock()
-        if version is None or (version != entry.version and not self._confirm(entry, now)):
+        state = self._state
+        if state is None or state.iteration is not self._context.database.get_iteration():
+            state = self._state = self._read_state()
+        if state is None or (state.version != entry.version and not self._confirm(entry, state.now)):
             return None
-        entry.version = version
-        if entry.until <= now or entry.lacking != self._context.semantic_index.embedder.explain_unavailable():
+        entry.version = state.version
+        if entry.until <= state.now or entry.lacking != state.lacking:
             return None
         info.route, info.key = entry.route, entry.key
         entry.count()
         self._context.answers.count_hit()
         if entry.sent is not None and self._context.sent is not None:
-            self._context.sent.add(entry.sent, now)
+            self._context.sent.add(entry.sent, state.now)
         return entry.reply
 
-    def _check_files(self) -> bool:
-        """Check that no followed file has changed, and that the database is not being replaced. Neither is a commit.
+    def _read_state(self) -> _State | None:
+        """Return None if no cached response may be used now."""
+        context = self._context
+        # Check the files first, because the import of a followed file would be a commit.
+        version = context.database.version() if self._check_files() else None
+        if version is None:
+            return None
+        lacking = context.semantic_index.embedder.explain_unavailable()
+        return _State(context.database.get_iteration(), version, context.clock(), lacking)
 
-        Like `Database.version`, this holds for one loop iteration, whose requests all arrived before it began.
-        """
+    def _check_files(self) -> bool:
+        """Check that no followed file has changed, and that the database is not being replaced. Neither is a commit."""
         if may_follow_files(self._context.settings) and not self._following.is_idle():
             return False
         if self._context.database.is_replaced() or os.access(self._restore_plan, os.F_OK):
