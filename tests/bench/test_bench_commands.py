@@ -63,7 +63,7 @@ def test_a_detached_process_is_counted_until_it_is_waited_for() -> None:
 
 
 def test_a_command_that_ran_locally_does_not_count_as_forwarded(tmp_path: Path) -> None:
-    user = commands._User(tmp_path, tmp_path / "home", has_resident=True)
+    user = commands.BenchUser(tmp_path, tmp_path / "home", has_resident=True)
     row = commands._Row("never forwarded", lambda _: [*CORTEX, "config", "show"])
 
     with pytest.raises(Unavailable, match="the resident process did not handle the command"):

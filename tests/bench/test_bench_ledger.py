@@ -25,7 +25,7 @@ NAMES = [
     *(
         f"vote-ledger verify of 70 votes, {level}: {measure}"
         for level in ("first", "repeated", "hashes only", "incremental")
-        for measure in ("whole command", "checks")
+        for measure in ("whole command", "checks", "with resident", "with resident against without")
     ),
     "integrity of 70 votes: CPU",
     "integrity of 70 votes: peak memory",

@@ -75,6 +75,8 @@ EXAMPLES = [
     "code tests charge",
     "code unused",
 ]
+# Each of these reports the time of the one before. test_forwarded_verify.py compares them.
+CHECKS = ["ledger verify", "vote-ledger verify"]
 MISTAKES = [
     "show ffffffff",
     "show fffff",
@@ -136,8 +138,10 @@ def test_only_commands_that_read_and_store_are_forwarded() -> None:
 
     assert listed == {" ".join(line.words) for line in list_command_specs() if is_forwardable(list(line.words))}
     assert [name for name in listed if operations[name].effect != "read"] == ["store"]
-    assert [name for name in listed if operations[name].destructive or file_fields(operations[name].request)] == []
-    assert [name for name in listed if not any(f"{line} ".startswith(f"{name} ") for line in EXAMPLES)] == []
+    assert [name for name in listed if operations[name].destructive] == []
+    with_files = [[*name.split(), f"--{field}"] for name in listed for field in file_fields(operations[name].request)]
+    assert list(filter(is_forwardable, with_files)) == []
+    assert [name for name in listed if not any(f"{line} ".startswith(f"{name} ") for line in EXAMPLES + CHECKS)] == []
 
 
 @pytest.mark.parametrize("line", EXAMPLES)

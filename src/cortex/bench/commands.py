@@ -39,7 +39,7 @@ _ROUNDS_QUICK = 1
 # The code worker starts its deferred work after a second without requests.
 _IDLE_SECONDS = 2.0
 _IDLE_SECONDS_QUICK = 0.05
-_START_SECONDS_MAX = 60
+START_SECONDS_MAX = 60
 _COMMAND_SECONDS_MAX = 300
 _MCP_MB_MAX = 110
 _RESIDENT_MB_MAX = 160
@@ -48,7 +48,7 @@ _FOLLOWED_FILES_QUICK = 3
 _FOLLOWING_RATIO_MAX = 1.1
 _MB_PER_MIB = 1.048576
 # A command that imports one of these modules ran locally instead of in the resident process.
-_LOCAL_IMPORT = re.compile(rb"\| +(apsw|click)$", re.MULTILINE)
+LOCAL_IMPORT = re.compile(rb"\| +(apsw|click)$", re.MULTILINE)
 _MERGED_FILES = {
     "ours.py": "import os\nimport re\n\n\ndef total():\n    return 1\n",
     "base.py": "import os\n\n\ndef total():\n    return 1\n",
@@ -72,7 +72,7 @@ class _Row:
 
 
 @dataclass(frozen=True)
-class _User:
+class BenchUser:
     """A Cortex home, used from the root of a repository."""
 
     root: Path
@@ -113,7 +113,7 @@ def probe(task: Task) -> list[Figure]:
     for name, text in _MERGED_FILES.items():
         (folder / name).write_text(text, encoding="utf-8")
     with code_fixture.open_clone(repository) as clone:
-        template = _User(clone.root, folder / "template", has_resident=False)
+        template = BenchUser(clone.root, folder / "template", has_resident=False)
         no_model = _fill_memory(template, task.size)
         rounds = _ROUNDS_QUICK if task.quick else _ROUNDS
         rows = _list_rows(task.size, rounds + 2, clone.root, clone.functions, folder)
@@ -127,7 +127,7 @@ def probe(task: Task) -> list[Figure]:
     return results
 
 
-def _fill_memory(user: _User, size: int) -> str | None:
+def _fill_memory(user: BenchUser, size: int) -> str | None:
     """Store and embed facts, with a tenth of them in the repository's project.
 
     Return None, or the reason why the embedding model is unavailable.
@@ -153,10 +153,10 @@ def _fill_memory(user: _User, size: int) -> str | None:
 
 
 @contextmanager
-def _copy_user(template: _User, home: Path, *, has_resident: bool) -> Iterator[_User]:
+def _copy_user(template: BenchUser, home: Path, *, has_resident: bool) -> Iterator[BenchUser]:
     """Yield a user with a copy of the template's home, and stop its background processes afterwards."""
     shutil.copytree(template.home, home)
-    user = _User(template.root, home, has_resident)
+    user = BenchUser(template.root, home, has_resident)
     try:
         yield user
     finally:
@@ -210,7 +210,7 @@ def _list_rows(size: int, count: int, root: Path, functions: list[SampledFunctio
     ]
 
 
-def _measure_user(user: _User, rows: list[_Row], label: str, rounds: int, no_model: str | None) -> list[Figure]:
+def _measure_user(user: BenchUser, rows: list[_Row], label: str, rounds: int, no_model: str | None) -> list[Figure]:
     """Measure all commands, then memory use. A failure skips only the measurements that depend on it."""
     try:
         resident = _start_resident(user) if user.has_resident else None
@@ -238,7 +238,7 @@ def _measure_user(user: _User, rows: list[_Row], label: str, rounds: int, no_mod
     return results
 
 
-def _measure_following(user: _User, hook: _Row, label: str, rounds: int) -> Figure:
+def _measure_following(user: BenchUser, hook: _Row, label: str, rounds: int) -> Figure:
     """Measure the start hook with unchanged followed files, as a multiple of its time if they are only imported."""
     name = f"start hook following 1000 files, {label}: CPU"
     target = figures.at_most(_FOLLOWING_RATIO_MAX)
@@ -274,17 +274,17 @@ def _measure_following(user: _User, hook: _Row, label: str, rounds: int) -> Figu
     return figures.make_figure(name, "times", ratios, target)
 
 
-def _start_resident(user: _User) -> int:
+def _start_resident(user: BenchUser) -> int:
     """Wait until the resident process is ready, and return its pid. The first command starts it."""
-    deadline = time.monotonic() + _START_SECONDS_MAX
+    deadline = time.monotonic() + START_SECONDS_MAX
     while (pid := user.read_json("status")["resident_pid"]) is None:
         if time.monotonic() > deadline:
-            raise Unavailable(f"the resident process did not start within {_START_SECONDS_MAX} s")
+            raise Unavailable(f"the resident process did not start within {START_SECONDS_MAX} s")
         time.sleep(0.2)
     return int(pid)
 
 
-def _require_hybrid_search(user: _User, no_model: str | None) -> None:
+def _require_hybrid_search(user: BenchUser, no_model: str | None) -> None:
     """Fail unless hybrid search works. Its silent fallback to full-text search would look misleadingly fast."""
     if no_model:
         raise Unavailable(no_model)
@@ -293,7 +293,7 @@ def _require_hybrid_search(user: _User, no_model: str | None) -> None:
         raise Unavailable(f"the search ran as {result['mode']}: {' '.join(result['notes'])}")
 
 
-def _measure_row(user: _User, row: _Row, name: str, rounds: int, resident: int | None) -> list[Figure]:
+def _measure_row(user: BenchUser, row: _Row, name: str, rounds: int, resident: int | None) -> list[Figure]:
     """Time the command, alternating with a bare Python start. Untimed runs before and after check that it works."""
     if row.expected not in _run_checked(user, row, 0, resident):
         raise Unavailable(f"the output lacks {row.expected.decode()!r}")
@@ -323,13 +323,13 @@ def _measure_row(user: _User, row: _Row, name: str, rounds: int, resident: int |
     ]
 
 
-def _run_checked(user: _User, row: _Row, number: int, resident: int | None) -> bytes:
+def _run_checked(user: BenchUser, row: _Row, number: int, resident: int | None) -> bytes:
     """Run the command and return its output. Raises Unavailable if the wrong process handled it."""
     done = user.run(row.build_words(number), row.build_input(number), PYTHONPROFILEIMPORTTIME="1")
     if errors := error_log.read_lines(user.home):  # hooks fail silently
         error_log.locate_log(user.home).unlink()
         raise Unavailable(f"the hook failed: {errors[-1]}")
-    if row.is_forwarded and bool(_LOCAL_IMPORT.search(done.stderr)) == user.has_resident:
+    if row.is_forwarded and bool(LOCAL_IMPORT.search(done.stderr)) == user.has_resident:
         raise Unavailable(
             f"the resident process {'did not handle' if user.has_resident else 'unexpectedly handled'} the command"
         )
@@ -338,7 +338,7 @@ def _run_checked(user: _User, row: _Row, number: int, resident: int | None) -> b
     return done.stdout
 
 
-def _time_command(user: _User, words: Sequence[str], data: bytes) -> tuple[float, float]:
+def _time_command(user: BenchUser, words: Sequence[str], data: bytes) -> tuple[float, float]:
     """Return a command's CPU time and wall time in ms, including the children that it waits for."""
     before_ms = clock.read_children_cpu_ms() or 0.0
     with Lap() as lap:
@@ -346,8 +346,8 @@ def _time_command(user: _User, words: Sequence[str], data: bytes) -> tuple[float
     return (clock.read_children_cpu_ms() or 0.0) - before_ms, lap.wall_ms
 
 
-async def _measure_mcp_server_mb(user: _User) -> float:
-    async with run_server([*CORTEX, "mcp", "start"], user.environ, seconds=_START_SECONDS_MAX, cwd=user.root) as server:
+async def _measure_mcp_server_mb(user: BenchUser) -> float:
+    async with run_server([*CORTEX, "mcp", "start"], user.environ, seconds=START_SECONDS_MAX, cwd=user.root) as server:
         await send_request(server, "tools/list", {})
         search = {"name": "cortex_search", "arguments": {"query": "when do we deploy the server"}}
         mode = (await send_request(server, "tools/call", search))["structuredContent"]["mode"]

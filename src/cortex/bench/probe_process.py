@@ -16,7 +16,7 @@ from cortex import settings
 from cortex.base.system.python_command import build_python_command
 from cortex.bench.task import Answer, Task
 
-# Only the `commands` suite measures the resident process. In other suites it would hide work and outlive the probe.
+# A probe that measures the resident process turns it on. In other probes it would hide work and outlive them.
 NO_RESIDENT = MappingProxyType({"CORTEX_RESIDENT": "off"})
 
 _HOMES = ("HOME", "USERPROFILE", "XDG_CACHE_HOME", "LOCALAPPDATA")

@@ -3,6 +3,7 @@
 import asyncio
 import os
 from collections.abc import Awaitable
+from pathlib import Path
 from typing import Any, TypeVar
 
 from cortex.base import resident
@@ -27,6 +28,8 @@ def admit_operation(settings: Settings, operation: Operation, request: Request[A
     is_permitted = not operation.destructive and (is_store or operation.effect == "read")
     if not is_permitted or (opens_database and not os.access(settings.db, os.F_OK)):
         invocation.require_own_process()
+    if operation.terminal.step == "verify":
+        _admit_verification(settings)
     resident.admit(settings)
     if opens_database:
         invocation.CURRENT.get().wait_for_turn()
@@ -35,6 +38,18 @@ def admit_operation(settings: Settings, operation: Operation, request: Request[A
             "the resident process exited before it responded, so the fact may or may not be stored",
             "check with `cortex list`, and store it again if it is missing",
         )
+
+
+def _admit_verification(settings: Settings) -> None:
+    """Hand a verification back unless it would find the same evidence, and raise the same alerts, as its client."""
+    current = invocation.CURRENT.get()
+    witnesses = [name.partition(":") for name in settings.witnesses]
+    # A webhook needs the client's proxies and git its environment. A container may have other keys and receipts.
+    if settings.alert_webhook or current.is_from_other_view or any(kind == "git" for kind, _, _ in witnesses):
+        invocation.require_own_process()
+    current.begin_verification()
+    if files := [Path(place) for kind, _, place in witnesses if kind == "file"]:
+        current.accept(files)
 
 
 async def await_interruptibly(work: Awaitable[T]) -> T:

@@ -21,18 +21,22 @@ if TYPE_CHECKING:
     from cortex.base.channel import Channel
     from cortex.base.progress import Progress
 
-# The commands that may be forwarded, by group. None of them prompts, deletes data, streams or takes a file path.
+# The commands that may be forwarded, by group. None of them prompts, deletes data or streams.
 FORWARDED = {
     "": "activity entities graph history hook-facts list path projects recall search show status store votes",
     "code": "callees callers cycles dependencies facts graph hierarchy impact map outline paths references search show"
     " similar status tests unused",
     "document": "list",
     "episode": "list",
+    "ledger": "verify",
     "lock": "list",
     "pattern": "list",
     "session": "list show status",
+    "vote-ledger": "verify",
     "workspace": "list show",
 }
+# The options with which `verify` is not forwarded: a full check relies on no earlier process, and receipts are paths.
+LOCAL_VERIFY_OPTIONS = ("--full", "--receipts")
 # How long to wait for a message. The resident process sends a heartbeat every second while it works.
 SILENCE_SECONDS = 5.0
 # Shorter timeouts apply until the command is accepted, because giving up is still safe then.
@@ -52,6 +56,8 @@ def is_forwardable(argv: list[str]) -> bool:
     while words and (words[0] == "--json" or words[0].partition("=")[0] in _VALUED_OPTIONS):
         del words[: 2 if words[0] in _VALUED_OPTIONS else 1]
     first, second = [*words, "", ""][:2]
+    if second == "verify" and any(word.partition("=")[0] in LOCAL_VERIFY_OPTIONS for word in words):
+        return False
     return first in FORWARDED[""].split() or (bool(first) and second in FORWARDED.get(first, "").split())
 
 

@@ -75,6 +75,9 @@ class Invocation:
     def wait_for_turn(self) -> None:
         """Wait until the number of commands with an open database is below the limit. Only forwarded commands wait."""
 
+    def begin_verification(self) -> None:
+        """Begin to verify a ledger. A forwarded command raises RunLocally if another one is verifying."""
+
     def on_interrupt(self, stop: Callable[[], object]) -> AbstractContextManager[None]:
         """Call `stop` from another thread if the client disconnects. A standalone command gets Ctrl-C instead."""
         return nullcontext()

@@ -24,6 +24,8 @@ TURNS_MAX = 3
 TURN_SECONDS = 2
 _DEFAULT_COLUMNS = 80
 _turns = threading.Semaphore(TURNS_MAX)
+# A verification can take minutes. Several at once would take all the slots, and most of the GIL's time from hooks.
+_verifying = threading.Lock()
 _DISCONNECTED = object()
 
 
@@ -61,6 +63,7 @@ class ForwardedInvocation(Invocation):
         self._parent_pid = parent_pid if pid_namespace == channel.read_namespace("pid") else 0
         self.is_from_other_view = view != channel.identify_view()
         self._has_turn = False
+        self._is_verifying = False
         self._streams = {name: _ClientStream(self, name, *described) for name, described in streams.items()}
         self._output: list[tuple[str, bytes]] = []
         self._sending = threading.Lock()
@@ -110,6 +113,11 @@ class ForwardedInvocation(Invocation):
         """Wait for a database slot and hold it until the command ends. After TURN_SECONDS, continue without one."""
         self._has_turn = self._has_turn or _turns.acquire(timeout=TURN_SECONDS)
 
+    def begin_verification(self) -> None:
+        self._is_verifying = _verifying.acquire(blocking=False)
+        if not self._is_verifying:
+            raise RunLocally
+
     @contextmanager
     def on_interrupt(self, stop: Callable[[], object]) -> Iterator[None]:
         """Call `stop` when the client disconnects, or immediately if it already has."""
@@ -145,6 +153,8 @@ class ForwardedInvocation(Invocation):
         self.is_over = True
         if self._has_turn:
             _turns.release()
+        if self._is_verifying:
+            _verifying.release()
         outcome = ("declined", self.is_accepted) if code is None else ("done", code, self._output)
         if self.launches:
             self._send("launch", self.launches)

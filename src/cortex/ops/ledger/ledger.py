@@ -20,7 +20,7 @@ from cortex.memory.subscriptions import copies
 from cortex.ops import fields, write_json
 from cortex.ops.context import Context
 from cortex.ops.facts.authors import AuthorKey, find_author_key
-from cortex.ops.operation import Access, Cli, Private, Request, Serving, Steps, Tool, operation
+from cortex.ops.operation import Access, Cli, Private, Request, Serving, Steps, Terminal, Tool, operation
 from cortex.ops.verification import offline_verifier, run, witnesses
 from cortex.ops.verification.facts_log import VerificationTask
 from cortex.ops.verification.witnesses import StampedNote, StoredCheckpoint, WitnessResult
@@ -101,6 +101,7 @@ class VerifyLedger(Request[Verification], frozen=True, kw_only=True):
     http=("GET /v1/ledger/verify",),
     serving=Serving(heavy=True, slow=True),
     steps=Steps(following="none"),
+    terminal=Terminal(step="verify"),
     private=Private(route="verify"),
 )
 async def verify(ctx: Context, request: VerifyLedger) -> Verification:
