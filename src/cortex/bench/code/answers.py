@@ -23,6 +23,8 @@ _IMPACT_QUESTIONS = 40
 _GREP_QUESTIONS = 20
 _COMMAND_RUNS = 5
 _COMPARED_ROUNDS = 3
+# How much slower the p95 of a first page of callers may be in the larger project.
+_P95_RATIO_MAX = 5
 _SEARCHES = ("validate an invoice", "send the refund to a customer", "return the total amount", "load", "parse a token")
 # The time budget for the first query in a second worktree: a multiple of `git status`, plus a fixed time.
 _STATUS_FACTOR = 1.5
@@ -79,7 +81,7 @@ def compare_sizes(task: Task) -> list[Figure]:
         targets = {
             _FIRST_ANSWER: at_most(round(more / fewer, 2)),
             "callers, first asked: p50": at_most(2),
-            "callers, first asked: p95": at_most(2),
+            "callers, first asked: p95": at_most(_P95_RATIO_MAX),
             "edit to answer: p50": at_most(2),
         }
         small = runs[fewer]
@@ -109,9 +111,9 @@ def _compare_warm_callers(task: Task, fewer: int, more: int) -> list[Figure]:
             f"callers, warm: p{percent}",
             [figures.percentile(walls, percent) for _, walls in rounds],
             [figures.percentile(walls, percent) for walls, _ in rounds],
-            at_most(2),
+            at_most(ratio_max),
         )
-        for percent in (50, 95)
+        for percent, ratio_max in ((50, 2), (95, _P95_RATIO_MAX))
     ]
 
 

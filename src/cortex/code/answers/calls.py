@@ -24,6 +24,7 @@ from cortex.code.answers.steps import (
     list_outgoing_steps,
     report_outside,
     report_steps,
+    split_by_certainty,
     walk_steps,
 )
 from cortex.code.answers.text_matches import NameMatches, find_text_matches
@@ -35,6 +36,15 @@ from cortex.code.units import MODULE_UNIT, TYPE_KINDS, UnitId
 _SEPARATE_MATCHES_MAX = 5
 # If a matched symbol has more possible callers than this, the search is not repeated for similar matches.
 _REPEATED_GUESSES_MAX = 100
+# The first pages for a very common name come from this many files, which the first few matches share.
+NEAREST_FILES = 250
+_NEAREST_MATCHES_MAX = 10
+# A name with more matches than this is very common too, because each match needs a search of its own.
+COMMON_NAME_MATCHES = 100
+_NEAREST_NOTE = (
+    "The name is very common, so only a part of the tree was searched, and the counts are minimums. "
+    f"Later pages search the rest. A path, or a limit above {questions.ITEMS_DEFAULT}, searches all at once."
+)
 _SHARED_GUESSES_NOTE = (
     "A use that could refer to several matches is listed only under the first. Name one match to see all its uses."
 )
@@ -125,13 +135,49 @@ def show_hierarchy(inquiry: Inquiry, question: questions.ShowHierarchy) -> TypeH
 
 
 def _report_callers(inquiry: Inquiry, units: list[UnitId], question: questions.FindCallers) -> CallReport:
+    calls, uses = _list_nearest_uses(inquiry, units, question)
+    nearest = split_by_certainty(calls + uses)
+    if question.offset < len(nearest):
+        inquiry.notes.append(_NEAREST_NOTE)
+        # A search of the text would take the callers in the other files for mere mentions.
+        lists = report_page(inquiry, question, {"callers": calls, "references": uses}, NameMatches([], []))
+        lists = {"next_offset": len(nearest), "has_unsearched_files": True} | lists
+    else:
+        lists = _report_all_callers(inquiry, units, question, nearest)
+    return inquiry.answer(CallReport, mode="callers", units=_locate_all(inquiry, units), **lists)
+
+
+def _list_nearest_uses(
+    inquiry: Inquiry, units: list[UnitId], question: questions.FindCallers
+) -> tuple[list[UnitStep], list[UnitStep]]:
+    """Return the calls and other uses that fill the first pages for a very common name, and otherwise none."""
+    wants_all = question.path or question.limit > questions.ITEMS_DEFAULT or (question.depth or 1) > 1
+    first = units[:_NEAREST_MATCHES_MAX]
+    if wants_all or any(unit.ordinal == MODULE_UNIT for unit in units):
+        return [], []
+    common = (edge for unit in first for edge in inquiry.ask(inquiry.resolver.common_names, unit))
+    if len(units) <= COMMON_NAME_MATCHES and not any(common):
+        return [], []
+    calls, uses = _list_uses(inquiry, first, nearest=NEAREST_FILES // len(first))
+    if not calls:  # an empty page would look like "No callers", which only a complete search can say
+        return [], []
+    return calls, _drop_imports(calls, uses)
+
+
+def _drop_imports(calls: list[UnitStep], uses: list[UnitStep]) -> list[UnitStep]:
+    """Drop the imports, which add nothing to a file's other uses. A production file that only re-exports stays."""
+    listed = {step.site for step in calls + uses if step.relation != "import"}
+    exporting = {step.site for step in uses if step.site not in listed and classify_file(step.site) == "production"}
+    return [step for step in uses if step.relation != "import" or step.site in exporting]
+
+
+def _report_all_callers(
+    inquiry: Inquiry, units: list[UnitId], question: questions.FindCallers, nearest: list[UnitStep]
+) -> dict[str, Any]:
     calls, uses = _list_uses(inquiry, units)
     known = _collect_lines(calls + uses)
     if calls:
-        # An import adds nothing to a file's other uses. A production file that only re-exports the symbol stays.
-        listed = {step.site for step in calls + uses if step.relation != "import"}
-        exporting = {step.site for step in uses if step.site not in listed and classify_file(step.site) == "production"}
-        uses = [step for step in uses if step.relation != "import" or step.site in exporting]
+        uses = _drop_imports(calls, uses)
     elif all(step.relation == "instantiate" for step in uses):
         for unit in units[: question.limit]:
             if unit.ordinal != MODULE_UNIT and (reason := find_exemption(inquiry, unit)):
@@ -146,15 +192,14 @@ def _report_callers(inquiry: Inquiry, units: list[UnitId], question: questions.F
     # For a symbol without uses, `note_mentions` has searched the text already, and left a note if it found the name.
     if known or inquiry.notes or units[0].ordinal == MODULE_UNIT:
         matches = find_text_matches(inquiry, units, known, is_quick=True)
-    lists = report_page(inquiry, question, {"callers": steps, "references": uses}, matches)
-    return inquiry.answer(CallReport, mode="callers", units=_locate_all(inquiry, units), **lists)
+    return report_page(inquiry, question, {"callers": steps, "references": uses}, matches, nearest)
 
 
 def _collect_lines(steps: Iterable[UnitStep]) -> frozenset[tuple[str, int]]:
     return frozenset((step.site, line) for step in steps for part in (step, *step.weaker) for line in part.lines)
 
 
-def _list_uses(inquiry: Inquiry, units: Sequence[UnitId]) -> tuple[list[UnitStep], list[UnitStep]]:
+def _list_uses(inquiry: Inquiry, units: Sequence[UnitId], nearest: int = 0) -> tuple[list[UnitStep], list[UnitStep]]:
     """Return the calls of the symbols, and their other uses. For a file, return uses of its symbols by other files."""
     resolver = inquiry.resolver
     files = {unit.path for unit in units if unit.ordinal == MODULE_UNIT}
@@ -169,12 +214,12 @@ def _list_uses(inquiry: Inquiry, units: Sequence[UnitId]) -> tuple[list[UnitStep
         symbol = inquiry.get_unit(unit)
         similarity_key = symbol.name, symbol.kind, len(symbol.parameters), inquiry.view.language(unit.path)
         guesses = similarity_key not in common
-        edges = inquiry.ask(resolver.callers, unit, guesses=guesses)
+        edges = inquiry.ask(resolver.callers, unit, guesses=guesses, nearest=nearest)
         sites = {(edge.source.path, edge.line) for edge in edges}
-        references = inquiry.ask(resolver.references, unit, guesses=guesses)
+        references = inquiry.ask(resolver.references, unit, guesses=guesses, nearest=nearest)
         others = [edge for edge in references if (edge.source.path, edge.line) not in sites]
         all_edges = [*edges, *others]
-        if guesses and not all_edges and not files:
+        if guesses and not (all_edges or files or nearest):
             note_mentions(inquiry, unit)
         if len(units) > _SEPARATE_MATCHES_MAX and not files:
             all_edges = _drop_repeated_guesses(inquiry, all_edges, guessed)

@@ -45,16 +45,22 @@ def report_page(
     question: questions.FindCallers | questions.FindCallees | questions.FindReferences | questions.AssessImpact,
     lists: Mapping[str, list[UnitStep]],
     matches: NameMatches | None = None,
+    earlier: Sequence[UnitStep] = (),
 ) -> dict[str, Any]:
-    """Return the report's fields for the requested page of these lists."""
+    """Return the report's fields for the requested page of these lists.
+
+    `earlier` has the steps that a narrower search has put on earlier pages. They keep the first offsets.
+    """
     paths = PathFilter(inquiry, question.path)
     everywhere = _sort_entries(inquiry, lists, matches.likely if matches else [])
     ranked = [entry for entry in everywhere if paths.allows(entry.path)]
     entries = _fill_first_page(ranked, question.limit)
-    if entries != ranked:
-        inquiry.notes.append("Use the same limit for every page.")
     if len(entries) < len(everywhere):
         inquiry.notes.append(f"The path {question.path} selects {len(entries):,} of {len(everywhere):,} items.")
+    if earlier:
+        entries = _put_first(inquiry, earlier, ranked)
+    if entries != ranked:
+        inquiry.notes.append("Use the same limit for every page.")
     if question.offset:
         inquiry.notes.append(f"The offset skips {min(question.offset, len(entries)):,} of {len(entries):,} items.")
 
@@ -76,8 +82,19 @@ def report_page(
         fields["next_offset"] = end
         fields["remaining"] = count_by_file((entry.role, entry.path) for entry in entries[end:])
     if question.limit <= questions.ITEMS_DEFAULT and not question.path:
-        fields["guesses"] = [summary for name in get_args(CallList) for summary in _summarize_guesses(name, entries)]
+        fields["guesses"] = [summary for name in get_args(CallList) for summary in _summarize_guesses(name, ranked)]
     return fields | {"total": len(entries), "offset": question.offset}
+
+
+def _put_first(inquiry: Inquiry, steps: Sequence[UnitStep], entries: Sequence[_Entry]) -> list[_Entry]:
+    """Start with an entry for each of the steps, and continue with the entries that add to them."""
+    first = [_Entry((), "", classify_unit(inquiry, step.unit), step.unit.path, step) for step in steps]
+    listed = {(step.ends, line) for step in steps for line in step.lines}
+
+    def is_listed(item: UnitStep | TextMatch) -> bool:
+        return isinstance(item, UnitStep) and all((item.ends, line) in listed for line in item.lines)
+
+    return first + [entry for entry in entries if not is_listed(entry.item)]
 
 
 def _fill_first_page(entries: Sequence[_Entry], limit: int) -> list[_Entry]:

@@ -97,7 +97,9 @@ class FindCallers(CodeQuestion[results.CallReport], frozen=True, kw_only=True):
     since: BaseRevision | None = None
 
     def get_deadline_factor(self) -> int:
-        return FindTests.deadline_factor if self.mode in ("impact", "tests") else self.deadline_factor
+        # A later page may have to search the files that the first one skipped.
+        is_slow = self.mode in ("impact", "tests") or self.offset > 0
+        return FindTests.deadline_factor if is_slow else self.deadline_factor
 
     def check(self) -> None:
         if self.since and self.mode not in ("impact", "tests"):

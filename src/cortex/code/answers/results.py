@@ -195,6 +195,8 @@ class CallReport(CodeAnswer, frozen=True, kw_only=True):
     offset: int = 0
     next_offset: int | None = None
     remaining: list[FileCounts] = []
+    # True on the first pages of callers of a very common name. Later pages search more files, so counts are minimums.
+    has_unsearched_files: bool = False
     # The number of matching symbols, if a token budget shortened `units`.
     units_total: int | None = None
     changes: list[ChangedUnit] | None = None

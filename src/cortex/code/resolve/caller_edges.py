@@ -32,8 +32,10 @@ FOLLOWED_CANDIDATES_MAX = 12
 FALLBACK_EDGES_MAX = 50
 
 
-def find_caller_edges(solver: Solver, definition: Definition, guesses: bool = True) -> Iterator[CodeEdge]:
-    finder = _CallerFinder(solver, definition, guesses)
+def find_caller_edges(
+    solver: Solver, definition: Definition, guesses: bool = True, nearest: int = 0
+) -> Iterator[CodeEdge]:
+    finder = _CallerFinder(solver, definition, guesses, nearest)
     with solver.without_parameters():
         yield from finder.link_candidates()
     yield from finder.follow_parameters()
@@ -44,10 +46,10 @@ def find_caller_edges(solver: Solver, definition: Definition, guesses: bool = Tr
 class _CallerFinder:
     """One search for callers, in three steps: link candidates, follow parameters, and add fallback edges."""
 
-    def __init__(self, solver: Solver, definition: Definition, guesses: bool) -> None:
+    def __init__(self, solver: Solver, definition: Definition, guesses: bool, nearest: int) -> None:
         self.solver = solver
         self.definition = definition
-        self.search = CallSearch(solver, definition, thorough=True, guesses=guesses)
+        self.search = CallSearch(solver, definition, thorough=True, guesses=guesses, nearest=nearest)
         self._followed_max = FOLLOWED_CANDIDATES_MAX if solver.level else 0
         self._postponed_named: list[Site] = []
         self._postponed_indirect: list[Site] = []
@@ -105,6 +107,8 @@ class _CallerFinder:
         solver = self.solver
         definition = self.definition
         search = self.search
+        if search.nearest and not self._has_callers:  # the other files may have some
+            return
         is_function = search.named == [definition] and isinstance(definition, v.FunctionValue)
         if not self._has_callers or (is_function and not (search.flow.is_complete and self._has_indirect_callers)):
             yield from _link_handovers(search, has_callers=self._has_callers)

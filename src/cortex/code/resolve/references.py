@@ -29,24 +29,26 @@ _REEXPORTS_MAX = 20
 
 
 def find_reference_edges(
-    solver: Solver, unit: UnitId, definition: Definition | None, guesses: bool = True
+    solver: Solver, unit: UnitId, definition: Definition | None, guesses: bool = True, nearest: int = 0
 ) -> Iterator[CodeEdge]:
     """Find the references to a function or class, or to a variable if `definition` is None."""
     if definition:
-        return _link_definition_uses(solver, unit, definition, guesses)
+        return _link_definition_uses(solver, unit, definition, guesses, nearest)
     return _link_uses(solver, unit, None, _find_variable_uses(solver, unit))
 
 
-def _link_definition_uses(solver: Solver, unit: UnitId, definition: Definition, guesses: bool) -> Iterator[CodeEdge]:
+def _link_definition_uses(
+    solver: Solver, unit: UnitId, definition: Definition, guesses: bool, nearest: int
+) -> Iterator[CodeEdge]:
     unlikely: list[CodeEdge] = []
     is_used = False
-    uses = find_definition_uses(solver, definition, guesses=guesses)
+    uses = find_definition_uses(solver, definition, guesses=guesses, nearest=nearest)
     if solver.rules(unit.path).overloads:
         uses = (use for use in uses if not _is_call_of_other(solver, use, definition))
     for edge in _link_uses(solver, unit, definition, uses, unlikely):
         is_used |= edge.kind != "import"
         yield edge
-    if not is_used:
+    if not is_used and not nearest:
         yield from unlikely[:UNLIKELY_EDGES_MAX]
 
 

@@ -16,7 +16,7 @@ from cortex.code.resolve.cache import PROCESS_CACHE, ResolverCache
 from cortex.code.resolve.call_edges import find_callee_edges
 from cortex.code.resolve.caller_edges import find_caller_edges
 from cortex.code.resolve.edges import CERTAINTIES, CallGraph, Certainty, CodeEdge, EdgeList
-from cortex.code.resolve.evaluate.call_sites import Definition
+from cortex.code.resolve.evaluate.call_sites import Definition, list_common_names
 from cortex.code.resolve.evaluate.evaluators import EVALUATORS
 from cortex.code.resolve.evaluate.solver import ResolutionTimeout, RulesLookup, Solver
 from cortex.code.resolve.evaluate.static.namesakes import find_declared_function
@@ -41,7 +41,8 @@ class Resolver:
 
     `level` is how many times a parameter is followed to its callers' arguments. `deadline` is a `time.monotonic` value.
     At the deadline, a query returns the edges found so far, and repeating it continues from there. Without `guesses`,
-    uses on unknown receivers may be omitted, since they are the same for all methods of one name.
+    uses on unknown receivers may be omitted, since they are the same for all methods of one name. With
+    `nearest`, a query reads only that many files for each of `common_names`, so its result is incomplete.
     """
 
     def __init__(
@@ -55,10 +56,16 @@ class Resolver:
         # The symbols whose callers were requested most recently. They guide background work and never affect results.
         self.recent_units: deque[UnitId] = deque(maxlen=_RECENT_UNITS_MAX)
 
-    def callers(self, unit: UnitId, level: int = 1, *, guesses: bool = True, deadline: float | None = None) -> EdgeList:
-        if level and guesses and unit not in self.recent_units:
+    def callers(
+        self, unit: UnitId, level: int = 1, *, guesses: bool = True, nearest: int = 0, deadline: float | None = None
+    ) -> EdgeList:
+        if level and guesses and not nearest and unit not in self.recent_units:
             self.recent_units.append(unit)
-        return self._run_query(_find_callers, (unit, guesses), deadline, level)
+        return self._run_query(_find_callers, (unit, guesses, nearest), deadline, level)
+
+    def common_names(self, unit: UnitId, *, deadline: float | None = None) -> EdgeList:
+        """Find a function's or class's very common names, each as an edge without a target."""
+        return self._run_query(_find_common_names, (unit,), deadline)
 
     def callees(self, unit: UnitId, level: int = 1, *, deadline: float | None = None) -> EdgeList:
         return self._run_query(_find_unit_calls, (unit,), deadline, level)
@@ -66,11 +73,13 @@ class Resolver:
     def calls_in(self, path: str, level: int = 1, *, deadline: float | None = None) -> EdgeList:
         return self._run_query(_find_file_calls, (path,), deadline, level)
 
-    def references(self, unit: UnitId, *, guesses: bool = True, deadline: float | None = None) -> EdgeList:
+    def references(
+        self, unit: UnitId, *, guesses: bool = True, nearest: int = 0, deadline: float | None = None
+    ) -> EdgeList:
         """Find the references to a symbol, including calls. For a file, find its importers."""
         if unit.ordinal == MODULE_UNIT:
             return self.importers(unit.path, deadline=deadline)
-        return self._run_query(_find_references, (unit, guesses), deadline)
+        return self._run_query(_find_references, (unit, guesses, nearest), deadline)
 
     def bases(self, unit: UnitId, *, deadline: float | None = None) -> EdgeList:
         return self._run_query(_query_definition, (unit, hierarchy.find_base_edges), deadline)
@@ -202,17 +211,23 @@ def _query_definition(
     return find(solver, definition) if definition else ()
 
 
-def _find_callers(solver: Solver, unit: UnitId, guesses: bool) -> Iterable[CodeEdge]:
+def _find_common_names(solver: Solver, unit: UnitId) -> Iterable[CodeEdge]:
+    definition = _find_definition(solver, unit)
+    names = list_common_names(solver, definition) if definition else ()
+    return (CodeEdge(unit, None, 0, "possible", name=name) for name in names)
+
+
+def _find_callers(solver: Solver, unit: UnitId, guesses: bool, nearest: int) -> Iterable[CodeEdge]:
     if definition := _find_definition(solver, unit):
-        return find_caller_edges(solver, definition, guesses)
+        return find_caller_edges(solver, definition, guesses, nearest)
     # A variable may hold a function, in which case the calls of the variable are its callers.
     return find_variable_calls(solver, unit) if MODULE_UNIT < unit.ordinal < solver.form(unit.path).unit_count else ()
 
 
-def _find_references(solver: Solver, unit: UnitId, guesses: bool) -> Iterable[CodeEdge]:
+def _find_references(solver: Solver, unit: UnitId, guesses: bool, nearest: int) -> Iterable[CodeEdge]:
     if not MODULE_UNIT < unit.ordinal < solver.form(unit.path).unit_count:
         return ()
-    return find_reference_edges(solver, unit, _find_definition(solver, unit), guesses)
+    return find_reference_edges(solver, unit, _find_definition(solver, unit), guesses, nearest)
 
 
 def _find_unit_calls(solver: Solver, unit: UnitId) -> Iterable[CodeEdge]:

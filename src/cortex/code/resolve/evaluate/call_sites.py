@@ -1,5 +1,6 @@
 """The search for candidate calls of a function or class, without reading the whole tree."""
 
+from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from itertools import chain
 
@@ -31,6 +32,8 @@ Definition = v.FunctionValue | v.ClassValue
 
 FLOW_STEPS_MAX = 400
 QUICK_FLOW_STEPS_MAX = 80
+# A name is very common if a search for its uses must read more files than this.
+COMMON_NAME_FILES = 600
 
 _PROTOCOL_CALL_KINDS = {
     "call": ("call", "decorate"),
@@ -74,16 +77,18 @@ def is_local(solver: Solver, definition: Definition) -> bool:
 
 
 def find_uses(
-    solver: Solver, path: str, name: str, *, guesses: bool = True, only_of: Definition | None = None
+    solver: Solver, path: str, name: str, *, guesses: bool = True, only_of: Definition | None = None, nearest: int = 0
 ) -> Iterator[Site]:
     """Find the expressions that contain a name or one of its aliases, starting with the file `path`.
 
     Without `guesses`, skip uses on an unknown receiver in other files, unless the language has overloads. With
     `only_of`, skip uses that certainly refer to another function. That check covers plain names, `super` calls and
-    calls of a file's own methods.
+    calls of a file's own methods. With `nearest`, read only that many files for a very common name of `only_of`.
     """
     for alias in list_aliases(solver, path, name):
         files = _list_candidate_files(solver, alias, only_of) if only_of else solver.files_mentioning(alias, path)
+        if only_of and nearest and len(files) > COMMON_NAME_FILES:
+            files = _sort_by_nearness(solver, files, only_of)[:nearest]
         for file in dict.fromkeys([path, *files]):
             solver.check_deadline()
             if only_of and _refers_to_other_constructor(solver, file, alias, only_of):
@@ -95,6 +100,35 @@ def find_uses(
                 uses = _list_uses(solver, file, alias, wants_all)
             for index in uses:
                 yield file, index
+
+
+def list_common_names(solver: Solver, definition: Definition) -> list[str]:
+    """List the very common names among those by which code refers to a definition."""
+    return [
+        alias
+        for named in dict.fromkeys([definition, *_list_named_definitions(solver, definition)])
+        if not is_local(solver, named)
+        for alias in list_aliases(solver, named.path, solver.scope(named).name)
+        if len(_list_candidate_files(solver, alias, named)) > COMMON_NAME_FILES
+    ]
+
+
+def _sort_by_nearness(solver: Solver, files: Sequence[str], definition: Definition) -> tuple[str, ...]:
+    """Put first the files in which a use is most likely to be certain.
+
+    They mention its class, a subclass, or a class or function of its file. A rare name is the strongest sign.
+    """
+    form = solver.form(definition.path)
+    top_level = [unit for unit in map(form.unit, range(1, form.unit_count)) if unit.name == unit.qualified_name]
+    names = {unit.name for unit in top_level if isinstance(form.expression(unit.expression), ex.DefinitionExpr)}
+    for cls in list_declaring_classes(solver, definition):
+        names.update(solver.scope(heir).name for heir in (cls, *(list_few_descendants(solver, cls) or ())))
+    mentions = sorted(map(solver.tree.files_mentioning, sorted(names)), key=len)
+    # Paths that are close in sorted order share the most folders.
+    middle = bisect_left(files, definition.path)
+    neighbours = (files[index] for index in sorted(range(len(files)), key=lambda index: abs(index - middle)))
+    candidates = set(files)
+    return tuple(dict.fromkeys(file for file in chain(*mentions, neighbours) if file in candidates))
 
 
 @structure_query
@@ -218,13 +252,14 @@ def _list_traceable_uses(solver: Solver, path: str, name: str) -> tuple[int, ...
 
 
 def find_definition_uses(
-    solver: Solver, definition: Definition, *, guesses: bool = True, filtered: bool = True
+    solver: Solver, definition: Definition, *, guesses: bool = True, filtered: bool = True, nearest: int = 0
 ) -> Iterator[Site]:
     """Find the expressions that may name a function or class. Unless `filtered`, include all with the same name."""
     scope = solver.scope(definition)
     form = solver.form(definition.path)
     if not is_local(solver, definition):
-        return find_uses(solver, definition.path, scope.name, guesses=guesses, only_of=definition if filtered else None)
+        only_of = definition if filtered else None
+        return find_uses(solver, definition.path, scope.name, guesses=guesses, only_of=only_of, nearest=nearest)
     parent = form.scope(scope.parent or 0)
     return ((definition.path, use) for use in form.list_uses(scope.name) if parent.start <= use < parent.end)
 
@@ -237,8 +272,11 @@ class CallSearch:
     the search only serves to evaluate a parameter.
     """
 
-    def __init__(self, solver: Solver, definition: Definition, *, thorough: bool, guesses: bool = True) -> None:
+    def __init__(
+        self, solver: Solver, definition: Definition, *, thorough: bool, guesses: bool = True, nearest: int = 0
+    ) -> None:
         self.guesses = guesses
+        self.nearest = nearest
         self.thorough = thorough
         self.solver = solver
         self.definition = definition
@@ -273,7 +311,10 @@ class CallSearch:
         ignored = (ex.ImportExpr, ex.NameExpr) if needs_owner else (ex.ImportExpr,)
         if not is_accessor:
             self.flow.add(definition.path, scope.start)
-        for path, use in find_definition_uses(solver, definition, guesses=self.guesses, filtered=self.thorough):
+        uses = find_definition_uses(
+            solver, definition, guesses=self.guesses, filtered=self.thorough, nearest=self.nearest
+        )
+        for path, use in uses:
             form = solver.form(path)
             if isinstance(form.expression(use), ignored):
                 continue
