@@ -1,9 +1,8 @@
 """A pytest plugin with which the attack tests verify through a real resident process, and expect the same findings.
 
-pytest -p tests.attacks.through_resident -m "not soak" tests/attacks
+PYTHONPATH=tests pytest -p tests.attacks.through_resident -m "not soak" tests/attacks
 """
 
-import os
 from collections.abc import Iterator
 from contextlib import closing
 from typing import Any
@@ -38,7 +37,8 @@ def run_forwarded(machine: Machine, settings: Settings, words: list[str]) -> dic
     }
     invocation = thin_client._describe_invocation() | {"environ": environ, "folder": str(machine.work)}
     with pytest.MonkeyPatch.context() as patch, closing(thin_client._Exchange(words)) as exchange:
-        patch.setitem(os.environ, "HOME", str(machine.folder))
+        patch.setenv("HOME", str(machine.folder))
+        patch.delenv("USERPROFILE", raising=False)
         patch.setattr(thin_client, "_find_home", lambda _: str(machine.home))
         patch.setattr(thin_client, "_describe_invocation", lambda: invocation)
         patch.setattr(thin_client, "ACCEPT_SECONDS", SECONDS)

@@ -139,8 +139,8 @@ def test_only_commands_that_read_and_store_are_forwarded() -> None:
     assert listed == {" ".join(line.words) for line in list_command_specs() if is_forwardable(list(line.words))}
     assert [name for name in listed if operations[name].effect != "read"] == ["store"]
     assert [name for name in listed if operations[name].destructive] == []
-    with_files = [[*name.split(), f"--{field}"] for name in listed for field in file_fields(operations[name].request)]
-    assert list(filter(is_forwardable, with_files)) == []
+    with_files = [f"{name} --{field.name}" for name in listed for field in file_fields(operations[name].request)]
+    assert [line for line in with_files if is_forwardable(line.split())] == []
     assert [name for name in listed if not any(f"{line} ".startswith(f"{name} ") for line in EXAMPLES + CHECKS)] == []
 
 

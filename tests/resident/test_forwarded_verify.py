@@ -6,6 +6,7 @@ import os
 import shutil
 import signal
 import socket
+import subprocess
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import closing
@@ -131,6 +132,25 @@ def test_every_attack_on_a_verified_file_has_the_same_findings(
     level = attack.levels[0 if install is overwrite else -1]
 
     verify_both_ways(served, apply_attack(attack, level, built, tmp_path), install)
+
+
+@pytest.mark.soak
+def test_attack_suite_passes_through_the_resident_process() -> None:
+    tests = Path(__file__).parents[1]
+    command = [
+        sys.executable,
+        "-m",
+        "pytest",
+        "-p",
+        "tests.attacks.through_resident",
+        "-m",
+        "not soak",
+        "tests/attacks",
+    ]
+
+    done = subprocess.run(command, cwd=tests.parent, env=os.environ | {"PYTHONPATH": str(tests)}, check=False)
+
+    assert done.returncode == 0
 
 
 @pytest.mark.parametrize("crowded", [False, True], ids=["checked again", "reused"])
