@@ -33,7 +33,7 @@ import tree_sitter_go
 import tree_sitter_typescript
 
 from cortex.base import token_count
-from cortex.code.answers.testing import is_test_code
+from cortex.code.testing import is_test_code
 
 COMMAND_SECONDS_MAX = 1_800
 # Loaded into the project's interpreter, both as `sitecustomize` and as a pytest plugin.

@@ -86,6 +86,16 @@ def test_first_page_starts_with_the_users_of_the_definitions_file(shop: Reposito
     assert not page.partial
 
 
+def test_tests_do_not_crowd_production_code_out_of_the_first_page(repository: Repository) -> None:
+    tests = {f"tests/test_{n}.py": f"from shop.cart import Cart\ndef test_{n}(): Cart().save()" for n in range(CROWD)}
+    repository.write(FILES | tests)
+
+    page = repository.ask(FindCallers(name="Cart.save"))
+
+    assert page.has_unsearched_files
+    assert "far_away" in [unit.name for unit in page.callers]
+
+
 @pytest.mark.parametrize("name", ["Cart.save", "save", "Cart.__init__"])
 @pytest.mark.parametrize("limit", [1, 7, 100])
 def test_pages_list_each_item_of_a_complete_search_once(shop: Repository, name: str, limit: int) -> None:

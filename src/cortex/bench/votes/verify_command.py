@@ -109,4 +109,4 @@ def _forget_verifications(user: BenchUser) -> None:
 
 def _run_verify(user: BenchUser, options: tuple[str, ...], **variables: str) -> subprocess.CompletedProcess[bytes]:
     command = build_python_command("-m", "cortex", "vote-ledger", "verify", "--json", *options)
-    return user.run(command, CORTEX_DB=str(user.root / "memory.db"), CORTEX_EMBEDDER_KIND="none", **variables)
+    return user.run(command, b"", CORTEX_DB=str(user.root / "memory.db"), CORTEX_EMBEDDER_KIND="none", **variables)

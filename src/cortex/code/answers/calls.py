@@ -37,7 +37,7 @@ _SEPARATE_MATCHES_MAX = 5
 # If a matched symbol has more possible callers than this, the search is not repeated for similar matches.
 _REPEATED_GUESSES_MAX = 100
 # The first pages for a very common name come from this many files, which the first few matches share.
-NEAREST_FILES = 250
+NEAREST_FILES = 200
 _NEAREST_MATCHES_MAX = 10
 # A name with more matches than this is very common too, because each match needs a search of its own.
 COMMON_NAME_MATCHES = 100

@@ -6,7 +6,7 @@ from pathlib import PurePosixPath
 from cortex.base.plurals import format_count
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.answers.steps import GUESSES_FOLLOWED_MAX, UnitStep
-from cortex.code.answers.testing import is_test_case, is_test_code
+from cortex.code.testing import is_test_case, is_test_code
 from cortex.code.units import UnitId
 
 _TEST_INSTANCE = r"self|cls|tc|super\([^()]*\)|\w*(?:case|test)"

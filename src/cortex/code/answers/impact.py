@@ -47,9 +47,9 @@ from cortex.code.answers.steps import (
     select_followed,
     walk_steps,
 )
-from cortex.code.answers.testing import is_fixture, is_script, is_test_case, is_test_code, is_test_file
 from cortex.code.answers.web.users import SymbolUsers, WebUsers
 from cortex.code.resolve.edges import CodeEdge
+from cortex.code.testing import is_fixture, is_script, is_test_case, is_test_code, is_test_file
 from cortex.code.trees.model import name_some
 from cortex.code.units import CALLABLE_KINDS, MODULE_UNIT, UnitId
 from cortex.errors import Invalid, NotFound, TooLarge

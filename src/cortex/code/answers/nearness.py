@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.answers.steps import UnitStep
-from cortex.code.answers.testing import is_test_code
+from cortex.code.testing import is_test_code
 from cortex.code.units import UnitId
 
 # A match by name alone is further than any chain of known calls.

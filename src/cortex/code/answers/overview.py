@@ -20,11 +20,11 @@ from cortex.code.answers.lookup import find_code_files
 from cortex.code.answers.phrases import join_some
 from cortex.code.answers.questions import DrawCodeMap
 from cortex.code.answers.results import CodeMap
-from cortex.code.answers.testing import is_test_code
 from cortex.code.answers.text import escape_closing_tags, escape_line
 from cortex.code.answers.unindexed import warn_of_unindexed_languages
 from cortex.code.form import keys
 from cortex.code.storage import transaction
+from cortex.code.testing import is_test_code
 from cortex.code.units import MODULE_UNIT, TYPE_KINDS, Unit
 from cortex.db.connect import Tx
 from cortex.git import paths

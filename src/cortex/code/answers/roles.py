@@ -5,7 +5,7 @@ from functools import lru_cache
 
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.answers.results import CodeRole
-from cortex.code.answers.testing import is_test_case, is_test_code
+from cortex.code.testing import is_test_case, is_test_code
 from cortex.code.units import UnitId
 
 _CACHED_PATHS_MAX = 4_096

@@ -13,8 +13,8 @@ from cortex.code.answers.lookup import find_code_files
 from cortex.code.answers.mentions import Doubt, find_doubt, is_exported, start_search
 from cortex.code.answers.questions import FindUnused
 from cortex.code.answers.results import UnusedCertainty, UnusedReport, UnusedUnit
-from cortex.code.answers.testing import is_test_case, is_test_code
 from cortex.code.answers.type_family import find_owning_types, list_bases
+from cortex.code.testing import is_test_case, is_test_code
 from cortex.code.units import CALLABLE_KINDS, MODULE_UNIT, TYPE_KINDS, UnitId
 
 # A name counts as used, without being resolved, if this many files mention it for each file that defines it.

@@ -13,13 +13,13 @@ from cortex.base.sensitive.secret_files import is_secret_file, mask_hash
 from cortex.code.answers.impact import list_direct_users, list_further_users
 from cortex.code.answers.inquiry import Inquiry, is_anonymous
 from cortex.code.answers.steps import GUESSES_FOLLOWED_MAX, list_incoming_steps
-from cortex.code.answers.testing import is_test_case
 from cortex.code.context import JobContext
 from cortex.code.export import jobs
 from cortex.code.export.jobs import UnitAddress
 from cortex.code.index import search_rows
 from cortex.code.index.documents import UNIT_RECORD
 from cortex.code.index.view import IndexedTree
+from cortex.code.testing import is_test_case
 from cortex.code.units import MODULE_UNIT, UnitId
 from cortex.code.versions import rows as version_rows
 from cortex.code.versions.model import FileVersion

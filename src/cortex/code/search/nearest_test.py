@@ -6,9 +6,9 @@ from collections import defaultdict
 from functools import cached_property
 
 from cortex.code.answers.inquiry import Inquiry
-from cortex.code.answers.testing import is_test_case, is_test_file
 from cortex.code.search.file_ranking import FileRanking
 from cortex.code.search.unit_table import pick_best
+from cortex.code.testing import is_test_case, is_test_file
 from cortex.code.units import Unit
 
 _SAME_NAME_SCORE = 1.0

@@ -17,7 +17,7 @@ from cortex.code.answers.runners.project import (
     group_tests,
     protect_path,
 )
-from cortex.code.answers.testing import is_script, is_test_case, is_test_code, is_test_file
+from cortex.code.testing import is_script, is_test_case, is_test_code, is_test_file
 from cortex.code.trees.model import name_some
 from cortex.code.units import MODULE_UNIT, TYPE_KINDS, Unit, UnitId
 from cortex.git.paths import ancestors

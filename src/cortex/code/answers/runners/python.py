@@ -23,8 +23,8 @@ from cortex.code.answers.runners.project import (
     make_relative,
     protect_path,
 )
-from cortex.code.answers.testing import is_test_case
 from cortex.code.languages.javascript.configuration import list_strings
+from cortex.code.testing import is_test_case
 from cortex.code.units import MODULE_UNIT, Unit
 from cortex.git import paths
 

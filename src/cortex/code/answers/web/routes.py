@@ -7,7 +7,6 @@ from typing import NamedTuple
 
 from tree_sitter import Node
 
-from cortex.code.answers.testing import is_test_file
 from cortex.code.answers.text_search import find_files
 from cortex.code.answers.web.patterns import PARAMETER, convert_regex, convert_rule
 from cortex.code.answers.web.sources import (
@@ -21,6 +20,7 @@ from cortex.code.answers.web.sources import (
     list_children,
     list_lines,
 )
+from cortex.code.testing import is_test_file
 
 HTTP_METHODS = frozenset({"get", "post", "put", "patch", "delete", "head", "options"})
 

@@ -8,7 +8,6 @@ from typing import NamedTuple
 
 from tree_sitter import Node
 
-from cortex.code.answers.testing import is_test_code
 from cortex.code.answers.text_search import find_files
 from cortex.code.answers.web.patterns import UrlFit, extract_path, make_url, match_url
 from cortex.code.answers.web.routes import HTTP_METHODS, WebRoute
@@ -21,6 +20,7 @@ from cortex.code.answers.web.sources import (
     find_whole_string,
     list_lines,
 )
+from cortex.code.testing import is_test_code
 
 # With more files than this, only those that share a word with the route are read.
 _READ_FILES_MAX = 200

@@ -11,13 +11,13 @@ from cortex.code.answers.entry_points import AMBIENT_KINDS, COMPUTED_URL, UNCALL
 from cortex.code.answers.inquiry import Inquiry, make_file_unit_id
 from cortex.code.answers.results import Sureness
 from cortex.code.answers.steps import GUESSES_FOLLOWED_MAX, UnitStep, merge_edges
-from cortex.code.answers.testing import is_fixture, is_test_case, is_test_code, is_test_file
 from cortex.code.answers.text_search import find_files, find_lines
 from cortex.code.answers.web.patterns import UrlFit
 from cortex.code.answers.web.routes import WebRoute
 from cortex.code.answers.web.templates import TemplateTable, is_template, name_template
 from cortex.code.answers.web.views import ViewFinder, find_unit_at, read_code
 from cortex.code.resolve.edges import CodeEdge
+from cortex.code.testing import is_fixture, is_test_case, is_test_code, is_test_file
 from cortex.code.units import CALLABLE_KINDS, MODULE_UNIT, VARIABLE_KINDS, UnitId
 
 _FRAMEWORKS = ("django", "flask", "fastapi", "starlette", "quart")

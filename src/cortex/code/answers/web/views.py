@@ -5,11 +5,11 @@ from collections.abc import Iterator, Sequence
 from functools import cached_property
 
 from cortex.code.answers.inquiry import Inquiry, is_anonymous
-from cortex.code.answers.testing import is_test_code
 from cortex.code.answers.web.patterns import PARAMETER, UrlFit, convert_regex
 from cortex.code.answers.web.routes import HTTP_METHODS, WebRoute, read_methods, read_routes
 from cortex.code.answers.web.sources import HOLE, PythonSources
 from cortex.code.answers.web.urls import UrlTable, UrlUse
+from cortex.code.testing import is_test_code
 from cortex.code.units import MODULE_UNIT, Unit, UnitId
 
 _REDIRECTS_MAX = 2

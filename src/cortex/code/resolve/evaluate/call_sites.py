@@ -2,7 +2,7 @@
 
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
-from itertools import chain
+from itertools import chain, filterfalse, islice
 
 from cortex.code.form import expressions as ex
 from cortex.code.form import keys
@@ -27,13 +27,14 @@ from cortex.code.resolve.evaluate.overloads import may_take_arguments
 from cortex.code.resolve.evaluate.solver import FOLLOWED_FILES_MAX, Site, Solver, structure_query
 from cortex.code.resolve.evaluate.targets import find_constructors
 from cortex.code.resolve.evaluate.values import Values
+from cortex.code.testing import is_test_code
 
 Definition = v.FunctionValue | v.ClassValue
 
 FLOW_STEPS_MAX = 400
 QUICK_FLOW_STEPS_MAX = 80
 # A name is very common if a search for its uses must read more files than this.
-COMMON_NAME_FILES = 600
+COMMON_NAME_FILES = 300
 
 _PROTOCOL_CALL_KINDS = {
     "call": ("call", "decorate"),
@@ -88,7 +89,7 @@ def find_uses(
     for alias in list_aliases(solver, path, name):
         files = _list_candidate_files(solver, alias, only_of) if only_of else solver.files_mentioning(alias, path)
         if only_of and nearest and len(files) > COMMON_NAME_FILES:
-            files = _sort_by_nearness(solver, files, only_of)[:nearest]
+            files = _select_nearest(solver, files, only_of, nearest)
         for file in dict.fromkeys([path, *files]):
             solver.check_deadline()
             if only_of and _refers_to_other_constructor(solver, file, alias, only_of):
@@ -113,8 +114,8 @@ def list_common_names(solver: Solver, definition: Definition) -> list[str]:
     ]
 
 
-def _sort_by_nearness(solver: Solver, files: Sequence[str], definition: Definition) -> tuple[str, ...]:
-    """Put first the files in which a use is most likely to be certain.
+def _select_nearest(solver: Solver, files: Sequence[str], definition: Definition, count: int) -> tuple[str, ...]:
+    """Select the files in which a use is most likely to be certain. As in a result, tests come after all others.
 
     They mention its class, a subclass, or a class or function of its file. A rare name is the strongest sign.
     """
@@ -128,7 +129,8 @@ def _sort_by_nearness(solver: Solver, files: Sequence[str], definition: Definiti
     middle = bisect_left(files, definition.path)
     neighbours = (files[index] for index in sorted(range(len(files)), key=lambda index: abs(index - middle)))
     candidates = set(files)
-    return tuple(dict.fromkeys(file for file in chain(*mentions, neighbours) if file in candidates))
+    ranked = dict.fromkeys(file for file in chain(*mentions, neighbours) if file in candidates)
+    return tuple(islice(chain(filterfalse(is_test_code, ranked), filter(is_test_code, ranked)), count))
 
 
 @structure_query
