@@ -60,7 +60,7 @@ def ledgers(tmp_path_factory: pytest.TempPathFactory) -> dict[bool, BuiltLedger]
 
 
 @pytest.fixture(scope="module")
-def served(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Machine]:
+def shared_machine(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Machine]:
     """A machine with one resident process for all tests, so that each test's ledger follows another at its path."""
     with closing(Machine(tmp_path_factory.mktemp("served"))) as machine:
         with machine.open() as memory:
@@ -110,28 +110,33 @@ def apply_attack(attack: Attack, level: str, built: BuiltLedger, folder: Path) -
     [(overwrite, 0, ()), (overwrite, -1, ("--incremental",)), (replace, -1, ()), (replace, -1, ("--incremental",))],
 )
 def test_attack_on_a_verified_file_is_found(
-    served: Machine, ledgers: dict[bool, BuiltLedger], tmp_path: Path, install: Install, level: int, options: list[str]
+    shared_machine: Machine,
+    ledgers: dict[bool, BuiltLedger],
+    tmp_path: Path,
+    install: Install,
+    level: int,
+    options: list[str],
 ) -> None:
     attack = matrix.ATTACKS[0]
     built = ledgers[attack.crowded]
-    install_intact(served, built)
+    install_intact(shared_machine, built)
     tampered = apply_attack(attack, attack.levels[level], built, tmp_path)
 
-    assert verify_both_ways(served, tampered, install, *options)[1] == 1
+    assert verify_both_ways(shared_machine, tampered, install, *options)[1] == 1
 
 
 @pytest.mark.soak
 @pytest.mark.parametrize("install", [overwrite, replace])
 @pytest.mark.parametrize("name", matrix.BY_NAME)
 def test_every_attack_on_a_verified_file_has_the_same_findings(
-    served: Machine, ledgers: dict[bool, BuiltLedger], tmp_path: Path, name: str, install: Install
+    shared_machine: Machine, ledgers: dict[bool, BuiltLedger], tmp_path: Path, name: str, install: Install
 ) -> None:
     attack = matrix.BY_NAME[name]
     built = ledgers[attack.crowded]
-    install_intact(served, built)
+    install_intact(shared_machine, built)
     level = attack.levels[0 if install is overwrite else -1]
 
-    verify_both_ways(served, apply_attack(attack, level, built, tmp_path), install)
+    verify_both_ways(shared_machine, apply_attack(attack, level, built, tmp_path), install)
 
 
 @pytest.mark.soak
@@ -155,38 +160,38 @@ def test_attack_suite_passes_through_the_resident_process() -> None:
 
 @pytest.mark.parametrize("crowded", [False, True], ids=["checked again", "reused"])
 def test_changed_bytes_are_found_although_no_counter_or_time_changes(
-    served: Machine, ledgers: dict[bool, BuiltLedger], crowded: bool
+    shared_machine: Machine, ledgers: dict[bool, BuiltLedger], crowded: bool
 ) -> None:
-    install_intact(served, ledgers[crowded])
-    before = served.db.stat()
-    content = served.db.read_bytes()
-    with served.db.open("r+b") as file:
+    install_intact(shared_machine, ledgers[crowded])
+    before = shared_machine.db.stat()
+    content = shared_machine.db.read_bytes()
+    with shared_machine.db.open("r+b") as file:
         file.write(content.replace(b"by the name of sky", b"by the name of sly"))
-    os.utime(served.db, ns=(before.st_atime_ns, before.st_mtime_ns))
+    os.utime(shared_machine.db, ns=(before.st_atime_ns, before.st_mtime_ns))
 
-    outcomes = [served.run(log, "verify") for log in LOGS]
+    outcomes = [shared_machine.run(log, "verify") for log in LOGS]
 
     assert [(outcome.code, outcome.was_forwarded) for outcome in outcomes] == [(1, True), (1, True)]
 
 
-def test_edit_by_an_open_connection_is_found(served: Machine, ledgers: dict[bool, BuiltLedger]) -> None:
-    install_intact(served, ledgers[False])
-    with closing(apsw.Connection(str(served.db))) as connection:
+def test_edit_by_an_open_connection_is_found(shared_machine: Machine, ledgers: dict[bool, BuiltLedger]) -> None:
+    install_intact(shared_machine, ledgers[False])
+    with closing(apsw.Connection(str(shared_machine.db))) as connection:
         connection.execute("UPDATE vote_tally SET vouched_sum = vouched_sum + 1")
 
-        outcome = served.run("vote-ledger", "verify")
+        outcome = shared_machine.run("vote-ledger", "verify")
 
     assert outcome.was_forwarded
     assert outcome.code == 1
 
 
 @pytest.mark.parametrize("log", LOGS)
-def test_signing_key_is_read_again(served: Machine, ledgers: dict[bool, BuiltLedger], log: str) -> None:
-    install_intact(served, ledgers[False])
-    shutil.copy(f"{ledgers[True].path}.key", f"{served.db}.key")
+def test_signing_key_is_read_again(shared_machine: Machine, ledgers: dict[bool, BuiltLedger], log: str) -> None:
+    install_intact(shared_machine, ledgers[False])
+    shutil.copy(f"{ledgers[True].path}.key", f"{shared_machine.db}.key")
 
-    forwarded = served.run(log, "verify", "--json")
-    alone = served.run_alone(log, "verify", "--json")
+    forwarded = shared_machine.run(log, "verify", "--json")
+    alone = shared_machine.run_alone(log, "verify", "--json")
 
     assert forwarded.was_forwarded
     assert b"NOT this node" in forwarded.out
@@ -194,7 +199,7 @@ def test_signing_key_is_read_again(served: Machine, ledgers: dict[bool, BuiltLed
 
 
 @pytest.fixture
-def voted(machine: Machine) -> Machine:
+def voting_machine(machine: Machine) -> Machine:
     with machine.open() as memory:
         memory.call(CastVote(id=memory.store("The office closes at six").id, vote=1, agent="ann"))
     machine.start_resident()
@@ -202,15 +207,15 @@ def voted(machine: Machine) -> Machine:
 
 
 @pytest.mark.parametrize("log", LOGS)
-def test_witness_file_is_found_in_the_clients_folder(voted: Machine, log: str) -> None:
+def test_witness_file_is_found_in_the_clients_folder(voting_machine: Machine, log: str) -> None:
     witnessed = {"CORTEX_WITNESSES": "file:witness.jsonl"}
-    earlier = Path(shutil.copy(voted.db, voted.work))
-    with voted.open() as memory:
+    earlier = Path(shutil.copy(voting_machine.db, voting_machine.work))
+    with voting_machine.open() as memory:
         memory.call(CastVote(id=memory.store("The office opens at nine").id, vote=1, agent="bob"))
-    assert voted.run(log, "checkpoint", env=witnessed).code == 0
-    replace(earlier, voted.db)
+    assert voting_machine.run(log, "checkpoint", env=witnessed).code == 0
+    replace(earlier, voting_machine.db)
 
-    outcome = voted.run(log, "verify", env=witnessed)
+    outcome = voting_machine.run(log, "verify", env=witnessed)
 
     assert outcome.was_forwarded
     assert outcome.code == 1
@@ -226,18 +231,18 @@ def test_witness_file_is_found_in_the_clients_folder(voted: Machine, log: str) -
     ],
     ids=["git witness", "unreadable witness", "other mounts"],
 )
-def test_other_evidence_is_read_by_the_client(voted: Machine, environ: dict[str, str]) -> None:
-    outcome = voted.run("vote-ledger", "verify", "--json", env=environ)
+def test_other_evidence_is_read_by_the_client(voting_machine: Machine, environ: dict[str, str]) -> None:
+    outcome = voting_machine.run("vote-ledger", "verify", "--json", env=environ)
 
     assert not outcome.was_forwarded
     assert json.loads(outcome.out)["ok"] is True
 
 
-def test_webhook_is_called_by_the_client(voted: Machine) -> None:
+def test_webhook_is_called_by_the_client(voting_machine: Machine) -> None:
     with closing(socket.create_server(("127.0.0.1", 0))) as listener:
         webhook = f"http://127.0.0.1:{listener.getsockname()[1]}/"
 
-        outcome = voted.run("ledger", "verify", env={"CORTEX_ALERT_WEBHOOK": webhook})
+        outcome = voting_machine.run("ledger", "verify", env={"CORTEX_ALERT_WEBHOOK": webhook})
 
     assert not outcome.was_forwarded
     assert outcome.code == 0
@@ -249,18 +254,18 @@ def test_full_check_and_named_receipts_are_not_forwarded(option: str) -> None:
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
-def test_long_check_delays_no_other_command_and_ends_on_ctrl_c(voted: Machine) -> None:
-    pid = voted.find_pid()
-    assert voted.run("ledger", "verify").was_forwarded
-    folder = voted.home / "verified"
+def test_long_check_delays_no_other_command_and_ends_on_ctrl_c(voting_machine: Machine) -> None:
+    pid = voting_machine.find_pid()
+    assert voting_machine.run("ledger", "verify").was_forwarded
+    folder = voting_machine.home / "verified"
     # The check cannot save its result while the folder is locked.
     handle = os.open(folder, os.O_RDONLY)
     fcntl.flock(handle, fcntl.LOCK_EX)
-    with voted.start("ledger", "verify") as waiting:
+    with voting_machine.start("ledger", "verify") as waiting:
         wait_until(lambda: has_open(pid, folder))
-        hook = voted.hook_in_time("SessionStart")
-        listed = voted.run("list")
-        with voted.start("ledger", "verify") as second:
+        hook = voting_machine.hook_in_time("SessionStart")
+        listed = voting_machine.run("list")
+        with voting_machine.start("ledger", "verify") as second:
             wait_until(lambda: has_open(second.pid, folder))  # only one check at a time is forwarded
         waiting.send_signal(signal.SIGINT)
         interrupted = waiting.finish()
@@ -269,5 +274,5 @@ def test_long_check_delays_no_other_command_and_ends_on_ctrl_c(voted: Machine) -
     assert hook.was_forwarded
     assert listed.was_forwarded
     assert interrupted.code == 130
-    assert wait_until(lambda: voted.run("ledger", "verify").was_forwarded)
-    assert voted.find_pid() == pid
+    assert wait_until(lambda: voting_machine.run("ledger", "verify").was_forwarded)
+    assert voting_machine.find_pid() == pid
