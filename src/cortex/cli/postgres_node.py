@@ -19,7 +19,8 @@ from cortex.server.observe import node_log, traces
 from cortex.server.observe.access_log import AccessLog
 from cortex.server.postgres.admission import Lookups, RequestQueue
 from cortex.server.postgres.monitoring import PostgresHealth, PostgresMetrics
-from cortex.server.postgres.rest import SERVED_OPERATIONS, PostgresRest, refuse_path
+from cortex.server.postgres.rest import SERVED_OPERATIONS, PostgresRest
+from cortex.server.postgres.site import PostgresSite
 from cortex.server.rest.docs_pages import DocsApp
 from cortex.server.router import PathRouter
 from cortex.settings import Settings
@@ -98,7 +99,7 @@ async def _serve(
 def _build_router(store: PostgresStore, lookups: Lookups) -> PathRouter:
     queue = RequestQueue()
     parts: dict[str, ASGIApp] = {
-        "": refuse_path,
+        "": PostgresSite(store, lookups, queue),
         "v1": PostgresRest(store, lookups, queue),
         "health": PostgresHealth(lookups, queue, store.embedder),
         "metrics": PostgresMetrics(lookups),

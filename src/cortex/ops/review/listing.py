@@ -9,10 +9,13 @@ from cortex.base.anchors import Anchor
 from cortex.base.plurals import format_count
 from cortex.errors import Invalid, NotFound
 from cortex.ledger.mark_entries import PROPOSAL
-from cortex.memory import lookup
+from cortex.memory import audience, lookup, vote_target
+from cortex.memory.admission import people, proposals
+from cortex.memory.admission.describing import explain_need_of_maintainer
 from cortex.memory.anchors import gone, stored
 from cortex.memory.learned.evidence import find_quote
 from cortex.memory.model import Fact
+from cortex.memory.project_access import EVERYWHERE
 from cortex.memory.review import decisions, undo_log, updates, waiting
 from cortex.memory.review.cases import KINDS, ReviewCase, make_case
 from cortex.memory.review.rows import FactRow, RowReader
@@ -24,6 +27,7 @@ from cortex.ops.review.actions import ACTION_NAMES, TITLES, list_actions
 from cortex.ops.review.files import ReviewFiles, open_files
 from cortex.ops.review.model import (
     ITEM_ID,
+    AdmissionProgress,
     GoneNames,
     ListReview,
     ReviewFact,
@@ -34,6 +38,8 @@ from cortex.ops.review.model import (
 )
 from cortex.ops.votes.person import is_person
 from cortex.settings.project_detection import USER
+from cortex.votes import standing
+from cortex.votes.log import get_log
 
 
 @operation(
@@ -222,6 +228,7 @@ def _make_item(files: ReviewFiles, reader: RowReader, case: ReviewCase, states: 
         successor = reader.get(first.successor) if first.successor else None
         facts = [describe("ended", first), *([describe("replaced by", successor)] if successor else [])]
     proposal = _read_proposal(reader, case)
+    mixed = files.ctx.caller.grant.mixed
     return ReviewItem(
         id=case.id,
         kind=case.kind,
@@ -231,7 +238,24 @@ def _make_item(files: ReviewFiles, reader: RowReader, case: ReviewCase, states: 
         proposal=proposal,
         optional=case.is_optional and proposal is None,
         wording=case.wording,
+        read_only=mixed is not None and any(mixed.is_read_only(row.project) for row in case.rows),
+        admission=_read_admission(reader, case, facts[0].fact) if case.is_proposal else None,
     )
+
+
+def _read_admission(reader: RowReader, case: ReviewCase, fact: Fact) -> AdmissionProgress:
+    tx = reader.sources[case.file].tx
+    record = proposals.read_proposed(fact.meta)
+    assert record is not None, "the case is a proposal"
+    author = audience.describe_person(tx, record.by)
+    if explain_need_of_maintainer(tx, fact, reader.now):
+        return AdmissionProgress(author=author, needs_maintainer=True, missing=[])
+    digest = vote_target.find_target(tx, fact.id, EVERYWHERE).digest
+    tally = standing.read_standing(tx, get_log(tx), fact.id, digest)
+    missing = ["more votes for it than against it"] if tally.sigma < 0 else []
+    if (lacking := people.PEOPLE_MIN - people.count_people(tx, fact.id, digest, 1, besides=record.by)) > 0:
+        missing.append(f"the support of {format_count(lacking, 'more person', 'more people')} besides its author")
+    return AdmissionProgress(author=author, needs_maintainer=False, missing=[*missing, *tally.missing])
 
 
 def _read_proposal(reader: RowReader, case: ReviewCase) -> ReviewProposal | None:

@@ -76,6 +76,14 @@ class ReviewProposal(Result, frozen=True, kw_only=True):
     action: ActionName
 
 
+class AdmissionProgress(Result, frozen=True, kw_only=True):
+    """The author of a proposal to a reviewed project, and its way to admission by votes."""
+
+    author: str
+    needs_maintainer: Annotated[bool, Meta(description="True if votes cannot admit it.")]
+    missing: Annotated[list[str], Meta(description="What is still needed for votes to admit it.")]
+
+
 class ReviewItem(Result, frozen=True, kw_only=True):
     """One decision to make. `why` is empty if the kind needs no explanation. `edit` changes the first of `facts`."""
 
@@ -87,6 +95,8 @@ class ReviewItem(Result, frozen=True, kw_only=True):
     proposal: ReviewProposal | None = None
     wording: Annotated[str | None, Meta(description="The text that `trim` gives the older fact.")] = None
     optional: Annotated[bool, Meta(description="True if the item needs no decision.")] = False
+    read_only: Annotated[bool, Meta(description="True if the caller may only read the item's project.")] = False
+    admission: AdmissionProgress | None = None
 
     def allows_bulk(self, action: str) -> bool:
         offered = next((one for one in self.actions if one.name == action), None)

@@ -44,6 +44,13 @@ class ListUsers(Request[UserPage], frozen=True, kw_only=True):
         return UserPage(users=users[:-1], next=users[-2].project.removeprefix(make_name_start(self.prefix)))
 
 
+async def has_users(ctx: Context) -> bool:
+    """Check whether the caller can access any application's user."""
+    within, patterns = ctx.reach.to_sql("name")
+    query = f"SELECT 1 FROM project WHERE name GLOB :glob AND {within} LIMIT 1"
+    return await ctx.database.read(lambda tx: bool(tx.execute(query, patterns | {"glob": USER_PROJECT_GLOB}).get))
+
+
 @operation(
     "project.list_users",
     effect="read",

@@ -1,4 +1,4 @@
-"""The ledger page: signed checkpoints, and verification for callers with access to all projects."""
+"""The ledger's pages: entries, checkpoints, witnesses, proofs and verification."""
 
 import asyncio
 import logging
@@ -6,26 +6,32 @@ from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
+import msgspec
+from msgspec import Struct
 from starlette.responses import RedirectResponse, Response
 
+from cortex.base import ids, limits
 from cortex.base.system import server_state
-from cortex.errors import CortexError
+from cortex.errors import CortexError, NotFound
 from cortex.ledger.findings import CODES, Finding, Verification
-from cortex.ops.ledger import ledger
+from cortex.memory.admission.actors import describe_admitter
+from cortex.ops.ledger import browse, ledger
 from cortex.ops.ledger.checkpoints import ListCheckpoints
-from cortex.ops.ledger.ledger import VerifyLedger
+from cortex.ops.ledger.ledger import ProveFact, VerifyLedger
 from cortex.ops.node import database_file
 from cortex.ops.node.database_file import ReadStatus
 from cortex.ops.verification.run import VotesReport
 from cortex.ops.verification.witnesses import LogName
-from cortex.ops.votes import log
+from cortex.ops.votes import history_and_proofs, log
+from cortex.ops.votes.history_and_proofs import ProveVote
 from cortex.ops.votes.log import VerifyVotes
-from cortex.server.dashboard import rendering
+from cortex.server.dashboard import entry_words, rendering
 from cortex.server.dashboard.request import PageRequest
+from cortex.server.dashboard.witness_states import read_witnesses
 
 logger = logging.getLogger("cortex.dashboard.ledger_page")
 
-_SHOWN = 10
+_CHECKPOINTS_SHOWN = 10
 _PUBLISH_SECONDS = 0.2
 _TASK = "verification"
 LOGS: tuple[LogName, ...] = ("transactions", "votes")
@@ -70,12 +76,19 @@ class LedgerPage:
 
     async def show(self, request: PageRequest) -> Response:
         may = request.may(ledger.verify) and request.may(log.verify)
-        signed = [await request.call(ListCheckpoints(log=log, limit=_SHOWN)) for log in LOGS] if may else []
+        listing = browse.ListChanges(
+            project=request.project, origin=request.get_query_value("origin"), before=request.get_number("before")
+        )
+        latest = (await request.call(ListCheckpoints(limit=1))).checkpoints if may else []
         return rendering.render_page(
             "ledger.html",
             request=request,
             status=await request.call_cached(ReadStatus()) if request.may(database_file.status) else None,
-            signed=signed,
+            page=await request.call_listing(browse.list_changes, listing),
+            checkpoint=next(iter(latest), None),
+            describe=entry_words.describe_change,
+            name_actor=describe_admitter,
+            may_prove=request.may(ledger.prove),
             may=may,
             last=self._read_last(request) if may else None,
             codes=CODES,
@@ -106,6 +119,57 @@ class LedgerPage:
                 await asyncio.wait([verifying], timeout=_PUBLISH_SECONDS)
                 with self._jobs.edit() as jobs:
                     jobs[_TASK] = job
+
+
+async def show_votes(request: PageRequest) -> Response:
+    listing = browse.ListVoteEntries(
+        project=request.project, agent=request.get_query_value("agent"), before=request.get_number("before")
+    )
+    return rendering.render_page(
+        "ledger_votes.html",
+        request=request,
+        page=await request.call_listing(browse.list_vote_entries, listing),
+        describe=entry_words.describe_vote,
+        may_prove=request.may(history_and_proofs.prove),
+    )
+
+
+async def show_checkpoints(request: PageRequest) -> Response:
+    limit = min(request.get_number("limit") or _CHECKPOINTS_SHOWN, limits.PAGE_MAX)
+    signed = {name: await request.call(ListCheckpoints(log=name, limit=limit)) for name in LOGS}
+    return rendering.render_page(
+        "ledger_checkpoints.html",
+        request=request,
+        signed=signed,
+        larger_limit=min(10 * limit, limits.PAGE_MAX) if limit < limits.PAGE_MAX else None,
+        witnesses=await asyncio.to_thread(read_witnesses, request.context.settings, signed),
+    )
+
+
+async def download_trust(request: PageRequest) -> Response:
+    """Return the public keys of the facts' logs, as the trust file that `verify.py` reads."""
+    page = await request.call_listing(browse.list_changes, browse.ListChanges(before=0))
+    if not page.logs:
+        raise NotFound("the ledger has no key yet", "store a fact first")
+    lines = "".join(f"log {vkey}\n" for vkey in page.logs.values())
+    return Response(lines, media_type="text/plain", headers={"content-disposition": 'attachment; filename="trust.txt"'})
+
+
+async def download_proof(request: PageRequest) -> Response:
+    """Return the fact's ledger inclusion proof as a file that `verify.py` can check."""
+    proved = await request.call(ProveFact(id=request.path["id"], revision=request.get_number("revision")))
+    return _make_download(proved, f"fact-{ids.shorten_id(request.path['id'])}")
+
+
+async def download_vote_proof(request: PageRequest) -> Response:
+    proved = await request.call(ProveVote(vote=request.path["id"]))
+    return _make_download(proved, f"vote-{ids.shorten_id(request.path['id'])}")
+
+
+def _make_download(proved: Struct, name: str) -> Response:
+    safe_name = "".join(sign for sign in name if sign.isascii() and (sign.isalnum() or sign == "-"))
+    headers = {"content-disposition": f'attachment; filename="{safe_name}.proof.json"'}
+    return Response(msgspec.json.format(msgspec.json.encode(proved)), media_type="application/json", headers=headers)
 
 
 async def _run_verification(request: PageRequest, job: VerificationJob) -> None:

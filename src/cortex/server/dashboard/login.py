@@ -1,5 +1,8 @@
 """The sign-in interface, and its implementation with API keys."""
 
+from abc import ABC, abstractmethod
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import NamedTuple, Protocol
 
 from starlette.requests import Request as HttpRequest
@@ -13,7 +16,7 @@ from cortex.ops.node.api_key_cache import ApiKeyAccess
 from cortex.server.authentication import Authenticator
 from cortex.server.dashboard import rendering
 from cortex.server.dashboard.request import read_form, read_theme
-from cortex.server.dashboard.sessions import LoginAttempts, Sessions
+from cortex.server.dashboard.sessions import LoginAttempts, Sessions, SessionStore
 
 
 class SignedIn(NamedTuple):
@@ -23,14 +26,11 @@ class SignedIn(NamedTuple):
     context: Context
 
 
-class Login(Protocol):
-    """A sign-in method: an API key for `cortex serve`, or the link for `cortex ui`."""
+class LoginPages(Protocol):
+    """The requests that start and end a session."""
 
     async def check(self, request: HttpRequest) -> None:
         """Raise a CortexError if the request must be rejected regardless of its path."""
-
-    def admit(self, request: HttpRequest) -> SignedIn | None:
-        """Return the request's session, or None if it has none."""
 
     async def show(self, request: HttpRequest) -> Response:
         """Handle `GET /login`."""
@@ -42,35 +42,28 @@ class Login(Protocol):
         """Handle `POST /logout`."""
 
 
+class Login(LoginPages, Protocol):
+    """A sign-in method: an API key for `cortex serve`, or the link for `cortex ui`."""
+
+    def admit(self, request: HttpRequest) -> SignedIn | None:
+        """Return the request's session, or None if it has none."""
+
+
 def is_user_initiated(request: HttpRequest) -> bool:
     """Check whether a person triggered the request. Automatic page refreshes set a header."""
     return "cortex-refresh" not in request.headers
 
 
-class KeyLogin:
-    """Sign-in with an API key. The key is checked on every request, so revoking it ends the session."""
+class KeyForm(ABC):
+    """The form that exchanges an API key for a session."""
 
-    def __init__(self, authenticator: Authenticator, sessions: Sessions, provider_url: str | None = None) -> None:
+    def __init__(self, sessions: SessionStore, provider_url: str | None = None) -> None:
         self._provider_url = provider_url
-        self._authenticator = authenticator
         self._sessions = sessions
         self._attempts = LoginAttempts()
 
-    async def check(self, request: HttpRequest) -> None:
+    async def check(self, request: HttpRequest) -> None:  # noqa: B027
         """Accept every request, since the server has already checked the host and origin."""
-
-    def admit(self, request: HttpRequest) -> SignedIn | None:
-        """Return the request's session, or None if it has none or its API key is invalid. Raises RateLimited."""
-        cookie = request.cookies.get(_get_cookie_name(request), "")
-        key = self._sessions.get_key_digest(cookie, present=is_user_initiated(request))
-        if key is None:
-            return None
-        try:
-            admitted = self._authenticator.readmit(key)
-        except Unauthenticated:
-            self._sessions.end(cookie)
-            return None
-        return SignedIn(admitted.name, self._authenticator.build_context(admitted, {}, "dashboard"))
 
     async def show(self, request: HttpRequest) -> Response:
         return self._render_login(request, request.query_params.get("next", ""))
@@ -81,14 +74,14 @@ class KeyLogin:
         secret = form.get("key", "").strip()
         wanted = form.get("next", "")
         try:
-            self.check_key(request, secret)
+            await self._check_secret(request, secret)
         except Unauthenticated:
             return self._render_login(
                 request, wanted, "This key is not valid. It may have been revoked or have expired.", 401
             )
         except RateLimited as error:
             return self._render_login(request, wanted, str(error), 429)
-        self._sessions.end(request.cookies.get(_get_cookie_name(request), ""))
+        self._sessions.end(read_cookie(request))
         answer = RedirectResponse(sanitize_redirect(wanted), 303)
         answer.set_cookie(
             _get_cookie_name(request),
@@ -102,17 +95,21 @@ class KeyLogin:
 
     async def leave(self, request: HttpRequest) -> Response:
         await read_form(request)
-        self._sessions.end(request.cookies.get(_get_cookie_name(request), ""))
+        self._sessions.end(read_cookie(request))
         answer = RedirectResponse("/login", 303)
         answer.delete_cookie(_get_cookie_name(request), secure=_is_https(request), httponly=True, samesite="strict")
         return answer
 
-    def check_key(self, request: HttpRequest, secret: str) -> ApiKeyAccess:
-        """Check an API key that was typed into a form. Raises Unauthenticated or RateLimited."""
+    @abstractmethod
+    async def _check_secret(self, request: HttpRequest, secret: str) -> None:
+        """Raise Unauthenticated or RateLimited unless an API key may sign in."""
+
+    @contextmanager
+    def _count_attempt(self, request: HttpRequest) -> Iterator[None]:
         address = request.client.host if request.client else ""
         self._attempts.check(address)
         try:
-            return self._authenticator.admit({"authorization": f"Bearer {secret}"})
+            yield
         except Unauthenticated:
             self._attempts.record_failure(address)
             raise
@@ -126,6 +123,39 @@ class KeyLogin:
             next=sanitize_redirect(wanted),
             theme=read_theme(request),
         )
+
+
+class KeyLogin(KeyForm):
+    """Sign-in with an API key. The key is checked on every request, so revoking it ends the session."""
+
+    def __init__(self, authenticator: Authenticator, sessions: Sessions, provider_url: str | None = None) -> None:
+        super().__init__(sessions, provider_url)
+        self._authenticator = authenticator
+
+    def admit(self, request: HttpRequest) -> SignedIn | None:
+        """Return the request's session, or None if it has none or its API key is invalid. Raises RateLimited."""
+        cookie = read_cookie(request)
+        key = self._sessions.get_key_digest(cookie, present=is_user_initiated(request))
+        if key is None:
+            return None
+        try:
+            admitted = self._authenticator.readmit(key)
+        except Unauthenticated:
+            self._sessions.end(cookie)
+            return None
+        return SignedIn(admitted.name, self._authenticator.build_context(admitted, {}, "dashboard"))
+
+    def check_key(self, request: HttpRequest, secret: str) -> ApiKeyAccess:
+        """Check an API key that was typed into a form. Raises Unauthenticated or RateLimited."""
+        with self._count_attempt(request):
+            return self._authenticator.admit({"authorization": f"Bearer {secret}"})
+
+    async def _check_secret(self, request: HttpRequest, secret: str) -> None:
+        self.check_key(request, secret)
+
+
+def read_cookie(request: HttpRequest) -> str:
+    return request.cookies.get(_get_cookie_name(request), "")
 
 
 def _is_https(request: HttpRequest) -> bool:

@@ -11,6 +11,7 @@ from cortex.ops.node import api_keys, health, people
 from cortex.ops.node_state import hub_state
 from cortex.ops.operation import Operation
 from cortex.ops.search import search
+from cortex.ops.users.listing import has_users
 from cortex.parts import load_part
 from cortex.server.dashboard.connected import list_connected_projects
 from cortex.server.dashboard.rendering import build_link
@@ -19,8 +20,8 @@ from cortex.server.dashboard.request import Menu, PageRequest
 # The dashboard's project switcher lists this many projects, and has a text field for the others.
 SWITCHER_PROJECTS_MAX = 100
 
-_UNDER_MORE = frozenset({"Graph", "Agents", "Ledger", "Server", "Cluster", "Keys", "People"})
-_PROJECT_SECTIONS = frozenset({"", "facts", "search", "review", "activity", "graph"})
+_UNDER_MORE = frozenset({"Graph", "Agents", "Ledger", "Server", "Cluster", "Keys", "People", "App users"})
+_PROJECT_SECTIONS = frozenset({"", "facts", "search", "review", "activity", "graph", "ledger"})
 # These parameters are not valid in another project.
 _RESET_BY_SWITCH = frozenset({"project", "project_prefix", "cursor", "after", "before", "offset", "entity", "done"})
 
@@ -50,6 +51,10 @@ async def _has_sign_in(request: PageRequest) -> bool:
     return request.context.settings.serve_public_url is not None
 
 
+async def _administers_users(request: PageRequest) -> bool:
+    return request.context.caller.grant.allows("admin") and await has_users(request.context)
+
+
 # The path, the name, an operation that the page needs, and the condition for showing it.
 _PAGES: tuple[tuple[str, str, Operation, Callable[[PageRequest], Awaitable[bool]] | None], ...] = (
     ("/", "Overview", read.list_facts, None),
@@ -61,12 +66,13 @@ _PAGES: tuple[tuple[str, str, Operation, Callable[[PageRequest], Awaitable[bool]
     # Code operations need the same permission as this one. The core cannot name them.
     ("/code", "Code", read.list_facts, _has_code),
     ("/agents", "Agents", agents.list_agents, None),
-    ("/ledger", "Ledger", ledger.verify, None),
+    ("/ledger", "Ledger", ledger.ledger_history, None),
     ("/server", "Server", health.health, None),
     ("/cluster", "Cluster", status.show_status, _has_other_nodes),
     ("/conflicts", "Conflicts", conflicts.list_conflicts, _has_conflicts),
     ("/keys", "Keys", api_keys.list_keys, _has_other_keys),
     ("/people", "People", people.list_people, _has_sign_in),
+    ("/users", "App users", read.list_facts, _administers_users),
 )
 
 
@@ -86,10 +92,12 @@ async def build_menu(request: PageRequest, current_path: str) -> Menu:
     names = sorted({*names, *await list_connected_projects(request)})
     filters = {name: request.query.getlist(name) for name in request.query if name not in _RESET_BY_SWITCH}
 
+    page = current_path.split("/")[1:] if section == "ledger" else [section]
+
     def link(project: str | None) -> str:
         # A query must not follow the user to another server.
         connection = request.find_connection(project or request.app.context.caller.project)
-        return build_link(section, **(filters if connection in (None, request.connection) else {}), project=project)
+        return build_link(*page, **(filters if connection in (None, request.connection) else {}), project=project)
 
     return Menu(
         main,

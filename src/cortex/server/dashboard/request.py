@@ -19,6 +19,7 @@ from cortex.memory.model import Fact
 from cortex.ops.context import Context
 from cortex.ops.facts import browse
 from cortex.ops.operation import Operation, Request
+from cortex.ops.permissions import Permissions
 from cortex.server.dashboard.notices import NoticeStore
 from cortex.server.dashboard.slow_query_cache import SlowQueryCache
 from cortex.settings.connections import Connection
@@ -26,6 +27,8 @@ from cortex.settings.connections import Connection
 FORM_BYTES_MAX = 64 << 10
 # Room for the longest fact. A browser sends a newline as six bytes: %0D%0A.
 FACT_FORM_BYTES_MAX = 6 * limits.CONTENT_BYTES_MAX + FORM_BYTES_MAX
+
+_NUMBER_DIGITS_MAX = 15
 
 R = TypeVar("R", bound=Struct)
 # Writes a fact to the team files of the clone in which `cortex ui` runs, and returns notes for the user.
@@ -85,11 +88,15 @@ class PageRequest:
         return await self.kept.answer(self.context.caller, request, self.call)
 
     async def call_listing(self, operation: Operation, request: Struct) -> Any:
-        """Call one of the dashboard's variants of `fact.list`, which are not in the catalog."""
+        """Call one of the dashboard's variants of an operation, which are not in the catalog."""
         return await invoke(self.context, operation, request)
 
     async def read_sharing(self, facts: Sequence[Fact]) -> dict[str, Sharing]:
         return await browse.read_sharing(self.context, facts)
+
+    @property
+    def grant(self) -> Permissions:
+        return self.context.caller.grant
 
     def permit(self, operation: Operation) -> None:
         permit(self.context.caller.grant, operation)
@@ -115,6 +122,14 @@ class PageRequest:
 
     def get_query_value(self, name: str) -> str | None:
         return self.query.get(name, "").strip() or None
+
+    def get_number(self, name: str) -> int | None:
+        value = self.get_query_value(name)
+        if value is None:
+            return None
+        if not (value.isascii() and value.isdigit() and len(value) <= _NUMBER_DIGITS_MAX):
+            raise Invalid(f"invalid `{name}` in the URL", "use the links on the page")
+        return int(value)
 
     def get_choice(self, name: str, *known: str) -> str:
         value = self.query.get(name)

@@ -1,5 +1,6 @@
 """The review queue page. It shows up to ten items of one kind, with buttons and keyboard shortcuts."""
 
+from contextlib import suppress
 from dataclasses import dataclass
 from itertools import takewhile
 from typing import Any
@@ -7,7 +8,7 @@ from typing import Any
 from starlette.responses import JSONResponse, Response
 
 from cortex.base.plurals import format_count
-from cortex.errors import CortexError, Invalid
+from cortex.errors import CortexError, Invalid, NotFound
 from cortex.memory.review.cases import KINDS
 from cortex.ops.review import deciding
 from cortex.ops.review.actions import find_label
@@ -22,13 +23,15 @@ from cortex.ops.review.model import (
     ReviewQueue,
     UndoReview,
 )
-from cortex.server.dashboard import forms, rendering
+from cortex.ops.votes.fact_votes import FactVotes, ReadVotes
+from cortex.server.dashboard import forms, rendering, word_diff
 from cortex.server.dashboard.invisible import reveal_invisible
 from cortex.server.dashboard.notices import ActionFailure, ActionNotice
 from cortex.server.dashboard.request import PageRequest
 from cortex.server.problems import get_http_status
 
 _OFFSET_DIGITS_MAX = 6
+_VOTES_SHOWN = 10
 
 
 @dataclass(frozen=True)
@@ -40,10 +43,14 @@ class QueuePage:
     offset: int
 
     @property
+    def writable(self) -> list[ReviewItem]:
+        return [item for item in self.items if not item.read_only]
+
+    @property
     def bulk_actions(self) -> list[ReviewAction]:
-        """The actions that every item of the page allows in bulk."""
-        actions = {one.name: one for item in self.items for one in item.actions if not one.needs_text}
-        return [one for name, one in actions.items() if all(item.allows_bulk(name) for item in self.items)]
+        """The actions that every writable item of the page allows in bulk."""
+        actions = {one.name: one for item in self.writable for one in item.actions if not one.needs_text}
+        return [one for name, one in actions.items() if all(item.allows_bulk(name) for item in self.writable)]
 
     @property
     def has_guesses(self) -> bool:
@@ -55,7 +62,7 @@ class QueuePage:
         return names.pop() if len(names) == 1 else None
 
     def list_ids(self, action: str) -> list[str]:
-        return [item.id for item in self.items if any(one.name == action for one in item.actions)]
+        return [item.id for item in self.writable if any(one.name == action for one in item.actions)]
 
 
 async def show(request: PageRequest, fault: CortexError | None = None) -> Response:
@@ -66,6 +73,8 @@ async def show(request: PageRequest, fault: CortexError | None = None) -> Respon
         request=request,
         page=page,
         sharing=await request.read_sharing([entry.fact for item in page.items for entry in item.facts]),
+        votes=await _read_votes(request, page),
+        compare_words=word_diff.compare_words,
         may_act=request.may(deciding.decide),
         notice=forms.pop_notice(request),
         fault=fault,
@@ -88,6 +97,16 @@ async def act(request: PageRequest) -> Response:
         return await show(request, Invalid(notice.failures[0].message))  # preserves the text that the user typed
     place = {name: request.get_query_value(name) for name in ("project", "before", "kind", "offset")}
     return forms.redirect_with_notice(request, notice, "review", **place)
+
+
+async def _read_votes(request: PageRequest, page: QueuePage) -> dict[str, FactVotes]:
+    """Read the votes on the page's proposals, by item id."""
+    votes = {}
+    for item in page.items:
+        if item.admission is not None:
+            with suppress(NotFound):  # it was forgotten in the meantime
+                votes[item.id] = await request.call(ReadVotes(id=item.facts[0].fact.id, limit=_VOTES_SHOWN))
+    return votes
 
 
 async def _read_page(request: PageRequest) -> QueuePage:

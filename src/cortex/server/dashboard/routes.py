@@ -1,24 +1,19 @@
-"""The dashboard's routes, sign-in checks and common response headers."""
+"""The dashboard's routes, and the request that each page receives."""
 
 import asyncio
-import logging
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import Any
 
-from starlette.datastructures import MutableHeaders
-from starlette.exceptions import HTTPException
 from starlette.requests import Request as HttpRequest
 from starlette.responses import RedirectResponse, Response
-from starlette.routing import Route, Router
-from starlette.types import Message, Receive, Scope, Send
+from starlette.routing import Route
 
 from cortex.app import App
 from cortex.base.system import server_state
 from cortex.dispatch.catalog import load_operations
-from cortex.errors import CortexError, Internal, Invalid, NotFound, TooLarge
+from cortex.errors import Invalid, TooLarge
 from cortex.parts import PartSlot
 from cortex.server.dashboard import (
     activity_page,
@@ -37,6 +32,7 @@ from cortex.server.dashboard import (
     review_page,
     search_page,
     server_page,
+    user_page,
 )
 from cortex.server.dashboard.load_samples import LoadSampler
 from cortex.server.dashboard.login import Login
@@ -50,35 +46,17 @@ from cortex.server.dashboard.request import (
     read_form,
     read_theme,
 )
+from cortex.server.dashboard.site import Site
 from cortex.server.dashboard.slow_query_cache import SlowQueryCache
-from cortex.server.problems import get_http_status
 from cortex.server.request_info import request_info
-
-logger = logging.getLogger("cortex.dashboard.site_map")
 
 PageHandler = Callable[[PageRequest], Awaitable[Response]]
 CODE_PAGES = PartSlot[Callable[[str, PageRequest], Awaitable[Response]]]("pages")
 
-_POLICY = (
-    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self';"
-    " base-uri 'none'; frame-ancestors 'none'"
-)
-_HEADERS = {
-    "content-security-policy": _POLICY,
-    "x-content-type-options": "nosniff",
-    "x-frame-options": "DENY",
-    # With a stricter policy, browsers would not send the origin of our own forms.
-    "referrer-policy": "same-origin",
-    "cross-origin-opener-policy": "same-origin",
-    "cross-origin-resource-policy": "same-origin",
-}
-
 _TAKES_FACT_TEXT = (fact_list_page.act, fact_page.act, review_page.act)
 
-ASSETS = ("actions.css", "actions.js", "dashboard.css", "dashboard.js", "graph.js", "mark.svg", "review.js")
 
-
-class DashboardRoutes:
+class DashboardRoutes(Site):
     """The pages as an ASGI application."""
 
     def __init__(self, app: App, login: Login, load: LoadSampler, share_with_team: TeamSharer | None = None) -> None:
@@ -88,7 +66,6 @@ class DashboardRoutes:
         self._changes = server_state.current.open_table("changes", int)
         self._forms_seen = 0
         self._notices = NoticeStore()
-        self._login = login
         ledger = ledger_page.LedgerPage()
         shown: tuple[tuple[str, str, PageHandler], ...] = (
             ("GET", "/", overview_page.show),
@@ -101,13 +78,16 @@ class DashboardRoutes:
             ("POST", "/facts", fact_list_page.act),
             ("GET", "/facts/{id}", fact_page.show),
             ("POST", "/facts/{id}", fact_page.act),
-            ("GET", "/facts/{id}/proof.json", fact_page.download_proof),
-            ("GET", "/votes/{id}/proof.json", fact_page.download_vote_proof),
+            ("GET", "/facts/{id}/proof.json", ledger_page.download_proof),
+            ("GET", "/votes/{id}/proof.json", ledger_page.download_vote_proof),
             ("GET", "/activity", activity_page.show_all),
             ("GET", "/activity/{id}", activity_page.show),
             ("GET", "/agents", agent_pages.show_all),
             ("GET", "/agents/{name}", agent_pages.show),
             ("GET", "/ledger", ledger.show),
+            ("GET", "/ledger/votes", ledger_page.show_votes),
+            ("GET", "/ledger/checkpoints", ledger_page.show_checkpoints),
+            ("GET", "/ledger/trust.txt", ledger_page.download_trust),
             ("POST", "/ledger/verify", ledger.verify),
             ("GET", "/graph", graph_page.show),
             ("GET", "/code", partial(_serve_code_page, "GET")),
@@ -120,46 +100,17 @@ class DashboardRoutes:
             ("GET", "/keys", key_page.show),
             ("POST", "/keys", key_page.create),
             ("POST", "/keys/revoke", key_page.revoke),
+            ("GET", "/users", user_page.show),
+            ("POST", "/users", user_page.act),
             ("GET", "/people", people_page.show),
             ("POST", "/people/remove", people_page.remove),
             ("POST", "/people/allow", people_page.allow),
             ("POST", "/people/end-grant", people_page.end_grant),
         )
-        self._router = Router(
-            [
-                Route("/assets/{name}", _serve_asset),
-                Route("/login", self._login.show, methods=["GET"]),
-                Route("/login", self._login.enter, methods=["POST"]),
-                Route("/logout", self._login.leave, methods=["POST"]),
-                Route("/theme", _set_theme, methods=["POST"]),
-                *(Route(path, self._require_sign_in(page), methods=[method]) for method, path, page in shown),
-            ],
-            default=_raise_not_found,
-            redirect_slashes=False,
+        super().__init__(
+            login, [Route(path, self._require_sign_in(page), methods=[method]) for method, path, page in shown]
         )
-
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        async def send_with_headers(message: Message) -> None:
-            if message["type"] == "http.response.start":
-                headers = MutableHeaders(scope=message)
-                for name, value in _HEADERS.items():
-                    headers.setdefault(name, value)
-                headers.setdefault("cache-control", "no-store")
-            await send(message)
-
-        request_info(scope).route = "dashboard"
-        try:
-            await self._login.check(HttpRequest(scope))
-            await self._router(scope, receive, send_with_headers)
-        except HTTPException as error:
-            fault = CortexError(error.detail, "use the dashboard's links and buttons")
-            await _render_error(scope, fault, error.status_code)(scope, receive, send_with_headers)
-        except CortexError as error:
-            await _render_error(scope, error, get_http_status(error))(scope, receive, send_with_headers)
-        except Exception:  # log any page error and show a generic error page
-            logger.exception("a page failed")
-            fault = Internal("this page failed to load", "the server's log has the details")
-            await _render_error(scope, fault, 500)(scope, receive, send_with_headers)
+        self._admit = login.admit
 
     def _require_sign_in(self, page: PageHandler) -> Callable[[HttpRequest], Awaitable[Response]]:
         """Wrap a page so that callers without a session are sent to the login page and then back."""
@@ -167,7 +118,7 @@ class DashboardRoutes:
         async def answer(request: HttpRequest) -> Response:
             if request.method == "POST":
                 check_origin(request)
-            admitted = self._login.admit(request)
+            admitted = self._admit(request)
             if admitted is None:
                 return await _ask_to_sign_in(request, takes_text=page in _TAKES_FACT_TEXT)
             request_info(request.scope).key = admitted.context.caller.grant.key
@@ -221,36 +172,3 @@ async def _ask_to_sign_in(request: HttpRequest, *, takes_text: bool) -> Response
 async def _serve_code_page(method: str, request: PageRequest) -> Response:
     await asyncio.to_thread(load_operations)  # does most of the importing, off the event loop
     return await CODE_PAGES.require("show this page")(method, request)
-
-
-async def _serve_asset(request: HttpRequest) -> Response:
-    name = request.path_params["name"]
-    if name not in ASSETS:
-        raise NotFound("file not found", "")
-    kind = rendering.KINDS[name[name.rindex(".") :]]
-    # A versioned URL changes with the file's content, so it can be cached indefinitely.
-    lasting = {"cache-control": "public, max-age=31536000, immutable"} if request.query_params.get("v") else {}
-    return Response(rendering.read_asset(name), media_type=kind, headers=lasting)
-
-
-async def _set_theme(request: HttpRequest) -> Response:
-    chosen = (await read_form(request)).get("theme")
-    back = request.headers.get("referer", "")
-    where = back.partition("://")[2].partition("/")
-    answer = RedirectResponse(f"/{where[2].lstrip('/')}" if where[0] == request.headers.get("host") else "/", 303)
-    answer.set_cookie(
-        "theme", chosen if chosen in {"light", "dark"} else "", max_age=31_536_000, httponly=True, samesite="strict"
-    )
-    return answer
-
-
-async def _raise_not_found(scope: Scope, receive: Receive, send: Send) -> None:
-    raise NotFound("page not found", "go back to the overview")
-
-
-def _render_error(scope: Scope, error: CortexError, status: int) -> Response:
-    request_info(scope).error = error.kind
-    page_request: Any = scope.get("state", {}).get("page_request")
-    return rendering.render_page(
-        "error.html", status, error=error, request=page_request, theme=read_theme(HttpRequest(scope))
-    )

@@ -5,6 +5,7 @@ import secrets
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
+from typing import Protocol
 
 from cortex.base import limits
 from cortex.base.system import server_state
@@ -24,6 +25,16 @@ class _Session:
     key: bytes
     since: float
     used: float
+
+
+class SessionStore(Protocol):
+    """The link between a cookie and the digest of an API key."""
+
+    def begin(self, key: bytes) -> str: ...
+
+    def get_key_digest(self, cookie: str, *, present: bool) -> bytes | None: ...
+
+    def end(self, cookie: str) -> None: ...
 
 
 class Sessions:

@@ -41,7 +41,10 @@ class Lookups:
 
     async def admit(self, headers: Mapping[str, str]) -> ApiKeyAccess:
         """Authenticate a request. Nothing is cached, so a revocation on any host holds at once."""
-        hashed = hash_secret(read_bearer_token(headers))
+        return await self.readmit(hash_secret(read_bearer_token(headers)))
+
+    async def readmit(self, hashed: bytes) -> ApiKeyAccess:
+        """Authenticate by an API key's digest. Raises Unauthenticated, RateLimited or OverloadError."""
         if self._waiting >= LOOKUPS_WAITING_MAX:
             raise OverloadError
         return self._admission.admit(await self.run(partial(api_keys.find_access, hashed=hashed)))

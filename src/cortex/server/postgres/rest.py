@@ -125,6 +125,6 @@ def _make_no_path_error(scope: Scope) -> NotFound:
     return NotFound(
         f"there is no {scope['method'][:20]} {scope['path'][:200]} on this server, which uses PostgreSQL and holds"
         " only an application's users",
-        "/docs lists its routes; MCP, the dashboard and all other routes need a server on SQLite",
+        "/docs lists its routes; MCP and all other routes need a server on SQLite",
         reason="unsupported_operation",
     )

@@ -2,8 +2,15 @@
 
 const SVG = "http://www.w3.org/2000/svg";
 const ROUNDS = 320;
-// In the initial view, labels are at most this many times smaller than the page's text.
-const MOST = 1.5;
+const SEPARATION_ROUNDS = 200;
+const LABEL_CHARS_MAX = 22;
+const RADIUS_MAX = 16;
+// In pixels: the space around a node, the height of its label, and the room for the zoom buttons.
+const GAP = 6;
+const LABEL_HEIGHT = 18;
+const TOOLS_HEIGHT = 44;
+// The picture grows taller until its nodes cover at most this share of it.
+const COVERAGE_MAX = 0.4;
 
 function createSvgElement(name, attributes, ...children) {
   const element = document.createElementNS(SVG, name);
@@ -21,14 +28,14 @@ function readTables() {
     return {
       name: row.dataset.name,
       address: row.querySelector("a").getAttribute("href"),
-      size: 5 + 3 * Math.sqrt(Number(row.dataset.facts)),
+      size: Math.min(RADIUS_MAX, 4 + 2.5 * Math.sqrt(Number(row.dataset.facts))),
       hops,
       x: Math.cos(angle) * (40 + 110 * hops) * Math.min(1, hops),
       y: Math.sin(angle) * (40 + 110 * hops) * Math.min(1, hops),
     };
   });
   const known = new Map(nodes.map((node) => [node.name, node]));
-  const ties = [...document.querySelectorAll("[data-edges] tr")]
+  const ties = [...document.querySelectorAll("[data-edges] li")]
     .map(({ dataset }) => ({
       from: known.get(dataset.from),
       to: known.get(dataset.to),
@@ -72,26 +79,40 @@ function arrange(nodes, ties, wide) {
   }
 }
 
+/** Stretch the layout over the frame, then push overlapping nodes apart without letting any leave it. */
+function fitIntoFrame(nodes, frame) {
+  const axes = [
+    { name: "x", extent: "width", start: 0, end: frame.w },
+    { name: "y", extent: "height", start: TOOLS_HEIGHT, end: frame.h },
+  ];
+  for (const { name, start, end } of axes) {
+    const values = nodes.map((node) => node[name]);
+    const [least, most] = [Math.min(...values), Math.max(...values)];
+    // A small graph stays together in the middle.
+    const scale = Math.min(1.8, (0.85 * (end - start)) / (most - least || 1));
+    for (const node of nodes) node[name] = (start + end) / 2 + (node[name] - (least + most) / 2) * scale;
+  }
+  for (let round = 0; round < SEPARATION_ROUNDS; round += 1) {
+    nodes.forEach((node, place) => nodes.slice(place + 1).forEach((other) => separate(node, other)));
+    for (const { name, extent, start, end } of axes) {
+      for (const node of nodes) node[name] = Math.max(start + node[extent] / 2, Math.min(end - node[extent] / 2, node[name]));
+    }
+  }
+}
+
+function separate(a, b) {
+  const overlapX = (a.width + b.width) / 2 - Math.abs(a.x - b.x);
+  const overlapY = (a.height + b.height) / 2 - Math.abs(a.y - b.y);
+  if (overlapX <= 0 || overlapY <= 0) return;
+  const axis = overlapX < overlapY ? "x" : "y";
+  const step = (Math.min(overlapX, overlapY) / 2) * (a[axis] < b[axis] ? 1 : -1);
+  a[axis] -= step;
+  b[axis] += step;
+}
+
 /** Set up the viewport, with panning and zooming by drag, arrow keys, wheel and buttons. */
-function createViewport(svg, nodes) {
-  const whole = () => {
-    const xs = nodes.map((node) => node.x);
-    const ys = nodes.map((node) => node.y);
-    const [x, y] = [(Math.min(...xs) + Math.max(...xs)) / 2, (Math.min(...ys) + Math.max(...ys)) / 2];
-    // Do not enlarge a small graph, so that its labels stay the size of the page's text.
-    const w = Math.max(svg.clientWidth, Math.max(...xs) - Math.min(...xs) + 140);
-    const h = Math.max(svg.clientHeight, Math.max(...ys) - Math.min(...ys) + 110);
-    return { x: x - w / 2, y: y - h / 2, w, h };
-  };
-  // Start zoomed in on the centre if the whole graph would be too small to read.
-  const first = () => {
-    const all = whole();
-    const part = Math.min(1, (MOST * svg.clientWidth) / all.w, (MOST * svg.clientHeight) / all.h);
-    if (part === 1) return all;
-    const [w, h] = [all.w * part, all.h * part];
-    return { x: nodes[0].x - w / 2, y: nodes[0].y - h / 2, w, h };
-  };
-  let view = first();
+function createViewport(svg, frame) {
+  let view = frame;
   const show = () => svg.setAttribute("viewBox", `${view.x} ${view.y} ${view.w} ${view.h}`);
   const zoom = (by, at = { x: view.x + view.w / 2, y: view.y + view.h / 2 }) => {
     if (view.w * by < 80 || view.w * by > 20_000) return;
@@ -147,7 +168,7 @@ function createViewport(svg, nodes) {
   return {
     zoom,
     all: () => {
-      view = whole();
+      view = frame;
       show();
     },
   };
@@ -179,34 +200,62 @@ function createButton(sign, label, act) {
   return element;
 }
 
-/** Draw the graph of the page into `picture`. */
-export function draw(picture) {
+/** Add a node to the picture, and measure the box that it needs with its label. */
+function addNode(svg, node) {
+  const name = node.name.length > LABEL_CHARS_MAX ? `${node.name.slice(0, LABEL_CHARS_MAX - 1)}…` : node.name;
+  const label = createSvgElement("text", { y: node.size + 13 }, name);
+  const shape = createSvgElement(
+    "a",
+    { href: node.address, class: node.hops === 0 ? "node centre" : "node", "aria-label": node.name },
+    createSvgElement("title", {}, node.name),
+    createSvgElement("circle", { r: node.size }),
+    label,
+  );
+  svg.append(shape);
+  node.width = Math.max(label.getComputedTextLength(), 2 * node.size) + 2 * GAP;
+  node.height = 2 * node.size + LABEL_HEIGHT + GAP;
+  return shape;
+}
+
+function drawTie({ from, to, says, weight }, place) {
+  const width = Math.min(4, 0.8 + weight * 0.6);
+  const line = createSvgElement("line", { x1: from.x, y1: from.y, x2: to.x, y2: to.y, class: says ? "tie stated" : "tie", "stroke-width": width, "data-ends": place });
+  if (!says) return [line];
+  return [line, createSvgElement("text", { x: (from.x + to.x) / 2, y: (from.y + to.y) / 2 + 3, class: "relation", "data-ends": place }, says)];
+}
+
+function drawPicture(picture) {
   const { nodes, ties } = readTables();
-  if (nodes.length < 2) return;
-  picture.hidden = false;
-  arrange(nodes, ties, picture.clientWidth > 600);
   const svg = createSvgElement("svg", { role: "group", tabindex: "0", "aria-label": "The graph: arrow keys move it, plus and minus zoom, Tab goes from one entity to the next" });
-  ties.forEach(({ from, to, says, weight }, place) => {
-    const width = Math.min(5, 0.8 + weight * 0.6);
-    svg.append(createSvgElement("line", { x1: from.x, y1: from.y, x2: to.x, y2: to.y, class: says ? "tie stated" : "tie", "stroke-width": width, "data-ends": place }));
-    if (says) svg.append(createSvgElement("text", { x: (from.x + to.x) / 2, y: (from.y + to.y) / 2 + 3, class: "relation", "data-ends": place }, says));
-  });
-  const drawn = new Map();
-  for (const node of nodes) {
-    const name = node.name.length > 28 ? `${node.name.slice(0, 27)}…` : node.name;
-    const shape = createSvgElement(
-      "a",
-      { href: node.address, class: node.hops === 0 ? "node centre" : "node", "aria-label": node.name },
-      createSvgElement("circle", { cx: node.x, cy: node.y, r: node.size }),
-      createSvgElement("text", { x: node.x, y: node.y + node.size + 13 }, name),
-    );
-    drawn.set(node.name, shape);
-    svg.append(shape);
-  }
   const tools = document.createElement("div");
   tools.className = "zoom";
-  picture.append(svg, tools);
-  const seen = createViewport(svg, nodes);
+  picture.replaceChildren(svg, tools);
+  const drawn = new Map(nodes.map((node) => [node.name, addNode(svg, node)]));
+  const area = nodes.reduce((sum, node) => sum + node.width * node.height, 0);
+  const frame = { x: 0, y: 0, w: svg.clientWidth, h: Math.max(svg.clientHeight, Math.ceil(area / COVERAGE_MAX / svg.clientWidth)) };
+  svg.style.height = `${frame.h}px`;
+  arrange(nodes, ties, frame.w > frame.h);
+  fitIntoFrame(nodes, frame);
+  for (const node of nodes) {
+    node.y -= LABEL_HEIGHT / 2; // from the middle of its box to that of its circle
+    drawn.get(node.name).setAttribute("transform", `translate(${node.x} ${node.y})`);
+  }
+  svg.prepend(...ties.flatMap(drawTie));
+  const seen = createViewport(svg, frame);
   highlightOnHover(svg, drawn, ties);
   tools.append(createButton("+", "Zoom in", () => seen.zoom(0.8)), createButton("−", "Zoom out", () => seen.zoom(1.25)), createButton("⤢", "Show all", seen.all));
+}
+
+/** Draw the graph of the page into `picture`, and again whenever its width changes. */
+export function draw(picture) {
+  if (document.querySelectorAll("[data-nodes] tr").length < 2) return;
+  picture.hidden = false;
+  let width = 0;
+  const redraw = () => {
+    if (picture.clientWidth === width || picture.clientWidth === 0) return;
+    width = picture.clientWidth;
+    drawPicture(picture);
+  };
+  redraw();
+  addEventListener("resize", redraw);
 }

@@ -1,0 +1,58 @@
+"""The texts behind the dashboard's graph. This variant of `graph.show` reads only this machine's databases."""
+
+from typing import Any
+
+from msgspec import Struct, structs
+
+from cortex.memory import lookup, projects
+from cortex.memory.graph import traversal
+from cortex.memory.graph.entity_graph import EntityGraph, build_source
+from cortex.memory.model import Fact
+from cortex.memory.sources import FactSource
+from cortex.memory.time_view import TimeView
+from cortex.ops import fields
+from cortex.ops.context import Context
+from cortex.ops.facts import graph
+from cortex.ops.operation import Request
+from cortex.ops.sources import open_sources
+
+MENTIONS_MAX = 20
+
+_CURRENT = f"SELECT r.id {lookup.FROM} WHERE r.fact_id = ? AND p.name = ? AND r.retired_at IS NULL"
+
+
+class Mentions(Struct, frozen=True):
+    """The ids of the latest facts that mention an entity, and those facts and the requested ones by id."""
+
+    latest: list[str]
+    facts: dict[str, Fact]
+
+
+class ReadMentions(Request[Mentions], frozen=True, kw_only=True):
+    """Read the facts that mention an entity, and other facts of its project."""
+
+    entity: graph.EntityName
+    project: fields.Project | None
+    other_ids: list[str]
+
+
+async def _read_mentions(ctx: Context, request: ReadMentions) -> Mentions:
+    project = fields.project_name(ctx, request.project)
+
+    def read(files: list[FactSource], now: str) -> Mentions:
+        databases = [tx for tx, filters in files if filters.projects]
+        entities = EntityGraph([build_source(tx, projects.find_number(tx, project), TimeView(now)) for tx in databases])
+        node = traversal.find_entity(entities, request.entity)
+        latest = [] if node is None else entities.list_mentioning_facts(node, limit=MENTIONS_MAX)
+        facts = {}
+        for fact_id in {*latest, *request.other_ids}:
+            for tx in databases:
+                row_id: Any = tx.execute(_CURRENT, (fact_id, project)).get
+                if row_id is not None:
+                    facts[fact_id] = lookup.get_revision(tx, row_id)
+        return Mentions(latest, facts)
+
+    return await (await open_sources(ctx)).read(fields.filters(ctx, (project,), [], []), read)
+
+
+read_mentions = structs.replace(graph.show, request=ReadMentions, response=Mentions, run=_read_mentions)
