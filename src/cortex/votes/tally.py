@@ -137,6 +137,6 @@ def list_missing_conditions(sums: Sums, policy: Policy) -> list[str]:
             f"{format_count(policy.quorum - voters, 'more vouched agent')} of positive weight ({policy.quorum} needed)"
         )
     if abs(sigma) < policy.threshold_e6:
-        lacking = (policy.threshold_e6 - abs(sigma)) / UNIT
+        lacking = max((policy.threshold_e6 - abs(sigma)) / UNIT, 0.001)  # a smaller gap would read as 0.000
         missing.append(f"{lacking:.3f} more weight on one side ({policy.threshold_e6 / UNIT:.3f} needed)")
     return missing

@@ -1,5 +1,7 @@
 """The phrases that say what a ledger entry records. Each follows the name of the actor."""
 
+from itertools import groupby
+
 from cortex.ledger import mark_entries
 from cortex.memory.admission.proposals import read_proposed
 from cortex.ops.ledger.browse import ChangeEntry, VoteEntry
@@ -48,6 +50,17 @@ def describe_change(entry: ChangeEntry) -> str:
     if entry.kind == "fact" and fact and read_proposed(fact.meta):
         return "proposed"
     return _CHANGES.get(entry.kind, entry.kind)
+
+
+def fold_user_entries(entries: list[ChangeEntry]) -> list[tuple[ChangeEntry, int]]:
+    """Return each entry with a count. Consecutive ones about users would read the same, so the first stands for all."""
+
+    def identify(entry: ChangeEntry) -> object:
+        is_of_user = entry.subject is not None and entry.subject.withheld == "user"
+        return (entry.actor, entry.api_key, describe_change(entry)) if is_of_user else entry.idx
+
+    runs = [list(run) for _, run in groupby(entries, identify)]
+    return [(run[0], len(run)) for run in runs]
 
 
 def describe_vote(entry: VoteEntry) -> str:

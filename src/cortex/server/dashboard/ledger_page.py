@@ -87,6 +87,7 @@ class LedgerPage:
             page=await request.call_listing(browse.list_changes, listing),
             checkpoint=next(iter(latest), None),
             describe=entry_words.describe_change,
+            fold_user_entries=entry_words.fold_user_entries,
             name_actor=describe_admitter,
             may_prove=request.may(ledger.prove),
             may=may,
