@@ -139,10 +139,12 @@ redis: environment
 etcd: environment
 	@$(call unpack_program,etcd,etcd-server,the cluster)
 
-# Real MCP clients, and the MCP Inspector. Cline's standalone program spares the hundreds of packages of its wrapper.
+# Real MCP clients, the MCP Inspector, and axe-core for the dashboard's accessibility.
+# Cline's standalone program spares the hundreds of packages of its wrapper.
 CLIENTS = @anthropic-ai/claude-code@2.1.349 @openai/codex@0.177.3 @google/gemini-cli@0.72.0 \
 	opencode-ai@1.19.5 @github/copilot@1.0.102 @ampcode/cli@0.0.1790142911-g7618fb \
-	@cline/cli-$(shell node -p 'process.platform + "-" + process.arch')@3.0.76 @modelcontextprotocol/inspector@2.12.0
+	@cline/cli-$(shell node -p 'process.platform + "-" + process.arch')@3.0.76 @modelcontextprotocol/inspector@2.12.0 \
+	axe-core@4.14.1
 # Their dependencies are those of this day. Otherwise a release that is only half published fails the installation.
 CLIENTS_DATE := 2026-12-27
 

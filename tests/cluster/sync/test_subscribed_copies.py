@@ -66,6 +66,14 @@ def test_policy_for_all_projects_leaves_the_copy_out(pair: Pair) -> None:
     assert pair.reader.call(r.VerifyLedger()).ok
 
 
+def test_review_offers_no_item_of_a_copy(pair: Pair) -> None:
+    pair.publish("ok")
+    include_copy(pair)
+
+    for listing in (r.ListReview(all_projects=True), r.ListReview(project="work"), r.ListReview(project=pair.name)):
+        assert pair.reader.call(listing).items == []
+
+
 def test_audit_suggests_no_change_to_a_copy(pair: Pair) -> None:
     pair.publish("ok")
     pair.refresh()

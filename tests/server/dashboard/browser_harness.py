@@ -12,12 +12,16 @@ from typing import Any
 from test_dashboard_browser import Reader, RestNode
 
 from nodes import run_server
+from suites import needs
 
 MARKUP = "</textarea><img src=x onerror=alert(1)><b>"
 PHONE = {"viewport": {"width": 390, "height": 800}}
 _UNNAMED = """[...document.querySelectorAll('button, summary, a[href], input:not([type=hidden]), select, textarea')]
     .filter((e) => !(e.getAttribute('aria-label') || e.textContent.trim() && !e.matches('select, textarea')
       || e.labels?.length || e.hidden)).map((e) => e.outerHTML)"""
+
+AXE = Path(__file__).parents[3] / ".venv" / "clients" / "node_modules" / "axe-core" / "axe.min.js"
+needs_axe = needs("axe-core", AXE.exists())
 
 _POLLS_MAX = 600
 _project_numbers = itertools.count()
@@ -101,6 +105,12 @@ class Desk:
         for reader in self.readers:
             reader.page.context.close()
         assert [fault for one in self.readers for fault in one.faults if "Failed to load resource" not in fault] == []
+
+
+def list_axe_violations(page: Any) -> list[tuple[str, str]]:
+    """Return the rule and the first element of each accessibility violation. Mark the test with `needs_axe`."""
+    page.evaluate(AXE.read_text())
+    return [(violation["id"], violation["nodes"][0]["html"]) for violation in page.evaluate("axe.run()")["violations"]]
 
 
 def check_layout(page: Any) -> None:

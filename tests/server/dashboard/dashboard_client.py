@@ -32,6 +32,12 @@ class Visitor:
         """Request a page, without following redirects."""
         return self.ask("GET", path, **options)
 
+    def read(self, path: str) -> str:
+        """Return the text of a page that must load."""
+        response = self.get(path)
+        assert response.status_code == 200, response.text
+        return read_text(response.text)
+
     def post(self, path: str, origin: str | None = "", **fields: str) -> httpx2.Response:
         """Submit a form. `origin` defaults to the dashboard's own, and None omits the header."""
         headers = {} if origin is None else {"origin": origin or self.host}
@@ -57,6 +63,14 @@ class Visitor:
         response = self.post("/login", key=self.key(**fields))
         assert response.status_code == 303, response.text
         return self
+
+
+def read_text(page: str) -> str:
+    return " ".join(Elements(page).text.split())
+
+
+def list_links(page: str) -> list[str]:
+    return [str(attributes["href"]) for name, attributes in Elements(page).found if name == "a"]
 
 
 class Elements(HTMLParser):

@@ -80,7 +80,7 @@ def test_checkpoints_of_several_nodes_name_their_origins(pair: Pair) -> None:
     collide(pair, ["On Monday"], ["On Friday"])
     origins = {head.origin for head in pair[0].call(r.ListCheckpoints()).checkpoints}
 
-    page = Elements(Visitor(pair[0]).enter().get("/ledger").text)
+    page = Elements(Visitor(pair[0]).enter().get("/ledger/checkpoints").text)
 
     assert len(origins) == 2
     assert origins <= {field.get("title") for _, field in page.found}

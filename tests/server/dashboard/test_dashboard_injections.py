@@ -13,7 +13,7 @@ def test_no_injection_attempt_is_invisible(memory: Memory) -> None:
     facts = [memory.store(attempt) for attempt in ATTEMPTS]
     visitor = Visitor(memory).enter()
 
-    for page in ("/search", f"/search?q={WORD}", *(f"/facts/{fact.id}" for fact in facts)):
+    for page in ("/search", f"/search?q={WORD}", "/ledger", *(f"/facts/{fact.id}" for fact in facts)):
         shown = Elements(visitor.get(page).text)
 
         assert WORD in shown.text, page

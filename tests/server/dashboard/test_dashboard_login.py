@@ -15,6 +15,7 @@ from cortex.server.dashboard.sessions import LoginAttempts, Sessions
 from memory_harness import Memory
 
 PAGES = ("/", "/search", "/graph", "/code", "/agents", "/ledger", "/server", "/cluster", "/conflicts", "/keys")
+PAGES += ("/ledger/votes", "/ledger/checkpoints", "/users")
 
 
 @pytest.mark.parametrize("page", PAGES)

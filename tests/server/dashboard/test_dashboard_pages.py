@@ -93,6 +93,12 @@ ELEMENTS = {
     "datalist",
     "textarea",
     "kbd",
+    "q",
+    "h3",
+    "h4",
+    "del",
+    "ins",
+    "blockquote",
 }
 
 
@@ -136,9 +142,22 @@ def pages(memory: Memory, facts: list[StoredFact]) -> list[str]:
         *(build_link("facts", text) for text in HOSTILE),
         "/facts", "/review", "/review?kind=changed", *(build_link("review", project=fact.project) for fact in facts),
         *(build_link("facts", **{field: text}) for text in HOSTILE for field in ("project", "agent", "type", "since", "done", "q", "tag", "after")),
+        "/ledger/votes", "/ledger/checkpoints", "/users", *(build_link("ledger", project=fact.project) for fact in facts),
+        *(build_link("ledger", "votes", **{field: text}) for text in HOSTILE for field in ("agent", "before", "project")),
+        *(build_link("ledger", origin=text) for text in HOSTILE),
         *(build_link("agents", text) for text in HOSTILE),
         *(build_link(text) for text in HOSTILE),
     ]  # fmt: skip
+
+
+def check_escaped(html: str, page: str) -> None:
+    """Check that a page has only the templates' elements, no code in attributes, and no link to another site."""
+    shown = Elements(html)
+    assert {name for name, _ in shown.found} <= ELEMENTS, page
+    for name, attributes in shown.found:
+        assert not [key for key in attributes if key.startswith("on") or key in {"style", "srcdoc"}], (page, name)
+        for key in {"href", "src", "action", "xlink:href"} & set(attributes):
+            assert re.match(r"/(?![/\\])|#", attributes[key] or ""), (page, name, attributes)
 
 
 def test_stored_and_query_text_is_always_escaped(memory: Memory) -> None:
@@ -147,14 +166,9 @@ def test_stored_and_query_text_is_always_escaped(memory: Memory) -> None:
 
     for page in pages(memory, facts):
         answer = visitor.get(page)
-        shown = Elements(answer.text)
 
         assert answer.status_code < 500, page
-        assert {name for name, _ in shown.found} <= ELEMENTS, page
-        for name, attributes in shown.found:
-            assert not [key for key in attributes if key.startswith("on") or key in {"style", "srcdoc"}], (page, name)
-            for key in {"href", "src", "action", "xlink:href"} & set(attributes):
-                assert re.match(r"/(?![/\\])|#", attributes[key] or ""), (page, name, attributes)
+        check_escaped(answer.text, page)
 
 
 def test_hostile_texts_are_shown_as_they_are(memory: Memory) -> None:

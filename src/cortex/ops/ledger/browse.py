@@ -134,14 +134,15 @@ _CHANGES = (
     " WHERE t.log = :log AND t.idx < :before AND t.idx >= :first AND {within}"
     f" AND (:project IS NULL OR {_PROJECT} = :project) ORDER BY t.idx DESC LIMIT :limit"
 )
+_VOTED_FACT = "ifnull(v.fact_id, v.event ->> 'fact')"
 _VOTE_COLUMNS = (
     "v.id - 1, v.kind, ifnull(v.agent_id, v.event ->> 'agent'), coalesce(v.vote, v.event ->> 'truth',"
     " v.event ->> 'trust'), (SELECT reason FROM vote_reason WHERE event_id = v.event_id), v.timestamp,"
-    " lower(hex(v.hash)), v.event_id, v.fact_id, ifnull(v.fact_digest, unhex(v.event ->> 'fact_digest'))"
+    f" lower(hex(v.hash)), v.event_id, {_VOTED_FACT}, ifnull(v.fact_digest, unhex(v.event ->> 'fact_digest'))"
 )
 _VOTES = (
     f"SELECT {_VOTE_COLUMNS} FROM vote_ledger AS v"
-    " LEFT JOIN fact AS f ON f.id = v.fact_id LEFT JOIN project AS p ON p.id = f.project_id"
+    f" LEFT JOIN fact AS f ON f.id = {_VOTED_FACT} LEFT JOIN project AS p ON p.id = f.project_id"
     " WHERE v.id <= :before AND v.id > :first AND (:project IS NULL OR p.name = :project)"
     " AND (:agent IS NULL OR ifnull(v.agent_id, v.event ->> 'agent') = :agent) ORDER BY v.id DESC LIMIT :limit"
 )

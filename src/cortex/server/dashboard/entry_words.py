@@ -38,7 +38,7 @@ _EVENTS = {
     "key": "had a signing key changed",
     "admin": "The admin key was replaced",
     "policy": "The voting rules were set",
-    "restore": "The votes log was restored from a backup",
+    "restored": "The votes log was restored from a backup",
 }
 
 

@@ -18,8 +18,7 @@ from cortex.memory.admission.actors import describe_admitter
 from cortex.ops.ledger import browse, ledger
 from cortex.ops.ledger.checkpoints import ListCheckpoints
 from cortex.ops.ledger.ledger import ProveFact, VerifyLedger
-from cortex.ops.node import database_file
-from cortex.ops.node.database_file import ReadStatus
+from cortex.ops.verification import run_history
 from cortex.ops.verification.run import VotesReport
 from cortex.ops.verification.witnesses import LogName
 from cortex.ops.votes import history_and_proofs, log
@@ -83,7 +82,7 @@ class LedgerPage:
         return rendering.render_page(
             "ledger.html",
             request=request,
-            status=await request.call_cached(ReadStatus()) if request.may(database_file.status) else None,
+            runs=await request.context.database.read(run_history.list_last_runs) if may else None,
             page=await request.call_listing(browse.list_changes, listing),
             checkpoint=next(iter(latest), None),
             describe=entry_words.describe_change,

@@ -1,0 +1,159 @@
+"""The dashboard's pages of the ledger, of an agent's reputation and of the graph."""
+
+import subprocess
+import sys
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+from dashboard_client import Visitor, list_links
+
+from cortex import requests as r
+from cortex.ops.ledger import browse
+from cortex.ops.users.requests import AddUserMessages
+from cortex.ops.verification import offline_verifier
+from memory_harness import Memory
+
+VOTERS = ("first", "second", "third")
+
+
+def add_voters(memory: Memory) -> None:
+    memory.call(r.InitNode())
+    for name in VOTERS:
+        memory.call(r.AddAgent(name=name, trust="trusted"))
+
+
+def test_entries_say_who_changed_which_text(memory: Memory, visitor: Visitor) -> None:
+    fact = memory.store("Invoices go out on the 3rd")
+    memory.call(r.ReviseFact(id=fact.id, content="Invoices go out on the 5th"))
+    memory.call(r.PinFact(id=fact.id))
+    memory.call(r.RetractFact(id=fact.id))
+
+    shown = visitor.read("/ledger?project=work")
+
+    assert "tester stored Invoices go out on the 3rd" in shown
+    assert "tester revised Invoices go out on the 5th" in shown
+    assert "tester pinned Invoices go out on the 5th" in shown
+    assert "tester retracted Invoices go out on the 5th" in shown
+
+
+def test_paging_reaches_each_entry_of_a_key_once(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(browse, "ENTRIES_SHOWN", 2)
+    monkeypatch.setattr(browse, "ENTRIES_EXAMINED_MAX", 4)
+    for number, project in enumerate(["shop"] * 5 + ["payroll"] * 9 + ["shop"]):
+        memory.store(f"Note {project}-{number}.", project=project)
+    visitor = Visitor(memory).enter(projects=["shop"])
+    shown = ""
+    path: str | None = "/ledger"
+
+    while path:
+        shown += visitor.read(path)
+        path = next((link for link in list_links(visitor.get(path).text) if "before=" in link), None)
+
+    assert [shown.count(f"shop-{number}.") for number in (0, 1, 2, 3, 4, 14)] == [1] * 6
+    assert "payroll" not in shown
+
+
+def test_limited_key_gets_no_page_about_all_projects(memory: Memory) -> None:
+    memory.store("Salaries are paid monthly", project="payroll")
+    visitor = Visitor(memory).enter(projects=["shop"])
+
+    for path in ("/ledger?project=payroll", "/ledger/votes", "/ledger/checkpoints", "/graph?project=payroll"):
+        assert visitor.get(path).status_code == 403, path
+
+
+def test_entries_follow_a_renamed_project(memory: Memory) -> None:
+    memory.store("Salaries are paid monthly", project="shop")
+    memory.call(r.RenameProject(old="shop", new="payroll"))
+
+    assert "Salaries" not in Visitor(memory).enter(name="old", projects=["shop"]).read("/ledger")
+    assert "Salaries" in Visitor(memory).enter(name="new", projects=["payroll"]).read("/ledger")
+
+
+def test_forgotten_private_and_users_texts_and_prompts_stay_hidden(memory: Memory) -> None:
+    add_voters(memory)
+    memory.store("Checkout uses Redis")
+    forgotten = memory.store("Checkout uses Redis for secret doors")
+    episode = memory.store("Checkout uses Redis, said a secret prompt", type="episode")
+    [message] = memory.call(AddUserMessages(user="maria", messages=["My secret allergy"])).facts
+    for fact in (forgotten, episode, message):
+        for name in VOTERS:
+            memory.call(r.CastVote(id=fact.id, vote=1, agent=name, reason="A secret reason"))
+    memory.clock.advance(days=2)
+    memory.call(r.CastVote(id=memory.store("The sky is blue").id, vote=1, agent="first"))
+    memory.call(r.ForgetFact(id=forgotten.id))
+    memory.store("Checkout uses Redis for my secret diary", private=True)
+    visitor = Visitor(memory).enter()
+
+    for path in ("/ledger", "/ledger/votes", "/agents/first", "/graph?project=work&entity=Redis"):
+        assert "secret" not in visitor.read(path), path
+        assert "The record of an agent session" in visitor.read(path), path
+    assert "A fact that has been erased" in visitor.read("/ledger")
+    assert message.id not in visitor.get("/ledger").text
+
+
+def test_each_revisions_proof_passes_the_offline_verifier(memory: Memory, visitor: Visitor, tmp_path: Path) -> None:
+    fact = memory.store("The contract ends in June")
+    memory.call(r.ReviseFact(id=fact.id, content="The contract ends in July"))
+    links = [link for link in list_links(visitor.get("/ledger").text) if "proof.json" in link]
+    (tmp_path / "trust.txt").write_bytes(visitor.get("/ledger/trust.txt").content)
+    command = [sys.executable, "-I", offline_verifier.PATH, "proof.json", "--trust", "trust.txt"]
+
+    for link, month in zip(links, ("July", "June"), strict=True):
+        proof = visitor.get(link).text
+        (tmp_path / "proof.json").write_text(proof)
+
+        assert month in proof
+        assert subprocess.run(command, cwd=tmp_path, capture_output=True, check=False).returncode == 0
+
+
+def test_reader_is_not_offered_a_proof(memory: Memory) -> None:
+    memory.store("The contract ends in June")
+
+    assert "proof.json" not in Visitor(memory).enter(scopes=["read"]).get("/ledger").text
+
+
+def test_witness_is_compared_with_the_latest_checkpoint(memory_factory: Callable[..., Memory], tmp_path: Path) -> None:
+    witness = tmp_path / "witness.jsonl"
+    memory = memory_factory(witnesses=[f"file:{witness}"])
+    visitor = Visitor(memory).enter()
+    memory.store("The sky is blue")
+    memory.call(r.MakeCheckpoint())
+    assert "It has the latest checkpoint of the changes, with 2 entries" in visitor.read("/ledger/checkpoints")
+
+    memory.store("The sea is grey")
+    memory.call(r.MakeCheckpoint(witness=False))
+    assert "behind Its last checkpoint of the changes has 2 entries" in visitor.read("/ledger/checkpoints")
+
+    witness.write_text("not a checkpoint\n")
+    assert "unreadable" in visitor.read("/ledger/checkpoints")
+
+
+def test_agent_page_lists_the_votes_that_moved_its_reputation(memory: Memory) -> None:
+    add_voters(memory)
+    wrong = memory.store("The sky is green")
+    memory.call(r.CastVote(id=wrong.id, vote=1, agent="first", reason="I saw it"))
+    memory.call(r.ResolveFact(id=wrong.id, truth="false"))
+    memory.clock.advance(days=2)
+    memory.call(r.CastVote(id=memory.store("The sea is grey").id, vote=1, agent="first"))
+    visitor = Visitor(memory).enter()
+
+    shown = visitor.read("/agents/first")
+
+    assert "The sky is green wrong Voted for it, and it turned out false. I saw it" in shown
+    assert "The sea is grey" not in shown
+    assert "An admin resolved as false The sky is green" in visitor.read("/ledger/votes")
+    assert "The sea is grey" in visitor.read("/ledger/votes?agent=first")
+    assert "The sea is grey" not in visitor.read("/ledger/votes?agent=second")
+
+
+def test_graph_shows_facts_as_text(memory: Memory, visitor: Visitor) -> None:
+    texts = [f"Checkout uses Redis for {purpose}" for purpose in ("carts", "locks", "sessions", "quotas", "coupons")]
+    for text in texts:
+        memory.store(text)
+    memory.store("Payroll uses Redis for salaries", project="payroll")
+
+    shown = visitor.read("/graph?entity=Redis")
+
+    assert [text for text in texts if text not in shown] == []
+    assert "salaries" not in shown
