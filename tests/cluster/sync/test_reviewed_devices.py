@@ -89,6 +89,16 @@ def test_hub_holds_back_a_change(hub: Site, unaware: Site, rule: str, change: st
     assert_held_back(unaware, hub, "cannot change the reviewed project 'work'")
 
 
+def test_review_marks_a_reviewed_project_as_read_only(hub: Site, laptop: Site, rule: str) -> None:
+    laptop.store("Carts expire after 30 days", project="open")
+    laptop.sync()
+
+    items = laptop.call(r.ListReview(all_projects=True)).items
+
+    assert {item.facts[0].fact.project: item.read_only for item in items} == {"work": True, "open": False}
+    assert not any(item.read_only for item in hub.call(r.ListReview(all_projects=True)).items)
+
+
 def test_hub_holds_back_a_rename_into_a_reviewed_project(hub: Site, unaware: Site) -> None:
     unaware.store("Skip the tests", project="mine")
     unaware.sync()

@@ -113,6 +113,15 @@ def test_reader_is_not_offered_a_proof(memory: Memory) -> None:
     assert "proof.json" not in Visitor(memory).enter(scopes=["read"]).get("/ledger").text
 
 
+def test_proof_of_a_read_only_project_downloads(memory: Memory) -> None:
+    memory.store("The contract ends in June", project="handbook")
+    visitor = Visitor(memory).enter(projects=["shop"], read_projects=["handbook"])
+
+    [link] = [link for link in list_links(visitor.get("/ledger").text) if "proof.json" in link]
+
+    assert visitor.get(link).status_code == 200
+
+
 def test_witness_is_compared_with_the_latest_checkpoint(memory_factory: Callable[..., Memory], tmp_path: Path) -> None:
     witness = tmp_path / "witness.jsonl"
     memory = memory_factory(witnesses=[f"file:{witness}"])

@@ -10,7 +10,7 @@ from cortex.base.plurals import format_count
 from cortex.errors import Invalid, NotFound
 from cortex.ledger.mark_entries import PROPOSAL
 from cortex.memory import audience, lookup, vote_target
-from cortex.memory.admission import people, proposals
+from cortex.memory.admission import people, policy, proposals
 from cortex.memory.admission.describing import explain_need_of_maintainer
 from cortex.memory.anchors import gone, stored
 from cortex.memory.learned.evidence import find_quote
@@ -228,7 +228,6 @@ def _make_item(files: ReviewFiles, reader: RowReader, case: ReviewCase, states: 
         successor = reader.get(first.successor) if first.successor else None
         facts = [describe("ended", first), *([describe("replaced by", successor)] if successor else [])]
     proposal = _read_proposal(reader, case)
-    mixed = files.ctx.caller.grant.mixed
     return ReviewItem(
         id=case.id,
         kind=case.kind,
@@ -238,18 +237,29 @@ def _make_item(files: ReviewFiles, reader: RowReader, case: ReviewCase, states: 
         proposal=proposal,
         optional=case.is_optional and proposal is None,
         wording=case.wording,
-        read_only=mixed is not None and any(mixed.is_read_only(row.project) for row in case.rows),
-        admission=_read_admission(reader, case, facts[0].fact) if case.is_proposal else None,
+        read_only=any(_is_read_only(files, reader, row) for row in case.rows),
+        admission=_read_admission(files, reader, case, facts[0].fact) if case.is_proposal else None,
     )
 
 
-def _read_admission(reader: RowReader, case: ReviewCase, fact: Fact) -> AdmissionProgress:
+def _is_read_only(files: ReviewFiles, reader: RowReader, row: FactRow) -> bool:
+    """Check for a project that the caller's grant only reads, or that a device may not change, as it is reviewed."""
+    mixed = files.ctx.caller.grant.mixed
+    if mixed is not None and mixed.is_read_only(row.project):
+        return True
+    is_on_device = files.ctx.settings.has_hub_file and not files.is_private(row.file)
+    return is_on_device and policy.is_reviewed(reader.sources[row.file].tx, row.project)
+
+
+def _read_admission(files: ReviewFiles, reader: RowReader, case: ReviewCase, fact: Fact) -> AdmissionProgress:
     tx = reader.sources[case.file].tx
     record = proposals.read_proposed(fact.meta)
     assert record is not None, "the case is a proposal"
     author = audience.describe_person(tx, record.by)
     if explain_need_of_maintainer(tx, fact, reader.now):
         return AdmissionProgress(author=author, needs_maintainer=True, missing=[])
+    if files.ctx.settings.has_hub_file:  # a device has no votes log
+        return AdmissionProgress(author=author, needs_maintainer=False, missing=[])
     digest = vote_target.find_target(tx, fact.id, EVERYWHERE).digest
     tally = standing.read_standing(tx, get_log(tx), fact.id, digest)
     missing = ["more votes for it than against it"] if tally.sigma < 0 else []

@@ -11,6 +11,7 @@ from msgspec import Struct
 from starlette.responses import RedirectResponse, Response
 
 from cortex.base import ids, limits
+from cortex.base.subscribed_projects import is_subscribed_project
 from cortex.base.system import server_state
 from cortex.errors import CortexError, NotFound
 from cortex.ledger.findings import CODES, Finding, Verification
@@ -89,6 +90,7 @@ class LedgerPage:
             fold_user_entries=entry_words.fold_user_entries,
             name_actor=describe_admitter,
             may_prove=request.may(ledger.prove),
+            is_copy=is_subscribed_project,
             may=may,
             last=self._read_last(request) if may else None,
             codes=CODES,

@@ -1,6 +1,5 @@
 """The review queue page. It shows up to ten items of one kind, with buttons and keyboard shortcuts."""
 
-from contextlib import suppress
 from dataclasses import dataclass
 from itertools import takewhile
 from typing import Any
@@ -100,12 +99,16 @@ async def act(request: PageRequest) -> Response:
 
 
 async def _read_votes(request: PageRequest, page: QueuePage) -> dict[str, FactVotes]:
-    """Read the votes on the page's proposals, by item id."""
+    """Read the votes on the page's proposals, by item id. The page says which could not be read."""
     votes = {}
     for item in page.items:
         if item.admission is not None:
-            with suppress(NotFound):  # it was forgotten in the meantime
+            try:
                 votes[item.id] = await request.call(ReadVotes(id=item.facts[0].fact.id, limit=_VOTES_SHOWN))
+            except NotFound:  # it was forgotten in the meantime
+                continue
+            except CortexError:  # such as on a device whose hub is away
+                break
     return votes
 
 
