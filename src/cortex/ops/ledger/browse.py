@@ -14,12 +14,12 @@ from cortex.db.connect import Tx
 from cortex.ledger import chain
 from cortex.memory import lookup, marks
 from cortex.memory.model import Fact
-from cortex.memory.project_access import ProjectAccess
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.facts.authors import AuthorKey, find_author_key
 from cortex.ops.ledger.ledger import ledger_history
 from cortex.ops.operation import Access, Operation, Private, Request
+from cortex.settings import holds_projects
 
 ENTRIES_SHOWN = 30
 # No index has the project or the agent of an entry, so a page looks at this many entries at most.
@@ -33,7 +33,7 @@ class Subject(Struct, frozen=True):
     """The fact that an entry concerns, or the reason why its text is not shown."""
 
     fact: Fact | None = None
-    withheld: Literal["forgotten", "user", "episode", "unavailable"] | None = None
+    withheld: Literal["forgotten", "user", "episode", "connected", "unavailable"] | None = None
 
 
 class ChangeEntry(Struct, frozen=True, kw_only=True):
@@ -174,7 +174,7 @@ async def list_changes(ctx: Context, request: ListChanges) -> EntryPage:
         bindings = {**patterns, "log": log.id, "project": project}
         rows, older = _read_rows(tx, _CHANGES.format(within=within), bindings, log.size, request.before)
         return EntryPage(
-            entries=[_build_change(tx, ctx.reach, log.origin, row) for row in rows],
+            entries=[_build_change(tx, ctx, log.origin, row) for row in rows],
             older=older,
             origin=log.origin,
             logs={log.origin: log.vkey for log in logs},
@@ -190,7 +190,7 @@ async def list_vote_entries(ctx: Context, request: ListVoteEntries) -> EntryPage
     def read(tx: Tx) -> EntryPage:
         size: Any = tx.execute("SELECT ifnull(max(id), 0) FROM vote_ledger").get
         rows, older = _read_rows(tx, _VOTES, bindings, size, request.before)
-        return EntryPage(entries=[_build_vote(tx, ctx.reach, row) for row in rows], older=older)
+        return EntryPage(entries=[_build_vote(tx, ctx, row) for row in rows], older=older)
 
     return await ctx.database.read(read)
 
@@ -200,7 +200,7 @@ async def list_scored_votes(ctx: Context, request: ListScoredVotes) -> ScoredVot
     def read(tx: Tx) -> ScoredVotes:
         bindings = (request.agent, request.first_day, request.last_day, DAY_VOTES_MAX)
         rows: list[Any] = tx.execute(_SCORED, bindings).fetchall()
-        return ScoredVotes([ScoredVote(row[0], bool(row[1]), _build_vote(tx, ctx.reach, row[2:])) for row in rows])
+        return ScoredVotes([ScoredVote(row[0], bool(row[1]), _build_vote(tx, ctx, row[2:])) for row in rows])
 
     return await ctx.database.read(read)
 
@@ -218,7 +218,7 @@ def _read_rows(
     return rows, first or None
 
 
-def _build_change(tx: Tx, reach: ProjectAccess, origin: str, row: Any) -> ChangeEntry:
+def _build_change(tx: Tx, ctx: Context, origin: str, row: Any) -> ChangeEntry:
     idx, kind, subject_id, digest, project, actor, at, entry_hash = row
     is_mark = marks.is_mark(kind, subject_id) and digest is not None
     return ChangeEntry(
@@ -231,15 +231,15 @@ def _build_change(tx: Tx, reach: ProjectAccess, origin: str, row: Any) -> Change
         api_key=find_author_key(tx, origin, idx),
         at=at,
         hash=entry_hash,
-        subject=_read_subject(tx, reach, marks.read_fact_id(digest) if is_mark else subject_id, digest, at),
+        subject=_read_subject(tx, ctx, marks.read_fact_id(digest) if is_mark else subject_id, digest, at),
     )
 
 
-def _build_vote(tx: Tx, reach: ProjectAccess, row: Any) -> VoteEntry:
+def _build_vote(tx: Tx, ctx: Context, row: Any) -> VoteEntry:
     idx, kind, agent, value, reason, at, entry_hash, event_id, fact_id, digest = row
     subject = None
     if fact_id is not None:
-        subject = _read_subject(tx, reach, fact_id, digest, at) or Subject(withheld="unavailable")
+        subject = _read_subject(tx, ctx, fact_id, digest, at) or Subject(withheld="unavailable")
     return VoteEntry(
         idx=idx,
         kind=kind,
@@ -253,18 +253,20 @@ def _build_vote(tx: Tx, reach: ProjectAccess, row: Any) -> VoteEntry:
     )
 
 
-def _read_subject(tx: Tx, reach: ProjectAccess, fact_id: str | None, digest: bytes | None, at: str) -> Subject | None:
+def _read_subject(tx: Tx, ctx: Context, fact_id: str | None, digest: bytes | None, at: str) -> Subject | None:
     """Read the fact that an entry names. Return None if the entry is not about a fact."""
     row: Any = tx.execute(_FACT, (fact_id,)).fetchone()
     if row is None:
         return None
     project, erased_at = row
-    if not reach.includes(project):
+    if not ctx.reach.includes(project):
         return Subject(withheld="unavailable")
     if is_user_project(project):
         return Subject(withheld="user")
     if erased_at is not None:
         return Subject(withheld="forgotten")
+    if ctx.caller.grant.is_owner and not holds_projects(ctx.settings, project):
+        return Subject(withheld="connected")  # the local copy is outdated, and its server may have erased the text
     row_id: Any = tx.execute(_REVISION, (fact_id, digest, at)).get
     if row_id is None:
         return Subject(withheld="unavailable")
