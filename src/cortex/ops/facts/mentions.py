@@ -18,7 +18,11 @@ from cortex.ops.sources import open_sources
 
 MENTIONS_MAX = 20
 
-_CURRENT = f"SELECT r.id {lookup.FROM} WHERE r.fact_id = ? AND p.name = ? AND r.retired_at IS NULL"
+# The order of the join makes SQLite start at the fact, and not read its whole project.
+_CURRENT = (
+    "SELECT r.id FROM revision AS r CROSS JOIN project AS p ON p.id = r.project_id"
+    " WHERE r.fact_id = ? AND p.name = ? AND +r.retired_at IS NULL"
+)
 
 
 class Mentions(Struct, frozen=True):
