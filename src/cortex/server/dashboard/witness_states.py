@@ -14,7 +14,7 @@ from cortex.settings import Settings
 
 
 @dataclass(frozen=True)
-class WitnessState:
+class WitnessProgress:
     """A witness's last checkpoint of one log, compared with the latest one here. Only a verification checks it."""
 
     target: WitnessTarget
@@ -24,7 +24,7 @@ class WitnessState:
     error: str = ""
 
 
-def read_witnesses(settings: Settings, signed: Mapping[LogName, CheckpointList]) -> list[WitnessState]:
+def read_witnesses(settings: Settings, signed: Mapping[LogName, CheckpointList]) -> list[WitnessProgress]:
     """Read the state of each witness for each log. This blocks while it reads files and runs git."""
     states = []
     for target in list_witnesses(settings):
@@ -32,19 +32,19 @@ def read_witnesses(settings: Settings, signed: Mapping[LogName, CheckpointList])
             try:
                 states.append(_compare(target, log, listing.checkpoints))
             except CortexError as error:
-                states.append(WitnessState(target, log, "unreadable", error=error.message))
+                states.append(WitnessProgress(target, log, "unreadable", error=error.message))
     return states
 
 
-def _compare(target: WitnessTarget, log: LogName, heads: list[SignedHead]) -> WitnessState:
+def _compare(target: WitnessTarget, log: LogName, heads: list[SignedHead]) -> WitnessProgress:
     own = [head for head in heads if head.origin == heads[0].origin]
     note = _find_note(target, own) if own else None
     if note is None:
-        return WitnessState(target, log, "none")
+        return WitnessProgress(target, log, "none")
     held = checkpoint.parse(note)[0]
     if held.size > own[0].size or any(head.size == held.size and head.root != held.root.hex() for head in own):
-        return WitnessState(target, log, "different", held.size)
-    return WitnessState(target, log, "current" if held.size == own[0].size else "behind", held.size)
+        return WitnessProgress(target, log, "different", held.size)
+    return WitnessProgress(target, log, "current" if held.size == own[0].size else "behind", held.size)
 
 
 def _find_note(target: WitnessTarget, heads: list[SignedHead]) -> str | None:
