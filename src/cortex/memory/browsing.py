@@ -10,26 +10,34 @@ from typing import Any, Literal, NamedTuple
 import msgspec
 
 from cortex.base.letter_case import fold_case
-from cortex.db.connect import Tx, query_integer
+from cortex.db.connect import Tx, query_integer, query_value
 from cortex.ledger.mark_entries import TEAM_LINK, select_marked_sql
-from cortex.memory import change_order, lookup
+from cortex.memory import change_order, file_parts, kept_sessions, lookup, pins
 from cortex.memory.model import GIT_META_KEY, TEAM_META_KEY, Fact
+from cortex.memory.pages import IS_RETRACTED
 from cortex.memory.time_view import TimeView
 from cortex.retrieval.index import full_text
 
 # Staleness is tested outside SQL, which is slow. The Facts page counts this many stale facts in each database.
 STALE_COUNTED_MAX = 500
-# Facets are counted in batches of this many rows, to limit memory use.
-_BATCH_ROWS = 10_000
+# The dashboard's facets and chart count this many of the newest revisions in each database.
+COUNTED_REVISIONS_MAX = 15_000
 _SAMPLE_ROWS = 2_000
 _PREFIX_CHARS = 3
 
-Sort = Literal["newest", "oldest", "date", "longest", "type", "project"]
+Sort = Literal["newest", "oldest", "date", "longest", "type", "project", "file"]
 Sharing = Literal["private", "team", "ordinary"]
+FactOrigin = Literal["stored", "document", "session"]
 # A fact's place in a sort order: the sorted value, and its `rev` to break ties.
 Position = tuple[int | str, str]
 
-_SORT_VALUES = {"date": "r.valid_from", "longest": "octet_length(r.content)", "type": "r.type", "project": "p.name"}
+_SORT_VALUES = {
+    "date": "r.valid_from",
+    "longest": "octet_length(r.content)",
+    "type": "r.type",
+    "project": "p.name",
+    "file": "max(0, CAST(coalesce(r.meta ->> '$.line', r.seq, 0) AS INTEGER))",
+}
 DESCENDING = frozenset({"newest", "date", "longest"})
 
 _HAS_TEAM_STATE = f"""r.meta GLOB '*"{TEAM_META_KEY}":*'"""
@@ -40,6 +48,20 @@ IS_TEAM = (
     f" EXISTS ({_TEAM_LINKS}) AND r.fact_id IN ({_TEAM_LINKS}))"
 )
 _GIT_AUTHOR = f"'git:' || nullif({lookup.GIT_AUTHOR}, '')"
+# The file that revision `r` was imported from, or NULL. This must match `find_file`.
+_KEY_PREFIX = "substr(r.key, 1, instr(r.key, '#'))"
+_FILE = (
+    f"iif(instr(r.key, '#') > 1 AND instr(r.source, {_KEY_PREFIX}) = 1, substr(r.key, 1, instr(r.key, '#') - 1),"
+    f" CAST(({file_parts.FILES}) ->> 0 AS TEXT))"
+)
+_ORIGIN = (
+    f"CASE WHEN {kept_sessions.IS_SAVED_SESSION} THEN 'session' WHEN {_FILE} IS NULL THEN 'stored' ELSE 'document' END"
+)
+# A saved session is revised after each of its turns, which is not an edit.
+_IS_EDITED = (
+    f"r.number > 1 AND NOT {kept_sessions.IS_SAVED_SESSION} AND r.content <>"
+    " (SELECT content FROM revision WHERE fact_id = r.fact_id AND number = r.number - 1)"
+)
 _IN_ROW_ORDER = "FROM revision AS r NOT INDEXED CROSS JOIN project AS p ON p.id = r.project_id"
 _LAST_ROW = "SELECT ifnull(max(id), 0) FROM revision"
 _ID_ENDING = re.compile("[0-9a-f-]{8,36}")
@@ -47,17 +69,35 @@ _ID_ENDING = re.compile("[0-9a-f-]{8,36}")
 
 @dataclass(frozen=True)
 class FactSelection:
-    """The facts of one database that pass an SQL condition on `r` and `p`, and `accepts` if it is set."""
+    """The facts of one database that pass an SQL condition on `r` and `p`, and `accepts` if it is set.
+
+    `projects` is the part of the condition on `p`, and `indexed` the part on `r` that needs only indexes. If
+    `is_listed`, the condition lists the ids of its rows.
+    """
 
     tx: Tx
     condition: str
     bindings: dict[str, Any]
     is_private: bool
     now: str
+    projects: str
+    indexed: str
     accepts: Callable[[Fact], bool] | None = None
+    is_listed: bool = False
 
     def narrow(self, condition: str, **bindings: object) -> "FactSelection":
         return replace(self, condition=f"({condition}) AND {self.condition}", bindings=self.bindings | bindings)
+
+    def narrow_by_index(self, condition: str, **bindings: object) -> "FactSelection":
+        return replace(self.narrow(condition, **bindings), indexed=f"({condition}) AND {self.indexed}")
+
+
+class CountedRows(NamedTuple):
+    """The part of a selection that is counted. If older rows were left out, `cut_at` is the latest one's time."""
+
+    selection: FactSelection
+    size: int
+    cut_at: str | None
 
 
 class SortedRow(NamedTuple):
@@ -73,20 +113,74 @@ class SortedRow(NamedTuple):
 
 @dataclass
 class FacetCounts:
-    """The number of facts with each value. If `is_partial`, the counts are lower bounds."""
+    """The number of facts with each value. A file is a project and a name.
+
+    If `is_partial`, the counts are lower bounds. `total` is then set if the number of facts is known anyway.
+    """
 
     projects: Counter[str] = field(default_factory=Counter)
     types: Counter[str] = field(default_factory=Counter)
     tags: Counter[str] = field(default_factory=Counter)
     agents: Counter[str] = field(default_factory=Counter)
     sharing: Counter[str] = field(default_factory=Counter)
+    files: Counter[tuple[str, str]] = field(default_factory=Counter)
     is_partial: bool = False
+    total: int | None = None
 
 
-def select_facts(tx: Tx, filters: lookup.Filters, view: TimeView, now: str, *, is_private: bool) -> FactSelection:
+def select_facts(
+    tx: Tx, filters: lookup.Filters, view: TimeView | None, now: str, *, is_private: bool
+) -> FactSelection:
+    """Select the facts in a time view, or the retracted facts if there is none."""
     narrow, parameters = filters.to_sql()
-    visible, bindings = view.to_sql()
-    return FactSelection(tx, f"{narrow} AND {visible}", parameters | bindings, is_private, now)
+    visible, bindings = (IS_RETRACTED, {}) if view is None else view.to_sql()
+    within, _ = lookup.Filters(projects=filters.projects, reach=filters.reach).to_sql()
+    types, _ = lookup.Filters(projects=None, types=filters.types).to_sql()
+    in_projects = f"project_id IN (SELECT p.id FROM project AS p WHERE {within})"
+    indexed = "1" if within == types == "1" else f"r.{in_projects} AND {types}"
+    selection = FactSelection(tx, f"{narrow} AND {visible}", parameters | bindings, is_private, now, within, indexed)
+    if view is None:
+        selection = _match_rows(selection, f"{in_projects} AND retired_at IS NOT NULL")
+    if filters.pinned:
+        selection = _match_rows(selection, f"fact_id IN ({pins.PINNED_IDS})")
+    return selection
+
+
+def _match_rows(selection: FactSelection, condition: str, **bindings: object) -> FactSelection:
+    return selection.narrow_by_index(f"r.id IN (SELECT id FROM revision WHERE {condition})", **bindings)
+
+
+def match_ids(selection: FactSelection, fact_ids: Iterable[str], *, is_wanted: bool = True) -> FactSelection:
+    """Keep the facts with these ids, or else all other facts."""
+    listed = "fact_id IN (SELECT value FROM json_each(:fact_ids))"
+    encoded = msgspec.json.encode(list(fact_ids)).decode()
+    if is_wanted:
+        return _match_rows(selection, listed, fact_ids=encoded)
+    return selection.narrow(f"NOT r.{listed}", fact_ids=encoded)
+
+
+def match_file(selection: FactSelection, name: str) -> FactSelection:
+    """Keep the facts of one file. Sections are found through their keys, but the records of a table may have none."""
+    in_file = selection.narrow(f"{_FILE} = :file", file=name)
+    has_key = "project_id IN (SELECT id FROM project) AND key >= :file || '#' AND key < :file || '$'"
+    sections = f"SELECT 1 FROM revision WHERE {has_key} AND instr(source, :file || '#') = 1 LIMIT 1"
+    return _match_rows(in_file, has_key) if query_value(selection.tx, sections, {"file": name}) else in_file
+
+
+def find_file(fact: Fact) -> str | None:
+    """Return the name of the file that a fact was imported from."""
+    name, mark, _ = (fact.key or "").partition("#")
+    if name and mark and (fact.source or "").startswith(f"{name}#"):
+        return name
+    return next(iter(file_parts.list_files(fact.meta)), None)
+
+
+def match_edited(selection: FactSelection) -> FactSelection:
+    return selection.narrow(_IS_EDITED)
+
+
+def match_changed_since(selection: FactSelection, since: str) -> FactSelection:
+    return selection.narrow("ifnull(r.retired_at, r.recorded_at) >= :changed_since", changed_since=since)
 
 
 def match_sharing(selection: FactSelection, sharing: Sharing) -> FactSelection:
@@ -107,12 +201,11 @@ def match_words(selection: FactSelection, words: str) -> FactSelection:
     rows: Any = selection.tx.execute(
         "SELECT rowid FROM revision_fts WHERE revision_fts MATCH ? AND rowid < ?", (expression, len(flags))
     )
+    if _ID_ENDING.fullmatch(words):
+        rows = chain(rows, selection.tx.execute("SELECT id FROM revision WHERE fact_id GLOB ?", (f"*{words}",)))
     for (row_id,) in rows:
         flags[row_id] = 1
-    condition = "substr(:flags, r.id + 1, 1) = x'01'"
-    if _ID_ENDING.fullmatch(words):
-        condition += " OR r.fact_id GLOB :id_ending"
-    return selection.narrow(condition, flags=bytes(flags), id_ending=f"*{words}")
+    return selection.narrow_by_index("substr(:flags, r.id + 1, 1) = x'01'", flags=bytes(flags))
 
 
 def _build_term_expression(term: str) -> str:
@@ -132,7 +225,7 @@ def iter_sorted(
     selection: FactSelection, sort: Sort, *, after: Position | None = None, limit: int | None = None
 ) -> Iterator[SortedRow]:
     """Yield the rows that follow a position. Unlike an offset, a position stays valid when other facts change."""
-    if limit and sort in _SORT_VALUES and not selection.accepts:
+    if limit and sort in _SORT_VALUES and not (selection.accepts or selection.is_listed):
         # No row that sorts after a full page of recent rows can be on the page. Skipping those saves most of the sort.
         recent = selection.narrow(f"r.id > ({_LAST_ROW}) - {_SAMPLE_ROWS}")
         sample = list(_query_sorted(recent, sort, after, limit))
@@ -147,7 +240,7 @@ def _query_sorted(
 ) -> Iterator[SortedRow]:
     direction = "DESC" if sort in DESCENDING else "ASC"
     value = _SORT_VALUES.get(sort, "''")
-    source = change_order.BY_REV
+    source = _IN_ROW_ORDER if selection.is_listed else change_order.BY_REV
     order = f"r.rev {direction}"
     if sort in _SORT_VALUES:
         source = _IN_ROW_ORDER
@@ -164,16 +257,37 @@ def _query_sorted(
     return islice((row for row in candidates if accepts is None or accepts(row.read_fact())), limit)
 
 
-def count_facets(selections: Iterable[FactSelection]) -> FacetCounts:
+def choose_counted_rows(selection: FactSelection) -> CountedRows:
+    """Limit a selection to the newest rows that pass its indexed filters, so that counting takes a bounded time."""
+    newest = f"SELECT r.id FROM revision AS r WHERE {selection.indexed} ORDER BY r.id DESC LIMIT :size"
+    bindings = selection.bindings | {"size": COUNTED_REVISIONS_MAX + 1}
+    row: Any = selection.tx.execute(f"SELECT json_group_array(id), count(*), min(id) FROM ({newest})", bindings)
+    row_ids, size, oldest = row.fetchone()
+    counted = selection.narrow("r.id IN (SELECT value FROM json_each(:counted))", counted=row_ids)
+    counted = replace(counted, is_listed=True)
+    if size <= COUNTED_REVISIONS_MAX:
+        return CountedRows(counted, size, None)
+    cut_at = query_value(selection.tx, "SELECT recorded_at FROM revision WHERE id = ?", (oldest,))
+    return CountedRows(counted.narrow("r.id > :cut", cut=oldest), size, str(cut_at))
+
+
+def choose_listed_rows(selection: FactSelection, counted: CountedRows) -> FactSelection:
+    """Return the faster way to list a selection: sorting its few rows, or reading the whole database in order."""
+    is_sparse = counted.size * 2 < query_integer(selection.tx, _LAST_ROW)
+    return counted.selection if is_sparse and counted.cut_at is None else selection
+
+
+def count_facets(selections: Iterable[FactSelection], windows: Iterable[CountedRows]) -> FacetCounts:
     """Count facts by each facet. Values that a filter treats as equal are counted together."""
     counts = FacetCounts()
-    for selection in selections:
-        counted = selection
+    for selection, window in zip(selections, windows, strict=True):
         if selection.accepts:
             rows = [row.row_id for row in iter_sorted(selection, "newest", limit=STALE_COUNTED_MAX + 1)]
             counts.is_partial |= len(rows) > STALE_COUNTED_MAX
-            counted = selection.narrow(f"r.id IN ({', '.join(map(str, rows[:STALE_COUNTED_MAX]))})")
-        _add_counts(counted, counts)
+            _add_counts(selection.narrow(f"r.id IN ({', '.join(map(str, rows[:STALE_COUNTED_MAX]))})"), counts)
+        else:
+            counts.is_partial |= window.cut_at is not None
+            _add_counts(window.selection, counts)
     agents = Counter[str]()
     for name, count in counts.agents.items():
         agents[name if name.startswith("git:") else name.partition("@")[0]] += count
@@ -190,20 +304,20 @@ def _add_counts(selection: FactSelection, counts: FacetCounts) -> None:
     query = (
         f"SELECT json_group_array(p.name), json_group_array(r.type), json_group_array({lookup.AUTHOR}),"
         f" '[' || ifnull(group_concat(r.tags), '') || ']', json_group_array({_GIT_AUTHOR}) FILTER (WHERE {IS_TEAM}),"
-        f" json_group_array({_GIT_AUTHOR}) FILTER (WHERE instr(r.meta, '{GIT_META_KEY}'))"
-        f" {_IN_ROW_ORDER} WHERE r.id > :start AND r.id <= :start + {_BATCH_ROWS} AND {selection.condition}"
+        f" json_group_array({_GIT_AUTHOR}) FILTER (WHERE instr(r.meta, '{GIT_META_KEY}')), json_group_array({_FILE})"
+        f" {_IN_ROW_ORDER} WHERE {selection.condition}"
     )
-    for start in range(0, query_integer(selection.tx, _LAST_ROW), _BATCH_ROWS):
-        row: Any = selection.tx.execute(query, selection.bindings | {"start": start}).fetchone()
-        projects, types, authors, tags, git_authors, section_authors = map(msgspec.json.decode, row)
-        counts.projects.update(projects)
-        counts.types.update(types)
-        counts.agents.update(filter(None, chain(authors, git_authors, section_authors)))
-        counts.tags.update(chain.from_iterable(tags))
-        if selection.is_private:
-            counts.sharing += Counter(private=len(projects))
-        else:
-            counts.sharing += Counter(team=len(git_authors), ordinary=len(projects) - len(git_authors))
+    row: Any = selection.tx.execute(query, selection.bindings).fetchone()
+    projects, types, authors, tags, git_authors, section_authors, files = map(msgspec.json.decode, row)
+    counts.projects.update(projects)
+    counts.types.update(types)
+    counts.agents.update(filter(None, chain(authors, git_authors, section_authors)))
+    counts.tags.update(chain.from_iterable(tags))
+    counts.files.update((project, name) for project, name in zip(projects, files, strict=True) if name)
+    if selection.is_private:
+        counts.sharing += Counter(private=len(projects))
+    else:
+        counts.sharing += Counter(team=len(git_authors), ordinary=len(projects) - len(git_authors))
 
 
 def _merge_spellings(counts: Counter[str]) -> Counter[str]:
@@ -215,13 +329,53 @@ def _merge_spellings(counts: Counter[str]) -> Counter[str]:
     return merged
 
 
-def count_by_day(selection: FactSelection) -> Counter[str]:
-    """Count facts by the day, in UTC, on which they became valid."""
+def count_by_day(selection: FactSelection) -> Counter[tuple[str, FactOrigin]]:
+    """Count facts by their origin and the day, in UTC, on which they became valid."""
     rows: Any = selection.tx.execute(
-        f"SELECT substr(r.valid_from, 1, 10), count(*) {_IN_ROW_ORDER} WHERE {selection.condition} GROUP BY 1",
+        f"SELECT substr(r.valid_from, 1, 10), {_ORIGIN} {_IN_ROW_ORDER} WHERE {selection.condition}",
         selection.bindings,
     )
-    return Counter(dict(rows))
+    return Counter(rows)
+
+
+def list_ids(selection: FactSelection) -> list[str]:
+    rows = selection.tx.execute(f"SELECT r.fact_id {_IN_ROW_ORDER} WHERE {selection.condition}", selection.bindings)
+    return [str(fact_id) for (fact_id,) in rows]
+
+
+class ProjectCount(NamedTuple):
+    """A project's numbers of unretracted and of current facts, and the time of its last revision."""
+
+    name: str
+    facts: int
+    current: int
+    changed_at: str | None
+
+
+def count_by_project(selection: FactSelection) -> list[ProjectCount]:
+    """Count the facts of a selection's projects from the indexes. Only rows that may not be current are read."""
+    tx = selection.tx
+    visible, bindings = TimeView(selection.now).to_sql()
+    doubtful = (
+        "SELECT id FROM revision INDEXED BY revision_ends WHERE valid_until <= :as_of"
+        " UNION ALL SELECT id FROM revision INDEXED BY revision_begins"
+        " WHERE valid_from > recorded_at AND valid_from > :as_of"
+        " UNION ALL SELECT id FROM revision WHERE (project_id, key) IN (SELECT project_id, key FROM revision"
+        " WHERE key IS NOT NULL GROUP BY project_id, key HAVING count(*) > 1)"
+    )
+    rows: Any = tx.execute(
+        f"SELECT p.name, count(*) {_IN_ROW_ORDER} WHERE r.id IN ({doubtful}) AND r.retired_at IS NULL"
+        f" AND NOT ({visible}) GROUP BY p.name",
+        bindings,
+    )
+    outdated = dict(rows)
+    own = "FROM revision WHERE project_id = p.id"
+    rows = tx.execute(
+        f"SELECT p.name, (SELECT count(*) {own}) - (SELECT count(*) {own} AND retired_at IS NOT NULL),"
+        f" (SELECT recorded_at {own} ORDER BY id DESC LIMIT 1) FROM project AS p WHERE {selection.projects}",
+        selection.bindings,
+    )
+    return [ProjectCount(name, facts, facts - outdated.get(name, 0), at) for name, facts, at in rows if facts]
 
 
 def has_team_file(fact: Fact) -> bool:

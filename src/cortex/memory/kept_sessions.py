@@ -92,6 +92,15 @@ def quotes_prompt(content: str) -> bool:
     return remove_prompt_text(content) != content or _OLDER.match(content) is not None
 
 
+def hide_prompts(content: str) -> str:
+    """Return a saved session without the user's words, also if it has the format of the earliest versions."""
+    older = _OLDER.match(content)
+    if older is None:
+        return remove_prompt_text(content)
+    work = [line for line in content.split("\n") if line.startswith((f"{FILES}: ", f"{COMMITS}: "))]
+    return "\n".join([older[0].removesuffix(". Asked: "), *work])
+
+
 def _derive_title(content: str) -> str:
     """Return the title of the agent's plan, or else its first commit, its first answer or its files."""
     quotes = [read_quotes(content, label)[:1] for label in (PLAN, OUTCOME, FOUND)]

@@ -7,7 +7,9 @@ from msgspec import Struct
 from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.memory import kept_sessions
 
-# This `meta` key lists the beginning of each turn's prompt.
+# This `meta` key lists the first prompt and the last few.
+ASKED_KEY = "asked"
+# This one lists the beginning of each turn's prompt.
 PROMPTS_KEY = "turn_prompts"
 PROMPT_CHARS = 100
 # This one lists the `TurnChanges`.

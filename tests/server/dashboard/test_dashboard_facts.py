@@ -47,7 +47,6 @@ def list_all_pages(visitor: Visitor, address: str) -> list[str]:
 @pytest.fixture(autouse=True)
 def small_pages(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(fact_list_page, "FACTS_PER_PAGE", 2)
-    monkeypatch.setattr(browsing, "_BATCH_ROWS", 2)
     monkeypatch.setattr(browsing, "_SAMPLE_ROWS", 3)
 
 

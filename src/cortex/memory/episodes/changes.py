@@ -75,7 +75,7 @@ def find_named_changes(
 
 
 def _describe_change(fact: Fact, episode: Episode, place: str) -> SessionChange | None:
-    written = _read_turn_changes(fact)
+    written = read_turn_changes(fact)
     files = [path for turn in written for path in turn.files]
     # The plain paths in `units` repeat those, but start at the session's folder.
     files += [unit.partition(":")[0] for unit in episode.units if ":" in unit or not written]
@@ -114,7 +114,7 @@ def _match_address(files: Sequence[str], units: Sequence[str], place: str) -> st
     return next((unit for unit in units if ":" in unit and is_within(unit, place)), None)
 
 
-def _read_turn_changes(fact: Fact) -> list[TurnChanges]:
+def read_turn_changes(fact: Fact) -> list[TurnChanges]:
     with suppress(msgspec.ValidationError):  # callers can put any value in `meta`
         return msgspec.convert((fact.meta or {}).get(session_turns.CHANGES_KEY, []), list[TurnChanges])
     return []

@@ -43,13 +43,7 @@ async def report_reach(ctx: Context, request: ListActivity, joined: Sequence[Joi
     grant = ctx.caller.grant
     fact = await ctx.call(ShowFact(id=request.fact)) if request.fact else None
     fact_id = fact.id if fact else None
-    if ctx.sent is not None:
-        await asyncio.to_thread(ctx.sent.flush)
-    extract = await asyncio.to_thread(read_extract, ctx, joined, request.since, fact_id)
-    settings = ctx.settings
-    devices = await ctx.database.read(DEVICES.read_all)
-    if devices or settings.roster_path.exists() or settings.hub_file.exists():
-        extract.gaps.append("Only this machine's record was read. Each cluster member, hub and device has its own.")
+    extract = await read_full_extract(ctx, joined, request.since, fact_id)
     if fact_id:
         deliveries = await list_deliveries(extract, fact_id, grant, ctx.call)
         unused = []
@@ -69,6 +63,24 @@ async def report_reach(ctx: Context, request: ListActivity, joined: Sequence[Joi
         gaps=extract.gaps,
     )
     return reach.to_activity()
+
+
+async def read_full_extract(
+    ctx: Context, joined: Sequence[JoinedSession], since: str | None, fact_id: str | None
+) -> RecordExtract:
+    """Read both records, including the entries that a server has only queued."""
+    if ctx.sent is not None:
+        await asyncio.to_thread(ctx.sent.flush)
+    extract = await asyncio.to_thread(read_extract, ctx, joined, since, fact_id)
+    settings = ctx.settings
+    devices = await ctx.database.read(DEVICES.read_all)
+    if devices or settings.roster_path.exists() or settings.hub_file.exists():
+        extract.gaps.append("Only this machine's record was read. Each cluster member, hub and device has its own.")
+    return extract
+
+
+def name_agent(event: RecordedEvent) -> str:
+    return event.agent if event.kind == "tool" else event.client
 
 
 def read_extract(
@@ -131,7 +143,7 @@ async def list_deliveries(extract: RecordExtract, fact_id: str, grant: Permissio
     for session, event, revision in received:
         if (fact := facts[revision]) is None:
             continue
-        agent = event.agent if event.kind == "tool" else event.client
+        agent = name_agent(event)
         key = event.person, agent, session, event.kind, event.tool, fact.revision, revision.recorded_at
         delivery = FactDelivery(
             at=event.at,

@@ -32,10 +32,7 @@ async def list_activity(ctx: Context, request: ListActivity) -> Activity:
     that hooks and tools added, and the facts that the agent stored or changed. It can also list who received one
     fact, or the facts that nobody received. On a server, only admins see other people's agents.
     """
-    is_visible = partial(deliveries.may_see, ctx.caller.grant)
-    joined = await sessions.read_sessions(ActivityRecord.locate(ctx.settings), ctx.reach, is_visible)
-    if ctx.caller.grant.key is not None:
-        joined = await _drop_unshared(ctx, joined)
+    joined = await read_visible_sessions(ctx)
     if request.fact or request.unused:
         return await deliveries.report_reach(ctx, request, joined)
     # Use `ctx.call`, so that the owner's lookups include the private database.
@@ -46,6 +43,12 @@ async def list_activity(ctx: Context, request: ListActivity) -> Activity:
         clients = await asyncio.to_thread(list_clients, ctx.settings)
     activity = sessions.build_activity(described, clients, request)
     return sessions.add_other_clients(activity, request, (one.events[0].client for one in joined))
+
+
+async def read_visible_sessions(ctx: Context) -> list[JoinedSession]:
+    is_visible = partial(deliveries.may_see, ctx.caller.grant)
+    joined = await sessions.read_sessions(ActivityRecord.locate(ctx.settings), ctx.reach, is_visible)
+    return joined if ctx.caller.grant.key is None else await _drop_unshared(ctx, joined)
 
 
 async def _drop_unshared(ctx: Context, joined: list[JoinedSession]) -> list[JoinedSession]:

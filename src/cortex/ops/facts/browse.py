@@ -5,12 +5,11 @@ the repository. They are not in the catalog, so no other interface offers them.
 """
 
 import heapq
-from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import replace
 from itertools import islice
 from operator import attrgetter
-from typing import Annotated, Any, TypeVar, get_type_hints
+from typing import Annotated, Any, Literal, TypeVar, get_type_hints
 
 from msgspec import Meta, Struct, structs
 
@@ -27,7 +26,7 @@ from cortex.ops.anchor_states import attach_to_all
 from cortex.ops.context import Context
 from cortex.ops.facts.read import FactPage, ListFacts, list_facts
 from cortex.ops.facts.stale import find_stale
-from cortex.ops.operation import Operation, Private
+from cortex.ops.operation import Instant, Operation, Private
 from cortex.ops.sources import open_sources
 from cortex.retrieval.index import full_text
 
@@ -35,18 +34,30 @@ T = TypeVar("T")
 
 
 class BrowseFacts(ListFacts, frozen=True, kw_only=True):
-    """List facts that contain some words, in a chosen order."""
+    """List facts that contain some words, in a chosen order. `use` keeps or omits the `received` facts."""
 
     query_field = "words"
 
     words: str | None = None
     sharing: Sharing | None = None
+    file: str | None = None
+    edited: bool = False
+    changed_since: Instant | None = None
+    use: Literal["received", "never"] | None = None
+    received: list[str] = []
     sort: Sort = "newest"
     after: tuple[Annotated[int, Meta(ge=0, le=limits.SEQ_MAX)] | str, str] | None = None
 
     def check(self) -> None:
         super().check()
         fields.check_bytes("the query", self.words or "", limits.QUERY_BYTES_MAX)
+        fields.check_bytes("the file's name", self.file or "", limits.QUERY_BYTES_MAX)
+
+    @property
+    def has_only_projects(self) -> bool:
+        """Whether the list has all the current facts of its projects."""
+        neutral = ("project", "all_projects", "project_prefix", "sort", "after", "limit")
+        return self == BrowseFacts(**{name: getattr(self, name) for name in neutral})
 
 
 class BrowsedFacts(FactPage, frozen=True, kw_only=True):
@@ -57,12 +68,6 @@ class BrowsedFacts(FactPage, frozen=True, kw_only=True):
     matches: dict[str, list[str]] = {}
 
 
-class FactsByDay(Struct, frozen=True):
-    """The number of facts that became valid on each day."""
-
-    days: Counter[str]
-
-
 def declare_listing(run: Callable[[Context, Any], Awaitable[Struct]]) -> Operation:
     hints = get_type_hints(run)
     private = Private(reads_sources=True)
@@ -71,17 +76,21 @@ def declare_listing(run: Callable[[Context, Any], Awaitable[Struct]]) -> Operati
 
 @declare_listing
 async def browse_facts(ctx: Context, request: BrowseFacts) -> BrowsedFacts:
-    def read_labelled(row: SortedRow) -> Fact:
-        return validity.add_caveat(row.selection.tx, row.read_fact(), TimeView(row.selection.now), ctx.reach)
-
     def read(selections: list[FactSelection], unchecked: int) -> BrowsedFacts:
-        rows = list(merge_sorted(selections, request.sort, after=request.after, limit=request.limit + 1))
-        facts = [read_labelled(row) for row in rows[: request.limit]]
+        windows = list(map(browsing.choose_counted_rows, selections))
+        listed = list(map(browsing.choose_listed_rows, selections, windows))
+        rows = list(merge_sorted(listed, request.sort, after=request.after, limit=request.limit + 1))
+        facts = [read_labelled(ctx, row) for row in rows[: request.limit]]
+        counts = browsing.count_facets(listed, windows)
+        if counts.is_partial and request.has_only_projects:
+            counts.total = sum(
+                count.current for selection in selections for count in browsing.count_by_project(selection)
+            )
         return BrowsedFacts(
             facts=facts,
             next=None,
             unchecked=unchecked,
-            counts=browsing.count_facets(selections),
+            counts=counts,
             next_position=rows[-2].position if len(rows) > request.limit else None,
             matches=_find_matches(selections[0], facts, request.words or ""),
         )
@@ -90,12 +99,8 @@ async def browse_facts(ctx: Context, request: BrowseFacts) -> BrowsedFacts:
     return structs.replace(page, facts=await attach_to_all(ctx, page.facts))
 
 
-@declare_listing
-async def count_by_day(ctx: Context, request: BrowseFacts) -> FactsByDay:
-    def read(selections: list[FactSelection], _unchecked: int) -> FactsByDay:
-        return FactsByDay(sum(map(browsing.count_by_day, selections), Counter()))
-
-    return await read_selections(ctx, request, read)
+def read_labelled(ctx: Context, row: SortedRow) -> Fact:
+    return validity.add_caveat(row.selection.tx, row.read_fact(), TimeView(row.selection.now), ctx.reach)
 
 
 async def read_selections(ctx: Context, request: BrowseFacts, read: Callable[[list[FactSelection], int], T]) -> T:
@@ -120,17 +125,30 @@ async def read_selections(ctx: Context, request: BrowseFacts, read: Callable[[li
         for place, (tx, visible) in enumerate(opened):
             narrowed = stale[place].narrow(visible) if stale else visible
             is_private = sources.contexts[place].settings.is_private_file
-            selection = browsing.select_facts(tx, narrowed, make_view(now), now, is_private=is_private)
+            view = None if request.retracted else make_view(now)
+            selection = browsing.select_facts(tx, narrowed, view, now, is_private=is_private)
             if stale:
                 selection = replace(selection, accepts=stale[place].includes)
-            if request.sharing:
-                selection = browsing.match_sharing(selection, request.sharing)
-            if request.words:
-                selection = browsing.match_words(selection, request.words)
-            selections.append(selection)
+            selections.append(_apply_filters(selection, request))
         return read(selections, sum(one.unchecked for one in stale))
 
     return await sources.read(filters, select)
+
+
+def _apply_filters(selection: FactSelection, request: BrowseFacts) -> FactSelection:
+    if request.sharing:
+        selection = browsing.match_sharing(selection, request.sharing)
+    if request.words:
+        selection = browsing.match_words(selection, request.words)
+    if request.file:
+        selection = browsing.match_file(selection, request.file)
+    if request.edited:
+        selection = browsing.match_edited(selection)
+    if request.changed_since:
+        selection = browsing.match_changed_since(selection, str(request.changed_since))
+    if request.use:
+        selection = browsing.match_ids(selection, request.received, is_wanted=request.use == "received")
+    return selection
 
 
 def merge_sorted(

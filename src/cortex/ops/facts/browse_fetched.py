@@ -7,7 +7,8 @@ from msgspec import structs
 from cortex.base.ids import shorten_id
 from cortex.base.letter_case import fold_case
 from cortex.base.request_base import Run
-from cortex.memory.browsing import DESCENDING, FacetCounts, Sort
+from cortex.errors import Invalid
+from cortex.memory.browsing import DESCENDING, FacetCounts, Sort, find_file
 from cortex.memory.model import Fact
 from cortex.ops.context import Context
 from cortex.ops.facts.browse import BrowsedFacts, BrowseFacts, read_sharing
@@ -19,6 +20,8 @@ BROWSED_FACTS_MAX = 5_000
 
 
 async def browse_fetched(ctx: Context, call: Run, request: BrowseFacts) -> BrowsedFacts:
+    if request.edited or request.use:
+        raise Invalid("this filter is not available for a server's facts", "use it in the server's own dashboard")
     filters = {name: value for name, value in structs.asdict(request).items() if name in ListFacts.__struct_fields__}
     fetched = await fetch_facts(call, ListFacts(**filters), BROWSED_FACTS_MAX)
     sharing = await read_sharing(ctx, fetched.facts)
@@ -26,7 +29,10 @@ async def browse_fetched(ctx: Context, call: Run, request: BrowseFacts) -> Brows
     facts = [
         fact
         for fact in fetched.facts
-        if request.sharing in (None, sharing.get(fact.id, "ordinary")) and _has_words(fact, words)
+        if request.sharing in (None, sharing.get(fact.id, "ordinary"))
+        and request.file in (None, find_file(fact))
+        and (fact.retired_at or fact.recorded_at) >= str(request.changed_since or "")
+        and _has_words(fact, words)
     ]
     counts = FacetCounts(
         projects=Counter(fact.project for fact in facts),
@@ -34,6 +40,7 @@ async def browse_fetched(ctx: Context, call: Run, request: BrowseFacts) -> Brows
         tags=Counter(tag for fact in facts for tag in fact.tags),
         agents=Counter(fact.actor.partition("@")[0] for fact in facts),
         sharing=Counter(sharing.get(fact.id, "ordinary") for fact in facts),
+        files=Counter((fact.project, name) for fact in facts if (name := find_file(fact))),
         is_partial=fetched.next is not None,
     )
     by_position = {_compute_position(fact, request.sort): fact for fact in facts}
@@ -64,4 +71,6 @@ def _has_words(fact: Fact, words: list[str]) -> bool:
 
 def _compute_position(fact: Fact, sort: Sort) -> tuple[str, str]:
     values = {"date": fact.valid_from, "longest": f"{len(fact.content):09}", "type": fact.type, "project": fact.project}
+    line = (fact.meta or {}).get("line")
+    values["file"] = f"{line if isinstance(line, int) else fact.seq or 0:019}"
     return values.get(sort, ""), f"{fact.recorded_at} {fact.id}"

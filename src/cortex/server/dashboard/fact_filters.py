@@ -26,19 +26,29 @@ SORT_LABELS = {
     "longest": "Longest",
     "type": "Type",
     "project": "Project",
+    "file": "Order in the file",
 }
-_SWITCHES = {"stale": "only stale", "pinned": "only pinned", "every": "with outdated"}
-_SINGLE = ("q", "project", "project_prefix", "agent", "type", "sharing", "meta", "since", "until", "sort", *_SWITCHES)
+_SWITCHES = {
+    "stale": "only stale",
+    "pinned": "only pinned",
+    "edited": "only edited",
+    "retracted": "only retracted",
+    "every": "with outdated",
+}
+_USES = {"received": "received by agents", "never": "never received"}
+_NAMES = ("q", "project", "project_prefix", "agent", "type", "sharing", "file", "use", "meta", "sort")
+_SINGLE = (*_NAMES, "since", "until", "changed_since", *_SWITCHES)
 _DATE = re.compile(r"\d{4}-\d\d-\d\d", re.ASCII)
 
 
 class FacetValue(NamedTuple):
-    """A value, its number of facts, and the link that selects or deselects it."""
+    """A value, its number of facts, and the link that selects or deselects it. `note` tells equal names apart."""
 
     name: str
     facts: int
     link: str
     is_selected: bool
+    note: str = ""
 
 
 class Facet(NamedTuple):
@@ -59,10 +69,14 @@ class FactFilters:
     def link(self, path: str = "facts", **changes: object) -> str:
         return rendering.build_link(path, **{**self.values, "tag": self.tags, **changes})
 
+    @property
+    def sort(self) -> str:
+        return self.values.get("sort", "file" if "file" in self.values else "newest")
+
     def list_active(self) -> list[tuple[str, str]]:
         """Return a label and a link that removes it, for each filter that has no control on the first screen."""
         active = [
-            (_SWITCHES.get(name) or f"{name.replace('_', ' ')}: {value}", self.link("facts", **{name: None}))
+            (_describe_filter(name, value), self.link("facts", **{name: None}))
             for name, value in self.values.items()
             if name not in {"q", "project", "sort"}
         ]
@@ -74,7 +88,17 @@ class FactFilters:
             counters["sharing"] = counts.sharing
         if len(counts.projects) > 1:
             counters["project"] = counts.projects
-        return [self._build_facet(name, counter) for name, counter in counters.items() if counter]
+        facets = [self._build_facet(name, counter) for name, counter in counters.items() if counter]
+        return [self._build_file_facet(counts.files), *facets] if counts.files else facets
+
+    def _build_file_facet(self, files: Counter[tuple[str, str]]) -> Facet:
+        names = Counter(name for _, name in files)
+        values = []
+        for project, name in heapq.nsmallest(FACET_VALUES_MAX, files, key=lambda file: (-files[file], file)):
+            is_selected = self.values.get("file") == name and self.values.get("project") == project
+            link = self.link(file=None) if is_selected else self.link(file=name, project=project, project_prefix=None)
+            values.append(FacetValue(name, files[project, name], link, is_selected, project if names[name] > 1 else ""))
+        return Facet("File", values, len(files) - len(values))
 
     def _build_facet(self, name: str, counter: Counter[str]) -> Facet:
         common = heapq.nsmallest(FACET_VALUES_MAX, counter, key=lambda value: (-counter[value], value))
@@ -94,9 +118,6 @@ class FactFilters:
 
     def to_list_fields(self) -> dict[str, Any]:
         """Return the fields of a ListFacts request. Pages show times in UTC, so a date is a day in UTC."""
-        since = self.values.get("since")
-        if since and _DATE.fullmatch(since):
-            since += "T00:00:00Z"
         until = self.values.get("until")
         if until and _DATE.fullmatch(until):
             until += "T23:59:59.999999Z"
@@ -108,10 +129,16 @@ class FactFilters:
             "agent": self.values.get("agent"),
             "types": forms.split_words(self.values.get("type")),
             "tags": self.tags,
-            "since": Instant(since) if since else None,
+            "since": self._read_start("since"),
             "until": LastInstant(until) if until else None,
-            **{name: name in self.values for name in _SWITCHES},
+            **{name: name in self.values for name in _SWITCHES if name != "edited"},
         }
+
+    def _read_start(self, name: str) -> Instant | None:
+        start = self.values.get(name)
+        if start is None:
+            return None
+        return Instant(f"{start}T00:00:00Z" if _DATE.fullmatch(start) else start)
 
     def to_browse_fields(self) -> dict[str, Any]:
         fields = self.to_list_fields()
@@ -120,8 +147,18 @@ class FactFilters:
         return fields | {
             "words": self.values.get("q"),
             "sharing": self.values.get("sharing"),
-            "sort": self.values.get("sort", "newest"),
+            "file": self.values.get("file"),
+            "use": self.values.get("use"),
+            "edited": "edited" in self.values,
+            "changed_since": self._read_start("changed_since"),
+            "sort": self.sort,
         }
+
+
+def _describe_filter(name: str, value: str) -> str:
+    if name == "use" and value in _USES:
+        return _USES[value]
+    return _SWITCHES.get(name) or f"{name.replace('_', ' ')}: {value}"
 
 
 def read_filters(request: PageRequest) -> FactFilters:

@@ -1,4 +1,4 @@
-"""The fact list page, with search, facets, export, a form to add a fact, and bulk actions."""
+"""The fact list page, with search, facets, documents, export, a form to add a fact, and bulk actions."""
 
 from typing import Any, cast
 
@@ -10,6 +10,7 @@ from cortex.dispatch.invoke import validate
 from cortex.errors import CortexError, Invalid, TooLarge, Unavailable
 from cortex.memory.browsing import FacetCounts
 from cortex.memory.model import Fact
+from cortex.ops.activity.usage import FactUse
 from cortex.ops.erasure import operations as erasure
 from cortex.ops.erasure.requests import ForgetFacts
 from cortex.ops.facts import retract_many, write
@@ -18,13 +19,15 @@ from cortex.ops.facts.browse_fetched import browse_fetched
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.retract_many import RetractFacts
 from cortex.ops.transfer.download import DownloadFacts, FactDownload, download_facts
-from cortex.server.dashboard import fact_actions, forms, rendering
+from cortex.server.dashboard import fact_actions, fact_display, fact_use, forms, rendering
 from cortex.server.dashboard.fact_filters import SORT_LABELS, FactFilters, read_filters, read_position
 from cortex.server.dashboard.notices import ActionFailure, ActionNotice
 from cortex.server.dashboard.request import PageRequest
 from cortex.server.problems import get_http_status
 
 FACTS_PER_PAGE = 50
+# The dashboard's list of documents shows this many files.
+DOCUMENTS_LISTED_MAX = 1_000
 
 _MEDIA_TYPES = {"csv": "text/csv", "jsonl": "application/x-ndjson"}
 # A checkbox is named `fact:ID`, and its value is the revision that the list showed.
@@ -44,17 +47,21 @@ _BULK_REMOVALS = {"retract": retract_many.retract_many, "forget": erasure.forget
 
 
 async def show(request: PageRequest, fault: CortexError | None = None) -> Response:
+    if request.get_query_value("view") == "documents":
+        return await _show_documents(request)
     filters = read_filters(request)
+    use = await _read_use(request) if filters.values.keys() & {"file", "use"} else None
     listed = BrowsedFacts(facts=[], next=None, counts=FacetCounts())
     try:
-        listed = await _read_page(request, filters)
+        listed = await _read_page(request, filters, use)
     except (Invalid, TooLarge) as error:
         fault = fault or error
     return rendering.render_page(
         "facts.html",
         200 if fault is None else get_http_status(fault),
         request=request,
-        listed=listed,
+        listed=structs.replace(listed, facts=fact_display.hide_all_prompts(request, listed.facts)),
+        use=use,
         filters=filters,
         sorts=SORT_LABELS,
         sharing=await request.read_sharing(listed.facts),
@@ -65,6 +72,25 @@ async def show(request: PageRequest, fault: CortexError | None = None) -> Respon
         notice=forms.pop_notice(request),
         fault=fault,
     )
+
+
+async def _show_documents(request: PageRequest) -> Response:
+    query = BrowseFacts(project=request.project, all_projects=request.project is None, limit=1)
+    counts = (await _browse(request, query)).counts
+    use = await _read_use(request)
+    received = None
+    if use is not None:
+        used = await _browse(request, structs.replace(query, use="received", received=list(use.recipients)))
+        received = used.counts.files
+    files = sorted(counts.files)[:DOCUMENTS_LISTED_MAX]
+    return rendering.render_page(
+        "documents.html", request=request, counts=counts, files=files, received=received, use=use
+    )
+
+
+async def _read_use(request: PageRequest) -> FactUse | None:
+    """Read the use of facts. A server does not offer it to its clients."""
+    return await fact_use.read_use(request) if request.connection is None else None
 
 
 async def act(request: PageRequest) -> Response:
@@ -85,6 +111,10 @@ async def download(request: PageRequest) -> Response:
         raise Invalid("cannot export a server's facts from this page", "run `cortex export` in the project's folder")
     file_format: Any = request.path["format"]
     query = DownloadFacts(**read_filters(request).to_browse_fields(), format=file_format)
+    if query.retracted:
+        raise Invalid("cannot export retracted facts from this page", "remove the filter")
+    if query.use:
+        query = structs.replace(query, received=list((await fact_use.read_use(request)).recipients))
     file: FactDownload = await request.call_listing(download_facts, query)
     if file.unchecked or file.incomplete:
         raise Unavailable("cannot export the stale facts: some facts could not be checked", "run `cortex list --stale`")
@@ -100,20 +130,26 @@ def _find_private_loss(request: PageRequest) -> CortexError | None:
     return None
 
 
-async def _read_page(request: PageRequest, filters: FactFilters) -> BrowsedFacts:
-    query = BrowseFacts(**filters.to_browse_fields(), after=read_position(request), limit=FACTS_PER_PAGE)
+async def _browse(request: PageRequest, query: BrowseFacts) -> BrowsedFacts:
     if request.connection is None:
-        listed: BrowsedFacts = await request.call_listing(browse_facts, query)
-    else:
-        listed = await browse_fetched(
-            request.context, request.call_for_display, cast("BrowseFacts", validate(browse_facts, query))
-        )
+        return cast("BrowsedFacts", await request.call_listing(browse_facts, query))
+    checked = cast("BrowseFacts", validate(browse_facts, query))
+    return await browse_fetched(request.context, request.call_for_display, checked)
+
+
+async def _read_page(request: PageRequest, filters: FactFilters, use: FactUse | None) -> BrowsedFacts:
+    query = BrowseFacts(**filters.to_browse_fields(), after=read_position(request), limit=FACTS_PER_PAGE)
+    if query.use and use is not None:
+        query = structs.replace(query, received=list(use.recipients))
+    listed = await _browse(request, query)
     cursor = request.get_query_value("cursor")
     if cursor is None:
         return listed
     # A saved link may have a cursor of `fact.list`.
-    if query.words or query.sharing or query.sort != "newest":
-        raise Invalid("`cursor` cannot be combined with `q`, `sharing` or `sort`", "go to the first page")
+    if any(
+        (query.words, query.sharing, query.file, query.use, query.edited, query.changed_since, query.sort != "newest")
+    ):
+        raise Invalid("`cursor` cannot be combined with these filters or this order", "go to the first page")
     page = await request.call_for_display(ListFacts(**filters.to_list_fields(), cursor=cursor, limit=FACTS_PER_PAGE))
     return structs.replace(listed, facts=page.facts, next=page.next, next_position=None)
 
@@ -201,7 +237,7 @@ def _ask_to_confirm(
         status,
         request=request,
         action=request.form["action"],
-        facts=facts,
+        facts=fact_display.hide_all_prompts(request, facts),
         failures=failures,
         back=back,
     )

@@ -1,9 +1,9 @@
-"""The page of one fact: its text, history, votes and ledger entries, and the forms that change it."""
+"""The page of one fact: its text, recipients, history, votes and ledger entries, and the forms that change it."""
 
 from dataclasses import dataclass
 
 import msgspec
-from msgspec import Struct
+from msgspec import Struct, structs
 from starlette.responses import Response
 
 from cortex.base import ids, times
@@ -16,8 +16,9 @@ from cortex.ops.ledger.ledger import ProveFact, ReadLedgerHistory
 from cortex.ops.votes import fact_votes, history_and_proofs
 from cortex.ops.votes.fact_votes import FactVotes, ReadVotes
 from cortex.ops.votes.history_and_proofs import ProveVote
-from cortex.server.dashboard import fact_actions, forms, rendering
+from cortex.server.dashboard import fact_actions, fact_display, fact_use, forms, rendering
 from cortex.server.dashboard.charts import TimeScale
+from cortex.server.dashboard.panels import read_panel
 from cortex.server.dashboard.request import PageRequest
 from cortex.server.problems import get_http_status
 from cortex.settings.project_detection import USER
@@ -49,13 +50,17 @@ class FactTimeline:
 
 async def show(request: PageRequest, fault: CortexError | None = None) -> Response:
     """Show a fact by its full or short ID. If `fault` is set, show the rejected form again with its input."""
-    fact = await request.call(ShowFact(id=request.path["id"], history=True))
+    stored = await request.call(ShowFact(id=request.path["id"], history=True))
+    fact = _hide_prompts(request, stored)
     history = await request.call(ReadLedgerHistory(fact=fact.id)) if request.may(ledger.ledger_history) else None
     sharing = (await request.read_sharing([fact])).get(fact.id)
     is_remote = request.find_connection(fact.project) is not None
     votes = None
     if sharing != "private" and request.may(fact_votes.read):
         votes = await request.call(ReadVotes(id=fact.id))
+    offered = _list_offered(request, fact, votes, sharing)
+    if fact.content != stored.content:
+        offered.discard("edit")  # The form would save the text without its hidden lines.
     return rendering.render_page(
         "fact.html",
         200 if fault is None else get_http_status(fault),
@@ -69,10 +74,19 @@ async def show(request: PageRequest, fault: CortexError | None = None) -> Respon
         may_see_agents=request.may(agents.show) and not is_remote,
         may_prove=request.may(ledger.prove) and (fact.origin is None or fact.origin.key is not None),
         may_prove_votes=request.may(history_and_proofs.prove),
-        offered=_list_offered(request, fact, votes, sharing),
+        offered=offered,
+        received=await read_panel(fact_use.read_recipients(request, fact.id)),
         notice=forms.pop_notice(request),
         fault=fault,
     )
+
+
+def _hide_prompts(request: PageRequest, fact: FactView) -> FactView:
+    hidden = fact_display.hide_prompts(request, fact)
+    if hidden is fact:
+        return fact
+    revisions = fact_display.hide_all_prompts(request, fact.revisions)
+    return structs.replace(hidden, revisions=revisions, slot=[], replaced=[])
 
 
 async def act(request: PageRequest) -> Response:
@@ -81,8 +95,9 @@ async def act(request: PageRequest) -> Response:
         fact = await fact_actions.read_unchanged(request, request.path["id"], request.form.get("revision", ""))
         if request.form["action"] == "forget" and "confirmed" not in request.form:
             back = rendering.build_link("facts", fact.id, project=request.project)
+            facts = [fact_display.hide_prompts(request, fact)]
             return rendering.render_page(
-                "confirm.html", request=request, action="forget", facts=[fact], failures=[], back=back
+                "confirm.html", request=request, action="forget", facts=facts, failures=[], back=back
             )
         result = await action.run(request, fact)
     except CortexError as error:

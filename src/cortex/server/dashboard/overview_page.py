@@ -1,50 +1,57 @@
-"""The home page: new facts and their trend, the review queue, the connected clients and the next briefing."""
+"""The home page: this week's changes, the review queue, the use of facts, health, clients and the next briefing."""
 
-import logging
 from collections import Counter
-from collections.abc import Awaitable
 from datetime import timedelta
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any, NamedTuple
 
 from msgspec import structs
 from starlette.responses import Response
 
 from cortex.base import limits, times
 from cortex.base.quoting import escape_tags
-from cortex.errors import CortexError, Internal
 from cortex.memory.anchors import stored
 from cortex.memory.anchors.briefing import BriefingAnchors, choose_nearby
 from cortex.memory.prompts.hook_query import HookFacts
 from cortex.memory.recall.arranging import Arrangement
 from cortex.memory.recall.briefings import Briefing, build_briefing
 from cortex.ops.activity.model import ListActivity
+from cortex.ops.activity.usage import FactUse
 from cortex.ops.anchor_states import check_facts, load_code_jobs
-from cortex.ops.facts.browse import BrowseFacts, count_by_day
+from cortex.ops.facts import summary
+from cortex.ops.facts.browse import BrowseFacts
 from cortex.ops.facts.day_counts import CountDays
 from cortex.ops.facts.projects import ListProjects, ProjectSummary
 from cortex.ops.facts.read import ListFacts
+from cortex.ops.facts.summary import RecentChanges, UseExtremes
 from cortex.ops.node.health import ReadHealth
-from cortex.ops.operation import Instant, Request
+from cortex.ops.operation import Instant, Operation, Request
 from cortex.ops.review.files import open_files
 from cortex.ops.review.model import ListReview, ReviewQueue
 from cortex.ops.search.hook_request import SelectHookFacts
-from cortex.server.dashboard import rendering
+from cortex.server.dashboard import fact_display, fact_use, health_panel, rendering
+from cortex.server.dashboard.panels import read_panel
 from cortex.server.dashboard.request import PageRequest
 from cortex.settings.project_detection import USER
 
-logger = logging.getLogger("cortex.dashboard")
-
 RECENT_FACTS = 6
+_RANKED_FACTS = 5
 _TREND_DAYS = 30
+_WEEK_DAYS = 7
 
-T = TypeVar("T")
+
+class UsePanel(NamedTuple):
+    """The use of the selected facts, and the number of agent sessions in this week."""
+
+    use: FactUse
+    extremes: UseExtremes
+    sessions: int
 
 
 async def show(request: PageRequest) -> Response:
     version = await _read_version(request)
     if request.connection is None:
-        listed = await request.kept.answer(request.context.caller, ListProjects(), request.call, version)
+        listed = await _count_cached(request, summary.count_projects, BrowseFacts(all_projects=True), version)
     else:
         listed = await request.call_for_display(ListProjects())
     projects = [project for project in listed.projects if project.facts]
@@ -55,6 +62,9 @@ async def show(request: PageRequest) -> Response:
         ListFacts(project=selected, all_projects=selected is None, limit=RECENT_FACTS)
     )
     health = await request.call(ReadHealth())
+    today = times.parse(request.context.now()).date()
+    days = [str(today - timedelta(days=back)) for back in reversed(range(_TREND_DAYS))]
+    has_use = projects and request.connection is None
     return rendering.render_page(
         "overview.html",
         request=request,
@@ -64,12 +74,16 @@ async def show(request: PageRequest) -> Response:
         totals=Counter({project.name: count for project in projects if (count := _count_current(project))}),
         project=project,
         selected=selected,
-        recent=recent.facts,
+        recent=fact_display.hide_all_prompts(request, recent.facts),
         sharing=await request.read_sharing(recent.facts),
-        trend=await _read_panel(_read_trend(request, selected, version)) if projects else None,
-        briefing=await _read_panel(preview_briefing(request, project)) if projects else None,
-        queue=await _read_panel(_count_waiting(request, selected, version)) if projects else None,
-        activity=await _read_panel(request.call_cached(ListActivity(limit=1))),
+        days=days,
+        week=days[-_WEEK_DAYS:],
+        changes=await read_panel(_count_changes(request, selected, days, version)) if projects else None,
+        usage=await read_panel(_read_usage(request, selected, days[-_WEEK_DAYS])) if has_use else None,
+        health=await read_panel(health_panel.list_health(request, health)),
+        briefing=await read_panel(preview_briefing(request, project)) if projects else None,
+        queue=await read_panel(_count_waiting(request, selected, version)) if projects else None,
+        activity=await read_panel(request.call_cached(ListActivity(limit=1))),
     )
 
 
@@ -92,18 +106,34 @@ async def _read_version(request: PageRequest) -> list[int | None] | None:
     return None if None in versions else versions
 
 
-async def _read_trend(request: PageRequest, project: str | None, version: object) -> dict[str, int]:
-    """Count the current facts that became valid on each of the last days, oldest first."""
-    today = times.parse(request.context.now()).date()
-    days = [str(today - timedelta(days=back)) for back in reversed(range(_TREND_DAYS))]
+async def _count_cached(request: PageRequest, operation: Operation, query: BrowseFacts, version: object) -> Any:
+    return await request.kept.answer(request.context.caller, query, partial(request.call_listing, operation), version)
+
+
+async def _count_changes(request: PageRequest, project: str | None, days: list[str], version: object) -> RecentChanges:
+    """Count the current facts that became valid on each day, and this week's other changes."""
     if request.connection is not None:
         listed = await request.call_cached(CountDays(project=project, all_projects=project is None))
-        totals = {count.day: count.facts for count in listed.days}
-        return {day: totals.get(day, 0) for day in days}
-    query = BrowseFacts(project=project, all_projects=project is None, since=Instant(f"{days[0]}T00:00:00Z"))
-    count = partial(request.call_listing, count_by_day)
-    counted: Any = await request.kept.answer(request.context.caller, query, count, version)
-    return {day: counted.days[day] for day in days}
+        return RecentChanges(Counter({(count.day, "stored"): count.facts for count in listed.days}))
+    query = BrowseFacts(
+        project=project,
+        all_projects=project is None,
+        since=Instant(f"{days[0]}T00:00:00Z"),
+        changed_since=Instant(f"{days[-_WEEK_DAYS]}T00:00:00Z"),
+    )
+    changes: RecentChanges = await _count_cached(request, summary.count_changes, query, version)
+    return changes
+
+
+async def _read_usage(request: PageRequest, project: str | None, week_start: str) -> UsePanel:
+    use = await fact_use.read_use(request)
+    ranked = [fact_id for fact_id, _ in use.recipients.most_common()]
+    query = BrowseFacts(project=project, all_projects=project is None, received=ranked, limit=_RANKED_FACTS)
+    extremes = await request.call_listing(summary.find_use_extremes, query)
+    most = fact_display.hide_all_prompts(request, extremes.most)
+    never = fact_display.hide_all_prompts(request, extremes.never)
+    sessions = sum(project in (None, name) and last_at >= week_start for name, last_at in use.sessions)
+    return UsePanel(use, structs.replace(extremes, most=most, never=never), sessions)
 
 
 async def _count_waiting(request: PageRequest, project: str | None, version: object) -> ReviewQueue:
@@ -114,17 +144,6 @@ async def _count_waiting(request: PageRequest, project: str | None, version: obj
 
     query = ListReview(project=project, all_projects=project is None, limit=1)
     return await request.kept.answer(request.context.caller, query, read, version)
-
-
-async def _read_panel(reading: Awaitable[T]) -> T | CortexError:
-    """Return a panel's content or its error, so that the other panels still load if the database is damaged."""
-    try:
-        return await reading
-    except CortexError as error:
-        return error
-    except Exception:  # logged and shown in the panel, so that the rest of the page still loads
-        logger.exception("a panel of the overview failed")
-        return Internal("this part of the page failed", "the server's log has the details")
 
 
 async def preview_briefing(request: PageRequest, project: str) -> Briefing:
@@ -141,7 +160,9 @@ async def preview_briefing(request: PageRequest, project: str) -> Briefing:
         anchors.nearby = choose_nearby(anchored.facts, await load_code_jobs(ctx).select_nearby(records))
     anchors.states = await check_facts(ctx, [*anchors.nearby, *selected.facts])
     briefing = build_briefing(
-        anchors.attach_states(anchors.add_nearby(selected.facts, frozenset(selected.unvouched))),
+        anchors.attach_states(
+            fact_display.hide_all_prompts(request, anchors.add_nearby(selected.facts, frozenset(selected.unvouched)))
+        ),
         max_tokens=budget,
         now=ctx.now(),
         apart=selected.unvouched,

@@ -17,7 +17,8 @@ from cortex.base import ids, times
 from cortex.base.plurals import format_count
 from cortex.errors import CortexError
 from cortex.memory.anchors.stored import strip_records, summarize_records
-from cortex.server.dashboard import markdown
+from cortex.memory.browsing import find_file
+from cortex.server.dashboard import fact_display, markdown
 from cortex.server.dashboard.invisible import list_unseen, reveal_invisible
 
 _CODE = re.compile(r"`([^`]+)`")
@@ -120,6 +121,9 @@ def create_environment() -> Environment:
         "message": format_message,
         "counted": format_count,
         "split_fact": markdown.split_fact,
+        "author": fact_display.name_author,
+        "file": find_file,
+        "scope": fact_display.describe_scope,
         "markdown": markdown.render_markdown,
         "preview": markdown.render_preview,
         "unseen": list_unseen,

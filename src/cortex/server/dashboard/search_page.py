@@ -15,7 +15,7 @@ from cortex.memory.model import Fact
 from cortex.ops.facts.day_counts import CountDays, DayCount
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.search.search import SearchFacts
-from cortex.server.dashboard import rendering
+from cortex.server.dashboard import fact_display, rendering
 from cortex.server.dashboard.charts import TimeScale
 from cortex.server.dashboard.forms import parse_meta, split_words
 from cortex.server.dashboard.request import PageRequest
@@ -114,14 +114,20 @@ async def _find_facts(request: PageRequest, filters: dict[str, Any]) -> Listing:
         page = await request.call_for_display(
             ListFacts(limit=_SHOWN, cursor=request.get_query_value("cursor"), **filters)
         )
-        return Listing([Excerpt(fact) for fact in page.facts], [], page.next)
+        return Listing([Excerpt(fact) for fact in fact_display.hide_all_prompts(request, page.facts)], [], page.next)
     mode: Any = request.get_choice("mode", "hybrid", "text", "semantic", "deep")
     result = await request.call_for_display(SearchFacts(query=query, mode=mode, top_k=_SHOWN, **filters))
     rows = [
         Excerpt(hit.fact, [hit.snippet[start:end] for start, end in hit.highlights], hit.later, hit.snippet)
         for hit in result.hits
     ]
+    rows = [_hide_prompts(request, row) for row in rows]
     return Listing(rows, [result.period.describe(), *result.notes] if result.period else result.notes)
+
+
+def _hide_prompts(request: PageRequest, row: Excerpt) -> Excerpt:
+    fact = fact_display.hide_prompts(request, row.fact)
+    return row if fact is row.fact else Excerpt(fact, row.words, row.later)
 
 
 def _build_slider(days: Iterable[DayCount], now: str) -> Slider | None:

@@ -1,0 +1,94 @@
+"""The reads behind the dashboard's overview. Like those in `browse`, they are variants of `fact.list`."""
+
+from collections import Counter
+from typing import get_args
+
+from msgspec import Struct, structs
+
+from cortex.memory import browsing
+from cortex.memory.browsing import FactOrigin, FactSelection
+from cortex.memory.model import Fact
+from cortex.ops.context import Context
+from cortex.ops.facts import browse
+from cortex.ops.facts.browse import BrowseFacts
+from cortex.ops.facts.projects import Projects, ProjectSummary, add_summaries
+
+
+class RecentChanges(Struct, frozen=True):
+    """The new facts of each day and origin, and the numbers of changed facts. If `is_partial`, some are missing."""
+
+    days: Counter[tuple[str, FactOrigin]]
+    edited: int | None = None
+    retracted: int | None = None
+    is_partial: bool = False
+
+    def sum_days(self, days: list[str]) -> list[int]:
+        return [sum(self.days[day, origin] for origin in get_args(FactOrigin)) for day in days]
+
+
+class UseExtremes(Struct, frozen=True):
+    """The current facts that were received most, the oldest that never were, and the number that were received."""
+
+    most: list[Fact]
+    never: list[Fact]
+    received: int
+
+
+@browse.declare_listing
+async def count_projects(ctx: Context, request: BrowseFacts) -> Projects:
+    """Count the facts of each project. Unlike `project.list`, this does not read every fact."""
+
+    def read(selections: list[FactSelection], _unchecked: int) -> Projects:
+        projects: dict[str, ProjectSummary] = {}
+        for selection in selections:
+            for name, facts, current, changed_at in browsing.count_by_project(selection):
+                summary = ProjectSummary(name=name, facts=facts, current_facts=current, changed_at=changed_at)
+                projects[name] = add_summaries(projects[name], summary) if name in projects else summary
+        return Projects(projects=[projects[name] for name in sorted(projects)], current=None)
+
+    return await browse.read_selections(ctx, request, read)
+
+
+@browse.declare_listing
+async def count_changes(ctx: Context, request: BrowseFacts) -> RecentChanges:
+    """Count the facts that became valid after `since`, and those edited or retracted after `changed_since`."""
+    since = str(request.since)
+    changed_since = str(request.changed_since)
+    everything = structs.replace(request, since=None, changed_since=None)
+
+    def read(selections: list[FactSelection], _unchecked: int) -> RecentChanges:
+        days = Counter[tuple[str, FactOrigin]]()
+        edited = 0
+        windows = list(map(browsing.choose_counted_rows, selections))
+        for selection, _, _ in windows:
+            days += browsing.count_by_day(selection.narrow("r.valid_from >= :since", since=since))
+            changed = browsing.match_changed_since(selection, changed_since)
+            edited += len(browsing.list_ids(browsing.match_edited(changed)))
+        return RecentChanges(days, edited, is_partial=any((window.cut_at or "") >= since for window in windows))
+
+    def count(selections: list[FactSelection], _unchecked: int) -> int:
+        return sum(len(browsing.list_ids(selection)) for selection in selections)
+
+    changes = await browse.read_selections(ctx, everything, read)
+    retracted = await browse.read_selections(ctx, structs.replace(request, since=None, retracted=True), count)
+    return structs.replace(changes, retracted=retracted)
+
+
+@browse.declare_listing
+async def find_use_extremes(ctx: Context, request: BrowseFacts) -> UseExtremes:
+    """Find `limit` facts at each extreme. The request's `received` has the most received fact first."""
+
+    def read(selections: list[FactSelection], _unchecked: int) -> UseExtremes:
+        current = set[str]()
+        for selection in selections:
+            current.update(browsing.list_ids(browsing.match_ids(selection, request.received)))
+        top = [fact_id for fact_id in request.received if fact_id in current][: request.limit]
+        most = read_oldest([browsing.match_ids(selection, top) for selection in selections])
+        never = read_oldest([browsing.match_ids(selection, current, is_wanted=False) for selection in selections])
+        return UseExtremes(sorted(most, key=lambda fact: top.index(fact.id)), never, len(current))
+
+    def read_oldest(selections: list[FactSelection]) -> list[Fact]:
+        listed = [browsing.choose_listed_rows(one, browsing.choose_counted_rows(one)) for one in selections]
+        return [browse.read_labelled(ctx, row) for row in browse.merge_sorted(listed, "oldest", limit=request.limit)]
+
+    return await browse.read_selections(ctx, request, read)

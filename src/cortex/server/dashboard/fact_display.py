@@ -1,0 +1,44 @@
+"""How every page presents a fact: its author, its scope, and its text without a user's prompts."""
+
+from typing import TypeVar
+
+from msgspec import structs
+
+from cortex.base import rule_scopes
+from cortex.memory import kept_sessions, lookup, session_turns, team
+from cortex.memory.model import Fact
+from cortex.server.dashboard.request import PageRequest
+
+F = TypeVar("F", bound=Fact)
+
+
+def name_author(fact: Fact) -> str:
+    """Return the author as lists name them. Only a list's `actor` credits git, because ballots need the ledger's."""
+    author = team.find_author(fact.content, fact.meta)
+    if labels := lookup.read_publisher_labels(fact.project, fact.meta):
+        return f"{author or labels.get('author')} via subscription"
+    return author or fact.actor
+
+
+def describe_scope(fact: Fact) -> str:
+    return rule_scopes.describe_fields(fact.project, fact.key, fact.source, fact.meta) or "applies everywhere"
+
+
+def hide_prompts(request: PageRequest, fact: F) -> F:
+    """Remove the user's words from a saved session on a server. Those saved before the first API key have some."""
+    if request.is_local or not kept_sessions.is_saved_session(fact.type, fact.key):
+        return fact
+    prompt_keys = (session_turns.ASKED_KEY, session_turns.PROMPTS_KEY)
+    meta = fact.meta and {name: value for name, value in fact.meta.items() if name not in prompt_keys}
+    return structs.replace(fact, content=kept_sessions.hide_prompts(fact.content), meta=meta)
+
+
+def hide_all_prompts(request: PageRequest, facts: list[F]) -> list[F]:
+    return [hide_prompts(request, fact) for fact in facts]
+
+
+def hide_prompts_in_text(request: PageRequest, text: str) -> str:
+    """Do the same for a text whose fact key is not at hand."""
+    if request.is_local or not session_turns.has_turns(text):
+        return text
+    return kept_sessions.hide_prompts(text)

@@ -1,0 +1,123 @@
+"""An agent session as a story. It joins the recorded events with the turns of the episode that a hook saved."""
+
+from dataclasses import dataclass, field
+
+from cortex.memory import kept_sessions, session_turns
+from cortex.memory.episodes import changes, model
+from cortex.memory.episodes.model import Episode
+from cortex.memory.model import Fact
+from cortex.memory.session_turns import SavedTurn
+from cortex.ops.activity.model import ActivityEvent, AgentSession, ToldFact
+
+
+@dataclass
+class Chapter:
+    """The events between two prompts. It has several turns if their times are unknown, and none if none was saved."""
+
+    turns: list[SavedTurn] = field(default_factory=list)
+    events: list[ActivityEvent] = field(default_factory=list)
+    files: list[str] = field(default_factory=list)
+
+
+@dataclass
+class SessionStory:
+    """A session's parts in order. `other_prompts` are those that the episode holds without their turns."""
+
+    opening: list[ActivityEvent]
+    chapters: list[Chapter]
+    episode: Episode | None = None
+    reasons: list[tuple[str, str]] = field(default_factory=list)
+    other_prompts: list[str] = field(default_factory=list)
+    files: list[str] = field(default_factory=list)
+    commits: dict[str, str] = field(default_factory=dict)
+    unfinished: str = ""
+
+
+def find_saved_episode(session: AgentSession) -> ToldFact | None:
+    saved = [fact for event in session.events if _saves_episode(event) for fact in event.changed]
+    return next((fact for fact in reversed(saved) if fact.state != "retracted"), None)
+
+
+def _saves_episode(event: ActivityEvent) -> bool:
+    return event.kind == "capture" and all(fact.type == kept_sessions.TYPE for fact in event.changed)
+
+
+def build_story(session: AgentSession, revisions: list[Fact]) -> SessionStory:
+    """Build the story from the revisions of the session's episode, oldest first. There may be none."""
+    events = [event for event in session.events if not _saves_episode(event)]
+    start = next((place for place, event in enumerate(events) if event.kind not in {"briefing", "map"}), len(events))
+    opening = events[:start]
+    if not revisions:
+        return SessionStory(opening, _split_at_prompts(events[start:]))
+    fact = revisions[-1]
+    turns = _list_turns(fact)
+    written = changes.read_turn_changes(fact)
+    episode = model.read_titled_episode(fact)
+    asked = (fact.meta or {}).get(session_turns.ASKED_KEY)
+    prompts = [str(prompt) for prompt in asked] if isinstance(asked, list) else []
+    told = tuple(turn.prompt.removesuffix("…") for turn in turns if turn.prompt)
+    labels = (kept_sessions.PROBLEM, kept_sessions.PLAN, kept_sessions.CAUSE)
+    files = [path for change in written for path in change.files] or model.parse_session(fact.content).units
+    return SessionStory(
+        opening,
+        _build_chapters(events[start:], turns, revisions),
+        episode,
+        reasons=[(label, text) for label in labels for text in kept_sessions.read_quotes(fact.content, label)],
+        other_prompts=[prompt for prompt in prompts if not prompt.startswith(told)],
+        files=list(dict.fromkeys(files)),
+        commits=model.read_commits(fact.content),
+        unfinished=fact.content.partition(f"\n{kept_sessions.UNFINISHED}: ")[2].partition("\n")[0],
+    )
+
+
+def _list_turns(fact: Fact) -> list[SavedTurn]:
+    return session_turns.split_turns(fact.content, (fact.meta or {}).get(session_turns.PROMPTS_KEY))
+
+
+def _find_answer_times(turns: list[SavedTurn], revisions: list[Fact]) -> dict[int, str]:
+    """Map the places of turns to their times. An episode has the times of its last turn and of those that wrote."""
+    places = {turn.answer: place for place, turn in enumerate(turns)}
+    answered = {}
+    for revision in revisions:
+        for last in _list_turns(revision)[-1:]:
+            if last.answer in places:
+                answered[places[last.answer]] = revision.valid_from
+    for change in changes.read_turn_changes(revisions[-1]):
+        if change.turn is not None and change.at:
+            answered[change.turn] = change.at
+    return answered
+
+
+def _build_chapters(events: list[ActivityEvent], turns: list[SavedTurn], revisions: list[Fact]) -> list[Chapter]:
+    answered = _find_answer_times(turns, revisions)
+    written = {change.turn: change.files for change in changes.read_turn_changes(revisions[-1])}
+    chapters = []
+    waiting: list[int] = []
+    for place in range(len(turns)):
+        waiting.append(place)
+        if place not in answered:
+            continue
+        parts = _split_at_prompts([event for event in events if event.at <= answered[place]])
+        events = [event for event in events if event.at > answered[place]]
+        if len(waiting) > 1 and len(parts) != len(waiting):
+            # It is unknown which event belongs to which of these turns.
+            parts = [Chapter(events=[event for part in parts for event in part.events])]
+            owners = parts * len(waiting)
+        else:
+            parts = parts or [Chapter()]
+            owners = parts[-len(waiting) :]
+        for chapter, turn in zip(owners, waiting, strict=True):
+            chapter.turns.append(turns[turn])
+            chapter.files += written.get(turn, [])
+        chapters += parts
+        waiting = []
+    return chapters + _split_at_prompts(events)
+
+
+def _split_at_prompts(events: list[ActivityEvent]) -> list[Chapter]:
+    chapters: list[Chapter] = []
+    for event in events:
+        if event.kind == "prompt" or not chapters:
+            chapters.append(Chapter())
+        chapters[-1].events.append(event)
+    return chapters
