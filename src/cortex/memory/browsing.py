@@ -1,7 +1,7 @@
 """Queries for browsing facts: a filter on words, sort orders, and counts by facet."""
 
 import re
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from itertools import chain, islice
@@ -15,6 +15,7 @@ from cortex.ledger.mark_entries import TEAM_LINK, select_marked_sql
 from cortex.memory import change_order, file_parts, kept_sessions, lookup, pins
 from cortex.memory.model import GIT_META_KEY, TEAM_META_KEY, Fact
 from cortex.memory.pages import IS_RETRACTED
+from cortex.memory.section_order import SectionRevision, order_sections
 from cortex.memory.time_view import TimeView
 from cortex.retrieval.index import full_text
 
@@ -36,7 +37,7 @@ _SORT_VALUES = {
     "longest": "octet_length(r.content)",
     "type": "r.type",
     "project": "p.name",
-    "file": "max(0, CAST(coalesce(r.meta ->> '$.line', r.seq, 0) AS INTEGER))",
+    "file": "ifnull(:file_places ->> ('$.' || r.id), 0)",
 }
 DESCENDING = frozenset({"newest", "date", "longest"})
 
@@ -138,7 +139,8 @@ def select_facts(
     types, _ = lookup.Filters(projects=None, types=filters.types).to_sql()
     in_projects = f"project_id IN (SELECT p.id FROM project AS p WHERE {within})"
     indexed = "1" if within == types == "1" else f"r.{in_projects} AND {types}"
-    selection = FactSelection(tx, f"{narrow} AND {visible}", parameters | bindings, is_private, now, within, indexed)
+    bindings = parameters | bindings | {"file_places": None}
+    selection = FactSelection(tx, f"{narrow} AND {visible}", bindings, is_private, now, within, indexed)
     if view is None:
         selection = _match_rows(selection, f"{in_projects} AND retired_at IS NOT NULL")
     if filters.pinned:
@@ -162,9 +164,23 @@ def match_ids(selection: FactSelection, fact_ids: Iterable[str], *, is_wanted: b
 def match_file(selection: FactSelection, name: str) -> FactSelection:
     """Keep the facts of one file. Sections are found through their keys, but the records of a table may have none."""
     in_file = selection.narrow(f"{_FILE} = :file", file=name)
-    has_key = "project_id IN (SELECT id FROM project) AND key >= :file || '#' AND key < :file || '$'"
-    sections = f"SELECT 1 FROM revision WHERE {has_key} AND instr(source, :file || '#') = 1 LIMIT 1"
-    return _match_rows(in_file, has_key) if query_value(selection.tx, sections, {"file": name}) else in_file
+    in_projects = f"project_id IN (SELECT p.id FROM project AS p WHERE {selection.projects})"
+    has_key = f"{in_projects} AND key >= :file || '#' AND key < :file || '$'"
+    rows: Any = selection.tx.execute(
+        "SELECT id, project_id, key, fact_id, CAST(ifnull(meta ->> '$.line', 0) AS INTEGER),"
+        " length(content) - length(replace(content, char(10), '')), valid_until IS NOT NULL, recorded_at"
+        f" FROM revision WHERE {has_key} AND instr(source, :file || '#') = 1 ORDER BY rev",
+        in_file.bindings,
+    ).fetchall()
+    if not rows:
+        return in_file
+    revisions = defaultdict[int, list[SectionRevision]](list)
+    for _, project, *fields in rows:
+        revisions[project].append(SectionRevision(*fields))
+    keys = ((project, key) for project in sorted(revisions) for key in order_sections(revisions[project]))
+    places = {key: place for place, key in enumerate(keys)}
+    by_row = {row_id: places[project, key] for row_id, project, key, *_ in rows}
+    return _match_rows(in_file, has_key, file_places=msgspec.json.encode(by_row).decode())
 
 
 def find_file(fact: Fact) -> str | None:

@@ -4,6 +4,7 @@ from dataclasses import dataclass, field
 
 from cortex.memory import kept_sessions, session_turns
 from cortex.memory.episodes import changes, model
+from cortex.memory.episodes.evidence import list_stems
 from cortex.memory.episodes.model import Episode
 from cortex.memory.model import Fact
 from cortex.memory.session_turns import SavedTurn
@@ -12,9 +13,13 @@ from cortex.ops.activity.model import ActivityEvent, AgentSession, ToldFact
 
 @dataclass
 class Chapter:
-    """The events between two prompts. It has several turns if their times are unknown, and none if none was saved."""
+    """A prompt and the events that followed it. `turn` is None if the episode does not hold the prompt.
 
-    turns: list[SavedTurn] = field(default_factory=list)
+    If `is_guessed`, the turn's time is unknown, and its events were chosen by the words that they share with it.
+    """
+
+    turn: SavedTurn | None = None
+    is_guessed: bool = False
     events: list[ActivityEvent] = field(default_factory=list)
     files: list[str] = field(default_factory=list)
 
@@ -99,19 +104,33 @@ def _build_chapters(events: list[ActivityEvent], turns: list[SavedTurn], revisio
             continue
         parts = _split_at_prompts([event for event in events if event.at <= answered[place]])
         events = [event for event in events if event.at > answered[place]]
-        if len(waiting) > 1 and len(parts) != len(waiting):
-            # It is unknown which event belongs to which of these turns.
-            parts = [Chapter(events=[event for part in parts for event in part.events])]
-            owners = parts * len(waiting)
-        else:
-            parts = parts or [Chapter()]
-            owners = parts[-len(waiting) :]
-        for chapter, turn in zip(owners, waiting, strict=True):
-            chapter.turns.append(turns[turn])
-            chapter.files += written.get(turn, [])
-        chapters += parts
+        saved = [Chapter(turn=turns[one], files=written.get(one, [])) for one in waiting]
+        chapters += _assign_events(saved, parts)
         waiting = []
-    return chapters + _split_at_prompts(events)
+    untimed = [Chapter(turn=turns[one], files=written.get(one, [])) for one in waiting]
+    return chapters + _assign_events(untimed, _split_at_prompts(events))
+
+
+def _assign_events(saved: list[Chapter], parts: list[Chapter]) -> list[Chapter]:
+    """Give the events of a period to its turns. A prompt to which nothing was added leaves no event."""
+    extra = max(0, len(parts) - len(saved))
+    is_guessed = len(saved) > 1 and len(saved) != len(parts)
+    first = 0
+    for done, part in enumerate(parts[extra:], extra):
+        # Leave a turn for each later part.
+        candidates = range(first, len(saved) - (len(parts) - done - 1))
+        shared = {one: _count_shared_words(saved[one], part) for one in candidates}
+        place = max(shared, key=shared.__getitem__)
+        saved[place].events = part.events
+        saved[place].is_guessed = is_guessed
+        first = place + 1
+    return [*parts[:extra], *saved]
+
+
+def _count_shared_words(saved: Chapter, part: Chapter) -> int:
+    assert saved.turn is not None, "a saved chapter has a turn"
+    texts = [fact.content for event in part.events for fact in (*event.shown, *event.changed)]
+    return len(set(list_stems(f"{saved.turn.prompt} {saved.turn.answer}")) & set(list_stems(" ".join(texts))))
 
 
 def _split_at_prompts(events: list[ActivityEvent]) -> list[Chapter]:

@@ -1,0 +1,112 @@
+"""An agent session's page, after the session was played through the hooks."""
+
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import httpx2
+import pytest
+from agent_sessions import AgentSession
+from homes import Home
+from tests.server.dashboard.dashboard_client import Elements
+from tests.server.dashboard.local_dashboard import start_dashboard
+
+from cortex import requests as r
+
+FIRST = "Fix the quokka rounding of invoice totals <img src=x onerror=alert(1)>"
+SECOND = "How long do wombat parcels to Malta take?"
+THIRD = "Now rename the numbat module for refunds"
+RULE = "Parcels to Malta take nine days by ferry"
+
+
+@pytest.fixture
+def home(tmp_path: Path) -> Home:
+    home = Home(tmp_path)
+    session = AgentSession(home, "session-1")
+    home.store("Deploys wait for Monday", type="decision")
+    session.start()
+    home.store(RULE)
+    session.ask(FIRST)
+    session.edit("pay.py")
+    session.answer("The totals are now rounded once, after the tax was added.")
+    assert RULE in session.ask(SECOND)
+    session.call("Read", file_path="post.py")
+    session.answer("The code in post.py allows a week and a half for that destination.")
+    session.ask(THIRD)
+    session.edit("refunds.py")
+    session.call("Bash", "2 failed, 7 passed in 1.2s", fails=True, command="pytest")
+    session.answer("The module has its new name, but two imports still break.")
+    session.end()
+    return home
+
+
+@contextmanager
+def open_local(home: Home) -> Iterator[httpx2.Client]:
+    with (
+        start_dashboard(home.folder, "--no-open", CORTEX_PROJECT="here") as dashboard,
+        httpx2.Client(base_url=dashboard.url, follow_redirects=True, timeout=60) as browser,
+    ):
+        browser.get(dashboard.link)
+        yield browser
+
+
+@contextmanager
+def open_server(home: Home, key: str) -> Iterator[httpx2.Client]:
+    with home.start("serve", "--port", "0") as server:
+        try:
+            assert server.stdout is not None
+            url = server.stdout.readline().decode().strip()
+            with httpx2.Client(base_url=url, timeout=60) as browser:
+                browser.post("/login", data={"key": key}, headers={"origin": url})
+                yield browser
+        finally:
+            server.terminate()
+
+
+def find_story(browser: httpx2.Client) -> str:
+    return str(re.findall(r'href="(/activity/\w+)', browser.get("/activity").text)[0])
+
+
+def test_a_session_reads_as_a_story_and_loses_forgotten_text(home: Home) -> None:
+    (episode,) = home.episodes()
+    with home.open() as memory:
+        rule = next(fact.id for fact in memory.list_facts() if fact.content == RULE)
+
+    with open_local(home) as browser:
+        address = find_story(browser)
+        page = browser.get(address).text
+        story = Elements(page.partition('class="story"')[2]).text
+        parts = ["Deploys wait", "quokka", "pay.py", "rounded once", SECOND, RULE, "a week and a half", THIRD]
+        parts += ["refunds.py", "The last tests failed"]
+        assert sorted(parts, key=story.index) == parts
+        assert not any("onerror" in attributes for _, attributes in Elements(page).found)
+        assert "quokka" in browser.get("/activity").text
+        assert re.search(f'href="{address}"><bdi>Fix the quokka', browser.get(f"/facts/{rule}").text)
+
+        home.run("forget", rule, "--yes")
+        assert "ferry" not in browser.get(address).text
+        assert SECOND in browser.get(address).text
+
+        home.run("forget", episode.id, "--yes")
+        assert not re.search("quokka|wombat|rounded", browser.get(address).text + browser.get("/activity").text)
+        assert "no saved episode" in browser.get(address).text
+
+
+def test_a_server_shows_no_prompt(home: Home) -> None:
+    (episode,) = home.episodes()
+    assert "quokka" in episode.content
+    later = AgentSession(home, "session-2")
+    assert "quokka" in later.start()
+
+    with home.open() as memory:
+        key = memory.call(r.CreateKey(name="lead", scopes=["admin"])).secret
+
+    with open_server(home, key) as browser:
+        stories = re.findall(r'href="(/activity/\w+)', browser.get("/activity").text)
+        addresses = ["/", "/facts", "/search", "/search?q=rounded", "/activity", f"/facts/{episode.id}", *stories]
+        pages = {address: browser.get(address).text for address in addresses}
+
+    assert len(stories) == 2
+    assert [address for address, page in pages.items() if re.search("quokka|wombat|numbat", page)] == []
+    assert all("rounded once" in pages[address] for address in ("/", "/facts", f"/facts/{episode.id}", stories[1]))

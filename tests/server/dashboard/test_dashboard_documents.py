@@ -1,0 +1,203 @@
+"""The file facet, a file's sections, the use of facts, and counts in a large memory."""
+
+import re
+from pathlib import Path
+
+import pytest
+from dashboard_client import Elements, Visitor
+from test_dashboard_actions import list_ids
+from test_dashboard_facts import list_all_pages, read_facets, sign_in_owner
+from test_dashboard_overview import read_panel
+
+from cortex import requests as r
+from cortex.base import times
+from cortex.memory import browsing
+from cortex.memory.activity.events import FactRef, RecordedEvent
+from cortex.memory.activity.record import ActivityRecord
+from cortex.memory.model import GIT_META_KEY
+from cortex.ops.node import backup_status
+from cortex.server.dashboard import fact_list_page, slow_query_cache
+from memory_harness import Memory
+
+MARKUP = "<img src=x onerror=alert(1)>"
+RULES = (
+    "## Zebra\nStripes are painted by hand.\n\n## Apple\nCores go to the compost.\n\n## Mango\nRipe ones sell first.\n"
+)
+
+
+@pytest.fixture(autouse=True)
+def uncached(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(slow_query_cache, "REUSE_FACTOR", 0)
+
+
+def import_text(memory: Memory, folder: Path, name: str, text: str, project: str = "work") -> None:
+    path = folder / f"source{Path(name).suffix}"
+    path.write_text(text)
+    memory.call(r.ImportFiles(paths=[str(path)], name=name, project=project))
+
+
+def deliver(memory: Memory, session: str, *fact_ids: str, project: str = "work") -> None:
+    shown = tuple(FactRef(fact_id, 1) for fact_id in fact_ids)
+    event = RecordedEvent(
+        at=times.now(), kind="prompt", client="codex", agent="codex", project=project, source=session, shown=shown
+    )
+    ActivityRecord.locate(memory.app.context.settings).append(event)
+
+
+def read_headings(page: str) -> list[str]:
+    return re.findall("Zebra|Apple|Mango|Kiwi|Lime", " ".join(re.findall('class="headings">(.*?)</span>', page)))
+
+
+def test_a_file_shows_its_sections_in_order_with_scope_and_use(memory: Memory, tmp_path: Path) -> None:
+    import_text(memory, tmp_path, "web/AGENTS.md", RULES)
+    import_text(memory, tmp_path, "web/AGENTS.md", "## Kiwi\nPeel them.\n", project="home")
+    memory.store("Unrelated", key="web/AGENTS.md#owner")
+    owner = sign_in_owner(memory)
+    count, link = read_facets(owner.get("/facts?project=work").text)["web/AGENTS.md"]
+    deliver(memory, "one", list_ids(owner.get(link).text)[1])
+
+    page = owner.get(link).text
+
+    assert count == 3
+    assert read_headings(page) == ["Zebra", "Apple", "Mango"]
+    assert page.count("only in web/") == 3
+    assert re.findall('#received">([^<]*)', page) == ["never received", "received by 1 session", "never received"]
+    assert re.search(r"web/AGENTS.md\s+3\s+1\s", Elements(owner.get("/facts?view=documents").text).text)
+
+
+def test_sections_are_in_order_after_the_file_was_edited(memory: Memory, tmp_path: Path) -> None:
+    import_text(memory, tmp_path, "notes.md", RULES)
+    memory.clock.advance(hours=1)
+    longer = RULES.replace("by hand.", "by hand." + "".join(f"\n- Stripe {number} is black." for number in range(12)))
+    import_text(memory, tmp_path, "notes.md", f"## Kiwi\nPeel them.\n\n{longer}")
+    memory.clock.advance(hours=1)
+    inserted = longer.replace("## Mango", "## Lime\nSqueeze them.\n\n## Mango")
+    import_text(memory, tmp_path, "notes.md", f"## Kiwi\nPeel them.\n\n{inserted}")
+
+    page = sign_in_owner(memory).get("/facts?file=notes.md").text
+
+    assert read_headings(page) == ["Kiwi", "Zebra", "Apple", "Lime", "Mango"]
+
+
+def test_a_tables_rows_are_a_file_too(memory: Memory, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(fact_list_page, "FACTS_PER_PAGE", 1)
+    import_text(memory, tmp_path, "rows.csv", "content\nParcels take nine days\nInvoices go out on Monday\n")
+    owner = sign_in_owner(memory)
+
+    count, link = read_facets(owner.get("/facts").text)["rows.csv"]
+
+    assert count == 2
+    assert len(list_all_pages(owner, link)) == 2
+
+
+def test_a_fact_has_the_same_author_and_date_on_every_page(memory: Memory, visitor: Visitor) -> None:
+    fact = memory.store("Parcels take nine days", valid_from="2020-03-01", meta={"author": "Ann Lee"})
+    with memory.sql() as file:  # A store cannot set the author in git.
+        file.execute("UPDATE revision SET meta = json_object(?, json(meta))", (GIT_META_KEY,))
+
+    for address in ("/", "/facts", "/search?q=parcels", f"/facts/{fact.id}"):
+        bylines = re.findall(r'class="byline"><bdi>(.*?)</bdi>, <time datetime="(.{10})', visitor.get(address).text)
+        assert set(bylines) == {("git:Ann Lee", "2020-03-01")}, address
+
+
+def test_overview_ranks_facts_by_their_sessions(memory: Memory) -> None:
+    ash, birch, cedar, fir = (memory.store(text).id for text in ("Ash", "Birch", "Cedar", "Fir"))
+    for session, facts in (("one", [ash, birch, fir]), ("one", [ash]), ("two", [birch, fir])):
+        deliver(memory, session, *facts)
+    memory.call(r.RetractFact(id=fir))
+    owner = sign_in_owner(memory)
+
+    page = owner.get("/").text
+
+    assert re.search(r"Birch\s+2 sessions.*Ash\s+1 session", read_panel(page, "most"), re.DOTALL)
+    assert "Fir" not in read_panel(page, "most")
+    assert re.search(r"1 unused fact\s+Cedar", read_panel(page, "never"))
+    assert list_all_pages(owner, "/facts?use=never") == [cedar]
+    assert "Ash" not in owner.get("/facts.csv?use=never").text
+    assert "2 sessions received this fact" in read_panel(owner.get(f"/facts/{fir}").text, "received")
+
+
+def test_each_number_of_the_week_equals_its_list(memory: Memory) -> None:
+    edited, retracted, edited_early, retracted_early = (memory.store(text).id for text in ("Ash", "Elm", "Fir", "Oak"))
+    memory.call(r.ReviseFact(id=edited_early, content="Fir tree"))
+    memory.call(r.RetractFact(id=retracted_early))
+    memory.clock.advance(days=10)
+    memory.call(r.ReviseFact(id=edited, content="Ash tree"))
+    memory.call(r.RetractFact(id=retracted))
+    memory.store("Birch")
+    owner = sign_in_owner(memory)
+
+    tiles = re.findall(r'href="(/facts[^"]*)"><span class="figure">(\d+)</span> (\w+)', owner.get("/").text)
+
+    lists = {label: list_all_pages(owner, link.replace("&amp;", "&")) for link, _, label in tiles}
+    assert {label: int(count) for _, count, label in tiles} == {label: len(ids) for label, ids in lists.items()}
+    assert lists["edited"] == [edited]
+    assert lists["retracted"] == [retracted]
+    assert owner.get("/facts.csv?retracted=1").status_code == 400
+
+
+def test_health_reports_the_ledger_and_a_failed_backup(memory: Memory, visitor: Visitor) -> None:
+    memory.store("Ash")
+    assert "not verified yet" in read_panel(visitor.get("/").text, "health")
+    memory.call(r.VerifyLedger())
+    with backup_status.record_attempt(memory.app.context.settings) as record:
+        record.status.error = "/mnt/vault is full"
+
+    panel = read_panel(visitor.get("/").text, "health")
+
+    assert "found nothing wrong" in panel
+    assert "/mnt/vault is full" in panel
+    assert "vault" not in Visitor(memory).enter(name="narrow", scopes=["read"], projects=["work"]).get("/").text
+
+
+def test_a_key_sees_only_its_projects_and_its_own_agents(
+    memory: Memory, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(slow_query_cache, "REUSE_FACTOR", 10**9)
+    import_text(memory, tmp_path, "salaries.md", RULES, project="office")
+    fact = memory.store("Parcels take nine days").id
+    deliver(memory, "one", fact, memory.store("My desk is by the window", private=True).id)
+    admin = Visitor(memory).enter()
+    reader = Visitor(memory, dashboard=admin.dashboard).enter(name="reader", scopes=["read"], projects=["work"])
+
+    assert "Parcels" in read_panel(admin.get("/").text, "most")
+    assert "Parcels" in read_panel(reader.get("/").text, "never")
+    assert "codex" in read_panel(admin.get(f"/facts/{fact}").text, "received")
+    assert "only your own agents" in read_panel(reader.get(f"/facts/{fact}").text, "received")
+    for address in ("/", "/facts", "/facts?view=documents", "/facts?use=received", f"/facts/{fact}"):
+        assert not re.search("salaries|Zebra|office|codex", reader.get(address).text), address
+        assert "My desk" not in admin.get(address).text, address
+    assert list_ids(reader.get("/facts?file=salaries.md").text) == []
+    assert reader.get("/facts?view=documents&project=office").status_code == 403
+
+
+def test_markup_in_a_document_stays_text(memory: Memory, visitor: Visitor) -> None:
+    name = f"{MARKUP}.md"
+    fact = memory.store(f"Banners use {MARKUP}", key=f"{name}#a", source=f"{name}#a", meta={"line": MARKUP})
+    deliver(memory, "one", fact.id)
+
+    for address in ("/", "/facts", "/facts?view=documents", f"/facts?file={name}", f"/facts/{fact.id}"):
+        page = Elements(visitor.get(address).text)
+        assert name in page.text, address
+        assert not any("onerror" in attributes for _, attributes in page.found), address
+
+
+def test_a_large_memory_has_bounded_counts_but_complete_lists(
+    memory: Memory, visitor: Visitor, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(browsing, "COUNTED_REVISIONS_MAX", 3)
+    oldest = memory.store("Rent is due", project="home", tags=["tree"]).id
+    memory.store("The port is 80", key="port")
+    memory.clock.advance(hours=1)
+    memory.store("The port is 443", key="port")
+    memory.store("Ended", valid_from="2001-01-01", valid_until="2002-01-01")
+    trees = [memory.store(text, tags=["tree"]).id for text in ("Ash", "Birch", "Cedar", "Elm")]
+
+    page = visitor.get("/facts").text
+
+    assert 'id="total">6 facts<' in page
+    assert "<bdi>tree</bdi> <span>3+" in page
+    assert "At least 5 facts" in visitor.get("/facts?tag=tree").text
+    assert list_all_pages(visitor, "/facts?tag=tree&sort=oldest") == [oldest, *trees]
+    assert "<bdi>tree</bdi> <span>1<" in visitor.get("/facts?project=home").text
+    assert "Only the newest facts were counted" in visitor.get("/").text
