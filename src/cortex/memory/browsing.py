@@ -21,8 +21,8 @@ from cortex.retrieval.index import full_text
 
 # Staleness is tested outside SQL, which is slow. The Facts page counts this many stale facts in each database.
 STALE_COUNTED_MAX = 500
-# The dashboard's facets and chart count this many of the newest revisions in each database.
-COUNTED_REVISIONS_MAX = 15_000
+# The Facts page counts facets in this many of the newest revisions of each database.
+COUNTED_REVISIONS_MAX = 5_000
 _SAMPLE_ROWS = 2_000
 _PREFIX_CHARS = 3
 
@@ -212,14 +212,16 @@ def match_words(selection: FactSelection, words: str) -> FactSelection:
         return selection.narrow("instr(r.content, :words)", words=words)
     required = " AND ".join(f"({_build_term_expression(term)})" for term in query.terms)
     expression = full_text.match_phrases([required], None, full_text.FACTS)
-    # The condition is used by many statements. With one flag for each row, they need not search the index again.
-    flags = bytearray(query_integer(selection.tx, _LAST_ROW) + 1)
-    rows: Any = selection.tx.execute(
-        "SELECT rowid FROM revision_fts WHERE revision_fts MATCH ? AND rowid < ?", (expression, len(flags))
-    )
+    rows: Any = selection.tx.execute("SELECT rowid FROM revision_fts WHERE revision_fts MATCH ?", (expression,))
     if _ID_ENDING.fullmatch(words):
         rows = chain(rows, selection.tx.execute("SELECT id FROM revision WHERE fact_id GLOB ?", (f"*{words}",)))
-    for (row_id,) in rows:
+    row_ids = [row_id for (row_id,) in rows]
+    # The condition is used by many statements. With a list or a flag for each row, they need not search again.
+    if len(row_ids) <= COUNTED_REVISIONS_MAX:
+        listed = msgspec.json.encode(row_ids).decode()
+        return selection.narrow_by_index("r.id IN (SELECT value FROM json_each(:matches))", matches=listed)
+    flags = bytearray(max(row_ids) + 1)
+    for row_id in row_ids:
         flags[row_id] = 1
     return selection.narrow_by_index("substr(:flags, r.id + 1, 1) = x'01'", flags=bytes(flags))
 
@@ -273,15 +275,15 @@ def _query_sorted(
     return islice((row for row in candidates if accepts is None or accepts(row.read_fact())), limit)
 
 
-def choose_counted_rows(selection: FactSelection) -> CountedRows:
+def choose_counted_rows(selection: FactSelection, size_max: int) -> CountedRows:
     """Limit a selection to the newest rows that pass its indexed filters, so that counting takes a bounded time."""
     newest = f"SELECT r.id FROM revision AS r WHERE {selection.indexed} ORDER BY r.id DESC LIMIT :size"
-    bindings = selection.bindings | {"size": COUNTED_REVISIONS_MAX + 1}
+    bindings = selection.bindings | {"size": size_max + 1}
     row: Any = selection.tx.execute(f"SELECT json_group_array(id), count(*), min(id) FROM ({newest})", bindings)
     row_ids, size, oldest = row.fetchone()
     counted = selection.narrow("r.id IN (SELECT value FROM json_each(:counted))", counted=row_ids)
     counted = replace(counted, is_listed=True)
-    if size <= COUNTED_REVISIONS_MAX:
+    if size <= size_max:
         return CountedRows(counted, size, None)
     cut_at = query_value(selection.tx, "SELECT recorded_at FROM revision WHERE id = ?", (oldest,))
     return CountedRows(counted.narrow("r.id > :cut", cut=oldest), size, str(cut_at))

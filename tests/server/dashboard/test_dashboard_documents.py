@@ -15,6 +15,7 @@ from cortex.memory import browsing
 from cortex.memory.activity.events import FactRef, RecordedEvent
 from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.model import GIT_META_KEY
+from cortex.ops.facts import summary
 from cortex.ops.node import backup_status
 from cortex.server.dashboard import fact_list_page, slow_query_cache
 from memory_harness import Memory
@@ -186,6 +187,7 @@ def test_a_large_memory_has_bounded_counts_but_complete_lists(
     memory: Memory, visitor: Visitor, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(browsing, "COUNTED_REVISIONS_MAX", 3)
+    monkeypatch.setattr(summary, "CHARTED_REVISIONS_MAX", 3)
     oldest = memory.store("Rent is due", project="home", tags=["tree"]).id
     memory.store("The port is 80", key="port")
     memory.clock.advance(hours=1)
@@ -199,5 +201,6 @@ def test_a_large_memory_has_bounded_counts_but_complete_lists(
     assert "<bdi>tree</bdi> <span>3+" in page
     assert "At least 5 facts" in visitor.get("/facts?tag=tree").text
     assert list_all_pages(visitor, "/facts?tag=tree&sort=oldest") == [oldest, *trees]
+    assert list_all_pages(visitor, "/facts?q=tree&sort=oldest") == [oldest, *trees]
     assert "<bdi>tree</bdi> <span>1<" in visitor.get("/facts?project=home").text
     assert "Only the newest facts were counted" in visitor.get("/").text

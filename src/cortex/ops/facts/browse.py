@@ -77,7 +77,7 @@ def declare_listing(run: Callable[[Context, Any], Awaitable[Struct]]) -> Operati
 @declare_listing
 async def browse_facts(ctx: Context, request: BrowseFacts) -> BrowsedFacts:
     def read(selections: list[FactSelection], unchecked: int) -> BrowsedFacts:
-        windows = list(map(browsing.choose_counted_rows, selections))
+        windows = [browsing.choose_counted_rows(one, browsing.COUNTED_REVISIONS_MAX) for one in selections]
         listed = list(map(browsing.choose_listed_rows, selections, windows))
         rows = list(merge_sorted(listed, request.sort, after=request.after, limit=request.limit + 1))
         facts = [read_labelled(ctx, row) for row in rows[: request.limit]]

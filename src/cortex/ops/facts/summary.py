@@ -13,6 +13,9 @@ from cortex.ops.facts import browse
 from cortex.ops.facts.browse import BrowseFacts
 from cortex.ops.facts.projects import Projects, ProjectSummary, add_summaries
 
+# The dashboard's overview counts recent changes in this many of the newest revisions of each database.
+CHARTED_REVISIONS_MAX = 25_000
+
 
 class RecentChanges(Struct, frozen=True):
     """The new facts of each day and origin, and the numbers of changed facts. If `is_partial`, some are missing."""
@@ -59,7 +62,7 @@ async def count_changes(ctx: Context, request: BrowseFacts) -> RecentChanges:
     def read(selections: list[FactSelection], _unchecked: int) -> RecentChanges:
         days = Counter[tuple[str, FactOrigin]]()
         edited = 0
-        windows = list(map(browsing.choose_counted_rows, selections))
+        windows = [browsing.choose_counted_rows(selection, CHARTED_REVISIONS_MAX) for selection in selections]
         for selection, _, _ in windows:
             days += browsing.count_by_day(selection.narrow("r.valid_from >= :since", since=since))
             changed = browsing.match_changed_since(selection, changed_since)
@@ -88,7 +91,8 @@ async def find_use_extremes(ctx: Context, request: BrowseFacts) -> UseExtremes:
         return UseExtremes(sorted(most, key=lambda fact: top.index(fact.id)), never, len(current))
 
     def read_oldest(selections: list[FactSelection]) -> list[Fact]:
-        listed = [browsing.choose_listed_rows(one, browsing.choose_counted_rows(one)) for one in selections]
+        windows = [browsing.choose_counted_rows(one, browsing.COUNTED_REVISIONS_MAX) for one in selections]
+        listed = list(map(browsing.choose_listed_rows, selections, windows))
         return [browse.read_labelled(ctx, row) for row in browse.merge_sorted(listed, "oldest", limit=request.limit)]
 
     return await browse.read_selections(ctx, request, read)

@@ -4,8 +4,7 @@ from typing import TypeVar
 
 from msgspec import structs
 
-from cortex.base import rule_scopes
-from cortex.memory import kept_sessions, lookup, session_turns, team
+from cortex.memory import kept_sessions, lookup, scopes, session_turns, team
 from cortex.memory.model import Fact
 from cortex.server.dashboard.request import PageRequest
 
@@ -21,7 +20,7 @@ def name_author(fact: Fact) -> str:
 
 
 def describe_scope(fact: Fact) -> str:
-    return rule_scopes.describe_fields(fact.project, fact.key, fact.source, fact.meta) or "applies everywhere"
+    return scopes.describe_scope(fact) or "applies everywhere"
 
 
 def hide_prompts(request: PageRequest, fact: F) -> F:

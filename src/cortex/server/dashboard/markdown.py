@@ -15,6 +15,7 @@ from markdown_it import MarkdownIt
 from markdown_it.token import Token
 from markupsafe import Markup, escape
 
+from cortex.memory import kept_sessions
 from cortex.memory.file_parts import FilePart
 from cortex.memory.model import Fact
 from cortex.server.dashboard.invisible import reveal_invisible
@@ -38,7 +39,7 @@ _EMPHASIS = frozenset({"em", "strong", "s"})
 
 
 class FactText(NamedTuple):
-    """The headings that an import put in front of a fact's text, and the rest."""
+    """The headings that an import put in front of a fact's text, or a saved session's title, and the rest."""
 
     label: str
     body: str
@@ -49,6 +50,9 @@ class FactText(NamedTuple):
 
 
 def split_fact(fact: Fact) -> FactText:
+    title, _, rest = fact.content.partition("\n")
+    if kept_sessions.is_saved_session(fact.type, fact.key) and rest.startswith(kept_sessions.CLIENT):
+        return FactText(title, rest)
     meta = msgspec.json.encode(fact.meta or {}).decode()
     label, body = FilePart(fact.content, fact.key, fact.source, meta, None, None).split_label()
     return FactText(label.rstrip().removesuffix(":"), body)

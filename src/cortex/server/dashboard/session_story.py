@@ -102,8 +102,11 @@ def _build_chapters(events: list[ActivityEvent], turns: list[SavedTurn], revisio
         waiting.append(place)
         if place not in answered:
             continue
-        parts = _split_at_prompts([event for event in events if event.at <= answered[place]])
-        events = [event for event in events if event.at > answered[place]]
+        # A hook saves the lessons of a turn after its answer.
+        later = (index for index, event in enumerate(events) if event.at > answered[place] and event.kind != "capture")
+        end = next(later, len(events))
+        parts = _split_at_prompts(events[:end])
+        events = events[end:]
         saved = [Chapter(turn=turns[one], files=written.get(one, [])) for one in waiting]
         chapters += _assign_events(saved, parts)
         waiting = []
@@ -130,7 +133,7 @@ def _assign_events(saved: list[Chapter], parts: list[Chapter]) -> list[Chapter]:
 def _count_shared_words(saved: Chapter, part: Chapter) -> int:
     assert saved.turn is not None, "a saved chapter has a turn"
     texts = [fact.content for event in part.events for fact in (*event.shown, *event.changed)]
-    return len(set(list_stems(f"{saved.turn.prompt} {saved.turn.answer}")) & set(list_stems(" ".join(texts))))
+    return len(list_stems(f"{saved.turn.prompt} {saved.turn.answer}") & list_stems(" ".join(texts)))
 
 
 def _split_at_prompts(events: list[ActivityEvent]) -> list[Chapter]:
