@@ -60,7 +60,7 @@ _ORIGIN = (
 )
 # A saved session is revised after each of its turns, which is not an edit.
 _IS_EDITED = (
-    f"r.number > 1 AND NOT {kept_sessions.IS_SAVED_SESSION} AND r.content <>"
+    f"NOT {kept_sessions.IS_SAVED_SESSION} AND r.content <>"
     " (SELECT content FROM revision WHERE fact_id = r.fact_id AND number = r.number - 1)"
 )
 _IN_ROW_ORDER = "FROM revision AS r NOT INDEXED CROSS JOIN project AS p ON p.id = r.project_id"
@@ -192,7 +192,7 @@ def find_file(fact: Fact) -> str | None:
 
 
 def match_edited(selection: FactSelection) -> FactSelection:
-    return selection.narrow(_IS_EDITED)
+    return _match_rows(selection.narrow(_IS_EDITED), "number > 1")
 
 
 def match_changed_since(selection: FactSelection, since: str) -> FactSelection:

@@ -15,7 +15,7 @@ from cortex.ops.activity.model import ActivityEvent, AgentSession, ToldFact
 class Chapter:
     """A prompt and the events that followed it. `turn` is None if the episode does not hold the prompt.
 
-    If `is_guessed`, the turn's time is unknown, and its events were chosen by the words that they share with it.
+    If `is_guessed`, the time of a turn is unknown, and the events were assigned by their words.
     """
 
     turn: SavedTurn | None = None
@@ -105,35 +105,41 @@ def _build_chapters(events: list[ActivityEvent], turns: list[SavedTurn], revisio
         # A hook saves the lessons of a turn after its answer.
         later = (index for index, event in enumerate(events) if event.at > answered[place] and event.kind != "capture")
         end = next(later, len(events))
-        parts = _split_at_prompts(events[:end])
-        events = events[end:]
         saved = [Chapter(turn=turns[one], files=written.get(one, [])) for one in waiting]
-        chapters += _assign_events(saved, parts)
+        chapters += _assign_events(saved, events[:end])
+        events = events[end:]
         waiting = []
     untimed = [Chapter(turn=turns[one], files=written.get(one, [])) for one in waiting]
-    return chapters + _assign_events(untimed, _split_at_prompts(events))
+    return chapters + _assign_events(untimed, events)
 
 
-def _assign_events(saved: list[Chapter], parts: list[Chapter]) -> list[Chapter]:
+def _assign_events(saved: list[Chapter], events: list[ActivityEvent]) -> list[Chapter]:
     """Give the events of a period to its turns. A prompt to which nothing was added leaves no event."""
+    parts = _split_at_prompts(events)
     extra = max(0, len(parts) - len(saved))
-    is_guessed = len(saved) > 1 and len(saved) != len(parts)
-    first = 0
-    for done, part in enumerate(parts[extra:], extra):
-        # Leave a turn for each later part.
-        candidates = range(first, len(saved) - (len(parts) - done - 1))
-        shared = {one: _count_shared_words(saved[one], part) for one in candidates}
-        place = max(shared, key=shared.__getitem__)
-        saved[place].events = part.events
-        saved[place].is_guessed = is_guessed
-        first = place + 1
+    events = [event for part in parts[extra:] for event in part.events]
+    prompts_left = sum(event.kind == "prompt" for event in events)
+    is_guessed = len(saved) > 1 and prompts_left < len(saved) and bool(events)
+    place = 0
+    for event in events:
+        if event.kind == "prompt":
+            prompts_left -= 1
+            place += bool(saved[place].events)
+        # Leave a turn for each later prompt.
+        shares = {one: _measure_shared_words(saved[one], event) for one in range(place, len(saved) - prompts_left)}
+        place = max(shares, key=shares.__getitem__)
+        saved[place].events.append(event)
+    for chapter in saved:
+        chapter.is_guessed = is_guessed
     return [*parts[:extra], *saved]
 
 
-def _count_shared_words(saved: Chapter, part: Chapter) -> int:
+def _measure_shared_words(saved: Chapter, event: ActivityEvent) -> float:
+    """Return the share of a turn's words that are also in the facts of an event."""
     assert saved.turn is not None, "a saved chapter has a turn"
-    texts = [fact.content for event in part.events for fact in (*event.shown, *event.changed)]
-    return len(list_stems(f"{saved.turn.prompt} {saved.turn.answer}") & list_stems(" ".join(texts)))
+    words = list_stems(saved.turn.prompt or saved.turn.answer)
+    text = " ".join(fact.content for fact in event.changed or event.shown)
+    return len(words & list_stems(text)) / max(1, len(words))
 
 
 def _split_at_prompts(events: list[ActivityEvent]) -> list[Chapter]:
