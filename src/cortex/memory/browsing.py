@@ -15,7 +15,7 @@ from cortex.ledger.mark_entries import TEAM_LINK, select_marked_sql
 from cortex.memory import change_order, file_parts, kept_sessions, lookup, pins
 from cortex.memory.model import GIT_META_KEY, TEAM_META_KEY, Fact
 from cortex.memory.pages import IS_RETRACTED
-from cortex.memory.section_order import SectionRevision, order_sections
+from cortex.memory.section_order import StoredSection, order_sections
 from cortex.memory.time_view import TimeView
 from cortex.retrieval.index import full_text
 
@@ -174,9 +174,9 @@ def match_file(selection: FactSelection, name: str) -> FactSelection:
     ).fetchall()
     if not rows:
         return in_file
-    revisions = defaultdict[int, list[SectionRevision]](list)
+    revisions = defaultdict[int, list[StoredSection]](list)
     for _, project, *fields in rows:
-        revisions[project].append(SectionRevision(*fields))
+        revisions[project].append(StoredSection(*fields))
     keys = ((project, key) for project in sorted(revisions) for key in order_sections(revisions[project]))
     places = {key: place for place, key in enumerate(keys)}
     by_row = {row_id: places[project, key] for row_id, project, key, *_ in rows}

@@ -14,7 +14,7 @@ _HEADING_BREAKS = 2
 _MINUTE_CHARS = len("2026-01-01T00:00")
 
 
-class SectionRevision(NamedTuple):
+class StoredSection(NamedTuple):
     """A revision of a section, and the number of line breaks in its text."""
 
     key: str
@@ -34,7 +34,7 @@ class _Section:
     stored_line: int = 0
 
 
-def order_sections(revisions: Iterable[SectionRevision]) -> list[str]:
+def order_sections(revisions: Iterable[StoredSection]) -> list[str]:
     """Return the keys of one file's sections in order. `revisions` must be oldest first."""
     sections: list[_Section] = []
     by_key: dict[str, _Section] = {}
@@ -59,7 +59,7 @@ def order_sections(revisions: Iterable[SectionRevision]) -> list[str]:
     return [section.key for section in sections]
 
 
-def _apply_revision(sections: list[_Section], place: int, revision: SectionRevision) -> None:
+def _apply_revision(sections: list[_Section], place: int, revision: StoredSection) -> None:
     """Update a section, and move the later ones by the lines that it has gained or lost."""
     section = sections[place]
     old_end = section.start + section.height

@@ -27,7 +27,7 @@ RULES = (
 
 
 @pytest.fixture(autouse=True)
-def uncached(monkeypatch: pytest.MonkeyPatch) -> None:
+def disable_cache(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(slow_query_cache, "REUSE_FACTOR", 0)
 
 
