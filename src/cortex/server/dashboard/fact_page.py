@@ -2,20 +2,18 @@
 
 from dataclasses import dataclass
 
-import msgspec
-from msgspec import Struct, structs
+from msgspec import structs
 from starlette.responses import Response
 
-from cortex.base import ids, times
+from cortex.base import times
 from cortex.errors import CortexError, NotFound
 from cortex.memory.browsing import Sharing
 from cortex.ops.agents import agents
 from cortex.ops.facts.read import FactView, ShowFact
 from cortex.ops.ledger import ledger
-from cortex.ops.ledger.ledger import ProveFact, ReadLedgerHistory
+from cortex.ops.ledger.ledger import ReadLedgerHistory
 from cortex.ops.votes import fact_votes, history_and_proofs
 from cortex.ops.votes.fact_votes import FactVotes, ReadVotes
-from cortex.ops.votes.history_and_proofs import ProveVote
 from cortex.server.dashboard import fact_actions, fact_display, fact_use, forms, rendering
 from cortex.server.dashboard.charts import TimeScale
 from cortex.server.dashboard.panels import read_panel
@@ -133,23 +131,6 @@ def _list_offered(request: PageRequest, fact: FactView, votes: FactVotes | None,
         if fact.resolved:
             offered.add("resolve_open")
     return offered & fact_actions.list_allowed(request, fact.project)
-
-
-async def download_proof(request: PageRequest) -> Response:
-    """Return the fact's ledger inclusion proof as a file that `verify.py` can check."""
-    proved = await request.call(ProveFact(id=request.path["id"]))
-    return _make_download(proved, f"fact-{ids.shorten_id(request.path['id'])}")
-
-
-async def download_vote_proof(request: PageRequest) -> Response:
-    proved = await request.call(ProveVote(vote=request.path["id"]))
-    return _make_download(proved, f"vote-{ids.shorten_id(request.path['id'])}")
-
-
-def _make_download(proved: Struct, name: str) -> Response:
-    safe_name = "".join(sign for sign in name if sign.isascii() and (sign.isalnum() or sign == "-"))
-    headers = {"content-disposition": f'attachment; filename="{safe_name}.proof.json"'}
-    return Response(msgspec.json.format(msgspec.json.encode(proved)), media_type="application/json", headers=headers)
 
 
 def _build_timeline(fact: FactView, now: str) -> FactTimeline:
