@@ -81,6 +81,8 @@ def test_a_session_reads_as_a_story_and_loses_forgotten_text(home: Home) -> None
         parts += ["refunds.py", "The last tests failed"]
         assert sorted(parts, key=story.index) == parts
         assert not any("onerror" in attributes for _, attributes in Elements(page).found)
+        # A browser's history stores titles, and `forget` cannot reach it.
+        assert not re.search("<title>[^<]*(quokka|ferry)", page + browser.get(f"/facts/{rule}").text[:1000])
         assert "quokka" in browser.get("/activity").text
         assert re.search(f'href="{address}"><bdi>Fix the quokka', browser.get(f"/facts/{rule}").text)
 
@@ -100,13 +102,43 @@ def test_a_server_shows_no_prompt(home: Home) -> None:
     assert "quokka" in later.start()
 
     with home.open() as memory:
+        memory.call(r.ReviseFact(id=episode.id, tags=["billing"]))
+        earlier = memory.store(episode.content, type="episode", key="session earlier")
+        replacement = memory.store("Totals are rounded after tax", replaces=[earlier.id])
         key = memory.call(r.CreateKey(name="lead", scopes=["admin"])).secret
 
     with open_server(home, key) as browser:
         stories = re.findall(r'href="(/activity/\w+)', browser.get("/activity").text)
         addresses = ["/", "/facts", "/search", "/search?q=rounded", "/activity", f"/facts/{episode.id}", *stories]
+        addresses += ["/facts.csv", "/facts.jsonl", f"/facts/{replacement.id}", f"/facts/{earlier.id}"]
         pages = {address: browser.get(address).text for address in addresses}
 
     assert len(stories) == 2
     assert [address for address, page in pages.items() if re.search("quokka|wombat|numbat", page)] == []
-    assert all("rounded once" in pages[address] for address in ("/", "/facts", f"/facts/{episode.id}", stories[1]))
+    assert all(
+        "rounded once" in pages[address]
+        for address in ("/", "/facts", "/facts.csv", f"/facts/{episode.id}", stories[1])
+    )
+
+
+@pytest.mark.parametrize("change", ["forget its lesson", "share it"])
+def test_a_story_follows_its_episode_to_a_new_id(tmp_path: Path, change: str) -> None:
+    home = Home(tmp_path)
+    with home.open() as memory:
+        memory.enable_private(episodes="private")
+    session = AgentSession(home, "session-1")
+    session.ask("Why does the build hang?")
+    session.edit("build.py")
+    session.answer("The build finishes again. The root cause was a stale lock file in the cache folder.")
+    facts = {fact.type == "episode": fact.id for fact in home.private_facts()}
+
+    with home.open() as memory:
+        if change == "share it":
+            memory.share_private([facts[True]])
+        else:
+            memory.forget(facts[False])
+
+    with open_local(home) as browser:
+        page = browser.get(find_story(browser)).text
+    assert "The build finishes again" in page
+    assert ("stale lock" in page) == (change == "share it")

@@ -23,6 +23,8 @@ from cortex.retrieval.index import full_text
 STALE_COUNTED_MAX = 500
 # The Facts page counts facets in this many of the newest revisions of each database.
 COUNTED_REVISIONS_MAX = 5_000
+# One page of the Facts list searches this many revisions of each database, and then links to the rest.
+SCANNED_REVISIONS_MAX = 20_000
 _SAMPLE_ROWS = 2_000
 _PREFIX_CHARS = 3
 
@@ -66,13 +68,14 @@ _IS_EDITED = (
 _IN_ROW_ORDER = "FROM revision AS r NOT INDEXED CROSS JOIN project AS p ON p.id = r.project_id"
 _LAST_ROW = "SELECT ifnull(max(id), 0) FROM revision"
 _ID_ENDING = re.compile("[0-9a-f-]{8,36}")
+_ASCII_WORD = re.compile("[A-Za-z0-9]+")
 
 
 @dataclass(frozen=True)
 class FactSelection:
     """The facts of one database that pass an SQL condition on `r` and `p`, and `accepts` if it is set.
 
-    `projects` is the part of the condition on `p`, and `indexed` the part on `r` that needs only indexes. If
+    `projects` is the part of the condition on `p`, and `indexed` the part on `r` that is fast to search. If
     `is_listed`, the condition lists the ids of its rows.
     """
 
@@ -143,6 +146,13 @@ def select_facts(
     selection = FactSelection(tx, f"{narrow} AND {visible}", bindings, is_private, now, within, indexed)
     if view is None:
         selection = _match_rows(selection, f"{in_projects} AND retired_at IS NOT NULL")
+    else:
+        selection = selection.narrow_by_index("r.retired_at IS NULL")
+    # The full-text index has the words of each tag. For other scripts, it ignores case differently from the filter.
+    words = [word for tag in filters.tags if tag.isascii() and tag.isprintable() for word in _ASCII_WORD.findall(tag)]
+    if words:
+        required = " AND ".join(f'"{word}"' for word in words)
+        selection = _match_row_ids(selection, _search_index(tx, f"labels : ({required})"), "tagged")
     if filters.pinned:
         selection = _match_rows(selection, f"fact_id IN ({pins.PINNED_IDS})")
     return selection
@@ -191,6 +201,12 @@ def find_file(fact: Fact) -> str | None:
     return next(iter(file_parts.list_files(fact.meta)), None)
 
 
+def match_imported(selection: FactSelection) -> FactSelection:
+    """Keep the facts of all files. Other facts then do not count towards COUNTED_REVISIONS_MAX."""
+    may_have_file = f"instr(r.key, '#') OR instr(r.meta, '{file_parts.META_KEY}')"
+    return selection.narrow(f"{_FILE} IS NOT NULL").narrow_by_index(may_have_file)
+
+
 def match_edited(selection: FactSelection) -> FactSelection:
     return _match_rows(selection.narrow(_IS_EDITED), "number > 1")
 
@@ -212,18 +228,27 @@ def match_words(selection: FactSelection, words: str) -> FactSelection:
         return selection.narrow("instr(r.content, :words)", words=words)
     required = " AND ".join(f"({_build_term_expression(term)})" for term in query.terms)
     expression = full_text.match_phrases([required], None, full_text.FACTS)
-    rows: Any = selection.tx.execute("SELECT rowid FROM revision_fts WHERE revision_fts MATCH ?", (expression,))
+    row_ids = _search_index(selection.tx, expression)
     if _ID_ENDING.fullmatch(words):
-        rows = chain(rows, selection.tx.execute("SELECT id FROM revision WHERE fact_id GLOB ?", (f"*{words}",)))
-    row_ids = [row_id for (row_id,) in rows]
+        rows: Any = selection.tx.execute("SELECT id FROM revision WHERE fact_id GLOB ?", (f"*{words}",))
+        row_ids += [row_id for (row_id,) in rows]
+    return _match_row_ids(selection, row_ids, "matches")
+
+
+def _search_index(tx: Tx, expression: str) -> list[int]:
+    rows: Any = tx.execute("SELECT rowid FROM revision_fts WHERE revision_fts MATCH ?", (expression,))
+    return [row_id for (row_id,) in rows]
+
+
+def _match_row_ids(selection: FactSelection, row_ids: list[int], binding: str) -> FactSelection:
     # The condition is used by many statements. With a list or a flag for each row, they need not search again.
     if len(row_ids) <= COUNTED_REVISIONS_MAX:
         listed = msgspec.json.encode(row_ids).decode()
-        return selection.narrow_by_index("r.id IN (SELECT value FROM json_each(:matches))", matches=listed)
+        return selection.narrow_by_index(f"r.id IN (SELECT value FROM json_each(:{binding}))", **{binding: listed})
     flags = bytearray(max(row_ids) + 1)
     for row_id in row_ids:
         flags[row_id] = 1
-    return selection.narrow_by_index("substr(:flags, r.id + 1, 1) = x'01'", flags=bytes(flags))
+    return selection.narrow_by_index(f"substr(:{binding}, r.id + 1, 1) = x'01'", **{binding: bytes(flags)})
 
 
 def _build_term_expression(term: str) -> str:
@@ -275,6 +300,38 @@ def _query_sorted(
     return islice((row for row in candidates if accepts is None or accepts(row.read_fact())), limit)
 
 
+def limit_scan(
+    selections: list[FactSelection], sort: Sort, after: Position | None, page_size: int
+) -> tuple[list[FactSelection], Position | None]:
+    """Limit the rows that one page searches. Also return the position where the search ends, unless it is complete.
+
+    An order by value has no index, so it always reads every row.
+    """
+    if sort in _SORT_VALUES:
+        return selections, None
+    ends = [end for one in selections if (end := _find_scan_end(one, sort, after, page_size))]
+    if not ends:
+        return selections, None
+    end, sign = (max(ends), ">=") if sort in DESCENDING else (min(ends), "<=")
+    return [one.narrow(f"r.rev {sign} :scan_end", scan_end=end) for one in selections], ("", end)
+
+
+def _find_scan_end(selection: FactSelection, sort: Sort, after: Position | None, page_size: int) -> str | None:
+    if selection.is_listed:
+        return None
+    sign, direction = ("<", "DESC") if sort in DESCENDING else (">", "ASC")
+    start = f"WHERE rev {sign} :start" if after else ""
+    limit = f"SELECT rev FROM revision {start} ORDER BY rev {direction} LIMIT 1 OFFSET {SCANNED_REVISIONS_MAX}"
+    # Continue for one page of likely matches. An old project then fills its page, and the URL names no foreign row.
+    end: Any = query_value(
+        selection.tx,
+        f"SELECT r.rev {change_order.BY_REV} WHERE r.rev {sign} ({limit}) AND {selection.indexed}"
+        f" ORDER BY r.rev {direction} LIMIT 1 OFFSET {page_size}",
+        selection.bindings | {"start": after and after[1]},
+    )
+    return None if end is None else str(end)
+
+
 def choose_counted_rows(selection: FactSelection, size_max: int) -> CountedRows:
     """Limit a selection to the newest rows that pass its indexed filters, so that counting takes a bounded time."""
     newest = f"SELECT r.id FROM revision AS r WHERE {selection.indexed} ORDER BY r.id DESC LIMIT :size"
@@ -300,9 +357,10 @@ def count_facets(selections: Iterable[FactSelection], windows: Iterable[CountedR
     counts = FacetCounts()
     for selection, window in zip(selections, windows, strict=True):
         if selection.accepts:
-            rows = [row.row_id for row in iter_sorted(selection, "newest", limit=STALE_COUNTED_MAX + 1)]
-            counts.is_partial |= len(rows) > STALE_COUNTED_MAX
-            _add_counts(selection.narrow(f"r.id IN ({', '.join(map(str, rows[:STALE_COUNTED_MAX]))})"), counts)
+            [scanned], end = limit_scan([selection], "newest", None, 0)
+            rows = [row.row_id for row in iter_sorted(scanned, "newest", limit=STALE_COUNTED_MAX + 1)]
+            counts.is_partial |= end is not None or len(rows) > STALE_COUNTED_MAX
+            _add_counts(selection.narrow(f"r.id IN ({', '.join(map(str, rows))})"), counts)
         else:
             counts.is_partial |= window.cut_at is not None
             _add_counts(window.selection, counts)

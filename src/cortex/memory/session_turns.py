@@ -1,11 +1,16 @@
 """The turns in the text of an episode, which are embedded and shown one at a time."""
 
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.memory import kept_sessions
+
+if TYPE_CHECKING:
+    from cortex.memory.model import Fact
+
+F = TypeVar("F", bound="Fact")
 
 # This `meta` key lists the first prompt and the last few.
 ASKED_KEY = "asked"
@@ -52,6 +57,14 @@ def split_turns(content: str, prompts: object = None) -> list[SavedTurn]:
     if not isinstance(prompts, list) or len(prompts) != len(turns):
         return turns
     return [turn._replace(prompt=str(prompt)[:PROMPT_CHARS]) for turn, prompt in zip(turns, prompts, strict=True)]
+
+
+def hide_prompts(fact: F) -> F:
+    """Return a saved session without the user's words, and any other fact as it is."""
+    if not kept_sessions.is_saved_session(fact.type, fact.key):
+        return fact
+    meta = fact.meta and {name: value for name, value in fact.meta.items() if name not in (ASKED_KEY, PROMPTS_KEY)}
+    return structs.replace(fact, content=kept_sessions.hide_prompts(fact.content), meta=meta or None)
 
 
 def format_for_embedding(turn: SavedTurn) -> str:

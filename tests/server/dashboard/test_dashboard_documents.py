@@ -1,10 +1,12 @@
 """The file facet, a file's sections, the use of facts, and counts in a large memory."""
 
+import html
 import re
 from pathlib import Path
 
 import pytest
-from dashboard_client import Elements, Visitor
+from dashboard_client import Elements, Visitor, list_links
+from msgspec import structs
 from test_dashboard_actions import list_ids
 from test_dashboard_facts import list_all_pages, read_facets, sign_in_owner
 from test_dashboard_overview import read_panel
@@ -37,10 +39,11 @@ def import_text(memory: Memory, folder: Path, name: str, text: str, project: str
     memory.call(r.ImportFiles(paths=[str(path)], name=name, project=project))
 
 
-def deliver(memory: Memory, session: str, *fact_ids: str, project: str = "work") -> None:
+def deliver(memory: Memory, session: str, *fact_ids: str, days_ago: int = 0) -> None:
+    at = times.add_seconds(times.now(), seconds=-days_ago * 86_400)
     shown = tuple(FactRef(fact_id, 1) for fact_id in fact_ids)
     event = RecordedEvent(
-        at=times.now(), kind="prompt", client="codex", agent="codex", project=project, source=session, shown=shown
+        at=at, kind="prompt", client="codex", agent="codex", project="work", source=session, shown=shown
     )
     ActivityRecord.locate(memory.app.context.settings).append(event)
 
@@ -99,6 +102,7 @@ def test_a_fact_has_the_same_author_and_date_on_every_page(memory: Memory, visit
     for address in ("/", "/facts", "/search?q=parcels", f"/facts/{fact.id}"):
         bylines = re.findall(r'class="byline"><bdi>(.*?)</bdi>, <time datetime="(.{10})', visitor.get(address).text)
         assert set(bylines) == {("git:Ann Lee", "2020-03-01")}, address
+    assert f"as reported by {fact.actor}" in visitor.read(f"/facts/{fact.id}")
 
 
 def test_overview_ranks_facts_by_their_sessions(memory: Memory) -> None:
@@ -172,6 +176,18 @@ def test_a_key_sees_only_its_projects_and_its_own_agents(
     assert reader.get("/facts?view=documents&project=office").status_code == 403
 
 
+def test_cached_clients_are_not_shown_to_another_person(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(slow_query_cache, "REUSE_FACTOR", 10**9)
+    shown = (FactRef(memory.store("Parcels take nine days").id, 1),)
+    event = RecordedEvent(at=times.now(), kind="tool", client="codex", agent="codex@ana", project="work", shown=shown)
+    ActivityRecord.locate(memory.app.context.settings).append(structs.replace(event, has_key=True, person="ana"))
+    ana = Visitor(memory).enter(name="ana", scopes=["write"])
+    ben = Visitor(memory, dashboard=ana.dashboard).enter(name="ben", scopes=["write"])
+
+    assert "codex@ana" in read_panel(ana.get("/").text, "clients")
+    assert "codex@ana" not in ben.get("/").text
+
+
 def test_markup_in_a_document_stays_text(memory: Memory, visitor: Visitor) -> None:
     name = f"{MARKUP}.md"
     fact = memory.store(f"Banners use {MARKUP}", key=f"{name}#a", source=f"{name}#a", meta={"line": MARKUP})
@@ -199,8 +215,91 @@ def test_a_large_memory_has_bounded_counts_but_complete_lists(
 
     assert 'id="total">6 facts<' in page
     assert "<bdi>tree</bdi> <span>3+" in page
-    assert "At least 5 facts" in visitor.get("/facts?tag=tree").text
+    assert 'id="total">5 facts<' in visitor.get("/facts?tag=tree").text
     assert list_all_pages(visitor, "/facts?tag=tree&sort=oldest") == [oldest, *trees]
     assert list_all_pages(visitor, "/facts?q=tree&sort=oldest") == [oldest, *trees]
     assert "<bdi>tree</bdi> <span>1<" in visitor.get("/facts?project=home").text
     assert "Only the newest facts were counted" in visitor.get("/").text
+
+
+@pytest.mark.parametrize("sort", ["newest", "oldest"])
+def test_a_page_stops_searching_and_links_to_the_rest(
+    memory: Memory, monkeypatch: pytest.MonkeyPatch, sort: str
+) -> None:
+    for number in range(30):
+        memory.store(f"Shelf {number}", meta={"rare": "yes"} if 12 <= number < 18 else None, private=number % 2 == 1)
+    owner = sign_in_owner(memory)
+    address = f"/facts?meta=rare%3Dyes&sort={sort}"
+    rare = list_ids(owner.get(address).text)
+    monkeypatch.setattr(browsing, "COUNTED_REVISIONS_MAX", 2)
+    monkeypatch.setattr(browsing, "SCANNED_REVISIONS_MAX", 2)
+    monkeypatch.setattr(fact_list_page, "FACTS_PER_PAGE", 2)
+
+    assert len(rare) == 6
+    assert "This page searched only a part of the memory" in owner.read(address)
+    assert "No fact matches these filters" not in owner.read(address)
+    assert list_all_pages(owner, address) == rare
+    assert len(owner.get("/facts.jsonl?meta=rare%3Dyes").text.splitlines()) == len(rare)
+    assert "only a part" not in owner.read(f"/facts?sort={sort}")
+
+
+@pytest.mark.parametrize("tag", ["Needs-Review", 'say "no"', "c++", "???", "été"])
+def test_an_old_tag_is_found_in_any_case(
+    memory: Memory, visitor: Visitor, monkeypatch: pytest.MonkeyPatch, tag: str
+) -> None:
+    monkeypatch.setattr(browsing, "COUNTED_REVISIONS_MAX", 3)
+    tagged = memory.store("Rent is due", tags=["home", tag]).id
+    memory.store("Keys are not tags", key=tag)
+    for text in ("Ash", "Birch", "Cedar", "Elm"):
+        memory.store(text)
+
+    page = visitor.get("/facts", params={"tag": tag.upper()}).text
+
+    assert list_ids(page) == [tagged]
+    assert 'id="total">1 fact<' in page
+
+
+def test_newer_facts_and_revisions_do_not_hide_a_document(
+    memory: Memory, visitor: Visitor, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(browsing, "COUNTED_REVISIONS_MAX", 4)
+    import_text(memory, tmp_path, "notes.md", RULES)
+    edited = memory.store("Draft")
+    for number in range(5):
+        memory.call(r.ReviseFact(id=edited.id, content=f"Draft {number}"))
+    assert "<bdi>notes.md</bdi> <span>3<" in visitor.get("/facts").text
+
+    for text in ("Ash", "Birch", "Cedar", "Elm"):
+        memory.store(text)
+
+    assert "3 facts from 1 file" in visitor.read("/facts?view=documents")
+
+
+def test_the_sessions_of_the_week_equal_their_list(memory: Memory) -> None:
+    fact = memory.store("Parcels take nine days").id
+    memory.clock.advance(seconds=(times.to_micros(times.now()) - times.to_micros(memory.app.context.now())) / 1e6)
+    deliver(memory, "old", fact, days_ago=10)
+    for number in range(21):
+        deliver(memory, f"new-{number}", fact)
+    owner = sign_in_owner(memory)
+
+    [(link, count)] = re.findall(r'href="(/activity[^"]*)"><span class="figure">(\d+)', owner.get("/").text)
+
+    listed = [one for one in list_links(owner.get(html.unescape(link)).text) if one.startswith("/activity/")]
+    assert int(count) == 21
+    assert len(listed) == 21
+    assert owner.get("/activity?since=soon").status_code == 400
+
+
+def test_related_facts_are_shown_as_text(memory: Memory, visitor: Visitor) -> None:
+    memory.store(f"The port is 80 {MARKUP}", key="port", valid_from="2020-01-01")
+    rival = memory.store("The port is 443", key="port", valid_from="2020-01-01")
+    memory.store("Parcels to Malta take nine days by ferry from the north harbour")
+    similar = memory.store("Parcels to Malta take nine days by ferry from the north harbour now")
+
+    assert f"Contradicts The port is 80 {MARKUP}" in read_details(visitor, rival.id)
+    assert "Similar to Parcels to Malta" in read_details(visitor, similar.id)
+
+
+def read_details(visitor: Visitor, fact_id: str) -> str:
+    return Elements(visitor.get(f"/facts/{fact_id}").text.replace("</dt>", " ")).text

@@ -200,7 +200,7 @@ def test_stale_count_says_when_it_is_partial(memory: Memory, monkeypatch: pytest
     memory.store("Invoices go out on Monday")
     visitor = Visitor(memory).enter()
 
-    assert "More than 2 facts" in visitor.get("/facts?stale=1").text
+    assert "At least 3 facts" in visitor.get("/facts?stale=1").text
     assert old[::-1] == list_all_pages(visitor, "/facts?stale=1")
     assert len(visitor.get("/facts.jsonl?stale=1").text.splitlines()) == 3
 

@@ -17,7 +17,7 @@ from msgspec import structs
 from cortex.base import times
 from cortex.base.system import file_lock, files
 from cortex.errors import Unavailable
-from cortex.memory.activity.events import RecordedEvent
+from cortex.memory.activity.events import FactRef, RecordedEvent
 from cortex.settings import Settings
 
 KEEP_DAYS = 30
@@ -160,6 +160,18 @@ class ActivityRecord:
 
         if removed_ids:
             self._rewrite(strip_refs, may_mention)
+
+    def rename_capture(self, old_id: str, new_id: str) -> None:
+        """Point the events in which a hook saved a fact to that fact's copy. Raises OSError, Unavailable."""
+
+        def rename(event: RecordedEvent) -> RecordedEvent:
+            if event.kind != "capture":
+                return event
+            return structs.replace(
+                event, changed=tuple(FactRef(new_id) if ref.id == old_id else ref for ref in event.changed)
+            )
+
+        self._rewrite(rename, lambda data: old_id.encode() in data)
 
     def remove_events(self, is_unwanted: Callable[[RecordedEvent], bool]) -> None:
         """Remove the events for which `is_unwanted` is true. Raises OSError, Unavailable."""

@@ -18,6 +18,7 @@ from cortex.memory.model import Fact
 from cortex.ops.context import Context
 from cortex.ops.erasure.plan import Erasure
 from cortex.ops.erasure.report import RemovedQuote
+from cortex.ops.erasure.scrub import relink_episode
 from cortex.ops.erasure.stores import LocalStore, Store, read_revisions
 from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.read import ListFacts
@@ -128,6 +129,7 @@ async def replace_episode(
     if episode.retired_at is not None:
         return None
     stored = await store.run(StoreFact(**fields, project=episode.project, compare=False))
+    await relink_episode(erasure.stores.settings, episode.id, stored.id)
     if episode.pinned:
         await store.run(PinFact(id=stored.id))
     return stored.id

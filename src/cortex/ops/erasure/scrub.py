@@ -165,6 +165,17 @@ def clear_activity(settings: Settings, fact_ids: Sequence[str]) -> bool:
     return True
 
 
+async def relink_episode(settings: Settings, old_id: str, new_id: str) -> None:
+    """Link an agent session to the copy of its episode. Call it before the old id is cleared."""
+
+    def rename() -> None:
+        for record in list_records(settings):
+            record.rename_capture(old_id, new_id)
+
+    with suppress(OSError, Unavailable):  # This must not stop an erasure. `clear_activity` then fails in the same way.
+        await asyncio.to_thread(rename)
+
+
 def _raise_for_gap(gap: SweepGap | None) -> None:
     if gap is not None and gap != "replica":
         raise Unavailable(

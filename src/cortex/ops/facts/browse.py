@@ -41,6 +41,7 @@ class BrowseFacts(ListFacts, frozen=True, kw_only=True):
     words: str | None = None
     sharing: Sharing | None = None
     file: str | None = None
+    imported: bool = False
     edited: bool = False
     changed_since: Instant | None = None
     use: Literal["received", "never"] | None = None
@@ -66,6 +67,8 @@ class BrowsedFacts(FactPage, frozen=True, kw_only=True):
     counts: FacetCounts
     next_position: Position | None = None
     matches: dict[str, list[str]] = {}
+    # Whether the page stopped searching before it was full.
+    is_scan_cut: bool = False
 
 
 def declare_listing(run: Callable[[Context, Any], Awaitable[Struct]]) -> Operation:
@@ -79,10 +82,14 @@ async def browse_facts(ctx: Context, request: BrowseFacts) -> BrowsedFacts:
     def read(selections: list[FactSelection], unchecked: int) -> BrowsedFacts:
         windows = [browsing.choose_counted_rows(one, browsing.COUNTED_REVISIONS_MAX) for one in selections]
         listed = list(map(browsing.choose_listed_rows, selections, windows))
-        rows = list(merge_sorted(listed, request.sort, after=request.after, limit=request.limit + 1))
+        scanned, scan_end = browsing.limit_scan(listed, request.sort, request.after, request.limit)
+        rows = list(merge_sorted(scanned, request.sort, after=request.after, limit=request.limit + 1))
+        next_position = rows[-2].position if len(rows) > request.limit else scan_end
         facts = [read_labelled(ctx, row) for row in rows[: request.limit]]
         counts = browsing.count_facets(listed, windows)
-        if counts.is_partial and request.has_only_projects:
+        if request.after is None and next_position is None:
+            counts.total = len(facts)
+        elif counts.is_partial and request.has_only_projects:
             counts.total = sum(
                 count.current for selection in selections for count in browsing.count_by_project(selection)
             )
@@ -91,7 +98,8 @@ async def browse_facts(ctx: Context, request: BrowseFacts) -> BrowsedFacts:
             next=None,
             unchecked=unchecked,
             counts=counts,
-            next_position=rows[-2].position if len(rows) > request.limit else None,
+            next_position=next_position,
+            is_scan_cut=next_position is not None and len(facts) < request.limit,
             matches=_find_matches(selections[0], facts, request.words or ""),
         )
 
@@ -142,6 +150,8 @@ def _apply_filters(selection: FactSelection, request: BrowseFacts) -> FactSelect
         selection = browsing.match_words(selection, request.words)
     if request.file:
         selection = browsing.match_file(selection, request.file)
+    if request.imported:
+        selection = browsing.match_imported(selection)
     if request.edited:
         selection = browsing.match_edited(selection)
     if request.changed_since:

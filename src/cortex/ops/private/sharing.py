@@ -161,6 +161,7 @@ class FactShared(Command[None], frozen=True, kw_only=True, tag="fact_shared"):
 
 async def erase_private(ctx: Context, fact: Fact, shared_id: str) -> None:
     from cortex.ops.erasure.received import scrub_erased  # imported late for fast start-up
+    from cortex.ops.erasure.scrub import relink_episode
 
     def store_hashes(tx: Tx) -> None:
         # These hashes hold nothing back unless the shared fact is forgotten. Until then they identify a shared entry.
@@ -172,6 +173,8 @@ async def erase_private(ctx: Context, fact: Fact, shared_id: str) -> None:
             actor=ctx.caller.actor, at=ctx.now(), fact_id=fact.id, if_revision=fact.revision, shared_id=shared_id
         )
     )
+    if kept_sessions.is_saved_session(fact.type, fact.key):
+        await relink_episode(ctx.settings, fact.id, shared_id)
     await scrub_erased(ctx)
 
 

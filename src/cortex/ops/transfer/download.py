@@ -8,7 +8,7 @@ from msgspec import structs
 from cortex.base.system import files
 from cortex.errors import TooLarge
 from cortex.importers.records import exported_facts
-from cortex.memory import histories, validity
+from cortex.memory import histories, session_turns, validity
 from cortex.memory.browsing import FactSelection
 from cortex.memory.review import exporting
 from cortex.memory.time_view import TimeView
@@ -50,6 +50,8 @@ async def download_facts(ctx: Context, request: DownloadFacts) -> FactDownload:
         for row in browse.merge_sorted(selections, "oldest"):
             fact = exporting.add_versions(row.read_fact(), neighbours[row.selection.tx])
             fact = exporting.mark_for_export(fact, decisions[row.selection.tx])
+            if ctx.caller.grant.key is not None:
+                fact = session_turns.hide_prompts(fact)
             if row.selection.is_private:
                 has_private = True
                 fact = structs.replace(fact, meta=(fact.meta or {}) | {private_labels.LABEL: True})

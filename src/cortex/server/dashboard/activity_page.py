@@ -12,19 +12,34 @@ from cortex.ops.activity.model import SESSIONS_DEFAULT, SESSIONS_MAX, AgentSessi
 from cortex.ops.facts.read import ShowFact
 from cortex.server.dashboard import fact_display, rendering, session_story
 from cortex.server.dashboard.request import PageRequest
+from cortex.server.dashboard.search_page import parse_time
 
 
 async def show_all(request: PageRequest) -> Response:
     client = request.get_query_value("client")
-    limit = SESSIONS_MAX if request.get_query_value("more") or request.project else SESSIONS_DEFAULT
+    start = request.get_query_value("since")
+    since = parse_time(start) if start else ""
+    limit = SESSIONS_MAX if request.get_query_value("more") or request.project or since else SESSIONS_DEFAULT
     activity = await request.call(ListActivity(client=client, limit=limit, full=True))
+    sessions = [
+        session
+        for session in activity.sessions
+        if request.project in (None, session.project) and session.last_at >= since
+    ]
     titles = {
         session.id: kept_sessions.read_title(fact_display.hide_prompts_in_text(request, saved.content))
-        for session in activity.sessions
+        for session in sessions
         if (saved := session_story.find_saved_episode(session))
     }
     return rendering.render_page(
-        "activity.html", request=request, activity=activity, titles=titles, client=client, days=KEEP_DAYS
+        "activity.html",
+        request=request,
+        activity=activity,
+        sessions=sessions,
+        since=since,
+        titles=titles,
+        client=client,
+        days=KEEP_DAYS,
     )
 
 
@@ -47,7 +62,7 @@ async def _read_episode(request: PageRequest, session: AgentSession) -> list[Fac
 
 
 def _hide_prompts(request: PageRequest, session: AgentSession) -> AgentSession:
-    """Hide the prompts in the earlier sessions that this one was told about."""
+    """Hide the prompts in the earlier sessions that this one was told about or changed."""
 
     def hide(fact: ToldFact) -> ToldFact:
         if request.is_local or fact.type != kept_sessions.TYPE:
@@ -55,5 +70,8 @@ def _hide_prompts(request: PageRequest, session: AgentSession) -> AgentSession:
         # An excerpt may have a title without the line that identifies it as one.
         return structs.replace(fact, content="A record of an earlier task")
 
-    events = [structs.replace(event, shown=list(map(hide, event.shown))) for event in session.events]
+    events = [
+        structs.replace(event, shown=list(map(hide, event.shown)), changed=list(map(hide, event.changed)))
+        for event in session.events
+    ]
     return structs.replace(session, events=events)

@@ -2,8 +2,6 @@
 
 from typing import TypeVar
 
-from msgspec import structs
-
 from cortex.memory import kept_sessions, lookup, scopes, session_turns, team
 from cortex.memory.model import Fact
 from cortex.server.dashboard.request import PageRequest
@@ -25,11 +23,7 @@ def describe_scope(fact: Fact) -> str:
 
 def hide_prompts(request: PageRequest, fact: F) -> F:
     """Remove the user's words from a saved session on a server. Those saved before the first API key have some."""
-    if request.is_local or not kept_sessions.is_saved_session(fact.type, fact.key):
-        return fact
-    prompt_keys = (session_turns.ASKED_KEY, session_turns.PROMPTS_KEY)
-    meta = fact.meta and {name: value for name, value in fact.meta.items() if name not in prompt_keys}
-    return structs.replace(fact, content=kept_sessions.hide_prompts(fact.content), meta=meta)
+    return fact if request.is_local else session_turns.hide_prompts(fact)
 
 
 def hide_all_prompts(request: PageRequest, facts: list[F]) -> list[F]:

@@ -75,7 +75,7 @@ async def show(request: PageRequest, fault: CortexError | None = None) -> Respon
 
 
 async def _show_documents(request: PageRequest) -> Response:
-    query = BrowseFacts(project=request.project, all_projects=request.project is None, limit=1)
+    query = BrowseFacts(project=request.project, all_projects=request.project is None, imported=True, limit=1)
     counts = (await _browse(request, query)).counts
     use = await _read_use(request)
     received = None
@@ -151,7 +151,7 @@ async def _read_page(request: PageRequest, filters: FactFilters, use: FactUse | 
     ):
         raise Invalid("`cursor` cannot be combined with these filters or this order", "go to the first page")
     page = await request.call_for_display(ListFacts(**filters.to_list_fields(), cursor=cursor, limit=FACTS_PER_PAGE))
-    return structs.replace(listed, facts=page.facts, next=page.next, next_position=None)
+    return structs.replace(listed, facts=page.facts, next=page.next, next_position=None, is_scan_cut=False)
 
 
 async def _act_on_selection(request: PageRequest) -> Response:

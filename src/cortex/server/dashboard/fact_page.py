@@ -1,5 +1,6 @@
 """The page of one fact: its text, recipients, history, votes and ledger entries, and the forms that change it."""
 
+from contextlib import suppress
 from dataclasses import dataclass
 
 from msgspec import structs
@@ -7,7 +8,9 @@ from starlette.responses import Response
 
 from cortex.base import times
 from cortex.errors import CortexError, NotFound
+from cortex.memory import kept_sessions
 from cortex.memory.browsing import Sharing
+from cortex.ops.activity.model import LOOKUPS_MAX, LookUpToldFacts, ToldRevision
 from cortex.ops.agents import agents
 from cortex.ops.facts.read import FactView, ShowFact
 from cortex.ops.ledger import ledger
@@ -64,6 +67,7 @@ async def show(request: PageRequest, fault: CortexError | None = None) -> Respon
         200 if fault is None else get_http_status(fault),
         request=request,
         fact=fact,
+        related=await _read_related_texts(request, fact),
         votes=votes,
         sharing=sharing,
         entries=history.entries if history else [],
@@ -83,8 +87,23 @@ def _hide_prompts(request: PageRequest, fact: FactView) -> FactView:
     hidden = fact_display.hide_prompts(request, fact)
     if hidden is fact:
         return fact
-    revisions = fact_display.hide_all_prompts(request, fact.revisions)
-    return structs.replace(hidden, revisions=revisions, slot=[], replaced=[])
+    return structs.replace(hidden, revisions=fact_display.hide_all_prompts(request, fact.revisions), slot=[])
+
+
+async def _read_related_texts(request: PageRequest, fact: FactView) -> dict[str, str]:
+    """Map the IDs of the facts that the page links to, to their texts."""
+    # A chain has only excerpts, in which a prompt cannot be recognised.
+    chain = {other.id: other.content for other in (*fact.replaced_by[:1], *fact.replaced)}
+    texts = dict(chain) if request.is_local else {}
+    ids = {*chain, *fact.similar_to, *fact.contradicts, fact.slot_now or fact.id} - {fact.id, *texts}
+    if not ids:
+        return texts
+    revisions = [ToldRevision(id=fact_id, at=request.context.now()) for fact_id in sorted(ids)[:LOOKUPS_MAX]]
+    with suppress(CortexError):  # The links then show IDs.
+        for other in filter(None, (await request.call(LookUpToldFacts(revisions=revisions))).facts):
+            has_prompts = other.type == kept_sessions.TYPE and not request.is_local
+            texts[other.id] = kept_sessions.hide_prompts(other.content) if has_prompts else other.content
+    return texts
 
 
 async def act(request: PageRequest) -> Response:

@@ -119,7 +119,7 @@ def _assign_events(saved: list[Chapter], events: list[ActivityEvent]) -> list[Ch
     extra = max(0, len(parts) - len(saved))
     events = [event for part in parts[extra:] for event in part.events]
     prompts_left = sum(event.kind == "prompt" for event in events)
-    is_guessed = len(saved) > 1 and prompts_left < len(saved) and bool(events)
+    is_guessed = len(saved) > 1 and (extra > 0 or prompts_left < len(saved)) and bool(events)
     place = 0
     for event in events:
         if event.kind == "prompt":
