@@ -70,7 +70,7 @@ def read_text(page: str) -> str:
 
 
 def list_links(page: str) -> list[str]:
-    return [str(attributes["href"]) for name, attributes in Elements(page).found if name == "a"]
+    return [str(fields["href"]) for name, fields in Elements(page).found if name == "a" and "href" in fields]
 
 
 class Elements(HTMLParser):

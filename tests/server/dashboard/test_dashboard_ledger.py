@@ -74,7 +74,7 @@ def test_forgotten_private_and_users_texts_and_prompts_stay_hidden(memory: Memor
     add_voters(memory)
     memory.store("Checkout uses Redis")
     forgotten = memory.store("Checkout uses Redis for secret doors")
-    episode = memory.store("Checkout uses Redis, said a secret prompt", type="episode")
+    episode = memory.store("Checkout uses Redis, said a secret prompt", type="episode", key="session 12345678")
     [message] = memory.call(AddUserMessages(user="maria", messages=["My secret allergy"])).facts
     for fact in (forgotten, episode, message):
         for name in VOTERS:
@@ -87,9 +87,22 @@ def test_forgotten_private_and_users_texts_and_prompts_stay_hidden(memory: Memor
 
     for path in ("/ledger", "/ledger/votes", "/agents/first", "/graph?project=work&entity=Redis"):
         assert "secret" not in visitor.read(path), path
+    for path in ("/ledger", "/ledger/votes", "/agents/first"):
         assert "The record of an agent session" in visitor.read(path), path
     assert "A fact that has been erased" in visitor.read("/ledger")
     assert message.id not in visitor.get("/ledger").text
+
+
+def test_facts_page_links_to_its_entry(memory: Memory, visitor: Visitor) -> None:
+    fact = memory.store("The contract ends in June")
+    memory.store("The sky is blue")
+    [link] = [link for link in list_links(visitor.get(f"/facts/{fact.id}").text) if "#entry-" in link]
+
+    page = visitor.get(link).text
+
+    assert f'id="{link.partition("#")[2]}"' in page
+    assert "ends in June" in page
+    assert "The sky is blue" not in page
 
 
 def test_each_revisions_proof_passes_the_offline_verifier(memory: Memory, visitor: Visitor, tmp_path: Path) -> None:

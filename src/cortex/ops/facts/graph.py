@@ -11,7 +11,7 @@ from cortex.base import limits
 from cortex.base.result import Result
 from cortex.db.sqlite_errors import is_out_of_space
 from cortex.errors import Conflict, CortexError, Invalid, NotFound
-from cortex.memory import projects
+from cortex.memory import kept_sessions, projects
 from cortex.memory.anchors.stored import strip_records
 from cortex.memory.background import backlog
 from cortex.memory.graph import extract, name_patterns, relation_words, tables, traversal
@@ -26,6 +26,7 @@ from cortex.memory.graph.entity_graph import (
 )
 from cortex.memory.model import PROPOSED, Fact, StoredFact
 from cortex.memory.sources import FactSource
+from cortex.memory.time_view import TimeView
 from cortex.ops import fields, refuse_secrets
 from cortex.ops.context import Context
 from cortex.ops.facts.commands import FactsStored
@@ -354,8 +355,7 @@ async def _read_graph(
             notes.append(f"only the server's newest {len(fetched):,} facts were read")
 
     def read_sources(files: list[FactSource], now: str) -> R:
-        view = fields.view(request.as_of, request.known_at, now)
-        parts = [build_source(tx, projects.find_number(tx, name), view) for tx, filters in files if filters.projects]
+        parts = build_sources(ctx, files, name, fields.view(request.as_of, request.known_at, now))
         if not fetched:
             return read(EntityGraph(parts), pending)
         with closing(apsw.Connection(":memory:")) as scratch:
@@ -364,6 +364,15 @@ async def _read_graph(
 
     result = await sources.read(fields.filters(ctx, (name,), [], []), read_sources)
     return structs.replace(result, notes=notes, partial=bool(notes))
+
+
+def build_sources(ctx: Context, files: list[FactSource], project: str, view: TimeView) -> list[GraphSource]:
+    """Return the project's graph in each database."""
+    sources = [build_source(tx, projects.find_number(tx, project), view) for tx, filters in files if filters.projects]
+    if ctx.caller.face != "dashboard" or ctx.caller.grant.key is None:
+        return sources
+    # A server's dashboard shows no prompts, and a saved session's entities and relations may come from them.
+    return [source._replace(visible=f"{source.visible} AND NOT {kept_sessions.IS_SAVED_SESSION}") for source in sources]
 
 
 def _require_entity(graph: EntityGraph, project: str, name: str) -> Node:

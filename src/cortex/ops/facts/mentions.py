@@ -4,9 +4,9 @@ from typing import Any
 
 from msgspec import Struct, structs
 
-from cortex.memory import lookup, projects
+from cortex.memory import lookup
 from cortex.memory.graph import traversal
-from cortex.memory.graph.entity_graph import EntityGraph, build_source
+from cortex.memory.graph.entity_graph import EntityGraph
 from cortex.memory.model import Fact
 from cortex.memory.sources import FactSource
 from cortex.memory.time_view import TimeView
@@ -45,7 +45,7 @@ async def _read_mentions(ctx: Context, request: ReadMentions) -> Mentions:
 
     def read(files: list[FactSource], now: str) -> Mentions:
         databases = [tx for tx, filters in files if filters.projects]
-        entities = EntityGraph([build_source(tx, projects.find_number(tx, project), TimeView(now)) for tx in databases])
+        entities = EntityGraph(graph.build_sources(ctx, files, project, TimeView(now)))
         node = traversal.find_entity(entities, request.entity)
         latest = [] if node is None else entities.list_mentioning_facts(node, limit=MENTIONS_MAX)
         facts = {}

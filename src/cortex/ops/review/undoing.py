@@ -15,6 +15,7 @@ from cortex.errors import Conflict, CortexError, Forbidden, Invalid, Locked, Not
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.mark_entries import DECISION
 from cortex.memory import audience, captured, histories, lookup
+from cortex.memory.kept_sessions import IS_SAVED_SESSION
 from cortex.memory.model import Fact
 from cortex.memory.review import decisions, undo_log
 from cortex.memory.review.rows import RowReader
@@ -130,8 +131,9 @@ async def _undo_item(files: ReviewFiles, steps: list[tuple[int, ReviewStep]]) ->
 
 
 def _quote_fact(reader: RowReader, fact_id: str) -> str:
-    query = "SELECT content FROM revision WHERE fact_id = ? ORDER BY number DESC LIMIT 1"
-    texts = (query_value(tx, query, (fact_id,)) for tx, _ in reader.sources)
+    """Quote the start of a fact, unless it is a saved session, whose title may be a prompt."""
+    query = f"SELECT iif({IS_SAVED_SESSION}, NULL, content) FROM revision AS r WHERE fact_id = ? ORDER BY number DESC"
+    texts = (query_value(tx, f"{query} LIMIT 1", (fact_id,)) for tx, _ in reader.sources)
     return next((f" (“{abridge(text, _QUOTED_CHARS)}”)" for text in texts if isinstance(text, str)), "")
 
 

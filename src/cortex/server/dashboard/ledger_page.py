@@ -13,12 +13,13 @@ from starlette.responses import RedirectResponse, Response
 from cortex.base import ids, limits
 from cortex.base.subscribed_projects import is_subscribed_project
 from cortex.base.system import server_state
-from cortex.errors import CortexError, NotFound
+from cortex.errors import CortexError, Forbidden, NotFound
 from cortex.ledger.findings import CODES, Finding, Verification
+from cortex.memory import kept_sessions, session_turns
 from cortex.memory.admission.actors import describe_admitter
 from cortex.ops.ledger import browse, ledger
 from cortex.ops.ledger.checkpoints import ListCheckpoints
-from cortex.ops.ledger.ledger import ProveFact, VerifyLedger
+from cortex.ops.ledger.ledger import ProofOfFact, ProveFact, VerifyLedger
 from cortex.ops.verification import run_history
 from cortex.ops.verification.run import VotesReport
 from cortex.ops.verification.witnesses import LogName
@@ -160,7 +161,22 @@ async def download_trust(request: PageRequest) -> Response:
 async def download_proof(request: PageRequest) -> Response:
     """Return the fact's ledger inclusion proof as a file that `verify.py` can check."""
     proved = await request.call(ProveFact(id=request.path["id"], revision=request.get_number("revision")))
+    if not request.is_local and _discloses_prompts(proved):
+        raise Forbidden(
+            "cannot download this proof: the saved session quotes prompts, which a server's dashboard does not show",
+            "run `cortex ledger prove ID` on the server's machine",
+        )
     return _make_download(proved, f"fact-{ids.shorten_id(request.path['id'])}")
+
+
+def _discloses_prompts(proved: ProofOfFact) -> bool:
+    assert proved.disclosure is not None, "the text was requested"
+    fact = proved.disclosure["fields"]
+    if not kept_sessions.is_saved_session(fact["type"], fact["key"]):
+        return False
+    meta = msgspec.json.decode(fact["meta"] or "{}")
+    has_prompts = meta.get(session_turns.ASKED_KEY) or meta.get(session_turns.PROMPTS_KEY)
+    return bool(has_prompts) or kept_sessions.quotes_prompt(fact["content"])
 
 
 async def download_vote_proof(request: PageRequest) -> Response:

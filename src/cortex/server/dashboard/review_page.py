@@ -4,6 +4,7 @@ from dataclasses import dataclass
 from itertools import takewhile
 from typing import Any
 
+from msgspec import structs
 from starlette.responses import JSONResponse, Response
 
 from cortex.base.plurals import format_count
@@ -23,7 +24,7 @@ from cortex.ops.review.model import (
     UndoReview,
 )
 from cortex.ops.votes.fact_votes import FactVotes, ReadVotes
-from cortex.server.dashboard import forms, rendering, word_diff
+from cortex.server.dashboard import fact_display, forms, rendering, word_diff
 from cortex.server.dashboard.invisible import reveal_invisible
 from cortex.server.dashboard.notices import ActionFailure, ActionNotice
 from cortex.server.dashboard.request import PageRequest
@@ -144,7 +145,13 @@ async def _read_items(request: PageRequest, kinds: tuple[ReviewKind, ...], offse
             before=request.get_query_value("before"),
         )
     )
-    return QueuePage(queue, list(takewhile(lambda item: item.kind == queue.items[0].kind, queue.items)), offset)
+    items = takewhile(lambda item: item.kind == queue.items[0].kind, queue.items)
+    return QueuePage(queue, [_hide_prompts(request, item) for item in items], offset)
+
+
+def _hide_prompts(request: PageRequest, item: ReviewItem) -> ReviewItem:
+    facts = [structs.replace(entry, fact=fact_display.hide_prompts(request, entry.fact)) for entry in item.facts]
+    return structs.replace(item, facts=facts)
 
 
 def _read_decision(request: PageRequest) -> DecideReview | UndoReview:
