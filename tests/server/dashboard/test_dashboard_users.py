@@ -10,6 +10,7 @@ from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from test_dashboard_pages import HOSTILE, check_escaped
 
+from cortex.ops.erasure import commands
 from cortex.ops.users import requests
 from cortex.server.dashboard import user_page
 from cortex.server.observe import traces
@@ -93,6 +94,19 @@ def test_erasure_asks_first_and_spares_other_users(memory: Memory, visitor: Visi
     assert visitor.post("/users", user=USER).status_code == 404
 
 
+def test_incomplete_erasure_is_not_reported_as_done(visitor: Visitor, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def fail_to_drop(*_arguments: object) -> list[str]:
+        return ["cannot write the receipt file"]
+
+    monkeypatch.setattr(commands, "drop_vote_reasons", fail_to_drop)
+
+    shown = read_text(visitor.post("/users", user=USER, action="erase").text)
+
+    assert "The erasure is not complete." in shown
+    assert "cannot write the receipt file" in shown
+    assert "Erased the user" not in shown
+
+
 @pytest.mark.parametrize("user", ["tom\u200b", " tom", "%74om", "tom+"])
 def test_buttons_name_exactly_the_user_who_was_looked_up(memory: Memory, visitor: Visitor, user: str) -> None:
     memory.call(requests.StoreUserFact(user=user, content="Likes tea"))
@@ -108,6 +122,7 @@ def test_user_with_only_retracted_text_can_be_erased(memory: Memory, visitor: Vi
     memory.call(requests.RetractUserFact(user="eve", id=fact.id))
 
     assert "Erase this user" in visitor.post("/users", user="eve").text
+    assert "Likes tea" in visitor.post("/users", user="eve", action="export").text
 
 
 @pytest.mark.parametrize(
