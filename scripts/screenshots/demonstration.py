@@ -2,6 +2,8 @@
 
 import dataclasses
 import json
+import os
+import subprocess
 from datetime import timedelta
 from pathlib import Path
 from typing import Any
@@ -54,6 +56,22 @@ async def populate_database(app: App) -> dict[str, str]:
     await _act_as(app, "codex").call(ReviseFact(id=fact_ids[text], content=text.replace("20%", "50%")))
     await app.call(MakeCheckpoint())
     return fact_ids
+
+
+def commit_documents(folder: Path) -> list[str]:
+    """Create a repository with the story's documents, each committed by its author. Return their paths."""
+    subprocess.run(["git", "init", "-q", str(folder)], check=True)
+    clock = FakeClock()
+    for document in STORY["documents"]:
+        path = folder / document["path"]
+        path.parent.mkdir(exist_ok=True)
+        path.write_text("\n".join(f"# {heading}\n\n{text}\n" for heading, text in document["sections"].items()))
+        clock.set_days_ago(document["days_ago"])
+        environment = os.environ | {"GIT_AUTHOR_DATE": clock(), "GIT_COMMITTER_DATE": clock()}
+        git = ["git", "-C", str(folder), "-c", f"user.name={document['author']}", "-c", "user.email=team@example.org"]
+        subprocess.run([*git, "add", "."], check=True)
+        subprocess.run([*git, "commit", "-qm", f"Add {path.name}"], env=environment, check=True)
+    return [document["path"] for document in STORY["documents"]]
 
 
 async def _store_with_votes(app: App, clock: FakeClock, fact: dict[str, Any]) -> str:

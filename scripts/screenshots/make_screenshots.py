@@ -20,7 +20,7 @@ from playwright.sync_api import Page, ViewportSize, sync_playwright
 from code_demonstration import UNIT, populate_workspace, stop_worker
 from cortex import settings
 from cortex.app import open_app
-from demonstration import PROJECT, populate_database
+from demonstration import PROJECT, STORY, commit_documents, populate_database
 
 IMAGES = Path(__file__).parents[2] / "docs" / "images"
 BYTES_MAX = 150_000
@@ -42,17 +42,28 @@ async def create_demo_database(home: Path) -> dict[str, str]:
 
 
 def make_environment(home: Path) -> dict[str, str]:
-    own = {"CORTEX_EMBEDDER_KIND": "none", "CORTEX_LOG_LEVEL": "error", "CORTEX_PROJECT": PROJECT}
+    own = {"CORTEX_EMBEDDER_KIND": "none", "CORTEX_LOG_LEVEL": "error", "CORTEX_PROJECT": PROJECT, "CORTEX_RESIDENT": "off"}
     return {"PATH": os.environ["PATH"], "HOME": str(home), "CORTEX_AGENT": "lena", **own}
 
 
-def connect_clients(home: Path) -> None:
-    """Install three clients and start a session in two, so that the overview has clients to show."""
-    run = partial(subprocess.run, env=make_environment(home), cwd=home, check=True, stdout=subprocess.DEVNULL)
+def work_in_repository(home: Path) -> None:
+    """Import a repository's documents, install three clients, and send the sessions' prompts to their hooks."""
+    folder = home / "api"
+    paths = commit_documents(folder)
+    environment = make_environment(home)
+    run = partial(subprocess.run, env=environment, cwd=folder, check=True, stdout=subprocess.DEVNULL)
+    run([*CORTEX, "import", "--yes", *paths])
+    for fact in STORY["latest"]:
+        command = [*CORTEX, "store", fact["content"], "--type", fact["type"], "--tag", fact["tag"]]
+        run(command, env=environment | {"CORTEX_AGENT": fact["author"]})
     run([*CORTEX, "install", "--client=claude-code", "--client=codex", "--client=cursor"], stdin=subprocess.DEVNULL)
-    for client in ("codex", "claude-code"):
-        event = {"cwd": str(home), "session_id": client, "source": "startup", "transcript_path": ""}
-        run([*CORTEX, "hook", client, "SessionStart"], input=json.dumps(event).encode())
+    for number, session in enumerate(STORY["sessions"]):
+        hook = [*CORTEX, "hook", session["client"]]
+        event = {"cwd": str(folder), "session_id": f"session-{number}", "transcript_path": ""}
+        run([*hook, "SessionStart"], input=json.dumps(event | {"source": "startup"}).encode())
+        for prompt in session["prompts"]:
+            run([*hook, "UserPromptSubmit"], input=json.dumps(event | {"prompt": prompt}).encode())
+    run([*CORTEX, "ledger", "verify"])
 
 
 @contextmanager
@@ -79,6 +90,7 @@ def save_screenshot(page: Page, name: str) -> None:
 
 def capture_memory_pages(page: Page, url: str, facts: dict[str, str]) -> None:
     page.set_viewport_size({"width": WIDTH, "height": OVERVIEW_HEIGHT})
+    page.goto(f"{url}/?project={PROJECT}")
     save_screenshot(page, "dashboard-overview")
     page.set_viewport_size(README_VIEWPORT)
     page.goto(f"{url}/facts?project={PROJECT}")
@@ -118,7 +130,7 @@ def main() -> None:
     home = Path(tempfile.mkdtemp())
     IMAGES.mkdir(exist_ok=True)
     facts = asyncio.run(create_demo_database(home))
-    connect_clients(home)
+    work_in_repository(home)
     with serve_dashboard(home) as link, sync_playwright() as started:
         browser = started.chromium.launch(executable_path=shutil.which("chromium"), args=["--no-sandbox"])
         page = browser.new_page()
@@ -132,7 +144,7 @@ def main() -> None:
             stop_worker(home)
         with apsw.Connection(str(home / ".cortex" / "cortex.db")) as file:
             file.execute("UPDATE revision SET content = replace(content, '500 euros', '5000 euros')")
-        page.goto(f"{url}/ledger")
+        page.goto(f"{url}/ledger?project={PROJECT}")
         page.get_by_role("button", name="Verify everything").click()
         page.get_by_role("alert").wait_for()
         save_screenshot(page, "dashboard-tampered")
