@@ -16,7 +16,7 @@ import queue
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import AbstractContextManager, ExitStack, nullcontext
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from operator import attrgetter
 from typing import Any, NamedTuple, TypeAlias, TypeVar
 
@@ -153,6 +153,17 @@ class Writer:
                 self._drop_connection()
             finally:
                 self._busy.release()
+
+    @contextmanager
+    def lend_connection(self) -> Iterator[apsw.Connection | None]:
+        """Yield the connection for a brief read, or None if it is closed or in use. The next write waits meanwhile."""
+        if not self._busy.acquire(blocking=False):
+            yield None
+            return
+        try:
+            yield None if self._closed else self._connection
+        finally:
+            self._busy.release()
 
     def _process_queue(self) -> None:
         while (job := self._queue.get()) is not None:
