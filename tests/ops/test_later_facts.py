@@ -1,5 +1,6 @@
 """Inferred links, repeats and status facts in search, show and audit."""
 
+import asyncio
 import queue
 import threading
 import time
@@ -284,6 +285,31 @@ def test_read_on_a_busy_server_does_not_wait_for_links(memory: Memory, monkeypat
 
     monkeypatch.setattr(link_schedule, "BUSY_SECONDS", 0)
     assert later_of(memory, "Frankfurt") == [MIDDLE]
+
+
+def test_waiting_read_is_released_once_the_server_is_busy(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("QUIET_SECONDS", "IDLE_SECONDS", "QUIET_WAIT_SECONDS_MAX", "BUSY_SECONDS", "LINK_BEFORE_READ_SECONDS"):
+        monkeypatch.setattr(link_schedule, name, 600)
+    index = memory.app.context.semantic_index
+    index.links_before_reads = False
+    index.close()
+    store_all(memory, OLD, MIDDLE)
+    thread = link_schedule.LinkThread(index.linker, index.record_error, lambda: 0, lambda: False)
+
+    async def meet_steady_load(**_options: object) -> bool:
+        thread.wake()
+        for _ in range(link_schedule.BUSY_READS):
+            thread.let_read_pass()
+        return False
+
+    monkeypatch.setattr(index.linker, "run_round", meet_steady_load)
+    thread.wake()
+
+    try:
+        memory.run(asyncio.wait_for(thread.hurry(during_stores=True), 60))
+        assert thread.is_busy
+    finally:
+        thread.stop()
 
 
 def test_loaded_server_links_once_it_has_spare_time(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -142,7 +142,7 @@ class LinkThread:
             has_linked = await self._linker.has_work(large=False) and await run_round(large=False)
         finally:
             with self._waking:
-                if not self._woken:
+                if not self._woken or self.is_busy:  # a busy server may never catch up
                     self._caught_up.set()
         has_more = await self._linker.has_work(large=True)
         if self._take_backlog_turn(has_backlog=has_more) and await run_round(large=True):
