@@ -135,7 +135,7 @@ async def _serve(
 
         def on_ready() -> None:
             totals.publish()
-            node.resume_garbage_collection()
+            node.tune_interpreter()
             ready()
 
         config = server.configure(site, settings)
