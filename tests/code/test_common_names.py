@@ -61,6 +61,18 @@ def list_items(report: CallReport) -> list[tuple[Any, ...]]:
     return places + [(match.path, [match.line], "text", "") for match in report.text_matches]
 
 
+def read_pages(repository: Repository, name: str, limit: int = 100) -> tuple[list[tuple[Any, ...]], CallReport]:
+    """Return the items of all pages, and the last page."""
+    page = repository.ask(FindCallers(name=name, limit=limit))
+    assert page.has_unsearched_files
+    items = list_items(page)
+    while page.next_offset is not None:
+        assert page.next_offset == len(items)
+        page = repository.ask(FindCallers(name=name, limit=limit, offset=page.next_offset))
+        items += list_items(page)
+    return items, page
+
+
 @pytest.mark.parametrize("name", ["Cart.save", "save", "Cart.__init__"])
 def test_first_page_reads_no_more_files_in_a_larger_tree(
     repository: Repository, monkeypatch: pytest.MonkeyPatch, name: str
@@ -100,17 +112,41 @@ def test_tests_do_not_crowd_production_code_out_of_the_first_page(repository: Re
 @pytest.mark.parametrize("limit", [1, 7, 100])
 def test_pages_list_each_item_of_a_complete_search_once(shop: Repository, name: str, limit: int) -> None:
     complete = shop.ask(FindCallers(name=name, limit=1_000))
-    page = shop.ask(FindCallers(name=name, limit=limit))
-    items = list_items(page)
-    while page.next_offset is not None:
-        assert page.next_offset == len(items)
-        page = shop.ask(FindCallers(name=name, limit=limit, offset=page.next_offset))
-        items += list_items(page)
+
+    items, page = read_pages(shop, name, limit)
 
     assert sorted(items) == sorted(list_items(complete))
     assert page.total == complete.total
     assert page.edges == complete.edges
     assert not page.has_unsearched_files
+
+
+def test_possible_caller_of_several_matches_is_listed_once(repository: Repository) -> None:
+    source = "class Kind{0}:\n    def save(self): pass\ndef keep_{0}(item): item.save()"
+    write_crowd(repository, CROWD).write({f"kinds/kind_{n}.py": source.format(n) for n in range(6)})
+    complete = repository.ask(FindCallers(name="save", limit=1_000))
+
+    items, page = read_pages(repository, "save")
+
+    assert sorted(item[:3] for item in items) == sorted(item[:3] for item in list_items(complete))
+    assert page.total == complete.total
+
+
+def test_caller_of_alternative_definitions_is_listed_once(repository: Repository) -> None:
+    alternatives = "import os\nif os.name:\n    def pause(): pass\nelse:\n    def pause(): pass"
+    users = {f"user_{n}.py": f"from clock import pause\ndef use_{n}(): pause()" for n in range(CROWD)}
+    repository.write(users | {"clock.py": alternatives})
+
+    items, _ = read_pages(repository, "pause")
+
+    assert sorted(path for path, *_ in items) == sorted(users)
+
+
+def test_first_page_warns_against_changing_the_limit(shop: Repository) -> None:
+    """A higher limit lists the items in another order, so its offsets would skip some."""
+    page = shop.ask(FindCallers(name="Cart.save"))
+
+    assert any("the same limit" in note for note in page.notes)
 
 
 def test_name_with_many_matches_starts_with_the_first_ones(repository: Repository) -> None:

@@ -43,7 +43,8 @@ _NEAREST_MATCHES_MAX = 10
 COMMON_NAME_MATCHES = 100
 _NEAREST_NOTE = (
     "The name is very common, so only a part of the tree was searched, and the counts are minimums. "
-    f"Later pages search the rest. A path, or a limit above {questions.ITEMS_DEFAULT}, searches all at once."
+    "Later pages with the same limit search the rest. "
+    f"To search all at once, start again with a path or a limit above {questions.ITEMS_DEFAULT}."
 )
 _SHARED_GUESSES_NOTE = (
     "A use that could refer to several matches is listed only under the first. Name one match to see all its uses."
@@ -161,7 +162,8 @@ def _list_nearest_uses(
     calls, uses = _list_uses(inquiry, first, nearest=NEAREST_FILES // len(first))
     if not calls:  # an empty page would look like "No callers", which only a complete search can say
         return [], []
-    return calls, _drop_imports(calls, uses)
+    # Alternative definitions, such as one for each platform, have the same address and the same callers.
+    return list({step.ends: step for step in calls}.values()), _drop_imports(calls, uses)
 
 
 def _drop_imports(calls: list[UnitStep], uses: list[UnitStep]) -> list[UnitStep]:

@@ -90,9 +90,16 @@ def _put_first(inquiry: Inquiry, steps: Sequence[UnitStep], entries: Sequence[_E
     """Start with an entry for each of the steps, and continue with the entries that add to them."""
     first = [_Entry((), "", classify_unit(inquiry, step.unit), step.unit.path, step) for step in steps]
     listed = {(step.ends, line) for step in steps for line in step.lines}
+    complete = [entry.item for entry in entries if isinstance(entry.item, UnitStep)]
+    # A possible caller of many matches is listed under one of them. The narrower search may have chosen another.
+    unconfirmed = listed - {(step.ends, line) for step in complete for line in step.lines}
+    moved = {(unit, line) for (unit, _, _), line in unconfirmed}
 
     def is_listed(item: UnitStep | TextMatch) -> bool:
-        return isinstance(item, UnitStep) and all((item.ends, line) in listed for line in item.lines)
+        if isinstance(item, TextMatch):
+            return False
+        may_move = item.certainty == "possible"
+        return all((item.ends, line) in listed or (may_move and (item.unit, line) in moved) for line in item.lines)
 
     return first + [entry for entry in entries if not is_listed(entry.item)]
 
