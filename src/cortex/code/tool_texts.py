@@ -17,7 +17,7 @@ _TEXTS: dict[type, ToolText] = {
             "mode": "similar: symbols like the one named.",
             "path": "Only this file, folder or glob.",
             "language": "",
-            "kind": "Symbol kinds: function,method.",
+            "kind": "Such as class,function.",
             "limit": "",
             "tree": _TREE,
             "workspace": "",
