@@ -29,7 +29,7 @@ _BARE = "bare server"
 _TURN_SECONDS = 6
 _TURN_SECONDS_QUICK = 0.2
 _ROUNDS = 3
-_COMPARED_ROUNDS = 5
+_COMPARED_ROUNDS = 9
 _CACHED_ROUNDS = 11
 # How often a turn of cached searches sends each repeated query.
 _CACHED_REPEATS = 30

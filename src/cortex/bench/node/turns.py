@@ -14,12 +14,13 @@ from typing import TypeVar
 from msgspec import structs
 
 from cortex.base import limits
-from cortex.bench import fixture, probe_process, process_tree
+from cortex.bench import corpus, fixture, probe_process, process_tree
 from cortex.bench.node import http_load, node_files, node_process, rest
 from cortex.bench.node.mixes import RequestMix, TeamMix
 from cortex.bench.node.node_process import ServedNode
 from cortex.bench.task import Task
 from cortex.errors import Unavailable
+from cortex.memory.runtime import store_pace
 
 T = TypeVar("T")
 
@@ -55,6 +56,14 @@ class LiveServer:
         process_tree.wait_until_idle(_POLL_SECONDS)
         return seconds
 
+    def use_up_store_burst(self) -> None:
+        """Repeat one store until the caller counts as a bulk load, as it would under a load without pauses."""
+        if self.path is None:
+            return
+        request = rest.build_store(self.served, next(corpus.generate_facts(1, label="burst")))
+        for _ in range(store_pace.BURST_STORES):
+            node_process.send_request(self.served, request)
+
     def fill_cache(self) -> None:
         for request in self.mix.repeated:
             rest.require_search_mode(node_process.send_request(self.served, request), self.mix.mode)
@@ -78,6 +87,7 @@ def take_turns(servers: Sequence[LiveServer], rounds: int, run: Callable[[LiveSe
     results: dict[LiveServer, list[T]] = {server: [] for server in servers}
     for _ in range(rounds):
         for server in random.sample(servers, len(servers)):
+            server.use_up_store_burst()
             server.fill_cache()  # The links of its last turn have invalidated the cached results.
             results[server].append(run(server))
     return results
