@@ -12,6 +12,7 @@ import pytest
 
 from cortex.bench import suites
 from cortex.bench.figures import Benchmark
+from cortex.bench.memory import dashboard
 from cortex.bench.memory.peers import PEERS
 from cortex.bench.probe_process import measure
 from cortex.bench.table import lines
@@ -54,14 +55,7 @@ NAMES = [
         )
     ),
     "cortex --version: wall",
-    "Facts page of 60 facts, all: CPU",
-    "Facts page of 60 facts, search: CPU",
-    "Facts page of 60 facts, broad search: CPU",
-    "Facts page of 60 facts, one project: CPU",
-    "Facts page of 60 facts, one tag: CPU",
-    "Facts page of 60 facts, one agent: CPU",
-    "Facts page of 60 facts, sorted by date: CPU",
-    "Facts page of 60 facts, search, facet and sort: CPU",
+    *(f"{page} page of 60 facts, {view}: CPU" for page, view in dashboard.VIEWS),
     "load 60 facts in batches of 1,000: wall per fact",
     "search 60 facts, one project: p50",
     "search 60 facts, one project: p95",

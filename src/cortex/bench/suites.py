@@ -232,6 +232,8 @@ def _list_memory_steps(options: Options) -> list[Step]:
         Step(name="cortex --version", probe="version"),
         *(Step(name=f"dashboard with {size:,} facts", probe="dashboard", size=size) for size in options.facts),
     ]
+    if len(options.facts) > 1:
+        plan.append(Step(name="growth of the dashboard", probe="dashboard growth"))
     for size in sorted({*options.facts, *options.entries}):
         plan.append(Step(name=f"loading {size:,} facts", probe="fill", size=size, prepares=True))
         if size in options.facts:

@@ -35,6 +35,7 @@ _PROBES = {
     "store command": "cortex.bench.memory.startup:measure_store",
     "commands": "cortex.bench.commands:probe",
     "dashboard": "cortex.bench.memory.dashboard:probe",
+    "dashboard growth": "cortex.bench.memory.dashboard:compare_sizes",
     "fill review": "cortex.bench.memory.review:fill",
     "review": "cortex.bench.memory.review:probe",
     "review growth": "cortex.bench.memory.review:compare_sizes",

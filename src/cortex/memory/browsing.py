@@ -25,6 +25,8 @@ STALE_COUNTED_MAX = 500
 COUNTED_REVISIONS_MAX = 5_000
 # One page of the Facts list searches this many revisions of each database, and then links to the rest.
 SCANNED_REVISIONS_MAX = 20_000
+# The Facts page puts a file's sections in order if they have at most this many revisions.
+REPLAYED_REVISIONS_MAX = 5_000
 _SAMPLE_ROWS = 2_000
 _PREFIX_CHARS = 3
 
@@ -94,6 +96,10 @@ class FactSelection:
 
     def narrow_by_index(self, condition: str, **bindings: object) -> "FactSelection":
         return replace(self.narrow(condition, **bindings), indexed=f"({condition}) AND {self.indexed}")
+
+    @property
+    def has_file_order(self) -> bool:
+        return self.bindings["file_places"] is not None
 
 
 class CountedRows(NamedTuple):
@@ -176,6 +182,9 @@ def match_file(selection: FactSelection, name: str) -> FactSelection:
     in_file = selection.narrow(f"{_FILE} = :file", file=name)
     in_projects = f"project_id IN (SELECT p.id FROM project AS p WHERE {selection.projects})"
     has_key = f"{in_projects} AND key >= :file || '#' AND key < :file || '$'"
+    count = query_integer(selection.tx, f"SELECT count(*) FROM revision WHERE {has_key}", in_file.bindings)
+    if count > REPLAYED_REVISIONS_MAX:  # The replay takes quadratic time.
+        return in_file
     rows: Any = selection.tx.execute(
         "SELECT id, project_id, key, fact_id, CAST(ifnull(meta ->> '$.line', 0) AS INTEGER),"
         " length(content) - length(replace(content, char(10), '')), valid_until IS NOT NULL, recorded_at"
@@ -290,7 +299,9 @@ def _query_sorted(
         order = f"{value} {direction}, {order}"
     if after is not None:
         sign = "<" if sort in DESCENDING else ">"
-        selection = selection.narrow(f"({value}, r.rev) {sign} (:value, :rev)", value=after[0], rev=after[1])
+        # Only the plain comparison lets SQLite seek in the index.
+        is_after = f"({value}, r.rev) {sign} (:value, :rev)" if sort in _SORT_VALUES else f"r.rev {sign} :rev"
+        selection = selection.narrow(is_after, value=after[0], rev=after[1])
     rows: Any = selection.tx.execute(
         f"SELECT {value}, r.rev, r.id {source} WHERE {selection.condition} ORDER BY {order} LIMIT :limit",
         selection.bindings | {"limit": -1 if limit is None or selection.accepts else limit},

@@ -155,6 +155,15 @@ def test_health_reports_the_ledger_and_a_failed_backup(memory: Memory, visitor: 
     assert "vault" not in Visitor(memory).enter(name="narrow", scopes=["read"], projects=["work"]).get("/").text
 
 
+def test_a_partial_verification_does_not_count_as_verified(memory: Memory, visitor: Visitor) -> None:
+    memory.call(r.InitNode())
+    memory.store("Ash")
+    memory.call(r.VerifyVotes())
+    memory.call(r.VerifyLedger(text=False))
+
+    assert "not verified yet" in read_panel(visitor.get("/").text, "health")
+
+
 def test_a_key_sees_only_its_projects_and_its_own_agents(
     memory: Memory, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -243,7 +252,7 @@ def test_a_page_stops_searching_and_links_to_the_rest(
     assert "only a part" not in owner.read(f"/facts?sort={sort}")
 
 
-@pytest.mark.parametrize("tag", ["Needs-Review", 'say "no"', "c++", "???", "été"])
+@pytest.mark.parametrize("tag", ["Needs-Review", 'say "no"', "c++", "snake_case", "v1.2", "???", "été"])
 def test_an_old_tag_is_found_in_any_case(
     memory: Memory, visitor: Visitor, monkeypatch: pytest.MonkeyPatch, tag: str
 ) -> None:
@@ -273,6 +282,18 @@ def test_newer_facts_and_revisions_do_not_hide_a_document(
         memory.store(text)
 
     assert "3 facts from 1 file" in visitor.read("/facts?view=documents")
+
+
+def test_a_very_long_file_says_that_it_is_not_in_order(
+    memory: Memory, visitor: Visitor, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    import_text(memory, tmp_path, "notes.md", RULES)
+    assert "order of their last change" not in visitor.read("/facts?file=notes.md")
+
+    monkeypatch.setattr(browsing, "REPLAYED_REVISIONS_MAX", 2)
+
+    assert read_headings(visitor.get("/facts?file=notes.md").text) == ["Zebra", "Apple", "Mango"]
+    assert "order of their last change" in visitor.read("/facts?file=notes.md")
 
 
 def test_the_sessions_of_the_week_equal_their_list(memory: Memory) -> None:

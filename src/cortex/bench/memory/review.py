@@ -6,13 +6,12 @@ from itertools import islice
 from pathlib import Path
 from typing import TypeVar
 
-import msgspec
-
 from cortex.app import App
 from cortex.base import limits
 from cortex.bench import corpus, figures, fixture
 from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure
+from cortex.bench.memory import growth
 from cortex.bench.task import Task
 from cortex.code.ops.stop import StopCodeWorker
 from cortex.db.connect import Tx, query_integer
@@ -91,25 +90,12 @@ def probe(task: Task) -> list[Figure]:
         case: figures.make_figure(f"review {task.size:,} facts, {case}: CPU", "ms", samples, figures.below(1_000))
         for case, samples in times_ms.items()
     }
-    medians = {case: figure.value for case, figure in results.items()}
-    (task.path / f"review-{task.size}.json").write_bytes(msgspec.json.encode(medians))
+    growth.save_medians(task, "review", results)
     return list(results.values())
 
 
 def compare_sizes(task: Task) -> list[Figure]:
-    runs = {
-        int(path.stem.removeprefix("review-")): msgspec.json.decode(path.read_bytes(), type=dict[str, float])
-        for path in task.path.glob("review-*.json")
-    }
-    if len(runs) < 2:
-        raise Unavailable("fewer than two sizes were measured")
-    small = runs[min(runs)]
-    large = runs[max(runs)]
-    label = f"review {max(runs):,} against {min(runs):,} facts"
-    return [
-        figures.make_figure(f"{label}, {case}", "times", [large[case] / small[case]], figures.at_most(3))
-        for case in small
-    ]
+    return growth.compare_medians(task, "review")
 
 
 def _locate_memory(task: Task) -> Path:

@@ -8,6 +8,7 @@ from msgspec import Struct
 
 from cortex.memory import kept_sessions
 from cortex.ops.activity import deliveries, sessions
+from cortex.ops.activity.model import ToldFact
 from cortex.ops.activity.operations import read_visible_sessions
 from cortex.ops.context import Context
 from cortex.ops.facts.browse import declare_listing
@@ -39,9 +40,9 @@ class ReadSavedSessions(ListFacts, frozen=True, kw_only=True):
 
 
 class SavedSessions(Struct, frozen=True):
-    """The text that a hook saved of each session that the caller can open. It is empty if there is none."""
+    """The episode of each session that the caller can open, or None if it has none."""
 
-    texts: dict[str, str]
+    episodes: dict[str, ToldFact | None]
 
 
 @declare_listing
@@ -72,9 +73,9 @@ async def read_saved_sessions(ctx: Context, request: ReadSavedSessions) -> Saved
         if event.kind == "capture"
     ]
     facts = await sessions.look_up_all((revision for _, revision in captured), partial(ctx.call, decoded=True))
-    texts = {session.id: "" for session in joined}
+    episodes: dict[str, ToldFact | None] = {session.id: None for session in joined}
     for session_id, revision in captured:
         fact = facts[revision]
         if fact is not None and fact.type == kept_sessions.TYPE and fact.state != "retracted":
-            texts[session_id] = fact.content
-    return SavedSessions(texts)
+            episodes[session_id] = fact
+    return SavedSessions(episodes)

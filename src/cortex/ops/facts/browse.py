@@ -93,8 +93,12 @@ async def browse_facts(ctx: Context, request: BrowseFacts) -> BrowsedFacts:
             counts.total = sum(
                 count.current for selection in selections for count in browsing.count_by_project(selection)
             )
+        notes = []
+        if facts and request.sort == "file" and not any(selection.has_file_order for selection in selections):
+            notes.append("These facts are in the order of their last change, which may differ from the file's.")
         return BrowsedFacts(
             facts=facts,
+            notes=notes,
             next=None,
             unchecked=unchecked,
             counts=counts,

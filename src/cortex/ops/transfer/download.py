@@ -32,6 +32,7 @@ class FactDownload(FactPage, frozen=True, kw_only=True):
 
     body: bytes
     has_private: bool
+    lacks_prompts: bool
 
 
 @browse.declare_listing
@@ -43,6 +44,7 @@ async def download_facts(ctx: Context, request: DownloadFacts) -> FactDownload:
         decisions = {one.tx: exporting.read_all_decisions(one.tx) for one in selections}
         neighbours = {one.tx: histories.map_neighbours(one.tx) for one in selections}
         has_private = False
+        lacks_prompts = False
         body = io.BytesIO()
         if request.format == "csv":
             body.write(files.BOM + export.join_cells(exported_facts.CSV_HEADER))
@@ -50,8 +52,9 @@ async def download_facts(ctx: Context, request: DownloadFacts) -> FactDownload:
         for row in browse.merge_sorted(selections, "oldest"):
             fact = exporting.add_versions(row.read_fact(), neighbours[row.selection.tx])
             fact = exporting.mark_for_export(fact, decisions[row.selection.tx])
-            if ctx.caller.grant.key is not None:
-                fact = session_turns.hide_prompts(fact)
+            if ctx.caller.grant.key is not None and (hidden := session_turns.hide_prompts(fact)) != fact:
+                lacks_prompts = True
+                fact = hidden
             if row.selection.is_private:
                 has_private = True
                 fact = structs.replace(fact, meta=(fact.meta or {}) | {private_labels.LABEL: True})
@@ -65,6 +68,13 @@ async def download_facts(ctx: Context, request: DownloadFacts) -> FactDownload:
                     f"cannot export these facts: the file would exceed {DOWNLOAD_BYTES_MAX >> 20} MiB",
                     "add a filter, or run `cortex export`, which has no limit",
                 )
-        return FactDownload(facts=[], next=None, unchecked=unchecked, body=body.getvalue(), has_private=has_private)
+        return FactDownload(
+            facts=[],
+            next=None,
+            unchecked=unchecked,
+            body=body.getvalue(),
+            has_private=has_private,
+            lacks_prompts=lacks_prompts,
+        )
 
     return await browse.read_selections(ctx, request, write)

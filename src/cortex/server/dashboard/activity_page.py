@@ -27,9 +27,8 @@ async def show_all(request: PageRequest) -> Response:
         if request.project in (None, session.project) and session.last_at >= since
     ]
     titles = {
-        session.id: kept_sessions.read_title(fact_display.hide_prompts_in_text(request, saved.content))
+        session.id: fact_display.read_session_title(request, session_story.find_saved_episode(session))
         for session in sessions
-        if (saved := session_story.find_saved_episode(session))
     }
     return rendering.render_page(
         "activity.html",

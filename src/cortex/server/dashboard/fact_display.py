@@ -4,6 +4,7 @@ from typing import TypeVar
 
 from cortex.memory import kept_sessions, lookup, scopes, session_turns, team
 from cortex.memory.model import Fact
+from cortex.ops.activity.model import ToldFact
 from cortex.server.dashboard.request import PageRequest
 
 F = TypeVar("F", bound=Fact)
@@ -30,8 +31,12 @@ def hide_all_prompts(request: PageRequest, facts: list[F]) -> list[F]:
     return [hide_prompts(request, fact) for fact in facts]
 
 
-def hide_prompts_in_text(request: PageRequest, text: str) -> str:
-    """Do the same for a text whose fact key is not at hand."""
-    if request.is_local or not session_turns.has_turns(text):
-        return text
-    return kept_sessions.hide_prompts(text)
+def read_told_text(request: PageRequest, fact: ToldFact) -> str:
+    """Do the same for a fact from the activity record, which has no fact key."""
+    if request.is_local or fact.type != kept_sessions.TYPE:
+        return fact.content
+    return kept_sessions.hide_prompts(fact.content)
+
+
+def read_session_title(request: PageRequest, episode: ToldFact | None) -> str:
+    return "" if episode is None else kept_sessions.read_title(read_told_text(request, episode))

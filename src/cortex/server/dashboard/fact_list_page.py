@@ -119,6 +119,8 @@ async def download(request: PageRequest) -> Response:
     if file.unchecked or file.incomplete:
         raise Unavailable("cannot export the stale facts: some facts could not be checked", "run `cortex list --stale`")
     name = "facts-with-private" if file.has_private else "facts"
+    if file.lacks_prompts:
+        name += "-without-prompts"
     headers = {"content-disposition": f'attachment; filename="{name}.{file_format}"'}
     return Response(file.body, media_type=_MEDIA_TYPES[file_format], headers=headers)
 

@@ -60,13 +60,15 @@ async def show(request: PageRequest, fault: CortexError | None = None) -> Respon
     if sharing != "private" and request.may(fact_votes.read):
         votes = await request.call(ReadVotes(id=fact.id))
     offered = _list_offered(request, fact, votes, sharing)
-    if fact.content != stored.content:
+    lacks_prompts = fact.content != stored.content or fact.meta != stored.meta
+    if lacks_prompts:
         offered.discard("edit")  # The form would save the text without its hidden lines.
     return rendering.render_page(
         "fact.html",
         200 if fault is None else get_http_status(fault),
         request=request,
         fact=fact,
+        lacks_prompts=lacks_prompts,
         related=await _read_related_texts(request, fact),
         votes=votes,
         sharing=sharing,
@@ -84,10 +86,11 @@ async def show(request: PageRequest, fault: CortexError | None = None) -> Respon
 
 
 def _hide_prompts(request: PageRequest, fact: FactView) -> FactView:
-    hidden = fact_display.hide_prompts(request, fact)
-    if hidden is fact:
-        return fact
-    return structs.replace(hidden, revisions=fact_display.hide_all_prompts(request, fact.revisions), slot=[])
+    revisions = fact_display.hide_all_prompts(request, fact.revisions)
+    # The values of a key have no type, so a saved session among them cannot be recognised.
+    may_have_prompts = not request.is_local and (fact.key or "").startswith(kept_sessions.KEY_PREFIX)
+    slot = [] if may_have_prompts else fact.slot
+    return structs.replace(fact_display.hide_prompts(request, fact), revisions=revisions, slot=slot)
 
 
 async def _read_related_texts(request: PageRequest, fact: FactView) -> dict[str, str]:
@@ -101,8 +104,7 @@ async def _read_related_texts(request: PageRequest, fact: FactView) -> dict[str,
     revisions = [ToldRevision(id=fact_id, at=request.context.now()) for fact_id in sorted(ids)[:LOOKUPS_MAX]]
     with suppress(CortexError):  # The links then show IDs.
         for other in filter(None, (await request.call(LookUpToldFacts(revisions=revisions))).facts):
-            has_prompts = other.type == kept_sessions.TYPE and not request.is_local
-            texts[other.id] = kept_sessions.hide_prompts(other.content) if has_prompts else other.content
+            texts[other.id] = fact_display.read_told_text(request, other)
     return texts
 
 

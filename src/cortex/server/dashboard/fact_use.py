@@ -4,11 +4,10 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from cortex.memory import kept_sessions
 from cortex.ops.activity import labels, usage
 from cortex.ops.activity.model import FactDelivery, FactReach, ListActivity
 from cortex.ops.activity.usage import FactUse, ReadSavedSessions, ReadUse
-from cortex.server.dashboard.fact_display import hide_prompts_in_text
+from cortex.server.dashboard.fact_display import read_session_title
 from cortex.server.dashboard.request import PageRequest
 
 
@@ -59,4 +58,4 @@ async def _read_titles(request: PageRequest, session_ids: list[str]) -> dict[str
         return {}
     query = ReadSavedSessions(all_projects=True, session_ids=session_ids)
     saved = await request.call_listing(usage.read_saved_sessions, query)
-    return {name: kept_sessions.read_title(hide_prompts_in_text(request, text)) for name, text in saved.texts.items()}
+    return {name: read_session_title(request, episode) for name, episode in saved.episodes.items()}

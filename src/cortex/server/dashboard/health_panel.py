@@ -33,11 +33,16 @@ async def _check_ledger(request: PageRequest, health: Health) -> HealthLine:
     check = next(check for check in health.checks if check.name == "ledger")
     if check.status != "ok":
         return HealthLine("Ledger", "failed", "needs attention", f"{check.found.capitalize()}.")
-    runs = await request.context.database.read(run_history.list_last_runs)
-    if not runs:
+    # A verification of only the votes, or without the texts, says too little about the facts.
+    run = await request.context.database.read(
+        lambda tx: next(run_history.iter_complete_runs(tx, "transactions", full=False), None)
+    )
+    if run is None:
         return HealthLine("Ledger", "unknown", "not verified yet", "`cortex ledger verify` checks the whole history.")
-    age = format_age(min(run.at for run in runs), request.context.now())
-    return HealthLine("Ledger", "ok", "verified", f"The last verification, {age}, found nothing wrong.")
+    last = f"The last complete verification, {format_age(run.at, request.context.now())},"
+    if not run.ok:
+        return HealthLine("Ledger", "failed", "needs attention", f"{last} found something wrong.")
+    return HealthLine("Ledger", "ok", "verified", f"{last} found nothing wrong.")
 
 
 async def _check_backups(request: PageRequest) -> HealthLine:

@@ -15,7 +15,7 @@ from cortex.memory.anchors.briefing import BriefingAnchors, choose_nearby
 from cortex.memory.prompts.hook_query import HookFacts
 from cortex.memory.recall.arranging import Arrangement
 from cortex.memory.recall.briefings import Briefing, build_briefing
-from cortex.ops.activity.model import ListActivity
+from cortex.ops.activity.model import Activity, ListActivity
 from cortex.ops.activity.usage import FactUse
 from cortex.ops.anchor_states import check_facts, load_code_jobs
 from cortex.ops.facts import summary
@@ -46,6 +46,12 @@ class UsePanel(NamedTuple):
     use: FactUse
     extremes: UseExtremes
     sessions: int
+
+
+class ReadClients(Request[Activity], frozen=True, kw_only=True):
+    """The cache key of the list of clients. Only admins see other people's, so `viewer` names the API key."""
+
+    viewer: str | None
 
 
 async def show(request: PageRequest) -> Response:
@@ -83,7 +89,7 @@ async def show(request: PageRequest) -> Response:
         health=await read_panel(health_panel.list_health(request, health)),
         briefing=await read_panel(preview_briefing(request, project)) if projects else None,
         queue=await read_panel(_count_waiting(request, selected, version)) if projects else None,
-        activity=await read_panel(request.call_cached(ListActivity(limit=1))),
+        activity=await read_panel(_read_clients(request)),
     )
 
 
@@ -134,6 +140,15 @@ async def _read_usage(request: PageRequest, project: str | None, week_start: str
     never = fact_display.hide_all_prompts(request, extremes.never)
     sessions = sum(project in (None, name) and last_at >= week_start for name, last_at in use.sessions)
     return UsePanel(use, structs.replace(extremes, most=most, never=never), sessions)
+
+
+async def _read_clients(request: PageRequest) -> Activity:
+    """Read the activity without its sessions, so that the cache holds only the clients."""
+
+    async def read(_query: Request[Activity]) -> Activity:
+        return structs.replace(await request.call(ListActivity(limit=1)), sessions=[])
+
+    return await request.kept.answer(request.context.caller, ReadClients(viewer=request.grant.key), read)
 
 
 async def _count_waiting(request: PageRequest, project: str | None, version: object) -> ReviewQueue:
