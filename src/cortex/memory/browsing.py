@@ -217,7 +217,11 @@ def match_imported(selection: FactSelection) -> FactSelection:
 
 
 def match_edited(selection: FactSelection) -> FactSelection:
-    return _match_rows(selection.narrow(_IS_EDITED), "number > 1")
+    edited = selection.narrow(f"r.number > 1 AND {_IS_EDITED}")
+    if selection.is_listed:
+        return edited
+    rows: Any = selection.tx.execute("SELECT id FROM revision WHERE number > 1")
+    return _match_row_ids(edited, [row_id for (row_id,) in rows], "revised")
 
 
 def match_changed_since(selection: FactSelection, since: str) -> FactSelection:
@@ -278,12 +282,15 @@ def iter_sorted(
 ) -> Iterator[SortedRow]:
     """Yield the rows that follow a position. Unlike an offset, a position stays valid when other facts change."""
     if limit and sort in _SORT_VALUES and not (selection.accepts or selection.is_listed):
-        # No row that sorts after a full page of recent rows can be on the page. Skipping those saves most of the sort.
-        recent = selection.narrow(f"r.id > ({_LAST_ROW}) - {_SAMPLE_ROWS}")
-        sample = list(_query_sorted(recent, sort, after, limit))
+        # No row that sorts after a full page of a sample can be on the page. Skipping those saves most of the sort.
+        # The sample has the rows that come first among equal values.
+        in_sample = f"r.id > ({_LAST_ROW}) - {_SAMPLE_ROWS}" if sort in DESCENDING else f"r.id <= {_SAMPLE_ROWS}"
+        sample = list(_query_sorted(selection.narrow(in_sample), sort, after, limit))
         if len(sample) == limit:
             sign = ">=" if sort in DESCENDING else "<="
-            selection = selection.narrow(f"{_SORT_VALUES[sort]} {sign} :bound", bound=sample[-1].position[0])
+            bound, bound_rev = sample[-1].position
+            is_within = f"({_SORT_VALUES[sort]}, r.rev) {sign} (:bound, :bound_rev)"
+            selection = selection.narrow(is_within, bound=bound, bound_rev=bound_rev)
     return _query_sorted(selection, sort, after, limit)
 
 
@@ -445,15 +452,18 @@ def count_by_project(selection: FactSelection) -> list[ProjectCount]:
     visible, bindings = TimeView(selection.now).to_sql()
     doubtful = (
         "SELECT id FROM revision INDEXED BY revision_ends WHERE valid_until <= :as_of"
-        " UNION ALL SELECT id FROM revision INDEXED BY revision_begins"
+        " UNION SELECT id FROM revision INDEXED BY revision_begins"
         " WHERE valid_from > recorded_at AND valid_from > :as_of"
-        " UNION ALL SELECT id FROM revision WHERE (project_id, key) IN (SELECT project_id, key FROM revision"
-        " WHERE key IS NOT NULL GROUP BY project_id, key HAVING count(*) > 1)"
+        " UNION SELECT same.id FROM (SELECT project_id, key FROM revision INDEXED BY revision_slot"
+        f" WHERE key IS NOT NULL AND project_id IN (SELECT p.id FROM project AS p WHERE {selection.projects})"
+        " GROUP BY project_id, key HAVING count(*) > 1) AS repeated"
+        " CROSS JOIN revision AS same INDEXED BY revision_slot USING (project_id, key)"
     )
     rows: Any = tx.execute(
-        f"SELECT p.name, count(*) {_IN_ROW_ORDER} WHERE r.id IN ({doubtful}) AND r.retired_at IS NULL"
-        f" AND NOT ({visible}) GROUP BY p.name",
-        bindings,
+        f"SELECT p.name, count(*) FROM ({doubtful}) AS doubtful CROSS JOIN revision AS r ON r.id = doubtful.id"
+        f" CROSS JOIN project AS p ON p.id = r.project_id WHERE r.retired_at IS NULL AND NOT ({visible})"
+        " GROUP BY p.name",
+        selection.bindings | bindings,
     )
     outdated = dict(rows)
     own = "FROM revision WHERE project_id = p.id"

@@ -14,7 +14,7 @@ from cortex.ops.facts.browse import BrowseFacts
 from cortex.ops.facts.projects import Projects, ProjectSummary, add_summaries
 
 # The dashboard's overview counts recent changes in this many of the newest revisions of each database.
-CHARTED_REVISIONS_MAX = 25_000
+CHARTED_REVISIONS_MAX = 10_000
 
 
 class RecentChanges(Struct, frozen=True):
