@@ -217,11 +217,9 @@ def match_imported(selection: FactSelection) -> FactSelection:
 
 
 def match_edited(selection: FactSelection) -> FactSelection:
-    edited = selection.narrow(f"r.number > 1 AND {_IS_EDITED}")
-    if selection.is_listed:
-        return edited
-    rows: Any = selection.tx.execute("SELECT id FROM revision WHERE number > 1")
-    return _match_row_ids(edited, [row_id for (row_id,) in rows], "revised")
+    # An edit retires a revision, and those have an index.
+    revised = "SELECT fact_id FROM revision INDEXED BY revision_retired WHERE retired_at IS NOT NULL"
+    return _match_rows(selection.narrow(_IS_EDITED), f"number > 1 AND fact_id IN ({revised})")
 
 
 def match_changed_since(selection: FactSelection, since: str) -> FactSelection:
