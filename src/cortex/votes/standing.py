@@ -45,6 +45,11 @@ class HeldVote:
     event_id: str
 
 
+def read_missing_support(tx: Tx, log: Log | None, fact: str, digest: bytes) -> list[str]:
+    rules = policy.decode(log.policy) if log is not None else policy.WEIGHTED
+    return tally.list_missing_support(read_standing(tx, log, fact, digest).sums, rules)
+
+
 def read_standing(tx: Tx, log: Log | None, fact: str, digest: bytes) -> Standing:
     rules = policy.decode(log.policy) if log is not None else policy.WEIGHTED
     row: Any = tx.execute(_STANDING, (fact, digest)).fetchone()

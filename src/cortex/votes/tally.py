@@ -130,13 +130,27 @@ def list_missing_conditions(sums: Sums, policy: Policy) -> list[str]:
                 "against it"
             )
         ]
+    return _list_shortfalls(sums, policy, abs(sigma), "on one side")
+
+
+def list_missing_support(sums: Sums, policy: Policy) -> list[str]:
+    """List what the verdict `verified` still needs. The votes against it must be outweighed too."""
+    sigma, tenths, verdict = judge(sums, policy)
+    if verdict == "verified":
+        return []
+    if tenths is not None:
+        return [f"{format_count(LINEAR_VERIFIED - tenths, 'more vote')} for it"]
+    return _list_shortfalls(sums, policy, sigma, "for it")
+
+
+def _list_shortfalls(sums: Sums, policy: Policy, weight_e6: int, side: str) -> list[str]:
     missing = []
     voters = sums.vouched_pro + sums.vouched_con
     if voters < policy.quorum:
         missing.append(
             f"{format_count(policy.quorum - voters, 'more vouched agent')} of positive weight ({policy.quorum} needed)"
         )
-    if abs(sigma) < policy.threshold_e6:
-        lacking = max((policy.threshold_e6 - abs(sigma)) / UNIT, 0.001)  # a smaller gap would read as 0.000
-        missing.append(f"{lacking:.3f} more weight on one side ({policy.threshold_e6 / UNIT:.3f} needed)")
+    if weight_e6 < policy.threshold_e6:
+        lacking = max((policy.threshold_e6 - weight_e6) / UNIT, 0.001)  # a smaller gap would read as 0.000
+        missing.append(f"{lacking:.3f} more weight {side} ({policy.threshold_e6 / UNIT:.3f} needed)")
     return missing

@@ -62,12 +62,35 @@ def test_limited_key_gets_no_page_about_all_projects(memory: Memory) -> None:
         assert visitor.get(path).status_code == 403, path
 
 
+def test_limited_key_lists_the_agents_of_its_projects(memory: Memory) -> None:
+    add_voters(memory)
+    memory.call(r.CastVote(id=memory.store("Carts expire after 30 days", project="shop").id, vote=1, agent="second"))
+    visitor = Visitor(memory).enter(projects=["shop"])
+
+    shown = visitor.read("/agents")
+
+    assert "second" in shown
+    assert "third" not in shown
+    assert "/agents/second" not in list_links(visitor.get("/agents").text)
+
+
 def test_entries_follow_a_renamed_project(memory: Memory) -> None:
-    memory.store("Salaries are paid monthly", project="shop")
+    memory.call(r.PinFact(id=memory.store("Salaries are paid monthly", project="shop").id))
     memory.call(r.RenameProject(old="shop", new="payroll"))
 
-    assert "Salaries" not in Visitor(memory).enter(name="old", projects=["shop"]).read("/ledger")
-    assert "Salaries" in Visitor(memory).enter(name="new", projects=["payroll"]).read("/ledger")
+    old = Visitor(memory).enter(name="old", projects=["shop"]).read("/ledger")
+    new = Visitor(memory).enter(name="new", projects=["payroll"]).read("/ledger")
+
+    assert "Salaries" not in old
+    assert "pinned" not in old
+    assert "stored payroll Salaries" in new
+    assert "pinned payroll Salaries" in new
+
+
+def test_unknown_log_is_not_replaced_by_another(memory: Memory, visitor: Visitor) -> None:
+    memory.store("The sky is blue")
+
+    assert visitor.get("/ledger?origin=elsewhere").status_code == 404
 
 
 def test_forgotten_private_and_users_texts_and_prompts_stay_hidden(memory: Memory) -> None:
@@ -105,14 +128,17 @@ def test_facts_page_links_to_its_entry(memory: Memory, visitor: Visitor) -> None
     assert "The sky is blue" not in page
 
 
-def test_each_revisions_proof_passes_the_offline_verifier(memory: Memory, visitor: Visitor, tmp_path: Path) -> None:
+def test_each_proof_passes_the_offline_verifier(memory: Memory, visitor: Visitor, tmp_path: Path) -> None:
+    add_voters(memory)
     fact = memory.store("The contract ends in June")
     memory.call(r.ReviseFact(id=fact.id, content="The contract ends in July"))
-    links = [link for link in list_links(visitor.get("/ledger").text) if "proof.json" in link]
+    memory.call(r.CastVote(id=fact.id, vote=1, agent="first", reason="It was signed in May"))
+    pages = visitor.get("/ledger").text + visitor.get("/ledger/votes").text
+    links = [link for link in list_links(pages) if "proof.json" in link]
     (tmp_path / "trust.txt").write_bytes(visitor.get("/ledger/trust.txt").content)
     command = [sys.executable, "-I", offline_verifier.PATH, "proof.json", "--trust", "trust.txt"]
 
-    for link, month in zip(links, ("July", "June"), strict=True):
+    for link, month in zip(links, ("July", "June", "May"), strict=True):
         proof = visitor.get(link).text
         (tmp_path / "proof.json").write_text(proof)
 

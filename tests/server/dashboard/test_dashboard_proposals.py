@@ -47,6 +47,19 @@ def test_new_fact_shows_its_author_votes_and_missing_support(memory: Memory, vis
     assert "2 more vouched agents" in shown
 
 
+def test_vote_against_a_proposal_adds_to_the_missing_weight(memory: Memory, visitor: Visitor, rule: str) -> None:
+    def read_missing_weight() -> float:
+        return float(re.findall(r"([\d.]+) more weight", visitor.read(PROPOSALS))[0])
+
+    fact_id = act_as(memory, "ben", r.StoreFact(content="Refunds need a second person"))
+    memory.call(r.AddAgent(name="cy", trust="standard"))
+    before = read_missing_weight()
+
+    act_as(memory, "cy", r.CastVote(id=fact_id, vote=-1, reason="Finance has dropped that rule"))
+
+    assert read_missing_weight() > before
+
+
 def test_change_shows_its_difference(memory: Memory, visitor: Visitor, rule: str) -> None:
     act_as(memory, "ben", r.ReviseFact(id=rule, content="Old invoices are deleted after a year"))
 

@@ -11,7 +11,9 @@ from msgspec import Meta, Struct, structs
 from cortex.base import limits
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx
+from cortex.errors import NotFound
 from cortex.ledger import chain
+from cortex.ledger.mark_entries import ENTRY_KIND, PREFIX
 from cortex.memory import lookup, marks
 from cortex.memory.model import Fact
 from cortex.ops import fields
@@ -20,6 +22,7 @@ from cortex.ops.facts.authors import AuthorKey, find_author_key
 from cortex.ops.ledger.ledger import ledger_history
 from cortex.ops.operation import Access, Operation, Private, Request
 from cortex.settings import holds_projects
+from cortex.votes.log import read_state
 
 ENTRIES_SHOWN = 30
 # No index has the project or the agent of an entry, so a page looks at this many entries at most.
@@ -66,12 +69,12 @@ class VoteEntry(Struct, frozen=True, kw_only=True):
 
 
 class EntryPage(Struct, frozen=True, kw_only=True):
-    """Entries, newest first. `older` is the `before` of the next page. `logs` has each log's key by its origin."""
+    """Entries, newest first. `older` is the `before` of the next page. `origins` names all logs of facts."""
 
     entries: list[ChangeEntry] | list[VoteEntry] = []
     older: int | None = None
     origin: str | None = None
-    logs: dict[str, str] = {}
+    origins: list[str] = []
 
 
 class ListChanges(Request[EntryPage], frozen=True, kw_only=True):
@@ -128,9 +131,16 @@ def _declare(*, confined: bool) -> Callable[[Callable[[Context, Any], Awaitable[
 
 # A fact's present project decides who may see its entries, because a project can be renamed.
 _PROJECT = "coalesce(p.name, t.project, '')"
+# `marks.is_mark` and `marks.read_fact_id` in SQL.
+_CHANGED_FACT = (
+    f"iif(t.kind = '{ENTRY_KIND}' AND t.subject GLOB '{PREFIX}*', lower(printf('%s-%s-%s-%s-%s',"
+    " hex(substr(t.digest, 1, 4)), hex(substr(t.digest, 5, 2)), hex(substr(t.digest, 7, 2)),"
+    " hex(substr(t.digest, 9, 2)), hex(substr(t.digest, 11, 6)))), t.subject)"
+)
 _CHANGES = (
-    f"SELECT t.idx, t.kind, t.subject, t.digest, {_PROJECT}, t.actor, t.ts, lower(hex(t.hash)) FROM transactions AS t"
-    " LEFT JOIN fact AS f ON f.id = t.subject LEFT JOIN project AS p ON p.id = f.project_id"
+    f"SELECT t.idx, t.kind, t.subject, f.id, t.digest, {_PROJECT}, t.actor, t.ts, lower(hex(t.hash))"
+    f" FROM transactions AS t LEFT JOIN fact AS f ON f.id = {_CHANGED_FACT}"
+    " LEFT JOIN project AS p ON p.id = f.project_id"
     " WHERE t.log = :log AND t.idx < :before AND t.idx >= :first AND {within}"
     f" AND (:project IS NULL OR {_PROJECT} = :project) ORDER BY t.idx DESC LIMIT :limit"
 )
@@ -170,14 +180,16 @@ async def list_changes(ctx: Context, request: ListChanges) -> EntryPage:
         logs = chain.list_logs(tx)
         if not logs:
             return EntryPage()
-        log = next((log for log in logs if log.origin == request.origin), logs[-1])
+        log = logs[-1] if request.origin is None else chain.find_log(tx, request.origin)
+        if log is None:
+            raise NotFound(f"unknown log {request.origin!r}", "open Ledger from the menu")
         bindings = {**patterns, "log": log.id, "project": project}
         rows, older = _read_rows(tx, _CHANGES.format(within=within), bindings, log.size, request.before)
         return EntryPage(
             entries=[_build_change(tx, ctx, log.origin, row) for row in rows],
             older=older,
             origin=log.origin,
-            logs={log.origin: log.vkey for log in logs},
+            origins=[log.origin for log in logs],
         )
 
     return await ctx.database.read(read)
@@ -205,6 +217,11 @@ async def list_scored_votes(ctx: Context, request: ListScoredVotes) -> ScoredVot
     return await ctx.database.read(read)
 
 
+def list_public_keys(tx: Tx) -> list[str]:
+    """List the verification keys of the logs of facts and of the votes log."""
+    return [log.vkey for log in (*chain.list_logs(tx), read_state(tx)) if log is not None]
+
+
 def _read_rows(
     tx: Tx, query: str, bindings: dict[str, Any], size: int, before: int | None
 ) -> tuple[list[Any], int | None]:
@@ -219,7 +236,7 @@ def _read_rows(
 
 
 def _build_change(tx: Tx, ctx: Context, origin: str, row: Any) -> ChangeEntry:
-    idx, kind, subject_id, digest, project, actor, at, entry_hash = row
+    idx, kind, subject_id, fact_id, digest, project, actor, at, entry_hash = row
     is_mark = marks.is_mark(kind, subject_id) and digest is not None
     return ChangeEntry(
         idx=idx,
@@ -231,7 +248,7 @@ def _build_change(tx: Tx, ctx: Context, origin: str, row: Any) -> ChangeEntry:
         api_key=find_author_key(tx, origin, idx),
         at=at,
         hash=entry_hash,
-        subject=_read_subject(tx, ctx, marks.read_fact_id(digest) if is_mark else subject_id, digest, at),
+        subject=_read_subject(tx, ctx, fact_id, digest, at),
     )
 
 

@@ -261,11 +261,11 @@ def _read_admission(files: ReviewFiles, reader: RowReader, case: ReviewCase, fac
     if files.ctx.settings.has_hub_file:  # a device has no votes log
         return AdmissionProgress(author=author, needs_maintainer=False, missing=[])
     digest = vote_target.find_target(tx, fact.id, EVERYWHERE).digest
-    tally = standing.read_standing(tx, get_log(tx), fact.id, digest)
-    missing = ["more votes for it than against it"] if tally.sigma < 0 else []
+    missing = []
     if (lacking := people.PEOPLE_MIN - people.count_people(tx, fact.id, digest, 1, besides=record.by)) > 0:
         missing.append(f"the support of {format_count(lacking, 'more person', 'more people')} besides its author")
-    return AdmissionProgress(author=author, needs_maintainer=False, missing=[*missing, *tally.missing])
+    missing += standing.read_missing_support(tx, get_log(tx), fact.id, digest)
+    return AdmissionProgress(author=author, needs_maintainer=False, missing=missing)
 
 
 def _read_proposal(reader: RowReader, case: ReviewCase) -> ReviewProposal | None:

@@ -53,9 +53,11 @@ class ReputationCurve:
 async def show_all(request: PageRequest) -> Response:
     found = await request.call(ListAgents(cursor=request.get_query_value("cursor")))
     courses = {}
-    for agent in found.agents:
-        history = await request.call(ReadAgentHistory(name=agent.name))
-        courses[agent.name] = build_curve(history.points)
+    # An agent's history, and so its page, covers all projects.
+    if request.grant.has_all_projects:
+        for agent in found.agents:
+            history = await request.call(ReadAgentHistory(name=agent.name))
+            courses[agent.name] = build_curve(history.points)
     return rendering.render_page("agents.html", request=request, found=found, courses=courses)
 
 

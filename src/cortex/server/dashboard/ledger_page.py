@@ -150,11 +150,12 @@ async def show_checkpoints(request: PageRequest) -> Response:
 
 
 async def download_trust(request: PageRequest) -> Response:
-    """Return the public keys of the facts' logs, as the trust file that `verify.py` reads."""
-    page = await request.call_listing(browse.list_changes, browse.ListChanges(before=0))
-    if not page.logs:
+    """Return the public keys of all logs, as the trust file that `verify.py` reads."""
+    request.permit(browse.list_changes)
+    keys = await request.context.database.read(browse.list_public_keys)
+    if not keys:
         raise NotFound("the ledger has no key yet", "store a fact first")
-    lines = "".join(f"log {vkey}\n" for vkey in page.logs.values())
+    lines = "".join(f"log {vkey}\n" for vkey in keys)
     return Response(lines, media_type="text/plain", headers={"content-disposition": 'attachment; filename="trust.txt"'})
 
 
