@@ -115,8 +115,9 @@ def test_pages_are_accessible(desk: Desk, window: dict[str, Any]) -> None:
     desk.node.ask("POST", "/v1/users/add", user=MARKUP, messages=[MARKUP])
     page = desk.open_page("/agents", **window)
     agent = page.locator(".agents a").first.get_attribute("href")
+    paths = ["/", "/facts", "/activity", "/review", "/ledger", "/ledger/votes", "/ledger/checkpoints"]
 
-    for path in ("/review", "/ledger", "/ledger/votes", "/ledger/checkpoints", "/agents", agent, "/graph", "/users"):
+    for path in (*paths, "/agents", agent, "/graph", "/users"):
         page.goto(f"{desk.node.url}{path}?project={desk.project}", wait_until="networkidle")
 
         check_layout(page)

@@ -186,7 +186,7 @@ async def list_agents(ctx: Context, request: ListAgents) -> AgentList:
     # A caller with access to only some projects sees only the agents that voted in those projects.
     voted_in_projects = (
         "AND EXISTS (SELECT 1 FROM vote_current AS c JOIN fact AS f ON f.id = c.fact"
-        f" JOIN project AS p ON p.id = f.project_id WHERE c.agent = name AND {within})"
+        f" JOIN project AS p ON p.id = f.project_id WHERE c.agent = vote_agent.name AND {within})"
     )
     visible = "" if ctx.caller.grant.has_all_projects else voted_in_projects
 
