@@ -12,10 +12,13 @@ from cortex.app import App
 from cortex.base import times
 from cortex.ops.agents.agents import AddAgent
 from cortex.ops.facts.graph import RelateEntities
-from cortex.ops.facts.write import ReviseFact, StoreFact
+from cortex.ops.facts.project_policy import SetProject
+from cortex.ops.facts.write import RetractFact, ReviseFact, StoreFact
 from cortex.ops.ledger.ledger import MakeCheckpoint
+from cortex.ops.node.api_keys import CreateKey
 from cortex.ops.node.database_file import InitNode
 from cortex.ops.votes.ballots import CastVote
+from cortex.server.authentication import Authenticator
 
 STORY = json.loads((Path(__file__).parent / "demonstration.json").read_text())
 PROJECT = "harbor/api"
@@ -52,8 +55,11 @@ async def populate_database(app: App) -> dict[str, str]:
         else:
             fact_ids[fact["content"]] = await _store_with_votes(app, clock, fact)
     clock.set_days_ago(1)
-    text = next(text for text in fact_ids if "20%" in text)
-    await _act_as(app, "codex").call(ReviseFact(id=fact_ids[text], content=text.replace("20%", "50%")))
+    for edit in STORY["edits"]:
+        text = next(text for text in fact_ids if edit["old"] in text)
+        content = text.replace(edit["old"], edit["new"])
+        await _act_as(app, edit["author"]).call(ReviseFact(id=fact_ids[text], content=content))
+    await app.call(RetractFact(id=fact_ids[STORY["retracted"]]))
     await app.call(MakeCheckpoint())
     return fact_ids
 
@@ -61,6 +67,7 @@ async def populate_database(app: App) -> dict[str, str]:
 def commit_documents(folder: Path) -> list[str]:
     """Create a repository with the story's documents, each committed by its author. Return their paths."""
     subprocess.run(["git", "init", "-q", str(folder)], check=True)
+    subprocess.run(["git", "remote", "add", "origin", f"git@git.example.org:{PROJECT}.git"], cwd=folder, check=True)
     clock = FakeClock()
     for document in STORY["documents"]:
         path = folder / document["path"]
@@ -72,6 +79,26 @@ def commit_documents(folder: Path) -> list[str]:
         subprocess.run([*git, "add", "."], check=True)
         subprocess.run([*git, "commit", "-qm", f"Add {path.name}"], env=environment, check=True)
     return [document["path"] for document in STORY["documents"]]
+
+
+async def add_proposals(app: App, fact_ids: dict[str, str]) -> None:
+    """Require review in the project, and let two colleagues propose facts and vote with their API keys."""
+    await app.call(SetProject(project=PROJECT, admit="reviewed", yes=True))
+    colleagues = {proposal["author"]: await _add_colleague(app, proposal["author"]) for proposal in STORY["proposals"]}
+    for proposal in STORY["proposals"]:
+        replaces = [fact_ids[proposal["replaces"]]] if "replaces" in proposal else []
+        request = StoreFact(content=proposal["content"], project=PROJECT, replaces=replaces)
+        stored = await colleagues[proposal["author"]].call(request)
+        for name, reason in proposal["votes"].items():
+            await colleagues[name].call(CastVote(id=stored.id, vote=1, reason=reason))
+
+
+async def _add_colleague(app: App, name: str) -> App:
+    key = await app.call(CreateKey(name=name, scopes=["write"], agent=name))
+    await app.call(AddAgent(name=name, trust="trusted"))
+    authenticator = Authenticator(app)
+    admitted = authenticator.admit({"authorization": f"Bearer {key.secret}"})
+    return App(authenticator.build_context(admitted, {}, "rest"))
 
 
 async def _store_with_votes(app: App, clock: FakeClock, fact: dict[str, Any]) -> str:

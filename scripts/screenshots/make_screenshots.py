@@ -2,75 +2,84 @@
 
 import asyncio
 import io
-import json
 import os
 import shutil
 import subprocess
-import sys
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
+from typing import TypeVar
+from urllib.parse import urljoin
 
 import apsw
 from PIL import Image
-from playwright.sync_api import Page, ViewportSize, sync_playwright
+from playwright.sync_api import Page, sync_playwright
 
 from code_demonstration import UNIT, populate_workspace, stop_worker
 from cortex import settings
-from cortex.app import open_app
-from demonstration import PROJECT, STORY, commit_documents, populate_database
+from cortex.app import App, open_app
+from demonstration import PROJECT, STORY, add_proposals, commit_documents, populate_database
+from session_demonstration import CORTEX, play_sessions
 
 IMAGES = Path(__file__).parents[2] / "docs" / "images"
 BYTES_MAX = 150_000
 WIDTH = 1160
 HEIGHT = 760
-OVERVIEW_HEIGHT = 1000
-README_VIEWPORT: ViewportSize = {"width": 1160, "height": 436}
-CORTEX = [sys.executable, "-m", "cortex"]
+
+T = TypeVar("T")
 
 
-async def create_demo_database(home: Path) -> dict[str, str]:
-    """Create the demo database in `home`. Return the id of each fact by its text."""
+async def change_database(home: Path, change: Callable[[App], Awaitable[T]]) -> T:
     loaded = settings.load(flags={"embedder_kind": "none", "agent": "lena"}, environ={"HOME": str(home)}, cwd=home)
     app = open_app(loaded, face="python")
     try:
-        return await populate_database(app)
+        return await change(app)
     finally:
         await asyncio.to_thread(app.close)
 
 
 def make_environment(home: Path) -> dict[str, str]:
-    own = {"CORTEX_EMBEDDER_KIND": "none", "CORTEX_LOG_LEVEL": "error", "CORTEX_PROJECT": PROJECT, "CORTEX_RESIDENT": "off"}
-    return {"PATH": os.environ["PATH"], "HOME": str(home), "CORTEX_AGENT": "lena", **own}
+    return {
+        "PATH": os.environ["PATH"],
+        "HOME": str(home),
+        "CORTEX_BACKUP_PASSPHRASE": "only for the screenshots",
+        "CORTEX_EMBEDDER_KIND": "none",
+        "CORTEX_LOG_LEVEL": "error",
+        "CORTEX_RESIDENT": "off",
+    }
 
 
-def work_in_repository(home: Path) -> None:
-    """Import a repository's documents, install three clients, and send the sessions' prompts to their hooks."""
-    folder = home / "api"
-    paths = commit_documents(folder)
-    environment = make_environment(home)
-    run = partial(subprocess.run, env=environment, cwd=folder, check=True, stdout=subprocess.DEVNULL)
-    run([*CORTEX, "import", "--yes", *paths])
+def run_cortex(home: Path, *words: str, agent: str = "lena") -> None:
+    environment = make_environment(home) | {"CORTEX_AGENT": agent}
+    quiet = subprocess.DEVNULL
+    subprocess.run([*CORTEX, *words], env=environment, cwd=home / "api", stdin=quiet, stdout=quiet, check=True)
+
+
+def create_demonstration(home: Path) -> dict[str, str]:
+    """Create the database, with facts, documents, sessions and proposals. Return the id of each fact by its text."""
+    facts = asyncio.run(change_database(home, populate_database))
+    run_cortex(home, "import", "--yes", *commit_documents(home / "api"))
+    run_cortex(home, "install", "--client=claude-code", "--client=codex", "--client=cursor")
+    play_sessions(home / "api", make_environment(home))
     for fact in STORY["latest"]:
-        command = [*CORTEX, "store", fact["content"], "--type", fact["type"], "--tag", fact["tag"]]
-        run(command, env=environment | {"CORTEX_AGENT": fact["author"]})
-    run([*CORTEX, "install", "--client=claude-code", "--client=codex", "--client=cursor"], stdin=subprocess.DEVNULL)
-    for number, session in enumerate(STORY["sessions"]):
-        hook = [*CORTEX, "hook", session["client"]]
-        event = {"cwd": str(folder), "session_id": f"session-{number}", "transcript_path": ""}
-        run([*hook, "SessionStart"], input=json.dumps(event | {"source": "startup"}).encode())
-        for prompt in session["prompts"]:
-            run([*hook, "UserPromptSubmit"], input=json.dumps(event | {"prompt": prompt}).encode())
-    run([*CORTEX, "ledger", "verify"])
+        run_cortex(home, "store", fact["content"], "--type", fact["type"], "--tag", fact["tag"], agent=fact["author"])
+    # This comes after the sessions, because a database with API keys saves no prompts.
+    asyncio.run(change_database(home, partial(add_proposals, fact_ids=facts)))
+    run_cortex(home, "ledger", "checkpoint")
+    run_cortex(home, "ledger", "verify")
+    (home / "backups").mkdir()
+    run_cortex(home, "backup", str(home / "backups"))
+    return facts
 
 
 @contextmanager
 def serve_dashboard(home: Path) -> Iterator[str]:
     """Run `cortex ui` on the demo database and yield its sign-in link."""
     command = [*CORTEX, "ui", "--no-open"]
-    with subprocess.Popen(command, env=make_environment(home), stdout=subprocess.PIPE, cwd=home, text=True) as server:
+    environment = make_environment(home) | {"CORTEX_AGENT": "lena"}
+    with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, cwd=home, text=True) as server:
         assert server.stdout is not None
         try:
             yield server.stdout.readline().strip()
@@ -78,39 +87,44 @@ def serve_dashboard(home: Path) -> Iterator[str]:
             server.terminate()
 
 
-def save_screenshot(page: Page, name: str) -> None:
-    """Save the visible page with a reduced palette, to keep the file small."""
+def save_screenshot(page: Page, name: str, height: int = HEIGHT) -> None:
+    """Save the top of the page with a reduced palette, to keep the file small."""
+    page.set_viewport_size({"width": WIDTH, "height": height})
     image = Image.open(io.BytesIO(page.screenshot())).convert("RGB")
+    page.set_viewport_size({"width": WIDTH, "height": HEIGHT})
     path = IMAGES / f"{name}.png"
-    image.quantize(128, method=Image.Quantize.MEDIANCUT, dither=Image.Dither.NONE).save(path, optimize=True)
+    image.quantize(256, method=Image.Quantize.MAXCOVERAGE, dither=Image.Dither.NONE).save(path, optimize=True)
     size = path.stat().st_size
     assert size < BYTES_MAX, f"{path} has {size} bytes"
     print(f"{path.name}: {size:,} bytes")
 
 
 def capture_memory_pages(page: Page, url: str, facts: dict[str, str]) -> None:
-    page.set_viewport_size({"width": WIDTH, "height": OVERVIEW_HEIGHT})
-    page.goto(f"{url}/?project={PROJECT}")
-    save_screenshot(page, "dashboard-overview")
-    page.set_viewport_size(README_VIEWPORT)
-    page.goto(f"{url}/facts?project={PROJECT}")
-    save_screenshot(page, "dashboard-facts")
-    page.set_viewport_size({"width": WIDTH, "height": HEIGHT})
-    page.goto(f"{url}/review")
-    save_screenshot(page, "dashboard-review")
+    fact = next(identity for text, identity in facts.items() if "last working day" in text)
+    for name, address, height in (
+        ("overview", f"?project={PROJECT}", 830),
+        ("facts", f"facts?project={PROJECT}&q=invoice", HEIGHT),
+        ("fact", f"facts/{fact}?project={PROJECT}", 1000),
+        ("review", "review?kind=disputed", HEIGHT),
+        ("proposals", f"review?project={PROJECT}&kind=unconfirmed", 670),
+        ("ledger", f"ledger?project={PROJECT}", HEIGHT),
+        ("agent", "agents/codex", HEIGHT),
+    ):
+        page.goto(f"{url}/{address}")
+        save_screenshot(page, f"dashboard-{name}", height)
+    page.goto(f"{url}/activity?project={PROJECT}")
+    page.get_by_role("link", name="Stripe webhooks charge").click()
+    page.get_by_role("heading", name="How it ended").wait_for()
+    save_screenshot(page, "dashboard-session", 1060)
     page.goto(f"{url}/search")
     page.get_by_role("searchbox").fill("when do invoices go out")
     page.get_by_text("Filters and time").click()
-    page.get_by_role("slider", name="What was true on").fill(
-        str(int(float(page.get_by_role("slider", name="What was true on").get_attribute("max") or 0)) - 40 * 86_400)
-    )
+    slider = page.get_by_role("slider", name="What was true on")
+    slider.fill(str(int(float(slider.get_attribute("max") or 0)) - 40 * 86_400))
     page.locator("#results").get_by_text("after the bank").wait_for()
     save_screenshot(page, "dashboard-search")
-    fact = next(identity for text, identity in facts.items() if "last working day" in text)
-    page.goto(f"{url}/facts/{fact}")
-    save_screenshot(page, "dashboard-fact")
     page.emulate_media(color_scheme="dark")
-    page.goto(f"{url}/graph?project=harbor/api")
+    page.goto(f"{url}/graph?project={PROJECT}&entity=Harbor+API")
     page.locator(".picture svg").wait_for()
     save_screenshot(page, "dashboard-graph")
     page.emulate_media(color_scheme="light")
@@ -129,13 +143,12 @@ def capture_code_pages(page: Page, url: str) -> None:
 def main() -> None:
     home = Path(tempfile.mkdtemp())
     IMAGES.mkdir(exist_ok=True)
-    facts = asyncio.run(create_demo_database(home))
-    work_in_repository(home)
+    facts = create_demonstration(home)
     with serve_dashboard(home) as link, sync_playwright() as started:
         browser = started.chromium.launch(executable_path=shutil.which("chromium"), args=["--no-sandbox"])
-        page = browser.new_page()
+        page = browser.new_page(viewport={"width": WIDTH, "height": HEIGHT})
         page.goto(link)
-        url = page.url.removesuffix("/")
+        url = urljoin(page.url, "/").removesuffix("/")
         capture_memory_pages(page, url, facts)
         try:
             populate_workspace(home)

@@ -85,6 +85,16 @@ def test_keyboard_downloads_a_proof(desk: Desk) -> None:
     assert "ends in June" in download.value.path().read_text()
 
 
+def test_verification_keeps_the_selected_project(desk: Desk) -> None:
+    desk.store("The contract ends in June")
+    page = desk.open_page(f"/ledger?project={desk.project}")
+
+    press(page, "button", "Verify everything")
+
+    expect(page.get_by_role("heading", name="No tampering found")).to_be_visible()
+    expect(page.locator("#switcher summary")).to_contain_text(desk.project)
+
+
 def test_keyboard_exports_and_erases_a_user(desk: Desk) -> None:
     for thread in ("dinner", "parcel"):
         desk.node.ask("POST", "/v1/users/add", user="maria7", thread=thread, messages=[f"About my {thread}"])

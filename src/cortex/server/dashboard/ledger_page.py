@@ -105,7 +105,7 @@ class LedgerPage:
             if stack.enter_context(self._state.claim(_TASK)):
                 job = jobs[_TASK] = VerificationJob(started_at=request.context.now())
                 self._running = asyncio.create_task(self._run_and_publish(request, job, stack.pop_all()))
-        return RedirectResponse("/ledger", 303)
+        return RedirectResponse(rendering.build_link("ledger", project=request.project), 303)
 
     def _read_last(self, request: PageRequest) -> VerificationJob | None:
         with self._jobs.edit() as jobs, self._state.claim(_TASK) as is_idle:
