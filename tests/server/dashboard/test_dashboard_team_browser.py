@@ -85,6 +85,16 @@ def test_keyboard_downloads_a_proof(desk: Desk) -> None:
     assert "ends in June" in download.value.path().read_text()
 
 
+def test_verification_keeps_the_selected_project(desk: Desk) -> None:
+    desk.store("The contract ends in June")
+    page = desk.open_page(f"/ledger?project={desk.project}")
+
+    press(page, "button", "Verify everything")
+
+    expect(page.get_by_role("heading", name="No tampering found")).to_be_visible()
+    expect(page.locator("#switcher summary")).to_contain_text(desk.project)
+
+
 def test_keyboard_exports_and_erases_a_user(desk: Desk) -> None:
     for thread in ("dinner", "parcel"):
         desk.node.ask("POST", "/v1/users/add", user="maria7", thread=thread, messages=[f"About my {thread}"])
@@ -115,8 +125,9 @@ def test_pages_are_accessible(desk: Desk, window: dict[str, Any]) -> None:
     desk.node.ask("POST", "/v1/users/add", user=MARKUP, messages=[MARKUP])
     page = desk.open_page("/agents", **window)
     agent = page.locator(".agents a").first.get_attribute("href")
+    paths = ["/", "/facts", "/activity", "/review", "/ledger", "/ledger/votes", "/ledger/checkpoints"]
 
-    for path in ("/review", "/ledger", "/ledger/votes", "/ledger/checkpoints", "/agents", agent, "/graph", "/users"):
+    for path in (*paths, "/agents", agent, "/graph", "/users"):
         page.goto(f"{desk.node.url}{path}?project={desk.project}", wait_until="networkidle")
 
         check_layout(page)

@@ -105,7 +105,7 @@ class LedgerPage:
             if stack.enter_context(self._state.claim(_TASK)):
                 job = jobs[_TASK] = VerificationJob(started_at=request.context.now())
                 self._running = asyncio.create_task(self._run_and_publish(request, job, stack.pop_all()))
-        return RedirectResponse("/ledger", 303)
+        return RedirectResponse(rendering.build_link("ledger", project=request.project), 303)
 
     def _read_last(self, request: PageRequest) -> VerificationJob | None:
         with self._jobs.edit() as jobs, self._state.claim(_TASK) as is_idle:
@@ -150,11 +150,12 @@ async def show_checkpoints(request: PageRequest) -> Response:
 
 
 async def download_trust(request: PageRequest) -> Response:
-    """Return the public keys of the facts' logs, as the trust file that `verify.py` reads."""
-    page = await request.call_listing(browse.list_changes, browse.ListChanges(before=0))
-    if not page.logs:
+    """Return the public keys of all logs, as the trust file that `verify.py` reads."""
+    request.permit(browse.list_changes)
+    keys = await request.context.database.read(browse.list_public_keys)
+    if not keys:
         raise NotFound("the ledger has no key yet", "store a fact first")
-    lines = "".join(f"log {vkey}\n" for vkey in page.logs.values())
+    lines = "".join(f"log {vkey}\n" for vkey in keys)
     return Response(lines, media_type="text/plain", headers={"content-disposition": 'attachment; filename="trust.txt"'})
 
 
