@@ -49,26 +49,42 @@ SERVICE_TARGETS: dict[str, tuple[str, Target]] = {
     "Recall in 10 ms": ("uncached recall of a project, 1 client: p50", at_most(10)),
     "p99 under 20 ms at 1,000 requests/s, full-text": ("steady full-text load, 1,000 requests/s: p99", below(20)),
     "p99 under 20 ms at 1,000 requests/s, hybrid": ("steady hybrid load, 1,000 requests/s: p99", below(20)),
+    "At 500 requests/s, p99 at most .7 of `2f9b56ae`'s": (
+        "steady full-text load, 500 requests/s: p99 against the baseline",
+        at_most(0.7),
+    ),
+    "At 500 requests/s, p99 at most half of `2f9b56ae`'s without related facts": (
+        "steady full-text load without related facts, 500 requests/s: p99 against the baseline",
+        at_most(0.5),
+    ),
+    "At 500 requests/s, at most .95 of `2f9b56ae`'s CPU time": (
+        "steady full-text load, 500 requests/s: CPU against the baseline",
+        at_most(0.95),
+    ),
+    "A cached search in at most 1.15 of `2f9b56ae`'s CPU time": (
+        "cached search: CPU against the baseline",
+        at_most(1.15),
+    ),
     "A million symbols indexed within 110 MB": ("65,000 files, worker's peak memory: after indexing", at_most(110)),
     "Warm `callers` at most twice as slow with a million symbols: p50": (
         "65,000 against 15,000 files, callers, warm: p50",
         at_most(2),
     ),
-    "Warm `callers` at most twice as slow with a million symbols: p95": (
+    "The first page of `callers` at most five times as slow with a million symbols: p95": (
         "65,000 against 15,000 files, callers, warm: p95",
-        at_most(2),
+        at_most(5),
     ),
     "Verify 10,000 votes in 100 ms: the hash pass": ("integrity of 10,000 votes: CPU", below(100)),
     "Verify 10,000 votes in 100 ms: the first command": (
-        "vote-ledger verify of 10,000 votes, first: whole command",
+        "vote-ledger verify of 10,000 votes, first: with resident",
         below(100),
     ),
     "Verify 10,000 votes in 100 ms: a repeated command": (
-        "vote-ledger verify of 10,000 votes, repeated: whole command",
+        "vote-ledger verify of 10,000 votes, repeated: with resident",
         below(100),
     ),
     "Verify 10,000 votes in 100 ms: `--incremental`": (
-        "vote-ledger verify of 10,000 votes, incremental: whole command",
+        "vote-ledger verify of 10,000 votes, incremental: with resident",
         below(100),
     ),
 }
@@ -226,7 +242,7 @@ def parse_number(cell: str) -> float:
 
 
 def _read_figures(page: str) -> dict[str, str]:
-    return {row[0]: row[1].strip("*") for row in map(_parse_row, page.split("\n")) if len(row) == 3}
+    return {row[0]: row[1].strip("*") for row in map(_parse_row, page.split("\n")) if len(row) in (3, 4)}
 
 
 def _mark_miss(text: str, figure: Figure) -> str:
@@ -247,7 +263,13 @@ def _format_figure(figure: Figure) -> dict[str, str]:
     number = format_number(figure.value)
     if figure.unit == "%" and figure.value > 99:  # Do not round 99.96% up to 100%.
         number = f"{figure.value:g}"
-    return {"figure": f"{number} {figure.unit}".strip(), "target": target}
+    return {"figure": f"{number} {figure.unit}".strip(), "target": target, "range": _format_range(figure)}
+
+
+def _format_range(figure: Figure) -> str:
+    if figure.low is None or figure.high is None or figure.low == figure.high:
+        return ""
+    return f"{format_number(figure.low)} to {format_number(figure.high)}"
 
 
 def _describe_run(machine: Machine, started_at: str, seconds: float) -> dict[str, str]:

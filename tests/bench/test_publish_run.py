@@ -134,8 +134,16 @@ def test_a_miss_is_bold_and_not_rounded_away(publish_script, share, cell):
     assert cell == publish_script.collect_cells(result)["succeeded"]["figure"]
 
 
+@pytest.mark.parametrize(("rounds", "cell"), [([12.54, 20, 612.4], "12.5 to 612"), ([20], "")])
+def test_range_spans_the_rounds(publish_script, rounds, cell):
+    result = structs.replace(run_of(), figures=[make_figure("p99", "ms", rounds)])
+
+    assert publish_script.collect_cells(result)["p99"]["range"] == cell
+
+
 def test_every_published_miss_is_marked(publish_script):
-    rows = [row for row in json.loads(publish_script.FIGURES.read_text())["Figures"][1:] if row[2]]
+    tables = json.loads(publish_script.FIGURES.read_text())
+    rows = [row[:3] for row in tables["Figures"][1:] + tables["Servers under load"][1:] if row[2]]
 
     assert rows
     for name, figure, target in rows:
