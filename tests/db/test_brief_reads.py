@@ -2,6 +2,7 @@
 
 import asyncio
 import threading
+from contextlib import closing
 from types import SimpleNamespace
 
 import apsw
@@ -10,6 +11,7 @@ import pytest
 from cortex.base import queue_pace
 from cortex.db import brief_reads
 from cortex.db.connect import Tx, query_integer
+from cortex.errors import Invalid
 from memory_harness import Memory
 
 COUNT = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 20000) SELECT count(*) FROM n"
@@ -134,4 +136,27 @@ def test_write_succeeds_after_a_stopped_read(reads: TimedReads) -> None:
 
     reads.memory.store("Refunds take five days")
 
+    assert count_facts_and_page_reads(reads)[0] == 2
+
+
+def test_write_succeeds_after_a_read_that_left_a_statement_unfinished(reads: TimedReads) -> None:
+    database = reads.memory.app.context.database
+    reads.memory.store("Invoices go out on the 3rd")
+    with database._writer._busy:
+        pass
+
+    def fail_midway(tx: Tx) -> None:
+        rows = tx.execute("SELECT name FROM sqlite_schema")
+        next(rows)
+        raise Invalid("cannot use the first row")
+
+    # The traceback keeps the statement open, and with it the snapshot.
+    with pytest.raises(Invalid, match="first row") as failure:
+        reads.memory.run(database.read_briefly(fail_midway))
+    with closing(reads.memory.sql()) as other:
+        other.execute("INSERT INTO project (name) VALUES ('other')")
+
+    reads.memory.store("Refunds take five days")
+
+    assert failure.traceback
     assert count_facts_and_page_reads(reads)[0] == 2

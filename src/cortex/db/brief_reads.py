@@ -82,7 +82,7 @@ class BriefReads:
         stopwatch = _Stopwatch()
         try:
             result = self._run_now(read, stopwatch.check_expiry)
-        except (Unavailable, apsw.Error, UnicodeDecodeError):
+        except (Unavailable, apsw.Error, UnicodeDecodeError, StopIteration):
             result = BUSY  # It was stopped. A reader thread reports any other cause.
         seconds = stopwatch.read_seconds()
         # One stall of the whole process must not send the next hundreds of reads to threads.
