@@ -29,6 +29,7 @@ _BARE = "bare server"
 _TURN_SECONDS = 6
 _TURN_SECONDS_QUICK = 0.2
 _ROUNDS = 3
+# The ratios of the full-text load at COMPARED_RATE have targets, so they get more rounds.
 _COMPARED_ROUNDS = 9
 _CACHED_ROUNDS = 11
 # How often a turn of cached searches sends each repeated query.
@@ -103,7 +104,7 @@ def _compare_rates(
             if task.quick or _find_highest_rate(own_turns, P99_MS_MAX):
                 break
             references = {_BARE: references[_BARE]}
-        rounds = _COMPARED_ROUNDS if rate == COMPARED_RATE else _ROUNDS
+        rounds = _COMPARED_ROUNDS if len(subjects) > 1 else _ROUNDS
         count = round(rate * (_TURN_SECONDS_QUICK if task.quick else _TURN_SECONDS))
         servers = [*subjects.values(), *references.values()]
         taken = turns.take_turns(servers, 1 if task.quick else rounds, partial(_run_turn, rate=rate, count=count))
