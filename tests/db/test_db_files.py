@@ -382,37 +382,3 @@ def test_read_only_user_sees_changes_of_an_intermittent_writer(shared_folder: Pa
             assert ask("names") == "['a', 'b', 'c']"
         write("d")
         assert ask("names") == "['a', 'b', 'c', 'd']"
-
-
-READS_BRIEFLY_AFTER_A_WRITE = (
-    WITHOUT_PRIVILEGES.removesuffix("asyncio.run(run())\n")
-    + """
-async def serve():
-    database = Database.open(Path(sys.argv[1]), migrations=known)
-    await database.read(names)
-    try:
-        await database.write(lambda tx: tx.execute("DELETE FROM project").fetchall())
-    except CortexError as error:
-        print(error.kind, flush=True)
-    while sys.stdin.readline():
-        print(await database.read_briefly(names), flush=True)
-
-asyncio.run(serve())
-"""
-)
-
-
-@pytest.mark.skipif(os.name != "posix" or os.geteuid() != 0, reason="needs a second user")
-def test_brief_read_of_a_read_only_user_is_current_after_a_refused_write(shared_folder: Path) -> None:
-    path = shared_folder / "memory.db"
-    with open_database(path) as database:
-        asyncio.run(database.write(insert("a")))
-    path.chmod(0o644)
-
-    with child(READS_BRIEFLY_AFTER_A_WRITE, path) as reader:
-        assert read_line(reader) == "unavailable"
-        with open_database(path) as database:
-            asyncio.run(database.write(insert("b")))
-            write_line(reader, "")
-
-            assert read_line(reader) == "['a', 'b']"

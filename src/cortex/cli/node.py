@@ -47,8 +47,6 @@ if TYPE_CHECKING:
 GC_THRESHOLD = 3_000
 # The number of collections of the middle generation between two full ones.
 GC_ROUNDS_PER_FULL = 400
-# A thread needs the GIL again after each SQL statement. With Python's default, it may wait 5 ms for it each time.
-SWITCH_SECONDS = 0.0005
 # How often a server checks whether its database has joined or left a cluster.
 MEMBERSHIP_POLL_SECONDS = 0.5
 
@@ -137,7 +135,7 @@ async def _serve_database(
                     stack.enter_context(node_file.publish(record, address))
             if not mcp_alone:
                 watch.start()
-            tune_interpreter()
+            resume_garbage_collection()
             ready(url)
 
         async def on_shutdown() -> None:
@@ -201,15 +199,13 @@ def start_learning(memory: "App | PostgresStore", settings: Settings) -> Abstrac
     return learn_in_server(memory, settings)
 
 
-def tune_interpreter() -> None:
-    """Resume garbage collection after the start-up, and keep the pauses of requests short."""
+def resume_garbage_collection() -> None:
     # Exclude the start-up objects from collection. Scanning them would pause every request for 50 ms.
     gc.freeze()
     # Requests create almost no reference cycles, so full collections can be rare. The younger generations are kept
     # small, because they fill with cached results and every request waits while they are scanned.
     gc.set_threshold(GC_THRESHOLD, 0, GC_ROUNDS_PER_FULL)
     gc.enable()
-    sys.setswitchinterval(SWITCH_SECONDS)
 
 
 async def start_mirror(app: App, stack: AsyncExitStack) -> None:

@@ -81,7 +81,7 @@ async def _serve(
     sweep = asyncio.create_task(_sweep_responses(store))
 
     def on_ready() -> None:
-        node.tune_interpreter()
+        node.resume_garbage_collection()
         ready(server.get_socket_url(listening, tls=settings.serve_tls_cert is not None))
 
     async def on_shutdown() -> None:

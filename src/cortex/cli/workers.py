@@ -135,7 +135,7 @@ async def _serve(
 
         def on_ready() -> None:
             totals.publish()
-            node.tune_interpreter()
+            node.resume_garbage_collection()
             ready()
 
         config = server.configure(site, settings)

@@ -8,13 +8,10 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-import apsw
-
 from cortex.base.queue_pace import QueuePace
 from cortex.base.system import machine
 from cortex.db.connect import Tx
-from cortex.db.readers import BUSY, Readers, read_snapshot
-from cortex.db.writer import Writer
+from cortex.db.readers import BUSY, Readers
 from cortex.errors import Unavailable
 
 # A read is stopped after this long, and then runs again on a thread.
@@ -49,9 +46,8 @@ class _Stopwatch:
 class BriefReads:
     """Runs reads on a server's event loop for as long as they turn out to be brief."""
 
-    def __init__(self, readers: Readers, writer: Writer) -> None:
+    def __init__(self, readers: Readers) -> None:
         self._readers = readers
-        self._writer = writer
         self._average_seconds = 0.0
         self._average_seconds_max = AVERAGE_SECONDS_MAX if machine.count_cores() > 2 else FEW_CORES_AVERAGE_SECONDS_MAX
         self._paused_until = 0.0
@@ -81,8 +77,8 @@ class BriefReads:
             return BUSY
         stopwatch = _Stopwatch()
         try:
-            result = self._run_now(read, stopwatch.check_expiry)
-        except (Unavailable, apsw.Error, UnicodeDecodeError, StopIteration):
+            result = self._readers.try_run(read, stopwatch.check_expiry)
+        except Unavailable:
             result = BUSY  # It was stopped. A reader thread reports any other cause.
         seconds = stopwatch.read_seconds()
         # One stall of the whole process must not send the next hundreds of reads to threads.
@@ -90,10 +86,3 @@ class BriefReads:
         if self._average_seconds > self._average_seconds_max:
             self._paused_until = time.monotonic() + _PAUSE_FACTOR * seconds
         return BUSY if stopwatch.has_expired else result
-
-    def _run_now(self, read: Callable[[Tx], Any], is_stopped: Callable[[], bool]) -> Any:
-        """Prefer the writer's connection. A commit empties the page cache of every other one."""
-        with self._writer.lend_connection() as connection:
-            if connection is not None:
-                return read_snapshot(connection, read, is_stopped)
-        return self._readers.try_run(read, is_stopped)

@@ -67,7 +67,7 @@ class Database:
         self._open_reader = open_reader
         self._writer = writer
         self._readers = readers
-        self._brief_reads = BriefReads(readers, writer)
+        self._brief_reads = BriefReads(readers)
         # This connection never writes, so its `data_version` changes with every commit.
         self._watch: apsw.Connection | None = self._open_watch(watch)
         # Each new connection counts from the start, so this offset keeps a version from being repeated.

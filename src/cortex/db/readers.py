@@ -156,8 +156,14 @@ class Readers:
     def _read_snapshot(self, read: Callable[[Tx], Any], is_stopped: Callable[[], bool]) -> Any:
         connection = self._take_connection()
         try:
-            return read_snapshot(connection, read, is_stopped)
+            connection.execute("BEGIN")
+            # `connection.interrupt` would stop only the running statement, and the read would start its next one.
+            connection.set_progress_handler(is_stopped, _STEPS_BETWEEN_CHECKS)
+            return read(connection)
         finally:
+            connection.set_progress_handler(None)
+            if connection.in_transaction:
+                connection.execute("ROLLBACK")
             self._idle.append(connection)
             if self._is_closed or forks.GATE.is_closed:
                 self.disconnect()
@@ -170,16 +176,3 @@ class Readers:
         connection = self._connect()
         connection.execute("PRAGMA query_only = ON")
         return connection
-
-
-def read_snapshot(connection: apsw.Connection, read: Callable[[Tx], Any], is_stopped: Callable[[], bool]) -> Any:
-    """Run `read` in a transaction of its own, until `is_stopped` returns True."""
-    try:
-        connection.execute("BEGIN")
-        # `connection.interrupt` would stop only the running statement, and the read would start its next one.
-        connection.set_progress_handler(is_stopped, _STEPS_BETWEEN_CHECKS)
-        return read(connection)
-    finally:
-        connection.set_progress_handler(None)
-        if connection.in_transaction:
-            connection.execute("ROLLBACK")

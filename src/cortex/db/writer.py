@@ -16,7 +16,7 @@ import queue
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
+from contextlib import AbstractContextManager, ExitStack, nullcontext
 from operator import attrgetter
 from typing import Any, NamedTuple, TypeAlias, TypeVar
 
@@ -27,7 +27,6 @@ from cortex.base.queue_pace import QueuePace
 from cortex.base.system import forks
 from cortex.base.system.files import locate_restore_plan
 from cortex.db.connect import Tx, query_integer, query_value, refuse_taken_over, set_lock_wait
-from cortex.db.idle_file import is_outdated
 from cortex.db.sqlite_errors import to_caller_error
 from cortex.errors import CortexError, Unavailable
 
@@ -144,9 +143,8 @@ class Writer:
             self._queue.put(None)
         self._thread.join()
         with self._busy:
-            if (connection := self._connection) is not None:
-                self._connection = None
-                connection.close()
+            if self._connection is not None:
+                self._connection.close()
 
     def disconnect(self) -> None:
         """Close the connection unless it is in use. The next write opens it again."""
@@ -155,21 +153,6 @@ class Writer:
                 self._drop_connection()
             finally:
                 self._busy.release()
-
-    @contextmanager
-    def lend_connection(self) -> Iterator[apsw.Connection | None]:
-        """Yield the connection for a brief read, or None if it is unavailable. The next write waits meanwhile."""
-        if not self._busy.acquire(blocking=False):
-            yield None
-            return
-        connection = self._connection
-        try:
-            yield None if connection is None or is_outdated(connection) else connection
-        finally:
-            # An unfinished statement, which a traceback can keep, would make the next write start from an old snapshot.
-            if connection is not None and connection.txn_state() != apsw.SQLITE_TXN_NONE:
-                self._drop_connection()
-            self._busy.release()
 
     def _process_queue(self) -> None:
         while (job := self._queue.get()) is not None:
