@@ -8,7 +8,6 @@ import time
 import zlib
 from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import contextmanager, suppress
-from itertools import groupby, islice
 from pathlib import Path
 from typing import TypeAlias
 
@@ -43,8 +42,6 @@ _DAY_SECONDS = 24 * 3_600
 _SUFFIX = ".activity"
 _SEGMENT = ".jsonl"
 _DRAFT = "rewritten"
-# A file may exceed SEGMENT_BYTES_MAX by this many events.
-_WRITTEN_TOGETHER_MAX = 50
 _APPEND = os.O_WRONLY | os.O_APPEND | os.O_CREAT | files.BINARY
 _encode = msgspec.json.Encoder().encode
 _decode = msgspec.json.Decoder(RecordedEvent).decode
@@ -81,33 +78,32 @@ class ActivityRecord:
         """Add an event. If it cannot be written, set the `gap` flag instead of raising."""
         try:
             with self._lock(APPEND_WAIT_SECONDS):
-                self._write_lines(event.at[:10], [event])
+                self._write_line(event)
         except (OSError, Unavailable):
             self.set_flag("gap", event.client)
 
     def extend(self, events: Iterable[RecordedEvent]) -> None:
         """Add events, waiting for the lock. Raises OSError, Unavailable."""
         with self._lock(None):
-            for day, group in groupby(events, lambda event: event.at[:10]):
-                while chunk := list(islice(group, _WRITTEN_TOGETHER_MAX)):
-                    self._write_lines(day, chunk)
+            for event in events:
+                self._write_line(event)
 
-    def _write_lines(self, day: str, events: Iterable[RecordedEvent]) -> None:
-        path = f"{self._prefix}{day}{_SEGMENT}"
+    def _write_line(self, event: RecordedEvent) -> None:
+        path = f"{self._prefix}{event.at[:10]}{_SEGMENT}"
         # The newline comes first, so that a line truncated by a full disk does not corrupt the next one.
-        lines = b"".join(b"\n" + _encode(event) for event in events)
+        line = b"\n" + _encode(event)
         handle = os.open(path, _APPEND, 0o600)
         try:
-            written, size = os.write(handle, lines), os.fstat(handle).st_size
+            written, size = os.write(handle, line), os.fstat(handle).st_size
         finally:
             os.close(handle)
         # On Windows these fail while a reader has a file open. The event is stored, and a later one tidies up.
         with suppress(PermissionError):
             if size > SEGMENT_BYTES_MAX:
-                Path(path).rename(f"{self._prefix}{day}-{time.time_ns()}{_SEGMENT}")
+                Path(path).rename(f"{self._prefix}{event.at[:10]}-{time.time_ns()}{_SEGMENT}")
             if size == written:
                 self._prune()
-        if written < len(lines):
+        if written < len(line):
             raise OSError("the disk is full")
 
     def enforce_limits(self) -> None:
