@@ -142,3 +142,16 @@ def test_a_story_follows_its_episode_to_a_new_id(tmp_path: Path, change: str) ->
         page = browser.get(find_story(browser)).text
     assert "The build finishes again" in page
     assert ("stale lock" in page) == (change == "share it")
+
+
+def test_the_list_shows_the_outcome_and_the_episode_links_to_its_story(home: Home) -> None:
+    (episode,) = home.episodes()
+
+    with open_local(home) as browser:
+        listed = browser.get("/activity").text
+        address = find_story(browser)
+        page = browser.get(f"/facts/{episode.id}").text
+
+    assert 'class="chip failed">failed<' in listed
+    assert "stored or changed" not in listed
+    assert f'href="{address}">Read this session' in page

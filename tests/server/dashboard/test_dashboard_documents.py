@@ -324,3 +324,48 @@ def test_related_facts_are_shown_as_text(memory: Memory, visitor: Visitor) -> No
 
 def read_details(visitor: Visitor, fact_id: str) -> str:
     return Elements(visitor.get(f"/facts/{fact_id}").text.replace("</dt>", " ")).text
+
+
+def test_a_document_does_not_repeat_the_headings_above(memory: Memory, visitor: Visitor, tmp_path: Path) -> None:
+    import_text(memory, tmp_path, "notes.md", f"# Shop guide\n\n{RULES}")
+
+    page = visitor.get("/facts?file=notes.md").text
+
+    assert re.findall('class="headings">(.*?)</span>', page) == ["Shop guide › Zebra", "› Apple", "› Mango"]
+
+
+def test_a_revised_fact_says_when_it_changed(memory: Memory, visitor: Visitor) -> None:
+    replaced = memory.store("Birch").id
+    revised = memory.store("Ash").id
+    memory.clock.advance(days=8)
+    memory.call(r.ReviseFact(id=revised, content="Ash tree"))
+    memory.store("Elm", replaces=[replaced])
+
+    assert visitor.get("/facts?every=1").text.count(", revised <time") == 1
+    assert ", revised <time" in visitor.get(f"/facts/{revised}").text
+
+
+def test_a_private_fact_is_marked_among_the_most_received(memory: Memory) -> None:
+    deliver(memory, "one", memory.store("My desk is by the window", private=True).id)
+
+    assert "private" in read_panel(sign_in_owner(memory).get("/").text, "most")
+
+
+def test_a_fact_links_to_the_keys_for_its_proof(memory: Memory, visitor: Visitor) -> None:
+    shared = memory.store("Ash").id
+    private = memory.store("Elm", private=True).id
+
+    assert "/ledger/trust.txt" in list_links(visitor.get(f"/facts/{shared}").text)
+    assert "/ledger/trust.txt" not in list_links(sign_in_owner(memory).get(f"/facts/{private}").text)
+
+
+def test_a_fact_links_to_the_session_that_stored_it(memory: Memory, visitor: Visitor) -> None:
+    fact = memory.store("Ash").id
+    call = RecordedEvent(at=times.now(), kind="tool", client="codex", agent="codex", project="work", tool="store")
+    ActivityRecord.locate(memory.app.context.settings).append(structs.replace(call, changed=(FactRef(fact, 1),)))
+
+    (story,) = (link for link in list_links(visitor.get(f"/facts/{fact}").text) if link.startswith("/activity/"))
+
+    assert "Stored or changed in a session of codex" in visitor.read(f"/facts/{fact}")
+    assert re.search(r"\d{4}, \d\d:\d\d UTC", visitor.read(story))
+    assert "Stored or changed" not in Visitor(memory).enter(name="cy", scopes=["read"]).read(f"/facts/{fact}")

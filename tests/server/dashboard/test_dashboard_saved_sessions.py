@@ -1,5 +1,7 @@
 """A server's fact page and export, with a session that was saved before the first API key."""
 
+import re
+
 import pytest
 from dashboard_client import Visitor
 from test_dashboard_facts import sign_in_owner
@@ -45,3 +47,13 @@ def test_earlier_revisions_lose_their_prompts_if_the_type_has_changed(memory: Me
 
     assert "quokka" not in page.lower()
     assert "rounded once" in page
+
+
+@pytest.mark.parametrize("address", ["/search?q=quokka", "/search?q=quoka+redis", "/facts?q=quok", "/facts?q=redis"])
+def test_a_search_shows_no_excerpt_of_a_hidden_prompt(memory: Memory, address: str) -> None:
+    save_session(memory, meta={"asked": ["Ask Quokka Jones"]})
+
+    page = Visitor(memory).enter().get(address).text
+
+    assert "rounded once" in page
+    assert not re.search("Quokka|Jones|quokka.py", page)

@@ -22,7 +22,10 @@ from cortex.ops.permissions import Permissions
 
 @dataclass
 class RecordExtract:
-    """The events that a caller may see, with the names of their sessions, and the limits of their record."""
+    """Events with the names of their sessions, and the limits of their record.
+
+    A server's entries name no project. An admin of any project gets them all, so the reader must filter them.
+    """
 
     events: list[tuple[str, RecordedEvent]] = field(default_factory=list)
     begins_at: str | None = None
@@ -40,10 +43,20 @@ def _is_own(grant: Permissions, event: RecordedEvent) -> bool:
 
 async def report_reach(ctx: Context, request: ListActivity, joined: Sequence[JoinedSession]) -> Activity:
     """Answer a request with `fact` or `unused`. `joined` are the sessions of this machine that the caller may see."""
-    grant = ctx.caller.grant
     fact = await ctx.call(ShowFact(id=request.fact)) if request.fact else None
     fact_id = fact.id if fact else None
     extract = await read_full_extract(ctx, joined, request.since, fact_id)
+    return await describe_reach(ctx, extract, fact.project if fact else ctx.caller.project, fact_id, request.since)
+
+
+async def describe_reach(
+    ctx: Context, extract: RecordExtract, project: str, fact_id: str | None, since: str | None
+) -> Activity:
+    """List the deliveries of a fact in `project`, or else the project's unused facts."""
+    grant = ctx.caller.grant
+    only_own = not grant.administers(project)
+    if only_own:
+        extract.events = [(session, event) for session, event in extract.events if _is_own(grant, event)]
     if fact_id:
         deliveries = await list_deliveries(extract, fact_id, grant, ctx.call)
         unused = []
@@ -52,14 +65,14 @@ async def report_reach(ctx: Context, request: ListActivity, joined: Sequence[Joi
         unused = await _list_unused(ctx, {ref.id for _, event in extract.events for ref in event.shown})
     if extract.begins_at is None:
         extract.gaps.append("The record has no entries yet.")
-    elif request.since is not None and request.since < extract.begins_at:
+    elif since is not None and since < extract.begins_at:
         extract.gaps.append("The period begins before the record does.")
     reach = FactReach(
         fact=fact_id,
         deliveries=deliveries,
         unused=unused,
         recorded_since=extract.begins_at,
-        only_own=not grant.administers(fact.project if fact else ctx.caller.project),
+        only_own=only_own,
         gaps=extract.gaps,
     )
     return reach.to_activity()
@@ -106,7 +119,8 @@ def read_extract(
         raise Unavailable(f"cannot read the record of sent facts: {error.strerror}", "check its permissions") from None
     needle = (fact_id or "").encode()
     events = (event for data in segments if needle in data for event in decode_lines(data) if event.at >= first)
-    extract.events += [(event.source, event) for event in events if may_see(ctx.caller.grant, event)]
+    grant = ctx.caller.grant
+    extract.events += [(event.source, event) for event in events if grant.allows("admin") or _is_own(grant, event)]
     return extract
 
 

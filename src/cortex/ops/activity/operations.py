@@ -35,12 +35,17 @@ async def list_activity(ctx: Context, request: ListActivity) -> Activity:
     joined = await read_visible_sessions(ctx)
     if request.fact or request.unused:
         return await deliveries.report_reach(ctx, request, joined)
+    return await describe_activity(ctx, request, joined)
+
+
+async def describe_activity(ctx: Context, request: ListActivity, joined: list[JoinedSession]) -> Activity:
     # Use `ctx.call`, so that the owner's lookups include the private database.
     described = await sessions.describe_sessions(joined, request, partial(ctx.call, decoded=True))
-    if ctx.reach.limited or not ctx.caller.grant.allows("admin"):
-        clients = _list_session_clients(joined)
-    else:
+    grant = ctx.caller.grant
+    if grant.has_all_projects and grant.sign_in is None and grant.allows("admin"):
         clients = await asyncio.to_thread(list_clients, ctx.settings)
+    else:
+        clients = _list_session_clients(joined)
     activity = sessions.build_activity(described, clients, request)
     return sessions.add_other_clients(activity, request, (one.events[0].client for one in joined))
 

@@ -1,15 +1,22 @@
-"""The dashboard's reads of the activity record. Like those in `facts.browse`, they are variants of `fact.list`."""
+"""The dashboard's reads of the activity record. Like those in `facts.browse`, they are variants of `fact.list`.
+
+Unlike `activity.list`, they include a server's remote sessions, which a client would list again as its own.
+"""
 
 import asyncio
 from collections import Counter, defaultdict
 from functools import partial
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from cortex.memory import kept_sessions
+from cortex.memory.activity.client_names import identify_client
+from cortex.memory.activity.joining import JoinedSession
 from cortex.ops.activity import deliveries, sessions
-from cortex.ops.activity.model import ToldFact
-from cortex.ops.activity.operations import read_visible_sessions
+from cortex.ops.activity.clients import sort_clients
+from cortex.ops.activity.model import Activity, ClientActivity, ListActivity, ToldFact
+from cortex.ops.activity.operations import describe_activity
+from cortex.ops.activity.remote_sessions import KnownSessions, read_known_sessions
 from cortex.ops.context import Context
 from cortex.ops.facts.browse import declare_listing
 from cortex.ops.facts.read import ListFacts
@@ -33,27 +40,51 @@ class FactUse(Struct, frozen=True):
     gaps: list[str]
 
 
-class ReadSavedSessions(ListFacts, frozen=True, kw_only=True):
-    """Look up some agent sessions."""
+class ReadSessions(ListFacts, frozen=True, kw_only=True):
+    """List agent sessions."""
 
-    session_ids: list[str]
+    query: ListActivity
 
 
-class SavedSessions(Struct, frozen=True):
-    """The episode of each session that the caller can open, or None if it has none."""
+class ListedSessions(Struct, frozen=True):
+    """Sessions, and the person behind each one that used an API key. `remote` has those that a server inferred."""
 
+    activity: Activity
+    people: dict[str, str] = {}
+    remote: frozenset[str] = frozenset()
+
+
+class ReadFactSessions(ListFacts, frozen=True, kw_only=True):
+    """List the sessions that received or changed a fact, which the caller has already read."""
+
+    fact_id: str
+    fact_project: str
+
+
+class FactSessions(Struct, frozen=True):
+    """A fact's deliveries, and the agent of each session that stored or changed it, oldest first.
+
+    `episodes` has the episode of each of these sessions that the caller can open, or None if it has none.
+    """
+
+    activity: Activity
+    writers: dict[str, str]
     episodes: dict[str, ToldFact | None]
+
+
+def identify_recipient(person: str, session: str | None, agent: str) -> tuple[str, str]:
+    """Return what counts as one session. A client's hooks and its tools use different agent names."""
+    return person, session or identify_client(agent)
 
 
 @declare_listing
 async def read_use(ctx: Context, request: ReadUse) -> FactUse:
-    joined = await read_visible_sessions(ctx)
-    extract = await deliveries.read_full_extract(ctx, joined, None, None)
+    joined, _, extract = await read_known_sessions(ctx)
 
     def count() -> Counter[str]:
         received = defaultdict[tuple[str, str], set[str]](set)
         for session, event in extract.events:
-            recipient = event.person_name, session or deliveries.name_agent(event)
+            recipient = identify_recipient(event.person_name, session, deliveries.name_agent(event))
             received[recipient].update(ref.id for ref in event.shown)
         return Counter(fact_id for fact_ids in received.values() for fact_id in fact_ids)
 
@@ -62,9 +93,44 @@ async def read_use(ctx: Context, request: ReadUse) -> FactUse:
 
 
 @declare_listing
-async def read_saved_sessions(ctx: Context, request: ReadSavedSessions) -> SavedSessions:
-    wanted = set(request.session_ids)
-    joined = [session for session in await read_visible_sessions(ctx) if session.id in wanted]
+async def read_sessions(ctx: Context, request: ReadSessions) -> ListedSessions:
+    known = await read_known_sessions(ctx)
+    activity = await describe_activity(ctx, request.query, known.joined)
+    people = {session.id: session.events[0].person_name for session in known.joined}
+    return ListedSessions(
+        structs.replace(activity, clients=_add_clients(activity.clients, known)), people, known.remote
+    )
+
+
+def _add_clients(clients: list[ClientActivity], known: KnownSessions) -> list[ClientActivity]:
+    """Add the clients on other machines, including those without a session. Each is listed once, by its plain name."""
+    remote = [event for _, event in known.extract.events if not event.is_shown]
+    last_used = {identify_client(event.client): event.at for event in remote}
+    aliases = {event.agent for event in remote} - last_used.keys()
+    merged = {client.name: client for client in clients if client.name not in aliases}
+    for name, at in last_used.items():
+        client = merged.get(name) or ClientActivity(name=name, installed=False, last_used_at=None)
+        merged[name] = structs.replace(client, last_used_at=max(at, client.last_used_at or ""))
+    return sort_clients(merged.values())
+
+
+@declare_listing
+async def read_fact_sessions(ctx: Context, request: ReadFactSessions) -> FactSessions:
+    joined, _, extract = await read_known_sessions(ctx)
+    activity = await deliveries.describe_reach(ctx, extract, request.fact_project, request.fact_id, None)
+    assert activity.reach is not None, "the request names a fact"
+    writers = {
+        session.id: deliveries.name_agent(event)
+        for session in reversed(joined)
+        for event in session.events
+        if any(ref.id == request.fact_id for ref in event.changed)
+    }
+    wanted = {*writers, *(delivery.session for delivery in activity.reach.deliveries)}
+    episodes = await _find_episodes(ctx, [session for session in joined if session.id in wanted])
+    return FactSessions(activity, writers, episodes)
+
+
+async def _find_episodes(ctx: Context, joined: list[JoinedSession]) -> dict[str, ToldFact | None]:
     captured = [
         (session.id, sessions.name_revision(ref, event))
         for session in joined
@@ -78,4 +144,4 @@ async def read_saved_sessions(ctx: Context, request: ReadSavedSessions) -> Saved
         fact = facts[revision]
         if fact is not None and fact.type == kept_sessions.TYPE and fact.state != "retracted":
             episodes[session_id] = fact
-    return SavedSessions(episodes)
+    return episodes

@@ -6,9 +6,12 @@ from starlette.responses import Response
 from cortex.errors import NotFound
 from cortex.memory import kept_sessions
 from cortex.memory.activity.record import KEEP_DAYS
+from cortex.memory.episodes.model import EpisodeOutcome, read_episode
 from cortex.memory.model import Fact
-from cortex.ops.activity import labels
+from cortex.ops.activity import labels, usage
 from cortex.ops.activity.model import SESSIONS_DEFAULT, SESSIONS_MAX, AgentSession, ListActivity, ToldFact
+from cortex.ops.activity.usage import ListedSessions, ReadSessions
+from cortex.ops.facts.browse import BrowseFacts, browse_facts
 from cortex.ops.facts.read import ShowFact
 from cortex.server.dashboard import fact_display, rendering, session_story
 from cortex.server.dashboard.request import PageRequest
@@ -20,32 +23,59 @@ async def show_all(request: PageRequest) -> Response:
     start = request.get_query_value("since")
     since = parse_time(start) if start else ""
     limit = SESSIONS_MAX if request.get_query_value("more") or request.project or since else SESSIONS_DEFAULT
-    activity = await request.call(ListActivity(client=client, limit=limit, full=True))
+    listed = await list_sessions(request, ListActivity(client=client, limit=limit, full=True))
     sessions = [
-        session
-        for session in activity.sessions
+        session_story.discount_episode(session)
+        for session in listed.activity.sessions
         if request.project in (None, session.project) and session.last_at >= since
     ]
-    titles = {
-        session.id: fact_display.read_session_title(request, session_story.find_saved_episode(session))
-        for session in sessions
-    }
+    episodes = {session.id: saved for session in sessions if (saved := session_story.find_saved_episode(session))}
     return rendering.render_page(
         "activity.html",
         request=request,
-        activity=activity,
+        activity=listed.activity,
+        listed=listed,
         sessions=sessions,
         since=since,
-        titles=titles,
+        titles={name: fact_display.read_session_title(request, saved) for name, saved in episodes.items()},
+        outcomes=await _read_outcomes(request, episodes),
         client=client,
         days=KEEP_DAYS,
     )
 
 
 async def show(request: PageRequest) -> Response:
-    (session,) = (await request.call(ListActivity(session=request.path["id"]))).sessions
+    listed = await list_sessions(request, ListActivity(session=request.path["id"]))
+    (session,) = listed.activity.sessions
     story = session_story.build_story(_hide_prompts(request, session), await _read_episode(request, session))
-    return rendering.render_page("activity_session.html", request=request, session=session, story=story, labels=labels)
+    return rendering.render_page(
+        "activity_session.html",
+        request=request,
+        session=session_story.discount_episode(session),
+        person=listed.people.get(session.id),
+        is_remote=session.id in listed.remote,
+        story=story,
+        labels=labels,
+    )
+
+
+async def list_sessions(request: PageRequest, query: ListActivity) -> ListedSessions:
+    if request.connection is not None:
+        return ListedSessions(await request.call(query))
+    listed: ListedSessions = await request.call_listing(
+        usage.read_sessions, ReadSessions(all_projects=True, query=query)
+    )
+    return listed
+
+
+async def _read_outcomes(request: PageRequest, episodes: dict[str, ToldFact]) -> dict[str, EpisodeOutcome]:
+    """Map sessions to the outcomes of their episodes. Those on a server would take one request each."""
+    if not episodes or request.connection is not None:
+        return {}
+    ids = [saved.id for saved in episodes.values()]
+    query = BrowseFacts(all_projects=True, every=True, use="received", received=ids, limit=len(ids))
+    outcomes = {fact.id: read_episode(fact).outcome for fact in (await request.call_listing(browse_facts, query)).facts}
+    return {name: outcomes[saved.id] for name, saved in episodes.items() if saved.id in outcomes}
 
 
 async def _read_episode(request: PageRequest, session: AgentSession) -> list[Fact]:

@@ -3,6 +3,7 @@
 from typing import TypeVar
 
 from cortex.memory import kept_sessions, lookup, scopes, session_turns, team
+from cortex.memory.browsing import find_file
 from cortex.memory.model import Fact
 from cortex.ops.activity.model import ToldFact
 from cortex.server.dashboard.request import PageRequest
@@ -16,6 +17,13 @@ def name_author(fact: Fact) -> str:
     if labels := lookup.read_publisher_labels(fact.project, fact.meta):
         return f"{author or labels.get('author')} via subscription"
     return author or fact.actor
+
+
+def is_revised(fact: Fact, now: str) -> bool:
+    """Check whether a fact changed after its date. Turns, imports and replacements add revisions that do not count."""
+    if fact.revision == 1 or (fact.valid_until is not None and fact.valid_until <= now):
+        return False
+    return not kept_sessions.is_saved_session(fact.type, fact.key) and find_file(fact) is None
 
 
 def describe_scope(fact: Fact) -> str:

@@ -9,11 +9,13 @@ from starlette.responses import Response
 from cortex.base import times
 from cortex.errors import CortexError, NotFound
 from cortex.memory import kept_sessions
+from cortex.memory.anchors.stored import strip_records
 from cortex.memory.browsing import Sharing
+from cortex.memory.model import HOW_TO_VOTE, PROPOSAL_KEY, PROPOSED
 from cortex.ops.activity.model import LOOKUPS_MAX, LookUpToldFacts, ToldRevision
 from cortex.ops.agents import agents
 from cortex.ops.facts.read import FactView, ShowFact
-from cortex.ops.ledger import ledger
+from cortex.ops.ledger import browse, ledger
 from cortex.ops.ledger.ledger import ReadLedgerHistory
 from cortex.ops.votes import fact_votes, history_and_proofs
 from cortex.ops.votes.fact_votes import FactVotes, ReadVotes
@@ -68,6 +70,10 @@ async def show(request: PageRequest, fault: CortexError | None = None) -> Respon
         200 if fault is None else get_http_status(fault),
         request=request,
         fact=fact,
+        person=_name_person(stored),
+        admission=(fact.admission or "").removesuffix(HOW_TO_VOTE),
+        awaits_review=_awaits_review(fact, request.context.now()),
+        data={name: value for name, value in (strip_records(fact.meta) or {}).items() if name != PROPOSAL_KEY},
         lacks_prompts=lacks_prompts,
         related=await _read_related_texts(request, fact),
         votes=votes,
@@ -77,12 +83,28 @@ async def show(request: PageRequest, fault: CortexError | None = None) -> Respon
         may_verify=request.may(ledger.verify) and not is_remote,
         may_see_agents=request.may(agents.show) and not is_remote,
         may_prove=request.may(ledger.prove) and (fact.origin is None or fact.origin.key is not None),
+        # The download has the keys of this machine's shared database.
+        offers_trust=request.may(browse.list_changes) and not is_remote and sharing != "private",
         may_prove_votes=request.may(history_and_proofs.prove),
         offered=offered,
-        received=await read_panel(fact_use.read_recipients(request, fact.id)),
+        received=await read_panel(fact_use.read_recipients(request, fact)),
         notice=forms.pop_notice(request),
         fault=fault,
     )
+
+
+def _name_person(fact: FactView) -> str | None:
+    """Return the name of the sign-in or API key with which the author stored the text, unless it is the author's."""
+    same_text = {revision.revision for revision in fact.revisions if revision.content == fact.content}
+    keys = (change.api_key for change in fact.changes if change.revision in same_text and change.actor == fact.actor)
+    key = next(keys, None)
+    name = fact.person or (key.name if key else None)
+    return None if name == fact.actor else name
+
+
+def _awaits_review(fact: FactView, now: str) -> bool:
+    has_ended = fact.retired_at is not None or (fact.valid_until is not None and fact.valid_until <= now)
+    return PROPOSED in fact.caveats and not has_ended and fact.type != kept_sessions.TYPE
 
 
 def _hide_prompts(request: PageRequest, fact: FactView) -> FactView:

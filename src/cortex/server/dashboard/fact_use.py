@@ -4,9 +4,10 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
+from cortex.memory.model import Fact
 from cortex.ops.activity import labels, usage
 from cortex.ops.activity.model import FactDelivery, FactReach, ListActivity
-from cortex.ops.activity.usage import FactUse, ReadSavedSessions, ReadUse
+from cortex.ops.activity.usage import FactSessions, FactUse, ReadFactSessions, ReadUse
 from cortex.server.dashboard.fact_display import read_session_title
 from cortex.server.dashboard.request import PageRequest
 
@@ -24,11 +25,17 @@ class Recipient:
 
 @dataclass(frozen=True)
 class FactRecipients:
-    """The recipients of a fact, latest first. `has_more` is true if the record has earlier ones."""
+    """The recipients of a fact, latest first. `has_more` is true if the record has earlier ones.
+
+    `writers` maps the sessions that stored or changed it to their titles. If it is a session's episode, `story` is
+    that session.
+    """
 
     recipients: list[Recipient]
     reach: FactReach
     has_more: bool
+    writers: dict[str, str]
+    story: str | None
 
 
 async def read_use(request: PageRequest) -> FactUse:
@@ -39,23 +46,27 @@ async def read_use(request: PageRequest) -> FactUse:
     return use
 
 
-async def read_recipients(request: PageRequest, fact_id: str) -> FactRecipients:
-    activity = await request.call(ListActivity(fact=fact_id))
-    assert activity.reach is not None, "the request names a fact"
+async def read_recipients(request: PageRequest, fact: Fact) -> FactRecipients:
+    listed = await _read_fact_sessions(request, fact)
+    reach = listed.activity.reach
+    assert reach is not None, "the request names a fact"
     groups: dict[tuple[str, str], list[FactDelivery]] = {}
-    for delivery in activity.reach.deliveries:
-        groups.setdefault((delivery.person, delivery.session or delivery.agent), []).append(delivery)
-    if request.connection is None:
-        titles = await _read_titles(request, [session for _, session in groups])
-    else:
-        titles = {session: "" for person, session in groups if not person}
+    for delivery in reach.deliveries:
+        recipient = usage.identify_recipient(delivery.person, delivery.session, delivery.agent)
+        groups.setdefault(recipient, []).append(delivery)
+    titles = {session: read_session_title(request, episode) for session, episode in listed.episodes.items()}
     recipients = [Recipient(group, titles.get(group[0].session or "")) for group in groups.values()]
-    return FactRecipients(recipients, activity.reach, activity.more)
+    writers = {session: titles[session] or f"a session of {agent}" for session, agent in listed.writers.items()}
+    story = next((session for session, episode in listed.episodes.items() if episode and episode.id == fact.id), None)
+    return FactRecipients(recipients, reach, listed.activity.more, writers, story)
 
 
-async def _read_titles(request: PageRequest, session_ids: list[str]) -> dict[str, str]:
-    if not session_ids:
-        return {}
-    query = ReadSavedSessions(all_projects=True, session_ids=session_ids)
-    saved = await request.call_listing(usage.read_saved_sessions, query)
-    return {name: read_session_title(request, episode) for name, episode in saved.episodes.items()}
+async def _read_fact_sessions(request: PageRequest, fact: Fact) -> FactSessions:
+    if request.connection is None:
+        query = ReadFactSessions(all_projects=True, fact_id=fact.id, fact_project=fact.project)
+        listed: FactSessions = await request.call_listing(usage.read_fact_sessions, query)
+        return listed
+    activity = await request.call(ListActivity(fact=fact.id))
+    assert activity.reach is not None, "the request names a fact"
+    local = [delivery.session for delivery in activity.reach.deliveries if delivery.session and not delivery.person]
+    return FactSessions(activity, {}, dict.fromkeys(local))

@@ -58,6 +58,14 @@ def split_fact(fact: Fact) -> FactText:
     return FactText(label.rstrip().removesuffix(":"), body)
 
 
+def format_headings(label: str, above: Fact | None) -> str:
+    """Format a path of headings. Parents that the section above it has too are reduced to their separators."""
+    *parents, heading = label.split(" > ")
+    known = split_fact(above).label.split(" > ") if above else []
+    shared = sum(parents[:depth] == known[:depth] for depth in range(1, len(parents) + 1))
+    return "› " * shared + " › ".join([*parents[shared:], heading])
+
+
 def render_markdown(text: str) -> Markup:
     """Render a text. Agents read its source, so the source is shown instead if rendering would drop a word."""
     text = reveal_invisible(text.replace("\r\n", "\n"))

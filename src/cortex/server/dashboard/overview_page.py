@@ -12,6 +12,7 @@ from cortex.base import limits, times
 from cortex.base.quoting import escape_tags
 from cortex.memory.anchors import stored
 from cortex.memory.anchors.briefing import BriefingAnchors, choose_nearby
+from cortex.memory.browsing import Sharing
 from cortex.memory.prompts.hook_query import HookFacts
 from cortex.memory.recall.arranging import Arrangement
 from cortex.memory.recall.briefings import Briefing, build_briefing
@@ -29,7 +30,7 @@ from cortex.ops.operation import Instant, Operation, Request
 from cortex.ops.review.files import open_files
 from cortex.ops.review.model import ListReview, ReviewQueue
 from cortex.ops.search.hook_request import SelectHookFacts
-from cortex.server.dashboard import fact_display, fact_use, health_panel, rendering
+from cortex.server.dashboard import activity_page, fact_display, fact_use, health_panel, rendering
 from cortex.server.dashboard.panels import read_panel
 from cortex.server.dashboard.request import PageRequest
 from cortex.settings.project_detection import USER
@@ -45,6 +46,7 @@ class UsePanel(NamedTuple):
 
     use: FactUse
     extremes: UseExtremes
+    sharing: dict[str, Sharing]
     sessions: int
 
 
@@ -138,15 +140,17 @@ async def _read_usage(request: PageRequest, project: str | None, week_start: str
     extremes = await request.call_listing(summary.find_use_extremes, query)
     most = fact_display.hide_all_prompts(request, extremes.most)
     never = fact_display.hide_all_prompts(request, extremes.never)
+    sharing = await request.read_sharing([*most, *never])
     sessions = sum(project in (None, name) and last_at >= week_start for name, last_at in use.sessions)
-    return UsePanel(use, structs.replace(extremes, most=most, never=never), sessions)
+    return UsePanel(use, structs.replace(extremes, most=most, never=never), sharing, sessions)
 
 
 async def _read_clients(request: PageRequest) -> Activity:
     """Read the activity without its sessions, so that the cache holds only the clients."""
 
     async def read(_query: Request[Activity]) -> Activity:
-        return structs.replace(await request.call(ListActivity(limit=1)), sessions=[])
+        listed = await activity_page.list_sessions(request, ListActivity(limit=1))
+        return structs.replace(listed.activity, sessions=[])
 
     return await request.kept.answer(request.context.caller, ReadClients(viewer=request.grant.key), read)
 

@@ -16,7 +16,7 @@ from starlette.responses import HTMLResponse
 from cortex.base import ids, times
 from cortex.base.plurals import format_count
 from cortex.errors import CortexError
-from cortex.memory.anchors.stored import strip_records, summarize_records
+from cortex.memory.anchors.stored import summarize_records
 from cortex.memory.browsing import find_file
 from cortex.server.dashboard import fact_display, markdown
 from cortex.server.dashboard.invisible import list_unseen, reveal_invisible
@@ -113,7 +113,6 @@ def create_environment() -> Environment:
     )
     env.filters |= {
         "short_anchors": summarize_records,
-        "without_anchors": strip_records,
         "moment": format_time,
         "age": format_age,
         "ms": format_milliseconds,
@@ -121,6 +120,7 @@ def create_environment() -> Environment:
         "message": format_message,
         "counted": format_count,
         "split_fact": markdown.split_fact,
+        "headings": markdown.format_headings,
         "author": fact_display.name_author,
         "file": find_file,
         "scope": fact_display.describe_scope,
@@ -132,6 +132,7 @@ def create_environment() -> Environment:
     }
     env.filters["json"] = lambda value: msgspec.json.encode(value).decode()
     env.tests["error"] = lambda value: isinstance(value, CortexError)
+    env.tests["revised"] = fact_display.is_revised
     env.globals |= {"link": build_link, "asset": build_asset_link, "with_ids": split_ids}
     return env
 

@@ -2,6 +2,8 @@
 
 from dataclasses import dataclass, field
 
+from msgspec import structs
+
 from cortex.memory import kept_sessions, session_turns
 from cortex.memory.episodes import changes, model
 from cortex.memory.episodes.evidence import list_stems
@@ -41,6 +43,14 @@ class SessionStory:
 def find_saved_episode(session: AgentSession) -> ToldFact | None:
     saved = [fact for event in session.events if _saves_episode(event) for fact in event.changed]
     return next((fact for fact in reversed(saved) if fact.state != "retracted"), None)
+
+
+def discount_episode(session: AgentSession) -> AgentSession:
+    """Leave the session's own episode out of its total of changes, since the story does not list it as one."""
+    saved = {fact.id: fact.tokens for event in session.events if _saves_episode(event) for fact in event.changed}
+    total = session.changes
+    rest = structs.replace(total, facts=total.facts - len(saved), tokens=total.tokens - sum(saved.values()))
+    return structs.replace(session, changes=rest)
 
 
 def _saves_episode(event: ActivityEvent) -> bool:
