@@ -40,6 +40,8 @@ COLUMNS = (
 # The distance of revision `r`. Every connection has the function.
 DISTANCE_FUNCTION = "rule_distance"
 DISTANCE = f"iif({_IS_SECTION}, {DISTANCE_FUNCTION}({COLUMNS}, :rule_folder, :rule_words), {APPLIES})"
+# The name of `is_rule_document` in SQL.
+IS_RULE_FUNCTION = "is_rule_document"
 
 _RULE_FILES = frozenset({
     "AGENTS.md", "AGENTS.override.md", "CLAUDE.md", "CLAUDE.local.md", "GEMINI.md", "AmazonQ.md", ".cursorrules",
@@ -222,6 +224,7 @@ def _find_rule_start(parts: list[str]) -> int | None:
     return 0 if parts[-1].endswith(_RULE_SUFFIXES) else None
 
 
+@lru_cache(_CACHE_ENTRIES)
 def is_rule_document(document: str) -> bool:
     """Check by its name whether some client loads a document by itself, as it does with rule files and its memory."""
     parts = document.rpartition(":")[2].split("/")

@@ -177,6 +177,7 @@ def _configure(connection: apsw.Connection, path: Path, busy_timeout_ms: int, pa
         # That includes the statements that FTS5 runs internally for each word.
         connection.config(apsw.SQLITE_DBCONFIG_ENABLE_QPSG, 1)
         connection.create_scalar_function(rule_scopes.DISTANCE_FUNCTION, rule_scopes.measure_row, deterministic=True)
+        connection.create_scalar_function(rule_scopes.IS_RULE_FUNCTION, rule_scopes.is_rule_document)
         connection.execute(
             f"{_PRAGMAS} PRAGMA cache_size = -{pages_kib}; PRAGMA wal_autocheckpoint = {LOG_PAGES}"
         ).fetchall()  # if a pragma returns a row, the later pragmas run only after that row is read

@@ -9,11 +9,12 @@ from typing import Any, Literal, NamedTuple
 
 import msgspec
 
+from cortex.base import rule_scopes
 from cortex.base.letter_case import fold_case
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.ledger.mark_entries import TEAM_LINK, select_marked_sql
 from cortex.memory import change_order, file_parts, kept_sessions, lookup, pins
-from cortex.memory.model import GIT_META_KEY, TEAM_META_KEY, Fact
+from cortex.memory.model import TEAM_META_KEY, Fact
 from cortex.memory.pages import IS_RETRACTED
 from cortex.memory.section_order import StoredSection, order_sections
 from cortex.memory.time_view import TimeView
@@ -52,7 +53,12 @@ IS_TEAM = (
     f"""iif({_HAS_TEAM_STATE}, (r.meta ->> '$."{TEAM_META_KEY}".deleted') IS NOT TRUE,"""
     f" EXISTS ({_TEAM_LINKS}) AND r.fact_id IN ({_TEAM_LINKS}))"
 )
-_GIT_AUTHOR = f"'git:' || nullif({lookup.GIT_AUTHOR}, '')"
+_GIT_PREFIX = "git:"
+# The one author that pages name: git's if there is one, and otherwise the agent.
+_AUTHOR = (
+    f"""ifnull(iif(instr(r.meta, '"author"'), '{_GIT_PREFIX}' || nullif({lookup.GIT_AUTHOR}, ''), NULL),"""
+    f" {lookup.AUTHOR})"
+)
 # The file that revision `r` was imported from, or NULL. This must match `find_file`.
 _KEY_PREFIX = "substr(r.key, 1, instr(r.key, '#'))"
 _FILE = (
@@ -131,7 +137,7 @@ class FacetCounts:
     projects: Counter[str] = field(default_factory=Counter)
     types: Counter[str] = field(default_factory=Counter)
     tags: Counter[str] = field(default_factory=Counter)
-    agents: Counter[str] = field(default_factory=Counter)
+    authors: Counter[str] = field(default_factory=Counter)
     sharing: Counter[str] = field(default_factory=Counter)
     files: Counter[tuple[str, str]] = field(default_factory=Counter)
     is_partial: bool = False
@@ -168,13 +174,9 @@ def _match_rows(selection: FactSelection, condition: str, **bindings: object) ->
     return selection.narrow_by_index(f"r.id IN (SELECT id FROM revision WHERE {condition})", **bindings)
 
 
-def match_ids(selection: FactSelection, fact_ids: Iterable[str], *, is_wanted: bool = True) -> FactSelection:
-    """Keep the facts with these ids, or else all other facts."""
-    listed = "fact_id IN (SELECT value FROM json_each(:fact_ids))"
+def match_ids(selection: FactSelection, fact_ids: Iterable[str]) -> FactSelection:
     encoded = msgspec.json.encode(list(fact_ids)).decode()
-    if is_wanted:
-        return _match_rows(selection, listed, fact_ids=encoded)
-    return selection.narrow(f"NOT r.{listed}", fact_ids=encoded)
+    return _match_rows(selection, "fact_id IN (SELECT value FROM json_each(:fact_ids))", fact_ids=encoded)
 
 
 def match_file(selection: FactSelection, name: str) -> FactSelection:
@@ -220,6 +222,27 @@ def match_edited(selection: FactSelection) -> FactSelection:
     # An edit retires a revision, and those have an index.
     revised = "SELECT fact_id FROM revision INDEXED BY revision_retired WHERE retired_at IS NOT NULL"
     return _match_rows(selection.narrow(_IS_EDITED), f"number > 1 AND fact_id IN ({revised})")
+
+
+def match_author(selection: FactSelection, name: str) -> FactSelection:
+    """Keep the facts of one author. Unlike the filter on agents, this omits git's texts that the agent imported."""
+    by_author = selection.narrow(f"instr(lower({_AUTHOR}) || '@', lower(:author) || '@') = 1", author=name)
+    return skip_other_agents(by_author, name, "author")
+
+
+def skip_other_agents(selection: FactSelection, name: str, binding: str) -> FactSelection:
+    """Drop the first revisions of other agents. This is much faster than the exact test that must follow."""
+    if name.lower().startswith(_GIT_PREFIX):
+        return selection
+    return selection.narrow(f"r.number > 1 OR r.actor LIKE :{binding}_start", **{f"{binding}_start": f"{name}%"})
+
+
+def match_unused(selection: FactSelection, received: Iterable[str]) -> FactSelection:
+    """Keep the facts that no agent received. Clients read rule files themselves, so those do not count as unused."""
+    is_rule = f"iif(instr(r.key, '#'), {rule_scopes.IS_RULE_FUNCTION}(ifnull({_FILE}, '')), 0)"
+    encoded = msgspec.json.encode(list(received)).decode()
+    is_received = "r.fact_id IN (SELECT value FROM json_each(:received))"
+    return selection.narrow(f"NOT {is_received} AND NOT {is_rule}", received=encoded)
 
 
 def match_changed_since(selection: FactSelection, since: str) -> FactSelection:
@@ -380,36 +403,36 @@ def count_facets(selections: Iterable[FactSelection], windows: Iterable[CountedR
         else:
             counts.is_partial |= window.cut_at is not None
             _add_counts(window.selection, counts)
-    agents = Counter[str]()
-    for name, count in counts.agents.items():
-        agents[name if name.startswith("git:") else name.partition("@")[0]] += count
+    authors = Counter[str]()
+    for name, count in counts.authors.items():
+        authors[name if name.startswith(_GIT_PREFIX) else name.partition("@")[0]] += count
     return replace(
         counts,
         types=_merge_spellings(counts.types),
         tags=_merge_spellings(counts.tags),
-        agents=_merge_spellings(agents),
+        authors=_merge_spellings(authors),
     )
 
 
 def _add_counts(selection: FactSelection, counts: FacetCounts) -> None:
     # One scan serves all facets. GROUP BY would sort the rows once for each, which is slower than counting here.
     query = (
-        f"SELECT json_group_array(p.name), json_group_array(r.type), json_group_array({lookup.AUTHOR}),"
-        f" '[' || ifnull(group_concat(r.tags), '') || ']', json_group_array({_GIT_AUTHOR}) FILTER (WHERE {IS_TEAM}),"
-        f" json_group_array({_GIT_AUTHOR}) FILTER (WHERE instr(r.meta, '{GIT_META_KEY}')), json_group_array({_FILE})"
+        f"SELECT count(*) FILTER (WHERE {IS_TEAM}), json_group_array(p.name), json_group_array(r.type),"
+        f" json_group_array({_AUTHOR}), '[' || ifnull(group_concat(r.tags), '') || ']', json_group_array({_FILE})"
         f" {_IN_ROW_ORDER} WHERE {selection.condition}"
     )
     row: Any = selection.tx.execute(query, selection.bindings).fetchone()
-    projects, types, authors, tags, git_authors, section_authors, files = map(msgspec.json.decode, row)
+    team_facts, *lists = row
+    projects, types, authors, tags, files = map(msgspec.json.decode, lists)
     counts.projects.update(projects)
     counts.types.update(types)
-    counts.agents.update(filter(None, chain(authors, git_authors, section_authors)))
+    counts.authors.update(filter(None, authors))
     counts.tags.update(chain.from_iterable(tags))
     counts.files.update((project, name) for project, name in zip(projects, files, strict=True) if name)
     if selection.is_private:
         counts.sharing += Counter(private=len(projects))
     else:
-        counts.sharing += Counter(team=len(git_authors), ordinary=len(projects) - len(git_authors))
+        counts.sharing += Counter(team=team_facts, ordinary=len(projects) - team_facts)
 
 
 def _merge_spellings(counts: Counter[str]) -> Counter[str]:

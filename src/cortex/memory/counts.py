@@ -34,6 +34,14 @@ def count_valid_by_type(tx: Tx, now: str) -> dict[str, int]:
     return dict(rows)
 
 
+def count_entries(tx: Tx) -> int:
+    return query_integer(tx, "SELECT coalesce(sum(size), 0) FROM ledger_log")
+
+
+def count_checkpoints(tx: Tx) -> int:
+    return query_integer(tx, "SELECT coalesce(sum(checkpoints), 0) FROM ledger_log")
+
+
 def count(tx: Tx) -> Counts:
     return Counts(
         facts=query_integer(tx, "SELECT count(*) FROM revision WHERE retired_at IS NULL"),
@@ -42,6 +50,6 @@ def count(tx: Tx) -> Counts:
         forgotten=query_integer(tx, "SELECT count(*) FROM fact WHERE erased_at IS NOT NULL"),
         unscrubbed=query_integer(tx, f"SELECT count(*) FROM fact WHERE {UNSCRUBBED}"),
         origins=query_integer(tx, "SELECT count(*) FROM ledger_log"),
-        entries=query_integer(tx, "SELECT coalesce(sum(size), 0) FROM ledger_log"),
-        checkpoints=query_integer(tx, "SELECT coalesce(sum(checkpoints), 0) FROM ledger_log"),
+        entries=count_entries(tx),
+        checkpoints=count_checkpoints(tx),
     )

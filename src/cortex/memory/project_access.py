@@ -6,6 +6,7 @@ from typing import Any
 import msgspec
 
 from cortex.base.project_patterns import match_globs, to_glob
+from cortex.base.user_projects import USER_PROJECT_GLOB, is_user_project
 
 # Sorts after every character, because no UTF-8 text has this byte.
 _PAST = "CAST(x'ff' AS TEXT)"
@@ -14,41 +15,64 @@ _PAST = "CAST(x'ff' AS TEXT)"
 class ProjectAccess:
     """A set of project name patterns, in which `*` is the only wildcard. None allows all projects.
 
-    A request may narrow the set to the names that begin with a literal `prefix`, and leave out `hidden` names.
+    A request may narrow the set to the names that begin with a literal `prefix`, and leave out `hidden` names. With
+    `hides_app_users`, it also leaves out the projects of an application's users.
     """
 
-    def __init__(self, patterns: tuple[str, ...] | None = None, prefix: str = "", hidden: tuple[str, ...] = ()) -> None:
+    def __init__(
+        self,
+        patterns: tuple[str, ...] | None = None,
+        prefix: str = "",
+        hidden: tuple[str, ...] = (),
+        *,
+        hides_app_users: bool = False,
+    ) -> None:
         # Project names are stored in NFC, but some systems produce decomposed input.
         self.patterns = patterns and tuple(unicodedata.normalize("NFC", pattern) for pattern in patterns)
         self.prefix = unicodedata.normalize("NFC", prefix)
         self.hidden = hidden
+        self.hides_app_users = hides_app_users
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, ProjectAccess) and vars(other) == vars(self)
 
     def __hash__(self) -> int:
-        return hash((self.patterns, self.prefix, self.hidden))
+        return hash((self.patterns, self.prefix, self.hidden, self.hides_app_users))
 
     def __repr__(self) -> str:
-        return f"ProjectAccess({self.patterns!r}, {self.prefix!r}, {self.hidden!r})"
+        return f"ProjectAccess({self.patterns!r}, {self.prefix!r}, {self.hidden!r}, {self.hides_app_users!r})"
 
     @property
     def limited(self) -> bool:
+        return self.hides_app_users or self._limits_names
+
+    @property
+    def _limits_names(self) -> bool:
         return self.patterns is not None or bool(self.prefix or self.hidden)
 
     def hide(self, names: tuple[str, ...]) -> "ProjectAccess":
         """Return this access with exactly these names hidden."""
-        return self if names == self.hidden else ProjectAccess(self.patterns, self.prefix, names)
+        if names == self.hidden:
+            return self
+        return ProjectAccess(self.patterns, self.prefix, names, hides_app_users=self.hides_app_users)
 
     def includes(self, project: str) -> bool:
         """Check whether a project name is accessible. The project need not exist."""
         if not project.startswith(self.prefix) or project in self.hidden:
             return False
+        if self.hides_app_users and is_user_project(project):
+            return False
         return self.patterns is None or match_globs(map(to_glob, self.patterns), project)
 
     def to_sql(self, column: str) -> tuple[str, dict[str, Any]]:
         """Return a condition that can use the index of names, which a GLOB with a bound pattern cannot."""
-        if not self.limited:
+        condition, bindings = self._build_names_sql(column)
+        if self.hides_app_users:
+            condition = f"({condition} AND {column} NOT GLOB '{USER_PROJECT_GLOB}')"
+        return condition, bindings
+
+    def _build_names_sql(self, column: str) -> tuple[str, dict[str, Any]]:
+        if not self._limits_names:
             return "1", {}
         bindings: dict[str, Any] = {}
         tests = []

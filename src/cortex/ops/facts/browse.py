@@ -34,11 +34,15 @@ T = TypeVar("T")
 
 
 class BrowseFacts(ListFacts, frozen=True, kw_only=True):
-    """List facts that contain some words, in a chosen order. `use` keeps or omits the `received` facts."""
+    """List facts that contain some words, in a chosen order.
+
+    `use` keeps or omits the `received` facts. Without `counts_facets`, the result's counts are empty.
+    """
 
     query_field = "words"
 
     words: str | None = None
+    author: fields.ByAgent | None = None
     sharing: Sharing | None = None
     file: str | None = None
     imported: bool = False
@@ -46,11 +50,13 @@ class BrowseFacts(ListFacts, frozen=True, kw_only=True):
     changed_since: Instant | None = None
     use: Literal["received", "never"] | None = None
     received: list[str] = []
+    counts_facets: bool = True
     sort: Sort = "newest"
     after: tuple[Annotated[int, Meta(ge=0, le=limits.SEQ_MAX)] | str, str] | None = None
 
     def check(self) -> None:
         super().check()
+        fields.check_name("author", self.author)
         fields.check_bytes("the query", self.words or "", limits.QUERY_BYTES_MAX)
         fields.check_bytes("the file's name", self.file or "", limits.QUERY_BYTES_MAX)
 
@@ -86,7 +92,7 @@ async def browse_facts(ctx: Context, request: BrowseFacts) -> BrowsedFacts:
         rows = list(merge_sorted(scanned, request.sort, after=request.after, limit=request.limit + 1))
         next_position = rows[-2].position if len(rows) > request.limit else scan_end
         facts = [read_labelled(ctx, row) for row in rows[: request.limit]]
-        counts = browsing.count_facets(listed, windows)
+        counts = browsing.count_facets(listed, windows) if request.counts_facets else FacetCounts()
         if request.after is None and next_position is None:
             counts.total = len(facts)
         elif counts.is_partial and request.has_only_projects:
@@ -148,6 +154,10 @@ async def read_selections(ctx: Context, request: BrowseFacts, read: Callable[[li
 
 
 def _apply_filters(selection: FactSelection, request: BrowseFacts) -> FactSelection:
+    if request.agent:
+        selection = browsing.skip_other_agents(selection, request.agent, "agent")
+    if request.author:
+        selection = browsing.match_author(selection, request.author)
     if request.sharing:
         selection = browsing.match_sharing(selection, request.sharing)
     if request.words:
@@ -160,8 +170,10 @@ def _apply_filters(selection: FactSelection, request: BrowseFacts) -> FactSelect
         selection = browsing.match_edited(selection)
     if request.changed_since:
         selection = browsing.match_changed_since(selection, str(request.changed_since))
-    if request.use:
-        selection = browsing.match_ids(selection, request.received, is_wanted=request.use == "received")
+    if request.use == "received":
+        selection = browsing.match_ids(selection, request.received)
+    elif request.use == "never":
+        selection = browsing.match_unused(selection, request.received)
     return selection
 
 

@@ -31,6 +31,7 @@ async def browse_fetched(ctx: Context, call: Run, request: BrowseFacts) -> Brows
         for fact in fetched.facts
         if request.sharing in (None, sharing.get(fact.id, "ordinary"))
         and request.file in (None, find_file(fact))
+        and (request.author is None or fold_case(request.author) == fold_case(_name_author(fact)))
         and (fact.retired_at or fact.recorded_at) >= str(request.changed_since or "")
         and _has_words(fact, words)
     ]
@@ -38,7 +39,7 @@ async def browse_fetched(ctx: Context, call: Run, request: BrowseFacts) -> Brows
         projects=Counter(fact.project for fact in facts),
         types=Counter(fact.type for fact in facts),
         tags=Counter(tag for fact in facts for tag in fact.tags),
-        agents=Counter(fact.actor.partition("@")[0] for fact in facts),
+        authors=Counter(map(_name_author, facts)),
         sharing=Counter(sharing.get(fact.id, "ordinary") for fact in facts),
         files=Counter((fact.project, name) for fact in facts if (name := find_file(fact))),
         is_partial=fetched.next is not None,
@@ -62,6 +63,10 @@ async def browse_fetched(ctx: Context, call: Run, request: BrowseFacts) -> Brows
         next_position=positions[request.limit - 1] if len(positions) > request.limit else None,
         matches={fact.id: words for fact in page},
     )
+
+
+def _name_author(fact: Fact) -> str:
+    return fact.actor.partition("@")[0]
 
 
 def _has_words(fact: Fact, words: list[str]) -> bool:

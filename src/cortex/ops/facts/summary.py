@@ -6,7 +6,7 @@ from typing import get_args
 from msgspec import Struct, structs
 
 from cortex.memory import browsing
-from cortex.memory.browsing import FactOrigin, FactSelection
+from cortex.memory.browsing import CountedRows, FactOrigin, FactSelection
 from cortex.memory.model import Fact
 from cortex.ops.context import Context
 from cortex.ops.facts import browse
@@ -30,11 +30,16 @@ class RecentChanges(Struct, frozen=True):
 
 
 class UseExtremes(Struct, frozen=True):
-    """The current facts that were received most, the oldest that never were, and the number that were received."""
+    """The current facts that were received most, the oldest unused ones, and the numbers of both kinds.
+
+    If `is_partial`, `unused` counts only the newest facts.
+    """
 
     most: list[Fact]
     never: list[Fact]
     received: int
+    unused: int
+    is_partial: bool
 
 
 @browse.declare_listing
@@ -86,13 +91,20 @@ async def find_use_extremes(ctx: Context, request: BrowseFacts) -> UseExtremes:
         for selection in selections:
             current.update(browsing.list_ids(browsing.match_ids(selection, request.received)))
         top = [fact_id for fact_id in request.received if fact_id in current][: request.limit]
-        most = read_oldest([browsing.match_ids(selection, top) for selection in selections])
-        never = read_oldest([browsing.match_ids(selection, current, is_wanted=False) for selection in selections])
-        return UseExtremes(sorted(most, key=lambda fact: top.index(fact.id)), never, len(current))
+        most, _ = read_oldest([browsing.match_ids(selection, top) for selection in selections])
+        never, windows = read_oldest([browsing.match_unused(selection, current) for selection in selections])
+        return UseExtremes(
+            most=sorted(most, key=lambda fact: top.index(fact.id)),
+            never=never,
+            received=len(current),
+            unused=sum(len(browsing.list_ids(window.selection)) for window in windows),
+            is_partial=any(window.cut_at for window in windows),
+        )
 
-    def read_oldest(selections: list[FactSelection]) -> list[Fact]:
+    def read_oldest(selections: list[FactSelection]) -> tuple[list[Fact], list[CountedRows]]:
         windows = [browsing.choose_counted_rows(one, browsing.COUNTED_REVISIONS_MAX) for one in selections]
         listed = list(map(browsing.choose_listed_rows, selections, windows))
-        return [browse.read_labelled(ctx, row) for row in browse.merge_sorted(listed, "oldest", limit=request.limit)]
+        rows = browse.merge_sorted(listed, "oldest", limit=request.limit)
+        return [browse.read_labelled(ctx, row) for row in rows], windows
 
     return await browse.read_selections(ctx, request, read)

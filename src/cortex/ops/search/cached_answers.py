@@ -44,7 +44,7 @@ class CacheSlot:
         # The key has everything that a result depends on, other than the cache's own database and the time.
         folder = query.filters.viewpoint and query.filters.viewpoint.folder
         asked = (type(request).__name__, self._request, query.phrase, folder)
-        reach = ctx.caller.grant.reach.patterns, ctx.reach.hidden
+        reach = ctx.caller.grant.reach.patterns, ctx.reach.hidden, ctx.caller.grant.reach.hides_app_users
         visible = (self._projects, query.filters.without_tag if others else None, reach, keeps_user)
         person = query.filters.briefed
         environment = (ctx.semantic_index.embedder.name, embedder_problem, ctx.settings.search_fusion)

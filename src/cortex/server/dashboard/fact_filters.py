@@ -36,7 +36,7 @@ _SWITCHES = {
     "every": "with outdated",
 }
 _USES = {"received": "received by agents", "never": "never received"}
-_NAMES = ("q", "project", "project_prefix", "agent", "type", "sharing", "file", "use", "meta", "sort")
+_NAMES = ("q", "project", "project_prefix", "agent", "author", "type", "sharing", "file", "use", "meta", "sort")
 _SINGLE = (*_NAMES, "since", "until", "changed_since", *_SWITCHES)
 _DATE = re.compile(r"\d{4}-\d\d-\d\d", re.ASCII)
 
@@ -83,7 +83,7 @@ class FactFilters:
         return active + [(f"tag: {tag}", self._describe_value("tag", tag, 0).link) for tag in self.tags]
 
     def list_facets(self, counts: FacetCounts) -> list[Facet]:
-        counters = {"type": counts.types, "tag": counts.tags, "agent": counts.agents}
+        counters = {"type": counts.types, "tag": counts.tags, "author": counts.authors}
         if set(counts.sharing) != {"ordinary"}:
             counters["sharing"] = counts.sharing
         if len(counts.projects) > 1:
@@ -146,6 +146,7 @@ class FactFilters:
             fields["types"].append(self.values["type"])
         return fields | {
             "words": self.values.get("q"),
+            "author": self.values.get("author"),
             "sharing": self.values.get("sharing"),
             "file": self.values.get("file"),
             "use": self.values.get("use"),

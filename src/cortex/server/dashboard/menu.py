@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable
 
-from cortex.dispatch.confinement import confine
+from cortex.dispatch.confinement import confine, hide_app_users
 from cortex.ops.agents import agents
 from cortex.ops.cluster import conflicts, status
 from cortex.ops.facts import browse, graph, read
@@ -88,8 +88,9 @@ async def build_menu(request: PageRequest, current_path: str) -> Menu:
     section = current_path.split("/")[1]
     if section not in _PROJECT_SECTIONS or not request.may(read.list_facts):
         return Menu(main, more)
-    names = await browse.list_project_names(confine(request.context), SWITCHER_PROJECTS_MAX + 1)
-    names = sorted({*names, *await list_connected_projects(request)})
+    ctx = confine(hide_app_users(request.context))
+    names = await browse.list_project_names(ctx, SWITCHER_PROJECTS_MAX + 1)
+    names = sorted({*names, *filter(ctx.reach.includes, await list_connected_projects(request))})
     filters = {name: request.query.getlist(name) for name in request.query if name not in _RESET_BY_SWITCH}
 
     page = current_path.split("/")[1:] if section == "ledger" else [section]

@@ -1,7 +1,7 @@
 """The authenticated request that page handlers receive."""
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple, TypeVar
 from urllib.parse import parse_qsl
 
@@ -12,14 +12,20 @@ from starlette.requests import Request as HttpRequest
 from cortex.app import App
 from cortex.base import limits
 from cortex.base.subscribed_projects import is_subscribed_project
+from cortex.base.user_projects import is_user_project
+from cortex.dispatch.confinement import hide_app_users
 from cortex.dispatch.invoke import PartialRead, invoke, is_permitted, permit, require_operation
 from cortex.errors import CortexError, Forbidden, Invalid, TooLarge
 from cortex.memory.browsing import Sharing
 from cortex.memory.model import Fact
 from cortex.ops.context import Context
 from cortex.ops.facts import browse
+from cortex.ops.facts.day_counts import CountDays
+from cortex.ops.facts.projects import ListProjects
+from cortex.ops.fields import FilteredRequest
 from cortex.ops.operation import Operation, Request
 from cortex.ops.permissions import Permissions
+from cortex.ops.users.listing import has_users
 from cortex.server.dashboard.notices import NoticeStore
 from cortex.server.dashboard.slow_query_cache import SlowQueryCache
 from cortex.settings.connections import Connection
@@ -63,6 +69,8 @@ class PageRequest:
     connections: Sequence[Connection] = ()
     # The faults of the server whose facts the page lacks.
     outages: list[CortexError] = field(default_factory=list)
+    # True if an application's users have facts here, which this page's lists and counts of all projects leave out.
+    hides_app_users: bool = False
 
     def find_connection(self, project: str) -> Connection | None:
         return next((connection for connection in self.connections if connection.binds(project)), None)
@@ -73,7 +81,13 @@ class PageRequest:
         return self.find_connection(self.context.caller.project)
 
     async def call(self, request: Request[R]) -> R:
-        return await self.app.call(request, context=self.context)
+        return await self.app.call(request, context=self._choose_context(request))
+
+    def _choose_context(self, request: Struct) -> Context:
+        reads_all = isinstance(request, FilteredRequest | CountDays) and request.all_projects
+        if self.hides_app_users and (reads_all or isinstance(request, ListProjects)):
+            return hide_app_users(self.context)
+        return self.context
 
     async def call_for_display(self, request: Request[R]) -> R:
         """Call a read that may leave out an absent server. The page then says so. Never cache the result."""
@@ -89,7 +103,7 @@ class PageRequest:
 
     async def call_listing(self, operation: Operation, request: Struct) -> Any:
         """Call one of the dashboard's variants of an operation, which are not in the catalog."""
-        return await invoke(self.context, operation, request)
+        return await invoke(self._choose_context(request), operation, request)
 
     async def read_sharing(self, facts: Sequence[Fact]) -> dict[str, Sharing]:
         return await browse.read_sharing(self.context, facts)
@@ -134,6 +148,15 @@ class PageRequest:
     def get_choice(self, name: str, *known: str) -> str:
         value = self.query.get(name)
         return value if value in known else known[0]
+
+
+async def separate_app_users(request: PageRequest) -> PageRequest:
+    """Leave an application's users out of the page, unless it names a user's project or a prefix of projects."""
+    if is_user_project(request.context.caller.project) or not await has_users(request.context):
+        return request
+    if is_user_project(request.project or "") or request.get_query_value("project_prefix"):
+        return replace(request, kept=SlowQueryCache())  # The other pages' cached counts lack the users.
+    return replace(request, hides_app_users=True)
 
 
 async def read_form(request: HttpRequest, bytes_max: int = FORM_BYTES_MAX) -> dict[str, str]:

@@ -45,6 +45,7 @@ from cortex.server.dashboard.request import (
     check_origin,
     read_form,
     read_theme,
+    separate_app_users,
 )
 from cortex.server.dashboard.site import Site
 from cortex.server.dashboard.slow_query_cache import SlowQueryCache
@@ -136,7 +137,7 @@ class DashboardRoutes(Site):
                 notices=self._notices,
                 share_with_team=self._share_with_team,
             )
-            page_request = connected.follow_connections(page_request)
+            page_request = await separate_app_users(connected.follow_connections(page_request))
             page_request = replace(page_request, menu=await menu.build_menu(page_request, request.url.path))
             request.state.page_request = page_request
             answer = await page(page_request)

@@ -11,12 +11,15 @@ from starlette.responses import Response
 from cortex.base import times
 from cortex.base.request_base import ViewInstant
 from cortex.errors import CortexError
+from cortex.memory.browsing import Position
 from cortex.memory.model import Fact
+from cortex.ops.facts.browse import BrowseFacts, browse_facts
 from cortex.ops.facts.day_counts import CountDays, DayCount
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.search.search import SearchFacts
 from cortex.server.dashboard import fact_display, rendering
 from cortex.server.dashboard.charts import TimeScale
+from cortex.server.dashboard.fact_filters import read_position
 from cortex.server.dashboard.forms import parse_meta, split_words
 from cortex.server.dashboard.request import PageRequest
 
@@ -39,11 +42,12 @@ class Excerpt:
 
 @dataclass(frozen=True)
 class Listing:
-    """A page of results. `next` is the cursor of the next page."""
+    """A page of results. The next page starts at the cursor `next`, or at `next_position`."""
 
     rows: list[Excerpt]
     notes: list[str]
     next: str | None = None
+    next_position: Position | None = None
 
 
 @dataclass(frozen=True)
@@ -111,10 +115,7 @@ def _build_filters(request: PageRequest, at: dict[str, str | None]) -> dict[str,
 async def _find_facts(request: PageRequest, filters: dict[str, Any]) -> Listing:
     query = request.get_query_value("q")
     if query is None:
-        page = await request.call_for_display(
-            ListFacts(limit=_SHOWN, cursor=request.get_query_value("cursor"), **filters)
-        )
-        return Listing([Excerpt(fact) for fact in fact_display.hide_all_prompts(request, page.facts)], [], page.next)
+        return await _list_facts(request, filters)
     mode: Any = request.get_choice("mode", "hybrid", "text", "semantic", "deep")
     result = await request.call_for_display(SearchFacts(query=query, mode=mode, top_k=_SHOWN, **filters))
     rows = [
@@ -123,6 +124,19 @@ async def _find_facts(request: PageRequest, filters: dict[str, Any]) -> Listing:
     ]
     rows = [_hide_prompts(request, row) for row in rows]
     return Listing(rows, [result.period.describe(), *result.notes] if result.period else result.notes)
+
+
+async def _list_facts(request: PageRequest, filters: dict[str, Any]) -> Listing:
+    cursor = request.get_query_value("cursor")
+    # A page of `browse_facts` searches only the newest facts. It would be empty at most positions of a slider.
+    if cursor or filters["as_of"] or filters["known_at"] or request.connection is not None:
+        page = await request.call_for_display(ListFacts(limit=_SHOWN, cursor=cursor, **filters))
+        return Listing([_hide_prompts(request, Excerpt(fact)) for fact in page.facts], [], page.next)
+    query = BrowseFacts(limit=_SHOWN, after=read_position(request), counts_facets=False, **filters)
+    listed = await request.call_listing(browse_facts, query)
+    rows = [_hide_prompts(request, Excerpt(fact)) for fact in listed.facts]
+    notes = ["This page searched only a part of the memory. The next page searches further."]
+    return Listing(rows, notes if listed.is_scan_cut else [], next_position=listed.next_position)
 
 
 def _hide_prompts(request: PageRequest, row: Excerpt) -> Excerpt:
