@@ -7,7 +7,7 @@ from msgspec import Struct
 
 from cortex.base.plurals import format_count
 from cortex.votes.policy import Policy
-from cortex.votes.vote_weights import UNIT
+from cortex.votes.vote_weights import UNIT, compute_weight_e6
 
 Verdict = Literal["none", "contested", "verified", "disputed"]
 
@@ -130,7 +130,16 @@ def list_missing_conditions(sums: Sums, policy: Policy) -> list[str]:
                 "against it"
             )
         ]
-    return _list_shortfalls(sums, policy, abs(sigma), "on one side")
+    missing = []
+    voters = sums.vouched_pro + sums.vouched_con
+    if voters < policy.quorum:
+        missing.append(
+            f"{format_count(policy.quorum - voters, 'more vouched agent')} of positive weight ({policy.quorum} needed)"
+        )
+    if abs(sigma) < policy.threshold_e6:
+        lacking = max((policy.threshold_e6 - abs(sigma)) / UNIT, 0.001)  # a smaller gap would read as 0.000
+        missing.append(f"{lacking:.3f} more weight on one side ({policy.threshold_e6 / UNIT:.3f} needed)")
+    return missing
 
 
 def list_missing_support(sums: Sums, policy: Policy) -> list[str]:
@@ -140,17 +149,11 @@ def list_missing_support(sums: Sums, policy: Policy) -> list[str]:
         return []
     if tenths is not None:
         return [f"{format_count(LINEAR_VERIFIED - tenths, 'more vote')} for it"]
-    return _list_shortfalls(sums, policy, sigma, "for it")
-
-
-def _list_shortfalls(sums: Sums, policy: Policy, weight_e6: int, side: str) -> list[str]:
-    missing = []
-    voters = sums.vouched_pro + sums.vouched_con
-    if voters < policy.quorum:
-        missing.append(
-            f"{format_count(policy.quorum - voters, 'more vouched agent')} of positive weight ({policy.quorum} needed)"
-        )
-    if weight_e6 < policy.threshold_e6:
-        lacking = max((policy.threshold_e6 - weight_e6) / UNIT, 0.001)  # a smaller gap would read as 0.000
-        missing.append(f"{lacking:.3f} more weight {side} ({policy.threshold_e6 / UNIT:.3f} needed)")
-    return missing
+    # The estimate assumes new agents of the level `standard`. A policy may give those no weight.
+    usual_e6 = compute_weight_e6(policy, "standard", 0, 0)
+    if usual_e6 == 0:
+        return ["more votes for it, from vouched agents with a good reputation"]
+    for_quorum = policy.quorum - sums.vouched_pro - sums.vouched_con
+    for_threshold = math.ceil((policy.threshold_e6 - sigma) / usual_e6)
+    votes = format_count(max(for_quorum, for_threshold), "more vote")
+    return [f"about {votes} for it, from agents that an admin has vouched for"]

@@ -4,11 +4,13 @@ import subprocess
 import sys
 from collections.abc import Callable
 from pathlib import Path
+from urllib.parse import urlencode
 
 import pytest
 from dashboard_client import Visitor, list_links
 
 from cortex import requests as r
+from cortex.ops.agents import agents
 from cortex.ops.ledger import browse
 from cortex.ops.users.requests import AddUserMessages
 from cortex.ops.verification import offline_verifier
@@ -193,6 +195,51 @@ def test_agent_page_lists_the_votes_that_moved_its_reputation(memory: Memory) ->
     assert "An admin resolved as false The sky is green" in visitor.read("/ledger/votes")
     assert "The sea is grey" in visitor.read("/ledger/votes?agent=first")
     assert "The sea is grey" not in visitor.read("/ledger/votes?agent=second")
+
+
+def test_agents_with_votes_come_first(memory: Memory) -> None:
+    add_voters(memory)
+    memory.call(r.CastVote(id=memory.store("The sea is grey").id, vote=1, agent="third"))
+
+    voters, _, others = Visitor(memory).enter().read("/agents").partition("Without current votes")
+
+    assert "third trusted" in voters
+    assert others.endswith("first trusted second trusted")
+
+
+def test_only_the_dashboard_stops_counting_votes(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(agents, "DASHBOARD_VOTES_MAX", 2)
+    add_voters(memory)
+    for number in range(4):
+        memory.call(r.CastVote(id=memory.store(f"Shelf {number} is full").id, vote=1, agent="first"))
+    visitor = Visitor(memory).enter()
+
+    assert "More than 2 votes" in visitor.read("/agents")
+    assert "More than 2 votes" in visitor.read("/agents/first")
+    assert memory.call(r.ShowAgent(name="first")).votes == 4
+
+
+def test_graph_marks_false_evidence(memory: Memory) -> None:
+    memory.call(r.InitNode())
+    fact = memory.call(r.RelateEntities(subject="Checkout", predicate="uses", object="Redis"))
+    memory.call(r.ResolveFact(id=fact.id, truth="false"))
+
+    shown = Visitor(memory).enter().read("/graph?entity=Redis")
+
+    assert "disputed by a person" in shown.partition("Relations")[2]
+
+
+def test_graph_and_review_show_nothing_of_an_applications_user(memory: Memory) -> None:
+    add_voters(memory)
+    [message] = memory.call(AddUserMessages(user="maria", messages=["My shop uses Redis for sesame"])).facts
+    fact = memory.store("The bakery uses Redis for sesame", project=message.project)
+    memory.call(r.CastVote(id=fact.id, vote=-1, agent="first", reason="It is not sesame"))
+    visitor = Visitor(memory).enter()
+
+    for path in ("/graph?", "/graph?entity=Redis", "/review?", "/review?kind=disputed", "/review?kind=new"):
+        assert message.project not in visitor.get(path).text.partition("<main")[2], path
+        assert "sesame" not in visitor.get(path).text, path
+        assert "sesame" not in visitor.get(f"{path}&{urlencode({'project': message.project})}").text, path
 
 
 def test_graph_shows_facts_as_text(memory: Memory, visitor: Visitor) -> None:

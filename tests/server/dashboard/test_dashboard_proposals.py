@@ -3,7 +3,7 @@
 import re
 
 import pytest
-from dashboard_client import Visitor, read_text
+from dashboard_client import Visitor, list_links, read_text
 from test_dashboard_pages import HOSTILE, check_escaped
 
 from cortex import requests as r
@@ -44,20 +44,27 @@ def test_new_fact_shows_its_author_votes_and_missing_support(memory: Memory, vis
     assert "ben proposes a new fact" in shown
     assert "For cy: Finance said so" in shown
     assert "the support of 1 more person besides its author" in shown
-    assert "2 more vouched agents" in shown
+    assert "about 2 more votes for it" in shown
 
 
-def test_vote_against_a_proposal_adds_to_the_missing_weight(memory: Memory, visitor: Visitor, rule: str) -> None:
-    def read_missing_weight() -> float:
-        return float(re.findall(r"([\d.]+) more weight", visitor.read(PROPOSALS))[0])
+def test_only_a_writer_is_offered_to_vote(memory: Memory, rule: str) -> None:
+    fact_id = act_as(memory, "ben", r.StoreFact(content="Refunds need a second person"))
+    writer = Visitor(memory).enter(name="cy", scopes=["write"])
+    reader = Visitor(memory).enter(name="dee", scopes=["read"])
 
+    assert f"/facts/{fact_id}#votes-title" in list_links(writer.get(PROPOSALS).text)
+    assert 'value="vote_for"' in writer.get(f"/facts/{fact_id}").text
+    assert "Vote for" not in reader.read(PROPOSALS)
+
+
+def test_vote_against_a_proposal_adds_to_the_missing_votes(memory: Memory, visitor: Visitor, rule: str) -> None:
     fact_id = act_as(memory, "ben", r.StoreFact(content="Refunds need a second person"))
     memory.call(r.AddAgent(name="cy", trust="standard"))
-    before = read_missing_weight()
+    assert "about 3 more votes for it" in visitor.read(PROPOSALS)
 
     act_as(memory, "cy", r.CastVote(id=fact_id, vote=-1, reason="Finance has dropped that rule"))
 
-    assert read_missing_weight() > before
+    assert "about 4 more votes for it" in visitor.read(PROPOSALS)
 
 
 def test_change_shows_its_difference(memory: Memory, visitor: Visitor, rule: str) -> None:

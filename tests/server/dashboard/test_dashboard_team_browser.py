@@ -1,11 +1,16 @@
 """Proposals, the ledger, the graph and an application's user in a real browser, with only the keyboard."""
 
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
 from browser_harness import MARKUP, PHONE, Desk, check_layout, list_axe_violations, needs_axe, run_node
 from test_dashboard_browser import BROWSER_MARKS, RestNode, chromium, expect  # noqa: F401
+
+from cortex.base import times
+from cortex.memory.activity.events import FactRef, RecordedEvent
+from cortex.memory.activity.record import ActivityRecord
 
 pytestmark = BROWSER_MARKS
 
@@ -16,7 +21,7 @@ _OUTSIDE_FRAME = """() => {
     return [...document.querySelectorAll('.picture .node')].filter((node) => {
         const box = node.getBoundingClientRect();
         return box.left < frame.left || box.right > frame.right || box.top < frame.top || box.bottom > frame.bottom;
-    }).map((node) => node.ariaLabel);
+    }).map((node) => node.textContent);
 }"""
 
 
@@ -40,6 +45,12 @@ def propose(desk: Desk) -> None:
     desk.store(f"Checkout uses Redis for two years {MARKUP}", replaces=[rule])
     new = desk.store("Refunds need a second person")
     desk.act_as("cy").ask("POST", f"/v1/facts/{new}/vote", vote=1, reason=MARKUP)
+
+
+def relate_long_urls(desk: Desk) -> None:
+    for ending in ("releases", "issues"):
+        url = f"https://example.com/{'warehouse/' * 8}{ending}"
+        desk.node.ask("POST", "/v1/graph/relations", subject="Shop", predicate="uses", object=url, project=desk.project)
 
 
 def press(page: Any, role: str, name: str) -> None:
@@ -73,6 +84,29 @@ def test_large_graph_fits_its_frame(desk: Desk, window: dict[str, Any]) -> None:
 
     expect(page.locator(".picture .node")).to_have_count(30)
     assert page.evaluate(_OUTSIDE_FRAME) == []
+
+
+def test_graph_tells_long_names_apart(desk: Desk) -> None:
+    relate_long_urls(desk)
+
+    page = desk.open_page(f"/graph?project={desk.project}&entity=Shop", **WIDE)
+
+    for ending in ("releases", "issues"):
+        expect(page.locator(".node text", has_text=ending)).to_have_count(1)
+        expect(page.locator(".picture").get_by_role("link", name=f"warehouse/warehouse/{ending}")).to_have_count(1)
+    assert page.locator(".wide").evaluate("(table) => table.scrollWidth <= table.clientWidth")
+
+
+def test_phone_shows_votes_and_buttons_without_scrolling_sideways(desk: Desk) -> None:
+    fact = desk.store("The contract ends in June")
+    voter = desk.act_as("warehouse_inventory_reconciliation")
+    voter.ask("POST", f"/v1/facts/{fact}/vote", vote=-1, reason="See contracts/warehouse/amendment_2.pdf")
+    page = desk.open_page(f"/facts/{fact}", **PHONE)
+
+    assert page.locator("#votes-title ~ .wide").evaluate("(table) => table.scrollWidth <= table.clientWidth")
+    page.goto(f"{desk.node.url}/keys")
+    button = page.get_by_role("button", name="Revoke").first.bounding_box()
+    assert button["x"] + button["width"] <= PHONE["viewport"]["width"]
 
 
 def test_keyboard_downloads_a_proof(desk: Desk) -> None:
@@ -122,12 +156,13 @@ def test_keyboard_exports_and_erases_a_user(desk: Desk) -> None:
 @pytest.mark.parametrize("window", [WIDE | {"color_scheme": "light"}, PHONE | {"color_scheme": "dark"}])
 def test_pages_are_accessible(desk: Desk, window: dict[str, Any]) -> None:
     propose(desk)
+    relate_long_urls(desk)
     desk.node.ask("POST", "/v1/users/add", user=MARKUP, messages=[MARKUP])
     page = desk.open_page("/agents", **window)
     agent = page.locator(".agents a").first.get_attribute("href")
     paths = ["/", "/facts", "/activity", "/review", "/ledger", "/ledger/votes", "/ledger/checkpoints"]
 
-    for path in (*paths, "/agents", agent, "/graph", "/users"):
+    for path in (*paths, "/agents", agent, "/graph", "/keys", "/users"):
         page.goto(f"{desk.node.url}{path}?project={desk.project}", wait_until="networkidle")
 
         check_layout(page)
@@ -137,3 +172,27 @@ def test_pages_are_accessible(desk: Desk, window: dict[str, Any]) -> None:
     page.wait_for_load_state()
     check_layout(page)
     assert list_axe_violations(page) == []
+
+
+@needs_axe
+@pytest.mark.parametrize("window", [WIDE | {"color_scheme": "light"}, PHONE | {"color_scheme": "dark"}])
+def test_facts_sessions_and_code_are_accessible(desk: Desk, tmp_path: Path, window: dict[str, Any]) -> None:
+    fact = desk.store_stale(tmp_path, "Charging adds a fee")
+    desk.act_as("cy").ask("POST", f"/v1/facts/{fact}/vote", vote=-1, reason=MARKUP)
+    rule = desk.store(f"Parcels take nine days {MARKUP}", key="rules.md#post", source="rules.md#post")
+    shown = (FactRef(rule, 1), FactRef(fact, 1))
+    event = RecordedEvent(
+        at=times.now(), kind="prompt", client="codex", agent="codex", project=desk.project, source="talk", shown=shown
+    )
+    ActivityRecord(desk.node.db.with_name("cortex.db.activity")).append(event)
+    page = desk.open_page(f"/activity?project={desk.project}", **window)
+    story = page.locator("main a[href^='/activity/']").first.get_attribute("href")
+    lists = [f"/facts?project={desk.project}&{query}" for query in ("view=documents", "file=rules.md")]
+    parts = ("", "/folder", "/file?path=pay.py", "/unit?name=pay.py:charge", "/search?q=charge", "/sessions")
+    code = [f"/code/{desk.project}{part}" for part in parts]
+
+    for path in (f"/facts/{fact}", *lists, story, "/code", *code):
+        assert page.goto(desk.node.url + path).status == 200, path
+
+        check_layout(page)
+        assert list_axe_violations(page) == [], path

@@ -2,6 +2,7 @@
 
 import random
 from collections.abc import Iterator
+from contextlib import closing
 from itertools import islice
 from pathlib import Path
 
@@ -14,6 +15,7 @@ from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure
 from cortex.bench.memory import growth
 from cortex.bench.task import Task
+from cortex.client.opening import open_routed_app
 from cortex.errors import Unavailable
 from cortex.memory.activity.events import FactRef, RecordedEvent
 from cortex.memory.activity.record import ActivityRecord
@@ -151,7 +153,10 @@ def _time_views(task: Task, views: dict[tuple[str, str], str]) -> dict[tuple[str
                     samples[view].append(await _time_page(browser, address.format(fact=oldest.id)))
         return {view: times_ms[1:] for view, times_ms in samples.items()}  # The first round compiles the templates.
 
-    return fixture.run(_locate_memory(task), measure)
+    # Open the memory as `cortex ui` does, because some operations do less work for the dashboard.
+    settings = fixture.load_settings(_locate_memory(task), {"embedder_kind": "none"})
+    with closing(open_routed_app(settings, face="dashboard", cwd=task.path)) as app:
+        return fixture.run_in_loop(app, measure)
 
 
 async def _time_page(browser: httpx2.AsyncClient, address: str) -> float:

@@ -10,7 +10,6 @@ from cortex.base import limits
 from cortex.base.result import Result
 from cortex.db.connect import Tx, query_integer
 from cortex.errors import Conflict, Invalid, NotFound
-from cortex.memory.project_access import ProjectAccess
 from cortex.ops import fields, refuse_secrets
 from cortex.ops.agents import key_creation, key_rotation, registration_notes, trust_level
 from cortex.ops.agents.trust_level import AgentChange, Globs, Level, Name, ShownKey, list_keys
@@ -23,6 +22,9 @@ from cortex.votes.events import AgentRegistered
 from cortex.votes.keys import agent_keys
 from cortex.votes.keys.keyring import EventSigner, make_signer, sign
 from cortex.votes.log import Log
+
+# The dashboard stops counting an agent's votes above this number, so that its pages do not slow down with the log.
+DASHBOARD_VOTES_MAX = 500
 
 
 class AddAgent(Request[AgentChange], frozen=True, kw_only=True):
@@ -207,17 +209,18 @@ async def list_agents(ctx: Context, request: ListAgents) -> AgentList:
     return await ctx.database.read(run)
 
 
-def _count_votes(tx: Tx, name: str, reach: ProjectAccess) -> int:
+def _count_votes(ctx: Context, tx: Tx, name: str) -> int:
     """Count an agent's votes on current revisions in accessible projects. Skip withdrawn and revoked votes."""
-    within, patterns = reach.to_sql("p.name")
+    within, patterns = ctx.reach.to_sql("p.name")
+    limit = DASHBOARD_VOTES_MAX + 1 if ctx.caller.face == "dashboard" else -1
     return query_integer(
         tx,
-        "SELECT count(*) FROM vote_current AS c JOIN revision AS r ON r.fact_id = c.fact"
+        "SELECT count(*) FROM (SELECT 1 FROM vote_current AS c JOIN revision AS r ON r.fact_id = c.fact"
         " AND r.number = (SELECT max(number) FROM revision WHERE fact_id = c.fact)"
         " JOIN transactions AS t ON t.log = r.log AND t.idx = r.idx AND t.digest = c.digest"
         " JOIN project AS p ON p.id = r.project_id"
-        f" WHERE c.agent = :name AND c.vote <> 0 AND c.counted <> 0 AND {within}",
-        {**patterns, "name": name},
+        f" WHERE c.agent = :name AND c.vote <> 0 AND c.counted <> 0 AND {within} LIMIT :limit)",
+        {**patterns, "name": name, "limit": limit},
     )
 
 
@@ -229,7 +232,7 @@ def _summarize_agent(ctx: Context, tx: Tx, log: Log, name: str, now: str) -> Age
         level=agent.level,
         reputation=agent.reputation,
         weight=agent.weight,
-        votes=_count_votes(tx, name, ctx.reach),
+        votes=_count_votes(ctx, tx, name),
         keys=len(custodies),
         custody="both" if len(set(custodies)) > 1 else next(iter(custodies), None),
     )
@@ -291,7 +294,7 @@ async def show(ctx: Context, request: ShowAgent) -> AgentView:
             evidence_for=agent.evidence_for,
             evidence_against=agent.evidence_against,
             registered=agent.since,
-            votes=_count_votes(tx, request.name, ctx.reach),
+            votes=_count_votes(ctx, tx, request.name),
             keys=list_keys(tx, request.name),
             key_here=_find_local_custody(ctx, log, request.name),
             log=log.origin,

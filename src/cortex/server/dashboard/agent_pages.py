@@ -5,6 +5,8 @@ from itertools import pairwise
 
 from starlette.responses import Response
 
+from cortex.base.plurals import format_count
+from cortex.ops.agents import agents
 from cortex.ops.agents.agents import ListAgents, ShowAgent
 from cortex.ops.agents.history import ReadAgentHistory
 from cortex.ops.ledger import browse
@@ -52,13 +54,16 @@ class ReputationCurve:
 
 async def show_all(request: PageRequest) -> Response:
     found = await request.call(ListAgents(cursor=request.get_query_value("cursor")))
+    voters = [agent for agent in found.agents if agent.votes]
     courses = {}
     # An agent's history, and so its page, covers all projects.
     if request.grant.has_all_projects:
-        for agent in found.agents:
+        for agent in voters:
             history = await request.call(ReadAgentHistory(name=agent.name))
             courses[agent.name] = build_curve(history.points)
-    return rendering.render_page("agents.html", request=request, found=found, courses=courses)
+    return rendering.render_page(
+        "agents.html", request=request, found=found, voters=voters, courses=courses, describe_votes=_describe_votes
+    )
 
 
 async def show(request: PageRequest) -> Response:
@@ -78,10 +83,17 @@ async def show(request: PageRequest) -> Response:
         course=build_curve(history.points),
         days=shown,
         votes=votes,
+        describe_votes=_describe_votes,
         offset=offset,
         older=offset + _DAYS_SHOWN if len(days) > offset + _DAYS_SHOWN else None,
         page_offsets={day.number: place - place % _DAYS_SHOWN for place, day in enumerate(days)},
     )
+
+
+def _describe_votes(count: int) -> str:
+    if count > agents.DASHBOARD_VOTES_MAX:
+        return f"More than {format_count(agents.DASHBOARD_VOTES_MAX, 'vote')}"
+    return format_count(count, "vote")
 
 
 def _list_scored_days(points: list[Milestone]) -> list[ScoredDay]:

@@ -6,7 +6,7 @@ from starlette.responses import Response
 
 from cortex.base import limits
 from cortex.base.user_projects import is_user_project
-from cortex.errors import NotFound
+from cortex.errors import Forbidden, NotFound
 from cortex.memory.graph.entity_graph import EntitySummary
 from cortex.ops.facts import mentions
 from cortex.ops.facts.graph import ListEntities, Neighbourhood, ShowGraph
@@ -21,6 +21,8 @@ _PROJECTS_TRIED = 10
 
 
 async def show(request: PageRequest) -> Response:
+    if request.project and is_user_project(request.project):
+        raise Forbidden("the graph does not show an application's users", "an admin can open App users from the menu")
     project, entities = await _choose_project(request)
     wanted = request.get_query_value("entity") or _choose_default_entity(entities)
     depth = int(request.get_choice("depth", "2", *(str(hops) for hops in range(1, limits.GRAPH_DEPTH_MAX + 1))))

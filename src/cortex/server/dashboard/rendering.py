@@ -18,6 +18,7 @@ from cortex.base.plurals import format_count
 from cortex.errors import CortexError
 from cortex.memory.anchors.stored import strip_records, summarize_records
 from cortex.memory.browsing import find_file
+from cortex.ops.agent_names import find_holder_name
 from cortex.server.dashboard import fact_display, markdown
 from cortex.server.dashboard.invisible import list_unseen, reveal_invisible
 
@@ -82,6 +83,12 @@ def shorten_tree_name(tree: str) -> str:
     return PurePath(tree).name if PurePath(tree).is_absolute() else tree
 
 
+def format_voter(name: str) -> str:
+    """Write the name of a person's agent, such as `codex@ben@3f9a1c2e`, as `codex (ben)`."""
+    holder = find_holder_name(name)
+    return name if holder is None else f"{name.partition('@')[0]} ({holder})"
+
+
 def build_link(*segments: str, **query: object) -> str:
     path = "/" + "/".join(quote(segment, safe="") for segment in segments)
     parameters = {name: value for name, value in query.items() if value not in (None, "", [])}
@@ -129,6 +136,7 @@ def create_environment() -> Environment:
         "unseen": list_unseen,
         "diff_lines": classify_diff_lines,
         "tree_name": shorten_tree_name,
+        "voter": format_voter,
     }
     env.filters["json"] = lambda value: msgspec.json.encode(value).decode()
     env.tests["error"] = lambda value: isinstance(value, CortexError)

@@ -3,7 +3,8 @@
 const SVG = "http://www.w3.org/2000/svg";
 const ROUNDS = 320;
 const SEPARATION_ROUNDS = 200;
-const LABEL_CHARS_MAX = 22;
+const LABEL_START_CHARS = 8;
+const LABEL_END_CHARS = 14;
 const RADIUS_MAX = 16;
 // In pixels: the space around a node, the height of its label, and the room for the zoom buttons.
 const GAP = 6;
@@ -200,13 +201,19 @@ function createButton(sign, label, act) {
   return element;
 }
 
+/** Shorten a name in the middle, because paths and URLs often differ only at their end. */
+function shortenName(name) {
+  const characters = [...name.replace(/^https?:\/\//, "")];
+  if (characters.length <= LABEL_START_CHARS + 1 + LABEL_END_CHARS) return characters.join("");
+  return [...characters.slice(0, LABEL_START_CHARS), "…", ...characters.slice(-LABEL_END_CHARS)].join("");
+}
+
 /** Add a node to the picture, and measure the box that it needs with its label. */
 function addNode(svg, node) {
-  const name = node.name.length > LABEL_CHARS_MAX ? `${node.name.slice(0, LABEL_CHARS_MAX - 1)}…` : node.name;
-  const label = createSvgElement("text", { y: node.size + 13 }, name);
+  const label = createSvgElement("text", { y: node.size + 13 }, shortenName(node.name));
   const shape = createSvgElement(
     "a",
-    { href: node.address, class: node.hops === 0 ? "node centre" : "node", "aria-label": node.name },
+    { href: node.address, class: node.hops === 0 ? "node centre" : "node" },
     createSvgElement("title", {}, node.name),
     createSvgElement("circle", { r: node.size }),
     label,

@@ -377,6 +377,7 @@ document.addEventListener("focusin", (event) => {
 });
 
 for (const name of ["scroll", "resize"]) addEventListener(name, trackSeen);
+addEventListener("resize", revealKind);
 
 markCurrent(listItems()[0]);
 revealKind();
