@@ -46,6 +46,12 @@ def test_general_pages_leave_out_application_users(shop: Memory, is_owner: bool)
     assert "application's users are left out" in visitor.read("/facts")
 
 
+def test_a_memory_of_users_is_not_called_empty(memory: Memory, visitor: Visitor) -> None:
+    memory.call(StoreUserFact(user="maria", content="Is allergic to sesame"))
+
+    assert "Only an application's users have facts here" in visitor.read("/")
+
+
 def test_users_are_listed_by_their_project_or_prefix(shop: Memory, visitor: Visitor) -> None:
     assert "1 fact in 1 project" in visitor.read("/")
 
@@ -88,6 +94,7 @@ def test_rule_files_are_not_unused(memory: Memory, tmp_path: Path) -> None:
 
     panel = read_panel(owner.get("/").text, "never")
 
+    assert "2 unused facts" in panel
     assert "Kiwi" in panel
     assert "AGENTS.md" not in panel
     assert len(list_all_pages(owner, "/facts?use=never")) == 2
