@@ -13,7 +13,9 @@ from cortex.cli.command_tree import _COMMAND_CLASSES, list_command_specs
 from cortex.cli.main import main
 from cortex.dispatch.catalog import OPERATIONS, load_module_operations
 from cortex.memory.review import waiting
-from cortex.ops.facts import browse
+from cortex.ops.activity import usage
+from cortex.ops.facts import browse, mentions, summary
+from cortex.ops.ledger import browse as ledger_browse
 from cortex.ops.transfer import download
 from repositories import CodeHome, Repository
 
@@ -111,8 +113,21 @@ def test_the_command_table_and_the_help_are_current() -> None:
 def test_modules_hold_only_operations_of_the_catalog() -> None:
     packages = ("cortex.ops.", "cortex.ingest.", "cortex.learning.", "cortex.code.ops.")
     modules = [name for name in sys.modules if name.startswith(packages)]
-    # The dashboard's listings are copies of `fact.list`, with its permissions, that no other interface offers.
-    listings = (browse.browse_facts, browse.count_by_day, download.download_facts)
+    # The dashboard's listings are copies of an operation, with its permissions, that no other interface offers.
+    listings = (
+        browse.browse_facts,
+        download.download_facts,
+        ledger_browse.list_changes,
+        ledger_browse.list_scored_votes,
+        ledger_browse.list_vote_entries,
+        mentions.read_mentions,
+        summary.count_changes,
+        summary.count_projects,
+        summary.find_use_extremes,
+        usage.read_fact_sessions,
+        usage.read_sessions,
+        usage.read_use,
+    )
 
     found = {id(each) for name in modules for each in load_module_operations(name)}
 

@@ -13,7 +13,6 @@ from cortex import requests as r
 from cortex.ops.agents import agents
 from cortex.ops.ledger import browse
 from cortex.ops.users.requests import AddUserMessages
-from cortex.ops.verification import offline_verifier
 from memory_harness import Memory
 
 VOTERS = ("first", "second", "third")
@@ -137,8 +136,10 @@ def test_each_proof_passes_the_offline_verifier(memory: Memory, visitor: Visitor
     memory.call(r.CastVote(id=fact.id, vote=1, agent="first", reason="It was signed in May"))
     pages = visitor.get("/ledger").text + visitor.get("/ledger/votes").text
     links = [link for link in list_links(pages) if "proof.json" in link]
-    (tmp_path / "trust.txt").write_bytes(visitor.get("/ledger/trust.txt").content)
-    command = [sys.executable, "-I", offline_verifier.PATH, "proof.json", "--trust", "trust.txt"]
+    for name in ("trust.txt", "verify.py"):
+        assert f"/ledger/{name}" in list_links(pages)
+        (tmp_path / name).write_bytes(visitor.get(f"/ledger/{name}").content)
+    command = [sys.executable, "-I", "verify.py", "proof.json", "--trust", "trust.txt"]
 
     for link, month in zip(links, ("July", "June", "May"), strict=True):
         proof = visitor.get(link).text

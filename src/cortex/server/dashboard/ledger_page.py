@@ -20,7 +20,7 @@ from cortex.memory.admission.actors import describe_admitter
 from cortex.ops.ledger import browse, ledger
 from cortex.ops.ledger.checkpoints import ListCheckpoints
 from cortex.ops.ledger.ledger import ProofOfFact, ProveFact, VerifyLedger
-from cortex.ops.verification import run_history
+from cortex.ops.verification import offline_verifier, run_history
 from cortex.ops.verification.run import VotesReport
 from cortex.ops.verification.witnesses import LogName
 from cortex.ops.votes import history_and_proofs, log
@@ -157,6 +157,12 @@ async def download_trust(request: PageRequest) -> Response:
         raise NotFound("the ledger has no key yet", "store a fact first")
     lines = "".join(f"log {vkey}\n" for vkey in keys)
     return Response(lines, media_type="text/plain", headers={"content-disposition": 'attachment; filename="trust.txt"'})
+
+
+async def download_verifier(_request: PageRequest) -> Response:
+    source = await asyncio.to_thread(offline_verifier.PATH.read_bytes)
+    headers = {"content-disposition": 'attachment; filename="verify.py"'}
+    return Response(source, media_type="text/plain", headers=headers)
 
 
 async def download_proof(request: PageRequest) -> Response:

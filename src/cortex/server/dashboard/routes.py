@@ -89,6 +89,7 @@ class DashboardRoutes(Site):
             ("GET", "/ledger/votes", ledger_page.show_votes),
             ("GET", "/ledger/checkpoints", ledger_page.show_checkpoints),
             ("GET", "/ledger/trust.txt", ledger_page.download_trust),
+            ("GET", "/ledger/verify.py", ledger_page.download_verifier),
             ("POST", "/ledger/verify", ledger.verify),
             ("GET", "/graph", graph_page.show),
             ("GET", "/code", partial(_serve_code_page, "GET")),
