@@ -15,6 +15,7 @@ from cortex import requests as r
 from cortex.base import times
 from cortex.memory.activity.events import FactRef, RecordedEvent
 from cortex.memory.activity.record import ActivityRecord
+from cortex.ops.activity import remote_sessions
 from cortex.server.dashboard import slow_query_cache
 from cortex.server.headers import HOOK
 from memory_harness import Memory
@@ -134,3 +135,18 @@ def test_replies_without_a_session_have_no_story(memory: Memory, visitor: Visito
 
     assert "replied to search" not in visitor.read(story)
     assert "3 sessions received" in read_panel(visitor.get(f"/facts/{fact}").text, "received")
+
+
+def test_large_record_gives_recent_sessions_and_all_recipients(
+    memory: Memory, visitor: Visitor, fact: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(remote_sessions, "RECENT_BYTES", 1)
+    send(memory, fact, "cy", "0000000a", hours_ago=48)  # Each day has a file of its own.
+    send(memory, fact, "dee", "0000000b")
+
+    (story,) = list_stories(visitor)
+
+    assert "dee with cursor" in visitor.read(story)
+    assert "too large to count completely" in visitor.read("/")
+    assert "2 sessions received" in read_panel(visitor.get(f"/facts/{fact}").text, "received")
+    assert list_stories(visitor, f"/facts/{fact}") == [story]

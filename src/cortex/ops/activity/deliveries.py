@@ -1,8 +1,10 @@
 """Who received a fact, and which facts nobody received. Both read the activity record and a server's own record."""
 
 import asyncio
-from collections.abc import Sequence
+import sys
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
+from itertools import chain
 
 from cortex.base import limits, times
 from cortex.base.request_base import Run
@@ -25,11 +27,13 @@ class RecordExtract:
     """Events with the names of their sessions, and the limits of their record.
 
     A server's entries name no project. An admin of any project gets them all, so the reader must filter them.
+    Before `complete_since`, only those that name the requested fact were read.
     """
 
     events: list[tuple[str, RecordedEvent]] = field(default_factory=list)
     begins_at: str | None = None
     gaps: list[str] = field(default_factory=list)
+    complete_since: str = ""
 
 
 def may_see(grant: Permissions, event: RecordedEvent) -> bool:
@@ -45,7 +49,7 @@ async def report_reach(ctx: Context, request: ListActivity, joined: Sequence[Joi
     """Answer a request with `fact` or `unused`. `joined` are the sessions of this machine that the caller may see."""
     fact = await ctx.call(ShowFact(id=request.fact)) if request.fact else None
     fact_id = fact.id if fact else None
-    extract = await read_full_extract(ctx, joined, request.since, fact_id)
+    extract = await read_full_extract(ctx, joined, request.since, fact_id, 0 if fact_id else sys.maxsize)
     return await describe_reach(ctx, extract, fact.project if fact else ctx.caller.project, fact_id, request.since)
 
 
@@ -79,12 +83,12 @@ async def describe_reach(
 
 
 async def read_full_extract(
-    ctx: Context, joined: Sequence[JoinedSession], since: str | None, fact_id: str | None
+    ctx: Context, joined: Sequence[JoinedSession], since: str | None, fact_id: str | None, recent_bytes: int
 ) -> RecordExtract:
     """Read both records, including the entries that a server has only queued."""
     if ctx.sent is not None:
         await asyncio.to_thread(ctx.sent.flush)
-    extract = await asyncio.to_thread(read_extract, ctx, joined, since, fact_id)
+    extract = await asyncio.to_thread(read_extract, ctx, joined, since, fact_id, recent_bytes)
     settings = ctx.settings
     devices = await ctx.database.read(DEVICES.read_all)
     if devices or settings.roster_path.exists() or settings.hub_file.exists():
@@ -97,9 +101,12 @@ def name_agent(event: RecordedEvent) -> str:
 
 
 def read_extract(
-    ctx: Context, joined: Sequence[JoinedSession], since: str | None, fact_id: str | None
+    ctx: Context, joined: Sequence[JoinedSession], since: str | None, fact_id: str | None, recent_bytes: int
 ) -> RecordExtract:
-    """Read both records. Raises Unavailable."""
+    """Read both records. Raises Unavailable.
+
+    Of the server's record, only the newest `recent_bytes` and the older entries that name the fact are decoded.
+    """
     local = ActivityRecord.locate(ctx.settings)
     sent = ActivityRecord.locate_sent(ctx.settings)
     extract = extract_sessions(local, joined, since)
@@ -117,11 +124,30 @@ def read_extract(
         extract.gaps += _describe_gaps(sent, since, "The server's record")
     except OSError as error:
         raise Unavailable(f"cannot read the record of sent facts: {error.strerror}", "check its permissions") from None
-    needle = (fact_id or "").encode()
-    events = (event for data in segments if needle in data for event in decode_lines(data) if event.at >= first)
+    recent = _take_newest(segments, recent_bytes)
+    older = segments[: len(segments) - len(recent)]
+    if older and recent:
+        extract.complete_since = next((event.at for data in recent for event in decode_lines(data)), "")
+    lines = _find_lines(older, fact_id.encode()) if fact_id else ()
+    events = (event for data in chain(lines, recent) for event in decode_lines(data) if event.at >= first)
     grant = ctx.caller.grant
     extract.events += [(event.source, event) for event in events if grant.allows("admin") or _is_own(grant, event)]
     return extract
+
+
+def _take_newest(segments: list[bytes], size: int) -> list[bytes]:
+    """Return the fewest segments from the end that have `size` bytes together, or all of them."""
+    start = len(segments)
+    while start > 0 and size > 0:
+        start -= 1
+        size -= len(segments[start])
+    return segments[start:]
+
+
+def _find_lines(segments: list[bytes], needle: bytes) -> Iterator[bytes]:
+    for data in segments:
+        if needle in data:
+            yield from (line for line in data.split(b"\n") if needle in line)
 
 
 def extract_sessions(record: ActivityRecord, joined: Sequence[JoinedSession], since: str | None) -> RecordExtract:

@@ -22,6 +22,9 @@ from cortex.ops.activity.operations import read_visible_sessions
 from cortex.ops.context import Context
 from cortex.settings.project_detection import USER
 
+# Sessions are built from about this much of the newest entries. A busy server's record is sixteen times as large.
+RECENT_BYTES = 4 << 20
+
 _PROJECTS = (
     "SELECT r.fact_id, p.name FROM json_each(?) AS sent CROSS JOIN revision AS r ON r.fact_id = sent.value"
     " AND r.number = 1 CROSS JOIN project AS p ON p.id = r.project_id"
@@ -36,16 +39,23 @@ class KnownSessions(NamedTuple):
     extract: RecordExtract
 
 
-async def read_known_sessions(ctx: Context) -> KnownSessions:
+async def read_known_sessions(ctx: Context, fact_id: str | None = None) -> KnownSessions:
+    """Read the recent sessions. With `fact_id`, the extract also has all earlier deliveries of that fact."""
     local = await read_visible_sessions(ctx)
-    extract = await deliveries.read_full_extract(ctx, local, None, None)
+    extract = await deliveries.read_full_extract(ctx, local, None, fact_id, RECENT_BYTES)
+    if extract.complete_since and fact_id is None:
+        extract.begins_at = max(extract.begins_at or "", extract.complete_since)
+        extract.gaps.append(
+            "The server's record is too large to count completely. A fact's page has all its recipients."
+        )
     sent = await _add_projects(ctx, [event for _, event in extract.events if event.has_key])
 
     def join() -> KnownSessions:
         own = [(session, event) for session, event in extract.events if not event.has_key]
         extract.events = own + [(session or event.source, event) for session, event in _name_sessions(sent)]
         # The record of sessions has a fuller copy of each call from an MCP client of this server.
-        joined, remote = _join_sessions(local, [event for event in sent if not event.is_shown])
+        recent = [event for event in sent if not event.is_shown and event.at >= extract.complete_since]
+        joined, remote = _join_sessions(local, recent)
         latest_first = sorted([*joined, *remote], key=lambda session: session.events[-1].at, reverse=True)
         return KnownSessions(latest_first, frozenset(session.id for session in remote), extract)
 

@@ -116,7 +116,7 @@ def _add_clients(clients: list[ClientActivity], known: KnownSessions) -> list[Cl
 
 @declare_listing
 async def read_fact_sessions(ctx: Context, request: ReadFactSessions) -> FactSessions:
-    joined, _, extract = await read_known_sessions(ctx)
+    joined, _, extract = await read_known_sessions(ctx, request.fact_id)
     activity = await deliveries.describe_reach(ctx, extract, request.fact_project, request.fact_id, None)
     assert activity.reach is not None, "the request names a fact"
     writers = {
