@@ -1,4 +1,4 @@
-"""How every page presents a fact: its author, its scope, and its text without a user's prompts."""
+"""The author, scope and text of a fact on every page. A server hides the prompts in the text."""
 
 from typing import TypeVar
 

@@ -1,4 +1,4 @@
-"""Which agent sessions received which facts, for the overview, the lists and a fact's page."""
+"""The recipients of facts, for the overview, the lists and a fact's page."""
 
 from dataclasses import dataclass
 from functools import partial
