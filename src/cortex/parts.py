@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 _Register = Callable[[str], None]
+_PART_NAMES = {"code": "code memory", "bench": "the benchmark package"}
 
 
 @cache
@@ -31,8 +32,8 @@ def load_part(part: str) -> _Register | None:
         return None
 
 
-def make_missing_error(action: str) -> Unavailable:
-    return Unavailable(f"cannot {action}: code memory is not installed", "reinstall Cortex")
+def make_missing_error(action: str, part: str = "code") -> Unavailable:
+    return Unavailable(f"cannot {action}: {_PART_NAMES[part]} is not installed", "reinstall Cortex")
 
 
 class PartSlot(Generic[T]):
@@ -60,7 +61,7 @@ class PartSlot(Generic[T]):
     def require(self, action: str) -> T:
         """Return the value. Raise Unavailable, which names the `action`, if the part is not installed."""
         if (value := self.find()) is None:
-            raise make_missing_error(action)
+            raise make_missing_error(action, self._part)
         return value
 
 
@@ -75,3 +76,5 @@ LIST_TOUCHED = PartSlot[Callable[["Settings", str, Path, list[Path], str | None]
 KEEP_WORKER = PartSlot[Callable[[Path], AbstractContextManager[None]]]("keeping the worker")
 STOP_WORKERS = PartSlot[Callable[[Path], list[int]]]("stopping the worker")
 NOTE_MISSED_HOOK = PartSlot[Callable[[Path], None]]("missed hook")
+# Takes the name of a demonstration, the user's settings, and a function that shows a line.
+RUN_DEMO = PartSlot[Callable[[str, "Settings", Callable[[str], None]], None]]("demos", part="bench")

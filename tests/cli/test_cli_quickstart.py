@@ -75,3 +75,18 @@ def test_story_continues_if_the_download_fails(notes: str, monkeypatch: pytest.M
 
     assert code == 0
     assert b"full-text search only.\nReason: cannot write the model to" in out
+
+
+def test_a_file_named_like_a_demonstration_is_a_document(tmp_path, monkeypatch):
+    monkeypatch.setenv("CORTEX_EMBEDDER_KIND", "none")
+    monkeypatch.chdir(tmp_path)
+    Path("trust").write_text(NOTES)
+
+    assert argv.run(["--json", "quickstart", "trust"]).body["document"] == "trust"
+
+
+def test_unknown_argument_lists_the_demonstrations():
+    code, _, err = argv.drive(["quickstart", "votes"])
+
+    assert code == 2
+    assert b"'votes' is neither a file nor one of trust, cluster, edge" in err

@@ -6,9 +6,9 @@ import signal
 import site
 import subprocess
 import sys
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
-from types import MappingProxyType
+from types import Iterator, MappingProxyType
 
 import msgspec
 
@@ -21,6 +21,7 @@ NO_RESIDENT = MappingProxyType({"CORTEX_RESIDENT": "off"})
 
 _HOMES = ("HOME", "USERPROFILE", "XDG_CACHE_HOME", "LOCALAPPDATA")
 _REASON_CHARS = 200
+_STDERR_FILE = "complaints"
 _DROPPED = ("CORTEX_", "_CORTEX_")
 # Probes use their own database but the user's embedder, because no other is available.
 _EMBEDDER_PREFIX = "CORTEX_EMBEDDER_"
@@ -29,13 +30,26 @@ _ETCD = "CORTEX_ETCD_BIN"
 
 def measure(task: Task, variables: Mapping[str, str] = MappingProxyType({})) -> Answer:
     """Run a probe until it finishes or times out. Its process has exited when this function returns or raises."""
-    stderr_path = task.path / "complaints"
+    with start_worker("cortex.bench.worker", task, variables) as process:
+        try:
+            output, _ = process.communicate(timeout=task.seconds)
+        except subprocess.TimeoutExpired:
+            return Answer(failed=f"timed out after {task.seconds} s")
+    try:
+        return msgspec.json.decode(output, type=Answer)
+    except (msgspec.DecodeError, UnicodeDecodeError):
+        return Answer(failed=read_last_error(task))
+
+
+@contextlib.contextmanager
+def start_worker(module: str, task: Task, variables: Mapping[str, str]) -> Iterator["subprocess.Popen[bytes]"]:
+    """Run `module` with the task as its argument. After the block, kill it and every process that it has started."""
     # Nothing is written to this pipe. Closing it makes the worker exit.
     reading, holding = os.pipe()
     try:
-        with stderr_path.open("wb") as errors:
+        with (task.path / _STDERR_FILE).open("wb") as errors:
             process = subprocess.Popen(  # noqa: S603 - our own worker
-                build_python_command("-m", "cortex.bench.worker", msgspec.json.encode(task).decode()),
+                build_python_command("-m", module, msgspec.json.encode(task).decode()),
                 stdin=reading,
                 stdout=subprocess.PIPE,
                 stderr=errors,
@@ -45,15 +59,27 @@ def measure(task: Task, variables: Mapping[str, str] = MappingProxyType({})) -> 
                 start_new_session=True,
             )
         try:
-            output, _ = process.communicate(timeout=task.seconds)
-        except subprocess.TimeoutExpired:
-            return Answer(failed=f"timed out after {task.seconds} s")
+            yield process
         finally:
             _kill_worker(process)
     finally:
         os.close(reading)
         os.close(holding)
-    return _parse_answer(output, stderr_path)
+
+
+def exit_with_parent() -> None:
+    """Wait until the launcher exits, and then end this worker and its children. A worker runs this in a thread."""
+    os.read(0, 1)  # Nothing is written to stdin, so this returns only when the parent exits.
+    if sys.platform != "win32":
+        os.killpg(0, signal.SIGKILL)
+    os._exit(1)
+
+
+def read_last_error(task: Task) -> str:
+    """Return the last line that the task's worker wrote to stderr."""
+    lines = (task.path / _STDERR_FILE).read_text(encoding="utf-8", errors="replace").split("\n")
+    last = next((line.strip() for line in reversed(lines) if line.strip()), "the probe exited without a result")
+    return last[:_REASON_CHARS]
 
 
 def build_environment(folder: Path) -> dict[str, str]:
@@ -103,12 +129,3 @@ def _kill_worker(process: subprocess.Popen[bytes]) -> None:
     process.wait()
     assert process.stdout is not None
     process.stdout.close()
-
-
-def _parse_answer(output: bytes, stderr_path: Path) -> Answer:
-    try:
-        return msgspec.json.decode(output, type=Answer)
-    except (msgspec.DecodeError, UnicodeDecodeError):
-        lines = stderr_path.read_text(encoding="utf-8", errors="replace").split("\n")
-        last = next((line.strip() for line in reversed(lines) if line.strip()), "the probe exited without a result")
-        return Answer(failed=last[:_REASON_CHARS])

@@ -8,12 +8,12 @@ a benchmark leaves no process behind.
 
 import os
 import pkgutil
-import signal
 import sys
 import threading
 
 import msgspec
 
+from cortex.bench.probe_process import exit_with_parent
 from cortex.bench.task import Answer, Task
 from cortex.errors import CortexError
 
@@ -117,7 +117,7 @@ def main() -> None:
     if task.probe == "write":
         pkgutil.resolve_name(_PROBES[task.probe])(task)
         return
-    threading.Thread(target=_exit_with_parent, daemon=True).start()
+    threading.Thread(target=exit_with_parent, daemon=True).start()
     # Redirect stdout to stderr, so that a peer's output cannot corrupt the result.
     result_fd = os.dup(1)
     os.dup2(2, 1)
@@ -127,13 +127,6 @@ def main() -> None:
         answer = Answer(failed=error.message)
     with os.fdopen(result_fd, "wb") as out:
         out.write(msgspec.json.encode(answer))
-
-
-def _exit_with_parent() -> None:
-    os.read(0, 1)  # Nothing is written to stdin, so this returns only when the parent exits.
-    if sys.platform != "win32":
-        os.killpg(0, signal.SIGKILL)  # Also kill this process's children.
-    os._exit(1)
 
 
 if __name__ == "__main__":

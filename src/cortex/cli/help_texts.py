@@ -119,7 +119,7 @@ NOTES = {
 
 # The arguments of each example, after `cortex` and the command's words.
 EXAMPLES = {
-    "quickstart": ("", "README.md"),
+    "quickstart": ("", "trust", "cluster", "edge", "README.md"),
     "install": ("", "--client claude-code --hooks", "--client codex --dry-run"),
     "learn": ("", "--since 7d --client codex", "--print", "--auto", "--undo"),
     "connect": ("https://cortex.example.org", "https://cortex.example.org --projects 'acme/*' --no-upload"),

@@ -141,12 +141,14 @@ class LocalNode:
 
     def kill(self, *, etcd: bool = True) -> None:
         """Kill the node with SIGKILL. By default, kill its etcd too, which simulates a machine failure."""
-        if sys.platform == "win32":
-            raise NotImplementedError("a cluster does not run on Windows")
-        if self.process is not None:
+        if self.process is None:
+            return
+        if sys.platform == "win32":  # Cortex starts no etcd there.
+            self.process.kill()
+        else:
             self.send_signal(signal.SIGKILL, etcd=etcd)
-            self.process.wait()
-            self.process = None
+        self.process.wait()
+        self.process = None
 
     def send_signal(self, number: int, *, node: bool = True, etcd: bool = True) -> None:
         assert self.process is not None, "the node is not running"

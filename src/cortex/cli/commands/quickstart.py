@@ -1,6 +1,7 @@
 """`cortex quickstart`: a short story on a throwaway database, in which two agents share a fact that changes.
 
 Every step runs a real operation. The local model is downloaded first if that takes less than a minute.
+The other demonstrations need servers, and are in `cortex.bench.demos`.
 """
 
 import asyncio
@@ -41,11 +42,13 @@ from cortex.ops.ledger.ledger import MakeCheckpoint, ProveFact, VerifyLedger
 from cortex.ops.search.model import PullModel
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
+from cortex.parts import RUN_DEMO
 from cortex.retrieval.embed import choose
 from cortex.settings import Settings
 
 MODEL_QUICKSTART_SECONDS = 60
 
+_DEMOS = ("trust", "cluster", "edge")
 _PROJECT = "webshop"
 _DOCUMENT_PROJECT = "document"
 _FACT_KEY = "deploy-day"
@@ -62,7 +65,10 @@ The throwaway database has been deleted. To start with your own:
   cortex store "We deploy on Tuesdays"    Store a fact
   cortex search "when do we deploy"       Find it again
   cortex import --discover                Import the notes that you already have
-  cortex ui                               Open the dashboard"""
+  cortex ui                               Open the dashboard
+
+To see more, run `cortex quickstart` with `trust`, `cluster` or `edge`."""
+_DEMO_END = "The servers have stopped, and their databases have been deleted."
 
 _WORD = re.compile(r"[^\W\d_]{5,24}")
 _QUERY_WORDS = 4
@@ -93,32 +99,62 @@ class Quickstart(Struct, frozen=True, kw_only=True):
     tampering_found: list[str]
 
 
+class Demonstration(Struct, frozen=True, kw_only=True):
+    """A demonstration that succeeded, and the lines of its story."""
+
+    name: str
+    seconds: float
+    lines: list[str]
+
+
 @click.command(cls=CommandLine)
-@click.argument("document", required=False, type=click.Path(path_type=Path, exists=True, dir_okay=False))
+@click.argument("document", metavar="[trust|cluster|edge|DOCUMENT]", required=False, type=click.Path())
 @click.pass_context
-def quickstart(ctx: click.Context, document: Path | None) -> int:
+def quickstart(ctx: click.Context, document: str | None) -> int:
     """See how Cortex works, on a throwaway database.
 
     One agent stores a fact and later updates it. Another agent finds the current version, and Cortex detects an attempt
     to tamper with it. If you pass a Markdown or text file as DOCUMENT, Cortex also imports and searches that file.
 
-    Your own memory is not changed. The model for semantic search is downloaded first if that takes less than a minute,
-    and is saved for later use. Without the model, the quickstart uses full-text search.
+    The model for semantic search is downloaded first if that takes less than a minute, and is saved for later use.
+    Without the model, the quickstart uses full-text search.
+
+    Three more demonstrations run servers on this machine. `trust` shows votes, reputation and an offline audit.
+    `cluster` kills the leader of three nodes, and needs etcd. `edge` shows a small MCP server's cache, batching,
+    memory and circuit breaker. None of them changes your own memory.
     """
     options = read_globals(ctx)
     user_settings = load(options).settings
     sandbox.check_event_loop()
+    path = None if document is None else Path(document)
+    if path is not None and not path.is_file():
+        if document not in _DEMOS:
+            raise click.UsageError(f"{document!r} is neither a file nor one of {', '.join(_DEMOS)}", ctx)
+        return _run_demo(document, user_settings, as_json=options.json)
     with tempfile.TemporaryDirectory(prefix="cortex-quickstart-") as folder:
         settings = _build_settings(Path(folder), user_settings)
         app = open_routed_app(settings, face="cli")
         try:
-            result = asyncio.run(_Story(app, settings, is_quiet=options.json).run(document))
+            result = asyncio.run(_Story(app, settings, is_quiet=options.json).run(path))
         finally:
             app.close()
     if options.json:
         return print_result(result, as_json=True)
     terminal.say(_NEXT_STEPS.splitlines())
     return 0
+
+
+def _run_demo(name: str, user_settings: Settings, *, as_json: bool) -> int:
+    run_demo = RUN_DEMO.require(f"run the {name} demonstration")
+    if not as_json:
+        run_demo(name, user_settings, lambda line: terminal.say([terminal.printable(line)]))
+        terminal.say(["", _DEMO_END])
+        return 0
+    lines: list[str] = []
+    started = time.monotonic()
+    run_demo(name, user_settings, lines.append)
+    seconds = round(time.monotonic() - started, 1)
+    return print_result(Demonstration(name=name, seconds=seconds, lines=lines), as_json=True)
 
 
 def _build_settings(folder: Path, user_settings: Settings) -> Settings:

@@ -14,13 +14,11 @@ from cortex.settings import Settings
 
 VERSION_SECONDS = 30
 
-_INSTALL = "`brew install etcd`" if sys.platform == "darwin" else "`sudo apt-get install etcd-server`"
-_INSTALL_HINT = (
-    f"install it with {_INSTALL} or from https://etcd.io, or set CORTEX_ETCD_BIN to its path, or "
-    "CORTEX_ETCD_ENDPOINTS to a running etcd"
-)
 # The oldest patch release of each etcd series that Cortex accepts without a warning.
 _CURRENT_PATCH = {(3, 4): 42, (3, 5): 28, (3, 6): 9}
+# The first version of each Linux distribution whose package of etcd is recent enough.
+_APT_SINCE = {"debian": (12,), "ubuntu": (24, 4)}
+_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 
 
 @dataclass(frozen=True)
@@ -34,34 +32,61 @@ class EtcdProgram:
 def find_etcd(settings: Settings) -> EtcdProgram:
     """Find etcd from the etcd.bin setting, or else on PATH. Raises Unavailable with installation advice."""
     if os.name == "nt":
-        raise Unavailable("Cortex cannot manage etcd on Windows", "run etcd yourself, and set CORTEX_ETCD_ENDPOINTS")
+        raise Unavailable("Cortex cannot manage etcd on Windows", "run Cortex in WSL (`wsl --install`), or set CORTEX_ETCD_ENDPOINTS to a running etcd")
     path = shutil.which(settings.etcd_bin or "etcd")
     if path is None:
         missing = f"{settings.etcd_bin} (etcd.bin) is not a program" if settings.etcd_bin else "there is none on PATH"
-        raise Unavailable(f"a cluster needs etcd, and {missing}", _INSTALL_HINT)
+        raise Unavailable(f"a cluster needs etcd, and {missing}", _advise_install())
     try:
         output = subprocess.check_output(  # noqa: S603 - the operator's program, without a shell
             [path, "--version"], env=make_environment(), stderr=subprocess.STDOUT, timeout=VERSION_SECONDS
         )
     except (OSError, subprocess.SubprocessError) as error:
-        raise Unavailable(f"cannot run {path}: {error}", _INSTALL_HINT) from None
+        raise Unavailable(f"cannot run {path}: {error}", _advise_install()) from None
     match = re.search(rb"etcd Version: (\d+\.\d+\.\d+)", output)
     if match is None:
-        raise Unavailable(f"{path} is not etcd", _INSTALL_HINT)
-    check_version(match[1].decode())
+        raise Unavailable(f"{path} is not etcd", _advise_install())
+    check_version(match[1].decode(), f"install a newer one with `{_choose_install_command()}`, and put it first on PATH")
     return EtcdProgram(Path(path).absolute(), match[1].decode())
+
+
+def _advise_install() -> str:
+    return f"install it with `{_choose_install_command()}`, or set CORTEX_ETCD_BIN to its path"
+
+
+def _choose_install_command() -> str:
+    """Return a command that installs a supported etcd on this system."""
+    if sys.platform == "darwin":
+        return "brew install etcd"
+    sudo = "sudo " if shutil.which("sudo") else ""
+    if _has_recent_apt_package():
+        return f"{sudo}apt-get install etcd-server"
+    series = max(_CURRENT_PATCH)
+    version = "v{}.{}.{}".format(*series, _CURRENT_PATCH[series])
+    archive = f"etcd-{version}-linux-{_ARCHITECTURES.get(platform.machine(), platform.machine())}"
+    url = f"https://github.com/etcd-io/etcd/releases/download/{version}/{archive}.tar.gz"
+    return f"curl -fL {url} | {sudo}tar -xz -C /usr/local/bin --strip-components=1 {archive}/etcd"
+
+
+def _has_recent_apt_package() -> bool:
+    try:
+        system = platform.freedesktop_os_release()
+    except OSError:
+        return False
+    since = _APT_SINCE.get(system["ID"])
+    return since is not None and parse_version(system.get("VERSION_ID", "")) >= since
 
 
 def parse_version(version: str) -> tuple[int, ...]:
     return tuple(int(number) for number in re.findall(r"\d+", version)[:3])
 
 
-def check_version(version: str) -> None:
+def check_version(version: str, hint: str = "upgrade it to 3.6 or 3.7 from https://etcd.io") -> None:
     """Raise Unavailable for a version of etcd that is known to lose or corrupt data."""
     if _can_lose_data(parse_version(version)):
         raise Unavailable(
             f"unsupported etcd version {version}: versions below 3.4.22, and 3.5.0 to 3.5.5, can lose data",
-            "get 3.6 or 3.7 from https://etcd.io, and put it on PATH or set CORTEX_ETCD_BIN",
+            hint,
         )
 
 
