@@ -23,7 +23,6 @@ for person in ana ben cy; do
   cortex store-batch '[{"content": "Orders ship on Monday"}, {"content": "A note by '$person'"}]'
 done
 become bank
-ln -s bank "$top/the bank"
 cortex key create --name cy --scopes write | grep '^ctx_' >"$top/bank.key"
 cortex serve --port 8485 &
 wait_for_listener $!
@@ -43,11 +42,6 @@ cortex() {
       [ "$(command cortex list --ids | wc -l)" = 4 ]
       ;;
     *ctx_OTHER_KEY) command cortex "${@/ctx_OTHER_KEY/$(cat "$top/bank.key")}" --yes ;;
-    *ctx_BANK_KEY*) command cortex "${@/ctx_BANK_KEY/$(cat "$top/acme.key")}" ;;
-    "project include"*subscribed:*)
-      command cortex "$@"
-      (become ben acme/shop && command cortex recall | grep -cE 'logs in JSON|never logged' | grep 2)
-      ;;
     "import --refresh")
       become ben acme/shop
       echo "Prices are in euros." >AGENTS.md
