@@ -47,7 +47,7 @@ def finish_indexing(memory):
 
 
 def read_statements(heading):
-    return re.search(f"## {heading}.*?```sql(.*?)```", (DOCS / "reference/postgresql.md").read_text(), re.DOTALL)[1]
+    return re.search(f"## {heading}.*?```sql(.*?)```", (DOCS / "guides/postgresql.md").read_text(), re.DOTALL)[1]
 
 
 def read_tables(url):
