@@ -171,8 +171,8 @@ def test_included_stories_are_valid_and_labelled_as_model_written() -> None:
 
 
 def test_documented_story_is_valid(tmp_path: Path) -> None:
-    page = (Path(__file__).parents[2] / "docs" / "reference" / "benchmarks.md").read_text()
-    example = page.partition("## A month of use")[2].partition("```json")[2].partition("```")[0]
+    page = (Path(__file__).parents[2] / "docs" / "reference" / "accuracy.md").read_text()
+    example = page.partition("### Your own story")[2].partition("```json")[2].partition("```")[0]
 
     assert read_story(write_story(tmp_path, json.loads(example))).name == "shop"
 
