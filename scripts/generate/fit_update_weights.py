@@ -2,7 +2,7 @@
 
     python scripts/generate/fit_update_weights.py CLONE... [--ablate]
 
-Needs the English and the multilingual model. docs/reference/benchmarks.md names the clones that were used. Prints how
+Needs the English and the multilingual model. docs/reference/accuracy.md names the clones that were used. Prints how
 each clone and each invented project does under weights fitted to the others. --ablate repeats that without each signal.
 """
 

@@ -1,4 +1,4 @@
-"""The scores published in docs/reference/benchmarks.md. A test fails if a change lowers any of them."""
+"""The scores published in docs/reference/benchmark-results.md. A test fails if a change lowers any of them."""
 
 import importlib.resources
 

@@ -59,7 +59,7 @@ class Cortex(Methods):
     `embedder` overrides the configured embedder (docs/concepts/search.md). `options` are other settings by name
     (docs/reference/settings.md), such as `batch_size=10`.
 
-    `learn` turns on learning from the users' messages in the background (docs/reference/message-learning.md). It is a
+    `learn` turns on learning from the users' messages in the background (docs/concepts/users.md). It is a
     function that takes a prompt and returns a language model's reply, or True for the model at `learn.url`.
     """
 

@@ -13,7 +13,7 @@ from cortex.ledger.node_key import NodeKey
 from cortex.settings import Settings
 
 SIGNING_KEY_CHARS_MIN = 32
-RESTORE_HINT = "`verify` lists the damage, and docs/reference/postgresql.md explains how to repair or delete the user"
+RESTORE_HINT = "`verify` lists the damage, and docs/guides/postgresql.md explains how to repair or delete the user"
 _CREATE_HINT = "create one with `openssl rand -hex 32`, keep it safe, and set CORTEX_SIGNING_KEY to it on every host"
 
 

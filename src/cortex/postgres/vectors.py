@@ -183,5 +183,5 @@ class UserSemanticIndex(SemanticIndex):
 def _make_model_error(stored: str | None, own: str | None) -> Conflict:
     return Conflict(
         f"the database has vectors of the embedding model {stored}, but this host uses {own}",
-        "use the same model on every host; docs/reference/postgresql.md explains how to change it",
+        "use the same model on every host; docs/guides/postgresql.md explains how to change it",
     )

@@ -18,7 +18,7 @@ from cortex.bench.retrieval.collection import quote_name
 from cortex.errors import Invalid
 from cortex.importers import files
 
-_HINT = "docs/reference/benchmarks.md describes the files under 'Right answers'"
+_HINT = "docs/reference/accuracy.md describes the files under 'Score your own reader'"
 _Z_95 = 1.96
 _IDS_SHOWN = 5
 # Files that were joined with `cat` have a byte order mark at the start of each part.

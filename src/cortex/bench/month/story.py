@@ -15,7 +15,7 @@ STORY_BYTES_MAX = 16 << 20
 STORY_SESSIONS_MAX = 300
 LAST_DAY = 30
 
-_HINT = "docs/reference/benchmarks.md describes the format of a story"
+_HINT = "docs/reference/accuracy.md describes the format of a story"
 
 ClientName: TypeAlias = Literal["claude-code", "codex"]
 _Text = Annotated[str, Meta(pattern=r"\S")]

@@ -92,7 +92,7 @@ class Intake:
 
     def make_error(self, where: str, what: str) -> Invalid:
         return Invalid(
-            f"{self.source}: {where}: {what}", "docs/reference/benchmarks.md describes the supported formats"
+            f"{self.source}: {where}: {what}", "docs/reference/accuracy.md describes the supported formats"
         )
 
     def build_collection(self, form: str) -> Collection:

@@ -1,7 +1,7 @@
 """Matching of a prompt against the sections of imported documents. One score ranks them, and decides whether to speak.
 
 A passage scores its cosine with the prompt, plus BM25 relative to the prompt's own weight. Without that division, any
-long prompt would match. Without a vector, the words count for more. docs/reference/benchmarks.md has the results.
+long prompt would match. Without a vector, the words count for more. docs/reference/accuracy.md has the results.
 """
 
 from collections.abc import Iterator, Sequence

@@ -2,7 +2,7 @@
 
 All sessions of a project resemble each other, so a high cosine alone is wrong more often than right. A turn must also
 stand out from the other sessions, and its answer must share rare words with the prompt. Without vectors, only a rare
-identifier counts. The weights were tuned on recorded sessions (docs/reference/benchmarks.md).
+identifier counts. The weights were tuned on recorded sessions (docs/reference/accuracy.md).
 """
 
 import math

@@ -89,7 +89,7 @@ def _describe_next_step(settings: Settings, model: LocalModel) -> str:
     if model != model_files.get_configured_model(settings):
         lines.append(f'local_model = "{model.choice}"')
     if settings.postgres_url is not None:
-        return "see docs/reference/postgresql.md to change the hosts' model" if lines else "start your hosts"
+        return "see docs/guides/postgresql.md to change the hosts' model" if lines else "start your hosts"
     if not lines:
         return "run `cortex embed` to embed existing facts"
     return "\n".join(
