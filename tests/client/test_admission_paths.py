@@ -183,3 +183,24 @@ def test_proposed_tasks_do_not_push_out_an_admitted_one(team):
     team.ben.store_batch([NewFact(content=f"Check the parcel {number}", type="task") for number in range(160)])
 
     assert task.content in list_briefed(team.cy)
+
+
+def test_resolution_scores_the_voters_who_admitted_the_fact(team):
+    fact = team.ben.store(WRONG)
+    for name in ("ben", "cy", "dee"):
+        team.ana.trust_agent(name, level="standard")
+        voter = getattr(team, name).vote(fact.id, 1).agent
+    assert WRONG in list_briefed(team.cy)
+
+    resolution = team.ana.resolve(fact.id, truth="false")
+
+    assert resolution.judged >= 2
+    assert team.ana.show_agent(voter).weight == 0
+    assert WRONG not in list_briefed(team.cy)
+    assert team.ana.resolve(fact.id, truth="false").judged == 0
+
+    team.ana.resolve(fact.id, truth="open")
+
+    assert team.ana.show_agent(voter).reputation == 0.75
+    assert WRONG in list_briefed(team.cy)
+    assert team.ana.verify_votes().ok

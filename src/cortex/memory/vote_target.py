@@ -8,6 +8,7 @@ from cortex.db.connect import Tx
 from cortex.errors import Forgotten, NotFound, Retracted, RevisionConflict
 from cortex.memory import lookup
 from cortex.memory.project_access import ProjectAccess
+from cortex.memory.tally_sql import SAME_STATEMENT
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,6 +29,12 @@ _NEWEST = (
     " JOIN project AS p ON p.id = f.project_id LEFT JOIN revision AS r ON r.fact_id = f.id"
     " LEFT JOIN transactions AS t ON t.log = r.log AND t.idx = r.idx"
     " WHERE f.id = ? ORDER BY r.number DESC LIMIT 1"
+)
+_EARLIER_DIGESTS = (
+    f"SELECT DISTINCT v.digest FROM revision AS r CROSS JOIN revision AS same ON {SAME_STATEMENT}"
+    " CROSS JOIN transactions AS t ON t.log = same.log AND t.idx = same.idx"
+    " CROSS JOIN vote_tally AS v ON v.fact = r.fact_id AND v.digest = t.digest"
+    " WHERE r.fact_id = ? AND r.number = ? AND v.digest <> ? ORDER BY v.digest"
 )
 
 
@@ -62,3 +69,9 @@ def check_revision(target: VoteTarget, revision: int | None, digest: str | None)
             f"the ballot's digest does not match revision {target.revision} of fact {target.fact}",
             "read the fact again, compute its digest and sign a new ballot",
         )
+
+
+def list_earlier_digests(tx: Tx, target: VoteTarget) -> list[bytes]:
+    """Return the digests of the earlier revisions that make the target's statement and have a tally."""
+    rows: list[Any] = tx.execute(_EARLIER_DIGESTS, (target.fact, target.revision, target.digest)).fetchall()
+    return [digest for (digest,) in rows]

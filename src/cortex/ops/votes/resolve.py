@@ -4,7 +4,7 @@ from typing import Annotated, Literal
 
 from msgspec import Meta, structs
 
-from cortex.db.connect import Tx, query_integer, query_value
+from cortex.db.connect import Tx, query_integer
 from cortex.errors import Forbidden
 from cortex.memory import vote_target
 from cortex.memory.admission import policy
@@ -47,7 +47,8 @@ class Resolution(Tally, frozen=True, kw_only=True):
     notes: list[str]
 
 
-_JUDGED = "SELECT count(*) FROM vote_judged WHERE fact = ? AND digest = ? AND amount_e6 > 0"
+_TRUTH = "SELECT ifnull((SELECT resolved FROM vote_tally WHERE fact = ? AND digest = ?), 0)"
+_JUDGED = "SELECT agent FROM vote_judged WHERE fact = ? AND digest = ? AND amount_e6 > 0"
 _WORDS: dict[bool, Literal["true", "false"]] = {True: "true", False: "false"}
 
 
@@ -94,9 +95,6 @@ async def _resolve(ctx: Context, request: ResolveFact) -> Resolution:
                 f"cannot resolve a fact: the project {target.project} is reviewed, and this needs a maintainer",
                 "vote on it with a reason; a maintainer then decides",
             )
-        before = query_value(
-            tx, "SELECT resolved FROM vote_tally WHERE fact = ? AND digest = ?", (target.fact, target.digest)
-        )
         event = FactResolved(
             at=at,
             fact=target.fact,
@@ -108,22 +106,31 @@ async def _resolve(ctx: Context, request: ResolveFact) -> Resolution:
             truth=NUMBERS[truth],
             v=events.VERSION,
         )
+        # The votes that admitted a proposal are on the revision before the admission, and must be scored too.
+        digests = [target.digest, *vote_target.list_earlier_digests(tx, target)]
+        changed = [digest for digest in digests if query_integer(tx, _TRUTH, (target.fact, digest)) != event.truth]
+        earlier = [
+            structs.replace(event, id=ctx.new_id(), fact_digest=digest.hex(), reason_digest=None)
+            for digest in changed
+            if digest != target.digest
+        ]
 
         def build_response(tx: Tx, applied: list[Applied]) -> Resolution:
             if request.reason is not None:
                 store_reason(tx, event_id, target.fact, salt, request.reason)
-            judged = 0 if (before or 0) == event.truth else query_integer(tx, _JUDGED, (target.fact, target.digest))
+            judged = {agent for digest in changed for (agent,) in tx.execute(_JUDGED, (target.fact, digest))}
             entry = applied[0]
             return Resolution(
                 **read_tally_fields(tx, log, target),
                 entry=entry.idx,
                 hash=entry.hash.hex(),
                 at=entry.ts,
-                judged=judged,
+                judged=len(judged),
                 truth=truth,
                 notes=[],
             )
 
-        return Proposal(EventsOrdered(at=at, events=(sign(event, admin),)), build_response)
+        signed = tuple(sign(each, admin) for each in (event, *earlier))
+        return Proposal(EventsOrdered(at=at, events=signed), build_response)
 
     return await ctx.journal.commit_events(decide)
