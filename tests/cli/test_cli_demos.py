@@ -87,7 +87,7 @@ def test_trust(user):
     assert "sum 3.30 verdict: verified" in votes
     assert "mallory reputation 0.75 -> 0.43" in liar
     assert "100 votes sum 0.00" in crowd
-    assert "BAD_SIGNATURE" in audit
+    assert "AGENT_SIG" in audit
     assert max(map(len, output.splitlines())) <= 80
     user.check_nothing_is_left()
 

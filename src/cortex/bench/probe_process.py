@@ -8,7 +8,7 @@ import subprocess
 import sys
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from types import Iterator, MappingProxyType
+from types import MappingProxyType
 
 import msgspec
 

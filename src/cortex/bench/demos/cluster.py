@@ -57,7 +57,9 @@ def _bring_back(cluster: LocalCluster, stopped: LocalNode) -> None:
     invariants.wait_until_equal(cluster.nodes)
     for node in cluster.nodes:
         report = node.call("GET", "/v1/vote-ledger/verify")
-        print_detail(f"{node.name}  {format_count(report['votes'], 'vote')}  Merkle root {report['root'][:_ROOT_CHARS]}")
+        print_detail(
+            f"{node.name}  {format_count(report['votes'], 'vote')}  Merkle root {report['root'][:_ROOT_CHARS]}"
+        )
         require(report["votes"] == len(_VOTERS), f"{node.name} lost a vote, or counted one twice")
     faults = list(invariants.verify_ledgers(cluster.nodes))
     require(not faults, "; ".join(faults))

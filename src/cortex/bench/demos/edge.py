@@ -7,7 +7,6 @@ from contextlib import ExitStack, asynccontextmanager
 from pathlib import Path
 
 import httpx2
-from mcp import ClientSession
 from mcp.client.streamable_http import streamable_http_client
 from mcp.types import TextContent
 from prometheus_client.parser import text_string_to_metric_families
@@ -22,6 +21,7 @@ from cortex.bench.demos.story import (
     require,
     run_server,
 )
+from mcp import ClientSession
 
 _FACT = "The freezer's alarm goes off above minus 15 degrees."
 _QUERY = "freezer alarm"

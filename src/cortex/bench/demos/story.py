@@ -37,7 +37,7 @@ def print_fact(fact_id: str, text: str) -> None:
 
 def _print_wrapped(text: str, first_indent: str, later_indent: str) -> None:
     lines = textwrap.fill(text, _LINE_CHARS, initial_indent=first_indent, subsequent_indent=later_indent)
-    print(lines, flush=True)  # noqa: T201 - the launcher reads this process's output
+    print(lines, flush=True)
 
 
 def require(condition: object, fault: str) -> None:

@@ -65,7 +65,7 @@ def _expose_liar(server: LocalNode, liar: LocalNode, fact: str, honest_agent: st
     print_step(3, "Mallory, who is vouched for too, lies: her agent votes against the fact.")
     agents = {_LIAR: _cast_vote(liar, fact, -1)["agent"], _HONEST[-1]: honest_agent}
     before = {name: server.call("GET", f"/v1/agents/{agent}") for name, agent in agents.items()}
-    print_result("The maintainer checks the fact and resolves it as true. That scores the voters.")
+    print_result("The maintainer resolves the fact as true, which scores its voters.")
     server.call("POST", f"/v1/facts/{fact}/resolve", {"truth": "true"})
     gains = {}
     for name, agent in agents.items():
@@ -96,22 +96,21 @@ def _send_crowd(server: LocalNode, colleague: LocalNode) -> None:
 
 
 def _catch_edited_vote(server: LocalNode, folder: Path) -> None:
-    print_step(5, "An auditor checks an export of the votes, with one script and without Cortex.")
+    print_step(5, "An auditor checks an export of the votes with a standalone script.")
     export = folder / "votes.json"
     trust_file = folder / "trust.txt"
     trust_file.write_text("\n".join(server.run("vote-ledger", "export", str(export))["trust"]), encoding="utf-8")
     report = _verify_offline(export, trust_file)
-    require(report["ok"], f"the verifier refused the intact export: {report}")
+    require(report["exit"] == 0, f"the verifier refused the intact export: {report}")
     ledger = json.loads(export.read_text(encoding="utf-8"))
     print_detail(f"verify.py: all {len(ledger['leaves'])} entries are valid")
     print_result("Mallory edits the file, and turns her -1 into a +1.")
-    lie = next(entry["event"] for entry in ledger["leaves"] if entry["event"].get("vote") == -1)
-    lie["vote"] = 1
+    ledger["leaves"] = [entry.replace('"vote":-1', '"vote":1') for entry in ledger["leaves"]]
     export.write_text(json.dumps(ledger), encoding="utf-8")
     findings = _verify_offline(export, trust_file)["findings"]
     require(findings, "the verifier accepted the edited vote")
     for finding in findings:
-        print_detail(f"verify.py: {finding}")
+        print_detail(f"verify.py: {finding['code']} at entry {finding['id']}: {finding['what']}")
 
 
 def _verify_offline(export: Path, trust_file: Path) -> Any:

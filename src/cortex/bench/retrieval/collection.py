@@ -91,9 +91,7 @@ class Intake:
         self.left_out[what] = self.left_out.get(what, 0) + 1
 
     def make_error(self, where: str, what: str) -> Invalid:
-        return Invalid(
-            f"{self.source}: {where}: {what}", "docs/reference/accuracy.md describes the supported formats"
-        )
+        return Invalid(f"{self.source}: {where}: {what}", "docs/reference/accuracy.md describes the supported formats")
 
     def build_collection(self, form: str) -> Collection:
         """Return the collected data. Raises Invalid if it has no usable question."""

@@ -32,7 +32,10 @@ class EtcdProgram:
 def find_etcd(settings: Settings) -> EtcdProgram:
     """Find etcd from the etcd.bin setting, or else on PATH. Raises Unavailable with installation advice."""
     if os.name == "nt":
-        raise Unavailable("Cortex cannot manage etcd on Windows", "run Cortex in WSL (`wsl --install`), or set CORTEX_ETCD_ENDPOINTS to a running etcd")
+        raise Unavailable(
+            "Cortex cannot manage etcd on Windows",
+            "run Cortex in WSL (`wsl --install`), or set CORTEX_ETCD_ENDPOINTS to a running etcd",
+        )
     path = shutil.which(settings.etcd_bin or "etcd")
     if path is None:
         missing = f"{settings.etcd_bin} (etcd.bin) is not a program" if settings.etcd_bin else "there is none on PATH"
@@ -46,12 +49,12 @@ def find_etcd(settings: Settings) -> EtcdProgram:
     match = re.search(rb"etcd Version: (\d+\.\d+\.\d+)", output)
     if match is None:
         raise Unavailable(f"{path} is not etcd", _advise_install())
-    check_version(match[1].decode(), f"install a newer one with `{_choose_install_command()}`, and put it first on PATH")
+    check_version(match[1].decode(), _advise_install())
     return EtcdProgram(Path(path).absolute(), match[1].decode())
 
 
 def _advise_install() -> str:
-    return f"install it with `{_choose_install_command()}`, or set CORTEX_ETCD_BIN to its path"
+    return f"install a supported etcd with `{_choose_install_command()}`, or set CORTEX_ETCD_BIN to one"
 
 
 def _choose_install_command() -> str:
