@@ -1,1 +1,1 @@
-"""The demonstrations of `cortex quickstart` that need servers. Each one checks what it reports."""
+"""The demonstrations of `cortex quickstart` that need servers."""
