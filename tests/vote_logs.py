@@ -1,4 +1,4 @@
-"""Build votes logs in memory as trust/DESIGN.md specifies, using only the standard library and PyNaCl.
+"""Build vote ledgers in memory as trust/DESIGN.md specifies, using only the standard library and PyNaCl.
 
 This module shares no code with the verifier under test, and applies no voting rules. The caller passes each vote's
 weight, which defaults to that of a new agent.
@@ -111,7 +111,7 @@ def reason_digest(salt: bytes, reason: str) -> str:
 
 @dataclasses.dataclass
 class VotesLog:
-    """An editable votes log. Signing keys are identified by name, and `log` names the one that signs checkpoints."""
+    """An editable vote ledger. Signing keys are identified by name, and `log` names the one that signs checkpoints."""
 
     rows: list[Row] = dataclasses.field(default_factory=list)
     notes: list[str] = dataclasses.field(default_factory=list)

@@ -159,7 +159,7 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} lacks {{ $value }} entries of the votes log"
+          summary: "{{ $labels.instance }} lacks {{ $value }} entries of the vote ledger"
       - alert: CortexFactsLagging
         expr: |
           cortex_cluster_fact_lag > 10000

@@ -216,7 +216,7 @@ class Methods:
     async def status(self) -> Status:
         """Show the clients, the facts and the last activity.
 
-        Also shows the size of the database and the state of the ledger. The counts cover all projects of one database.
+        Also shows the database's size and the state of ledgers in use. The counts cover all projects of one database.
         The command also says where the current project's facts go, and lists your connections.
         """
         return await self.call(ReadStatus())
@@ -1213,7 +1213,7 @@ class Methods:
         salt: str | None = None,
         allow_secret: bool | None = None,
     ) -> SubmittedEvent:
-        """Add an externally signed event to the votes log.
+        """Add an externally signed event to the vote ledger.
 
         The event must be signed with an agent's own key or the admin key. Submitting it again returns the existing
         entry.
@@ -1261,7 +1261,7 @@ class Methods:
         return await self.call(SetPolicy(**_drop_unset(locals())))
 
     async def confirm_clock(self, *, preview: bool | None = None) -> ClockConfirmed:
-        """Confirm the clock after a long gap in the votes log.
+        """Confirm the clock after a long gap in the vote ledger.
 
         The log rejects an event that is more than 30 days after the previous one, so that a wrong clock cannot finalize
         verdicts early. Confirming needs the admin key and cannot be undone, so check with `preview` first.
@@ -1269,7 +1269,7 @@ class Methods:
         return await self.call(ConfirmClock(**_drop_unset(locals())))
 
     async def init_vote_ledger(self, *, confirm_clock: bool | None = None) -> VoteLogHead:
-        """Create the votes log, or resume it after a restore.
+        """Create the vote ledger, or resume it after a restore.
 
         A new log gets an admin key on this machine and a first checkpoint. If the database was restored from a backup,
         or the node's signing key changed, the admin key records that the log continues from here.
@@ -1277,7 +1277,7 @@ class Methods:
         return await self.call(InitVoteLog(**_drop_unset(locals())))
 
     async def vote_checkpoint(self, *, witness: bool | None = None, timestamp: bool | None = None) -> VoteLogHead:
-        """Sign a checkpoint of the votes log's current state.
+        """Sign a checkpoint of the vote ledger's current state.
 
         It is also sent to the configured witnesses. A checkpoint that you or a witness saved elsewhere reveals any
         later rewriting.
@@ -1294,7 +1294,7 @@ class Methods:
         receipts: list[str] | None = None,
         full: bool | None = None,
     ) -> VotesReport:
-        """Check the votes log for tampering.
+        """Check the vote ledger for tampering.
 
         Checks every entry, signature, weight and checkpoint, and compares with the last verification, agents' receipts
         and witnesses. The report lists what was checked. Each run is recorded in the database.
@@ -1302,7 +1302,7 @@ class Methods:
         return await self.call(VerifyVotes(**_drop_unset(locals())))
 
     async def accept_votes(self) -> VotesReport:
-        """Accept the votes log after you replaced the database.
+        """Accept the vote ledger after you replaced the database.
 
         Discards the saved result of earlier verifications. Run `cortex vote-ledger resubmit` first, to recover the
         votes that agents have receipts for. If everything else is valid, receipts that still do not match are set
@@ -1320,7 +1320,7 @@ class Methods:
     async def export_votes(
         self, path: str | None = None, *, format: Literal["directory", "zip", "json", "csv"] | None = None
     ) -> ExportedVotes:
-        """Export the votes log for a third party to verify.
+        """Export the vote ledger for a third party to verify.
 
         The export omits the reasons for votes, and each export is logged. The result names a standalone script that
         checks it without Cortex.
@@ -1328,7 +1328,7 @@ class Methods:
         return await self.call(ExportVotes(**_drop_unset(locals())))
 
     async def vote_exports(self, *, limit: int | None = None) -> VoteExports:
-        """List past exports of the votes log, with their digests."""
+        """List past exports of the vote ledger, with their digests."""
         return await self.call(ListVoteExports(**_drop_unset(locals())))
 
     async def vote_history(
@@ -1419,7 +1419,7 @@ class Methods:
         receipts: list[str] | None = None,
         fact: str | None = None,
     ) -> ExternalReport:
-        """Verify an exported ledger, votes log or proof.
+        """Verify an exported ledger, vote ledger or proof.
 
         This needs only the export and a trusted key, not the database.
         """

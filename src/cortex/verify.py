@@ -83,7 +83,7 @@ _PROOF = f"c2sp\\.org/tlog-proof@v1\n(?:extra ([A-Za-z0-9+/=]{{1,5464}})\n)?inde
 Key = tuple[str, bytes, bytes]  # (name, key id, public key or signature)
 Keys = list[tuple[int, Key]]  # (log size from which the key is valid, key)
 Leaf = tuple[tuple[int, int], str, int, str, str, Any]  # batch, digest as JSON, idx, prev, ts, the log's key (leaf 0)
-Row = dict[str, Any]  # a JSON object in a leaf of the votes log
+Row = dict[str, Any]  # a JSON object in a leaf of the vote ledger
 Place = tuple[int, str, str]  # idx, prev, ts
 
 
@@ -493,7 +493,7 @@ def parse_leaf(line: bytes) -> Leaf | None:
     return (batch, digest, idx, prev, ts, key) if placed else None
 
 
-# Patterns for the votes log. A canonical leaf matches them and passes `_is_within_limits`.
+# Patterns for the vote ledger. A canonical leaf matches them and passes `_is_within_limits`.
 _HEX = '"[0-9a-f]{64}"'
 _ID = '"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}"'
 _AGENT = '"[A-Za-z0-9._@-]{1,64}"'
@@ -546,7 +546,7 @@ _VOTES_LEAF = re.compile("|".join(_VOTES_LEAVES))
 
 
 def parse_vote_leaf(line: bytes) -> Row | None:
-    """Parse a leaf of the votes log. Return None unless the line is in canonical form."""
+    """Parse a leaf of the vote ledger. Return None unless the line is in canonical form."""
     try:
         if len(line) > LINE_BYTES_MAX or not _VOTES_LEAF.fullmatch(text := line.decode()):
             return None
@@ -725,7 +725,7 @@ class _Tally:
 
 
 class _Rules:
-    """The state built by replaying the votes log: keys, weights, verdicts and evidence."""
+    """The state built by replaying the vote ledger: keys, weights, verdicts and evidence."""
 
     def __init__(self, genesis: Row, ts: int) -> None:
         self.admin = genesis["key"]
@@ -1010,7 +1010,7 @@ class _Transactions:
 
 
 class _Votes:
-    """The checks that are specific to the votes log: its signed events and its rules."""
+    """The checks that are specific to the vote ledger: its signed events and its rules."""
 
     name = "votes"
     opening = b'{"event":'
@@ -1034,7 +1034,7 @@ class _Votes:
         self.keys, self.rules = [(0, parse_vkey(event["vkey"]))], _Rules(event, _to_micros(leaf["ts"]))
         origin: str = event["log"]
         named = re.fullmatch("cortex/votes/[^/]+/[^/]+", origin) and self.keys[0][1][0] == origin
-        report.fail("ORIGIN", 0, "the genesis does not name a votes log and its key", unless=named)
+        report.fail("ORIGIN", 0, "the genesis does not name a vote ledger and its key", unless=named)
         trusted = not genesis or hashed.hex() in genesis
         report.fail("ORIGIN", 0, "the genesis differs from the trusted one", unless=trusted)
         return origin
@@ -1381,7 +1381,7 @@ def _check_disclosed_fact(leaf: Leaf, disclosure: Any, report: Report) -> dict[s
 
 
 def _check_disclosed_event(leaf: Row, disclosure: Any, report: Report) -> dict[str, Any]:
-    """Return the fields of the event in a votes log leaf. Check any disclosed reason against its digest."""
+    """Return the fields of the event in a vote ledger leaf. Check any disclosed reason against its digest."""
     event = leaf["event"]
     names = ("agent", "vote", "truth", "trust", "op", "fact", "fact_digest", "author", "at")
     fields = {"kind": leaf["kind"], **{name: event[name] for name in names if name in event}}
@@ -1494,7 +1494,7 @@ def _open_bundle(path: Path, stack: ExitStack, report: Report) -> dict[str, Any]
         start = (stream := stack.enter_context(_open_file(path))).read(4)
         if start[:1] == b"{":
             earlier = {"export", "votes"} == set(dict(pairs := _json(_read(path))))
-            _require(not earlier, "an unsigned votes log of CORTEX 4: use `cortex vote-ledger verify-external`")
+            _require(not earlier, "an unsigned vote ledger of CORTEX 4: use `cortex vote-ledger verify-external`")
             return _read_object(pairs, ["format", *MEMBERS[dict(pairs)["format"]]], report)
         _require(start == b"PK\3\4", f"{path} is neither a .zip nor a JSON object (a .csv cannot be verified)")
         files, names = (archive := zipfile.ZipFile(stream)).infolist(), archive.namelist()
@@ -1575,7 +1575,7 @@ def verify_path(
 ) -> Report:
     """Check a bundle or proof against the caller's trust file and saved evidence. Never raises for bad input.
 
-    With `jobs` above 1, the signatures of a large votes log are checked in that many processes. With `fact`, the
+    With `jobs` above 1, the signatures of a large vote ledger are checked in that many processes. With `fact`, the
     report of a valid bundle lists the entries about that fact.
     """
     report = Report()

@@ -12,7 +12,7 @@ from cortex.bench.attacks import fixture, matrix
 from cortex.bench.attacks.fixture import BuiltLedger
 from cortex.votes import events
 
-# Several times as many as the large votes ledger has.
+# Several times as many as the large vote ledger has.
 CACHED_SIGNATURES_MAX = 8_192
 check_signature_once = lru_cache(CACHED_SIGNATURES_MAX)(crypto_sign_open)
 
@@ -36,11 +36,11 @@ def facts_ledger(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="session")
 def votes_ledger(tmp_path_factory: pytest.TempPathFactory) -> BuiltLedger:
-    """A votes ledger that is built once. Each test attacks a copy."""
+    """A vote ledger that is built once. Each test attacks a copy."""
     return fixture.build(tmp_path_factory.mktemp("voted"))
 
 
 @pytest.fixture(scope="session")
 def large_votes_ledger(tmp_path_factory: pytest.TempPathFactory) -> BuiltLedger:
-    """A votes ledger that is large enough to have a complete batch of votes and stored tree nodes."""
+    """A vote ledger that is large enough to have a complete batch of votes and stored tree nodes."""
     return fixture.build(tmp_path_factory.mktemp("crowded"), crowd_facts=matrix.CROWD_FACTS)

@@ -68,7 +68,7 @@ def swap(connection: apsw.Connection, table: str, index: str) -> None:
 
 
 def verify_both_logs(memory: Memory) -> tuple[set[str], set[str]]:
-    """What the owner is told of the votes log and of the ledger."""
+    """What the owner is told of the vote ledger and of the ledger."""
     with memory.reopen() as again:
         votes = again.call(VerifyVotes())
         ledger = again.call(VerifyLedger())

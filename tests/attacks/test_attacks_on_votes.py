@@ -1,4 +1,4 @@
-"""Attacks on entries of the votes log, for every attacker level and kind of saved state, with their exact codes.
+"""Attacks on entries of the vote ledger, for every attacker level and kind of saved state, with their exact codes.
 
 The design's attack table lists the codes that must be reported; these tests list all that are. The differences:
 

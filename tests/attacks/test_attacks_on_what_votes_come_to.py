@@ -1,4 +1,4 @@
-"""Attacks outside the entries of the votes log: checkpoints, tree, batches, derived tables, facts and reasons.
+"""Attacks outside the entries of the vote ledger: checkpoints, tree, batches, derived tables, facts and reasons.
 
 Differences from the design's attack table: an edited checkpoint is CHECKPOINT_SIG if its note disagrees with its row,
 and CHECKPOINT_SEQ if one is missing or the node's row has another count. BATCH_ROOT is for vote batches. An outsider

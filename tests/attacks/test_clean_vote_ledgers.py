@@ -1,4 +1,4 @@
-"""Clean votes ledgers of many shapes verify, for the owner in every mode and for outsiders in every format."""
+"""Clean vote ledgers of many shapes verify, for the owner in every mode and for outsiders in every format."""
 
 import shutil
 from collections.abc import Callable, Iterator

@@ -1,4 +1,4 @@
-"""Tables of the findings that each attack on a votes ledger must produce.
+"""Tables of the findings that each attack on a vote ledger must produce.
 
 The findings depend on the attacker's level (which hashes and keys they can use) and on the verifier's memory (the
 evidence that it saved before the attack). Attacks that change the log in the same way share a `Shape`.

@@ -1,4 +1,4 @@
-"""Compatibility with CORTEX 4: its default database, fact numbers, Python API and exported votes log."""
+"""Compatibility with CORTEX 4: its default database, fact numbers, Python API and exported vote ledger."""
 
 import asyncio
 import hashlib

@@ -397,15 +397,15 @@ def test_missing_argument_is_named_by_its_option() -> None:
 
 
 def test_status_shows_the_votes_log_and_both_verifications(fact: str) -> None:
-    before = run_text("status")
+    before = run_text("status", "--full")
     run_text("vote", fact, "1")
     run_text("vote-ledger", "verify")
 
     after = run_text("status")
 
-    assert "votes log           none yet: the first vote creates it" in before
-    assert "votes log verified  never: run `cortex vote-ledger verify`" in before
+    assert "vote ledger           none yet: the first vote creates it" in before
+    assert "vote ledger verified  never: run `cortex vote-ledger verify`" in before
     assert any(re.match(r"holds +3 entries, 1 vote, 1 agent; last entry at ", line) for line in after)
-    assert "accepts votes       yes" in after
-    assert "ledger verified     never: run `cortex ledger verify`" in after
-    assert any(re.match(r"votes log verified  20\S+Z \(\d+s\), valid$", line) for line in after)
+    assert "accepts votes         yes" in after
+    assert "ledger verified       never: run `cortex ledger verify`" in after
+    assert any(re.match(r"vote ledger verified  20\S+Z \(\d+s\), valid$", line) for line in after)

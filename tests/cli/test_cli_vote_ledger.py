@@ -1,4 +1,4 @@
-"""Votes log commands: output, exit codes and the witness process."""
+"""Vote ledger commands: output, exit codes and the witness process."""
 
 import hashlib
 import json
@@ -41,7 +41,7 @@ def test_verify_lists_its_checks_and_ends_with_the_verdict(db: Path) -> None:
     code, out, _ = run_command(db, "vote-ledger", "verify")
 
     assert code == 0
-    assert out.splitlines()[-1] == "✓ chain valid (3 votes, 0 Merkle roots)"
+    assert out.splitlines()[-1] == "✓ chain valid (3 votes)"
     assert "compared with an earlier run: none" in out
     assert "receipts: none" in out
     assert "signatures of agents and admins: 7 checked" in out

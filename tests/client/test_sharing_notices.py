@@ -170,6 +170,15 @@ def test_status_only_mentions_a_suggested_server(laptop):  # noqa: F811
     assert laptop.read_sent(laptop.bank) == ""
 
 
+def test_status_names_a_refusal_as_such(server):
+    become_client(server, projects=["users/*"])
+
+    _, out, _ = drive(["status"])
+
+    assert b"reachable, but it refused the request" in out
+    assert b"UNAVAILABLE" not in out
+
+
 def test_status_of_a_client_with_a_limited_key(server):
     become_client(server, projects=["shop"])
     succeed("store", "Orders ship on Monday")

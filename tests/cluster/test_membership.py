@@ -71,7 +71,7 @@ def vote(node: LocalNode, text: str) -> None:
 
 
 def assert_in_step(nodes: list[LocalNode], count: int) -> None:
-    """Every node holds `count` facts with a vote each, in the same votes log."""
+    """Every node holds `count` facts with a vote each, in the same vote ledger."""
     sql = "SELECT (SELECT count(*) FROM fact), count(DISTINCT fact_id), group_concat(hex(hash)) FROM vote_ledger"
 
     def agree() -> bool:

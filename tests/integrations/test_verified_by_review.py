@@ -25,7 +25,7 @@ def test_independent_store_and_keep_verify_a_fact_but_an_echo_does_not(tmp_path:
         return user.run(words, work, {})
 
     installed = run("install", "--client", "claude-code", "--client", "codex", "--hooks", "--yes")
-    assert installed.count("trust level: standard (its votes count)") == 2
+    assert installed.count("(trust level: standard)") == 2
 
     claude = SimulatedClient(user, "claude-code", work)
     try:

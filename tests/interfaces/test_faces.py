@@ -370,7 +370,7 @@ def stable(found: Any, beside: frozenset[str] = frozenset()) -> Any:
         )
         return [stable(part, beside) for part in kept]
     if isinstance(found, str) and found.startswith("cortex/votes/"):
-        return "a votes log"
+        return "a vote ledger"
     if isinstance(found, str):
         told = _KEEPING.sub("keep the admin key", _VOUCHING.sub("vouch for it", found))
         return "an id" if _ID.fullmatch(found) else _KEY_FILE.sub("a key", told)

@@ -87,7 +87,7 @@ def test_votes_are_a_few_lines_without_hashes(tmp_path: Path) -> None:
     assert ': auditor voted +1 on r1, weight 0.000, custody server: "seen"' in texts[2]
     assert texts[3].startswith("- auditor (untrusted, custody server) reputation ")
     assert texts[3].endswith(", 1 vote, 1 key")
-    assert texts[4].startswith("Chain valid (1 vote, 0 Merkle roots).\n- log cortex/votes/")
+    assert texts[4].startswith("Chain valid (1 vote).\n- log cortex/votes/")
     assert "Votes: verdict none, score 1.00\nStill missing: " in shown
     assert "- +1 by auditor" in shown
     for text in texts:
@@ -153,8 +153,8 @@ def test_partial_verification_lists_skipped_checks(tmp_path: Path) -> None:
 
         part = client.text("cortex_verify_votes", {"policy": False, "text": False})
 
-    assert nothing.startswith("Nothing was checked: this database has no votes log yet.")
-    assert part.startswith("Chain valid (1 vote, 0 Merkle roots; not checked: weights, texts).")
+    assert nothing.startswith("Nothing was checked: this database has no vote ledger yet.")
+    assert part.startswith("Chain valid (1 vote; not checked: weights, texts).")
 
 
 def test_model_sees_no_vouching_hint_or_admin_key_path(tmp_path: Path) -> None:

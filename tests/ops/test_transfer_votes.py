@@ -389,7 +389,7 @@ def test_killed_import_resumes_without_double_counting(
         "INSERT INTO agents (id, name) VALUES ('a', 'ann'), ('b', 'bob'), ('c', 'cid')",
         "INSERT INTO consensus_votes_v2 (fact_id, agent_id, vote) SELECT f.id, a.id, 1 FROM facts AS f, agents AS a",
     )
-    # Each change of the votes log is a place to be killed at: when it is decided, and when it is committed.
+    # Each change of the vote ledger is a place to be killed at: when it is decided, and when it is committed.
     script = f"""
 import os, signal, sys
 from pathlib import Path

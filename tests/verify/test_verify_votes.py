@@ -1,4 +1,4 @@
-"""The offline verifier on the votes log: clean logs pass, tampering is reported, and the rules are replayed correctly."""
+"""The offline verifier on the vote ledger: clean logs pass, tampering is reported, and the rules are replayed."""
 
 import json
 import os

@@ -55,7 +55,7 @@ def assert_refused(memory: Memory, request: Request[Any], kind: type[CortexError
 
 @pytest.fixture
 def voting_memory(memory: Memory) -> Memory:
-    """A memory whose votes log has an agent, bob."""
+    """A memory whose vote ledger has an agent, bob."""
     memory.call(AddAgent(name="bob"))
     return memory
 
@@ -76,7 +76,7 @@ def test_the_admin_key_is_shown_with_its_file_and_its_state(voting_memory: Memor
 
 def test_no_admin_key_without_a_log(memory: Memory) -> None:
     for request in (ShowAdmin(), LockAdmin(), UnlockAdmin(), RotateAdmin(), ConfirmClock()):
-        with pytest.raises(NotFound, match="no votes log yet"):
+        with pytest.raises(NotFound, match="no vote ledger yet"):
             memory.call(request)
 
 

@@ -125,7 +125,7 @@ def test_key_path_is_derived_from_log_and_name(tmp_path: Path) -> None:
     ],
 )
 def test_malformed_origin_is_refused(origin: str) -> None:
-    with pytest.raises(Corrupt, match="invalid votes log origin"):
+    with pytest.raises(Corrupt, match="invalid vote ledger origin"):
         agent_keys.get_log_folder(origin)
 
 

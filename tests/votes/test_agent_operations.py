@@ -43,7 +43,7 @@ EASY = KdfCost(ops=1, memory_bytes=8192)
 
 
 def size(memory: Memory) -> int:
-    """The length of the votes log."""
+    """The length of the vote ledger."""
     return int(memory.sql().execute("SELECT count(*) FROM vote_ledger").fetchone()[0])
 
 
@@ -466,7 +466,7 @@ def test_without_a_log_nothing_can_be_changed(memory: Memory) -> None:
         RotateAgentKey(name="bob"),
         AddAgentKey(name="bob", out="x.key"),
     ):
-        with pytest.raises(NotFound, match="no votes log yet"):
+        with pytest.raises(NotFound, match="no vote ledger yet"):
             memory.call(request)
 
 

@@ -38,7 +38,7 @@ ORIGIN = "cortex/votes/0123456789abcdef/fedcba9876543210"
 
 @pytest.fixture
 def voting_memory(memory: Memory) -> Memory:
-    """A memory whose votes log has the agents ann and bob, with keys of their own; at the time of the machine."""
+    """A memory whose vote ledger has the agents ann and bob, with keys of their own; at the time of the machine."""
     memory.clock.set(times.now())
     for name in ("ann", "bob"):
         memory.call(AddAgent(name=name))

@@ -33,7 +33,7 @@ from memory_harness import Memory
 
 @pytest.fixture
 def vote(memory: Memory) -> CastVote:
-    """A vote that the memory's votes log accepts before the gap."""
+    """A vote that the memory's vote ledger accepts before the gap."""
     memory.call(AddAgent(name="bob"))
     return CastVote(id=memory.store("Invoices leave on the 3rd").id, vote=1, agent="bob")
 

@@ -1,4 +1,4 @@
-"""The votes log after a restore: which keys still work, what is reported as lost, and what is resubmitted."""
+"""The vote ledger after a restore: which keys still work, what is reported as lost, and what is resubmitted."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -39,7 +39,7 @@ MemoryFactory = Callable[..., Memory]
 
 @pytest.fixture
 def voting_memory(memory: Memory) -> Memory:
-    """A memory whose votes log has an agent, ann, with a key of its own; at the time of the machine."""
+    """A memory whose vote ledger has an agent, ann, with a key of its own; at the time of the machine."""
     memory.clock.set(times.now())
     memory.call(AddAgent(name="ann"))
     return memory
@@ -455,7 +455,7 @@ def restore_without_key(memory: Memory, backup: Path) -> maintenance.Restored:
 
 
 def edit_log(memory: Memory, sql: str) -> None:
-    """Change the votes log past its triggers, which are there afterwards as they were."""
+    """Change the vote ledger past its triggers, which are there afterwards as they were."""
     outsider = memory.sql()
     kept = outsider.execute("SELECT name, sql FROM sqlite_schema WHERE type = 'trigger'").fetchall()
     for name, _ in kept:
@@ -661,7 +661,7 @@ def test_events_without_a_valid_signature_are_skipped_and_counted(voting_memory:
     told = restore_without_key(voting_memory, backup)
 
     assert commands(told) == ["cortex agent revoke bob"]
-    assert told.untold == ["ignored 1 event in the replaced votes log without a signature from an authorized key"]
+    assert told.untold == ["ignored 1 event in the replaced vote ledger without a signature from an authorized key"]
 
 
 def test_restore_report_is_truncated_at_limit(voting_memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -678,7 +678,7 @@ def test_restore_report_is_truncated_at_limit(voting_memory: Memory, monkeypatch
 
     assert commands(told) == ["cortex agent revoke bob", "cortex agent revoke carl"]
     assert told.undone_more == 1
-    assert told.untold == ["the replaced votes log is more than 3 events ahead of the backup: the rest were not read"]
+    assert told.untold == ["the replaced vote ledger is more than 3 events ahead of the backup: the rest were not read"]
 
 
 def test_votes_log_of_another_origin_is_reported_without_details(
@@ -695,7 +695,7 @@ def test_votes_log_of_another_origin_is_reported_without_details(
 
     assert told.undone == []
     assert len(told.untold) == 1
-    assert "has a different votes log" in told.untold[0]
+    assert "has a different vote ledger" in told.untold[0]
 
 
 def test_backup_without_a_votes_log_reports_its_loss(memory: Memory) -> None:
@@ -708,7 +708,7 @@ def test_backup_without_a_votes_log_reports_its_loss(memory: Memory) -> None:
 
     assert told.undone == []
     assert [each.rsplit(" ", 1)[0] for each in told.untold] == [
-        "the backup has no votes log; the replaced log, with 2 entries, is in"
+        "the backup has no vote ledger; the replaced log, with 2 entries, is in"
     ]
 
 

@@ -63,7 +63,7 @@ def test_unreadable_receipts_are_recorded_with_the_run_and_shown(voted_memory: M
     assert run.codes == []
     assert run.unchecked == report.unchecked
     assert run.damaged is None
-    (line,) = [line for line in read_status_lines(voted_memory) if line.startswith("votes log verified")]
+    (line,) = [line for line in read_status_lines(voted_memory) if line.startswith("vote ledger verified")]
     assert "not everything could be read" in line
     assert "ann.receipts" in line
     assert ", valid" not in line
@@ -136,7 +136,7 @@ def test_edited_run_record_is_reported_as_damaged(voted_memory: Memory, change: 
 
     assert run.damaged is not None
     assert told in run.damaged
-    (line,) = [line for line in read_status_lines(voted_memory) if line.startswith("votes log verified")]
+    (line,) = [line for line in read_status_lines(voted_memory) if line.startswith("vote ledger verified")]
     assert "damaged" in line
     assert "cortex vote-ledger verify" in line
     assert not check(voted_memory, "votes verified").ok
@@ -156,7 +156,7 @@ def test_run_of_an_unknown_log_is_damaged_and_does_not_count(voted_memory: Memor
 
     lines = read_status_lines(voted_memory)
 
-    assert any("never" in line for line in lines if line.startswith("votes log verified"))
+    assert any("never" in line for line in lines if line.startswith("vote ledger verified"))
     assert any("damaged" in line for line in lines if "verification records" in line)
 
 

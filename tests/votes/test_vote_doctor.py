@@ -1,4 +1,4 @@
-"""Doctor checks of the votes log and the admin key."""
+"""Doctor checks of the vote ledger and the admin key."""
 
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Exports of the votes log: their content, offline verification, and the export history."""
+"""Exports of the vote ledger: their content, offline verification, and the export history."""
 
 import csv
 import hashlib
@@ -137,7 +137,7 @@ def test_unknown_export_format_is_refused(voted_memory: Memory, tmp_path: Path) 
 
 
 def test_a_file_without_votes_has_nothing_to_export(memory: Memory, tmp_path: Path) -> None:
-    with pytest.raises(NotFound, match="no votes log"):
+    with pytest.raises(NotFound, match="no vote ledger"):
         export_votes(memory, tmp_path / "votes.zip")
 
     assert not (tmp_path / "votes.zip").exists()
@@ -160,7 +160,7 @@ def test_an_archive_holds_the_leaves_and_checkpoints_alone(voted_memory: Memory,
 
     with zipfile.ZipFile(tmp_path / "votes.zip") as archive:
         assert set(archive.namelist()) == {"README.md", "leaves.jsonl", "checkpoints.jsonl"}
-        assert "for a votes log also `genesis <hash>`" in " ".join(archive.read("README.md").decode().split())
+        assert "for a vote ledger also `genesis <hash>`" in " ".join(archive.read("README.md").decode().split())
 
 
 def test_a_proof_of_a_vote_is_found_valid_by_the_offline_verifier(voted_memory: Memory, tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""Findings for a votes log whose rows, tree, batches, checkpoints or state were changed."""
+"""Findings for a vote ledger whose rows, tree, batches, checkpoints or state were changed."""
 
 from pathlib import Path
 from typing import Any

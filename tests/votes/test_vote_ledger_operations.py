@@ -1,4 +1,4 @@
-"""Operations on the whole votes log: init, checkpoints, witnesses, verification, restore and proofs."""
+"""Operations on the whole vote ledger: init, checkpoints, witnesses, verification, restore and proofs."""
 
 import json
 import os
@@ -73,7 +73,7 @@ def test_init_is_idempotent(memory: Memory) -> None:
 
 
 def test_a_checkpoint_needs_a_log(memory: Memory) -> None:
-    with pytest.raises(NotFound, match="no votes log"):
+    with pytest.raises(NotFound, match="no vote ledger"):
         memory.call(MakeVoteCheckpoint())
 
 
@@ -124,7 +124,7 @@ def test_truncated_and_regrown_log_is_not_signed(memory: Memory, tmp_path: Path)
 
     for vote in (0, 1):
         memory.call(CastVote(id=fact.id, vote=vote))
-        with pytest.raises(Corrupt, match="the first 4 entries of the votes log do not match the signed root"):
+        with pytest.raises(Corrupt, match="the first 4 entries of the vote ledger do not match the signed root"):
             memory.call(MakeVoteCheckpoint())
 
 
@@ -136,7 +136,7 @@ def test_invalid_origin_is_reported_before_signing(memory: Memory) -> None:
 
     with memory.reopen() as other:
         for refused in (CastVote(id=fact.id, vote=-1), AddAgent(name="ann")):
-            with pytest.raises(Corrupt, match="invalid votes log origin"):
+            with pytest.raises(Corrupt, match="invalid vote ledger origin"):
                 other.call(refused)
         assert {"ORIGIN"} <= {finding.code for finding in other.call(VerifyVotes()).findings}
 

@@ -1,4 +1,4 @@
-"""Backup and restore helpers for the tests of votes logs."""
+"""Backup and restore helpers for the tests of vote ledgers."""
 
 from pathlib import Path
 

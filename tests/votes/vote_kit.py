@@ -1,4 +1,4 @@
-"""Build votes logs for tests, with real keys and signatures. Events are appended by `trust.apply`."""
+"""Build vote ledgers for tests, with real keys and signatures. Events are appended by `trust.apply`."""
 
 import copy
 import shutil
@@ -45,7 +45,7 @@ def derive_key(name: str, number: int = 0) -> SigningKey:
 
 
 class VoteLog:
-    """A database with a votes log, and the signing keys of its admin and agents."""
+    """A database with a vote ledger, and the signing keys of its admin and agents."""
 
     def __init__(self, folder: Path, *, policy: Policy = WEIGHTED, origin: str = "cortex/votes/n/i") -> None:
         folder.mkdir(parents=True, exist_ok=True)

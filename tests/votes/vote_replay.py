@@ -1,4 +1,4 @@
-"""Replay a whole votes log into a new database, and serialize its tables for comparison."""
+"""Replay a whole vote ledger into a new database, and serialize its tables for comparison."""
 
 from collections.abc import Iterable, Iterator
 from typing import Any

@@ -72,7 +72,7 @@ class Restored(Struct, frozen=True, kw_only=True):
     untold: Annotated[list[str], Meta(description="Checks of the replaced database that failed, with reasons.")]
     note: Annotated[str | None, Meta(description="A step that failed, and its consequence.")] = None
     votes_note: Annotated[
-        str | None, Meta(description="The state of the votes log after the restore, if one exists.")
+        str | None, Meta(description="The state of the vote ledger after the restore, if one exists.")
     ] = None
     files: Annotated[int | None, Meta(description="The number of key and settings files in an --all backup.")] = None
     files_before: Annotated[list[str], Meta(description="Saved copies of the files that the restore replaced.")] = []
@@ -365,7 +365,7 @@ def _prepare_copy(staging: Staging, keys: ExitStack, database: _Database, source
 
 
 def _resume_votes(staging: Staging, keys: ExitStack, database: _Database, copy: Tx) -> str | None:
-    """Resume the votes log with a staged admin key, because that may put an older key back in its place."""
+    """Resume the vote ledger with a staged admin key, because that may put an older key back in its place."""
     votes = logs.read_state(copy)
     if votes is None:
         return None
@@ -545,7 +545,7 @@ def _report_carried(restored: Restored, carry: CarryOver, diff: RestoreDiff, *, 
 
 
 def _prepare_member(stack: ExitStack, settings: Settings, copy: Tx) -> str | None:
-    """Return a note on the votes log if the database or its backup belongs to a cluster, otherwise None."""
+    """Return a note on the vote ledger if the database or its backup belongs to a cluster, otherwise None."""
     try:
         with closing(connect(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
             current = _describe_member(tx)

@@ -11,7 +11,7 @@ ALIASES = {
     "retract --undo": "recover undelete unretract",
     "search": "ask find grep lookup query",
     "recall": "brief briefing context",
-    "history": "blame diff revisions versions",
+    "history": "blame revisions versions",
     "list": "all facts ls memories notes list+all list+facts list+memories",
     "list --changes": "changes latest recent reflog",
     "list --pinned": "pinned pins list+pinned list+pins pin+list",
@@ -48,6 +48,7 @@ ALIASES = {
 # The meanings of a word without an argument, and with one.
 _BY_ARGUMENT = {
     "config": ("config show", "config"),
+    "diff": ("list --changes", "history"),
     "history": ("list --changes", "history"),
     "hooks": ("status", "hooks"),
     "info": ("status", "show"),
@@ -57,14 +58,19 @@ _BY_ARGUMENT = {
     "revert": ("revert", "revise --undo"),
     "rollback": ("rollback", "revise --undo"),
     "tag": ("list --count-by tag", "tag"),
+    "timeline": ("list --changes", "history"),
     "undo": ("undo", "revise --undo"),
 }
+# Before an argument that is not a fact's id, such as a path, these have several meanings.
+_ONLY_WITH_ID = ("diff", "timeline")
+_ID_CHARACTERS = frozenset("0123456789abcdefABCDEF-")
 # Each option of `revise` with its aliases, which take an id and then the option's values.
 _REVISIONS = {"--project": "move mv", "--add-tag": "label tag tag+add", "--remove-tag": "untag tag+remove tag+rm"}
 # These mean `store` only before a sentence, so that `create project shop` stores nothing.
 _STORING = ("create", "insert", "new", "note", "put", "record", "save", "write")
 # These may come before a command, as in `cortex fact list`.
 _NOUNS = ("fact", "facts", "memories", "memory", "note", "notes")
+_HELP_OPTIONS = ("-h", "--help")
 _VALUED_OPTIONS = ("--db", "--project", "--url")
 
 
@@ -98,18 +104,21 @@ def _expand_words(name: str, rest: list[str]) -> list[str] | None:
             return revision
     if name not in _BY_ARGUMENT:
         return None
+    argument = _find_argument(rest)
+    if name in _ONLY_WITH_ID and argument and argument not in _HELP_OPTIONS and not _ID_CHARACTERS.issuperset(argument):
+        return None
     without_argument, with_argument = _BY_ARGUMENT[name]
-    line = with_argument if _has_argument(rest) else without_argument
+    line = without_argument if argument is None else with_argument
     return [*line.split(), *rest]
 
 
-def _has_argument(words: list[str]) -> bool:
-    """Check for a word that is neither an option nor its value. A request for help counts as one."""
+def _find_argument(words: list[str]) -> str | None:
+    """Return the first word that is neither an option nor its value. A request for help counts as one."""
     for previous, word in zip(["", *words], words, strict=False):
         is_value = previous.startswith("-") and previous not in ("--", "--json") and "=" not in previous
-        if word in ("-h", "--help") or not (word.startswith("-") or is_value):
-            return True
-    return False
+        if word in _HELP_OPTIONS or not (word.startswith("-") or is_value):
+            return word
+    return None
 
 
 def _expand_revision(option: str, rest: list[str]) -> list[str] | None:

@@ -4,17 +4,19 @@ import asyncio
 import shlex
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Literal
 
 import apsw
+import click
 from msgspec import Struct, structs
 
 from cortex.base import resident, times
 from cortex.base.plurals import format_count
 from cortex.base.system.invocation import get_current_folder, require_own_process
 from cortex.cli import exit_codes, terminal
-from cortex.cli.click_classes import Globals
+from cortex.cli.click_classes import Globals, read_globals
 from cortex.cli.forwarding import admit_operation
 from cortex.cli.load_settings import load
 from cortex.cli.operation_command import OperationCommand
@@ -56,8 +58,8 @@ class ShownConnection(Struct, frozen=True, omit_defaults=True):
 class ProjectSharing(Struct, kw_only=True):
     """Where a project's facts go, unless they are private.
 
-    `server_facts` counts the project's facts on its server, and `problem` says why that failed. `hidden_facts` counts
-    the local copies in all connected projects.
+    `server_facts` counts the project's facts on its server, and `problem` says why that failed. `is_refused` is true
+    if the API key lacks the permission. `hidden_facts` counts the local copies in all connected projects.
     """
 
     project: str
@@ -67,6 +69,7 @@ class ProjectSharing(Struct, kw_only=True):
     is_read_only: bool = False
     server_subscriptions: list[SubscriptionState] = []
     problem: str | None = None
+    is_refused: bool = False
     hidden_facts: int = 0
     connections: list[ShownConnection] = []
     suggested_server: str | None = None
@@ -75,6 +78,15 @@ class ProjectSharing(Struct, kw_only=True):
 
 class StatusCommand(OperationCommand):
     """The status operation, plus the servers that this machine uses. It contacts only the current project's."""
+
+    def _build_options(self) -> list[click.Parameter]:
+        about = "Also show the database's statistics and the state of the ledgers."
+        return [*super()._build_options(), click.Option(["--full"], is_flag=True, help=about)]
+
+    def _run(self, **_options: object) -> int:
+        ctx = click.get_current_context()
+        options = replace(read_globals(ctx), full=ctx.params.pop("full"))
+        return self.send(self.read(ctx), options)
 
     def send(self, data: dict[str, object], options: Globals) -> int:
         settings = load(options, accepts_postgres=True).settings
@@ -92,7 +104,7 @@ class StatusCommand(OperationCommand):
         if options.json:
             _print_json(status, sharing)
         else:
-            _print_text(status, sharing)
+            _print_text(status, sharing, full=options.full)
             terminal.note(map(terminal.one_line, _list_notes(settings)))
         resident.start_if_wanted(settings)
         # Scripts use `status --url` to check a server.
@@ -128,6 +140,7 @@ def _count_on_server(settings: Settings, sharing: ProjectSharing) -> CortexError
         sharing.server_subscriptions = asyncio.run(server_checks.list_server_subscriptions(settings, sharing.project))
     except CortexError as error:
         sharing.problem = str(error)
+        sharing.is_refused = isinstance(error, Forbidden)
         return error
     return None
 
@@ -211,14 +224,15 @@ def _print_json(status: Status | CortexError | None, sharing: ProjectSharing) ->
     terminal.say_json(encode_json(body | {"sharing": sharing}, pretty=terminal.detect_screen().width is not None))
 
 
-def _print_text(status: Status | CortexError | None, sharing: ProjectSharing) -> None:
+def _print_text(status: Status | CortexError | None, sharing: ProjectSharing, *, full: bool) -> None:
     rows = list(_list_rows(sharing))
     if isinstance(status, Status) and status.postgres is not None:
         terminal.say(reports.render_postgres_status(status, terminal.detect_screen()))
         return
     if isinstance(status, Status):
         label = "local facts" if sharing.connections else "facts"
-        terminal.say(reports.render_status(status, terminal.detect_screen(), rows, label))
+        screen = replace(terminal.detect_screen(), full=full)
+        terminal.say(reports.render_status(status, screen, rows, label))
         return
     terminal.say(plain.format_pairs(rows))
     if status is not None:
@@ -227,7 +241,9 @@ def _print_text(status: Status | CortexError | None, sharing: ProjectSharing) ->
 
 def _list_rows(sharing: ProjectSharing) -> Iterator[tuple[str, str]]:
     yield "sharing", f"the facts of {sharing.project} {_DESTINATIONS[sharing.destination].format(url=sharing.url)}"
-    if sharing.problem is not None:
+    if sharing.is_refused:
+        yield "server", f"reachable, but it refused the request: {sharing.problem}"
+    elif sharing.problem is not None:
         yield "server", f"UNAVAILABLE: {sharing.problem}"
     elif sharing.server_facts is not None:
         access = ", which you may only read" if sharing.is_read_only else ""

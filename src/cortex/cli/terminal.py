@@ -31,7 +31,7 @@ class Screen:
     width: int | None
     color: bool
     now: datetime
-    # True if a list shows whole texts instead of one line for each fact.
+    # True if a list shows whole texts instead of one line for each fact, and a report shows its routine details.
     full: bool = False
 
     def line(self, spans: Spans) -> str:

@@ -216,7 +216,7 @@ async def _exclude_other_workers(claim: RequestKey) -> AsyncIterator[None]:
 def _would_apply_twice(request: Request[Any], result: object) -> bool:
     """Check whether a commit has the request's facts or votes, and a retry would not recognize them by their ids."""
     if not (isinstance(result, list) and any(isinstance(item, StoredFact | CountedVote) for item in result)):
-        return False  # a preparation, such as the creation of the votes log
+        return False  # a preparation, such as the creation of the vote ledger
     if isinstance(request, CastVote | CastVotes):
         votes = request.votes if isinstance(request, CastVotes) else [request]
         return any(vote.vote_id is None and vote.ballot is None for vote in votes)

@@ -76,7 +76,7 @@ async def run_on_database(ctx: Context, operation: Operation, request: Request[R
     except ClockAhead as refusal:
         if operation.order != "consensus" or ctx.settings.has_hub_file:  # a device's hub confirms its own clock
             raise
-        from cortex.ops.votes.quiet_month import confirm_evident_time  # the votes log rarely has a gap
+        from cortex.ops.votes.quiet_month import confirm_evident_time  # the vote ledger rarely has a gap
 
         try:
             await confirm_evident_time(ctx)

@@ -96,7 +96,7 @@ _UNREAD_KEYS = {
     "kind v.sessionId v.requests": _VSCODE_CHAT,
     "display pastedContents": ("Claude Code's list of prompts", "import the transcripts in ~/.claude/projects"),
     "sessionId messageId message": ("Gemini CLI's list of prompts", "import the `chats` folder next to it"),
-    "votes.prev_hash": ("a votes log", "check it with `cortex vote-ledger verify-external`"),
+    "votes.prev_hash": ("a vote ledger", "check it with `cortex vote-ledger verify-external`"),
 }
 # For each format, a table and the columns that it must have.
 _TABLES = {

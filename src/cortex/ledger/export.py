@@ -31,7 +31,8 @@ leaves.jsonl       one entry per line, exactly the bytes that were hashed (RFC 8
 checkpoints.jsonl  the signed checkpoints (C2SP signed note), one JSON object per line
 
 Check it with `python verify.py PATH --trust FILE`. Take verify.py from a copy of Cortex that you trust. It is a single
-file that needs only Python 3.9 or later. FILE contains the line `log <key>`, and for a votes log also `genesis <hash>`.
+file that needs only Python 3.9 or later. FILE contains the line `log <key>`, and for a vote ledger also
+`genesis <hash>`.
 Get these lines from the log's owner, separately from this bundle. The bundle contains no text of facts or vote reasons.
 """
 

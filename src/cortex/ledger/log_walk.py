@@ -1,4 +1,4 @@
-"""The integrity checks that the facts log and the votes log share: entry order, hash links and the Merkle tree."""
+"""The integrity checks that the facts log and the vote ledger share: entry order, hash links and the Merkle tree."""
 
 from cortex.base import limits
 from cortex.ledger import encoding, merkle

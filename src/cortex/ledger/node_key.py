@@ -77,8 +77,8 @@ class SeedFile:
 class NodeKey:
     """The node's signing key. Its file, `path`, is read or created on first use.
 
-    Cluster members have two more files next to it: the signing key of the votes log and the cluster's secret. Both are
-    identical on all members.
+    Cluster members have two more files next to it: the signing key of the vote ledger and the cluster's secret. Both
+    are identical on all members.
     """
 
     def __init__(self, path: Path) -> None:
@@ -91,7 +91,7 @@ class NodeKey:
             "make its folder writable, or set node_key to another path",
         )
         hints = ("copy it from another member of the cluster", self._file.unwritable_hint)
-        self.votes_file = SeedFile(Path(f"{path}.votes"), "cortex-votes-key/v1", "votes log key", *hints)
+        self.votes_file = SeedFile(Path(f"{path}.votes"), "cortex-votes-key/v1", "vote ledger key", *hints)
         self.secret_file = SeedFile(Path(f"{path}.cluster"), "cortex-cluster-secret/v1", "cluster secret", *hints)
         self._seed: bytes | None = None
         # Replaces the secret that is derived from this key, if another key has hashed the forgotten texts.
@@ -119,7 +119,7 @@ class NodeKey:
         return self._votes_seeds[origin]
 
     def set_votes_seed(self, seed: bytes) -> None:
-        """Sign the votes log with a cluster's key from now on."""
+        """Sign the vote ledger with a cluster's key from now on."""
         self.votes_file.replace(seed)
         self._votes_seeds.clear()
         self._signers.clear()

@@ -60,7 +60,7 @@ class ReceiptsPosition(Struct, frozen=True, kw_only=True):
 
 
 class VerifiedVotesLog(VerifiedLog, frozen=True, kw_only=True):
-    """The verified state of the votes log. It adds the vote count, and the keys and policy in effect at that point."""
+    """The verified state of the vote ledger. It adds the vote count, and the keys and policy then in effect."""
 
     votes: _Size
     vkey: str
@@ -73,7 +73,7 @@ class VerifiedVotesLog(VerifiedLog, frozen=True, kw_only=True):
 
 
 class VerifiedState(Struct, frozen=True, kw_only=True):
-    """The verified state of one database: its transactions logs and its votes log."""
+    """The verified state of one database: its transactions logs and its vote ledger."""
 
     path: str
     logs: list[VerifiedLog]

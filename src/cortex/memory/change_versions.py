@@ -12,7 +12,7 @@ VOTES_CHECKED_MAX = 200
 # Up to this many projects, reading the versions of all costs less than two separate reads.
 FEW_PROJECTS_MAX = 32
 
-# Holds the cache secret, the epoch, the size and head of the votes log, and one version per project. Forgetting
+# Holds the cache secret, the epoch, the size and head of the vote ledger, and one version per project. Forgetting
 # replaces the secret.
 Versions: TypeAlias = tuple[Any, ...]
 _VOTES = slice(2, 4)
@@ -29,7 +29,7 @@ _READ_FEW = _READ.format(
 )
 # A search of all projects depends on the entire database, so it uses the token that every commit changes.
 _FILE = "(SELECT commit_token FROM file_state)"
-# True if the votes log continues from a size and head with only ballots on the facts of other projects.
+# True if the vote ledger continues from a size and head with only ballots on the facts of other projects.
 _ARE_VOTES_ELSEWHERE = (
     "SELECT (SELECT hash FROM vote_ledger WHERE id = ?1) = ?2"
     " AND NOT EXISTS (SELECT 1 FROM vote_ledger AS l WHERE l.id > ?1 AND (l.kind <> 'vote' OR"
@@ -41,7 +41,7 @@ _ARE_VOTES_ELSEWHERE = (
 def read_versions(tx: Tx, names: tuple[str, ...] | None) -> Versions:
     """Return the data versions that a search in these projects (None: all) depends on. Takes microseconds.
 
-    The epoch changes when vectors or indexes are rebuilt. The head of the votes log changes with every event.
+    The epoch changes when vectors or indexes are rebuilt. The head of the vote ledger changes with every event.
     """
     parts = _FILE if names is None else ", ".join([_PROJECT] * len(names)) or "0"
     row = tx.execute(_READ.format(parts), names or ()).fetchone()
@@ -60,12 +60,12 @@ def has_new_votes(before: Versions, current: Versions) -> bool:
 
 
 def copy_votes(before: Versions, current: Versions) -> Versions:
-    """Return the versions `before` with the current state of the votes log."""
+    """Return the versions `before` with the current state of the vote ledger."""
     return (*before[: _VOTES.start], *current[_VOTES], *before[_VOTES.stop :])
 
 
 def are_votes_elsewhere(tx: Tx, names: tuple[str, ...], before: Versions, current: Versions) -> bool:
-    """Check whether the votes log has gained only ballots that cannot change a result from these projects.
+    """Check whether the vote ledger has gained only ballots that cannot change a result from these projects.
 
     A ballot changes only its own fact's tally. Any other event, such as a change of trust, may affect every project.
     """

@@ -1,4 +1,4 @@
-"""SQL for a revision's vote tally. It reads the local votes log, or on a device the copy of the hub's tallies."""
+"""SQL for a revision's vote tally. It reads the local vote ledger, or on a device the copy of the hub's tallies."""
 
 from cortex.memory.model import PROPOSAL_KEY
 from cortex.votes.tally import LINEAR_DISPUTED, LINEAR_START

@@ -1,6 +1,6 @@
 """Facts by unvouched agents. Briefings set them apart until the agent or the fact is vouched for.
 
-trust/DESIGN.md explains which agents are unvouched. An author that is not in the votes log is never unvouched.
+trust/DESIGN.md explains which agents are unvouched. An author that is not in the vote ledger is never unvouched.
 """
 
 from collections.abc import Iterable

@@ -84,7 +84,7 @@ class Command(Struct, Generic[R], frozen=True, kw_only=True):
 
 
 class EventsOrdered(Struct, frozen=True, kw_only=True, tag="events_ordered"):
-    """Signed events for the votes log, applied atomically. `at` is the time on the node that proposes them.
+    """Signed events for the vote ledger, applied atomically. `at` is the time on the node that proposes them.
 
     `loose` lists the ids of events that the server signed. A retry of such an event has a different time and salt, so
     it counts as a duplicate if its meaning is the same.
@@ -95,7 +95,7 @@ class EventsOrdered(Struct, frozen=True, kw_only=True, tag="events_ordered"):
     loose: tuple[str, ...] = ()
 
     def apply(self, tx: Tx, log: Log | None) -> tuple[Log, list[Applied]]:
-        """Append the events to the votes log and return its new state. `log` is None if no log exists yet.
+        """Append the events to the vote ledger and return its new state. `log` is None if no log exists yet.
 
         Reads and writes only the consensus tables.
         """
@@ -346,7 +346,7 @@ def _refuse_read_only(log: chain.LogAppender, grant: Permissions) -> None:
 
 
 def check_log_is_ours(log: Log, last: CheckpointState, key: NodeKey, events: tuple[Signed, ...] = ()) -> None:
-    """Raise Unavailable if this database was restored from a backup or lacks the votes log's signing key.
+    """Raise Unavailable if this database was restored from a backup or lacks the vote ledger's signing key.
 
     Otherwise two copies could put different votes at the same position. Raises Corrupt if the log has lost entries.
     """
@@ -355,11 +355,11 @@ def check_log_is_ours(log: Log, last: CheckpointState, key: NodeKey, events: tup
         return
     if last.restored:
         raise Unavailable(
-            "this database has left a cluster or was restored from a backup, and its votes log must record that first",
+            "this database has left a cluster or was restored from a backup; its vote ledger must record that first",
             "`cortex vote-ledger init` records it, with the admin key",
         )
     if key.vkey(log.origin) != log.vkey:
         raise Unavailable(
-            f"{key.path} is not the signing key of this votes log",
+            f"{key.path} is not the signing key of this vote ledger",
             "restore the right key, or switch to this one with `cortex vote-ledger init`, which needs the admin key",
         )

@@ -197,7 +197,7 @@ class Remote(Struct, frozen=True, kw_only=True):
     on_client: ClientStep | None = None
     # If it can answer from this machine while its server is away: the response's field that is then true.
     outage_flag: Literal["incomplete", "partial"] | None = None
-    # A device has no votes log. It asks its hub for reads of that log, and refuses changes that would reach no one.
+    # A device has no vote ledger. It asks its hub for reads of that log, and refuses changes that would reach no one.
     on_device: Literal["run", "ask_hub", "refuse"] = "run"
 
 

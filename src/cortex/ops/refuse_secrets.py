@@ -86,7 +86,7 @@ def check_reason(reason: str | None, *, allow_secret: bool) -> None:
 
 
 def check_agent(name: str) -> None:
-    """Raise Sensitive if a new agent's name contains a secret. The name would stay in the votes log forever."""
+    """Raise Sensitive if a new agent's name contains a secret. The name would stay in the vote ledger forever."""
     refuse_secret("agent's name", name, "choose another name")
 
 

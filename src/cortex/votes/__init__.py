@@ -1,1 +1,1 @@
-"""The votes log and everything computed from it: agents, their keys, votes and reputation."""
+"""The vote ledger and everything computed from it: agents, their keys, votes and reputation."""

@@ -1,4 +1,4 @@
-"""The state machine of the votes log, and the only place where agents, keys, votes and reputations change.
+"""The state machine of the vote ledger, and the only place where agents, keys, votes and reputations change.
 
 It reads and writes only the consensus tables and never reads a clock, so the same log produces the same tables on every
 machine. The rules are in DESIGN.md. An invalid event is rejected and leaves nothing in the log.
@@ -53,7 +53,7 @@ def start(tx: Tx, signed: Signed, at: str, *, append: Append = logs.append) -> A
     event = signed.event
     assert isinstance(event, Genesis), "a log begins with its genesis"
     if logs.read_state(tx) is not None:
-        raise Conflict("this database already has a votes log", "a database can have only one")
+        raise Conflict("this database already has a vote ledger", "a database can have only one")
     admin = bytes.fromhex(event.key)
     log = logs.create_log(tx, event.log, event.vkey, admin, policy.encode(event.policy))
     _add_key(tx, log, admin, None, None, None)

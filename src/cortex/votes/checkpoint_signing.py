@@ -1,4 +1,4 @@
-"""Checkpoint signing for the votes log: after a number of leaves, after an interval, or on demand."""
+"""Checkpoint signing for the vote ledger: after a number of leaves, after an interval, or on demand."""
 
 from dataclasses import dataclass
 from typing import Any
@@ -45,7 +45,7 @@ def seal(tx: Tx, log: Log, key: NodeKey) -> str:
         return note
     if key.vkey(log.origin) != log.vkey:
         raise KeyNotValid(
-            f"the node key {key.path} is not the signing key of the votes log",
+            f"the node key {key.path} is not the signing key of the vote ledger",
             "restore the correct key file, or switch to this key with `cortex vote-ledger init` and the admin key",
         )
     _ensure_row(tx)

@@ -1,4 +1,4 @@
-"""The events of the votes log: their fields, canonical encoding and required signers. This module does no I/O.
+"""The events of the vote ledger: their fields, canonical encoding and required signers. This module does no I/O.
 
 Each Struct declares its fields in canonical order (RFC 8785), so encoding it yields the canonical bytes. DESIGN.md
 explains the fields.

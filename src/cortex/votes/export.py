@@ -1,4 +1,4 @@
-"""The export bundle of the votes log. `ledger/export.py` writes it."""
+"""The export bundle of the vote ledger. `ledger/export.py` writes it."""
 
 from cortex.base.progress import Progress
 from cortex.db.connect import Tx, query_value

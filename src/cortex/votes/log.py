@@ -1,4 +1,4 @@
-"""The votes log in the database: its state, its leaves, and appending. The tree code is in `ledger.merkle`."""
+"""The vote ledger in the database: its state, its leaves, and appending. The tree code is in `ledger.merkle`."""
 
 import secrets
 from dataclasses import dataclass
@@ -16,7 +16,7 @@ from cortex.votes.events import Ballot, Signed
 LOG = "votes"
 LAYOUT = LogLayout(
     name=LOG,
-    title="votes log",
+    title="vote ledger",
     command="vote-ledger",
     leaf_table="vote_ledger",
     position_column="id",
@@ -88,7 +88,7 @@ def get_log(tx: Tx) -> Log | None:
         policy.decode(log.policy)
         has_valid_time = times.is_stored(log.ts) if log.size else log.ts == ""
         if not has_valid_time or not 0 <= log.votes <= log.size <= limits.SEQ_MAX:
-            raise Corrupt("the state row of the votes log is invalid", EDITED)
+            raise Corrupt("the state row of the vote ledger is invalid", EDITED)
     return log
 
 
@@ -104,7 +104,7 @@ def make_clock_jump_error(log: Log, at: str, hint: str) -> ClockAhead:
 def require_log(tx: Tx) -> Log:
     log = get_log(tx)
     if log is None:
-        raise NotFound("this database has no votes log yet", "create it with `cortex vote-ledger init`")
+        raise NotFound("this database has no vote ledger yet", "create it with `cortex vote-ledger init`")
     return log
 
 
@@ -223,7 +223,7 @@ _RESTORE = "restore a backup with `cortex restore FROM`"
 def read_leaf_bytes(tx: Tx, origin: str, idx: int) -> bytes:
     row: Any = tx.execute(f"SELECT {LEAF_COLUMNS} FROM vote_ledger WHERE id = ?", (idx + 1,)).fetchone()
     if row is None:
-        raise Invalid(f"the votes log has no leaf {idx}", "pass an index below the size of the log")
+        raise Invalid(f"the vote ledger has no leaf {idx}", "pass an index below the size of the log")
     return encode_row(row, origin)
 
 

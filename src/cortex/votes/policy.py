@@ -65,4 +65,4 @@ def decode(text: str) -> Policy:
         return msgspec.json.decode(text, type=Policy)
     except (msgspec.MsgspecError, RecursionError) as error:
         hint = "run `cortex vote-ledger verify` to see what was changed"
-        raise Corrupt(f"cannot read the policy of the votes log: {error}", hint) from None
+        raise Corrupt(f"cannot read the policy of the vote ledger: {error}", hint) from None

@@ -330,7 +330,7 @@ def test_etcd_data_loss_halts_all_until_the_longest_log_restarts(cluster: Member
 
     for node in (n1, n2, n3):
         assert "it lost its data" in node.wait_for("halted")
-        with pytest.raises(Unavailable, match="longest votes log"):
+        with pytest.raises(Unavailable, match="longest vote ledger"):
             node.vote()
         cluster.leave(node)
     cluster.create_cluster(n1)

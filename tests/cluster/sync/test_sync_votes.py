@@ -184,7 +184,7 @@ def test_an_objection_that_arrives_before_its_fact_is_fetched_again(hub: Site, l
 
 def test_hub_error_is_attributed_to_the_hub(hub: Site, laptop: Site) -> None:
     fact = laptop.store("a fact")
-    hub.call(CastVote(id=hub.store("begins the votes log").id, vote=1))
+    hub.call(CastVote(id=hub.store("begins the vote ledger").id, vote=1))
     asyncio.run(hub.app.context.database.write(lambda tx: checkpoint_signing.mark_restored(tx, restored=True)))
 
     assert laptop.call(CastVote(id=fact.id, vote=1)).queued

@@ -3,6 +3,7 @@
 import asyncio
 import shlex
 import time
+from dataclasses import replace
 from pathlib import Path
 
 import click
@@ -55,9 +56,10 @@ class DoctorCommand(OperationCommand):
         self.help = f"{operation.about}\n\n{_CLIENT_CHECKS_HELP}"
         about = "First repair a ledger with future timestamps. Correct this machine's clock before you use this."
         self.params.append(click.Option(["--repair-clock"], is_flag=True, help=about))
+        self.params.append(click.Option(["--full"], is_flag=True, help="Also list the checks with nothing to report."))
 
     def _run(self, **options: object) -> int:
-        global_options = read_globals(click.get_current_context())
+        global_options = replace(read_globals(click.get_current_context()), full=bool(options.get("full")))
         loaded = load(global_options, accepts_postgres=not options.get("repair_clock"))
         settings = loaded.settings
         sandbox.check_event_loop()
@@ -83,7 +85,8 @@ class DoctorCommand(OperationCommand):
 
 
 def _print_checks(checks: list[Check], options: Globals) -> int:
-    return print_result(Diagnosis(ok=all(check.ok for check in checks), checks=checks), as_json=options.json)
+    diagnosis = Diagnosis(ok=all(check.ok for check in checks), checks=checks)
+    return print_result(diagnosis, as_json=options.json, full=options.full)
 
 
 def _repair_clock(settings: Settings) -> Check:

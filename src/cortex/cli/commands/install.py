@@ -474,7 +474,7 @@ def _register_agent(client_settings: Settings, agent: str) -> str | None:
 
     Errors from opening the database propagate, so that a client is never pointed at an unusable database.
     """
-    # The agent belongs to this machine's votes log, even if the current folder is connected to a server.
+    # The agent belongs to this machine's vote ledger, even if the current folder is connected to a server.
     with closing(open_routed_app(structs.replace(client_settings, follows_connections=False), face="cli")) as app:
         return asyncio.run(_add_and_vouch(app, agent))
 

@@ -47,7 +47,7 @@ class InstallResult(Struct, frozen=True, kw_only=True):
     """The files written for a client, its agent name, and the steps left to the user.
 
     `plan` describes what Cortex now does in the client. `allowed_tools` run without a prompt. `trust` is the agent's
-    trust level. It is None after a dry run, or if the votes log is on a server or a hub.
+    trust level. It is None after a dry run, or if the vote ledger is on a server or a hub.
     """
 
     client: str
@@ -116,10 +116,11 @@ def _format_result(result: InstallResult) -> Iterator[str]:
     for file in result.files:
         yield from _describe_file(file)
     if result.todo and result.agent:
-        yield f"agent name: {result.agent}"
-    if result.trust in {"standard", "trusted"}:
-        yield f"trust level: {result.trust} (its votes count)"
-    elif result.trust is not None:
+        level = " (trust level: standard)" if result.trust == "standard" else ""
+        yield f"agent name: {result.agent}{level}"
+    if result.trust == "trusted":
+        yield "trust level: trusted (its votes count)"
+    elif result.trust not in {None, "standard"}:
         yield f"trust level: {result.trust} (its votes do not count)"
     for step in result.todo:
         yield f"next: {step}"

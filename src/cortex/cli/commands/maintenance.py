@@ -135,7 +135,7 @@ def _format_restored(restored: Restored) -> Iterator[str]:
     yield from _format_forgotten(restored)
     if restored.undone:
         yield ""
-        yield "the restore undid these changes to the votes log:"
+        yield "the restore undid these changes to the vote ledger:"
     for each in restored.undone:
         yield f"  {one_line(each.what)}{f': `{one_line(each.command)}`' if each.command else ''}"
     if restored.undone_more:

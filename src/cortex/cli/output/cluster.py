@@ -14,7 +14,7 @@ def render_status(status: ClusterStatus, screen: Screen) -> Iterator[str]:
     if status.cluster is not None:
         leader = f", leader {status.leader}" if status.leader else ""
         entries = format_count(status.vote_entries, "entry", "entries")
-        yield one_line(f"cluster {status.cluster} as seen by {status.node}{leader}, {entries} in the votes log")
+        yield one_line(f"cluster {status.cluster} as seen by {status.node}{leader}, {entries} in the vote ledger")
         yield from _render_table(status.members)
     if status.conflicts:
         yield f"{format_count(status.conflicts, 'open conflict')}: see `cortex cluster conflicts`"

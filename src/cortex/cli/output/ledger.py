@@ -1,10 +1,11 @@
-"""Text output of operations on the facts ledger and the votes log."""
+"""Text output of operations on the facts ledger and the vote ledger."""
 
 import shlex
 from collections.abc import Iterable, Iterator
 
 from msgspec import structs
 
+from cortex.base import limits
 from cortex.base.plurals import format_count
 from cortex.cli import terminal
 from cortex.cli.output.plain import format_pairs
@@ -161,9 +162,12 @@ def render_external_report(report: ExternalReport, screen: Screen) -> Iterator[s
 
 
 def render_votes_verification(report: VotesReport, screen: Screen) -> Iterator[str]:
-    """Render the votes log's checks, the findings and the verdict. The verdict covers only what was checked."""
+    """Render the vote ledger's checks, the findings and the verdict. The verdict covers only what was checked."""
     if report.origin is not None:
         yield from _describe_log(one_line(report.origin), report, report.checkpoint_key)
+        if report.merkle_roots:
+            roots = format_count(report.merkle_roots, "Merkle root")
+            yield f"     {roots}, one for each batch of {limits.VOTE_BATCH_LEAVES:,} votes"
         signed = f"{report.signatures:,} checked" if "signatures" in report.passes else "not checked"
         yield f"     signatures of agents and admins: {signed}"
         yield f"     weights and verdicts: {'recomputed' if 'policy' in report.passes else 'not recomputed'}"
@@ -202,7 +206,7 @@ def render_vote_exports(result: VoteExports, screen: Screen) -> Iterator[str]:
             f"  {digest}  {one_line(export.path)}"
         )
     if not result.exports:
-        yield "the votes log has never been exported from this database"
+        yield "the vote ledger has never been exported from this database"
     if result.more:
         yield f"{result.more:,} more: raise --limit"
 

@@ -24,39 +24,21 @@ _LEADING = ("clients", "facts", "current_facts", "last_activity_at", "review_wai
 
 
 def render_status(result: Status, screen: Screen, sharing: Iterable[tuple[str, str]], label: str) -> Iterator[str]:
-    """Render clients, facts and activity first, then database statistics, the votes log and the last verifications.
+    """Render clients, facts and activity first, then database statistics, the vote ledger and the last verifications.
 
     `sharing` has the rows that say where facts go, and `label` names the row with the database's facts.
     """
     yield from plain.format_pairs([*_list_summary_rows(result, screen, label), *sharing])
     yield ""
-    excluded = [
-        "votes_log",
-        "verified",
-        "hub",
-        "suggestion",
-        "workspaces",
-        "backup",
-        "resident_pid",
-        "subscriptions",
-        "subscribers",
-        "postgres",
-        "message_learning",
-        *_PRIVATE,
-        *_LEADING,
-    ]
-    if result.trouble is None:
-        excluded.append("trouble")
-    yield from plain.render_fields_except(result, excluded)
+    yield from _render_statistics(result) if screen.full else plain.format_pairs(_list_database_rows(result))
     if result.private_path is not None:
         yield ""
         yield from plain.format_pairs(
             [("private", f"{format_count(result.current_private_facts or 0, 'fact')} in {result.private_path}")]
         )
-    yield ""
-    yield from plain.format_pairs(
-        [*_list_votes_log_rows(result.votes_log), *_list_verification_rows(result.verified, screen)]
-    )
+    if ledger_rows := list(_list_ledger_rows(result, screen)):
+        yield ""
+        yield from plain.format_pairs(ledger_rows)
     if result.backup is not None:
         yield ""
         yield from plain.format_pairs([("last backup", result.backup.describe())])
@@ -78,6 +60,34 @@ def render_status(result: Status, screen: Screen, sharing: Iterable[tuple[str, s
     if result.suggestion is not None:
         yield ""
         yield one_line(result.suggestion)
+
+
+def _list_database_rows(result: Status) -> Iterator[tuple[str, str]]:
+    yield "version", result.version
+    yield "database", f"{result.path}, {result.bytes / 1e6:,.1f} MB"
+    if result.trouble is not None:
+        yield "trouble", result.trouble
+
+
+def _render_statistics(result: Status) -> Iterator[str]:
+    excluded = [
+        "votes_log",
+        "verified",
+        "hub",
+        "suggestion",
+        "workspaces",
+        "backup",
+        "resident_pid",
+        "subscriptions",
+        "subscribers",
+        "postgres",
+        "message_learning",
+        *_PRIVATE,
+        *_LEADING,
+    ]
+    if result.trouble is None:
+        excluded.append("trouble")
+    yield from plain.render_fields_except(result, excluded)
 
 
 def render_postgres_status(result: Status, screen: Screen) -> Iterator[str]:
@@ -154,25 +164,36 @@ def _list_learning_rows(learning: LearningStatus, screen: Screen) -> Iterator[tu
         yield "", f"last started {format_age(daily.attempted_at, screen.now)} ago"
 
 
+def _list_ledger_rows(result: Status, screen: Screen) -> Iterator[tuple[str, str]]:
+    """Describe the ledgers. Without `--full`, leave out what has never been used and has no problem."""
+    log = result.votes_log
+    shows_all = screen.full or (log is not None and (log.votes > 0 or not log.takes_votes))
+    if shows_all:
+        yield from _list_votes_log_rows(log)
+    yield from _list_verification_rows(result.verified, screen, shows_unverified=shows_all)
+
+
 def _list_votes_log_rows(log: VotesFigures | None) -> Iterator[tuple[str, str]]:
     if log is None:
-        yield "votes log", "none yet: the first vote creates it"
+        yield "vote ledger", "none yet: the first vote creates it"
         return
-    yield "votes log", log.origin
+    yield "vote ledger", log.origin
     totals = f"{format_count(log.entries, 'entry', 'entries')}, {format_count(log.votes, 'vote')}"
     yield "holds", f"{totals}, {format_count(log.agents, 'agent')}; last entry at {log.last_entry_at}"
     yield "accepts votes", "yes" if log.takes_votes else f"no: {log.closed}"
 
 
-def _list_verification_rows(runs: list[LastRun], screen: Screen) -> Iterator[tuple[str, str]]:
+def _list_verification_rows(
+    runs: list[LastRun], screen: Screen, *, shows_unverified: bool
+) -> Iterator[tuple[str, str]]:
     last = {run.log: run for run in runs}
-    for log, name, command in (("transactions", "ledger", "ledger"), ("votes", "votes log", "vote-ledger")):
+    for log, name, command in (("transactions", "ledger", "ledger"), ("votes", "vote ledger", "vote-ledger")):
         run = last.pop(log, None)
         verify_command = f"`cortex {command} verify`"
-        yield (
-            f"{name} verified",
-            f"never: run {verify_command}" if run is None else _describe_run(run, screen, verify_command),
-        )
+        if run is not None:
+            yield f"{name} verified", _describe_run(run, screen, verify_command)
+        elif shows_unverified:
+            yield f"{name} verified", f"never: run {verify_command}"
     for run in last.values():
         yield "verification records", f"damaged: unknown log {run.log[: limits.FINDING_SAID_CHARS]!r}"
 
@@ -190,6 +211,8 @@ def _describe_run(run: LastRun, screen: Screen, verify_command: str) -> str:
 
 def render_diagnosis(result: "Diagnosis", screen: Screen) -> Iterator[str]:
     for check in result.checks:
+        if check.is_routine and not screen.full:
+            continue
         passed = "WARN " if check.warning else "ok   "
         yield f"{passed if check.ok else 'WRONG'}  {one_line(check.name)}: {one_line(check.found)}"
         if check.hint:
@@ -200,6 +223,8 @@ def render_diagnosis(result: "Diagnosis", screen: Screen) -> Iterator[str]:
         yield f"{failed} of {len(result.checks)} checks failed"
     elif warnings:
         yield f"no check failed, but a problem could not be ruled out: {', '.join(warnings)}"
+    elif not screen.full and any(check.is_routine for check in result.checks):
+        yield "all checks passed; `cortex doctor --full` lists them"
     else:
         yield "all checks passed"
 

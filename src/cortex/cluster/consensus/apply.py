@@ -24,7 +24,7 @@ from cortex.votes.events import Ballot
 # Transactions stay short, because fact writes wait for the same database writer.
 TRANSACTION_SECONDS = 0.1
 RECREATE_CLUSTER_HINT = (
-    "voting is suspended; restore etcd's data, or re-create the cluster from the database with the longest votes log "
+    "voting is suspended; restore etcd's data, or re-create the cluster from the database with the longest vote ledger "
     "(docs/guides/cluster.md)"
 )
 

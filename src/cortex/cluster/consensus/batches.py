@@ -66,7 +66,7 @@ class OrderedCommand(Struct, frozen=True):
     """A command, and the state that it was prepared against.
 
     `changes` is set only for an admin change, and is the number of earlier admin changes. `non_votes` is the number of
-    entries in the votes log that are not votes.
+    entries in the vote ledger that are not votes.
     """
 
     command: EventsOrdered | KeysChanged | PolicyChanged
@@ -89,7 +89,7 @@ def encode_command(tx: Tx, command: EventsOrdered | KeysChanged | PolicyChanged)
         kinds = {type(one.event) for one in command.events}
         if LogRestored in kinds:
             raise Conflict(
-                "a member cannot change the key of its cluster's votes log", "leave the cluster and join it again"
+                "a member cannot change the key of its cluster's vote ledger", "leave the cluster and join it again"
             )
         signed = [(str(one.kind), Raw(events.encode(one.event)), one.sigs) for one in command.events]
         changes = None if kinds <= {Ballot, AgentRegistered} else _count_changes(tx)

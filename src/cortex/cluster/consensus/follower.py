@@ -47,13 +47,13 @@ class OrderFollower:
         self.is_current = False
 
     async def load_position(self) -> None:
-        """Load the position from the database. Raises OrderHalted if this node lacks the votes log's signing key."""
+        """Load the position from the database. Raises OrderHalted if this node lacks the vote ledger's signing key."""
         position, log = await self._ctx.database.read(lambda tx: (read_position(tx), logs.require_log(tx)))
         if position != self.position:
             self.position = position
             self.jumped()
         if self._ctx.node_key.vkey(log.origin) != log.vkey:
-            problem = f"{self._ctx.node_key.votes_file.path} is not the key that signs the cluster's votes log"
+            problem = f"{self._ctx.node_key.votes_file.path} is not the key that signs the cluster's vote ledger"
             raise OrderHalted("SHARED_KEY_MISSING", problem, "copy that file from another member, then restart")
 
     async def read(self, *, confirmed: bool = False) -> LogPage:
@@ -115,7 +115,7 @@ class OrderFollower:
     async def _enter_history(self, page: LogPage) -> None:
         """Handle this database's first contact with etcd.
 
-        An epoch's name ends with the head hash of the votes log from which the history starts.
+        An epoch's name ends with the head hash of the vote ledger from which the history starts.
         """
         head, founder = await self._ctx.database.read(_read_start)
         if page.epoch is None:

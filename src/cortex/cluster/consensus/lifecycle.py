@@ -1,4 +1,4 @@
-"""Changes to a database's votes log and API keys when it founds, joins or leaves a cluster."""
+"""Changes to a database's vote ledger and API keys when it founds, joins or leaves a cluster."""
 
 import asyncio
 from functools import partial
@@ -42,7 +42,7 @@ def take_over_as_founder(tx: Tx) -> None:
 
 
 async def detach(ctx: Context) -> None:
-    """Reset the position of a database that left its cluster. Keep the shared keys, which its votes log needs."""
+    """Reset the position of a database that left its cluster. Keep the shared keys, which its vote ledger needs."""
 
     def reset(tx: Tx) -> None:
         write_position(tx, OrderPosition())

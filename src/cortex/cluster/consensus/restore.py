@@ -8,9 +8,9 @@ from cortex.errors import Conflict
 
 
 def prepare_member_restore(stack: ExitStack, database: Path, current: str | None, backup: str | None) -> str:
-    """Keep the node from starting until `stack` closes. Return a note for the user about the votes log.
+    """Keep the node from starting until `stack` closes. Return a note for the user about the vote ledger.
 
-    `current` and `backup` name the members that the two databases belong to. A member's votes log is not marked as
+    `current` and `backup` name the members that the two databases belong to. A member's vote ledger is not marked as
     restored. The backup records its log position, and the node catches up from there.
     """
     if current is not None and backup != current:

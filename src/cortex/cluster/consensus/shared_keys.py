@@ -29,7 +29,7 @@ class _SharedKeys(Struct):
 
 
 async def export_keys(ctx: Context) -> bytes:
-    """Export the votes log's signing key, the cluster secret, the agent keys that Cortex holds, and the admin key.
+    """Export the vote ledger's signing key, the cluster secret, the agent keys that Cortex holds, and the admin key.
 
     An admin key configured with the admin.key setting is not shared.
     """
@@ -45,7 +45,7 @@ async def import_keys(ctx: Context, exported: bytes) -> None:
         raise Invalid(f"cannot decode the cluster's keys: {error}", "join through another member") from None
     log = await ctx.database.read(logs.require_log)
     if Signer(log.origin, keys.votes).vkey != log.vkey:
-        raise Invalid("the member sent the wrong signing key for the votes log", "join through another member")
+        raise Invalid("the member sent the wrong signing key for the vote ledger", "join through another member")
     await asyncio.to_thread(_write_keys, ctx, log.origin, keys)
     ctx.keyring.forget()
 

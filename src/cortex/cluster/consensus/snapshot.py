@@ -131,7 +131,7 @@ def _check_snapshot(source: Tx) -> OrderPosition:
             return msgspec.json.decode(stored, type=OrderPosition)
     except (apsw.Error, msgspec.DecodeError):
         pass
-    raise Corrupt("the snapshot of the votes log is incomplete or damaged", "try again, or use another member")
+    raise Corrupt("the snapshot of the vote ledger is incomplete or damaged", "try again, or use another member")
 
 
 def _read_entry_hash(tx: Tx, number: int) -> object:
@@ -153,7 +153,7 @@ def _refuse_own_entries(tx: Tx, common: int) -> None:
     )
     if own:
         raise Conflict(
-            f"this database's votes log has entries that the cluster lacks ({own}), and two logs cannot be merged",
+            f"this database's vote ledger has entries that the cluster lacks ({own}), and two logs cannot be merged",
             "run `cortex cluster init` on this database and join the others to it, or drop the entries with "
             "--discard-votes",
         )

@@ -39,7 +39,7 @@ class ListedNode(Struct, frozen=True):
 
 
 class NodeReport(Struct, frozen=True, kw_only=True):
-    """A node's description of itself. `roster` is None for a non-member. `votes` is the size of its votes log."""
+    """A node's description of itself. `roster` is None for a non-member. `votes` is the size of its vote ledger."""
 
     id: str
     node: str

@@ -27,7 +27,7 @@ _MAJORITY_HINT = (
     "this needs a majority of the members; if the majority is permanently lost, see --force in docs/guides/cluster.md"
 )
 _FROZEN_NOTE = (
-    "the votes log stays with the cluster; to vote in this database on its own, run `cortex vote-ledger init`"
+    "the vote ledger stays with the cluster; to vote in this database on its own, run `cortex vote-ledger init`"
 )
 _FORCED_NOTE = (
     "the other members were not notified: if they are still running, run `cluster leave --node-id` on one of them to "

@@ -48,7 +48,7 @@ async def queue_votes(
     origin = None if hub is None else hub.votes_log
     key = None if key_file is None else await asyncio.to_thread(vote_checker.load_key_file, key_file, votes[0].agent)
     if key is not None and origin is None:
-        raise Unavailable("cannot sign a ballot: the hub's votes log is not known yet", "run `cortex hub sync` first")
+        raise Unavailable("cannot sign a ballot: the hub's vote ledger is not known yet", "run `cortex hub sync` first")
     names = ballots.name_voters(ctx, votes, [vote_checker.decode_ballot(vote) for vote in votes], key)
     if hub is not None and hub.agent is not None and (others := set(names) - {hub.agent}):
         raise Forbidden(

@@ -242,7 +242,7 @@ class DeviceLoop(SyncLoop):
             return await self._ask_hub(ctx, request)
         usage = operation.cli[0].usage if operation.cli else operation.name
         raise Conflict(
-            "this operation needs the votes log, which only the hub has",
+            "this operation needs the vote ledger, which only the hub has",
             f"set CORTEX_KEY to one of the hub's API keys (scope {operation.scope}), and run `cortex --url "
             f"{self._read_hub().url} {usage}`",
         )

@@ -103,7 +103,7 @@ class PeerConnection:
             raise Unavailable(problem, _KEPT_HINT)
         if not response.is_success:
             refusal = responses.decode_error(response.status_code, body, self.peer.name)
-            # Name the peer, so that its full disk or halted votes log is not mistaken for this node's.
+            # Name the peer, so that its full disk or halted vote ledger is not mistaken for this node's.
             is_peers_fault = response.is_server_error and responses.decode_problem(body) is not None
             if is_peers_fault and not refusal.message.startswith(f"{self.peer.name} "):
                 refusal.message = f"{self.peer.name} reports: {refusal.message}"

@@ -10,7 +10,7 @@ Omission: TypeAlias = Literal["secret", "too_large", "budget", "forgotten"]
 
 OMISSION_TEXTS: dict[Omission | None, str] = {
     "secret": "secrets files are left out",
-    "too_large": "it is larger than 16 MB",
+    "too_large": "it is larger than 16 MiB",
     "budget": "it exceeded the code.versions_mb budget",
     "forgotten": "it was forgotten",
     None: "neither Cortex nor git has its content any more",

@@ -40,7 +40,7 @@ def read_file(ctx: JobContext, job: jobs.ReadFile) -> results.FileContent:
             if end - start > blobs.CONTENT_BYTES_MAX:
                 raise TooLarge(
                     f"{path} is too large to read at once ({size:,} bytes)",
-                    "read up to 16 MB at a time, with offset and length",
+                    "read up to 16 MiB at a time, with offset and length",
                 )
             file.seek(start)
             content = file.read(max(0, end - start))

@@ -123,7 +123,7 @@ class RestoredFiles(Result, frozen=True, kw_only=True):
 
 
 class CopiedTree(Result, frozen=True, kw_only=True):
-    """A new snapshot, fork or source. `left_out` lists the skipped secrets files and files over 16 MB."""
+    """A new snapshot, fork or source. `left_out` lists the skipped secrets files and files over 16 MiB."""
 
     name: str
     tree: TreeInfo

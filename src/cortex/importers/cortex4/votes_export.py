@@ -1,4 +1,4 @@
-"""Verification of a votes log exported by CORTEX 4, which is a JSON object with `export` and `votes`."""
+"""Verification of a vote ledger exported by CORTEX 4, which is a JSON object with `export` and `votes`."""
 
 import re
 from collections.abc import Iterator
@@ -38,24 +38,24 @@ class _Vote(Struct, frozen=True, gc=False):
 
 
 class EarlierVotesLog(Struct, frozen=True):
-    """An exported votes log: its summary and its votes in order."""
+    """An exported vote ledger: its summary and its votes in order."""
 
     export: _Summary
     votes: list[_Vote]
 
 
 def read_log(path: Path) -> EarlierVotesLog | None:
-    """Read a CORTEX 4 votes log, or return None for any other file. Raises Invalid if the log is unreadable."""
+    """Read a CORTEX 4 vote ledger, or return None for any other file. Raises Invalid if the log is unreadable."""
     try:
         if not _OPENING.match(read_start(path, 1024).removeprefix(BOM)):
             return None
         if (size := path.stat().st_size) > EXPORT_BYTES_MAX:
-            raise Invalid(f"the CORTEX 4 votes log is too large: {size} bytes, and the limit is {EXPORT_BYTES_MAX}")
+            raise Invalid(f"the CORTEX 4 vote ledger is too large: {size} bytes, and the limit is {EXPORT_BYTES_MAX}")
         return msgspec.json.decode(read_start(path, size).removeprefix(BOM), type=EarlierVotesLog)
     except OSError:
         return None  # the path is a folder or is unreadable, and the offline verifier reports that
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-        raise Invalid(f"the CORTEX 4 votes log is damaged or truncated: {error}") from None
+        raise Invalid(f"the CORTEX 4 vote ledger is damaged or truncated: {error}") from None
 
 
 def find_faults(log: EarlierVotesLog) -> Iterator[tuple[str, str, str]]:
@@ -78,7 +78,7 @@ def find_faults(log: EarlierVotesLog) -> Iterator[tuple[str, str, str]]:
 
 def describe_checks(log: EarlierVotesLog) -> Iterator[str]:
     """Describe which checks a valid log did and did not get. Use the offline verifier's output format."""
-    yield "ok  CORTEX 4 votes log: every vote matches its hash and links to the previous vote"
+    yield "ok  CORTEX 4 vote ledger: every vote matches its hash and links to the previous vote"
     if log.export.merkle_root is UNSET:
         yield "--  no merkle_root: votes may be missing at the end"
     elif log.votes:

@@ -13,6 +13,8 @@ _EMBEDDED = re.compile(r"(?<=;base64,)[A-Za-z0-9+/]{1000,}+={0,2}")
 _TOKEN = compile_lazily(r"\\.|`++|<!--|%%")
 # A link definition that nothing refers to is the usual way to write a comment without HTML.
 _LINK_COMMENT = compile_lazily(r" {0,3}\[(?://|comment|_)\]: ?(?:#|<>)(?: .*)?")
+# MyST's target for cross-references, such as `(contributing)=`. It is not rendered.
+_MYST_LABEL = compile_lazily(r"\([\w.:/-]+\)=\s*")
 _TOOL_TAG = compile_lazily(r"<(/?)(claude-mem-context|laravel-boost-guidelines|skills_system)(?: [^<>]*)?>")
 _MARK = compile_lazily(r"<!--(.*?)-->")
 _EDGE = compile_lazily(r"(?<![a-z])(?:(begin|start)|end|stop)(?![a-z])")
@@ -125,6 +127,9 @@ class _CommentRemover:
             if line.lstrip().startswith("[") and _LINK_COMMENT().fullmatch(line):
                 self._lines[index] = ""
                 yield Skip(f"line {index + 1}", "a comment", loss=False)
+            elif line.startswith("(") and _MYST_LABEL().fullmatch(line):
+                self._lines[index] = ""
+                yield Skip(f"line {index + 1}", "a label for cross-references", loss=False)
             elif any(opener in line for opener in self._closers):
                 yield from self._clean_line(index)
 

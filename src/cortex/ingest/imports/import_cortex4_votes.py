@@ -1,4 +1,4 @@
-"""Imports agents and votes from a Cortex 4 database into the votes log. The server signs for these agents.
+"""Imports agents and votes from a Cortex 4 database into the vote ledger. The server signs for these agents.
 
 Event ids derive from the file's digest, so a resumed or repeated import counts each vote once. Nothing in the file
 proves who voted, so an imported agent gets an unused name and cannot impersonate an existing one.
@@ -130,7 +130,7 @@ class _PendingVote:
 async def import_votes(ctx: Context, state: VotesImport, facts: Facts) -> None:
     """Register the agents and cast the votes. `facts` maps the file's fact ids to local ids.
 
-    Creates the votes log if needed, unless the file has no agents.
+    Creates the vote ledger if needed, unless the file has no agents.
     """
     if not state.source.agents:
         return

@@ -1,6 +1,6 @@
 """The people behind votes. A person is a sign-in or an API key's name, however many agents they have.
 
-The votes log has only agents, so a person is read from an agent's name. Only the server gives out names such as
+The vote ledger has only agents, so a person is read from an agent's name. Only the server gives out names such as
 `codex@ben@3f9a1c2e`, which end with the id of a sign-in or an API key. An agent that is bound to one API key stands for
 that key. Anyone could have used any other name, so it stands for nobody.
 """

@@ -84,7 +84,7 @@ def check(tx: Tx, origin: str, findings: Findings, *, since: int, progress: Prog
         progress(done, total, "voted facts")
     if since == 0:
         for (event_id,) in tx.execute(_UNRECORDED):
-            findings.add("REASON_CHANGED", f"the reason of {event_id} has no entry in the votes log", origin=origin)
+            findings.add("REASON_CHANGED", f"the reason of {event_id} has no entry in the vote ledger", origin=origin)
     return VotedTextsChecked(len(texts), stored_count, reason_count, len(absent))
 
 

@@ -1,4 +1,4 @@
-"""Replication of vote reasons. The votes log holds only their digests, so nodes fetch the texts from each other."""
+"""Replication of vote reasons. The vote ledger holds only their digests, so nodes fetch the texts from each other."""
 
 import re
 import threading
@@ -58,7 +58,7 @@ def read_reasons(tx: Tx, event_ids: Iterable[str]) -> dict[str, WireReason]:
 
 
 def take_reasons(tx: Tx, reasons: Mapping[str, WireReason]) -> int:
-    """Store the missing reasons that match their digests in the votes log, and return how many were stored."""
+    """Store the missing reasons that match their digests in the vote ledger, and return how many were stored."""
     taken = 0
     for event_id, (reason, salt) in reasons.items():
         missing = _find_missing(tx, event_id)

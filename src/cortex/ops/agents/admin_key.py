@@ -1,4 +1,4 @@
-"""Operations on the admin key of the votes log: show, lock, unlock and rotate it."""
+"""Operations on the admin key of the vote ledger: show, lock, unlock and rotate it."""
 
 import asyncio
 from typing import Annotated, Any
@@ -22,7 +22,7 @@ from cortex.votes.log import Log
 
 
 class AdminStatus(Result, frozen=True, kw_only=True):
-    """The admin key of the votes log, and the local file that holds the private key."""
+    """The admin key of the vote ledger, and the local file that holds the private key."""
 
     origin: str
     admin: Annotated[str, Meta(description="The public admin key, as recorded in the log.")]
@@ -143,7 +143,7 @@ async def _set_locked(ctx: Context, *, locked: bool) -> AdminStatus:
 
 
 class AdminChange(Result, frozen=True, kw_only=True):
-    """The new admin key, and the entry of the votes log that records it."""
+    """The new admin key, and the entry of the vote ledger that records it."""
 
     admin: str
     path: str

@@ -148,7 +148,7 @@ class AgentSummary(Result, frozen=True, kw_only=True):
 
 
 class AgentList(Result, frozen=True, kw_only=True):
-    """The agents of the votes log, by name."""
+    """The agents of the vote ledger, by name."""
 
     origin: str | None
     agents: list[AgentSummary]
@@ -251,8 +251,8 @@ class AgentView(Result, frozen=True, kw_only=True):
     votes: int
     keys: list[ShownKey]
     key_here: Annotated[str | None, Meta(description="Custody of its key on this machine, if any: agent or server.")]
-    log: Annotated[str, Meta(description="Origin of the votes log; the `log` field of each event.")]
-    entries: Annotated[int, Meta(description="Length of the votes log.")]
+    log: Annotated[str, Meta(description="Origin of the vote ledger; the `log` field of each event.")]
+    entries: Annotated[int, Meta(description="Length of the vote ledger.")]
     at: Annotated[str, Meta(description="Time of the log's last entry.")]
     admin: Annotated[str, Meta(description="The current admin key.")]
     vkey: Annotated[str, Meta(description="The key that signs checkpoints and promises.")]

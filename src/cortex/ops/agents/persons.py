@@ -1,4 +1,4 @@
-"""People in the votes log: recognizing them, making them trusted, and keeping agents from using their names.
+"""People in the vote ledger: recognizing them, making them trusted, and keeping agents from using their names.
 
 The log has no field for "this agent is a person". Instead, Cortex signs a `trust` event for each person, with an id
 derived from the name. One lookup in any copy of the log then shows whether a name is a person's.

@@ -1,4 +1,4 @@
-"""Notes that tell the caller that a request created the votes log or registered a new agent."""
+"""Notes that tell the caller that a request created the vote ledger or registered a new agent."""
 
 import difflib
 import re
@@ -23,7 +23,7 @@ _SIMILARITY_MIN = 0.8
 
 @asynccontextmanager
 async def ensure_votes_log(ctx: Context) -> AsyncIterator[list[str]]:
-    """Create the votes log if necessary, and yield the notes to show if this request created it.
+    """Create the vote ledger if necessary, and yield the notes to show if this request created it.
 
     The notes are added to errors too, since no later response says where the admin key was created.
     """

@@ -1,4 +1,4 @@
-"""Access to the admin key that signs events, and creation of the votes log."""
+"""Access to the admin key that signs events, and creation of the vote ledger."""
 
 import asyncio
 
@@ -19,7 +19,7 @@ from cortex.votes.keys.admin_key import AdminKeyFile, read_origin
 from cortex.votes.keys.keyring import EventSigner, make_signer, sign
 from cortex.votes.log import Log
 
-# How often to try creating the votes log when other processes are creating it at the same time.
+# How often to try creating the vote ledger when other processes are creating it at the same time.
 BEGIN_ATTEMPTS_MAX = 100
 
 
@@ -104,7 +104,7 @@ def sign_registration(key: EventSigner, event_id: str, origin: str, at: str) -> 
 
 
 async def ensure_log(ctx: Context) -> bool:
-    """Create the votes log if the database has none, and return whether this call created it.
+    """Create the vote ledger if the database has none, and return whether this call created it.
 
     This creates the admin key and signs the genesis event. The key exists only in a file on this machine, so the
     creator of the log is its admin.

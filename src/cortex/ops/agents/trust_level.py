@@ -47,7 +47,7 @@ Change = Literal["registered", "trust set", "revoked", "key added", "key rotated
 
 
 class AgentChange(Result, frozen=True, kw_only=True):
-    """A change to an agent, and the entry of the votes log that records it."""
+    """A change to an agent, and the entry of the vote ledger that records it."""
 
     change: Change
     agent: str

@@ -34,7 +34,7 @@ class _Subject:
 
 
 class LevelSet(NamedTuple):
-    """The record of a person or group, and the entry of the votes log that set its level."""
+    """The record of a person or group, and the entry of the vote ledger that set its level."""
 
     record: str
     entry: int

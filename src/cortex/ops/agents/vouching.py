@@ -1,6 +1,6 @@
 """Vouching for a person or a sign-in group, which covers their present and future agents.
 
-The votes log has only agents. A person's or group's level is therefore that of a record: an agent that never votes,
+The vote ledger has only agents. A person's or group's level is therefore that of a record: an agent that never votes,
 such as `all-agents@ben@3f9a1c2e`. It is signed, replicated and restored like any other. Verifiers weigh a vote by its
 own agent's level, so each agent also gets a `trust` event, at the latest with its first vote.
 """

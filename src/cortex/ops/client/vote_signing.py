@@ -38,7 +38,7 @@ class LocalSigner:
     call: Callable[[Request[Any]], Awaitable[Any]]
 
     async def fetch_origin(self) -> str | None:
-        """Return the origin of the server's votes log, or None if it has no such log yet."""
+        """Return the origin of the server's vote ledger, or None if it has no such log yet."""
         origin: str | None = (await self.call(ListAgents(limit=1))).origin
         return origin
 

@@ -55,7 +55,7 @@ class ChangeEntry(Struct, frozen=True, kw_only=True):
 
 
 class VoteEntry(Struct, frozen=True, kw_only=True):
-    """An entry of the votes log. `value` is a vote, a resolution or a trust level."""
+    """An entry of the vote ledger. `value` is a vote, a resolution or a trust level."""
 
     idx: int
     kind: str
@@ -86,7 +86,7 @@ class ListChanges(Request[EntryPage], frozen=True, kw_only=True):
 
 
 class ListVoteEntries(Request[EntryPage], frozen=True, kw_only=True):
-    """List the entries of the votes log."""
+    """List the entries of the vote ledger."""
 
     project: fields.Project | None = None
     agent: Annotated[str, Meta(max_length=200)] | None = None
@@ -218,7 +218,7 @@ async def list_scored_votes(ctx: Context, request: ListScoredVotes) -> ScoredVot
 
 
 def list_public_keys(tx: Tx) -> list[str]:
-    """List the verification keys of the logs of facts and of the votes log."""
+    """List the verification keys of the logs of facts and of the vote ledger."""
     return [log.vkey for log in (*chain.list_logs(tx), read_state(tx)) if log is not None]
 
 

@@ -60,7 +60,7 @@ class VerifyExternal(Request[ExternalReport], frozen=True, kw_only=True):
     serving=Serving(heavy=True),
 )
 async def verify_external(ctx: Context, request: VerifyExternal) -> ExternalReport:
-    """Verify an exported ledger, votes log or proof.
+    """Verify an exported ledger, vote ledger or proof.
 
     This needs only the export and a trusted key, not the database.
     """

@@ -44,7 +44,7 @@ from cortex.votes.log import Log
 
 
 class Initialized(Result, frozen=True, kw_only=True):
-    """The paths of the database and its keys, and the public keys needed to verify the ledger and the votes log."""
+    """The paths of the database and its keys, and the public keys needed to verify the ledger and the vote ledger."""
 
     path: str
     key_path: str
@@ -124,7 +124,7 @@ def _list_verifier_keys(tx: Tx, key: NodeKey) -> list[str]:
 
 
 class VotesFigures(Result, frozen=True, kw_only=True):
-    """Statistics of the votes log. If it currently accepts no votes, `closed` gives the reason."""
+    """Statistics of the vote ledger. If it currently accepts no votes, `closed` gives the reason."""
 
     origin: str
     entries: int
@@ -206,7 +206,7 @@ class ReadStatus(Request[Status], frozen=True, kw_only=True):
 async def status(ctx: Context, request: ReadStatus) -> Status:
     """Show the clients, the facts and the last activity.
 
-    Also shows the size of the database and the state of the ledger. The counts cover all projects of one database. The
+    Also shows the database's size and the state of ledgers in use. The counts cover all projects of one database. The
     command also says where the current project's facts go, and lists your connections.
     """
     figures = await read_figures(ctx)
@@ -287,7 +287,7 @@ def _read_votes_figures(tx: Tx, ctx: Context) -> VotesFigures | None:
 
 
 def _explain_votes_closed(tx: Tx, ctx: Context, log: Log) -> str | None:
-    """Return the reason why the votes log accepts no votes, or None if it accepts them."""
+    """Return the reason why the vote ledger accepts no votes, or None if it accepts them."""
     if votes_signing.read_checkpoint_state(tx).restored:
         return "the database was restored from a backup: run `cortex vote-ledger init` to record that"
     # Check that the key exists first, because a read must not create one.

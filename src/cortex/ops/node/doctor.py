@@ -59,6 +59,7 @@ class Check(Result, frozen=True, kw_only=True):
     """The result of one check. `found` describes the state, and `hint` says how to fix a problem.
 
     `warning` is true if the check could not rule a problem out. A warning alone does not fail the check.
+    `is_routine` is true if the check passed and has nothing to report. The command shows it only with `--full`.
     """
 
     name: str
@@ -66,6 +67,7 @@ class Check(Result, frozen=True, kw_only=True):
     found: str
     hint: str
     warning: bool = False
+    is_routine: bool = False
 
 
 class Diagnosis(Result, frozen=True, kw_only=True):
@@ -140,8 +142,12 @@ async def doctor(ctx: Context, request: Diagnose) -> Diagnosis:
     return Diagnosis(ok=all(check.ok for check in checks), checks=checks)
 
 
-def _report_ok(name: str, finding: str) -> Check:
-    return Check(name=name, ok=True, found=finding, hint="")
+def _report_ok(name: str, finding: str, *, is_routine: bool = False) -> Check:
+    return Check(name=name, ok=True, found=finding, hint="", is_routine=is_routine)
+
+
+def _report_routine(name: str, finding: str) -> Check:
+    return _report_ok(name, finding, is_routine=True)
 
 
 def _report_problem(name: str, finding: str, hint: str) -> Check:
@@ -187,24 +193,28 @@ async def _check_key_mode(ctx: Context, name: str) -> Check:
 def _check_mode(name: str, path: Path) -> Check:
     at = stat_or_none(path)
     if at is None:
-        return _report_ok(name, f"{path} does not exist")
+        return _report_routine(name, f"{path} does not exist")
     mode = stat.S_IMODE(at.st_mode)
     finding = f"{path} has mode {mode:04o}"
     open_to_others = sys.platform != "win32" and mode & 0o077 != 0
-    return _report_problem(name, finding, f"chmod 600 {path}") if open_to_others else _report_ok(name, finding)
+    if open_to_others:
+        return _report_problem(name, finding, f"chmod 600 {path}")
+    return _report_routine(name, finding)
 
 
 async def _check_space(ctx: Context, name: str) -> Check:
     free = shutil.disk_usage(ctx.database.path.parent).free
     finding = f"{free >> 20} MiB are free"
-    return _report_ok(name, finding) if free >= _SPACE_BYTES_MIN else _report_problem(name, finding, "free some space")
+    if free < _SPACE_BYTES_MIN:
+        return _report_problem(name, finding, "free some space")
+    return _report_routine(name, finding)
 
 
 async def _check_log(ctx: Context, name: str) -> Check:
     size = measure_file(Path(f"{ctx.database.path}-wal"))
     finding = f"{size >> 20} MiB"
     if size <= _LOG_BYTES_MAX:
-        return _report_ok(name, finding)
+        return _report_routine(name, finding)
     return _report_problem(
         name,
         finding,
@@ -214,7 +224,7 @@ async def _check_log(ctx: Context, name: str) -> Check:
 
 async def _check_structure(ctx: Context, name: str) -> Check:
     await asyncio.to_thread(ctx.database.check_structure)
-    return _report_ok(name, "every page is intact")
+    return _report_routine(name, "every page is intact")
 
 
 async def _check_index(ctx: Context, name: str) -> Check:
@@ -224,7 +234,7 @@ async def _check_index(ctx: Context, name: str) -> Check:
         await ctx.database.write(full_text.check)
     except Corrupt as error:
         return _report_problem(name, error.message, "cortex reindex")
-    return _report_ok(name, "it matches the facts")
+    return _report_routine(name, "it matches the facts")
 
 
 async def _check_vectors(ctx: Context, name: str) -> Check:
@@ -261,20 +271,20 @@ async def _check_vectors(ctx: Context, name: str) -> Check:
         if pending
         else "complete"
     )
-    return _report_ok(name, finding)
+    return _report_routine(name, finding)
 
 
 async def _check_languages(ctx: Context, name: str) -> Check:
     """Suggest the multilingual model. This never fails, because full-text search works in any language."""
     advice = await ctx.database.read(lambda tx: model_advice.suggest_multilingual(tx, ctx))
-    return _report_ok(name, advice or "no other model to suggest")
+    return _report_ok(name, advice or "no other model to suggest", is_routine=not advice)
 
 
 async def _check_sidecars(ctx: Context, name: str) -> Check:
     min_vectors = ctx.settings.vectors_sidecar_from
     ok, finding = await ctx.database.read(lambda tx: hnsw.describe_problems(tx, ctx.database.path, min_vectors))
     return (
-        _report_ok(name, finding)
+        _report_routine(name, finding)
         if ok
         else _report_problem(name, f"{finding}: it is not used", "run `cortex embed` to rebuild it")
     )
@@ -284,7 +294,7 @@ async def _check_clock(ctx: Context, name: str) -> Check:
     head = await ctx.database.read(chain.find_active_log)
     now = ctx.now()
     if head is None or head.ts <= now:
-        return _report_ok(name, f"{now}")
+        return _report_routine(name, f"{now}")
     if not times.is_stored(head.ts):
         return _report_problem(
             name, "the last ledger entry has an invalid time", "run `cortex ledger verify` for details"
@@ -301,12 +311,12 @@ async def _check_clock(ctx: Context, name: str) -> Check:
 async def _check_key(ctx: Context, name: str) -> Check:
     head = await ctx.database.read(chain.find_active_log)
     if head is None:
-        return _report_ok(name, "will be created with the first change")
+        return _report_routine(name, "will be created with the first change")
     if not ctx.node_key.exists():
         hint = "restore it; otherwise the next change creates a new key and starts a new log"
         return _report_problem(name, f"{ctx.node_key.path} is missing", hint)
     if ctx.node_key.vkey(head.origin) == head.vkey:
-        return _report_ok(name, "it matches the ledger")
+        return _report_routine(name, "it matches the ledger")
     hint = "restore the right key; otherwise the next change starts a new log"
     return _report_problem(name, f"{ctx.node_key.path} is the key of another log", hint)
 
@@ -316,7 +326,7 @@ async def _check_origins(ctx: Context, name: str) -> Check:
     if logs and logs[0].seen is not None:
         return await _check_merged_origins(ctx, name, len(logs))
     if len(logs) < 2:
-        return _report_ok(name, "the ledger has one origin" if logs else "the ledger is empty")
+        return _report_routine(name, "the ledger has one origin" if logs else "the ledger is empty")
     keys = [parse_vkey(log.vkey).public for log in logs]
     lost = sum(before != after for before, after in pairwise(keys))
     reasons = [f"{_format_times(lost)} because the previous signing key was missing"] if lost else []
@@ -338,22 +348,22 @@ async def _check_merged_origins(ctx: Context, name: str, count: int) -> Check:
 
 
 async def _check_votes(ctx: Context, name: str) -> Check:
-    """Check that the votes log can accept events: its key exists, any restore is recorded, its time is plausible."""
+    """Check that the vote ledger can accept events: its key exists, any restore is recorded, its time is plausible."""
 
     def read(tx: Tx) -> tuple[Log | None, CheckpointState]:
         return logs.read_state(tx), checkpoint_signing.read_checkpoint_state(tx)
 
     log, last = await ctx.database.read(read)
     if log is None:
-        return _report_ok(name, "the votes log will start with the first vote")
+        return _report_routine(name, "the vote ledger will start with the first vote")
     hint = "run `cortex vote-ledger init` with the admin key to resume voting"
     if last.restored:
         return _report_problem(
-            name, "the database was restored or has left a cluster, and the votes log has not recorded that", hint
+            name, "the database was restored or has left a cluster, and the vote ledger has not recorded that", hint
         )
     if not ctx.node_key.exists() or ctx.node_key.vkey(log.origin) != log.vkey:
         return _report_problem(
-            name, f"{ctx.node_key.path} is not the signing key of the votes log", f"restore the right key, or {hint}"
+            name, f"{ctx.node_key.path} is not the signing key of the vote ledger", f"restore the right key, or {hint}"
         )
     if not times.is_stored(log.ts):
         return _report_problem(
@@ -369,14 +379,15 @@ async def _check_votes(ctx: Context, name: str) -> Check:
         return _report_problem(
             name, finding, "if the clock is right, run `cortex vote-ledger confirm-clock` with the admin key"
         )
-    return _report_ok(name, f"{format_count(log.size, 'entry', 'entries')}, {format_count(log.votes, 'vote')}")
+    finding = f"{format_count(log.size, 'entry', 'entries')}, {format_count(log.votes, 'vote')}"
+    return _report_ok(name, finding, is_routine=not log.votes)
 
 
 async def _check_verified(ctx: Context, name: str) -> Check:
     log, command = _VERIFIED[name]
     last = next((run for run in await ctx.database.read(run_history.list_last_runs) if run.log == log), None)
     if last is None:
-        return _report_ok(name, f"never; run {command}")
+        return _report_routine(name, f"never; run {command}")
     if last.damaged is not None:
         return _report_problem(
             name, f"the record of the last verification is damaged: {last.damaged}", f"run {command} again"
@@ -400,7 +411,7 @@ _VERIFIED = {
 async def _check_admin(ctx: Context, name: str) -> Check:
     log = await ctx.database.read(logs.read_state)
     if log is None:
-        return _report_ok(name, "will be created with the votes log")
+        return _report_routine(name, "will be created with the vote ledger")
     file = signing.get_admin_key_file(ctx.settings, log.origin)
     state = file.state
     if state == "absent":
@@ -417,7 +428,8 @@ async def _check_admin(ctx: Context, name: str) -> Check:
             else f"the right key is saved as {old_key[0]}, and is used when needed"
         )
         return _report_problem(name, f"{file.path} is not the log's admin key", hint)
-    return _report_ok(name, f"{file.path} matches the votes log and has no passphrase; keep a backup of it")
+    finding = f"{file.path} matches the vote ledger and has no passphrase; keep a backup of it"
+    return _report_ok(name, finding, is_routine=not log.votes)
 
 
 def _format_times(count: int) -> str:
@@ -448,7 +460,7 @@ async def _check_forgetting(ctx: Context, name: str) -> Check:
 async def _check_scrubbed(ctx: Context, name: str) -> Check:
     waiting = await ctx.database.read(erasure.list_unscrubbed)
     if not waiting:
-        return _report_ok(name, _NO_TRACES)
+        return _report_routine(name, _NO_TRACES)
     if not ctx.database.writable:
         finding = f"{format_count(len(waiting), 'forgotten fact')} may remain in the raw files, which are read-only"
         return _report_problem(name, finding, "run `cortex doctor` as a user who can write to them")
@@ -473,7 +485,7 @@ async def _check_cluster(ctx: Context, name: str) -> Check:
     status = await read_status(ctx)
     finding = "; ".join([status.summary, *status.warnings])
     if status.state in {"single", "ok"}:
-        return _report_ok(name, finding)
+        return _report_ok(name, finding, is_routine=status.state == "single" and not status.warnings)
     return _report_problem(
         name, finding, "run `cortex cluster status` to see the members, and follow docs/guides/cluster.md"
     )

@@ -42,13 +42,13 @@ RESTORE_REPORTED_MAX = 1_000
 
 
 class RevertedChange(Struct, frozen=True, kw_only=True):
-    """A change in the replaced database's votes log that the restore undid."""
+    """A change in the replaced database's vote ledger that the restore undid."""
 
     kind: Annotated[Kind, Meta(description="The kind of change: admin, trust, key, resolve, policy or agent.")]
     subject: Annotated[str | None, Meta(description="The name of the agent, or the id of the fact, that was changed.")]
     what: str
     command: Annotated[str | None, Meta(description="The command that repeats the change; null if there is none.")]
-    entry: Annotated[int, Meta(description="The change's entry in the replaced database's votes log.")]
+    entry: Annotated[int, Meta(description="The change's entry in the replaced database's vote ledger.")]
 
 
 class RestoreDiff(Struct, frozen=True, kw_only=True):
@@ -104,7 +104,7 @@ def _find_unforgotten(tx: Tx, erased: Collection[str]) -> tuple[int, list[str]]:
 
 
 def _list_undone_changes(tx: Tx, replaced: Path) -> tuple[list[tuple["_Rank", int, RevertedChange]], list[str]]:
-    """List the votes log changes that the restore undid, most serious first. Add notes on what was not compared."""
+    """List the vote ledger changes that the restore undid, most serious first. Add notes on what was not compared."""
     log = logs.read_state(tx)
     row: Any = tx.execute("SELECT origin, size FROM replaced.vote_log").fetchone()
     if row is None:
@@ -112,10 +112,10 @@ def _list_undone_changes(tx: Tx, replaced: Path) -> tuple[list[tuple["_Rank", in
     origin, size = row
     if log is None:
         entries = format_count(size, "entry", "entries")
-        return [], [f"the backup has no votes log; the replaced log, with {entries}, is in {replaced}"]
+        return [], [f"the backup has no vote ledger; the replaced log, with {entries}, is in {replaced}"]
     if origin != log.origin:
         named = origin[: limits.EVENT_TEXT_CHARS_MAX]
-        return [], [f"the replaced database has a different votes log ({named}) than the backup"]
+        return [], [f"the replaced database has a different vote ledger ({named}) than the backup"]
     diff = LogDiff()
     last = _read_last_events(tx, log, diff)
     undone = [change for subject in last if (change := _describe_undone(tx, log, last, subject)) is not None]
@@ -141,10 +141,10 @@ def _describe_skipped_events(diff: LogDiff) -> list[str]:
     notes = []
     if diff.unsigned:
         events = format_count(diff.unsigned, "event")
-        notes.append(f"ignored {events} in the replaced votes log without a signature from an authorized key")
+        notes.append(f"ignored {events} in the replaced vote ledger without a signature from an authorized key")
     if diff.cut:
         limit = f"{limits.RESTORE_EVENTS_MAX:,} events"
-        notes.append(f"the replaced votes log is more than {limit} ahead of the backup: the rest were not read")
+        notes.append(f"the replaced vote ledger is more than {limit} ahead of the backup: the rest were not read")
     return notes
 
 

@@ -16,7 +16,7 @@ MemberRole = Literal["leader", "follower", "learner", "waiting", "member"]
 class ClusterNode(Result, frozen=True, kw_only=True):
     """One cluster member, as last seen by the responding node.
 
-    `vote_lag` and `fact_lag` count the votes log and ledger entries that this member lacks. `url` is for clients, and
+    `vote_lag` and `fact_lag` count the vote ledger and ledger entries that this member lacks. `url` is for clients, and
     `address` is for other members. `applied` is the number of etcd batches applied.
     """
 

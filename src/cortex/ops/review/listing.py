@@ -258,7 +258,7 @@ def _read_admission(files: ReviewFiles, reader: RowReader, case: ReviewCase, fac
     author = audience.describe_person(tx, record.by)
     if explain_need_of_maintainer(tx, fact, reader.now):
         return AdmissionProgress(author=author, needs_maintainer=True, missing=[])
-    if files.ctx.settings.has_hub_file:  # a device has no votes log
+    if files.ctx.settings.has_hub_file:  # a device has no vote ledger
         return AdmissionProgress(author=author, needs_maintainer=False, missing=[])
     digest = vote_target.find_target(tx, fact.id, EVERYWHERE).digest
     missing = []

@@ -9,7 +9,7 @@ from cortex.base.plurals import format_count
 from cortex.ledger.findings import Verification
 from cortex.ops.verification.run import VotesReport
 
-# The optional passes over the votes log, with their names in a report.
+# The optional passes over the vote ledger, with their names in a report.
 _OPTIONAL_PASSES = {"signatures": "signatures", "policy": "weights", "text": "texts"}
 
 
@@ -34,10 +34,11 @@ def describe_votes_outcome(report: VotesReport, escape: Callable[[str], str]) ->
     if not report.ok:
         return describe_failure(report)
     if report.origin is None:
-        return "nothing was checked: this database has no votes log yet"
+        return "nothing was checked: this database has no vote ledger yet"
     skipped = ", ".join(word for name, word in _OPTIONAL_PASSES.items() if name not in report.passes)
     rest = f"; not checked: {skipped}" if skipped else ""
-    totals = f"{format_count(report.votes, 'vote')}, {format_count(report.merkle_roots, 'Merkle root')}{rest}"
+    roots = f", {format_count(report.merkle_roots, 'Merkle root')}" if report.merkle_roots else ""
+    totals = f"{format_count(report.votes, 'vote')}{roots}{rest}"
     if report.unchecked:
         return describe_unchecked(report, totals, escape)
     if report.checked_from:

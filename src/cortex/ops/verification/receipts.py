@@ -1,4 +1,4 @@
-"""Compares the votes log with receipt files. It reads them in chunks and can resume from the last run."""
+"""Compares the vote ledger with receipt files. It reads them in chunks and can resume from the last run."""
 
 import asyncio
 from collections.abc import Callable, Iterable

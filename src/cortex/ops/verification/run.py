@@ -39,7 +39,7 @@ Result = TypeVar("Result", bound=Struct)
 
 
 class VotesReport(VoteVerification, frozen=True, kw_only=True):
-    """The report of a verification of the votes log."""
+    """The report of a verification of the vote ledger."""
 
     outside: Annotated[list[str], Meta(description="The witnesses and receipts, and how they compare with the log.")]
     unchecked: Annotated[list[str], Meta(description="The witnesses and receipts that could not be read.")]
@@ -136,7 +136,7 @@ def _sanitize_lines(lines: Iterable[str]) -> list[str]:
 async def verify_votes(
     ctx: Context, task: VoteTask, paths: list[Path] | None = None, *, set_aside: bool = False
 ) -> VotesReport:
-    """Verify the votes log, and compare it with witnesses and with the receipts in `paths` (default: local ones).
+    """Verify the vote ledger, and compare it with witnesses and with the receipts in `paths` (default: local ones).
 
     With `set_aside`, local receipts that do not match are moved away if everything else is valid. This accepts the
     database as it is.

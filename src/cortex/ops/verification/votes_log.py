@@ -1,4 +1,4 @@
-"""Verifying the votes log: all passes on one snapshot, here or in a worker process."""
+"""Verifying the vote ledger: all passes on one snapshot, here or in a worker process."""
 
 import time
 from pathlib import Path
@@ -32,7 +32,7 @@ REUSED_ENTRIES_MIN = 1_000
 
 
 class VoteTask(LedgerTask, frozen=True, kw_only=True):
-    """A task to verify the votes log. Signatures, policy and texts are optional, but links and checkpoints are not."""
+    """A task to verify the vote ledger. Signatures, policy and texts are optional; links and checkpoints are not."""
 
     signatures: bool = True
     policy: bool = True
@@ -85,7 +85,7 @@ class VotesExamined(Struct, frozen=True, kw_only=True):
     remember: VerifiedVotesLog | None
 
 
-NO_LOG = "none: there is no votes log"
+NO_LOG = "none: there is no vote ledger"
 
 # These tables must be empty while there is no log.
 _LOG_TABLES = (
@@ -240,14 +240,14 @@ def _check_missing_log(tx: Tx, log: Log | None, remembered: VerifiedVotesLog | N
     """Report a previously verified log that is gone, and any leftover rows that have no state row."""
     if remembered is not None:
         message = (
-            f"the votes log that had {format_count(remembered.size, 'entry', 'entries')} at {remembered.verified_at} "
+            f"the vote ledger that had {format_count(remembered.size, 'entry', 'entries')} at {remembered.verified_at} "
             "is "
             "missing"
         )
         findings.add("ROLLBACK", message, origin=remembered.origin)
     for table in _LOG_TABLES if log is None else ():
         if query_value(tx, f"SELECT 1 FROM {table} LIMIT 1") is not None:
-            findings.add("TREE_STATE", f"{table} has rows, but the state row of the votes log is missing")
+            findings.add("TREE_STATE", f"{table} has rows, but the state row of the vote ledger is missing")
 
 
 def _check_events(

@@ -1,1 +1,1 @@
-"""Operations that cast, read and resolve votes, and operations on the votes log."""
+"""Operations that cast, read and resolve votes, and operations on the vote ledger."""

@@ -200,7 +200,7 @@ async def _cast(
         except NotFound:
             if await ctx.database.read(logs.read_state) is not None:
                 raise
-            ctx.keyring.forget()  # a restored backup predates the votes log
+            ctx.keyring.forget()  # a restored backup predates the vote ledger
     async with registration_notes.ensure_votes_log(ctx) as first_use_notes:
         counted, registered = await _append_votes(ctx, votes, key_file, needs_trust)
     return await _add_registration_notes(ctx, counted, registered, first_use_notes)

@@ -1,4 +1,4 @@
-"""Operations that export the votes log for a third party, and list past exports."""
+"""Operations that export the vote ledger for a third party, and list past exports."""
 
 from contextlib import suppress
 from pathlib import Path
@@ -42,7 +42,7 @@ class ExportedVotes(Result, frozen=True, kw_only=True):
 
 
 class ExportVotes(Request[ExportedVotes], frozen=True, kw_only=True):
-    """Export the votes log for a third party."""
+    """Export the vote ledger for a third party."""
 
     path: (
         Annotated[fields.NewPath, Meta(description="A new folder, .zip, .json or .csv. Default: votes.json.")] | None
@@ -73,7 +73,7 @@ class ExportVotes(Request[ExportedVotes], frozen=True, kw_only=True):
     serving=Serving(heavy=True),
 )
 async def export_votes(ctx: Context, request: ExportVotes) -> ExportedVotes:
-    """Export the votes log for a third party to verify.
+    """Export the vote ledger for a third party to verify.
 
     The export omits the reasons for votes, and each export is logged. The result names a standalone script that
     checks it without Cortex.
@@ -160,14 +160,14 @@ class AuditExport(Result, frozen=True, kw_only=True):
 
 
 class VoteExports(Result, frozen=True, kw_only=True):
-    """The exports of this database's votes log, newest first."""
+    """The exports of this database's vote ledger, newest first."""
 
     exports: list[AuditExport]
     more: int
 
 
 class ListVoteExports(Request[VoteExports], frozen=True, kw_only=True):
-    """List the exports of the votes log."""
+    """List the exports of the vote ledger."""
 
     limit: fields.Limit = limits.PAGE_DEFAULT
 
@@ -183,7 +183,7 @@ class ListVoteExports(Request[VoteExports], frozen=True, kw_only=True):
     steps=Steps(following="none"),
 )
 async def list_exports(ctx: Context, request: ListVoteExports) -> VoteExports:
-    """List past exports of the votes log, with their digests."""
+    """List past exports of the vote ledger, with their digests."""
 
     def run(tx: Tx) -> VoteExports:
         rows = tx.execute(

@@ -1,4 +1,4 @@
-"""Operations that read the votes log: the voting history of a fact, and proofs of votes."""
+"""Operations that read the vote ledger: the voting history of a fact, and proofs of votes."""
 
 import asyncio
 import json
@@ -51,7 +51,7 @@ class VoteLogEntry(Result, frozen=True, kw_only=True):
 
 
 class VoteHistory(Result, frozen=True, kw_only=True):
-    """A fact's entries in the votes log, oldest first. `next` is the cursor for the next page."""
+    """A fact's entries in the vote ledger, oldest first. `next` is the cursor for the next page."""
 
     fact: str
     entries: list[VoteLogEntry]
@@ -59,7 +59,7 @@ class VoteHistory(Result, frozen=True, kw_only=True):
 
 
 class ReadVoteHistory(Request[VoteHistory], frozen=True, kw_only=True):
-    """Read a fact's entries in the votes log."""
+    """Read a fact's entries in the vote ledger."""
 
     fact: fields.FactId
     limit: fields.Limit = limits.PAGE_DEFAULT
@@ -84,7 +84,7 @@ def _parse_cursor(cursor: str | None) -> int:
     runs_on="project",
     method="vote_history",
     cli=(Cli("vote-ledger history FACT"),),
-    mcp=Tool("trust", title="Read a fact's entries in the votes log"),
+    mcp=Tool("trust", title="Read a fact's entries in the vote ledger"),
     http=("GET /v1/vote-ledger/history/{fact}",),
     access=Access(confined=True),
     steps=Steps(following="none"),
@@ -219,7 +219,7 @@ def _find_vote(tx: Tx, name: str, reach: ProjectAccess) -> tuple[int, str, str]:
         {**bindings, "name": int(name) + 1 if numbered else name.lower()},
     ).fetchone()
     if row is None or row[3] != "vote":
-        problem = "is not a vote" if row is not None else "is not in the votes log"
+        problem = "is not a vote" if row is not None else "is not in the vote ledger"
         raise NotFound(f"{name!r} {problem}", "`cortex vote-ledger history FACT` lists the votes on a fact")
     return row[0] - 1, row[1], row[2]
 

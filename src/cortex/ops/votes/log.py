@@ -1,4 +1,4 @@
-"""Operations on the votes log as a whole: create or resume it, sign checkpoints, and verify it."""
+"""Operations on the vote ledger as a whole: create or resume it, sign checkpoints, and verify it."""
 
 from typing import Annotated
 
@@ -31,7 +31,7 @@ from cortex.votes.log import Log
 
 
 class VoteLogHead(Result, frozen=True, kw_only=True):
-    """The votes log's signed state. Verifiers pin `vkey` and `genesis`, and `note` is a C2SP signed note.
+    """The vote ledger's signed state. Verifiers pin `vkey` and `genesis`, and `note` is a C2SP signed note.
 
     `restored` is true if this request resumed the log after a restore or a change of the node's key. `by` describes the
     admin key that did so, if it was an old one. `trust` has the lines for a verifier's trust file.
@@ -57,7 +57,7 @@ class VoteLogHead(Result, frozen=True, kw_only=True):
 
 
 class InitVoteLog(Request[VoteLogHead], frozen=True, kw_only=True):
-    """Create the votes log, or resume a restored one."""
+    """Create the vote ledger, or resume a restored one."""
 
     confirm_clock: Annotated[
         bool, Meta(description="Confirm that the clock is right if the restored log is over 30 days old.")
@@ -75,7 +75,7 @@ class InitVoteLog(Request[VoteLogHead], frozen=True, kw_only=True):
     access=Access(scope="admin"),
 )
 async def init(ctx: Context, request: InitVoteLog) -> VoteLogHead:
-    """Create the votes log, or resume it after a restore.
+    """Create the vote ledger, or resume it after a restore.
 
     A new log gets an admin key on this machine and a first checkpoint. If the database was restored from a backup, or
     the node's signing key changed, the admin key records that the log continues from here.
@@ -114,7 +114,7 @@ async def _resume(ctx: Context, *, confirmed: bool) -> tuple[bool, str | None]:
 
 
 def mark_restored(tx: Tx, settings: Settings, key: NodeKey) -> str | None:
-    """Mark the votes log as restored. Resume it at once if the admin key is usable.
+    """Mark the vote ledger as restored. Resume it at once if the admin key is usable.
 
     The mark prevents two copies from assigning the same index to different votes. Return a message about the outcome,
     or None if there is no log.
@@ -127,23 +127,25 @@ def mark_restored(tx: Tx, settings: Settings, key: NodeKey) -> str | None:
     try:
         admin = signing.find_usable_admin_key(settings, log)
     except CortexError as error:
-        return f"the votes log accepts no votes until you run `cortex vote-ledger init`: {error.message}"
+        return f"the vote ledger accepts no votes until you run `cortex vote-ledger init`: {error.message}"
     if admin is None:
-        return f"the votes log accepts no votes until you run `cortex vote-ledger init` with its admin key; then {hint}"
+        return (
+            f"the vote ledger accepts no votes until you run `cortex vote-ledger init` with its admin key; then {hint}"
+        )
     at = times.now()
     size = log.size
     try:
         _check_restored_time(tx, log, at)
     except ClockAhead as error:
-        return f"the votes log accepts no votes yet: {error}"
+        return f"the vote ledger accepts no votes yet: {error}"
     by = signing.describe_old_key(settings, log, admin) or "its admin key"
     try:
         signing.reinstate_old_key(settings, log, admin)
     except CortexError as error:
-        return f"the votes log accepts no votes until you run `cortex vote-ledger init`: {error.message}"
+        return f"the vote ledger accepts no votes until you run `cortex vote-ledger init`: {error.message}"
     build_restored_event(log, admin, key.vkey(log.origin), at, ids.uuid7(times.to_micros(at))).apply(tx, log)
     checkpoint_signing.mark_restored(tx, restored=False)
-    return f"the votes log was resumed at {format_count(size, 'entry', 'entries')} with {by}; {hint}"
+    return f"the vote ledger was resumed at {format_count(size, 'entry', 'entries')} with {by}; {hint}"
 
 
 def _check_restored_time(tx: Tx, log: Log, at: str) -> None:
@@ -181,7 +183,7 @@ def _report_unchanged(tx: Tx, applied: list[Applied]) -> bool:
 
 
 class MakeVoteCheckpoint(Request[VoteLogHead], frozen=True, kw_only=True):
-    """Sign a checkpoint of the votes log."""
+    """Sign a checkpoint of the vote ledger."""
 
     witness: witnesses.Witness | None = None
     timestamp: witnesses.Timestamp = False
@@ -195,11 +197,11 @@ class MakeVoteCheckpoint(Request[VoteLogHead], frozen=True, kw_only=True):
     file="needed",
     method="vote_checkpoint",
     cli=(Cli("vote-ledger checkpoint"),),
-    mcp=Tool("trust", title="Sign a checkpoint of the votes log", idempotent=True),
+    mcp=Tool("trust", title="Sign a checkpoint of the vote ledger", idempotent=True),
     http=("POST /v1/vote-ledger/checkpoint",),
 )
 async def checkpoint(ctx: Context, request: MakeVoteCheckpoint) -> VoteLogHead:
-    """Sign a checkpoint of the votes log's current state.
+    """Sign a checkpoint of the vote ledger's current state.
 
     It is also sent to the configured witnesses. A checkpoint that you or a witness saved elsewhere reveals any later
     rewriting.
@@ -228,7 +230,7 @@ async def _seal(ctx: Context, *, restored: bool = False) -> tuple[VoteLogHead, S
 
 
 class VerifyVotes(Request[VotesReport], frozen=True, kw_only=True):
-    """Verify the votes log."""
+    """Verify the vote ledger."""
 
     incremental: Annotated[bool, Meta(description="Check only entries added since the last verification.")] = False
     signatures: Annotated[bool, Meta(description="Also check every signature of agents and admins.")] = True
@@ -254,14 +256,14 @@ class VerifyVotes(Request[VotesReport], frozen=True, kw_only=True):
     runs_on="server",
     method="verify_votes",
     cli=(Cli("vote-ledger verify"),),
-    mcp=Tool("trust", title="Verify the votes log", hidden=("receipts",)),
+    mcp=Tool("trust", title="Verify the vote ledger", hidden=("receipts",)),
     http=("GET /v1/vote-ledger/verify", "POST /v1/vote-ledger/verify"),
     serving=Serving(heavy=True, slow=True),
     steps=Steps(following="none"),
     terminal=Terminal(step="verify"),
 )
 async def verify(ctx: Context, request: VerifyVotes) -> VotesReport:
-    """Check the votes log for tampering.
+    """Check the vote ledger for tampering.
 
     Checks every entry, signature, weight and checkpoint, and compares with the last verification, agents' receipts and
     witnesses. The report lists what was checked. Each run is recorded in the database.
@@ -280,7 +282,7 @@ async def verify(ctx: Context, request: VerifyVotes) -> VotesReport:
 
 
 class AcceptVotes(Request[VotesReport], frozen=True, kw_only=True):
-    """Accept the current votes log as valid."""
+    """Accept the current vote ledger as valid."""
 
 
 # This is not an MCP tool, because only a person can say whether the database was replaced on purpose.
@@ -294,7 +296,7 @@ class AcceptVotes(Request[VotesReport], frozen=True, kw_only=True):
     steps=Steps(following="none"),
 )
 async def accept(ctx: Context, request: AcceptVotes) -> VotesReport:
-    """Accept the votes log after you replaced the database.
+    """Accept the vote ledger after you replaced the database.
 
     Discards the saved result of earlier verifications. Run `cortex vote-ledger resubmit` first, to recover the votes
     that agents have receipts for. If everything else is valid, receipts that still do not match are set aside.

@@ -1,4 +1,4 @@
-"""The lists of operations on votes and on the votes log."""
+"""The lists of operations on votes and on the vote ledger."""
 
 from cortex.ops.operation import Operation
 from cortex.ops.votes import ballots, exports, fact_votes, history_and_proofs, log, policies, resolve, resubmit

@@ -28,7 +28,7 @@ _SIDES = {"for": 0, "against": 1}
 
 
 class PolicyView(Result, frozen=True, kw_only=True):
-    """The current voting policy and, if this request changed it, the entry of the votes log that records the change."""
+    """The current voting policy and, if this request changed it, the vote ledger's entry that records the change."""
 
     origin: str | None
     policy: Annotated[
@@ -216,7 +216,7 @@ class ConfirmClock(Request[ClockConfirmed], frozen=True, kw_only=True):
     remote=Remote(on_device="refuse"),
 )
 async def confirm_clock(ctx: Context, request: ConfirmClock) -> ClockConfirmed:
-    """Confirm the clock after a long gap in the votes log.
+    """Confirm the clock after a long gap in the vote ledger.
 
     The log rejects an event that is more than 30 days after the previous one, so that a wrong clock cannot finalize
     verdicts early. Confirming needs the admin key and cannot be undone, so check with `preview` first.

@@ -1,7 +1,7 @@
 """Automatic confirmation of the clock, so that votes continue after a month without any.
 
-The votes log rejects an event that is more than 30 days after the last one, since the clock may be wrong. Cortex signs
-the admin's confirmation by itself if other evidence agrees with the clock.
+The vote ledger rejects an event that is more than 30 days after the last one, since the clock may be wrong. Cortex
+signs the admin's confirmation by itself if other evidence agrees with the clock.
 """
 
 from contextlib import suppress
@@ -43,7 +43,7 @@ def can_confirm(tx: Tx, settings: Settings, log: Log, now: str) -> bool:
 
 
 def is_time_evident(tx: Tx, log: Log, now: str) -> bool:
-    """Check for evidence that the time since the last event of the votes log really passed."""
+    """Check for evidence that the time since the last event of the vote ledger really passed."""
     if now >= clock_check.CLOCK_END:
         return False
     return _has_second_clock(tx, now) or _has_steady_changes(tx, log.ts, now)

@@ -28,7 +28,7 @@ from cortex.votes.log import Log
 
 
 class SubmittedEvent(Result, frozen=True, kw_only=True):
-    """An event in the votes log. `repeated` is true if it was already there, so nothing changed."""
+    """An event in the vote ledger. `repeated` is true if it was already there, so nothing changed."""
 
     kind: str
     event_id: str
@@ -40,7 +40,7 @@ class SubmittedEvent(Result, frozen=True, kw_only=True):
 
 
 class SubmitEvent(Request[SubmittedEvent], frozen=True, kw_only=True):
-    """Add an externally signed event to the votes log."""
+    """Add an externally signed event to the vote ledger."""
 
     kind: Annotated[
         Literal["agent", "key", "trust", "admin", "policy", "resolve"], Meta(description="The kind of event.")
@@ -78,7 +78,7 @@ class SubmitEvent(Request[SubmittedEvent], frozen=True, kw_only=True):
     remote=Remote(on_device="refuse"),
 )
 async def submit(ctx: Context, request: SubmitEvent) -> SubmittedEvent:
-    """Add an externally signed event to the votes log.
+    """Add an externally signed event to the vote ledger.
 
     The event must be signed with an agent's own key or the admin key. Submitting it again returns the existing entry.
     """

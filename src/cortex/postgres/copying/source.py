@@ -35,7 +35,7 @@ CREATE INDEX user_fact_project ON user_fact (project);
 CREATE INDEX user_hash_project ON user_hash (project);
 CREATE INDEX user_mark_project ON user_mark (project);
 """
-# Without the votes log, the pins and decisions of unvouched agents would start to count.
+# Without the vote ledger, the pins and decisions of unvouched agents would start to count.
 _READ_MARKS = (
     "SELECT m.ts, l.origin, m.idx, m.log, m.kind, m.subject, m.project, '', '', m.digest, m.actor"
     " FROM transactions AS m JOIN ledger_log AS l ON l.id = m.log"

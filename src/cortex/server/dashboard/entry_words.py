@@ -33,12 +33,12 @@ _OTHER_MARK = ("set an internal mark", "removed an internal mark")
 _VOTES = {1: "voted for", -1: "voted against", 0: "withdrew a vote on"}
 _RESOLUTIONS = {1: "An admin resolved as true", -1: "An admin resolved as false", 0: "An admin reopened"}
 _EVENTS = {
-    "genesis": "The votes log was started",
+    "genesis": "The vote ledger was started",
     "agent": "was registered",
     "key": "had a signing key changed",
     "admin": "The admin key was replaced",
     "policy": "The voting rules were set",
-    "restored": "The votes log was restored from a backup",
+    "restored": "The vote ledger was restored from a backup",
 }
 
 
@@ -64,7 +64,7 @@ def fold_user_entries(entries: list[ChangeEntry]) -> list[tuple[ChangeEntry, int
 
 
 def describe_vote(entry: VoteEntry) -> str:
-    """Describe an entry of the votes log. One without an agent gets a complete sentence."""
+    """Describe an entry of the vote ledger. One without an agent gets a complete sentence."""
     if entry.kind == "trust":
         return f"got the trust level {entry.value}"
     if isinstance(entry.value, int):

@@ -1,4 +1,4 @@
-"""The file of a votes log's admin key, optionally locked with a passphrase (argon2id, XSalsa20-Poly1305)."""
+"""The file of a vote ledger's admin key, optionally locked with a passphrase (argon2id, XSalsa20-Poly1305)."""
 
 import base64
 import os

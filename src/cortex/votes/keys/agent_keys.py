@@ -76,7 +76,7 @@ def get_log_folder(origin: str) -> str:
     matched = _ORIGIN().fullmatch(origin)
     if matched is None:
         raise Corrupt(
-            f"invalid votes log origin {ascii(origin)[:80]}",
+            f"invalid vote ledger origin {ascii(origin)[:80]}",
             "the form is cortex/votes/<16 hex>/<16 hex>; run `cortex vote-ledger verify` to see what was changed",
         )
     return f"{matched[1]}-{matched[2]}"

@@ -1,4 +1,4 @@
-"""Comparison of the votes log with outside evidence: agents' receipts and witnesses' last checkpoints.
+"""Comparison of the vote ledger with outside evidence: agents' receipts and witnesses' last checkpoints.
 
 The caller must read the evidence first, and the log afterwards. A log only grows, so any entry that the evidence covers
 and the log lacks has been lost.

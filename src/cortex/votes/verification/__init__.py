@@ -1,1 +1,1 @@
-"""Verification of the votes log: entries, checkpoints, signatures, and a replay of the rules."""
+"""Verification of the vote ledger: entries, checkpoints, signatures, and a replay of the rules."""

@@ -1,4 +1,4 @@
-"""Checks the votes log's checkpoints. Each is checked when the integrity pass reaches its size."""
+"""Checks the vote ledger's checkpoints. Each is checked when the integrity pass reaches its size."""
 
 from collections.abc import Callable
 from typing import Any

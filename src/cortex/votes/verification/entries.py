@@ -1,4 +1,4 @@
-"""The integrity pass over the votes log, which streams its leaves, links, nodes, batches, checkpoints and state.
+"""The integrity pass over the vote ledger, which streams its leaves, links, nodes, batches, checkpoints and state.
 
 Each leaf is re-encoded from its columns. A chunk of rows is checked as a whole, and row by row only if that fails.
 Links are compared with the stored hashes, so that one edited row produces one finding.
@@ -56,7 +56,7 @@ class VotesChecked:
 
 
 class _Walk(LogWalk):
-    """A pass over the votes log. It also tracks vote batches and key changes."""
+    """A pass over the vote ledger. It also tracks vote batches and key changes."""
 
     def __init__(self, tx: Tx, log: Log, findings: Findings, resume: VerifiedVotesLog | None) -> None:
         super().__init__(logs.open_log(tx), log.origin, findings, resume)

@@ -1,4 +1,4 @@
-"""Tracks which keys are valid at each point in the votes log. It replays the leaves and ignores `vote_key`."""
+"""Tracks which keys are valid at each point in the vote ledger. It replays the leaves and ignores `vote_key`."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, field

@@ -1,4 +1,4 @@
-"""Finds the validly signed non-vote events that another database's copy of the votes log has and this one lacks."""
+"""Finds the validly signed non-vote events that another database's copy of the vote ledger has and this one lacks."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass

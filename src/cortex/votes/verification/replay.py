@@ -1,4 +1,4 @@
-"""The policy pass, which replays the votes log through `apply` and compares the result with the stored tables."""
+"""The policy pass, which replays the vote ledger through `apply` and compares the result with the stored tables."""
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass

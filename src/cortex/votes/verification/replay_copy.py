@@ -1,4 +1,4 @@
-"""A separate database into which the votes log is replayed, so that the next verification can resume.
+"""A separate database into which the vote ledger is replayed, so that the next verification can resume.
 
 It is stored next to the verified state. A copy that is damaged, or that belongs to another log, is not used.
 """

@@ -1,4 +1,4 @@
-"""The signature pass over the votes log. It checks every signature, and that each key was valid when used.
+"""The signature pass over the vote ledger. It checks every signature, and that each key was valid when used.
 
 It uses one thread, because several threads were measured to be no faster.
 """
