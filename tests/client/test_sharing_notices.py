@@ -148,6 +148,7 @@ def test_status_of_a_connected_project(laptop):  # noqa: F811
         "is_read_only": False,
         "server_subscriptions": [],
         "problem": None,
+        "is_refused": False,
         "hidden_facts": 1,
         "connections": [{"url": laptop.acme.url, "projects": ["acme/*"]}, {"url": laptop.bank.url, "projects": [PAY]}],
         "suggested_server": None,
