@@ -148,6 +148,7 @@ def test_status_of_a_connected_project(laptop):  # noqa: F811
         "is_read_only": False,
         "server_subscriptions": [],
         "problem": None,
+        "is_refused": False,
         "hidden_facts": 1,
         "connections": [{"url": laptop.acme.url, "projects": ["acme/*"]}, {"url": laptop.bank.url, "projects": [PAY]}],
         "suggested_server": None,
@@ -168,6 +169,15 @@ def test_status_only_mentions_a_suggested_server(laptop):  # noqa: F811
     assert f"{DIARY} are stored on this machine" in output
     assert f"`cortex connect {laptop.bank.url}`" in output
     assert laptop.read_sent(laptop.bank) == ""
+
+
+def test_status_names_a_refusal_as_such(server):
+    become_client(server, projects=["users/*"])
+
+    _, out, _ = drive(["status"])
+
+    assert b"reachable, but it refused the request" in out
+    assert b"UNAVAILABLE" not in out
 
 
 def test_status_of_a_client_with_a_limited_key(server):
