@@ -33,7 +33,8 @@ PUBLIC_MODULES = """
     nacl.bindings nacl.exceptions nacl.pwhash nacl.pwhash.argon2id nacl.secret nacl.signing numpy.typing
     onnxruntime.capi.onnxruntime_pybind11_state openpyxl.utils.escape opentelemetry.trace opentelemetry.sdk.resources
     opentelemetry.sdk.trace opentelemetry.sdk.trace.export opentelemetry.exporter.otlp.proto.http.trace_exporter
-    packaging.markers prometheus_client.core prometheus_client.registry psycopg.abc psycopg.conninfo
+    packaging.markers prometheus_client.core prometheus_client.parser prometheus_client.registry psycopg.abc
+    psycopg.conninfo
     python_multipart.exceptions redis.asyncio rich.console rich.progress starlette.applications
     starlette.datastructures starlette.exceptions starlette.requests starlette.responses starlette.routing
     starlette.types structlog.processors structlog.typing usearch.index websockets.exceptions websockets.sync.client

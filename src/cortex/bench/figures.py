@@ -68,7 +68,7 @@ class PeerProduct(Struct, frozen=True, kw_only=True):
 
 
 class AttackRow(Struct, frozen=True, kw_only=True):
-    """The findings for one attack on a votes ledger, at one level and with one kind of saved evidence (`memory`).
+    """The findings for one attack on a vote ledger, at one level and with one kind of saved evidence (`memory`).
 
     `row` is the attack's row in the design's table of attacks. `owner` holds the finding codes of `cortex vote-ledger
     verify`, `facts` those of `cortex ledger verify`, and `outsider` those of `verify.py`, run on the exported bundle

@@ -122,7 +122,7 @@ def _format_attacks(rows: Sequence[AttackRow]) -> Iterator[str]:
     if not rows:
         return
     yield ""
-    yield "Attacks on a votes ledger: the findings of its owner, and of an outsider with the exported bundle"
+    yield "Attacks on a vote ledger: the findings of its owner, and of an outsider with the exported bundle"
     table_rows: list[tuple[str, ...]] = [("", "attack", "level", "memory", "owner", "outsider")]
     baseline: AttackRow | None = None
     for row in rows:

@@ -1,1 +1,1 @@
-"""Tampering scenarios for a votes log, used by benchmarks and tests."""
+"""Tampering scenarios for a vote ledger, used by benchmarks and tests."""

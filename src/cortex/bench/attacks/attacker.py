@@ -1,4 +1,4 @@
-"""A simulated attacker with write access to a votes ledger, who edits rows and recomputes what its keys allow."""
+"""A simulated attacker with write access to a vote ledger, who edits rows and recomputes what its keys allow."""
 
 import dataclasses
 from collections.abc import Callable, Iterator

@@ -1,4 +1,4 @@
-"""Sample votes ledgers to attack, built with normal operations, and the external evidence about them."""
+"""Sample vote ledgers to attack, built with normal operations, and the external evidence about them."""
 
 import dataclasses
 import hashlib
@@ -45,7 +45,7 @@ _CROWD = 8
 
 @dataclass(frozen=True)
 class BuiltLedger:
-    """A database with a votes ledger, its keys and receipts in `home`, and the evidence kept outside it.
+    """A database with a vote ledger, its keys and receipts in `home`, and the evidence kept outside it.
 
     `facts` maps names to ids. `early` is a backup from before the last day. `saved` is the last checkpoint, `kept` the
     owner's saved verification state, and `trust` an outsider's trust file. `target` is the agent whose vote is

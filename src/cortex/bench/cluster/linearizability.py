@@ -1,4 +1,4 @@
-"""A linearizability check of recorded votes and reads against the votes ledger.
+"""A linearizability check of recorded votes and reads against the vote ledger.
 
 The sequential model is a single log. A vote appends to it and returns its entry number. A read returns each agent's
 latest vote on one fact. A history is linearizable if every call can be assigned an instant between its start and end at

@@ -1,4 +1,4 @@
-"""Databases with a votes log of a given size, built through `trust.apply` with real keys and signatures."""
+"""Databases with a vote ledger of a given size, built through `trust.apply` with real keys and signatures."""
 
 import hashlib
 from collections.abc import Iterable, Iterator

@@ -1,4 +1,4 @@
-"""Benchmarks for full and incremental verification of a votes log, and for the cost of appending as it grows."""
+"""Benchmarks for full and incremental verification of a vote ledger, and for the cost of appending as it grows."""
 
 import statistics
 from contextlib import closing
