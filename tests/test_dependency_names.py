@@ -29,16 +29,15 @@ PUBLIC_MODULES = """
     cryptography.hazmat.primitives.asymmetric.rsa cryptography.hazmat.primitives.asymmetric.types
     cryptography.hazmat.primitives.hashes cryptography.hazmat.primitives.serialization defusedxml.ElementTree
     joserfc.errors joserfc.jwk joserfc.jws langgraph.store.base langgraph.store.sqlite markdown_it.token
-    matplotlib.figure minio.credentials minio.error msgspec.inspect msgspec.json msgspec.msgpack msgspec.structs
-    nacl.bindings nacl.exceptions nacl.pwhash nacl.pwhash.argon2id nacl.secret nacl.signing numpy.typing
-    onnxruntime.capi.onnxruntime_pybind11_state openpyxl.utils.escape opentelemetry.trace opentelemetry.sdk.resources
-    opentelemetry.sdk.trace opentelemetry.sdk.trace.export opentelemetry.exporter.otlp.proto.http.trace_exporter
-    packaging.markers prometheus_client.core prometheus_client.parser prometheus_client.registry psycopg.abc
-    psycopg.conninfo
-    python_multipart.exceptions redis.asyncio rich.console rich.progress starlette.applications
-    starlette.datastructures starlette.exceptions starlette.requests starlette.responses starlette.routing
-    starlette.types structlog.processors structlog.typing usearch.index websockets.exceptions websockets.sync.client
-    websockets.typing websockets.uri
+    matplotlib.figure mcp.client.streamable_http minio.credentials minio.error msgspec.inspect msgspec.json
+    msgspec.msgpack msgspec.structs nacl.bindings nacl.exceptions nacl.pwhash nacl.pwhash.argon2id nacl.secret
+    nacl.signing numpy.typing onnxruntime.capi.onnxruntime_pybind11_state openpyxl.utils.escape opentelemetry.trace
+    opentelemetry.sdk.resources opentelemetry.sdk.trace opentelemetry.sdk.trace.export
+    opentelemetry.exporter.otlp.proto.http.trace_exporter packaging.markers prometheus_client.core
+    prometheus_client.parser prometheus_client.registry psycopg.abc psycopg.conninfo python_multipart.exceptions
+    redis.asyncio rich.console rich.progress starlette.applications starlette.datastructures starlette.exceptions
+    starlette.requests starlette.responses starlette.routing starlette.types structlog.processors structlog.typing
+    usearch.index websockets.exceptions websockets.sync.client websockets.typing websockets.uri
 """
 # The classes that are meant to be extended, or of which we override only documented methods.
 PUBLIC_BASES = """

@@ -133,7 +133,8 @@ def test_interrupt_leaves_nothing(user, name, number):
         process.send_signal(number)
         _, errors = process.communicate()
 
-    assert (process.returncode, errors) == (130, "")
+    assert process.returncode == 130
+    assert errors == "Interrupted. The servers have stopped, and their databases have been deleted.\n"
     user.check_nothing_is_left()
 
 

@@ -31,6 +31,10 @@ def test_votes_are_shown_once_they_are_used(fact_id, command):
     assert "1 vote" in type_command(command)
 
 
+def test_doctor_says_that_no_client_is_connected(fact_id):
+    assert "clients: none was connected" in type_command("doctor")
+
+
 def test_doctor_lists_every_check_in_json(fact_id):
     checks = json.loads(type_command("doctor --json"))["checks"]
 

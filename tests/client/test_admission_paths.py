@@ -204,3 +204,14 @@ def test_resolution_scores_the_voters_who_admitted_the_fact(team):
     assert team.ana.show_agent(voter).reputation == 0.75
     assert WRONG in list_briefed(team.cy)
     assert team.ana.verify_votes().ok
+
+
+def test_resolving_an_ended_fact_does_not_score_votes_on_its_open_ended_text(team):
+    old = team.ana.store("The office is in Berlin")
+    team.ana.trust_agent("cy", level="standard")
+    voter = team.cy.vote(old.id, -1, reason="We have moved").agent
+    team.ana.store("The office is in Paris", replaces=[old.id])
+
+    team.ana.resolve(old.id, truth="true")
+
+    assert team.ana.show_agent(voter).reputation == 0.75

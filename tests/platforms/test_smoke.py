@@ -104,6 +104,11 @@ def test_quickstart_finds_the_tampering(user: User) -> None:
     assert "FACT_CHANGED" in user.run("quickstart")
 
 
+@pytest.mark.parametrize("name", ["trust", "edge"])
+def test_demonstration_runs(user: User, name: str) -> None:
+    assert "have been deleted" in user.run("quickstart", name)
+
+
 @needs_model
 def test_server_stores_and_searches(user: User) -> None:
     del user.environ["CORTEX_EMBEDDER_KIND"]

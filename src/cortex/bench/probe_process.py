@@ -18,9 +18,9 @@ from cortex.bench.task import Answer, Task
 
 # A probe that measures the resident process turns it on. In other probes it would hide work and outlive them.
 NO_RESIDENT = MappingProxyType({"CORTEX_RESIDENT": "off"})
+REASON_CHARS = 200
 
 _HOMES = ("HOME", "USERPROFILE", "XDG_CACHE_HOME", "LOCALAPPDATA")
-_REASON_CHARS = 200
 _STDERR_FILE = "complaints"
 _DROPPED = ("CORTEX_", "_CORTEX_")
 # Probes use their own database but the user's embedder, because no other is available.
@@ -70,8 +70,7 @@ def start_worker(module: str, task: Task, variables: Mapping[str, str]) -> Itera
 def exit_with_parent() -> None:
     """Wait until the launcher exits, and then end this worker and its children. A worker runs this in a thread."""
     os.read(0, 1)  # Nothing is written to stdin, so this returns only when the parent exits.
-    if sys.platform != "win32":
-        os.killpg(0, signal.SIGKILL)
+    _kill_process_tree(os.getpid())
     os._exit(1)
 
 
@@ -79,7 +78,7 @@ def read_last_error(task: Task) -> str:
     """Return the last line that the task's worker wrote to stderr."""
     lines = (task.path / _STDERR_FILE).read_text(encoding="utf-8", errors="replace").split("\n")
     last = next((line.strip() for line in reversed(lines) if line.strip()), "the probe exited without a result")
-    return last[:_REASON_CHARS]
+    return last[:REASON_CHARS]
 
 
 def build_environment(folder: Path) -> dict[str, str]:
@@ -121,11 +120,17 @@ def read_embedder_variables() -> dict[str, str]:
 
 
 def _kill_worker(process: subprocess.Popen[bytes]) -> None:
-    with contextlib.suppress(ProcessLookupError, PermissionError):
-        if sys.platform != "win32":
-            os.killpg(process.pid, signal.SIGKILL)
-        else:
-            process.kill()
+    _kill_process_tree(process.pid)
+    process.kill()
     process.wait()
     assert process.stdout is not None
     process.stdout.close()
+
+
+def _kill_process_tree(worker_pid: int) -> None:
+    with contextlib.suppress(OSError):  # The processes have already exited.
+        if sys.platform == "win32":
+            command = ["taskkill", "/F", "/T", "/PID", str(worker_pid)]
+            subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, check=False)  # noqa: S603
+        else:
+            os.killpg(worker_pid, signal.SIGKILL)

@@ -62,7 +62,7 @@ _BY_ARGUMENT = {
     "undo": ("undo", "revise --undo"),
 }
 # Before an argument that is not a fact's id, such as a path, these have several meanings.
-_ONLY_WITH_ID = ("diff", "timeline")
+ONLY_WITH_ID = ("diff", "timeline")
 _ID_CHARACTERS = frozenset("0123456789abcdefABCDEF-")
 # Each option of `revise` with its aliases, which take an id and then the option's values.
 _REVISIONS = {"--project": "move mv", "--add-tag": "label tag tag+add", "--remove-tag": "untag tag+remove tag+rm"}
@@ -105,7 +105,7 @@ def _expand_words(name: str, rest: list[str]) -> list[str] | None:
     if name not in _BY_ARGUMENT:
         return None
     argument = _find_argument(rest)
-    if name in _ONLY_WITH_ID and argument and argument not in _HELP_OPTIONS and not _ID_CHARACTERS.issuperset(argument):
+    if name in ONLY_WITH_ID and argument and argument not in _HELP_OPTIONS and not _ID_CHARACTERS.issuperset(argument):
         return None
     without_argument, with_argument = _BY_ARGUMENT[name]
     line = without_argument if argument is None else with_argument

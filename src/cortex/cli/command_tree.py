@@ -11,7 +11,7 @@ import click
 from cortex.base.version import describe_version
 from cortex.cli import terminal
 from cortex.cli.click_classes import CommandLine, add_global_options, warn_of_repeated_options, write_options
-from cortex.cli.command_aliases import expand_alias
+from cortex.cli.command_aliases import ONLY_WITH_ID, expand_alias
 from cortex.cli.command_table import OPERATION_COMMANDS
 from cortex.cli.extra_commands import EXTRAS, ExtraCommand, list_part_extras
 from cortex.cli.usage import parse_usage
@@ -210,6 +210,8 @@ class Group(click.Group):
                 hint = f"did you mean {usages}?"
             if word in USAGES[""]["undo ID"].split() and not self._prefix:
                 hint += " `cortex log` shows the ids of recent changes. `review` and `learn` have their own --undo"
+            if word in ONLY_WITH_ID and not self._prefix:
+                raise Invalid(f"the argument of `{word}` is not a fact's id", hint)
             raise Invalid(f"no such command: {word[:60]!r}", hint)
         return command
 

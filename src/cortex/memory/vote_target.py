@@ -7,6 +7,7 @@ from cortex.base.subscribed_projects import refuse_subscribed
 from cortex.db.connect import Tx
 from cortex.errors import Forgotten, NotFound, Retracted, RevisionConflict
 from cortex.memory import lookup
+from cortex.memory.model import PROPOSAL_KEY
 from cortex.memory.project_access import ProjectAccess
 from cortex.memory.tally_sql import SAME_STATEMENT
 
@@ -30,11 +31,12 @@ _NEWEST = (
     " LEFT JOIN transactions AS t ON t.log = r.log AND t.idx = r.idx"
     " WHERE f.id = ? ORDER BY r.number DESC LIMIT 1"
 )
-_EARLIER_DIGESTS = (
+_PROPOSAL_DIGESTS = (
     f"SELECT DISTINCT v.digest FROM revision AS r CROSS JOIN revision AS same ON {SAME_STATEMENT}"
     " CROSS JOIN transactions AS t ON t.log = same.log AND t.idx = same.idx"
     " CROSS JOIN vote_tally AS v ON v.fact = r.fact_id AND v.digest = t.digest"
-    " WHERE r.fact_id = ? AND r.number = ? AND v.digest <> ? ORDER BY v.digest"
+    " WHERE r.fact_id = ? AND r.number = ? AND v.digest <> ? AND same.valid_until IS r.valid_until"
+    f""" AND instr(same.meta, '"{PROPOSAL_KEY}"') ORDER BY v.digest"""
 )
 
 
@@ -71,7 +73,7 @@ def check_revision(target: VoteTarget, revision: int | None, digest: str | None)
         )
 
 
-def list_earlier_digests(tx: Tx, target: VoteTarget) -> list[bytes]:
-    """Return the digests of the earlier revisions that make the target's statement and have a tally."""
-    rows: list[Any] = tx.execute(_EARLIER_DIGESTS, (target.fact, target.revision, target.digest)).fetchall()
+def list_proposal_digests(tx: Tx, target: VoteTarget) -> list[bytes]:
+    """Return the digests under which the target's text was voted on as a proposal, before its admission."""
+    rows: list[Any] = tx.execute(_PROPOSAL_DIGESTS, (target.fact, target.revision, target.digest)).fetchall()
     return [digest for (digest,) in rows]

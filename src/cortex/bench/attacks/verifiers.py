@@ -33,8 +33,8 @@ _NEVER = 1_000_000
 class AttackFindings:
     """The finding codes after an attack.
 
-    `owner` and `outsider` hold the codes for the vote ledger by kind of evidence. `facts` holds the owner's codes for the
-    transaction log. An outsider has the exported bundle and a trust file, but no saved verification state.
+    `owner` and `outsider` hold the codes for the vote ledger by kind of evidence. `facts` holds the owner's codes for
+    the transaction log. An outsider has the exported bundle and a trust file, but no saved verification state.
     """
 
     owner: dict[str, frozenset[str]]

@@ -19,7 +19,7 @@ _ROOT_CHARS = 16
 
 def show_cluster(folder: Path) -> None:
     print_heading("Three Cortex servers form a throwaway cluster on this machine. Each has its own database and etcd.")
-    print_step(1, "The nodes start and elect a leader.")
+    print_step(1, "The nodes start and elect a leader. This takes a few seconds.")
     with start_cluster(folder) as cluster:
         leader = cluster.wait_for_leader()
         for node in cluster.nodes:

@@ -8,7 +8,6 @@ from pathlib import Path
 
 import httpx2
 from mcp.client.streamable_http import streamable_http_client
-from mcp.types import TextContent
 from prometheus_client.parser import text_string_to_metric_families
 
 from cortex.bench.cluster.local_node import REQUEST_SECONDS, LocalNode, reserve_port
@@ -76,12 +75,12 @@ async def _store_concurrently(http: httpx2.AsyncClient) -> None:
     commits_before = await _count_commits(http)
     await asyncio.gather(*map(store_readings, range(_CLIENTS)))
     commits = await _count_commits(http) - commits_before
-    require(commits < stores, f"{stores} concurrent stores took {commits} commits")
+    require(0 < commits < stores, f"{stores} concurrent stores took {commits} commits")
     print_result(f"Waiting writes are batched, so the server needed only {commits} commits.")
 
 
 def _show_memory(server: LocalNode) -> None:
-    print_step(4, "The server reports its memory.")
+    print_step(4, "The server reports how much RAM it uses.")
     health = server.call("GET", "/v1/edge/health")
     if health["memory_mb"] is None:
         print_result("This system does not report a process's memory.")
@@ -115,7 +114,7 @@ async def _search_with_open_breaker(server: LocalNode) -> None:
         require(breaker["state"] == "open", "the embedder's circuit breaker did not open")
         print_detail(f"circuit breaker of the embedder: open, next attempt in {breaker['retry_ms']} ms")
         print_detail(f"cortex_search: found in {await _find_fact(session):.1f} ms")
-    print_result("Search does not wait for the service, and uses the full-text index instead.")
+    print_result("An open breaker stops calls to the service. Search uses the full-text index instead.")
 
 
 @asynccontextmanager
@@ -132,7 +131,7 @@ async def _connect(server: LocalNode) -> AsyncIterator[tuple[ClientSession, http
 
 async def _call_tool(session: ClientSession, tool: str, **arguments: str) -> str:
     result = await session.call_tool(tool, {**arguments, "project": PROJECT})
-    text = "".join(part.text for part in result.content if isinstance(part, TextContent))
+    text = "".join(part.text for part in result.content if part.type == "text")
     require(not result.is_error, f"{tool} failed: {text}")
     return text
 

@@ -57,7 +57,7 @@ def _admit_by_votes(people: dict[str, LocalNode], fact: str) -> list[str]:
         print_detail(f"{name:<4} +1  weight {vote['weight']:.2f}  sum {vote['sigma']:.2f}  verdict: {vote['verdict']}")
     require(votes[-1]["verdict"] == "verified", "three vouched votes did not verify the fact")
     require(_is_briefed(people["dee"], fact), "the verified proposal was not admitted")
-    print_result("The proposal is admitted, and Dee's agent is now briefed with it.")
+    print_result("That is enough weight. The fact is admitted, and Dee's agent now gets it.")
     return [vote["agent"] for vote in votes]
 
 
@@ -78,6 +78,7 @@ def _expose_liar(server: LocalNode, liar: LocalNode, fact: str, honest_agent: st
         )
     require(gains[_LIAR] < 0, "the liar's reputation did not fall")
     require(gains[_HONEST[-1]] > 0, "an honest voter's reputation did not rise")
+    print_result("The votes of an agent with a reputation of 0.5 or less have no weight.")
 
 
 def _send_crowd(server: LocalNode, colleague: LocalNode) -> None:
@@ -103,19 +104,22 @@ def _catch_edited_vote(server: LocalNode, folder: Path) -> None:
     report = _verify_offline(export, trust_file)
     require(report["exit"] == 0, f"the verifier refused the intact export: {report}")
     ledger = json.loads(export.read_text(encoding="utf-8"))
-    print_detail(f"verify.py: all {len(ledger['leaves'])} entries are valid")
+    print_detail(f"verify.py: all {len(ledger['leaves'])} entries (votes, agents and trust levels) are valid")
     print_result("Mallory edits the file, and turns her -1 into a +1.")
     ledger["leaves"] = [entry.replace('"vote":-1', '"vote":1') for entry in ledger["leaves"]]
     export.write_text(json.dumps(ledger), encoding="utf-8")
     findings = _verify_offline(export, trust_file)["findings"]
     require(findings, "the verifier accepted the edited vote")
+    print_result("The script catches the edit:")
     for finding in findings:
         print_detail(f"verify.py: {finding['code']} at entry {finding['id']}: {finding['what']}")
 
 
 def _verify_offline(export: Path, trust_file: Path) -> Any:
     command = build_python_command("-I", str(offline.__file__), str(export), "--trust", str(trust_file), "--json")
-    process = subprocess.run(command, capture_output=True, check=False, timeout=WAIT_SECONDS)  # noqa: S603 - our script
+    process = subprocess.run(  # noqa: S603 - our own script
+        command, stdin=subprocess.DEVNULL, capture_output=True, check=False, timeout=WAIT_SECONDS
+    )
     return json.loads(process.stdout)
 
 

@@ -286,6 +286,8 @@ def _check_clients(settings: Settings) -> list[Check]:
         else find_installed.find_installed(settings.home, config_paths.read_machine_paths())
     )
     checks = asyncio.run(self_test.check(installed))
+    if not installed and settings.url is None and not is_new_memory(settings):
+        checks.append(Check(name="clients", ok=True, found="none was connected with `cortex install`", hint=""))
     if (settings.home / PAUSE_FILE).exists():
         hint = "run `cortex resume` to turn them on again"
         checks.append(Check(name="pause", ok=True, found="the hooks are paused", hint=hint, warning=True))

@@ -147,7 +147,11 @@ def quickstart(ctx: click.Context, document: str | None) -> int:
 def _run_demo(name: str, user_settings: Settings, *, as_json: bool) -> int:
     run_demo = RUN_DEMO.require(f"run the {name} demonstration")
     if not as_json:
-        run_demo(name, user_settings, lambda line: terminal.say([terminal.printable(line)]))
+        try:
+            run_demo(name, user_settings, lambda line: terminal.say([terminal.printable(line)]))
+        except KeyboardInterrupt:
+            terminal.note([f"Interrupted. {_DEMO_END}"])
+            raise
         terminal.say(["", _DEMO_END])
         return 0
     lines: list[str] = []

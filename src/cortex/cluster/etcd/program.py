@@ -32,10 +32,7 @@ class EtcdProgram:
 def find_etcd(settings: Settings) -> EtcdProgram:
     """Find etcd from the etcd.bin setting, or else on PATH. Raises Unavailable with installation advice."""
     if os.name == "nt":
-        raise Unavailable(
-            "Cortex cannot manage etcd on Windows",
-            "run Cortex in WSL (`wsl --install`), or set CORTEX_ETCD_ENDPOINTS to a running etcd",
-        )
+        raise Unavailable("Cortex cannot manage etcd on Windows", "run etcd yourself, and set CORTEX_ETCD_ENDPOINTS")
     path = shutil.which(settings.etcd_bin or "etcd")
     if path is None:
         missing = f"{settings.etcd_bin} (etcd.bin) is not a program" if settings.etcd_bin else "there is none on PATH"

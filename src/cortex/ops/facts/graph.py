@@ -380,8 +380,10 @@ def _require_entity(graph: EntityGraph, project: str, name: str) -> Node:
     if entity is not None:
         return entity
     similar = traversal.suggest_names(graph, name)
-    hint = f"similar names: {', '.join(map(repr, similar))}" if similar else "`cortex entities` lists them"
-    raise NotFound(f"no fact in the project {project!r} mentions {name!r}", hint)
+    hint = "`cortex entities` lists them, and `cortex search` finds any word"
+    if similar:
+        hint = f"similar names: {', '.join(map(repr, similar))}"
+    raise NotFound(f"{name!r} is not a known entity in the project {project!r}", hint)
 
 
 async def _extract_pending(ctx: Context) -> int:

@@ -18,7 +18,7 @@ from cortex.base.system import mounts
 from cortex.base.system.files import measure_file, stat_or_none
 from cortex.base.version import __version__
 from cortex.db import litestream
-from cortex.db.connect import Tx
+from cortex.db.connect import Tx, query_integer
 from cortex.errors import Corrupt, CortexError
 from cortex.ledger import chain
 from cortex.ledger.checkpoint import parse_vkey
@@ -271,7 +271,7 @@ async def _check_vectors(ctx: Context, name: str) -> Check:
         if pending
         else "complete"
     )
-    return _report_routine(name, finding)
+    return _report_ok(name, finding, is_routine=not pending)
 
 
 async def _check_languages(ctx: Context, name: str) -> Check:
@@ -283,11 +283,10 @@ async def _check_languages(ctx: Context, name: str) -> Check:
 async def _check_sidecars(ctx: Context, name: str) -> Check:
     min_vectors = ctx.settings.vectors_sidecar_from
     ok, finding = await ctx.database.read(lambda tx: hnsw.describe_problems(tx, ctx.database.path, min_vectors))
-    return (
-        _report_routine(name, finding)
-        if ok
-        else _report_problem(name, f"{finding}: it is not used", "run `cortex embed` to rebuild it")
-    )
+    if not ok:
+        return _report_problem(name, f"{finding}: it is not used", "run `cortex embed` to rebuild it")
+    vectors = await ctx.database.read(lambda tx: query_integer(tx, "SELECT count(*) FROM vector"))
+    return _report_ok(name, finding, is_routine=not 0 < min_vectors <= vectors)
 
 
 async def _check_clock(ctx: Context, name: str) -> Check:

@@ -225,7 +225,7 @@ def _describe_undone(
         case "key", KeyChanged() | TrustSet():
             reversal = _describe_key_change(tx, last, subject[1], event)
         case "resolve", FactResolved():
-            reversal = _describe_resolution(tx, event)
+            reversal = _describe_resolution(tx, last, event)
         case "policy", PolicySet():
             reversal = _describe_policy_change(log, event)
     if reversal is None:
@@ -310,7 +310,7 @@ def _describe_key_change(tx: Tx, last: _LastEvents, public: str, event: KeyChang
     return _Rank.KEY_ENDED, what, ["agent", "revoke", agent, "--public", start]
 
 
-def _describe_resolution(tx: Tx, event: FactResolved) -> _Reversal | None:
+def _describe_resolution(tx: Tx, last: _LastEvents, event: FactResolved) -> _Reversal | None:
     digest = bytes.fromhex(event.fact_digest)
     now = "SELECT resolved FROM main.vote_tally WHERE fact = ? AND digest = ?"
     if (query_value(tx, now, (event.fact, digest)) or 0) == event.truth:
@@ -321,7 +321,10 @@ def _describe_resolution(tx: Tx, event: FactResolved) -> _Reversal | None:
         target = vote_target.find_target(tx, event.fact, EVERYWHERE)
     except CortexError as error:
         return _Rank.RESOLVED, f"{what}; now {error.message}", None
-    if target.digest != digest:
+    if digest in vote_target.list_proposal_digests(tx, target):
+        if ("resolve", event.fact, target.digest.hex()) in last:
+            return None  # The command that repeats that resolution repeats this one too.
+    elif target.digest != digest:
         return _Rank.RESOLVED, f"{what}; that applied to a text that is no longer the latest revision", None
     return _Rank.RESOLVED, what, ["resolve", event.fact, word, "--revision", str(target.revision)]
 

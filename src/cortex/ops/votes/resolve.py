@@ -107,7 +107,7 @@ async def _resolve(ctx: Context, request: ResolveFact) -> Resolution:
             v=events.VERSION,
         )
         # The votes that admitted a proposal are on the revision before the admission, and must be scored too.
-        digests = [target.digest, *vote_target.list_earlier_digests(tx, target)]
+        digests = [target.digest, *vote_target.list_proposal_digests(tx, target)]
         changed = [digest for digest in digests if query_integer(tx, _TRUTH, (target.fact, digest)) != event.truth]
         earlier = [
             structs.replace(event, id=ctx.new_id(), fact_digest=digest.hex(), reason_digest=None)

@@ -156,7 +156,9 @@ def _check_external_event(tx: Tx, log: Log, signed: Signed, at: str) -> None:
             if event.policy != policy.decode(log.policy):
                 policies.check_jump(log, at)
         case FactResolved() if event.log == log.origin:
-            vote_target.check_revision(vote_target.find_target(tx, event.fact, EVERYWHERE), None, event.fact_digest)
+            target = vote_target.find_target(tx, event.fact, EVERYWHERE)
+            if event.fact_digest not in map(bytes.hex, vote_target.list_proposal_digests(tx, target)):
+                vote_target.check_revision(target, None, event.fact_digest)
         case _:
             pass
 
