@@ -60,7 +60,7 @@ def test_entities_of_facts_outside_the_time_view_are_hidden(memory: Memory) -> N
 
     assert list_entities(memory) == []
     assert list_entities(memory, as_of="2026-07-01T00:00:00Z") == [("Redis", "name", 1)]
-    with pytest.raises(NotFound, match="mentions 'redis'"):
+    with pytest.raises(NotFound, match="'redis' is not a known entity"):
         memory.call(ShowGraph(entity="redis"))
 
 
