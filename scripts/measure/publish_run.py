@@ -102,9 +102,9 @@ PAGE_HEADER = """\
 
 # Benchmark results
 
-[Benchmarks](benchmarks.md) explains how these figures were measured and how to read them.
+[Benchmarks](benchmarks.md) and [Accuracy](accuracy.md) explain how these figures were measured.
 **A bold figure misses its target.** These targets are the suites' own budgets, and some are stricter than the
-[service targets](benchmarks.md#service-targets).
+[service targets](benchmarks.md#service-targets). A range spans the rounds of one run.
 """
 
 
@@ -128,11 +128,7 @@ def collect_cells(result: Benchmark | RetrievalSets) -> Cells:
         return run | _list_command_cells(result.figures)
     if result.suite == "applications":
         return _list_application_cells(result, run[result.suite])
-    cells: dict[str, dict[str, str]] = {}
-    for one in result.figures:
-        if one.value is not None:
-            row = _format_figure(one)
-            cells[one.name] = row | {"figure": _mark_miss(row["figure"], one)}
+    cells = {figure.name: _format_row_cells(figure) for figure in result.figures if figure.value is not None}
     for peer in result.peers:
         for one in peer.figures:
             if one.value is not None and one.name in cells:
@@ -171,11 +167,12 @@ def _list_command_cells(figures: list[Figure]) -> Cells:
 
 
 def _list_application_cells(result: Benchmark, run: dict[str, str]) -> Cells:
-    """Return the cells of figures named `row: column`. The suite's two parts are published as separate runs."""
+    """Return each figure as its own row, and as a cell if it is named `row: column`."""
     cells: dict[str, dict[str, str]] = {}
     for figure in result.figures:
         if figure.value is None:
             continue
+        cells.setdefault(figure.name, {}).update(_format_row_cells(figure))
         name, _, column = figure.name.rpartition(": ")
         text = _format_figure(figure)["figure"] if figure.unit else f"{figure.value:.3f}"
         cells.setdefault(name, {})[column.lower()] = _mark_miss(text, figure)
@@ -243,6 +240,11 @@ def parse_number(cell: str) -> float:
 
 def _read_figures(page: str) -> dict[str, str]:
     return {row[0]: row[1].strip("*") for row in map(_parse_row, page.split("\n")) if len(row) in (3, 4)}
+
+
+def _format_row_cells(figure: Figure) -> dict[str, str]:
+    cells = _format_figure(figure)
+    return cells | {"figure": _mark_miss(cells["figure"], figure)}
 
 
 def _mark_miss(text: str, figure: Figure) -> str:
