@@ -127,7 +127,7 @@ def quickstart(ctx: click.Context, document: str | None) -> int:
     user_settings = load(options).settings
     sandbox.check_event_loop()
     path = None if document is None else Path(document)
-    if path is not None and not path.is_file():
+    if path is not None and (path.is_dir() or not path.exists()):
         if document not in _DEMOS:
             raise click.UsageError(f"{document!r} is neither a file nor one of {', '.join(_DEMOS)}", ctx)
         return _run_demo(document, user_settings, as_json=options.json)
