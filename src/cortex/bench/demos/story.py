@@ -1,4 +1,4 @@
-"""What the demonstrations share: printing their steps, checking results, and running one server."""
+"""Helpers that print a demonstration's steps, check its results and run its server."""
 
 import textwrap
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""`cortex quickstart trust`: votes decide what a team's agents are told, and outsiders can check the votes."""
+"""`cortex quickstart trust`: votes decide which facts a team's agents receive, and outsiders can check the votes."""
 
 import json
 import subprocess
