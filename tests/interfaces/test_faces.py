@@ -348,7 +348,7 @@ _VOUCHING = re.compile(
 _KEEPING = re.compile(
     r"( at .*\. You need it|\. It is needed) only for voting\. (Keep|Its owner should keep) a copy elsewhere"
 )
-_CLIENT_CHECKS = ("personal facts", "local facts", "server http", "API key for")
+_CLIENT_CHECKS = ("personal facts", "local facts", "server http", "API key for", "clients")
 _ID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
@@ -364,7 +364,7 @@ def stable(found: Any, beside: frozenset[str] = frozenset()) -> Any:
     if isinstance(found, dict):
         return {k: stable(v, beside) for k, v in found.items() if k not in VOLATILE | beside and v is not None}
     if isinstance(found, list | tuple):
-        # `doctor` adds these checks only for a client of a node.
+        # `doctor` adds these checks only for a client of a node, or on the command line.
         kept = (
             part for part in found if not (isinstance(part, dict) and str(part.get("name")).startswith(_CLIENT_CHECKS))
         )
