@@ -24,6 +24,13 @@ FAULTS = {
         "from cortex.memory.admission import people\npeople.count_people = lambda *args, **kwargs: 0",
         "the verified proposal was not admitted",
     ),
+    "cluster": (
+        (
+            "from cortex.votes.verification import signatures\n"
+            "signatures._check_row = lambda state, row: state.add('AGENT_SIG', 'not signed', row[0] - 1)"
+        ),
+        "invalid: the vote-ledger of node",
+    ),
     "edge": (
         "from cortex.base.system.circuit_breaker import Breaker\nBreaker.record_failure = lambda self: None",
         "circuit breaker did not open",
@@ -147,7 +154,7 @@ def test_servers_end_if_the_command_is_killed(user):
     assert wait_for("the processes to end", lambda: not user.list_processes(), seconds=5)
 
 
-@pytest.mark.parametrize("name", FAULTS)
+@pytest.mark.parametrize("name", ["trust", pytest.param("cluster", marks=needs_program("etcd")), "edge"])
 def test_a_fault_in_the_product_fails_the_demonstration(user, tmp_path, name):
     patch, reason = FAULTS[name]
     (tmp_path / "sitecustomize.py").write_text(patch)

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import msgspec
 import pytest
+from admitted_facts import admit_voted_proposal
 from vote_backups import make_backup, restore_backup
 
 from cortex import backup as maintenance
@@ -551,6 +552,16 @@ def test_report_lists_resolutions_and_policies_since_the_backup(voting_memory: M
         "cortex vote-ledger policy linear --set prior.standard.for=4 --set quorum=5",
     ]
     assert "is no longer the latest revision" in told.undone[1].what
+
+
+def test_report_lists_the_resolution_of_an_admitted_proposal_once(voting_memory: Memory) -> None:
+    fact, _ = admit_voted_proposal(voting_memory, "ann")
+    backup = make_backup(voting_memory)
+    voting_memory.call(ResolveFact(id=fact, truth="false"))
+
+    told = restore_without_key(voting_memory, backup)
+
+    assert commands(told) == [f"cortex resolve {fact} false --revision 2"]
 
 
 def test_report_lists_agents_registered_since_the_backup(voting_memory: Memory, tmp_path: Path) -> None:

@@ -7,6 +7,7 @@ from typing import Any
 
 import msgspec
 import pytest
+from admitted_facts import admit_voted_proposal
 from hypothesis import HealthCheck, given
 from hypothesis import settings as examples
 from hypothesis import strategies as st
@@ -251,6 +252,17 @@ def test_resolution_needs_the_newest_revision_of_an_existing_fact(remote: Remote
     remote.assert_refused(requests[2], Forgotten, "was forgotten")
     nobodys = "00000000-0000-7000-8000-000000000000"
     remote.assert_refused(remote.resolve(revised.id, fact=nobodys), NotFound, "no such fact")
+
+
+def test_resolution_of_an_admitted_proposal_scores_its_voters(remote: Remote) -> None:
+    fact, digest = admit_voted_proposal(remote.memory, "bob")
+    before = remote.memory.call(ShowAgent(name="bob")).reputation
+
+    remote.submit(remote.resolve(fact, fact_digest=digest, truth=-1))
+
+    assert remote.memory.call(ShowAgent(name="bob")).reputation < before
+    remote.memory.call(ReviseFact(id=fact, content="Invoices leave on the 5th"))
+    remote.assert_refused(remote.resolve(fact, fact_digest=digest), RevisionConflict, "does not match revision 3")
 
 
 def test_invalid_events_are_refused_with_their_error_kind(remote: Remote, memory: Memory) -> None:

@@ -190,6 +190,23 @@ def test_recall_stays_high_with_few_graph_candidates(
     assert right >= 0.9 * 400
 
 
+def test_doctor_reports_a_backlog_and_graphs_only_if_there_are_any(memory: Memory) -> None:
+    def list_reported() -> set[str]:
+        checks = memory.call(Diagnose()).checks
+        return {one.name for one in checks if not one.is_routine} & {"vectors", "vector graphs"}
+
+    memory.hold_background()
+    fill(memory, FROM - 1)
+    assert list_reported() == {"vectors"}
+
+    embed(memory)
+    assert list_reported() == set()
+
+    fill(memory, 1, start=FROM)
+    embed(memory)
+    assert list_reported() == {"vector graphs"}
+
+
 def test_no_graph_below_the_threshold_or_when_disabled(memory_factory: MemoryFactory, memory: Memory) -> None:
     fill(memory, FROM - 1)
     embed(memory)
