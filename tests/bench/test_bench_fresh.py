@@ -1,8 +1,13 @@
 """The `edge` suite's checker detects stale, premature and inconsistent responses."""
 
+import random
+import time
+
 import pytest
 
-from cortex.bench.node.cache_freshness import Slot, SlotState
+from cortex.bench.node.cache_freshness import Checker, Slot, SlotState
+from cortex.bench.node.http_load import LoadReply
+from cortex.bench.node.node_process import ServedNode
 
 # One value from the beginning; another written between 100 and 110; from 200 on it has ended by itself.
 SLOT = Slot("work", "zqa", "The port", [SlotState(0, 0, 0), SlotState(1, 100, 110), SlotState(None, 200, 200)])
@@ -30,3 +35,20 @@ def test_values_of_a_key_are_extracted_from_a_response() -> None:
     assert SLOT.parse_values(body) == {7}
     assert SLOT.parse_values(body + SLOT.format_fact(8).encode()) == {7, 8}
     assert SLOT.parse_values(b'{"hits":[]}') == {None}
+
+
+@pytest.mark.parametrize(("delay_seconds", "findings"), [(0, 1), (2, 0)])
+def test_refused_write_is_wrong_unless_its_value_has_expired(monkeypatch, delay_seconds, findings):
+    monkeypatch.setattr(time, "time_ns", lambda: 10**18)
+    slot = Slot("work", "zqa", "The port", [SlotState(0, 0, 0)])
+    checker = Checker(ServedNode(0, 0, "key"), [slot], random.Random(1))
+    client = checker.run_client()
+    request = next(client)
+    while b"valid_until" not in request:
+        slot.states[:] = slot.states[:1]
+        request = client.send(LoadReply(200, b"", slot.format_fact(0).encode()))
+
+    monkeypatch.setattr(time, "time_ns", lambda: 10**18 + delay_seconds * 10**9)
+    client.send(LoadReply(400, b"", b"valid_until is not after valid_from"))
+
+    assert len(checker.stale) == findings

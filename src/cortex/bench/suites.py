@@ -44,6 +44,8 @@ BENCH_CLUSTER_BYTES = 1_536 << 20
 # The faults take 20 minutes, or longer if nodes recover slowly.
 BENCH_AVAILABILITY_SECONDS = 3_600
 BENCH_CODE_SECONDS = 3_600
+# Storing and verifying a million facts can take over 15 minutes, because searches share the core.
+BENCH_VERIFICATION_SECONDS = 3_600
 # The disk space for one generated file, across several checkouts and the index.
 BENCH_CODE_FILE_BYTES = 64 << 10
 
@@ -355,7 +357,8 @@ def _list_edge_steps(options: Options) -> list[Step]:
         ]
     plan.append(Step(name="repeated questions among writes", probe="edge fresh"))
     for size in options.entries:
-        plan.append(Step(name=f"verifying {size:,} entries beside searches", probe="edge verification", size=size))
+        name = f"verifying {size:,} entries beside searches"
+        plan.append(Step(name=name, probe="edge verification", size=size, seconds=BENCH_VERIFICATION_SECONDS))
     return plan
 
 
