@@ -234,7 +234,9 @@ STATE_FILES: tuple[StateFile, ...] = (
         is_database=True,
         backup="every",
     ),
-    StateFile("code indexes", ("<data>/code",), "The code indexes and the code worker's files.", _REBUILT),
+    StateFile(
+        "code indexes", ("<data>/code",), "Code indexes and the code worker's files, except `work.db`.", _REBUILT
+    ),
     StateFile(
         "vector graphs",
         ("<db>.hnsw-*", "<db>.private.hnsw-*"),
