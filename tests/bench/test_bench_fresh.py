@@ -9,6 +9,8 @@ from cortex.bench.node.cache_freshness import Checker, Slot, SlotState
 from cortex.bench.node.http_load import LoadReply
 from cortex.bench.node.node_process import ServedNode
 
+EXPIRED = b"valid_until is not after valid_from"
+
 # One value from the beginning; another written between 100 and 110; from 200 on it has ended by itself.
 SLOT = Slot("work", "zqa", "The port", [SlotState(0, 0, 0), SlotState(1, 100, 110), SlotState(None, 200, 200)])
 
@@ -37,8 +39,11 @@ def test_values_of_a_key_are_extracted_from_a_response() -> None:
     assert SLOT.parse_values(b'{"hits":[]}') == {None}
 
 
-@pytest.mark.parametrize(("delay_seconds", "findings"), [(0, 1), (2, 0)])
-def test_refused_write_is_wrong_unless_its_value_has_expired(monkeypatch, delay_seconds, findings):
+@pytest.mark.parametrize(
+    ("delay_seconds", "refusal", "findings"),
+    [(0, EXPIRED, 1), (2, EXPIRED, 0), (2, b"the content is empty", 1)],
+)
+def test_refused_write_is_wrong_unless_its_value_has_expired(monkeypatch, delay_seconds, refusal, findings):
     monkeypatch.setattr(time, "time_ns", lambda: 10**18)
     slot = Slot("work", "zqa", "The port", [SlotState(0, 0, 0)])
     checker = Checker(ServedNode(0, 0, "key"), [slot], random.Random(1))
@@ -49,6 +54,6 @@ def test_refused_write_is_wrong_unless_its_value_has_expired(monkeypatch, delay_
         request = client.send(LoadReply(200, b"", slot.format_fact(0).encode()))
 
     monkeypatch.setattr(time, "time_ns", lambda: 10**18 + delay_seconds * 10**9)
-    client.send(LoadReply(400, b"", b"valid_until is not after valid_from"))
+    client.send(LoadReply(400, b"", refusal))
 
     assert len(checker.stale) == findings

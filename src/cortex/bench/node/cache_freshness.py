@@ -151,7 +151,7 @@ class Checker:
         if ends != _NEVER:
             slot.states.append(SlotState(None, ends, _NEVER))
         reply = yield self.served.encode_request("POST", "/v1/facts", msgspec.json.encode(fact))
-        if reply.status == 400 and ends <= _read_clock_us():
+        if reply.status == 400 and b"is not after valid_from" in reply.body and ends <= _read_clock_us():
             # The value expired while the request waited, so the server was right to refuse it.
             del slot.states[-2:]
             return
