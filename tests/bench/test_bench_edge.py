@@ -1,14 +1,19 @@
 """The `edge` suite: servers run in separate processes, and all of them exit."""
 
 import itertools
+import sqlite3
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
-from cortex.bench import suites
+from cortex.bench import fixture, suites
 from cortex.bench.figures import Benchmark
+from cortex.bench.node import node_files, verify_under_load
 from cortex.bench.node.rates import LOAD_MEASURES
 from cortex.bench.table import lines
+from cortex.bench.task import Task
+from cortex.errors import Unavailable
 from earlier_releases import use_release
 from local_model import MODELS, needs_model
 
@@ -60,3 +65,13 @@ def test_a_quick_run_loads_nodes_and_no_request_fails(tmp_path: Path) -> None:
     assert "overload with new queries: recovery" in names
     assert all(load in "\n".join(lines(found)) for load in LOADS)
     assert list(tmp_path.iterdir()) == []
+
+
+def test_searches_beside_a_failed_verification_give_no_figure(tmp_path: Path) -> None:
+    task = Task(probe="edge verification", folder=str(tmp_path), quick=True, size=30)
+    node_files.make(task)
+    with closing(sqlite3.connect(fixture.locate_facts_db(tmp_path, task.size))) as connection:
+        connection.executescript("DROP TRIGGER transactions_stay; DELETE FROM transactions WHERE idx = 5")
+
+    with pytest.raises(Unavailable, match="found problems in the ledger"):
+        verify_under_load.measure_during_verification(task)

@@ -9,6 +9,7 @@ from cortex.bench.node import http_load, node_files, node_process, rest
 from cortex.bench.node.http_load import Load, LoadReply, Talk
 from cortex.bench.node.node_process import ServedNode
 from cortex.bench.task import Task
+from cortex.errors import Unavailable
 
 _CLIENTS = 8
 _QUESTIONS = 20
@@ -28,13 +29,18 @@ def measure_during_verification(task: Task) -> list[Figure]:
         started = time.perf_counter()
         load = asyncio.run(_search_while_verifying(served, requests, replies, task.seconds))
         seconds = time.perf_counter() - started
+    if not replies:
+        raise Unavailable("the server did not finish the verification")
+    if replies[0].status != 200:
+        raise Unavailable(f"the verification failed with status {replies[0].status}")
+    if b'"ok":true' not in replies[0].body:
+        raise Unavailable("the verification found problems in the ledger")
     label = f"kept search while {task.size:,} entries are verified, {_CLIENTS} clients"
-    is_verified = bool(replies) and replies[0].status == 200 and b'"ok":true' in replies[0].body
-    wrong = "" if is_verified else "the verification failed"
     return [
-        figures.make_figure(f"{label}: rate", "/s", [load.per_second], note=wrong),
+        figures.make_figure(f"{label}: rate", "/s", [load.per_second]),
         *(figures.make_figure(f"{label}: p{percent}", "ms", [load.percentile_ms(percent)]) for percent in (50, 95)),
         figures.make_figure(f"{label}: p99", "ms", [load.percentile_ms(99)], figures.below(20)),
+        figures.make_figure(f"{label}: errors", "requests", [load.failed], figures.at_most(0)),
         figures.make_figure(f"verify {task.size:,} entries beside them: wall", "s", [seconds]),
     ]
 
