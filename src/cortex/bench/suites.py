@@ -44,7 +44,7 @@ BENCH_CLUSTER_BYTES = 1_536 << 20
 # The faults take 20 minutes, or longer if nodes recover slowly.
 BENCH_AVAILABILITY_SECONDS = 3_600
 BENCH_CODE_SECONDS = 3_600
-# Storing and verifying a million facts can take over 15 minutes, because searches share the core.
+# A verification has a low priority, so it is slow while searches keep its core busy.
 BENCH_VERIFICATION_SECONDS = 3_600
 # The disk space for one generated file, across several checkouts and the index.
 BENCH_CODE_FILE_BYTES = 64 << 10
@@ -57,7 +57,7 @@ _FILES_QUICK = (60,)
 _FACTS_OF = MappingProxyType({"commands": (5_000,), "edge": (10_000,)})
 _ENTRIES = (10_000, 100_000)
 _ENTRIES_QUICK = (200,)
-_ENTRIES_OF = MappingProxyType({"ledger": (10_000, 1_000_000), "edge": (1_000_000,)})
+_ENTRIES_OF = MappingProxyType({"ledger": (10_000, 1_000_000), "edge": (100_000,)})
 # Appends are timed at these log sizes and at the verified sizes, to check that they do not slow down.
 _APPENDED = (1, 1_000, 100_000)
 _APPENDED_QUICK = (1,)

@@ -19,7 +19,7 @@ def measure_during_verification(task: Task) -> list[Figure]:
     """Measure searches on a server with `task.size` facts while it runs a full ledger verification."""
     path = fixture.locate_facts_db(task.path, task.size)
     if not path.exists():
-        # Skip entity extraction, which for a million facts would take longer than the verification.
+        # Skip entity extraction, which would take longer than the verification.
         node_files.make_file(path, lambda app: fixture.store(app, corpus.generate_facts(task.size)), settled=False)
     with node_process.run_server(path) as served:
         requests = [rest.build_search(served, query) for query in rest.list_distinct_queries(task.size, _QUESTIONS)]
