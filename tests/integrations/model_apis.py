@@ -2,6 +2,7 @@
 
 import json
 import threading
+import uuid
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -51,6 +52,7 @@ class ScriptedModel:
 
     `first_request` is the first one that offers any tool. In Codex's code mode, `declarations` replaces `tools`.
     The model says `remark` before its last call. `ending` is its response once all calls are done, which sets `is_done`.
+    `answer` is the text of that response.
     """
 
     calls: list[ToolCall]
@@ -61,6 +63,7 @@ class ScriptedModel:
     declarations: str = ""
     requests: list[str] = field(default_factory=list)
     remark: str = ""
+    answer: str = "Done."
     ending: Literal["answer", "limit", "silence"] = "answer"
     is_done: threading.Event = field(default_factory=threading.Event)
 
@@ -99,7 +102,7 @@ def anthropic_events(model: ScriptedModel, request: Json) -> list[Json]:
         # Claude Code lists a server's tools once the model has searched for them, which waits for the server.
         call = "ToolSearch", {"query": "+cortex", "max_results": 10}
     block: Json = {"type": "text", "text": ""}
-    delta = {"type": "text_delta", "text": "Done."}
+    delta = {"type": "text_delta", "text": model.answer}
     if call:
         block = {"type": "tool_use", "id": f"toolu_{len(called)}", "name": call[0], "input": {}}
         delta = {"type": "input_json_delta", "partial_json": json.dumps(call[1])}
@@ -107,7 +110,8 @@ def anthropic_events(model: ScriptedModel, request: Json) -> list[Json]:
     if remark := model.get_remark():
         contents.insert(0, ({"type": "text", "text": ""}, {"type": "text_delta", "text": remark}))
     usage = {"input_tokens": 1, "output_tokens": 1}
-    head = {"id": f"msg_{len(called)}", "type": "message", "role": "assistant", "model": request["model"]}
+    # Claude Code joins messages that have the same id, even across turns.
+    head = {"id": f"msg_{uuid.uuid4().hex}", "type": "message", "role": "assistant", "model": request["model"]}
     events = [{"type": "message_start", "message": head | {"content": [], "usage": usage}}]
     for index, (block, delta) in enumerate(contents):
         events.append({"type": "content_block_start", "index": index, "content_block": block})
@@ -131,14 +135,19 @@ def list_response_events(model: ScriptedModel, item: Json) -> list[Json]:
     ]
 
 
+def list_call_outputs(request: Json) -> list[Any]:
+    """Return the results of the model's calls. Codex also sends a goal as an output, which belongs to no call."""
+    return [item["output"] for item in request["input"] if "output" in item and item.get("call_id")]
+
+
 def code_mode_events(model: ScriptedModel, request: Json) -> list[Json]:
     """Codex's newer models have one tool that runs JavaScript. Its description declares the other tools."""
     groups = [group for item in request["input"] if item.get("type") == "additional_tools" for group in item["tools"]]
     runner = next(tool for group in groups for tool in group.get("tools", []) if tool["name"] == "exec")
     model.declarations = runner["description"].partition("## mcp__cortex\n")[2]
-    outputs = [item["output"] for item in request["input"] if item.get("type", "").endswith("_call_output")]
+    outputs = list_call_outputs(request)
     model.results = [text_of(output) for output in outputs]
-    item: Json = {"type": "message", "role": "assistant", "content": [{"type": "output_text", "text": "Done."}]}
+    item: Json = {"type": "message", "role": "assistant", "content": [{"type": "output_text", "text": model.answer}]}
     if model.declarations and len(outputs) < len(model.calls):
         name, arguments = model.calls[len(outputs)]
         tool = f"mcp__cortex__{name}" if name.startswith("cortex_") else name
@@ -155,9 +164,9 @@ def code_mode_events(model: ScriptedModel, request: Json) -> list[Json]:
 def openai_events(model: ScriptedModel, request: Json) -> list[Json]:
     if "tools" not in request:
         return code_mode_events(model, request)
-    results = [item["output"] for item in request["input"] if item.get("type", "").endswith("_call_output")]
+    results = list_call_outputs(request)
     group = next((tool for tool in request["tools"] if "cortex" in tool.get("name", "")), {})
-    item: Json = {"type": "message", "role": "assistant", "content": [{"type": "output_text", "text": "Done."}]}
+    item: Json = {"type": "message", "role": "assistant", "content": [{"type": "output_text", "text": model.answer}]}
     own = [tool for tool in request["tools"] if tool.get("type") in ("function", "custom")]
     if call := model.next_call([*group.get("tools", []), *own], results):
         item = {"type": "function_call", "call_id": f"call_{len(results)}"}
@@ -173,14 +182,14 @@ def gemini_events(model: ScriptedModel, request: Json) -> list[Json]:
     results = ["\n".join(part["functionResponse"]["response"].values()) for part in parts if "functionResponse" in part]
     tools = [tool for group in request.get("tools", []) for tool in group.get("functionDeclarations", [])]
     call = model.next_call(tools, results)
-    part = {"functionCall": {"name": call[0], "args": call[1]}} if call else {"text": "Done."}
+    part = {"functionCall": {"name": call[0], "args": call[1]}} if call else {"text": model.answer}
     said = [{"text": remark}] if (remark := model.get_remark()) else []
     return [{"candidates": [{"content": {"role": "model", "parts": [*said, part]}, "finishReason": "STOP"}]}]
 
 
 def chat_events(model: ScriptedModel, request: Json) -> list[Json]:
     results = [message["content"] for message in request["messages"] if message["role"] == "tool"]
-    delta: Json = {"role": "assistant", "content": "Done."}
+    delta: Json = {"role": "assistant", "content": model.answer}
     if call := model.next_call([tool.get("function", {}) for tool in request.get("tools", [])], results):
         function = {"name": call[0], "arguments": json.dumps(call[1])}
         tool_call = {"index": 0, "id": f"call_{len(results)}", "type": "function", "function": function}
