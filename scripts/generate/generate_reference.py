@@ -51,6 +51,7 @@ PLACES = {
 }
 SETTING_SECTIONS = {
     "General": "home db project agent node_key signing_key readers batch_size busy_timeout_ms resident store",
+    "Agent sessions": "hooks attended",
     "Search and recall": "recall search embedder vectors",
     "Learning": "learn",
     "MCP": "mcp",

@@ -684,8 +684,8 @@ def test_many_finished_sessions_do_not_displace_an_unfinished_one(home):
         script.ask("Write a commit message")
         script.hook("Stop")
 
-    assert TITLE in start_new(home)
     assert len(recent_sessions.read_sessions(home.cortex_home)) == recent_sessions.RECENT_GROUP_SESSIONS_MAX + 1
+    assert TITLE in start_new(home)
 
 
 def test_request_that_names_no_known_session_lists_them_with_their_activity_ids(home):

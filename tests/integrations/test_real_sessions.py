@@ -256,8 +256,7 @@ def test_headless_prompt_gives_only_a_candidate(home: Path, client: str) -> None
     run_script(home, client)
 
     assert list_tagged(home, "from-prompt") == []
-    (candidate,) = list_tagged(home, "candidate")
-    assert RULE in candidate.lower()
+    assert RULE in read_output("review", "--json").lower()
     assert RULE not in read_output("recall").lower()
 
 

@@ -6,7 +6,7 @@ import pytest
 from agent_sessions import AgentSession
 
 from cortex.importers.transcripts import session_log
-from cortex.importers.transcripts.endings import ENDING_BYTES, SessionEnding, read_ending
+from cortex.importers.transcripts.endings import ENDING_BYTES, read_ending
 
 TASK = "Stream the ledger export"
 LIMIT = "No quota is left today"
@@ -164,7 +164,7 @@ def test_killed_turn_is_offered(home, client):
 @each_client
 def test_limit_is_offered_with_its_message(home, client):
     assert is_offered(home, client, *run_command(client, "", 0), LIMITS[client], has_answered=True)
-    assert LIMIT in read_ending(str(home.folder / "first.jsonl")).error
+    assert LIMIT in read_ending(home.folder / "first.jsonl").error
 
 
 @each_client
@@ -172,8 +172,8 @@ def test_interruption_counts_only_after_some_work(tmp_path, client):
     early = write(tmp_path / "early.jsonl", PROMPTS[client], INTERRUPTIONS[client])
     late = write(tmp_path / "late.jsonl", PROMPTS[client], *run_command(client, "", 0), INTERRUPTIONS[client])
 
-    assert read_ending(str(early)) == SessionEnding("answer")
-    assert read_ending(str(late)) == SessionEnding("interruption")
+    assert read_ending(early).kind == "answer"
+    assert read_ending(late).kind == "interruption"
 
 
 def test_error_of_a_gemini_command_does_not_reopen_the_turn(home):
@@ -192,7 +192,7 @@ def test_incomplete_and_long_lines_are_not_an_answer(tmp_path):
     with path.open("a") as file:
         file.write(json.dumps(ANSWERS["codex"][-1])[:-5])
 
-    assert read_ending(str(path)) == SessionEnding("long")
+    assert read_ending(path).kind == "long"
 
 
 @pytest.mark.parametrize("client", [*PROMPTS, "codex-script"])

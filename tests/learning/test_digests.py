@@ -99,7 +99,8 @@ def test_session_has_prompts_and_answers(client: str) -> None:
 
 
 @pytest.mark.parametrize("client", CLIENT_NAMES)
-def test_real_clients_transcript_is_read(shop: Path, client: str) -> None:
+def test_real_clients_transcript_is_read(shop: Path, client: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("CORTEX_ATTENDED", "on")
     install(shop.parent, client, "--hooks")
     run(["store", "Orders ship on Friday"])
     talk(shop.parent, client)
@@ -191,11 +192,13 @@ def test_codex_header_tells_the_repository_and_subagents() -> None:
     assert read_prompts() == ["in ../gone"]
 
 
-def test_turn_in_a_nested_repository_is_left_out(repository: Path) -> None:
+def test_turn_in_a_nested_repository_is_left_out_once_the_session_writes_there(repository: Path) -> None:
     git("init", "nested")
-    write("ours", message("theirs", cwd=str(repository / "nested")))
+    nested = str(repository / "nested")
+    edit = {"type": "tool_use", "name": "Edit", "input": {"file_path": f"{nested}/a.py"}}
+    write("ours", message("a look", cwd=nested), message("theirs", cwd=nested), message([edit], "assistant"))
 
-    assert read_prompts() == ["ours"]
+    assert read_prompts() == ["ours", "a look"]
 
 
 @pytest.mark.parametrize("scope", ["user", "project"])

@@ -30,7 +30,7 @@ from cortex.memory.state_records import DEVICES
 from cortex.memory.time_view import compute_effective_now
 from cortex.ops.node.database_file import ReadStatus, Status
 from cortex.ops.subscriptions.state import SubscriptionState
-from cortex.settings import Settings, get_default_project
+from cortex.settings import Settings, get_default_project, off_switch
 from cortex.settings.project_detection import USER
 from cortex.settings.settings import PAUSE_FILE
 
@@ -266,6 +266,8 @@ def _list_notes(settings: Settings) -> Iterator[str]:
     yield from note_team_memory(settings)
     if (settings.home / PAUSE_FILE).exists():
         yield "warning: the hooks are paused; run `cortex resume` to turn them on again"
+    if origin := off_switch.find_origin(get_current_folder()):
+        yield f"note: the hooks are turned off by {origin}"
     if settings.url is not None:
         from cortex.cli import url_setup  # only a client needs it
 

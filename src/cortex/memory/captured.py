@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 
 from cortex.base import ids, times
 from cortex.db.connect import Tx, query_value
+from cortex.memory.kept_sessions import KEY_PREFIX
 from cortex.memory.model import Fact
 from cortex.memory.state_records import SHARED_LESSONS
 from cortex.memory.statements.identity import are_identical, identify_statement
@@ -23,6 +24,8 @@ FOLLOWED_CLIENTS = ("claude-code", "codex")
 ORIGIN_KEY = "memory_note"
 # For a lesson, this `meta` key holds the fact key of its session's episode.
 SESSION_KEY = "lesson_of"
+# For a rule or a candidate, this one holds that of the session that first stated it.
+STATED_IN_KEY = "stated_in"
 
 # An SQL condition on revision `r`. Requiring one second of validity excludes facts that a user tagged "candidate".
 IS_CANDIDATE = (
@@ -64,6 +67,16 @@ def list_session_lessons(tx: Tx, episode: Fact) -> list[CapturedLesson]:
     return [CapturedLesson(*row) for row in rows]
 
 
+def list_unchanged_captures(tx: Tx, session_key: str) -> list[str]:
+    """Return the ids of the lessons, rules and candidates that are still as they were captured from a session."""
+    rows: Any = tx.execute(
+        "SELECT fact_id FROM revision WHERE number = 1 AND retired_at IS NULL AND instr(meta, ?1)"
+        f" AND ?1 IN (meta ->> '$.{SESSION_KEY}', meta ->> '$.{STATED_IN_KEY}')",
+        (session_key,),
+    )
+    return [fact_id for (fact_id,) in rows]
+
+
 def list_lessons(tx: Tx) -> list[CapturedLesson]:
     """Return the lessons that are not forgotten, including retracted ones."""
     rows: Any = tx.execute(_LESSONS)
@@ -89,6 +102,11 @@ def add_shared_lesson(tx: Tx, lesson: SharedLesson) -> None:
 def remove_shared_lesson(tx: Tx, lesson: SharedLesson) -> None:
     """Drop the record of a shared lesson. The lesson then counts as forgotten."""
     SHARED_LESSONS.delete(tx, lesson.private_id)
+
+
+def is_from_session(tags: list[str], key: str | None) -> bool:
+    """Check whether a fact may be an episode, a lesson or a rule that the hooks saved."""
+    return LESSON_TAG in tags or RULE_TAG in tags or (key or "").startswith(KEY_PREFIX)
 
 
 def is_candidate(fact: Fact) -> bool:

@@ -19,7 +19,7 @@ from cortex.settings import Settings
 
 RECENT_SECONDS = 7 * 86_400
 RECENT_SESSIONS_MAX = 200
-# A project keeps this many finished sessions, and as many others.
+# A project keeps this many finished sessions, and as many unfinished ones. Idle ones count separately.
 RECENT_GROUP_SESSIONS_MAX = 20
 
 # The last event that the hooks saw: a prompt, the end of its turn, or the end of the session during a turn.
@@ -48,6 +48,12 @@ class RecentSession(Struct, kw_only=True, omit_defaults=True):
     worktree: str = ""
     branch: str = ""
     phase: SessionPhase = "prompted"
+    answered_at: float = 0.0
+    # True if subagents were still working when its last turn ended.
+    has_running_subagents: bool = False
+    # The transcript's size at each prompt that may follow a rewind of which no save knows, and at that of the title.
+    unchecked_offsets: list[int] = []
+    title_offset: int = 0
     # The title of its latest task. It stays empty after a prompt with a secret, which later prompts may repeat.
     title: str = ""
     has_secret: bool = False
@@ -59,6 +65,8 @@ class RecentSession(Struct, kw_only=True, omit_defaults=True):
     episode: str = ""
     saved_bytes: int = 0
     has_steps_left: bool = False
+    # True if a script ran it, and it changed nothing.
+    is_idle: bool = False
     # True if a later session has changed files in its worktree.
     is_superseded: bool = False
     # The phrases that were forgotten since it began, and whether there were too many to list them all.
@@ -159,10 +167,10 @@ def rename_project(settings: Settings, old: str, new: str) -> None:
 def _limit_sessions(sessions: list[RecentSession]) -> list[RecentSession]:
     """Keep each project's latest sessions. A script's many finished sessions must not displace an unfinished one."""
     retained = []
-    counts: dict[tuple[str, bool], int] = {}
+    counts: dict[tuple[str, bool, bool], int] = {}
     for session in sorted(sessions, key=lambda session: session.prompted_at, reverse=True):
-        is_finished = session.phase == "answered" and not session.has_steps_left
-        group = session.project, is_finished
+        is_finished = session.phase == "answered" and not (session.has_steps_left or session.has_running_subagents)
+        group = session.project, is_finished, session.is_idle
         counts[group] = counts.get(group, 0) + 1
         if counts[group] <= RECENT_GROUP_SESSIONS_MAX:
             retained.append(session)

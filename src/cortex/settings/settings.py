@@ -87,8 +87,12 @@ def resolve(
     from_repository = (
         _from_file(repository_file[0], {}, user_home, home=home, within=repository_file[1]) if repository_file else {}
     )
+    # A repository can only turn the hooks off, and no other source overrides that.
+    hooks = from_repository.pop("hooks", None)
     for layer in (from_files, from_repository, from_environment, from_flags):
         resolved |= layer | _clear_url_if_db_set(layer)
+    if hooks is not None and hooks[0] == "off":
+        resolved["hooks"] = hooks
     if resolved["edge_mode"][0] == "on":
         resolved |= {
             name: (value, "edge.mode") for name, value in _EDGE_DEFAULTS.items() if resolved[name][1] == "default"
@@ -191,7 +195,7 @@ def parse_argument(setting: Setting, text: str) -> Value:
     """Validate a value from the command line. A relative path starts at the working directory."""
     user_home = project_detection.find_user_home()
     raw = RawSetting(text, "VALUE", _resolve_working_folder(None), user_home, text=True, environ=ENVIRON)
-    return _parse_value(setting, raw)[0]
+    return parse_value(setting, raw)[0]
 
 
 def parse_config(text: str, file: Path) -> dict[str, object]:
@@ -214,7 +218,7 @@ _TABLES = {key.partition(".")[0] for key in _BY_KEY if "." in key}
 assert tuple(_BY_NAME) == Settings.__struct_fields__[: len(SETTINGS)], "SETTINGS and Settings list the same names"
 
 
-def _parse_value(setting: Setting, raw: RawSetting) -> tuple[Value, str]:
+def parse_value(setting: Setting, raw: RawSetting) -> tuple[Value, str]:
     if setting.name == "db" and value_types.is_postgres_url(raw.value):
         return value_types.Secret(str(raw.value).strip()), raw.origin
     if setting.name == "db" and value_types.resembles_postgres_url(raw.value):
@@ -267,7 +271,7 @@ def _from_environment(
         if text := placeholders.read_variable(environ.get(variable, ""), environ, user_home, is_path=is_path):
             if setting.secret:  # a secret is often a file's whole content, as with `kubectl create secret --from-file`
                 text = text.removeprefix("\ufeff").rstrip("\r\n")
-            values[setting.name] = _parse_value(
+            values[setting.name] = parse_value(
                 setting, RawSetting(text, variable, folder, user_home, text=True, environ=environ)
             )
     return values
@@ -286,7 +290,7 @@ def _from_flags(
             raise Invalid(f"unknown setting {name[:_SHOWN_CHARS]!r}", _suggest_name(name, _BY_NAME))
         if value is not None:
             origin = written.get(name) or f"flag --{name.replace('_', '-')}"
-            values[name] = _parse_value(
+            values[name] = parse_value(
                 _BY_NAME[name], RawSetting(value, origin, folder, user_home, text=True, environ=environ)
             )
     return values
@@ -376,7 +380,7 @@ def _from_file(
             raise Invalid(f"{origin}: unknown key {key[:_SHOWN_CHARS]!r}", _suggest_name(key, _BY_KEY))
         if within is not None and setting.scope != "repository":
             raise Invalid(f"{origin}: a repository cannot set {key!r}", f"put it in {home / CONFIG_FILE}")
-        values[setting.name] = _parse_value(
+        values[setting.name] = parse_value(
             setting, RawSetting(value, origin, file.parent, user_home, within=within, environ=environ)
         )
     return values

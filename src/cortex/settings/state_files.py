@@ -282,8 +282,14 @@ STATE_FILES: tuple[StateFile, ...] = (
             "<home>/hooks/team-offers",
             "<home>/hooks/trouble.log",
         ),
-        "Ids and checksums of the facts and notices that the hooks have shown, and the hooks' errors.",
+        "Each session's folders, ids and checksums of the facts and notices that it was shown, and the hooks' errors.",
         "A fact or notice may be shown twice, and a running session may miss a correction.",
+    ),
+    StateFile(
+        "sessions turned off",
+        ("<home>/hooks/off",),
+        "An empty file for each agent session that ran with `hooks` set to `off`.",
+        "`learn`, `import` and the hooks of a resumed session may read those sessions.",
     ),
     StateFile("hook pause", ("<home>/hooks/paused",), "The marker of `cortex pause`.", "The hooks run again."),
     StateFile(

@@ -163,6 +163,8 @@ class Settings(Struct, frozen=True, kw_only=True):
     code_deadline_ms: int = 5_000
     code_commit_merges: Literal["on", "off"] = "off"
     resident: Literal["auto", "on", "off"] = "auto"
+    hooks: Literal["on", "off"] = "on"
+    attended: Literal["auto", "on", "off"] = "auto"
 
     # The remaining fields are not settings. If `db` was set to this URL, it is now NO_FILE.
     postgres_url: value_types.Secret | None = None
@@ -452,4 +454,9 @@ SETTINGS: tuple[Setting, ...] = (
             "Make `--commit` the default of `cortex session merge`."),
     Setting("resident", "config", value_types.AUTO_SWITCH, "auto",
             "Speed up commands with a background process. `auto` means on, except under `CI` and in edge mode."),
+    Setting("hooks", "repository", value_types.LENIENT_SWITCH, "on",
+            "With `off`, hooks add and save nothing, and `learn` and `import` skip those agent sessions. "
+            "A repository can only turn it off."),
+    Setting("attended", "config", value_types.LENIENT_AUTO_SWITCH, "auto",
+            "Whether a person writes the prompts. `auto` means no for headless runs, such as `claude -p`."),
 )  # fmt: skip

@@ -134,6 +134,13 @@ def _make_pattern_type(pattern: str, accepts: str) -> SettingType:
     return SettingType(accepts, read)
 
 
+def _make_lenient_switch(*other_values: str) -> SettingType:
+    """Return the type of a switch that scripts set. It also takes their usual spellings, such as `0` and `false`."""
+    spellings = dict.fromkeys(("on", "1", "true", "yes"), "on") | dict.fromkeys(("off", "0", "false", "no"), "off")
+    spellings |= {value: value for value in other_values}
+    return SettingType(", ".join([*other_values, "on or off"]), lambda raw: spellings.get(str(raw.value).lower()))
+
+
 def _read_path(raw: RawSetting) -> Value:
     value = raw.value
     if isinstance(value, str):
@@ -387,6 +394,8 @@ ACCESS_RULES = SettingType(
 )
 SWITCH = _make_pattern_type("on|off", "on or off")
 AUTO_SWITCH = _make_pattern_type("auto|on|off", "auto, on or off")
+LENIENT_SWITCH = _make_lenient_switch()
+LENIENT_AUTO_SWITCH = _make_lenient_switch("auto")
 PERSONAL = _make_pattern_type("|".join(PERSONAL_DATA), f"one of {', '.join(PERSONAL_DATA)}")
 CACHE_SIZE = _make_integer_type(0, ANSWERS_MOST)
 REDIS = SettingType("a URL that begins with redis://, rediss:// or unix://", _read_redis)

@@ -3,6 +3,7 @@
 import asyncio
 import shlex
 import time
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -22,11 +23,14 @@ from cortex.cli.status import list_connection_faults
 from cortex.client.server_checks import check_server
 from cortex.dispatch.missing_private import describe_loss
 from cortex.errors import CortexError
+from cortex.importers.transcripts import reading
+from cortex.importers.transcripts.clients import ADAPTERS
 from cortex.ingest.following.listing import diagnose_followed
 from cortex.integrations import config_paths, find_installed, self_test
 from cortex.integrations.hooks import activity, error_log, recall_from_file, save_queue
 from cortex.integrations.installation import MERGE_DRIVER
-from cortex.memory import private_record
+from cortex.learning.transcripts.finding import TranscriptSearch
+from cortex.memory import private_record, recent_sessions
 from cortex.memory.learned.status import read_daily_learning
 from cortex.memory.project_location import locate_project
 from cortex.ops.facts.projects import ListProjects
@@ -36,11 +40,12 @@ from cortex.ops.operation import Cli, Operation
 from cortex.ops.private.enable import SHARED_FOUND, SHARED_HINT
 from cortex.ops.sync.repair_clock import RepairClock
 from cortex.retrieval.embed import choose
-from cortex.settings import Settings, get_default_project, project_detection
+from cortex.settings import Settings, get_default_project, off_switch, project_detection
 from cortex.settings.connections import apply_connection, list_connections
 from cortex.settings.embedder_consent import CONSENT_KEY, lacks_hook_consent
 from cortex.settings.settings import PAUSE_FILE
 
+_NAMED_TRANSCRIPTS = 5
 _CLIENT_CHECKS_HELP = (
     "If you ran `cortex install` on this machine, it also starts the MCP server and the hooks as your clients do, "
     "and checks that a fact reaches an agent. It checks the health of each server that you use, and your API key "
@@ -279,6 +284,33 @@ def _explain_full_text_match(settings: Settings) -> str:
     return f"the resident process was not ready, which is normal just after it starts; if this persists, see {log}"
 
 
+def _check_transcripts(settings: Settings) -> list[Check]:
+    """Name the recent transcripts that cannot be read: those that the hooks saw, and the others of this project."""
+    problems: list[str] = []
+    paths = []
+    with suppress(OSError):  # the hooks log it
+        paths += [Path(entry.transcript) for entry in recent_sessions.read_sessions(settings.home)]
+    if (home := project_detection.find_user_home()) is not None:
+        since = times.add_seconds(times.now(), seconds=-recent_sessions.RECENT_SECONDS)
+        search = TranscriptSearch(settings, get_current_folder(), home, since)
+        paths += [file.path for client in ADAPTERS for file in search.find(client)]
+        problems += search.problems
+    problems += [f"cannot read {path}: {reading.UNRECOGNIZED}" for path in paths if reading.is_unrecognized(path)]
+    problems = list(dict.fromkeys(problems))
+    if not problems:
+        return []
+    more = f" (and {len(problems) - _NAMED_TRANSCRIPTS} more)" if len(problems) > _NAMED_TRANSCRIPTS else ""
+    found = "; ".join(problems[:_NAMED_TRANSCRIPTS]) + more
+    hint = "these sessions are not saved, handed over or learned from; if the client is new, upgrade Cortex"
+    return [Check(name="transcripts", ok=True, found=found, hint=hint, warning=True)]
+
+
+def _check_switch() -> list[Check]:
+    if origin := off_switch.find_origin(get_current_folder()):
+        return [Check(name="off switch", ok=True, found=f"the hooks are turned off by {origin}", hint="")]
+    return []
+
+
 def _check_clients(settings: Settings) -> list[Check]:
     installed = (
         []
@@ -291,6 +323,7 @@ def _check_clients(settings: Settings) -> list[Check]:
     if (settings.home / PAUSE_FILE).exists():
         hint = "run `cortex resume` to turn them on again"
         checks.append(Check(name="pause", ok=True, found="the hooks are paused", hint=hint, warning=True))
+    checks += [*_check_switch(), *_check_transcripts(settings)]
     if errors := error_log.read_lines(settings.home):
         # The error may be old, so it does not fail the check. The self-test above finds current problems.
         message = f"last error: {errors[-1]}"

@@ -20,11 +20,15 @@ def pause(ctx: click.Context, *, undo: bool) -> None:
     """Pause the hooks until you run `cortex resume`.
 
     Paused hooks add nothing to prompts, and save no rules, agent sessions or files. Agents can still call Cortex's
-    tools. A pause hides nothing in a transcript from `cortex learn`, or from the hooks once they resume.
+    tools. A pause hides nothing in a transcript from `cortex learn`, or from the hooks once they resume. To keep
+    one run or one repository out of the memory, use the setting `hooks`.
     """
     options = read_globals(ctx)
     if options.flags:
-        raise Invalid("a pause applies to all projects and databases", "omit --project and --db")
+        raise Invalid(
+            "a pause applies to all projects and databases",
+            f'omit --project and --db, or put `hooks = "off"` in a repository\'s {settings.REPOSITORY_FILE}',
+        )
     with suppress(CortexError):  # invalid settings must not prevent a pause
         name_targets(settings.load())
     marker = settings.home() / PAUSE_FILE

@@ -7,11 +7,11 @@ from pathlib import Path
 from typing import Any
 
 from cortex.importers.chats import turns
-from cortex.importers.chats.turns import ChatThread, ChatTurn, get_first, get_object
+from cortex.importers.chats.turns import ChatThread, ChatTurn, get_first
 from cortex.importers.dates import DateReader
 from cortex.importers.items import Entry, Item, Passage, ReadOptions, Skip, check_item, sanitize_label
 from cortex.importers.records import json_records
-from cortex.importers.transcripts.messages import list_objects
+from cortex.importers.transcripts.fields import get_object, join_text, list_objects
 
 # ChatGPT wraps citations and names in private-use characters. Only its own web page renders them.
 _NAME = re.compile('\ue200entity\ue202\\["[^"\ue200]*", ?"([^"\ue200]*)"[^\ue200\ue201]*\ue201')
@@ -59,7 +59,7 @@ def _read_message(where: str, message: dict[str, Any], source: str) -> Iterator[
     metadata = get_object(message, "metadata")
     kind = content.get("content_type")
     parts = get_first(content, "parts", "text")
-    text = _CITATION.sub("", _NAME.sub(r"\1", turns.join_text(parts)))
+    text = _CITATION.sub("", _NAME.sub(r"\1", join_text(parts)))
     if kind == "user_editable_context" or metadata.get("user_context_message_data"):
         # Every conversation repeats the custom instructions. Omit their date so that they can be deduplicated.
         for key, instruction in (get_object(metadata, "user_context_message_data") or content).items():

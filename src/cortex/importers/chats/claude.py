@@ -7,11 +7,11 @@ from typing import Any
 
 from cortex.importers import split_text
 from cortex.importers.chats import turns
-from cortex.importers.chats.turns import ChatThread, ChatTurn, get_object
+from cortex.importers.chats.turns import ChatThread, ChatTurn
 from cortex.importers.dates import DateReader
 from cortex.importers.items import Entry, Item, Passage, ReadOptions, Skip, check_text_item
 from cortex.importers.records import json_records
-from cortex.importers.transcripts.messages import list_objects
+from cortex.importers.transcripts.fields import get_object, join_text, list_objects
 
 _PIECE_CHARS = 2_000
 
@@ -60,9 +60,7 @@ def _read_messages(where: str, conversation: dict[str, Any], source: str) -> Ite
 def _read_message(where: str, message: dict[str, Any], source: str) -> Iterator[ChatTurn | Entry]:
     has_non_text_blocks = any("text" not in block for block in list_objects(message.get("content")))
     # `text` repeats the content blocks, but also includes reasoning and placeholders for tools.
-    text = turns.join_text(message.get("content")) or (
-        "" if has_non_text_blocks else turns.join_text(message.get("text"))
-    )
+    text = join_text(message.get("content")) or ("" if has_non_text_blocks else join_text(message.get("text")))
     sender = str(message.get("sender", "unknown"))
     speaker = "user" if sender == "human" else sender
     yield ChatTurn(where, speaker, text, message.get("created_at")) if text.strip() else Passage(where)
@@ -84,5 +82,5 @@ def _list_documents(value: dict[str, Any]) -> Iterator[tuple[object, object]]:
 
 
 def _split_document(where: str, title: object, text: object, source: str) -> Iterator[Item | Skip]:
-    for _, piece in split_text.split(turns.join_text(text), _PIECE_CHARS):
+    for _, piece in split_text.split(join_text(text), _PIECE_CHARS):
         yield check_text_item(Item(content=f"{title}: {piece}" if title else piece, where=where, source=source))

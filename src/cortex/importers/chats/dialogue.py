@@ -19,7 +19,7 @@ from cortex.importers.dates import DateReader
 from cortex.importers.items import Entry, Notice, Passage, ReadOptions, Skip, sanitize_label
 from cortex.importers.records import json_keys, json_records
 from cortex.importers.records.json_records import Record
-from cortex.importers.transcripts.messages import list_objects
+from cortex.importers.transcripts.fields import join_text, list_objects
 
 _TURN = re.compile(
     r"(?:\[(?P<time>[^\]]{1,64})\] ?)?"
@@ -111,7 +111,7 @@ def _read_message(where: str, value: Any) -> ChatTurn | Skip:
         speaker = get_first(speaker, "name", "role")
     if not isinstance(speaker, str):
         return Skip(where, "the message has no `role` or `speaker` string")
-    text = turns.join_text(content)
+    text = join_text(content)
     if speaker in _TOOLS or (not text and value.get("tool_calls")):
         return Skip(where, turns.TOOL_USE, loss=False)
     if not text and list_objects(content):

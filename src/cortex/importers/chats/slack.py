@@ -14,12 +14,12 @@ from msgspec import structs
 from cortex.errors import Invalid
 from cortex.importers import decoding, files
 from cortex.importers.chats import turns
-from cortex.importers.chats.turns import ChatThread, ChatTurn, get_object
+from cortex.importers.chats.turns import ChatThread, ChatTurn
 from cortex.importers.dates import DateReader
 from cortex.importers.items import Entry, Item, Notice, ReadOptions, Skip, SkippedEntry
 from cortex.importers.records import json_records, record_items
 from cortex.importers.records.json_records import Record
-from cortex.importers.transcripts.messages import list_objects
+from cortex.importers.transcripts.fields import get_object, join_text, list_objects
 
 # A day's messages are held in memory, to sort them into threads.
 IMPORT_SLACK_DAY_BYTES_MAX = 64 << 20
@@ -133,7 +133,7 @@ class _MessageReader:
         if "ts" not in message:
             yield Skip(record.where, "not a Slack message: it has no `ts`")
             return
-        text = self._convert_markup(turns.join_text(message.get("text")) or _read_app_text(message))
+        text = self._convert_markup(join_text(message.get("text")) or _read_app_text(message))
         yield ChatTurn(record.where, self._name_speaker(message), text, message["ts"])
         if message.get("files") or message.get("file") or (message.get("text") and message.get("attachments")):
             yield Skip(record.where, turns.ATTACHMENT, loss=False)
@@ -171,6 +171,6 @@ def _read_app_text(message: dict[str, Any]) -> str:
     for block in list_objects(message.get("blocks")):
         parts += [block.get("text"), *list_objects(block.get("fields")), *list_objects(block.get("elements"))]
     for attachment in list_objects(message.get("attachments")):
-        shown = turns.join_text([attachment.get(key) for key in ("pretext", "title", "text")])
+        shown = join_text([attachment.get(key) for key in ("pretext", "title", "text")])
         parts.append(shown or attachment.get("fallback"))
-    return turns.join_text(parts)
+    return join_text(parts)

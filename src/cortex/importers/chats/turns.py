@@ -105,15 +105,5 @@ def choose_branch(parents: Mapping[str, str], leaf: str) -> dict[str, None]:
     return dict.fromkeys(reversed(branch))
 
 
-def join_text(content: object) -> str:
-    parts = content if isinstance(content, list) else [content]
-    texts = (part.get("text") if isinstance(part, dict) and not part.get("thought") else part for part in parts)
-    return "\n".join(text for text in texts if isinstance(text, str) and text)
-
-
-def get_object(value: Mapping[str, Any], key: str) -> dict[str, Any]:
-    return child if isinstance(child := value.get(key), dict) else {}
-
-
 def get_first(value: Mapping[str, Any], *keys: str) -> Any:
     return next((value[key] for key in keys if value.get(key) is not None), None)

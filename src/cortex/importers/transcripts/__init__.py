@@ -1,1 +1,1 @@
-"""Parsing of coding agent transcripts, shared by the hooks and the importers."""
+"""The one reader of coding agents' sessions, for hooks, hand-overs, `learn` and `import`. See DESIGN.md."""

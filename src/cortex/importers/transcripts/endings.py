@@ -1,145 +1,123 @@
-"""Classification of a session's last turn. It reads only the end of the transcript, to keep the start hook fast."""
+"""Questions about a session's latest turns. Hooks ask them, so they read only a small part of the transcript."""
 
-import os
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from typing import Any, Literal, NamedTuple, TypeAlias
+from itertools import chain, islice
+from pathlib import Path
+from typing import Literal, NamedTuple, TypeAlias
 
-import msgspec
-
-from cortex.base.surrogates import replace_lone_surrogates
-from cortex.importers.transcripts.messages import INTERRUPTED, REJECTED, find_message, get_text, list_objects
+from cortex.importers.transcripts import lines
+from cortex.importers.transcripts.clients import ADAPTERS
+from cortex.importers.transcripts.model import Answer, Notice, Prompt, Session, Step, ToolCall, ToolResult
+from cortex.importers.transcripts.reading import SessionReader, locate_transcript
 
 ENDING_BYTES = 256 << 10
+# The lines before a prompt in which its parent is expected. If it is not there, the prompt may follow a rewind.
+_BEFORE_PROMPT_BYTES = 64 << 10
+_BEFORE_PROMPT_LINES = 30
 
 # What a line shows. A "text" of the model may be its answer or a remark before a tool call. A "long" line did not fit.
 EndingKind: TypeAlias = Literal["answer", "text", "prompt", "work", "interruption", "error", "long"]
 
-# The events of Codex, Copilot CLI, Gemini CLI and Cursor that need no further look.
-_KINDS: Mapping[str, EndingKind] = {
-    "function_call": "work",
-    "function_call_output": "work",
-    "custom_tool_call": "work",
-    "custom_tool_call_output": "work",
-    "CommandExecution": "work",
-    "FileChange": "work",
-    "tool.execution_start": "work",
-    "tool.execution_complete": "work",
-    "user.message": "prompt",
-    "turn_aborted": "interruption",
-    "abort": "interruption",
-    "error": "error",
-    "session.error": "error",
-}
-_CURSOR_STATUSES: Mapping[str, EndingKind] = {"error": "error", "aborted": "interruption"}
-# Gemini CLI records every notice that it shows, including those of its own commands. Only the text tells them apart.
-_GEMINI_ERROR = "[API Error"
-_GEMINI_INTERRUPTIONS = ("Request cancelled.", "User cancelled the request.")
+_ANSWER_KINDS: dict[str, EndingKind] = {"final": "answer", "remark": "work", "unknown": "text"}
+_NOTICE_KINDS: dict[str, EndingKind] = {"completion": "answer", "error": "error", "interruption": "interruption"}
 
 
 class SessionEnding(NamedTuple):
-    """The last line that matters. `error` is the client's message, such as that of a usage limit."""
+    """The last line that matters, with its time and folder if it has them.
+
+    `error` is the client's message, such as that of a usage limit.
+    """
 
     kind: EndingKind
     error: str = ""
+    time: str = ""
+    folder: str = ""
 
 
-def read_ending(path: str) -> SessionEnding:
+def read_ending(path: Path) -> SessionEnding:
     """Raises OSError. A turn that the user interrupted before any work does not count."""
-    is_interrupted = False
+    interruption = None
     for ending in _iter_endings(path):
         if ending.kind == "interruption":
-            is_interrupted = True
-        elif not is_interrupted:
+            interruption = interruption or ending
+        elif interruption is None:
             return ending
         elif ending.kind == "prompt":
             break
         elif ending.kind in ("work", "long"):
-            return SessionEnding("interruption")
+            return interruption
     return SessionEnding("answer")
 
 
-def _iter_endings(path: str) -> Iterator[SessionEnding]:
+def _iter_endings(path: Path) -> Iterator[SessionEnding]:
     """Yield what each line shows, from the last one backwards."""
-    with open(path, "rb") as file:  # noqa: PTH123
-        start = max(0, file.seek(0, os.SEEK_END) - ENDING_BYTES)
-        file.seek(start)
-        tail = file.read(ENDING_BYTES)
-    end = len(tail)
-    while end > 0:
-        before = tail.rfind(b"\n", 0, end)
-        ending = None
-        with suppress(msgspec.DecodeError, UnicodeDecodeError, RecursionError):  # the line is incomplete
-            line = msgspec.json.decode(replace_lone_surrogates(tail[before + 1 : end]))
-            ending = _judge_line(line) if isinstance(line, Mapping) else None
-        if ending is not None:
-            yield ending
-        end = before
-    if start:
+    for line in lines.read_window(path, -ENDING_BYTES, ENDING_BYTES, backwards=True):
+        reader = SessionReader()
+        steps = [] if line.get("agentId") else reader.parse_line(line)
+        if kinds := [(kind, step) for step in steps if (kind := _judge_step(step))]:
+            kind, step = next((pair for pair in kinds if pair[0] == "interruption"), kinds[-1])
+            error = step.text if isinstance(step, Notice) else ""
+            yield SessionEnding(kind, error, step.time, reader.session.current_folder)
+    if path.stat().st_size > ENDING_BYTES:
         yield SessionEnding("long")
 
 
-def _judge_line(line: Mapping[str, Any]) -> SessionEnding | None:
-    if line.get("isSidechain") or line.get("agentId"):  # a subagent's line
-        return None
-    event = _find_event(line)
-    name = get_text(event, "type") or get_text(line, "type")
-    if name == "task_complete":  # Codex also completes a turn that failed.
-        if event.get("last_agent_message") and not event.get("error"):
-            return SessionEnding("answer")
-        return SessionEnding("error", _read_error(event)) if event.get("error") else None
-    if name == "turn_ended":
-        return SessionEnding(_CURSOR_STATUSES.get(get_text(line, "status"), "answer"), _read_error(line))
-    if name in ("info", "error") and (notice := get_text(line, "content")):
-        return _judge_notice(notice)
-    if name == "assistant.message":
-        return SessionEnding("work" if event.get("toolRequests") else "answer")
-    if name in _KINDS:
-        return SessionEnding(_KINDS[name], _read_error(event) if _KINDS[name] == "error" else "")
-    message = find_message(line)
-    if message is None or message.raw:
-        return None
-    parts = list_objects(message.content)
-    text = message.content if isinstance(message.content, str) else "".join(get_text(part, "text") for part in parts)
-    if message.aside:
-        return SessionEnding("error", text) if line.get("isApiErrorMessage") else None
-    if message.role == "user":
-        return _judge_user_message(text, parts)
-    reason = get_text(event, "stop_reason", "phase")
-    if not text or reason in ("tool_use", "commentary") or line.get("toolCalls") or _has_part(parts, "tool_use"):
-        return SessionEnding("work")
-    return SessionEnding("answer" if reason in ("end_turn", "final_answer") else "text")
+def _judge_step(step: Step) -> EndingKind | None:
+    if isinstance(step, Notice):
+        return _NOTICE_KINDS.get(step.kind)
+    if isinstance(step, Answer):
+        return _ANSWER_KINDS[step.kind]
+    if isinstance(step, Prompt):
+        # A client records its own commands and their output as elements.
+        is_markup = step.text.lstrip().startswith("<") and step.text.rstrip().endswith(">")
+        return None if step.is_reply or is_markup or not step.text else "prompt"
+    return "interruption" if isinstance(step, ToolResult) and step.is_rejected else "work"
 
 
-def _find_event(line: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Return the object that a client's line wraps, or else the line."""
-    event = line
-    for name in ("payload", "item", "data", "message"):
-        if isinstance(inner := event.get(name), Mapping):
-            event = inner
-    return event
+def may_have_rewound(path: Path, offsets: list[int]) -> bool:
+    """Check whether the user may have gone back before sending one of some prompts.
+
+    `offsets` are the transcript's sizes at their hooks, which run before the client writes the prompt.
+    """
+    with suppress(OSError):  # the client keeps no transcript
+        if offsets and (present := locate_transcript(path)):
+            return any(_follows_rewind(present, offset) for offset in offsets)
+    return False
 
 
-def _judge_notice(notice: str) -> SessionEnding | None:
-    if notice.startswith(_GEMINI_ERROR):
-        return SessionEnding("error", notice)
-    return SessionEnding("interruption") if notice in _GEMINI_INTERRUPTIONS else None
+def _follows_rewind(path: Path, offset: int) -> bool:
+    start = max(0, offset - _BEFORE_PROMPT_BYTES)
+    before = islice(lines.read_window(path, start, offset - start, backwards=True), _BEFORE_PROMPT_LINES)
+    reader = SessionReader()
+    for line in reversed(list(before)):
+        if any(isinstance(step, Prompt) for step in reader.add_line(line)):
+            reader.session.has_gap = False  # an earlier check covered this prompt
+    has_prompt = False
+    for line in lines.read_window(path, offset, ENDING_BYTES):
+        steps = reader.add_line(line)
+        has_prompt = has_prompt or any(isinstance(step, Prompt) for step in steps)
+        if has_prompt and any(isinstance(step, Answer | ToolCall) for step in steps):
+            break
+    session = reader.finish()
+    return session.has_gap or bool(session.undone_turns)
 
 
-def _judge_user_message(text: str, parts: list[Mapping[str, Any]]) -> SessionEnding | None:
-    if text.lstrip().startswith(INTERRUPTED) or any(get_text(part, "content").startswith(REJECTED) for part in parts):
-        return SessionEnding("interruption")
-    if _has_part(parts, "tool_result"):
-        return SessionEnding("work")
-    # A client records its own commands and their output as elements.
-    is_markup = text.lstrip().startswith("<") and text.rstrip().endswith(">")
-    return SessionEnding("prompt") if text and not is_markup else None
+def read_latest(path: Path, max_bytes: int = _BEFORE_PROMPT_BYTES) -> Session:
+    """Read a transcript's first line and its last `max_bytes`. Raises OSError."""
+    reader = SessionReader()
+    first = islice(lines.read_window(path, 0, ENDING_BYTES), path.stat().st_size > max_bytes)
+    for line in chain(first, lines.read_window(path, -max_bytes, max_bytes)):
+        reader.add_line(line)
+    return reader.finish()
 
 
-def _has_part(parts: list[Mapping[str, Any]], kind: str) -> bool:
-    return any(part.get("type") == kind for part in parts)
-
-
-def _read_error(event: Mapping[str, Any]) -> str:
-    error = event.get("error")
-    return get_text(error if isinstance(error, Mapping) else event, "message", "error")
+def is_scripted_run(client: str, transcript: str, environ: Mapping[str, str]) -> bool:
+    """Check whether a script sent the prompt whose hook is running. Some clients give no sign of it."""
+    if client not in ADAPTERS:
+        return False
+    if (is_scripted := ADAPTERS[client].is_scripted_run(environ)) is not None:
+        return is_scripted
+    with suppress(OSError):  # the client keeps no transcript
+        return read_latest(Path(transcript)).is_scripted
+    return False

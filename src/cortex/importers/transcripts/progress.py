@@ -6,11 +6,11 @@ from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 from cortex.base.sensitive.secret_files import is_secret_file
-from cortex.importers.transcripts.messages import get_text, list_objects
+from cortex.importers.transcripts.fields import get_text, list_objects
 from cortex.importers.transcripts.tool_calls import (
-    PATCHED_FILE,
     PATH_ARGUMENTS,
     SCRIPT_TOOL,
+    list_patched_files,
     list_script_calls,
     read_command,
 )
@@ -127,9 +127,8 @@ class SessionProgress:
 
 
 def _describe_call(tool: str, arguments: Mapping[str, Any]) -> str:
-    patched = [path for text in arguments.values() if isinstance(text, str) for path in PATCHED_FILE.findall(text)]
     subject = (
-        " ".join(patched)
+        " ".join(list_patched_files(arguments))
         or read_command(arguments)
         or get_text(arguments, "pattern", *PATH_ARGUMENTS, "description", "query", "url", "skill")
     )

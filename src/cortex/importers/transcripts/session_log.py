@@ -1,43 +1,40 @@
-"""Parsing of a client's session transcript. No client documents or guarantees its format.
-
-Each line is a JSON object. Anything unrecognized is skipped, which only makes the result less complete.
-"""
+"""The work of a session's surviving turns: its prompts, files, commits, tests and answers."""
 
 import re
-from collections.abc import Iterable, Iterator, Mapping
-from contextlib import suppress
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, TypeAlias
-
-import msgspec
+from typing import Any
 
 from cortex.base import times
-from cortex.base.surrogates import replace_lone_surrogates
-from cortex.base.system.files import read_up_to
 from cortex.errors import Invalid
-from cortex.importers.transcripts.messages import (
-    INTERRUPTED,
-    NO_RESPONSE,
-    REJECTED,
-    find_message,
-    get_text,
-    list_objects,
-    list_tool_calls,
+from cortex.importers.transcripts import reading
+from cortex.importers.transcripts.clients.adapter import CLIENT_MESSAGES
+from cortex.importers.transcripts.fields import get_text, list_texts
+from cortex.importers.transcripts.model import (
+    Answer,
+    FileChange,
+    Notice,
+    Prompt,
+    Session,
+    Step,
+    ToolCall,
+    ToolResult,
+    iter_steps,
+    parse_seconds,
 )
 from cortex.importers.transcripts.outcomes import find_lessons, is_test_command, read_test_result
 from cortex.importers.transcripts.private_text import (
-    CLIENT_MESSAGES,
+    is_interruption,
     read_command_name,
     split_private,
     strip_client_text,
 )
 from cortex.importers.transcripts.progress import SessionProgress
-from cortex.importers.transcripts.tool_calls import PATCHED_FILE, PATH_ARGUMENTS, WRITING_TOOL, read_command
+from cortex.importers.transcripts.tool_calls import PATH_ARGUMENTS, WRITING_TOOL, list_patched_files, read_command
 
-# A transcript may have 100 MB, so only its beginning and end are read, and only the start of each text.
+# A transcript may have 100 MB, so only the prompts count before its last part, and only the start of each text.
 HOOK_TRANSCRIPT_BYTES_MAX = 16 << 20
-HOOK_TRANSCRIPT_HEAD_BYTES = 256 << 10
 HOOK_TEXT_CHARS = 16 << 10
 
 # Git's summary of a commit: branch, hash and subject. A repository's files and hooks can print such a line too, so it
@@ -55,20 +52,12 @@ _QUIET_COMMIT = re.compile(
     r""" (["'])(?:\$\(cat <<'?\w+'?\n)?((?:(?!\1).){1,500})"""
 )
 
-_PRIVATE_TAG = re.compile(rb"(?:<|\\u003c)[\s/]*private", re.IGNORECASE)
+# Claude Code writes this answer itself, and its hook events do not say so.
+_NO_RESPONSE = "No response requested."
 # Tools that do not count as work on the project: tool search, and Cortex's tools except store and revise.
 _IGNORED_TOOLS = re.compile(r"cortex(?!.*(?:store|revise))|tool_?search", re.IGNORECASE)
 # A note in the default memory folder of Claude Code or Codex.
 _MEMORY_FILE = re.compile(r"/projects/(?:[A-Za-z]-)?-[^/]*/memory/|/\.codex/memories(?:_v2)?/")
-
-# Codex reports a command's exit code in the first lines of its output, or at the end of a JSON result.
-_CODEX_FAILURE = re.compile(
-    r'(?ms)\A(?:(?!^Output:).){0,2000}?^(?:Process exited with code|Exit code:) -?[1-9]|"metadata":\{"exit_code":[1-9]'
-)
-# Gemini CLI calls every command a success, and names the exit code after the output.
-_GEMINI_FAILURE = re.compile(r"(?m)^Exit Code: -?[1-9]\d*\n(?:Signal|Background PIDs|Process Group PGID): ")
-
-_Line: TypeAlias = Mapping[str, Any]
 
 
 @dataclass
@@ -105,12 +94,15 @@ class SessionTurn:
 class SessionLog:
     """A session's prompts, written files, commits (hash and subject) and answers.
 
-    `private` are the parts of prompts that must not be stored. `known` is true if the prompts came from a transcript,
+    The prompts lack their private parts, but no text is screened yet. `known` is true if they came from a transcript,
     and `looked` if tools were used. `notes` are the texts that the model wrote to its client's own memory.
     """
 
+    # The sessions that it describes. Their undone turns are needed to screen the others.
+    sessions: list[Session] = field(default_factory=list)
     prompts: list[str] = field(default_factory=list)
-    private: list[str] = field(default_factory=list)
+    # The user's replies in dialogs, with their questions.
+    replies: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     files: dict[str, None] = field(default_factory=dict)
     commits: dict[str, str] = field(default_factory=dict)
@@ -132,14 +124,31 @@ class SessionLog:
     # The most recent timestamp seen in the transcript.
     _timestamp: str = ""
 
-    def add_prompt(self, text: str) -> None:
-        text, private = split_private(text)
-        if private.strip():
-            self.private.append(private)
+    def add_step(self, step: Step) -> None:
+        self._timestamp = step.time or self._timestamp
+        if isinstance(step, Prompt) and step.is_reply:
+            self.replies.append(split_private(step.text)[0][:HOOK_TEXT_CHARS])
+        elif isinstance(step, Prompt):
+            self._add_prompt(step)
+        elif isinstance(step, Answer):
+            self.add_answer(step.text)
+        elif isinstance(step, ToolCall):
+            self._add_call(step.id, step.tool, step.arguments)
+        elif isinstance(step, ToolResult):
+            self._finish_call(step)
+        elif isinstance(step, FileChange):
+            self._add_files(step.paths)
+            if step.call is not None and not (step.call and step.call in self._testing):  # a script made this change
+                self.progress.add_call("", "apply_patch", {"path": " ".join(step.paths)})
+        elif isinstance(step, Notice) and step.text:
+            self.client_answer = step.text.strip()
+
+    def _add_prompt(self, prompt: Prompt) -> None:
+        text = split_private(prompt.text)[0]
         plain = strip_client_text(text[:HOOK_TEXT_CHARS])
-        if (not plain and text.lstrip().startswith(INTERRUPTED)) or plain.startswith(CLIENT_MESSAGES):
+        if (not plain and is_interruption(text)) or plain.startswith(CLIENT_MESSAGES):
             return
-        if text.lstrip().startswith(CLIENT_MESSAGES):
+        if prompt.sender == "client":
             plain = ""  # A notification may have plain text after its element.
         if plain and plain not in self.prompts[-1:]:
             self.prompts.append(plain)
@@ -154,7 +163,7 @@ class SessionLog:
     def add_answer(self, text: str) -> None:
         turn = self.turns[-1]
         answer = text.strip()[:HOOK_TEXT_CHARS]
-        if answer not in ("", turn.answer, NO_RESPONSE, self.client_answer):
+        if answer not in ("", turn.answer, _NO_RESPONSE, self.client_answer):
             turn.longest_remark = max(turn.answer, turn.longest_remark, key=len)
             turn.answer, turn.at = answer, self.read_time()
             turn.calls_before_answer = self.progress.calls
@@ -162,18 +171,13 @@ class SessionLog:
             if find_lessons(answer):
                 turn.explanations.append(answer)
 
-    def note_time(self, timestamp: str) -> None:
-        self._timestamp = timestamp or self._timestamp
-
     def read_time(self) -> str | None:
         try:
             return min(times.to_stored(self._timestamp), times.now())
         except Invalid:
             return None
 
-    def add_call(self, call: str, tool: str, arguments: Any) -> None:
-        if not isinstance(arguments, Mapping):
-            arguments = {"": arguments}
+    def _add_call(self, call: str, tool: str, arguments: Mapping[str, Any]) -> None:
         if _MEMORY_FILE.search(get_text(arguments, *PATH_ARGUMENTS).replace("\\", "/")):
             self.notes.append(get_text(arguments, "content", "new_string")[:HOOK_TEXT_CHARS])
             return  # a private note, not work on the project
@@ -188,34 +192,30 @@ class SessionLog:
                 self._writing[call] = path
             else:  # this call may succeed even if the first one fails
                 self._writing = {other: name for other, name in self._writing.items() if name != path}
-            self.add_files([path])
-        for text in arguments.values():
-            if isinstance(text, str):
-                self.add_files(PATCHED_FILE.findall(text))
+            self._add_files([path])
+        self._add_files(list_patched_files(arguments))
         command = read_command(arguments)
         self.committing[call] = command if "git" in command and _COMMITTING.search(command) else ""
         self._testing[call] = is_test_command(command[:HOOK_TEXT_CHARS])
 
-    def has_call(self, call: str) -> bool:
-        return bool(call) and call in self._testing
-
-    def add_files(self, paths: Iterable[str]) -> None:
+    def _add_files(self, paths: Iterable[str]) -> None:
         """Record written files, which invalidate earlier test results."""
         for path in paths:
             self.files[path] = self.turns[-1].files[path] = self.tests_passed = None
 
-    def finish_call(self, call: str, result: object, *, failed: bool) -> None:
+    def _finish_call(self, result: ToolResult) -> None:
         """Record the end of a call. Drop a failed write. If a commit printed no subject, take it from the command."""
-        texts = list(_list_texts(result))
+        call = result.call
+        texts = list_texts(result.output)
         for text in texts:
             self._add_output(call, text)
         output = "\n".join(texts)
         # A pipe can hide the exit status of tests.
         has_failed_tests = self._testing.get(call, False) and read_test_result(output) is False
-        if not output.startswith(REJECTED):
-            self.progress.finish_call(call, output, failed=failed or has_failed_tests)
+        if not result.is_rejected:
+            self.progress.finish_call(call, output, failed=result.has_failed or has_failed_tests)
         path = self._writing.pop(call, "")
-        if failed:
+        if result.has_failed:
             self.files.pop(path, None)
             self.turns[-1].files.pop(path, None)
         elif quiet := _QUIET_COMMIT.search(self.committing.get(call, "")):
@@ -230,17 +230,6 @@ class SessionLog:
             turn.commit = turn.commit or next(iter(commits))
         if self._testing.get(call) and (passed := read_test_result(output)) is not None:
             self.tests_passed = passed
-
-
-def _list_texts(result: object) -> Iterator[str]:
-    """Yield the texts in a tool's result, which each client nests differently."""
-    if isinstance(result, str):
-        yield result
-    elif isinstance(result, Mapping):
-        yield from _list_texts([part for name, part in result.items() if name not in ("type", "id", "name", "data")])
-    elif isinstance(result, list):
-        for part in result:
-            yield from _list_texts(part)
 
 
 def _find_commits(command: str, output: str) -> dict[str, str]:
@@ -269,114 +258,26 @@ def _list_possible_messages(command: str) -> set[str]:
     return {part.replace("\0", "'").replace("\1", '"').strip() for part in parts}
 
 
-def read(path: Path, log: SessionLog | None = None, *, since: float | None = None) -> SessionLog:
-    """Parse a transcript into a new log, or append it to `log`. An unreadable one raises OSError.
+def read_session(path: Path) -> Session:
+    """Read the session of a hook's transcript, wherever its files are now. Raises one of `lines.READ_ERRORS`."""
+    reader = reading.SessionReader(detail_bytes=HOOK_TRANSCRIPT_BYTES_MAX)
+    # Clients send a transcript path even for sessions that they do not save.
+    if present := reading.locate_transcript(path):
+        reader.add_files(reading.list_files(present))
+        reader.add_subagent_changes(present)
+    return reader.finish()
 
-    With the Unix time `since`, skip the lines that are not known to be later.
-    """
-    log = log or SessionLog()
-    if not path.is_file():
-        return log  # clients send a transcript path even for sessions that they do not save
-    for line in _read_lines(path):
-        # A line may be truncated because the client is still writing it, or be nested too deeply.
-        with suppress(msgspec.DecodeError, UnicodeDecodeError, RecursionError):
-            entry = msgspec.json.decode(replace_lone_surrogates(line))
-            if isinstance(entry, Mapping) and (since is None or _is_later(entry, since)):
-                _parse_line(entry, log)
-    log.known = bool(log.prompts or log.private)
+
+def read(path: Path) -> SessionLog:
+    log = SessionLog()
+    add_session(log, read_session(path))
     return log
 
 
-def _is_later(line: _Line, since: float) -> bool:
-    try:
-        return times.parse(times.to_stored(get_text(line, "timestamp"))).timestamp() >= since
-    except Invalid:
-        return False
-
-
-def _read_lines(path: Path) -> Iterator[bytes]:
-    """Yield a file's lines. In the middle of a very long file, skip all lines without private text."""
-    with path.open("rb") as file:
-        left_out = path.stat().st_size - HOOK_TRANSCRIPT_BYTES_MAX
-        if left_out > 0:
-            yield from file.read(HOOK_TRANSCRIPT_HEAD_BYTES).split(b"\n")[:-1]
-            while file.tell() < left_out + HOOK_TRANSCRIPT_HEAD_BYTES and (line := file.readline()):
-                if b"private" in line.lower() and _PRIVATE_TAG.search(line):
-                    yield line  # this private text may be quoted near the end
-        yield from read_up_to(file, HOOK_TRANSCRIPT_BYTES_MAX).split(b"\n")
-
-
-def _parse_line(line: _Line, log: SessionLog) -> None:
-    log.note_time(get_text(line, "timestamp"))
-    message = find_message(line)
-    if message is not None and not (message.aside or message.raw):
-        _parse_message(message.role, message.content, log)
-    elif message is not None and message.aside and message.role == "assistant" and not line.get("isSidechain"):
-        log.client_answer = "\n".join(get_text(part, "text") for part in list_objects(message.content)).strip()
-    if isinstance(payload := line.get("payload"), Mapping):
-        _parse_codex_payload(line, payload, log)
-    elif line.get("type") == "gemini":
-        for call in list_objects(line.get("toolCalls")):
-            _parse_gemini_call(call, log)
-    elif isinstance(data := line.get("data"), Mapping):
-        _parse_copilot_event(line, data, log)
-
-
-def _parse_gemini_call(call: _Line, log: SessionLog) -> None:
-    """Record a call. Gemini CLI repeats all calls of a message whenever the status of one changes."""
-    call_id = get_text(call, "id")
-    if not log.has_call(call_id):
-        log.add_call(call_id, get_text(call, "name"), call.get("args"))
-    failed = call.get("status") in ("error", "cancelled")
-    if failed or call.get("result") is not None:
-        failed = failed or any(map(_GEMINI_FAILURE.search, _list_texts(call.get("result"))))
-        log.finish_call(call_id, call.get("result"), failed=failed)
-
-
-def _parse_copilot_event(line: _Line, data: _Line, log: SessionLog) -> None:
-    kind = line.get("type")
-    text = get_text(data, "content")
-    call = get_text(data, "toolCallId")
-    # Skills, subagents and the autopilot write messages too.
-    is_own = data.get("source") in (None, "user") and not (line.get("agentId") or data.get("isAutopilotContinuation"))
-    if kind == "user.message" and is_own:
-        log.add_prompt(text)
-    elif kind == "assistant.message" and text and is_own:
-        log.add_answer(text)
-    elif kind == "tool.execution_start":
-        log.add_call(call, get_text(data, "toolName"), data.get("arguments"))
-    elif kind == "tool.execution_complete":
-        shell = data.get("shellExecution")
-        failed = data.get("success") is False or (isinstance(shell, Mapping) and bool(shell.get("exitCode")))
-        log.finish_call(call, data.get("result", data.get("error")), failed=failed)
-
-
-def _parse_message(role: object, content: object, log: SessionLog) -> None:
-    add_text = log.add_prompt if role == "user" else log.add_answer
-    if isinstance(content, str):
-        add_text(content)
-    for part in list_objects(content):
-        if part.get("type") == "tool_use":
-            log.add_call(get_text(part, "id"), get_text(part, "name"), part.get("input"))
-        elif part.get("type") == "tool_result":
-            log.finish_call(get_text(part, "tool_use_id"), part.get("content"), failed=part.get("is_error") is True)
-        elif text := get_text(part, "text"):
-            add_text(text)
-
-
-def _parse_codex_payload(line: _Line, payload: _Line, log: SessionLog) -> None:
-    call = get_text(payload, "call_id")
-    item = payload.get("item")
-    for _, tool, arguments in list_tool_calls(line):
-        log.add_call(call, tool, arguments)
-    if get_text(payload, "type").endswith("_call_output"):
-        output = "\n".join(_list_texts(payload.get("output")))
-        log.finish_call(call, output, failed=_CODEX_FAILURE.search(output) is not None)
-    elif payload.get("type") == "item_completed" and isinstance(item, Mapping):
-        if item.get("type") == "FileChange" and isinstance(item.get("changes"), Mapping):
-            log.add_files(map(str, item["changes"]))
-            if not log.has_call(get_text(item, "id")):  # a script made this change
-                log.progress.add_call("", "apply_patch", {"path": " ".join(item["changes"])})
-        elif item.get("type") == "CommandExecution":
-            log.add_call("", "exec_command", item)
-            log.finish_call("", item.get("aggregated_output"), failed=item.get("exit_code") not in (0, None))
+def add_session(log: SessionLog, session: Session, *, since: float | None = None) -> None:
+    """Append a session's surviving turns. With the Unix time `since`, skip the steps that are not known to be later."""
+    log.sessions.append(session)
+    for step in iter_steps(session.surviving_turns):
+        if since is None or parse_seconds(step.time) >= since:
+            log.add_step(step)
+    log.known = any(turn.prompt for session in log.sessions for turn in session.turns)

@@ -4,6 +4,8 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from cortex.importers.transcripts.fields import get_text
+
 WRITING_TOOL = re.compile("write|edit|replace|patch|create", re.IGNORECASE)
 PATH_ARGUMENTS = ("file_path", "notebook_path", "path", "filePath", "target_file")
 PATCHED_FILE = re.compile(r"^\*\*\* (?:(?:Add|Update|Delete) File|Move to): (.{1,1000})$", re.MULTILINE)
@@ -20,6 +22,17 @@ def read_command(arguments: Mapping[str, Any]) -> str:
         return command if isinstance(command, str) else ""
     words = list(map(str, command))
     return words[2] if words[1:2] in (["-c"], ["-lc"]) and len(words) == 3 else " ".join(words)
+
+
+def list_written_files(tool: str, arguments: Mapping[str, Any]) -> list[str]:
+    """Return the files that a call writes if it succeeds. Those of a shell command are unknown."""
+    path = get_text(arguments, *PATH_ARGUMENTS) if WRITING_TOOL.search(tool) else ""
+    return [*filter(None, [path]), *list_patched_files(arguments)]
+
+
+def list_patched_files(arguments: Mapping[str, Any]) -> list[str]:
+    patches = (text for text in arguments.values() if isinstance(text, str) and "*** " in text)
+    return [path for patch in patches for path in PATCHED_FILE.findall(patch)]
 
 
 def list_script_calls(script: str) -> Iterator[tuple[str, Mapping[str, Any]]]:

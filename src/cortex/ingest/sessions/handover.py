@@ -10,9 +10,11 @@ from cortex.base import fences, token_count
 from cortex.base.plurals import format_count
 from cortex.base.quoting import abridge, escape_tags, flatten, quote, strip_terminal_escapes
 from cortex.importers.transcripts import session_log
+from cortex.importers.transcripts.model import FileChange, Step, ToolCall, iter_steps
 from cortex.importers.transcripts.private_text import strip_wrappers
-from cortex.importers.transcripts.secret_text import remove_sensitive
+from cortex.importers.transcripts.secret_text import remove_sensitive, shorten
 from cortex.importers.transcripts.session_log import SessionLog
+from cortex.importers.transcripts.tool_calls import list_written_files
 from cortex.ingest.sessions import tasks, unfinished
 from cortex.ingest.sessions.screen import TextScreen
 from cortex.ingest.sessions.unfinished import SessionState
@@ -26,6 +28,10 @@ _SELF_CONTAINED_CHARS = 300
 _ACTION_CHARS = 120
 _OUTPUT_CHARS = 2_000
 _EDIT_CHARS = 400
+_MESSAGES_MAX = 50
+_MESSAGE_CHARS_MAX = 600
+# If the user's earlier messages do not fit at this length, the oldest ones are left out.
+_MESSAGE_CHARS_MIN = 100
 # If the parts would get fewer tokens on average, the least important one is left out.
 _PART_TOKENS_MIN = 30
 
@@ -42,6 +48,8 @@ class _Part(NamedTuple):
     text: str
     share: int
     needs_end: bool = False
+    # The messages that the text joins. Each is then shortened by itself, so that none is lost for a longer one.
+    messages: tuple[str, ...] = ()
 
 
 def write_handover(chosen: SessionState, states: list[SessionState], max_tokens: int) -> str:
@@ -51,7 +59,8 @@ def write_handover(chosen: SessionState, states: list[SessionState], max_tokens:
     log, screen = _read_sessions(entries)
     is_unfinished = chosen.is_cut_off or log.progress.has_steps_left()
     kind = "Unfinished work of" if is_unfinished else "Nothing is known to be unfinished in the latest"
-    heading = f"{kind} session {chosen.short_id} ({chosen.describe()}). {_describe_ending(chosen)} {_WARNING}"
+    remarks = " ".join([_describe_ending(chosen), *_list_doubts(log), _WARNING])
+    heading = f"{kind} session {chosen.short_id} ({chosen.describe()}). {remarks}"
     parts = [
         _Part("The client's error", screen.read_text(chosen.ending.error), 1),
         *_describe_task(log, screen),
@@ -65,21 +74,42 @@ def write_handover(chosen: SessionState, states: list[SessionState], max_tokens:
 
 def _read_sessions(entries: list[RecentSession]) -> tuple[SessionLog, TextScreen]:
     """Read the transcripts as one session. The screen also knows the turns that are not handed over."""
-    complete = SessionLog()
-    for entry in entries:
-        session_log.read(Path(entry.transcript), complete)
-    screen = TextScreen(complete, entries=entries, keeps_candidates=True)
-    if not any(entry.since for entry in entries):
-        return complete, screen
     log = SessionLog()
     for entry in entries:
-        session_log.read(Path(entry.transcript), log, since=entry.since)
-    return log, screen
+        try:
+            session = session_log.read_session(Path(entry.transcript))
+        except (ValueError, RecursionError) as error:
+            raise OSError(f"cannot read {entry.transcript}: {error}") from None
+        session_log.add_session(log, session, since=entry.since)
+    complete = log
+    if any(entry.since for entry in entries):
+        complete = SessionLog()
+        for session in log.sessions:
+            session_log.add_session(complete, session)
+    return log, TextScreen(complete, entries=entries, keeps_candidates=True)
+
+
+def _list_doubts(log: SessionLog) -> Iterator[str]:
+    undone = [turn for session in log.sessions for turn in session.undone_turns if not turn.inherited_from]
+    if any(_has_written(step) for step in iter_steps(undone)):
+        yield "The user took back turns that changed files, and some of those changes may remain."
+    if any(session.lacks_history for session in log.sessions):
+        yield "An earlier file of its transcript is missing, so only the user's later words are quoted."
+    if not all(session.is_recognized for session in log.sessions):
+        yield "The format of its transcript is not recognized."
+
+
+def _has_written(step: Step) -> bool:
+    return isinstance(step, FileChange) or (
+        isinstance(step, ToolCall) and bool(list_written_files(step.tool, step.arguments))
+    )
 
 
 def _describe_ending(state: SessionState) -> str:
     if not state.is_cut_off:
         ending = "It completed its last turn."
+    elif state.entry.has_running_subagents and state.ending.kind in ("answer", "text"):
+        ending = "Its subagents had not finished when its last turn ended."
     elif state.ending.kind == "interruption":
         ending = "The user interrupted its last turn."
     else:
@@ -93,8 +123,18 @@ def _describe_task(log: SessionLog, screen: TextScreen) -> Iterator[_Part]:
     stated = {place: tasks.read_task(prompt, screen.read_prompt) for place, prompt in enumerate(prompts)}
     places = [place for place, task in stated.items() if task]
     current = max(places, default=0)
-    if (first := stated.get(min(places, default=0))) and len(places) > 1:
-        yield _Part("The session began with", first.title, 2)
+    first = min(places, default=0)
+    if (beginning := stated.get(first)) and len(places) > 1:
+        yield _Part("The session began with", beginning.title, 2)
+    # An earlier request may forbid something that still holds. The first one is repeated only if its title omits some.
+    earlier = [
+        f"{task.title}. {task.prose}" if (task := stated[place]) and task.is_plan else screen.read_prompt(prompt)
+        for place, prompt in enumerate(prompts[:current])
+        if place >= first and not tasks.is_bare_continuation(prompt)
+    ]
+    if beginning and earlier[:1] == [beginning.title]:
+        del earlier[0]
+    yield _join_messages("Earlier requests, oldest first", earlier, 3)
     task = stated.get(current)
     later = [prompt for prompt in prompts[current + 1 :] if not tasks.is_bare_continuation(prompt)]
     requests = [remove_sensitive(screen.read_prompt(prompt)) for prompt in (*prompts[current : current + 1], *later)]
@@ -106,6 +146,7 @@ def _describe_task(log: SessionLog, screen: TextScreen) -> Iterator[_Part]:
     requests = [strip_wrappers(request) if request.startswith("<") else request for request in requests]
     yield _Part("Task", requests[0] if requests else "", 6)
     yield _Part("Later requests", " | ".join(requests[1:]), 3, needs_end=True)
+    yield _join_messages("The user's answers in dialogs", [screen.read_text(reply) for reply in log.replies], 3)
     if len(log.turns) > 1 and len(turn.prompt) < _SELF_CONTAINED_CHARS and turn.answer:
         yield _Part("The answer before the latest request", screen.read_answer(log.turns[-2].answer), 3, needs_end=True)
     proposed = next((turn.plan for turn in reversed(log.turns[-2:]) if turn.plan), "")
@@ -116,6 +157,12 @@ def _describe_task(log: SessionLog, screen: TextScreen) -> Iterator[_Part]:
         yield _Part("Its plan", _outline_plan(screen.remove_secrets(proposed), screen.read_text), 4)
     elif task and task.is_plan:
         yield _Part("Its plan", _outline_plan(prompts[current], screen.read_prompt), 4)
+
+
+def _join_messages(label: str, texts: list[str], share: int) -> _Part:
+    typed = (strip_wrappers(text) if text.startswith("<") else text for text in texts[-_MESSAGES_MAX:])
+    messages = tuple(filter(None, (shorten(fences.remove_blocks(text), _MESSAGE_CHARS_MAX) for text in typed)))
+    return _Part(label, " | ".join(messages), share, messages=messages)
 
 
 def _describe_work(log: SessionLog, screen: TextScreen, entry: RecentSession) -> Iterator[_Part]:
@@ -166,6 +213,8 @@ def _fit_parts(parts: list[_Part], room: int) -> list[str]:
 
 
 def _fit_part(part: _Part, max_tokens: int) -> str:
+    if part.messages:
+        return _fit_messages(part, max_tokens)
     line = _format_part(part, part.text)
     chars = len(part.text)
     while chars > 0 and (tokens := token_count.count(line)) > max_tokens:
@@ -173,6 +222,23 @@ def _fit_part(part: _Part, max_tokens: int) -> str:
         start = chars // 3 if part.needs_end else chars
         line = _format_part(part, f"{part.text[:start]}…{part.text[len(part.text) - chars + start :]}")
     return line if chars > 0 else ""
+
+
+def _fit_messages(part: _Part, max_tokens: int) -> str:
+    """Shorten the longest messages, and then leave out the oldest."""
+    chars = _MESSAGE_CHARS_MAX
+    omitted = 0
+    while omitted < len(part.messages):
+        label = f"{part.label} ({omitted} before these not shown)" if omitted else part.label
+        text = " | ".join(abridge(message, chars) for message in part.messages[omitted:])
+        line = _format_part(part._replace(label=label), text)
+        if token_count.count(line) <= max_tokens:
+            return line
+        if chars > _MESSAGE_CHARS_MIN:
+            chars = max(_MESSAGE_CHARS_MIN, chars * 3 // 4)
+        else:
+            omitted += 1
+    return ""
 
 
 def _format_part(part: _Part, text: str) -> str:

@@ -1,13 +1,13 @@
-"""The filter through which every text of an agent session passes before it is stored or shown to another session."""
+"""The filter for episodes and hand-overs. Besides secrets and private text, it removes what the memory keeps apart."""
 
 import os
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from cortex.importers.transcripts.outcomes import extract_prose
-from cortex.importers.transcripts.private_text import PrivateWords
 from cortex.importers.transcripts.rules import StatedRules
-from cortex.importers.transcripts.secret_text import SessionSecrets, remove_sensitive
+from cortex.importers.transcripts.screen import SessionScreen
+from cortex.importers.transcripts.secret_text import remove_sensitive
 from cortex.importers.transcripts.session_log import SessionLog
 from cortex.memory import forgotten_phrases
 from cortex.memory.kept_sessions import remove_sentences
@@ -31,8 +31,11 @@ class TextScreen:
     ) -> None:
         self._forgotten = forgotten
         self._entries = [entry for entry in entries if entry.forgotten]
-        self.private = PrivateWords(log.private, log.prompts)
-        self.remove_secrets = SessionSecrets([*log.private, *log.prompts]).remove_from
+        screen = SessionScreen(log.sessions)
+        self.remove_secrets = screen.remove_secrets
+        self.may_quote = screen.may_quote
+        self._remove_quotes = screen.remove_quotes
+        self.has_private_text = bool(screen.private_parts) or screen.is_blind
         self.rules = StatedRules(map(self.remove_secrets, log.prompts), log.notes, keeps_candidates=keeps_candidates)
 
     def read_answer(self, answer: str) -> str:
@@ -41,7 +44,7 @@ class TextScreen:
     def read_text(self, text: str) -> str:
         """Filter a text of the model or a tool that need not be prose."""
         text = remove_sensitive(self.remove_secrets(text))
-        return self.remove_forgotten(self.rules.remove_echoes(self.private.remove_sentences(text)))
+        return self.remove_forgotten(self.rules.remove_echoes(self._remove_quotes(text)))
 
     def read_prompt(self, prompt: str) -> str:
         return self.remove_forgotten(self.rules.remove_from(self.remove_secrets(prompt)))
@@ -55,11 +58,8 @@ class TextScreen:
     def list_files(self, paths: Iterable[str], root: Path, folder: Path) -> list[str]:
         """Return a session's files relative to its worktree's `root`. It ran in `folder`."""
         names = (_make_relative(folder / path, root) for path in paths)
-        return list(
-            dict.fromkeys(
-                name for name in names if not self.private.occur_in(name) and self.remove_forgotten(name) == name
-            )
-        )
+        names = (name for name in names if not self.may_quote(name) and self.remove_secrets(name) == name)
+        return list(dict.fromkeys(name for name in names if self.remove_forgotten(name) == name))
 
 
 def _make_relative(path: Path, root: Path) -> str:

@@ -8,6 +8,7 @@ from cortex.base import limits
 from cortex.base.system.invocation import ENVIRON
 from cortex.ingest.sessions import continuing, tasks, unfinished
 from cortex.ingest.sessions.unfinished import SessionState
+from cortex.memory import captured
 from cortex.memory.activity.client_names import identify_client
 from cortex.memory.recall import briefings
 from cortex.memory.recall.briefings import Briefing
@@ -17,6 +18,28 @@ from cortex.ops.search.recall import Recall
 
 
 async def add_unfinished_work(call: OperationCall, request: Recall) -> Briefing:
+    """Add unfinished work to a briefing, and leave out what was captured from turns that the user just took back."""
+    briefing = await _add_work(call, request)
+    if (
+        request.as_of
+        or request.known_at
+        or not any(captured.is_from_session(one.tags, one.key) for one in briefing.facts)
+    ):
+        return briefing
+    try:
+        rewound = await asyncio.to_thread(unfinished.list_rewound, call.backend.settings)
+    except OSError:  # `_add_work` reports it
+        return briefing
+    if not rewound:
+        return briefing
+    from cortex.ingest.sessions import undone  # it parses transcripts, and most recalls do not
+
+    is_stale = await asyncio.to_thread(undone.make_stale_check, rewound)
+    facts = [briefings.restore_fact(fact) for fact in briefing.facts if not is_stale(fact)]
+    return briefings.rebuild_briefing(briefing, facts, (), has_query=bool(request.query))
+
+
+async def _add_work(call: OperationCall, request: Recall) -> Briefing:
     """Answer a request to continue with a hand-over. Give an agent that may have no hooks the announcement."""
     caller = call.backend.caller
     settings = call.backend.settings

@@ -1,4 +1,4 @@
-"""Finds the unfinished sessions of a project, and writes the line that announces them. No transcript is parsed."""
+"""Finds the unfinished sessions of a project, and writes the line that announces them."""
 
 import os
 import time
@@ -8,7 +8,9 @@ from typing import NamedTuple
 
 from cortex.base import times, token_count
 from cortex.base.quoting import format_label, quote
-from cortex.importers.transcripts.endings import SessionEnding, read_ending
+from cortex.importers.transcripts.endings import SessionEnding, may_have_rewound, read_ending
+from cortex.importers.transcripts.model import parse_seconds
+from cortex.importers.transcripts.reading import locate_transcript
 from cortex.memory import recent_sessions
 from cortex.memory.activity.events import name_hook_session
 from cortex.memory.recall.fact_lines import format_age
@@ -51,7 +53,13 @@ class SessionState(NamedTuple):
 
     @property
     def may_be_running(self) -> bool:
-        has_stopped = self.entry.phase != "prompted" or self.ending.kind in ("answer", "error", "interruption")
+        has_stopped = not _is_in_turn(self.entry, self.ending) or self.ending.kind in (
+            "answer",
+            "error",
+            "interruption",
+        )
+        if self.entry.has_running_subagents:
+            has_stopped = self.entry.phase == "ended"
         return not has_stopped and time.time() - self.active_at < RUNNING_SECONDS
 
     def describe(self) -> str:
@@ -65,9 +73,28 @@ class SessionState(NamedTuple):
 
 def is_cut_off(entry: RecentSession, ending: SessionEnding) -> bool:
     """Check whether a session stopped in the middle of a turn. Some clients end a turn that failed like any other."""
-    if ending.kind in ("text", "long"):
-        return entry.phase == "prompted"
-    return ending.kind == "error" or (ending.kind != "answer" and entry.phase != "answered")
+    if (
+        ending.kind == "error"
+        or entry.has_running_subagents
+        or (_is_in_turn(entry, ending) and ending.kind != "answer")
+    ):
+        return True
+    return entry.phase == "ended" and ending.kind not in ("answer", "text", "long")
+
+
+def _is_in_turn(entry: RecentSession, ending: SessionEnding) -> bool:
+    """Check whether a turn began after the last one ended. The turns of a goal begin without a prompt."""
+    has_resumed = ending.kind == "work" and 0 < entry.answered_at < parse_seconds(ending.time)
+    return entry.phase == "prompted" or (entry.phase == "answered" and has_resumed)
+
+
+def list_rewound(settings: Settings) -> list[RecentSession]:
+    """Return the sessions that were rewound in a turn that has not ended. No hook has had a chance to save them."""
+    return [
+        entry
+        for entry in recent_sessions.read_sessions(settings.home)
+        if entry.uses_memory(settings) and may_have_rewound(Path(entry.transcript), entry.unchecked_offsets)
+    ]
 
 
 def list_states(settings: Settings, project: str, folder: Path | None) -> list[SessionState]:
@@ -75,7 +102,7 @@ def list_states(settings: Settings, project: str, folder: Path | None) -> list[S
     entries = [
         entry
         for entry in recent_sessions.read_sessions(settings.home)
-        if entry.project == project and entry.uses_memory(settings) and not entry.is_withdrawn
+        if entry.project == project and entry.uses_memory(settings) and not (entry.is_withdrawn or entry.is_idle)
     ]
     worktree = find_worktree(folder) if folder and entries else None
     branch = read_branch(worktree) if worktree else ""
@@ -83,15 +110,33 @@ def list_states(settings: Settings, project: str, folder: Path | None) -> list[S
     states = []
     for entry in entries:
         try:
-            active_at = os.stat(entry.transcript).st_mtime  # noqa: PTH116
-            ending = read_ending(entry.transcript)
-            os.stat(entry.worktree)  # noqa: PTH116
+            active_at, ending = _catch_up(entry)
         except OSError:  # the transcript or the worktree was deleted
             continue
         is_on_branch = bool(branch) and entry.branch == branch
-        title = next(filter(None, map(titles.get, [entry.session, *reversed(entry.continues)])), "")
+        title = entry.title or next(filter(None, map(titles.get, reversed(entry.continues))), "")
         states.append(SessionState(entry, title, ending, active_at, entry.worktree == str(worktree), is_on_branch))
     return sorted(states, key=_rank_state, reverse=True)
+
+
+def _catch_up(entry: RecentSession) -> tuple[float, SessionEnding]:
+    """Add to an entry what happened after its last hook. Return when it was active, and how it ended."""
+    path = locate_transcript(Path(entry.transcript)) or Path(entry.transcript)
+    active_at = path.stat().st_mtime
+    ending = read_ending(path)
+    if str(path) != entry.transcript and ending.folder:  # it entered or left a worktree
+        worktree = find_worktree(Path(ending.folder))
+        entry.folder = ending.folder
+        entry.worktree = str(worktree)
+        entry.branch = read_branch(worktree)
+    entry.transcript = str(path)
+    os.stat(entry.worktree)  # noqa: PTH116
+    later_prompts = [offset for offset in entry.unchecked_offsets if offset > entry.title_offset]
+    if entry.title and may_have_rewound(path, later_prompts):
+        from cortex.ingest.sessions import undone  # it parses the transcript, which only a rewind makes necessary
+
+        entry.title = undone.read_surviving_title(entry)
+    return active_at, ending
 
 
 def _rank_state(state: SessionState) -> tuple[bool, bool, bool, float]:

@@ -23,9 +23,19 @@ from cortex.errors import CortexError, Forbidden, Invalid
 from cortex.importers.transcripts import cues
 from cortex.integrations import clients
 from cortex.integrations.hook_options import CODE, FOLLOW_MEMORY, NO_KEEP, PLUGIN, split_options
-from cortex.integrations.hooks import error_log, events, hub_sync, late_briefing, save_queue, sessions
+from cortex.integrations.hooks import (
+    error_log,
+    events,
+    folders,
+    hub_sync,
+    late_briefing,
+    save_queue,
+    session_folders,
+    sessions,
+)
 from cortex.integrations.hooks.events import Event, get_action
 from cortex.parts import NOTE_MISSED_HOOK, PartSlot
+from cortex.settings import off_switch
 from cortex.settings.settings import LEARN_CONSENTS_FILE, PAUSE_FILE
 
 # The maximum size of the input from the client.
@@ -138,7 +148,7 @@ def answer_shell(words: list[str], read_input: Callable[[], bytes], seconds: flo
     def save_files() -> None:
         event = _read_event(arguments, read_input)
         hosts.append(event.host)
-        if not _is_paused():
+        if not (_is_turned_off(event) or _is_paused()):
             _keep_work(event, flags, deadline)
         finished.set()
 
@@ -230,8 +240,10 @@ def _handle_event(words: list[str], *, may_hand_back: bool = False) -> list[str]
     deadline = started + CODE_SECONDS
     arguments, flags = split_options(words)
     event = _read_event(arguments, _read_standard_input)._replace(keeps=NO_KEEP not in words)
+    if get_action(event.name) != "edit":  # it concerns the files of a tool, wherever they are
+        event = event._replace(folder=session_folders.choose_folder(event, flags))
     events.RUN.get().event = event
-    if _is_paused():
+    if _is_turned_off(event) or _is_paused():
         return []
     if may_hand_back:
         _hand_back_if_connected(flags, event.folder)
@@ -277,6 +289,23 @@ def _begin_turn(event: Event, flags: dict[str, str]) -> list[str]:
     return unfinished_work.hand_over(event, config)
 
 
+def _is_turned_off(event: Event) -> bool:
+    """Check the setting `hooks`. A session stays off once it was, because its transcript has those turns."""
+    home = settings.home()
+    if off_switch.is_marked(home, [event.session]):
+        return True
+    if off_switch.find_origin(event.folder) is None:
+        return False
+    # A tool may only visit a repository that is turned off.
+    if event.session and get_action(event.name) not in ("edit", "shell"):
+        from cortex.integrations.hooks import tracking  # only the first event of such a session needs it
+
+        folders.make_folder(home)
+        off_switch.mark_session(home, event.session)
+        tracking.drop_session(home, event.session)
+    return True
+
+
 def _is_paused() -> bool:
     return os.access(settings.home() / PAUSE_FILE, os.F_OK)
 
@@ -302,8 +331,8 @@ def _keep_work(event: events.Event, flags: dict[str, str], deadline: float) -> N
     from cortex.integrations.hooks import edits  # only tool hooks need it
 
     # Some clients run the hook before every tool, and only a shell command needs code memory.
-    if (folders := edits.list_shell_folders(event)) and (keep_work := KEEP_WORK.find()):
-        keep_work(folders, flags, deadline)
+    if (places := edits.list_shell_folders(event)) and (keep_work := KEEP_WORK.find()):
+        keep_work(places, flags, deadline)
 
 
 def _run_action(
@@ -315,12 +344,17 @@ def _run_action(
     if FOLLOW_MEMORY in words and NO_KEEP not in words and action != "prompt":
         _run_logging_errors(words, lambda: queued.extend(_queue_folders(event, flags, always=action == "save")))
     if action == "recall":
-        return _answer_start(words, event, flags, next(iter(queued), None), notices, started)
+        texts = _answer_start(words, event, flags, next(iter(queued), None), notices, started)
+        if event.host in events.STARTS_WITHOUT_PROMPT and not event.subagent:
+            from cortex.integrations.hooks import tracking  # the other clients' sessions are listed at a prompt
+
+            _run_logging_errors(words, lambda: tracking.track_start(settings.home(), event, flags))
+        return texts
     if action == "prompt":
         from cortex.integrations.hooks import recall  # reads the database, while other hooks only queue entries
 
         config = events.load_settings(flags, event.folder)
-        texts: list[str] = []
+        texts = []
         if not event.subagent and recall.has_run_learn(config):
             _run_logging_errors(words, lambda: texts.extend(recall.deliver_learned(event, config)))
         _run_logging_errors(words, lambda: texts.extend(recall.answer_prompt(event, config)))
@@ -331,15 +365,15 @@ def _run_action(
             sessions.reset_context(state, event.transcript)
             state.source = ""  # so that the next event is not mistaken for a duplicate
             state.pending_start = "compact" if event.host in events.SILENT_AFTER_COMPACTION else ""
-    changed_plans: list[bool] = []
+    is_outdated: list[bool] = []
     if action in {"turn", "save"} and not event.subagent:
         from cortex.integrations.hooks import tracking  # the start hook does not need it
 
         has_answered = action == "turn"
         _run_logging_errors(
-            words, lambda: changed_plans.append(tracking.track_end(home, event, has_answered=has_answered))
+            words, lambda: is_outdated.append(tracking.track_end(home, event, has_answered=has_answered))
         )
-    always = action != "turn" or any(changed_plans)
+    always = action != "turn" or any(is_outdated)
     if NO_KEEP not in words and (save_queue.enqueue(home, event, flags, always=always) or queued):
         save_queue.start_saving(home)
     return []
@@ -402,6 +436,9 @@ def _answer_start(
         if recall.has_run_learn(config):
             _run_logging_errors(words, mention_learned)
         _run_logging_errors(words, mention_review)
+        _run_logging_errors(
+            words, lambda: notes.extend(session_folders.describe_inner_projects(config, event.folder, location.name))
+        )
         _run_logging_errors(words, mention_first_share)
         _run_logging_errors(words, lambda: _mention_team_memory(event, flags, notes, notices))
         if event.keeps and os.access(config.home / LEARN_CONSENTS_FILE, os.F_OK):

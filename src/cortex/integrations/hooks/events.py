@@ -48,6 +48,8 @@ _ACTIONS: Mapping[str, HookAction] = {
 }
 # These clients send no session start event after a compaction.
 SILENT_AFTER_COMPACTION = ("cursor", "vscode", "copilot")
+# These clients run no prompt hook for a goal.
+STARTS_WITHOUT_PROMPT = ("codex",)
 # These clients drop the start hook's output when they resume a session.
 _FORGETFUL_ON_RESUME = ("gemini", "copilot")
 _DRIVE = re.compile("/(?=[A-Za-z]:)")  # Cursor writes Windows drives as /c:/Users
@@ -70,6 +72,8 @@ class Event(NamedTuple):
     subagent: str = ""
     # False if the hook was installed with --no-keep.
     keeps: bool = True
+    # True if subagents go on working after the end of a turn.
+    has_running_subagents: bool = False
 
     @property
     def context(self) -> str:
@@ -123,7 +127,14 @@ def read(host_argument: str, event: str, data: bytes, environ: Mapping[str, str]
         tool=get_first_text(payload, "tool_name", "toolName"),
         tool_input=payload.get("tool_input") or payload.get("toolArgs"),
         subagent=get_first_text(payload, "agent_id"),
+        has_running_subagents=_has_running_subagents(payload.get("background_tasks")),
     )
+
+
+def _has_running_subagents(tasks: object) -> bool:
+    """Check Claude Code's background tasks. A command, such as a development server, is no unfinished work."""
+    listed = [task for task in tasks if isinstance(task, dict)] if isinstance(tasks, list) else []
+    return any(task.get("type") == "subagent" and task.get("status") == "running" for task in listed)
 
 
 def _locate_copilot_transcript(session: str, environ: Mapping[str, str]) -> str:

@@ -9,6 +9,7 @@ from typing import NamedTuple
 from cortex import settings
 from cortex.base import ids, times
 from cortex.base.quoting import quote
+from cortex.base.system.invocation import ENVIRON
 from cortex.errors import Corrupt, CortexError, Invalid
 from cortex.importers.transcripts import rules
 from cortex.importers.transcripts.private_text import PrivateWords, split_private, strip_client_text
@@ -49,7 +50,9 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> RuleReply:
         return RuleReply()
     config = load_settings(flags, event.folder)
     stated = rules.find_explicit(typed)
-    certain = rules.find_rules(typed) if stated else []
+    # A script's prompt instructs one run, however much it sounds like a rule.
+    is_scripted = _is_scripted(config, event)
+    certain = rules.find_rules(typed) if stated and not is_scripted else []
     may_store = partial(_may_store, config, prompt=event.prompt, private=PrivateWords([private], [typed]))
     allowed = list(filter(may_store, stated))
     accepted = [rule for rule in allowed if rule in certain]
@@ -64,6 +67,7 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> RuleReply:
         state.candidates += len(candidates)
         # A reminder to store would make the model save the secret or private text that was just filtered out.
         nudges = not accepted and not private.strip() and allowed == stated and state.nudges < SESSION_NUDGES_MAX
+        nudges = nudges and not is_scripted
         state.nudges += nudges
     try:
         # Candidates come first, so that a failure here cannot leave a rule stored but not announced.
@@ -76,6 +80,14 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> RuleReply:
             raise
         return _report_failure(accepted, error)
     return RuleReply(NUDGE if nudges else "", has_queued=bool(candidates))
+
+
+def _is_scripted(config: Settings, event: Event) -> bool:
+    if config.attended != "auto":
+        return config.attended == "off"
+    from cortex.importers.transcripts import endings  # few prompts hint at a rule
+
+    return endings.is_scripted_run(event.host, event.transcript, ENVIRON)
 
 
 def _is_repeated(state: sessions.Session, typed: str) -> bool:
@@ -112,7 +124,12 @@ def _enqueue_candidates(config: Settings, event: Event, flags: dict[str, str], t
     for text in texts:
         kind, project = _classify(config, text, resolved_flags["project"])
         queued = QueuedCandidate(
-            text=text, type=kind, host=event.host, at=times.now(), flags=resolved_flags | {"project": project}
+            text=text,
+            type=kind,
+            host=event.host,
+            at=times.now(),
+            flags=resolved_flags | {"project": project},
+            session=event.session,
         )
         save_queue.enqueue_candidate(settings.home(), queued)
 
@@ -145,6 +162,7 @@ def _enqueue(config: Settings, event: Event, flags: dict[str, str], texts: list[
                 host=event.host,
                 at=times.now(),
                 flags=resolved_flags | {"project": project},
+                session=event.session,
             )
         )
     save_queue.enqueue_rules(settings.home(), queued)

@@ -22,7 +22,7 @@ from cortex.integrations.hooks.events import RUN, Event
 from cortex.integrations.hooks.instruction_files import InstructionFiles
 from cortex.integrations.hooks.recall_from_file import HookFiles
 from cortex.integrations.hooks.save_queue import QueuedFolders
-from cortex.memory import captured, kept_sessions
+from cortex.memory import captured, kept_sessions, recent_sessions
 from cortex.memory.activity.events import EventKind
 from cortex.memory.anchors import stored
 from cortex.memory.model import Fact
@@ -505,7 +505,28 @@ def _select(config: Settings, event: Event, query: HookQuery, files: HookFiles |
     # The query leaves out only private notes, and an older local server ignores the tag.
     found = structs.replace(found, facts=[fact for fact in found.facts if own_tag not in fact.tags])
     facts = [fact for fact in found.facts if not loaded.contain(fact)]
-    return structs.replace(found, facts=arranging.insert_later(facts, found))
+    return structs.replace(found, facts=_drop_undone(config, event, arranging.insert_later(facts, found)))
+
+
+def _drop_undone(config: Settings, event: Event, facts: list[Fact]) -> list[Fact]:
+    """Leave out what another session has just taken back, and queue the save that retracts it."""
+    if not any(captured.is_from_session(fact.tags, fact.key) for fact in facts):
+        return facts
+    entries = recent_sessions.read_sessions(config.home)
+    if not any(entry.unchecked_offsets and entry.session != event.session for entry in entries):
+        return facts
+    from cortex.ingest.sessions import unfinished  # usually no other session is in a turn
+
+    rewound = [entry for entry in unfinished.list_rewound(config) if entry.session != event.session]
+    if not rewound:
+        return facts
+    from cortex.ingest.sessions import undone  # it parses their transcripts
+
+    for entry in rewound:
+        save_queue.enqueue_again(config.home, save_queue.describe_session(entry, is_abandoned=False))
+    is_stale = undone.make_stale_check(rewound)
+    save_queue.start_saving(config.home)
+    return [fact for fact in facts if not is_stale(fact)]
 
 
 def _ask_memory(files: HookFiles, query: HookQuery) -> HookFacts:

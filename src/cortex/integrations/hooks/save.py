@@ -16,7 +16,8 @@ from cortex.base.system.files import measure_file
 from cortex.client.client import Client
 from cortex.client.opening import open_routed_app
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound, TooLarge, Unavailable
-from cortex.importers.transcripts import session_log
+from cortex.importers.transcripts import reading, session_log
+from cortex.importers.transcripts.model import Answer, Prompt, Session, Turn, iter_steps
 from cortex.importers.transcripts.session_log import SessionLog
 from cortex.ingest.sessions.screen import TextScreen
 from cortex.integrations import clients
@@ -32,6 +33,7 @@ from cortex.integrations.hooks import (
     save_tracking,
     session_summary,
     sessions,
+    tracking,
 )
 from cortex.integrations.hooks.save_queue import (
     QueuedCandidate,
@@ -51,12 +53,12 @@ from cortex.memory.recent_sessions import RecentSession
 from cortex.ops.episodes.messages import DrawPatterns
 from cortex.ops.facts.projects import ListProjects
 from cortex.ops.facts.read import ListFacts
-from cortex.ops.facts.write import ReviseFact, StoreFact
+from cortex.ops.facts.write import RetractFact, ReviseFact, StoreFact
 from cortex.ops.facts.write_guard import is_database_shared
 from cortex.ops.node.api_keys import ReadKeyInfo
 from cortex.ops.operation import Instant
 from cortex.ops.search.catch_up import catch_up
-from cortex.settings import Settings
+from cortex.settings import Settings, off_switch
 from cortex.settings.embedder_consent import restrict_embedder
 
 CATCH_UP_MS = 3_000
@@ -142,13 +144,19 @@ async def _save_entry(home: Path, entry: QueueEntry) -> Settings:
 
 
 async def _save_session(home: Path, config: Settings, session: QueuedSession) -> None:
-    size = measure_file(Path(session.transcript))
-    log = _read_session_log(session)
+    size = measure_file(reading.locate_transcript(Path(session.transcript)) or Path(session.transcript))
+    log = _read_session_log(home, session)
+    transcript = log.sessions[0]
+    if off_switch.is_marked(home, [session.session, *transcript.parents]):
+        tracking.drop_session(home, session.session)
+        return
     entries = recent_sessions.read_sessions(home)
     entry = recent_sessions.find_session(entries, session.session)
     forgotten: list[str] = []
+    is_idle = _is_scripted(config, transcript) and not (log.files or log.commits or log.quiet_commits)
     try:
-        if lessons := session_summary.collect_lessons(log):
+        await save_private.retract_undone(config, session.session, transcript)
+        if not is_idle and (lessons := session_summary.collect_lessons(log)):
             forgotten = await save_private.save_lessons(config, session, lessons)
     except (Invalid, TooLarge) as error:  # a retry would be rejected too
         error_log.write_line(home, f"a lesson was not stored: {error.message}")
@@ -161,14 +169,42 @@ async def _save_session(home: Path, config: Settings, session: QueuedSession) ->
             is_cut_off=save_tracking.is_cut_off(session, entry),
             continued_title=save_tracking.find_continued_title(entries, entry),
         )
-        if summary is not None:
+        if summary is not None and not is_idle:
             await _save_episode(home, config, session, log, summary, entry)
+        elif transcript.undone_turns and not transcript.lacks_history:
+            await _retract_episode(home, config, session)
     if entry is not None:
-        save_tracking.record_save(home, session, log, size)
+        save_tracking.record_save(home, session, log, size, is_idle=is_idle)
     try:
         await save_private.check_shared_lessons(config)
     except CortexError as error:  # the session is saved, and the next one checks again
         error_log.write_line(home, f"cannot check which shared lessons were forgotten: {error.message}")
+
+
+def _is_scripted(config: Settings, transcript: Session) -> bool:
+    if config.attended != "auto":
+        return config.attended == "off"
+    senders = {turn.prompt.sender for turn in transcript.turns if turn.prompt}
+    return "script" in senders and "person" not in senders
+
+
+async def _retract_episode(home: Path, config: Settings, session: QueuedSession) -> None:
+    """Retract the episode of a session whose work was all undone. Its later work gets a new one."""
+    with sessions.open_session_state(home, session.session) as state:
+        episode_id = state.episode if state.place == _name_place(config) else None
+    if episode_id is None:
+        return
+    try:
+        async with _open_memory(config, Path(session.folder)) as memory:
+            await memory.call(RetractFact(id=episode_id))
+    except (NotFound, Conflict):  # The user has removed it, so it must not be stored again.
+        return
+    with sessions.open_session_state(home, session.session) as state:
+        state.episode = None
+
+
+def _name_place(config: Settings) -> str:
+    return str(config.db) if config.url is None or config.is_connection else config.url
 
 
 def _to_instant(time: str | None) -> Instant | None:
@@ -184,7 +220,7 @@ async def _save_episode(
     entry: RecentSession | None,
 ) -> None:
     folder = Path(session.folder)
-    place = str(config.db) if config.url is None or config.is_connection else config.url
+    place = _name_place(config)
     with sessions.open_session_state(home, session.session) as state:
         known_id = state.episode if state.place == place else None
     await save_private.place_episodes(config)
@@ -230,17 +266,28 @@ async def _draw_patterns(memory: _Memory, home: Path) -> None:
 
 def _build_environment(entry: QueueEntry) -> Mapping[str, str]:
     """Return this process's environment. Omit the API key if the entry is for a different server."""
-    if os.environ.get("CORTEX_URL") in {None, "", entry.flags.get("url")}:
-        return os.environ
-    return {name: value for name, value in os.environ.items() if name != "CORTEX_KEY"}
+    omitted = {"CORTEX_ATTENDED"}  # it describes the run that started this process
+    if os.environ.get("CORTEX_URL") not in {None, "", entry.flags.get("url")}:
+        omitted.add("CORTEX_KEY")
+    return {name: value for name, value in os.environ.items() if name not in omitted}
 
 
-def _read_session_log(session: QueuedSession) -> SessionLog:
+def _read_session_log(home: Path, session: QueuedSession) -> SessionLog:
     """Read the session's transcript. If the client keeps none, use the prompt and answer from the hook event."""
-    log = session_log.read(Path(session.transcript)) if session.transcript else SessionLog()
+    transcript = session_log.read_session(Path(session.transcript)) if session.transcript else Session()
+    if not transcript.is_recognized:
+        error_log.write_line(home, f"cannot read {session.transcript}: {reading.UNRECOGNIZED}")
+    elif transcript.lacks_history:
+        error_log.write_line(home, f"{session.transcript} is saved without its answers: an earlier file is missing")
+    log = SessionLog()
+    session_log.add_session(log, transcript)
     if session.prompt and not log.prompts:
-        log.add_prompt(session.prompt)
-    if session.answer:
+        prompt = Prompt(text=session.prompt)
+        transcript.turns.append(Turn(prompt=prompt, steps=[]))
+        log.add_step(prompt)
+    # The user may have taken the event's answer back while it waited in the queue.
+    undone = (step.text.strip() for step in iter_steps(transcript.undone_turns) if isinstance(step, Answer))
+    if session.answer and session.answer.strip() not in undone:
         log.add_answer(session.answer)
     return log
 

@@ -4,6 +4,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, closing
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import apsw
 from msgspec import convert, to_builtins
@@ -15,8 +16,10 @@ from cortex.client.client import Client
 from cortex.db.connect import Tx, connect_reader, query_value
 from cortex.errors import CortexError
 from cortex.importers.transcripts import rules
+from cortex.importers.transcripts.model import Session
 from cortex.ingest.notes import folders, saving
 from cortex.ingest.notes.changes import FolderChanges, list_changes
+from cortex.ingest.sessions import undone
 from cortex.integrations import clients
 from cortex.integrations.hooks import activity, error_log, session_summary, sessions
 from cortex.integrations.hooks.save_queue import QueuedCandidate, QueuedFolders, QueuedRule, QueuedSession
@@ -26,6 +29,7 @@ from cortex.memory import captured, file_parts, forgotten_quotes, kept_sessions,
 from cortex.memory.statements.identity import are_identical
 from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops.context import Context
+from cortex.ops.facts.retract_many import FactsRetracted
 from cortex.ops.facts.write import NewFact
 from cortex.ops.operation import Instant
 from cortex.ops.private import capturing, moving
@@ -123,9 +127,34 @@ async def place_episodes(config: Settings) -> None:
         private_record.update_record(config, has_database=has_database, keeps_episodes=False)
 
 
+async def retract_undone(config: Settings, session_id: str, session: Session) -> None:
+    """Retract the lessons, rules and candidates of undone turns, unless the user has changed or pinned them since."""
+    if not (session.undone_turns and private_record.has_content(config.private_db)):
+        return
+    texts = undone.UndoneTexts(session)
+
+    def list_undone(tx: Tx) -> tuple[str, ...]:
+        fact_ids = captured.list_unchanged_captures(tx, kept_sessions.make_session_key(session_id))
+        facts = (lookup.get_current(tx, fact_id) for fact_id in fact_ids)
+        return tuple(fact.id for fact in facts if texts.include(fact))
+
+    async with _open(config) as ctx:
+        if fact_ids := await ctx.database.read(list_undone):
+            await ctx.journal.commit(FactsRetracted(actor=ctx.caller.actor, at=ctx.now(), fact_ids=fact_ids))
+
+
+def _name_origin(session_id: str) -> dict[str, Any] | None:
+    return {captured.STATED_IN_KEY: kept_sessions.make_session_key(session_id)} if session_id else None
+
+
 async def save_rule(config: Settings, rule: QueuedRule) -> None:
     fact = NewFact(
-        content=rule.text, type=rule.type, tags=[captured.RULE_TAG], source=rule.host, valid_from=Instant(rule.at)
+        content=rule.text,
+        type=rule.type,
+        tags=[captured.RULE_TAG],
+        source=rule.host,
+        meta=_name_origin(rule.session),
+        valid_from=Instant(rule.at),
     )
     async with _open(config) as ctx:
         await capturing.store_once(ctx, rule.id, fact)
@@ -147,6 +176,7 @@ async def save_candidate(config: Settings, candidate: QueuedCandidate) -> None:
         type=candidate.type,
         tags=[captured.CANDIDATE_TAG],
         source=candidate.host,
+        meta=_name_origin(candidate.session),
         valid_from=Instant(candidate.at),
         valid_until=Deadline(times.add_seconds(candidate.at, seconds=1e-6)),
     )

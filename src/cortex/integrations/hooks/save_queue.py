@@ -8,7 +8,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TypeAlias
+from typing import TYPE_CHECKING, TypeAlias
 
 import msgspec
 from msgspec import Struct
@@ -21,6 +21,9 @@ from cortex.ingest.notes import MemoryFolder
 from cortex.integrations import clients
 from cortex.integrations.hooks import folders, sessions
 from cortex.integrations.hooks.events import Event, get_action, load_settings
+
+if TYPE_CHECKING:
+    from cortex.memory.recent_sessions import RecentSession
 
 # The interval at which a running session is saved.
 HOOK_SAVE_SECONDS = 600
@@ -78,6 +81,7 @@ class QueuedRule(Struct, frozen=True, kw_only=True):
     host: str
     at: str
     flags: dict[str, str]
+    session: str = ""
 
 
 class QueuedCandidate(Struct, frozen=True, kw_only=True):
@@ -88,6 +92,7 @@ class QueuedCandidate(Struct, frozen=True, kw_only=True):
     host: str
     at: str
     flags: dict[str, str]
+    session: str = ""
 
 
 class QueuedFolders(Struct, frozen=True, kw_only=True):
@@ -120,10 +125,24 @@ def enqueue_folders(home: Path, queued: QueuedFolders) -> None:
 
 
 def enqueue_again(home: Path, session: QueuedSession) -> None:
-    """Queue a session from the saving process. An entry that a hook has queued is newer, so it stays."""
+    """Queue a session without an event of its own. An entry that its hook has queued is newer, so it stays."""
     name = ids.uuid8(session.session)
     if not (_locate_queue(home) / f"{name}.json").exists():
         _write(home, name, session)
+
+
+def describe_session(entry: "RecentSession", *, is_abandoned: bool) -> QueuedSession:
+    return QueuedSession(
+        host=entry.host,
+        session=entry.session,
+        folder=entry.folder,
+        transcript=entry.transcript,
+        prompt="",
+        answer="",
+        flags=entry.flags,
+        at=times.now(),
+        is_abandoned=is_abandoned,
+    )
 
 
 def enqueue_start(home: Path, start: QueuedStart) -> None:
@@ -199,7 +218,8 @@ def resolve_flags(event: Event, flags: dict[str, str]) -> dict[str, str]:
         return {**flags, "agent": agent}  # the saving process gets the same error and logs it
     # An entry never names a connection's server. Its project may be bound elsewhere by the time that it is saved.
     memory = {"db": str(config.db)} if config.url is None or config.is_connection else {"url": config.url}
-    return {**memory, "project": locate_project(config, event.folder).name, "agent": config.agent or agent}
+    attended = {} if config.attended == "auto" else {"attended": config.attended}
+    return {**memory, **attended, "project": locate_project(config, event.folder).name, "agent": config.agent or agent}
 
 
 def list_queued_paths(home: Path) -> set[Path]:

@@ -3,11 +3,11 @@
 from contextlib import suppress
 from pathlib import Path
 
-from cortex.base import times
 from cortex.base.system.files import stat_or_none
 from cortex.importers.transcripts.endings import read_ending
+from cortex.importers.transcripts.reading import locate_transcript
 from cortex.importers.transcripts.session_log import SessionLog
-from cortex.ingest.sessions import unfinished
+from cortex.ingest.sessions import undone, unfinished
 from cortex.integrations.hooks import save_queue
 from cortex.integrations.hooks.save_queue import QueuedSession
 from cortex.memory import recent_sessions
@@ -18,33 +18,39 @@ def is_cut_off(session: QueuedSession, entry: RecentSession | None) -> bool:
     """Check whether a session stopped in a turn. One that is saved for a compaction is only in the middle of it."""
     if entry is not None:
         with suppress(OSError):  # the client keeps no transcript
-            ending = read_ending(session.transcript)
+            ending = read_ending(locate_transcript(Path(session.transcript)) or Path(session.transcript))
             has_stopped = session.has_ended or session.is_abandoned or ending.kind == "error"
             return has_stopped and unfinished.is_cut_off(entry, ending)
     return False
 
 
-def record_save(home: Path, session: QueuedSession, log: SessionLog, size: int) -> None:
+def record_save(home: Path, session: QueuedSession, log: SessionLog, size: int, *, is_idle: bool) -> None:
     """Record a save of the transcript's first `size` bytes. Queue the earlier sessions that never ended."""
     with recent_sessions.change_sessions(home) as entries:
         own = recent_sessions.find_session(entries, session.session)
         if own is None:
             return
         own.saved_bytes = size
+        own.is_idle = is_idle
+        own.unchecked_offsets = [offset for offset in own.unchecked_offsets if offset >= size]
+        # Its title may be that of an undone prompt. A prompt that came after the transcript was read has set it.
+        if log.sessions[0].undone_turns and not (own.has_secret or own.unchecked_offsets):
+            own.title = undone.read_surviving_title(own, log.sessions[0])
         own.has_steps_left = log.progress.has_steps_left()
         # The time after which it certainly changed files, if it did.
         changed_after = own.began_at if log.files or log.commits or log.quiet_commits else 0
         if log.turns[-1].wrote and own.phase != "prompted":
             changed_after = own.prompted_at
         for entry in entries:
-            stamp = stat_or_none(Path(entry.transcript)) if entry.project == own.project else None
+            path = locate_transcript(Path(entry.transcript)) if entry.project == own.project else None
+            stamp = stat_or_none(path) if path else None
             if stamp is None or entry is own or stamp.st_mtime > own.prompted_at:
                 continue
             is_continued = entry.session in own.continues
             if (is_continued and changed_after) or (entry.worktree == own.worktree and stamp.st_mtime < changed_after):
                 entry.is_superseded = True
             if entry.phase != "ended" and not entry.is_withdrawn and stamp.st_size != entry.saved_bytes:
-                save_queue.enqueue_again(home, _describe_abandoned(entry))
+                save_queue.enqueue_again(home, save_queue.describe_session(entry, is_abandoned=True))
 
 
 def find_continued_title(entries: list[RecentSession], entry: RecentSession | None) -> str:
@@ -64,17 +70,3 @@ def record_episode(home: Path, session_id: str, episode_id: str) -> None:
     with recent_sessions.change_sessions(home) as entries:
         if entry := recent_sessions.find_session(entries, session_id):
             entry.episode = episode_id
-
-
-def _describe_abandoned(entry: RecentSession) -> QueuedSession:
-    return QueuedSession(
-        host=entry.host,
-        session=entry.session,
-        folder=entry.folder,
-        transcript=entry.transcript,
-        prompt="",
-        answer="",
-        flags=entry.flags,
-        at=times.now(),
-        is_abandoned=True,
-    )

@@ -28,7 +28,7 @@ def describe_episode(
         return None
     units: list[str] = []
     # A symbol's name may quote private text.
-    if has_code and summary.files and not log.private and (list_touched := LIST_TOUCHED.find()):
+    if has_code and summary.files and not summary.had_private_text and (list_touched := LIST_TOUCHED.find()):
         since = f"{next(iter(log.commits))}^" if log.commits else None
         units = list_touched(settings, host, folder, [folder / path for path in summary.files], since)
     subjects = read_commit_subjects(summary.content)

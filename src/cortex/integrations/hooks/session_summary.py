@@ -68,6 +68,7 @@ class SessionSummary(Struct, frozen=True):
     at: str | None = None
     turn_prompts: list[str] = []
     changes: list[TurnChanges] = []
+    had_private_text: bool = False
 
     def remove_prompts(self) -> "SessionSummary":
         content = kept_sessions.remove_prompt_text(self.content)
@@ -138,6 +139,7 @@ def summarize(
         outcomes[-1].turn.at if outcomes else log.read_time(),
         [shorten(strip_wrappers(screen.read_prompt(one.turn.prompt)), session_turns.PROMPT_CHARS) for one in outcomes],
         _list_changes(log, screen, folder, outcomes),
+        screen.has_private_text,
     )
 
 
@@ -186,7 +188,7 @@ def _list_commits(log: SessionLog, screen: TextScreen) -> list[str]:
     return [
         shorten(f"{digest} {screen.remove_forgotten(screen.remove_secrets(subject))}", EPISODE_COMMIT_CHARS)
         for digest, subject in commits
-        if not (screen.private.occur_in(subject) or screen.rules.are_quoted_in(subject))
+        if not (screen.may_quote(subject) or screen.rules.are_quoted_in(subject))
     ]
 
 

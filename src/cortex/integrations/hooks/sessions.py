@@ -81,6 +81,8 @@ class Session(Struct):
     tools_read_at: str = ""
     # The URL of a server that reports no corrections.
     older_server: str = ""
+    # The folder in which it began, its repository's main working tree, and the other repositories that it wrote in.
+    folders: list[str] = []
 
 
 @contextmanager

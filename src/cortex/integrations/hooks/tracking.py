@@ -1,7 +1,9 @@
 """Keeps the list of recent sessions up to date, so that another session can take over at any moment."""
 
+import os
 import re
 import time
+from contextlib import suppress
 from pathlib import Path
 
 from cortex.base.system import invocation
@@ -20,6 +22,8 @@ _TITLE_SOURCE_CHARS = 4_000
 PROMPT_CHARS_MAX = 16 << 10
 # A client may write a prompt to the transcript shortly before it runs the hook.
 _HOOK_DELAY_SECONDS = 10
+# The end of a turn checks its prompt for a rewind, so only interrupted turns add up.
+_UNCHECKED_PROMPTS_MAX = 10
 _PLAN_BYTES = 1 << 20
 _PLAN_CALL = re.compile(rb'[".](?:TodoWrite|TaskCreate|TaskUpdate|update_plan|write_todos|manage_todo_list)["(]')
 
@@ -30,12 +34,32 @@ def track_prompt(home: Path, event: Event, flags: dict[str, str]) -> bool:
         # An attempt that died may have counted this prompt already.
         is_first = bool(event.session) and state.prompts <= invocation.CURRENT.get().is_retry and not state.saved
         state.prompts += 1
+    _begin_turn(home, event, flags, is_first=is_first)
+    return is_first
+
+
+def track_start(home: Path, event: Event, flags: dict[str, str]) -> None:
+    """List a session whose first turn may begin without the prompt hook. Such a client starts it with that turn."""
+    from cortex.importers.transcripts import endings  # the other hooks of a turn do not need it
+
+    prompts = []
+    if event.source == "startup":
+        with suppress(OSError):  # the client keeps no transcript
+            prompts = [turn.prompt for turn in endings.read_latest(Path(event.transcript)).turns if turn.prompt]
+    if goals := [prompt.text for prompt in prompts if prompt.is_goal]:
+        track_prompt(home, event._replace(prompt=goals[-1]), flags)
+    elif recent_sessions.find_session(recent_sessions.read_sessions(home), event.session) is None:
+        _begin_turn(home, event, flags, is_first=event.source in ("startup", "clear"))
+
+
+def _begin_turn(home: Path, event: Event, flags: dict[str, str], *, is_first: bool) -> None:
     if not (event.keeps and event.session and event.transcript):
-        _drop_session(home, event.session)
-        return is_first
-    title, has_secret = _read_title(event.prompt)
+        drop_session(home, event.session)
+        return
+    title, has_secret = _read_title(event.prompt) if event.prompt else ("", False)
     worktree = find_worktree(event.folder)
     resolved = save_queue.resolve_flags(event, flags)
+    offset = measure_file(Path(event.transcript))
     folders.make_folder(home)
     with recent_sessions.change_sessions(home) as entries:
         entry = recent_sessions.find_session(entries, event.session)
@@ -49,6 +73,8 @@ def track_prompt(home: Path, event: Event, flags: dict[str, str]) -> bool:
                 has_secret=not is_first,
             )
             entries.append(entry)
+        if offset and not is_first:
+            entry.unchecked_offsets = [*entry.unchecked_offsets, offset][-_UNCHECKED_PROMPTS_MAX:]
         entry.flags = resolved
         entry.folder = str(event.folder)
         entry.transcript = event.transcript
@@ -56,11 +82,11 @@ def track_prompt(home: Path, event: Event, flags: dict[str, str]) -> bool:
         entry.branch = read_branch(worktree)
         entry.prompted_at = time.time()
         entry.phase = "prompted"
-        entry.is_superseded = False
+        entry.is_superseded = entry.is_idle = False
         if title or has_secret:  # This prompt may reveal that a word of the earlier title is a secret.
             entry.title = "" if entry.has_secret else title
+            entry.title_offset = offset
         entry.has_secret = entry.has_secret or has_secret
-    return is_first
 
 
 def _read_title(prompt: str) -> tuple[str, bool]:
@@ -85,16 +111,38 @@ def _drop_rules(text: str) -> str:
 
 
 def track_end(home: Path, event: Event, *, has_answered: bool) -> bool:
-    """Record the end of a turn or of the session. Return whether the session's plan must be read again."""
+    """Record the end of a turn or of the session. Return whether a plan or a rewind makes its last save outdated."""
     if recent_sessions.find_session(recent_sessions.read_sessions(home), event.session) is None:
         return False
     with recent_sessions.change_sessions(home) as entries:
         entry = recent_sessions.find_session(entries, event.session)
         if entry is None:
             return False
-        if has_answered or entry.phase == "prompted":
-            entry.phase = "answered" if has_answered else "ended"
+        if event.transcript and not os.access(entry.transcript, os.F_OK):  # it entered or left a worktree
+            entry.transcript = event.transcript
+            entry.folder = str(event.folder)
+            entry.worktree = str(find_worktree(event.folder))
+            entry.branch = read_branch(Path(entry.worktree))
+        if not has_answered:
+            if entry.phase == "prompted" or entry.has_running_subagents:
+                entry.phase = "ended"
+            return True
+        entry.phase = "answered"
+        entry.answered_at = time.time()
+        entry.has_running_subagents = event.has_running_subagents
+        if _has_rewound(entry):
+            return True
+        size = measure_file(Path(entry.transcript))  # the client may not have written the prompt yet
+        entry.unchecked_offsets = [offset for offset in entry.unchecked_offsets[-1:] if offset >= size]
     return entry.has_steps_left or _has_new_plan(entry)
+
+
+def _has_rewound(entry: RecentSession) -> bool:
+    if not entry.unchecked_offsets:
+        return False
+    from cortex.importers.transcripts import endings  # a session's first turn does not need it
+
+    return endings.may_have_rewound(Path(entry.transcript), entry.unchecked_offsets)
 
 
 def _has_new_plan(entry: RecentSession) -> bool:
@@ -108,6 +156,6 @@ def _has_new_plan(entry: RecentSession) -> bool:
         return False
 
 
-def _drop_session(home: Path, session_id: str) -> None:
+def drop_session(home: Path, session_id: str) -> None:
     if recent_sessions.find_session(recent_sessions.read_sessions(home), session_id):
         recent_sessions.remove_sessions(home, lambda entry: entry.session == session_id)

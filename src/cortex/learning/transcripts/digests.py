@@ -1,20 +1,22 @@
 """The digests of a project's agent sessions: what the user typed, and the start of each answer."""
 
 from collections.abc import Collection, Container, Mapping
+from itertools import islice
 from pathlib import Path
 
 from cortex.base import times
-from cortex.errors import Invalid, Unavailable
+from cortex.errors import CortexError, Invalid, Unavailable
+from cortex.importers.transcripts.lines import READ_ERRORS
+from cortex.importers.transcripts.model import Session
 from cortex.importers.transcripts.secret_text import SessionSecrets
 from cortex.learning.model import Digests, SessionDigest, UserTurn
 from cortex.learning.transcripts.finding import TranscriptFile, TranscriptSearch, describe_failure
 from cortex.learning.transcripts.paste_records import read_paste_history
 from cortex.learning.transcripts.screening import screen_again
-from cortex.learning.transcripts.session_reader import SessionReader
-from cortex.learning.transcripts.streaming import READ_ERRORS, LineFault
+from cortex.learning.transcripts.user_turns import TurnDigester, read_session
 from cortex.memory.activity.keeping import is_recording
 from cortex.memory.activity.record import ActivityRecord
-from cortex.settings import Settings
+from cortex.settings import Settings, off_switch
 from cortex.settings.project_detection import find_user_home
 from cortex.settings.settings import get_default_project
 
@@ -24,6 +26,7 @@ DIGEST_TURNS_MAX = 10_000
 _NAMED_FOLDERS = 3
 # A fact from a later turn would not be valid yet, and its turn would seem to follow a decision to forget it.
 _CLOCK_SKEW_SECONDS = 60
+_OFF_NOTE = "left out the sessions for which the setting `hooks` is off"
 _FUTURE_NOTE = "left out prompts that are dated in the future; check this machine's clock"
 
 
@@ -79,50 +82,72 @@ def _read_files(
             digests.notes.append(_FUTURE_NOTE)
         return since <= at <= latest and turn_id not in seen and turn_id not in skip
 
-    pastes = {}
-    if claude_sessions := {file.path.stem for file in files if file.client == "claude-code"}:
-        try:
-            pastes = read_paste_history(search.paste_history, claude_sessions)
-        except READ_ERRORS as error:
-            digests.problems.append(describe_failure(search.paste_history, error))
+    pastes = _read_pastes(search, files, digests)
     for file in files:
-        room = DIGEST_TURNS_MAX - len(seen)
-        reader = SessionReader(file, search.project, pastes.get(file.path.stem, ()), is_wanted, secrets)
         try:
-            turns = reader.read(room)
-        except READ_ERRORS as error:
+            session = read_session(file, search)
+            if session.is_subagent or _is_turned_off(session, file, digests):
+                continue
+            digester = TurnDigester(session, file, search, pastes.get(session.id, ()), is_wanted, secrets)
+            room = DIGEST_TURNS_MAX - len(seen)
+            turns = list(islice(digester.iter_turns(), room + 1))
+        except (*READ_ERRORS, CortexError) as error:
             digests.problems.append(describe_failure(file.path, error))
             continue
-        secrets |= reader.screen.secrets.kinds
-        folders.setdefault(reader.id, set()).add(search.project.find_settings_folder(file.folder))
-        providers.setdefault(reader.id, set()).update(reader.providers)
-        _report_gaps(digests, file.path, reader, has_turns=bool(turns))
+        secrets |= digester.screen.secrets.kinds
+        folders.setdefault(session.id, set()).add(search.project.find_settings_folder(file.folder))
+        providers.setdefault(session.id, set()).update(session.providers)
         for turn in turns[:room]:
-            sessions.setdefault((file.client, reader.id), []).append(turn)
+            sessions.setdefault((file.client, session.id), []).append(turn)
             seen.add(turn.id)
+        _report_gaps(digests, file.path, session, digester, has_turns=bool(turns))
         if len(turns) > room:
             digests.notes.append(f"read only the first {DIGEST_TURNS_MAX:,} turns; the next run continues after them")
             break
-    for (client, session), turns in sessions.items():
+    for (client, session_id), turns in sessions.items():
         turns.sort(key=lambda turn: turn.at)
         screened = tuple(screen_again(turn, SessionSecrets(known=secrets)) for turn in turns)
         digests.sessions.append(
             SessionDigest(
                 client=client,
-                id=session,
+                id=session_id,
                 turns=screened,
-                folders=frozenset(folders[session]),
-                providers=frozenset(providers[session]),
+                folders=frozenset(folders[session_id]),
+                providers=frozenset(providers[session_id]),
             )
         )
     digests.sessions.sort(key=lambda session: session.turns[0].at)
     return digests
 
 
-def _report_gaps(digests: Digests, path: Path, reader: SessionReader, *, has_turns: bool) -> None:
-    for fault in sorted(reader.faults, key=str):
-        # Damage cannot be repaired, so it fails only the runs that learn from the file.
-        messages = digests.problems if has_turns and fault is LineFault.DAMAGED else digests.notes
-        messages.append(f"left out part of {path}: it {fault.value}")
-    if reader.screen.is_full:
+def _read_pastes(
+    search: TranscriptSearch, files: list[TranscriptFile], digests: Digests
+) -> dict[str, list[tuple[int, str]]]:
+    if claude_sessions := {file.path.stem for file in files if file.client == "claude-code"}:
+        try:
+            return read_paste_history(search.paste_history, claude_sessions)
+        except READ_ERRORS as error:
+            digests.problems.append(describe_failure(search.paste_history, error))
+    return {}
+
+
+def _is_turned_off(session: Session, file: TranscriptFile, digests: Digests) -> bool:
+    is_off = off_switch.excludes_session(session.id, session.parents, str(file.folder))
+    if is_off and _OFF_NOTE not in digests.notes:
+        digests.notes.append(_OFF_NOTE)
+    return is_off
+
+
+def _report_gaps(digests: Digests, path: Path, session: Session, digester: TurnDigester, *, has_turns: bool) -> None:
+    # Damage cannot be repaired, so it fails only the runs that learn from the file.
+    damage = digests.problems if has_turns else digests.notes
+    if session.damaged_lines:
+        damage.append(f"left out part of {path}: it has lines that are not valid JSON")
+    if session.lacks_history:
+        damage.append(f"left out part of {path}: an earlier file of its session is missing")
+    if digester.has_oversized_messages:
+        digests.notes.append(f"left out part of {path}: it has messages that are too large to read")
+    if digester.has_too_much_private_text:
         digests.notes.append(f"left out the end of {path}: it has too much private text")
+    if session.is_truncated:
+        digests.notes.append(f"left out the end of {path}: its messages are too long in total")

@@ -3,24 +3,20 @@
 import os
 import stat
 from collections.abc import Iterator
-from fnmatch import fnmatch
 from pathlib import Path
 from typing import NamedTuple
 
 from cortex.base import times
 from cortex.base.system import files
-from cortex.base.system.client_folders import locate_claude_notes, locate_client_folders
+from cortex.base.system.client_folders import locate_client_folders
 from cortex.errors import Unavailable
-from cortex.importers.chats.turns import get_object
-from cortex.importers.transcripts.messages import find_message, get_text
+from cortex.importers.transcripts import reading
+from cortex.importers.transcripts.clients import ADAPTERS
+from cortex.importers.transcripts.clients.adapter import SessionFile, TranscriptGroup
+from cortex.importers.transcripts.lines import READ_ERRORS
 from cortex.learning.transcripts.project_folders import ProjectFolders
-from cortex.learning.transcripts.streaming import READ_ERRORS, Line, LineFault, read_lines
 from cortex.settings import Settings
 from cortex.settings.project_detection import GIT_POINTER_BYTES_MAX
-
-UNRECOGNIZED = "its format is not recognized"
-_CODEX_FOLDER_DEPTH = 3
-_PROVIDER_BY_REPLY_ID = {"msg_bdrk_": "bedrock", "msg_vrtx_": "vertex"}
 
 
 class TranscriptFile(NamedTuple):
@@ -45,56 +41,50 @@ class TranscriptSearch:
         self._since = times.parse(since).timestamp()
         self.project = ProjectFolders(settings, folder, home, self._places["claude-state"] / ".claude.json")
         self.paste_history = self._places["claude"] / "history.jsonl"
+        self.is_attended = settings.attended == "on"
         self.problems: list[str] = []
         self.unassigned: set[Path] = set()
+        self._listings: dict[tuple[Path, str], list[Path]] = {}
+        self._folders_by_name: dict[str, dict[str | None, Path]] = {}
 
     def find(self, client: str) -> Iterator[TranscriptFile]:
-        return {"claude-code": self._find_claude, "codex": self._find_codex, "gemini": self._find_gemini}[client]()
-
-    def _find_claude(self) -> Iterator[TranscriptFile]:
-        claude = self._places["claude"]
-        # Different paths can have the same folder name, so the name only decides whether a failure is reported.
-        names = {locate_claude_notes(claude, root).parent.name for root in self.project.roots}
-        for folder in self._list(claude / "projects"):
+        adapter = ADAPTERS[client]
+        names = {None, *map(adapter.name_folder, self.project.roots)}
+        for group in adapter.list_transcripts(self._places, self.list_folder):
+            if group.folder_marker is not None:
+                folder = self._read_marker(client, group, group.folder_marker)
+                if folder and (self.project.owns(folder) or not os.path.lexists(folder)):
+                    yield from self._select(client, group.paths, folder)
+                continue
+            # Different paths can have the same name, so the name only decides whether a failure is reported.
             reported = len(self.problems)
-            paths = [path for path in self._list(folder, "*.jsonl") if not path.name.startswith("agent-")]
-            transcripts = list(self._select("claude-code", paths))
-            if not transcripts and folder.name not in names:
+            transcripts = list(self._select(client, group.paths))
+            if not transcripts and group.name not in names:
                 del self.problems[reported:]
             yield from transcripts
 
-    def _find_codex(self) -> Iterator[TranscriptFile]:
-        paths = [self._places["codex"] / name for name in ("sessions", "archived_sessions")]
-        for _ in range(_CODEX_FOLDER_DEPTH + 1):
-            paths = [path for folder in paths for path in self._list(folder)]
-            yield from self._select("codex", [path for path in paths if path.name.endswith((".jsonl", ".jsonl.zst"))])
-
-    def _find_gemini(self) -> Iterator[TranscriptFile]:
-        gemini = self._places["gemini"]
-        # In the sandbox of macOS, Gemini CLI writes to the second folder.
-        for place in (*self._list(gemini / "tmp"), *self._list(gemini.parent / ".cache/.gemini/tmp")):
-            marker = place / ".project_root"
-            folder: Path | None = None
+    def list_folder(self, folder: Path, pattern: str) -> list[Path]:
+        """List a folder once for the whole search. A failure is added to the problems."""
+        if (folder, pattern) not in self._listings:
+            self._listings[folder, pattern] = []
             try:
-                folder = Path(os.fsdecode(files.read_start(marker, GIT_POINTER_BYTES_MAX)).strip())
-            except (FileNotFoundError, NotADirectoryError):
-                folder = self.project.by_hash.get(place.name)
+                self._listings[folder, pattern] = reading.list_folder(folder, pattern)
             except OSError as error:
-                self.problems.append(describe_failure(marker, error))
-            if folder and (self.project.owns(folder) or not os.path.lexists(folder)):
-                paths = [
-                    path for path in self._list(place / "chats", "session-*") if path.suffix in (".json", ".jsonl")
-                ]
-                yield from self._select("gemini", paths, folder)
+                self.problems.append(describe_failure(folder, error))
+        return self._listings[folder, pattern]
 
-    def _list(self, folder: Path, pattern: str = "*") -> list[Path]:
+    def _read_marker(self, client: str, group: TranscriptGroup, marker: Path) -> Path | None:
+        """Return the folder of a group's sessions. Without a marker, only the group's name can tell."""
         try:
-            return sorted(path for path in folder.iterdir() if fnmatch(path.name, pattern))
+            return Path(os.fsdecode(files.read_start(marker, GIT_POINTER_BYTES_MAX)).strip())
         except (FileNotFoundError, NotADirectoryError):
-            return []
+            if client not in self._folders_by_name:
+                name_folder = ADAPTERS[client].name_folder
+                self._folders_by_name[client] = {name_folder(one): one for one in self.project.possible_folders}
+            return self._folders_by_name[client].get(group.name)
         except OSError as error:
-            self.problems.append(describe_failure(folder, error))
-            return []
+            self.problems.append(describe_failure(marker, error))
+            return None
 
     def _select(self, client: str, paths: list[Path], folder: Path | None = None) -> Iterator[TranscriptFile]:
         for path in paths:
@@ -105,65 +95,27 @@ class TranscriptSearch:
                 if not stat.S_ISREG(status.st_mode):
                     self.problems.append(f"cannot read {path}: it is not a regular file")
                     continue
-                header = _read_header(path, needs_folder=folder is None)
+                header = reading.read_header(path, needs_folder=folder is None)
             except READ_ERRORS as error:
                 self.problems.append(describe_failure(path, error))
                 continue
             if header is None:
                 continue
-            start = folder or Path(header["cwd"])
-            is_owned = self.project.owns(start, get_text(get_object(header, "git"), "repository_url"))
-            session = get_text(header, "sessionId") or get_text(header, "id")
-            if is_owned or (session and not os.path.lexists(start) and self.project.has_seen(session)):
-                began = get_text(header, "timestamp") or get_text(header, "startTime")
-                yield TranscriptFile(began, status.st_mtime, client, path, start)
+            start = folder or Path(header.folder)
+            is_owned = self.project.owns(start, header.remote)
+            if is_owned or (header.id and not os.path.lexists(start) and self.project.has_seen(header.id)):
+                yield TranscriptFile(header.time or header.began, status.st_mtime, client, path, start)
             elif is_owned is None:
                 self.unassigned.add(start)
 
 
 def read_codex_provider(codex: Path, thread: str) -> str:
-    """Return the provider of a conversation in Codex's folder, or "" if no transcript records it."""
-    provider = ""
+    """Return the latest provider of a conversation in Codex's folder, or "" if no transcript records it."""
+    reader = reading.SessionReader(lambda _step: None)
     for path in sorted(codex.glob("sessions/*/*/*/*.jsonl")):
-        if path.stem.endswith(thread):
+        if thread in path.stem:
             try:
-                for line in read_lines(path):
-                    if not isinstance(line, LineFault):
-                        provider = name_provider(line) or provider
+                reader.add_files([SessionFile(path)])
             except READ_ERRORS as error:
                 raise Unavailable(describe_failure(path, error)) from None
-    return provider
-
-
-def name_provider(line: Line) -> str:
-    """Return the provider that a record shows, or "". Claude Code records only each reply's id and model."""
-    if line.get("type") != "assistant":
-        payload = get_object(line, "payload")
-        changed = get_object(payload, "thread_settings")
-        return get_text(payload, "model_provider") or get_text(changed, "model_provider_id")
-    message = get_object(line, "message")
-    for prefix, provider in _PROVIDER_BY_REPLY_ID.items():
-        if get_text(message, "id").startswith(prefix):
-            return provider
-    model = get_text(message, "model")
-    if "claude" in model:
-        return "api.anthropic.com" if get_text(message, "id").startswith("msg_01") else ""
-    return "" if model == "<synthetic>" else model
-
-
-def _read_header(path: Path, *, needs_folder: bool) -> Line | None:
-    """Return the first record that describes the session, or None if the file holds no conversation."""
-    is_recognized = True
-    for line in read_lines(path):
-        if isinstance(line, LineFault):
-            is_recognized = False
-            continue
-        header = get_object(line, "payload") or line
-        if get_text(header, "cwd") or not needs_folder:
-            return header
-        # Claude Code leaves files that have only titles or snapshots.
-        if find_message(line) or line.keys().isdisjoint(("sessionId", "leafUuid", "messageId")):
-            is_recognized = False
-    if not is_recognized:
-        raise ValueError(UNRECOGNIZED)
-    return None
+    return reader.session.provider

@@ -5,9 +5,9 @@ from collections import defaultdict
 from collections.abc import Container, Iterable
 from pathlib import Path
 
-from cortex.importers.transcripts.messages import get_text
+from cortex.importers.transcripts.fields import get_text
+from cortex.importers.transcripts.lines import read_lines
 from cortex.learning.transcripts.pastes import RECORDED_PASTE
-from cortex.learning.transcripts.streaming import read_lines
 
 _INLINE_PASTE_CHARS = 800
 _PLACEHOLDER = re.compile(r"\[(?:Pasted|\.\.\.Truncated) text #\d+[^\]]{0,40}\]")
@@ -20,7 +20,7 @@ def read_paste_history(path: Path, sessions: Container[str]) -> dict[str, list[t
     history = defaultdict(list)
     if path.is_file():
         for line in read_lines(path):
-            if isinstance(line, dict) and get_text(line, "sessionId") in sessions:
+            if get_text(line, "sessionId") in sessions:
                 display = get_text(line, "display")
                 if _PLACEHOLDER.search(display) and isinstance(line.get("timestamp"), int):
                     history[line["sessionId"]].append((line["timestamp"], display))

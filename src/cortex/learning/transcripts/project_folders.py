@@ -1,7 +1,7 @@
 """The decision whether the folder in which a session ran belongs to a project."""
 
-import hashlib
 import os
+from collections.abc import Iterable
 from contextlib import suppress
 from functools import cached_property
 from pathlib import Path
@@ -77,8 +77,16 @@ class ProjectFolders:
                 projects.setdefault(event.source, set()).add(event.project)
         return projects
 
-    def has_left(self, start: Path, folder: Path) -> bool:
-        """Check whether a session that began in the project has moved out of it."""
+    def has_moved(self, start: Path, folder: Path, written: Iterable[Path]) -> bool:
+        """Check whether a session that began in the project now works in another repository, and wrote files there."""
+        if not self._has_left(start, folder):
+            return False
+        root = project_detection.find_repository_root(folder, home=self._home)
+        if root is None:
+            return not os.path.lexists(folder)  # it may have been a repository
+        return any(project_detection.find_repository_root(path.parent, home=self._home) == root for path in written)
+
+    def _has_left(self, start: Path, folder: Path) -> bool:
         if folder == start:
             return False
         is_plain = self._checkout is None or self._checkout.git_dir is None
@@ -100,12 +108,11 @@ class ProjectFolders:
         return {self._checkout.project, *former, *project_detection.list_earlier_names(self._folder, home=self._home)}
 
     @cached_property
-    def by_hash(self) -> dict[str, Path]:
-        """The known folders by the SHA-256 of their path, which is all that an older Gemini CLI records."""
+    def possible_folders(self) -> list[Path]:
+        """The folders in which a session may have begun, for a client that records only a hash of the path."""
         tracked = (run_git(self._root, "ls-tree", "-rdz", "--name-only", "HEAD") or b"").split(b"\0")
         folders = [self._folder, *self.roots, *self._recorded_worktrees]
-        folders += [self._root / os.fsdecode(name) for name in tracked]
-        return {hashlib.sha256(os.fsencode(folder)).hexdigest(): folder for folder in folders}
+        return folders + [self._root / os.fsdecode(name) for name in tracked]
 
     def _identify(self, folder: Path) -> tuple[str, object]:
         """Return a folder's repository, and the project that a settings file in it names."""

@@ -1,0 +1,148 @@
+"""Gemini CLI. It writes a message again whenever it changes, and later lines can patch or remove it."""
+
+import os
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+from cortex.base.sensitive.lazy_pattern import compile_lazily
+from cortex.base.short_hashes import compute_sha256
+from cortex.importers.transcripts.clients.adapter import (
+    Adapter,
+    ListFolder,
+    TranscriptGroup,
+    decode_object,
+    make_call,
+    remove_options,
+)
+from cortex.importers.transcripts.fields import Line, get_object, get_text, join_text, list_objects, list_texts
+from cortex.importers.transcripts.model import Answer, Branch, Notice, Prompt, Session, Step, ToolResult
+
+_KINDS = ("user", "assistant", "gemini", "model", "info", "error", "warning")
+_OWN_FIELDS = frozenset({"$set", "$patch", "$rewindTo", "projectHash", "sessionId"})
+_QUESTION_TOOL = "ask_user"
+# Gemini CLI calls every command a success, and names the exit code after the output.
+_FAILURE = compile_lazily(r"(?m)^Exit Code: -?[1-9]\d*\n(?:Signal|Background PIDs|Process Group PGID): ")
+# It records every notice that it shows, including those of its own commands. Only the text tells them apart.
+_ERROR = "[API Error"
+_INTERRUPTIONS = ("Request cancelled.", "User cancelled the request.")
+
+
+class _Message(Branch):
+    step: Prompt | Answer | None = None
+
+
+class Gemini(Adapter):
+    def __init__(self, session: Session) -> None:
+        super().__init__(session)
+        self._messages: list[_Message] = []
+        self._positions: dict[str, int] = {}
+        self._started_calls: set[str] = set()
+        self._finished_calls: set[str] = set()
+
+    @staticmethod
+    def recognizes(line: Line) -> bool:
+        return line.get("type", line.get("role")) in _KINDS or not _OWN_FIELDS.isdisjoint(line)
+
+    def read_line(self, line: Line) -> Iterator[Step]:
+        self.session.id = self.session.id or get_text(line, "sessionId")
+        self.session.title = get_text(line, "summary") or self.session.title
+        self.session.is_subagent |= line.get("kind") == "subagent"
+        if "$rewindTo" in line:
+            self._rewind(get_text(line, "$rewindTo"))
+            yield Notice(kind="completion")
+        self._apply_patch(get_object(line, "$patch"))
+        for message in (line, *list_objects(get_object(line, "$set").get("messages"))):
+            if message.get("type", message.get("role")) in _KINDS:
+                self.session.time = get_text(message, "timestamp") or self.session.time
+                yield from self._read_message(message)
+
+    def _rewind(self, message_id: str) -> None:
+        self.session.has_gap |= message_id not in self._positions
+        for message in self._messages[self._positions.get(message_id, len(self._messages)) :]:
+            message.is_undone = True
+
+    def _apply_patch(self, patch: Line) -> None:
+        removed = patch.get("removeIds")
+        for message_id in map(str, removed if isinstance(removed, list) else []):
+            if message_id in self._positions:
+                self._messages[self._positions[message_id]].is_undone = True
+        for update in (patch, *list_objects(patch.get("updates"))):
+            position = self._positions.get(get_text(update, "id"))
+            if position is not None and "content" in update and (step := self._messages[position].step):
+                step.text = join_text(update["content"])
+
+    def _read_message(self, line: Line) -> list[Step]:
+        kind = line.get("type", line.get("role"))
+        if kind in ("info", "error", "warning"):
+            return _read_notice(get_text(line, "content", "message"))
+        message_id = get_text(line, "id")
+        message = self._find_message(message_id)
+        # Gemini CLI sets `displayContent` if it expanded file contents into the prompt.
+        content = next(filter(None, map(line.get, ("displayContent", "content", "text", "message"))), None)
+        calls = list_objects(line.get("toolCalls"))
+        steps: list[Step] = []
+        if message.step is not None:
+            message.step.text = join_text(content)
+        elif kind != "user":
+            message.step = Answer(text=join_text(content), kind="remark" if calls or not content else "unknown")
+            steps.append(message.step)
+        elif not any("functionResponse" in part for part in list_objects(content)):
+            message.step = self.make_prompt(content, self.make_key(message_id))
+            steps.append(message.step)
+        for call in calls:
+            steps += self._read_call(call)
+        for step in steps:
+            step.branch = message
+            step.time = self.session.time
+        return steps
+
+    def _find_message(self, message_id: str) -> _Message:
+        """Return the message with this id, which is new unless the line repeats one."""
+        if message_id not in self._positions:
+            if message_id:
+                self._positions[message_id] = len(self._messages)
+            self._messages.append(_Message())
+        return self._messages[self._positions.get(message_id, -1)]
+
+    def _read_call(self, line: Line) -> Iterator[Step]:
+        call = make_call(get_text(line, "id"), get_text(line, "name"), line.get("args"))
+        if not (call.id and call.id in self._started_calls):
+            self._started_calls.add(call.id)
+            yield call
+        has_failed = line.get("status") in ("error", "cancelled")
+        if (call.id and call.id in self._finished_calls) or not (has_failed or line.get("result") is not None):
+            return
+        self._finished_calls.add(call.id)
+        texts = list_texts(line.get("result"))
+        has_failed = has_failed or any("Exit Code: " in text and _FAILURE().search(text) for text in texts)
+        yield ToolResult(call=call.id, output=texts, has_failed=has_failed)
+        if call.tool == _QUESTION_TOOL and texts:
+            questions = list_objects(call.arguments.get("questions"))
+            by_number = get_object(decode_object(texts[0]), "answers")
+            answers = {
+                get_text(question, "question"): get_text(by_number, str(number))
+                for number, question in enumerate(questions)
+            }
+            own_words = [remove_options(answer, questions) for answer in answers.values()]
+            yield from self.make_reply(self.make_key(call.id), answers, own_words)
+
+    @staticmethod
+    def list_transcripts(client_folders: Mapping[str, Path], list_folder: ListFolder) -> Iterator[TranscriptGroup]:
+        gemini = client_folders["gemini"]
+        # In the sandbox of macOS, Gemini CLI writes to the second folder.
+        for root in (gemini / "tmp", gemini.parent / ".cache/.gemini/tmp"):
+            for place in list_folder(root, "*"):
+                paths = list_folder(place / "chats", "session-*")
+                paths = [path for path in paths if path.suffix in (".json", ".jsonl")]
+                yield TranscriptGroup(paths, place.name, place / ".project_root")
+
+    @staticmethod
+    def name_folder(folder: Path) -> str:
+        """Older versions record only this hash of the project's folder."""
+        return compute_sha256(os.fsencode(folder)).hex()
+
+
+def _read_notice(text: str) -> list[Step]:
+    if text.startswith(_ERROR):
+        return [Notice(kind="error", text=text)]
+    return [Notice(kind="interruption")] if text in _INTERRUPTIONS else []

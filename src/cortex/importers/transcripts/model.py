@@ -1,0 +1,144 @@
+"""An agent session as every client's adapter describes it. Its texts are not screened yet."""
+
+from collections.abc import Iterator
+from typing import Any, Literal, TypeAlias
+
+from msgspec import Struct
+
+from cortex.base import times
+from cortex.errors import Invalid
+
+# The client also writes in the user's name, for example to report that a background task has ended.
+Sender: TypeAlias = Literal["person", "script", "client"]
+
+
+class Branch(Struct):
+    """The steps that a rewind takes back together. Only a later line shows whether it does."""
+
+    is_undone: bool = False
+
+
+class Step(Struct, kw_only=True):
+    """One thing that happened. `time` is as the client wrote it, and `where` names the line."""
+
+    time: str = ""
+    where: str = ""
+    branch: Branch | None = None
+
+
+class Prompt(Step, kw_only=True):
+    """A message in the user's name. Its `text` still has the elements that the client added."""
+
+    text: str
+    sender: Sender = "person"
+    # The same in every copy of the prompt. `learn` derives its turn ids from it, so it must never change.
+    key: str = ""
+    folder: str = ""
+    # True for an answer in a dialog, or for the reason to reject a tool call.
+    is_reply: bool = False
+    # True if an agent wrote it to pass its work to a new context, as a plan or a summary.
+    is_handover: bool = False
+    # The user's own part of a reply or a hand-over. An agent wrote the questions and the options.
+    own_words: str = ""
+    has_image: bool = False
+    # True for an objective that the agent pursues over several turns.
+    is_goal: bool = False
+
+
+class Answer(Step, kw_only=True):
+    """A message of the agent. A remark comes before a tool call. Some clients do not say which kind it is."""
+
+    text: str
+    kind: Literal["final", "remark", "unknown"] = "unknown"
+
+
+class ToolCall(Step, kw_only=True):
+    id: str
+    tool: str
+    arguments: dict[str, Any]
+
+
+class ToolResult(Step, kw_only=True):
+    call: str
+    output: object
+    has_failed: bool = False
+    is_rejected: bool = False
+
+
+class FileChange(Step, kw_only=True):
+    """Files that the client reports as changed. `call` is None if a subagent changed them."""
+
+    paths: list[str]
+    call: str | None = None
+
+
+class Notice(Step, kw_only=True):
+    """The client's own report, or a line that is `unreadable`. An `aside`, like a subagent's message, ends nothing."""
+
+    kind: Literal["completion", "error", "interruption", "aside", "unreadable"]
+    text: str = ""
+
+
+class Turn(Struct, kw_only=True):
+    """A prompt and what followed it. Only the steps before the first prompt, or around a rewind, have no prompt."""
+
+    prompt: Prompt | None
+    steps: list[Step]
+    is_undone: bool = False
+    # The id of the session from whose files a fork has this turn.
+    inherited_from: str = ""
+
+
+class Session(Struct, kw_only=True):
+    """A session's turns in the order in which they happened, including the undone ones."""
+
+    id: str = ""
+    turns: list[Turn] = []
+    title: str = ""
+    began: str = ""
+    # The folder in which it began, and the URL of that repository's remote.
+    folder: str = ""
+    remote: str = ""
+    # The sessions from which it was forked.
+    parents: set[str] = set()
+    providers: set[str] = set()
+    is_subagent: bool = False
+    # These describe the last line that was read.
+    time: str = ""
+    current_folder: str = ""
+    provider: str = ""
+    is_scripted: bool = False
+    # The lines that could not be read, as far as they are text.
+    damaged_lines: list[str] = []
+    has_oversized_lines: bool = False
+    is_truncated: bool = False
+    is_recognized: bool = True
+    # True if an earlier file of the session is missing, so that its secrets and private text are unknown.
+    lacks_history: bool = False
+    # True if the agent got a summary of a conversation that the session's files may not have.
+    has_foreign_context: bool = False
+    # True if a prompt continues from a line that was not read.
+    has_gap: bool = False
+
+    @property
+    def surviving_turns(self) -> list[Turn]:
+        return [turn for turn in self.turns if not turn.is_undone]
+
+    @property
+    def undone_turns(self) -> list[Turn]:
+        return [turn for turn in self.turns if turn.is_undone]
+
+
+def iter_steps(turns: list[Turn]) -> Iterator[Step]:
+    for turn in turns:
+        if turn.prompt is not None:
+            yield turn.prompt
+        yield from turn.steps
+
+
+def parse_seconds(time: str) -> float:
+    """Return the Unix time of a step, or 0 if it has no valid time."""
+    try:
+        return times.to_micros(times.to_stored(time)) / 1e6
+    except Invalid:
+        return 0

@@ -1,0 +1,211 @@
+"""Reads a session's files with the adapter of its client, and groups their steps into turns."""
+
+import os
+from collections.abc import Callable
+from contextlib import suppress
+from fnmatch import fnmatch
+from pathlib import Path
+from typing import TypeAlias
+
+from cortex.importers.transcripts import lines
+from cortex.importers.transcripts.clients import ADAPTERS
+from cortex.importers.transcripts.clients.adapter import Adapter, ListFolder, SessionFile
+from cortex.importers.transcripts.fields import Line, get_text
+from cortex.importers.transcripts.model import Answer, Branch, Notice, Prompt, Session, Step, Turn
+
+UNRECOGNIZED = "its format is not recognized"
+# A session that the user closed at once has fewer lines. A longer file without a prompt has an unknown format.
+_EMPTY_SESSION_LINES = 20
+# The start of a long transcript that is read in detail, besides its end.
+_HEAD_BYTES = 256 << 10
+_DAMAGED_LINES_MAX = 100
+
+# Returns the step to keep in place of this one, or None.
+StepFilter: TypeAlias = Callable[[Step], Step | None]
+
+_UNDONE = Branch(is_undone=True)
+
+
+def list_folder(folder: Path, pattern: str) -> list[Path]:
+    """Return the entries of a folder whose names match. Raises OSError, unless the folder is missing."""
+    try:
+        names = os.listdir(folder)  # noqa: PTH208
+    except (FileNotFoundError, NotADirectoryError):
+        return []
+    return [folder / name for name in sorted(names) if pattern == "*" or fnmatch(name, pattern)]
+
+
+class SessionReader:
+    """The state of reading one session. It holds the steps that `keep` returns until the end shows which survive.
+
+    With `detail_bytes`, only the prompts are kept from the middle of a longer file. With `max_chars`, it stops once
+    the prompts and answers are longer.
+    """
+
+    def __init__(
+        self, keep: StepFilter = lambda step: step, *, detail_bytes: int | None = None, max_chars: int | None = None
+    ) -> None:
+        self.session = Session()
+        self._keep = keep
+        self._detail_bytes = detail_bytes
+        self._max_chars = max_chars
+        self._adapters = [adapter(self.session) for adapter in ADAPTERS.values()]
+        self._steps: list[tuple[Step, str]] = []
+        self._chars = 0
+        self._lines = 0
+        self._has_prompt = False
+        # True if the session has content, which then needs a prompt.
+        self._has_content = False
+
+    def parse_line(self, line: Line) -> list[Step]:
+        """Return the steps of the next line, without keeping them."""
+        session = self.session
+        self._lines += 1
+        session.time = get_text(line, "timestamp") or session.time
+        session.began = session.began or get_text(line, "startTime") or session.time
+        adapter = self._choose_adapter(line)
+        if adapter is None:
+            self._has_content = True
+            return []
+        steps = list(adapter.read_line(line))
+        session.folder = session.folder or session.current_folder
+        for step in steps:
+            step.time = step.time or session.time
+            if isinstance(step, Prompt):
+                step.folder = session.current_folder
+                self._has_prompt = True
+            elif isinstance(step, Answer):
+                self._has_content = True
+        return steps
+
+    def add_line(self, line: Line, where: str = "") -> list[Step]:
+        """Keep the steps of the next line, and return all of them."""
+        steps = self.parse_line(line)
+        for step in steps:
+            self._add_step(step, where, "")
+        return steps
+
+    def add_files(self, files: list[SessionFile]) -> None:
+        """Read a session's files. Raises one of `lines.READ_ERRORS`."""
+        for file in files:
+            if file.path is None:
+                self.session.lacks_history = True
+                continue
+            self.session.id = ""  # only the last file has the session's own id and folder
+            self.session.folder = ""
+            self._add_file(file, file.path, name=f"{file.path.name}, " if len(files) > 1 else "")
+            if file.inherited_from:
+                self.session.parents.add(file.inherited_from)
+
+    def add_subagent_changes(self, path: Path) -> None:
+        """Add the files that each subagent changed to the turn that started it. Raises OSError."""
+        for adapter in self._adapters:
+            for change in adapter.list_subagent_changes(path, list_folder):
+                earlier = [place for place, (step, _) in enumerate(self._steps) if step.time <= change.time]
+                if change.paths and earlier:
+                    step, inherited_from = self._steps[earlier[-1]]
+                    change.branch = step.branch
+                    self._steps.insert(earlier[-1] + 1, (change, inherited_from))
+
+    def finish(self) -> Session:
+        session = self.session
+        for adapter in self._adapters:
+            adapter.finish()
+        session.is_recognized = self._has_prompt or not (self._has_content or self._lines > _EMPTY_SESSION_LINES)
+        session.parents -= {"", session.id}
+        turn = None
+        for step, inherited_from in self._steps:
+            if isinstance(step, Prompt | Answer) and not step.text:
+                continue
+            is_undone = step.branch is not None and step.branch.is_undone
+            prompt = step if isinstance(step, Prompt) else None
+            if prompt or turn is None or (turn.is_undone, turn.inherited_from) != (is_undone, inherited_from):
+                turn = Turn(prompt=prompt, steps=[], is_undone=is_undone, inherited_from=inherited_from)
+                session.turns.append(turn)
+            if prompt is None:
+                turn.steps.append(step)
+        return session
+
+    @property
+    def has_messages(self) -> bool:
+        return self._has_prompt or self._has_content
+
+    def note_fault(self, record: lines.Record) -> None:
+        self._has_content = True
+        if not record.damaged_text:
+            self.session.has_oversized_lines = True
+        elif len(self.session.damaged_lines) < _DAMAGED_LINES_MAX:
+            self.session.damaged_lines.append(record.damaged_text)
+
+    def _choose_adapter(self, line: Line) -> Adapter | None:
+        for adapter in self._adapters:
+            if adapter.recognizes(line):
+                return adapter
+        return None
+
+    def _add_file(self, file: SessionFile, path: Path, name: str) -> None:
+        middle = range(0)
+        if self._detail_bytes is not None:
+            middle = range(_HEAD_BYTES, path.stat().st_size - self._detail_bytes)
+        for record in lines.read_records(path, self._detail_bytes or lines.CHUNK_BYTES):
+            if self._max_chars is not None and self._chars > self._max_chars:
+                self.session.is_truncated = True
+                return
+            if record.line is None:
+                self.note_fault(record)
+                self._add_step(Notice(kind="unreadable"), "", file.inherited_from)
+                continue
+            for step in self.parse_line(record.line):
+                if file.undone_from is not None and record.offset >= file.undone_from:
+                    step.branch = _UNDONE
+                if isinstance(step, Prompt) or record.offset not in middle:
+                    self._add_step(step, f"{name}line {record.number}", file.inherited_from)
+
+    def _add_step(self, step: Step, where: str, inherited_from: str) -> None:
+        step.where = where
+        if (kept := self._keep(step)) is not None:
+            self._steps.append((kept, inherited_from))
+            self._chars += len(kept.text) if isinstance(kept, Prompt | Answer) else 0
+
+
+def list_files(path: Path, list_entries: ListFolder = list_folder) -> list[SessionFile]:
+    """List the files of a transcript's session, oldest first. Raises one of `lines.READ_ERRORS`."""
+    listings = (adapter.list_files(path, list_entries) for adapter in ADAPTERS.values())
+    return next(filter(None, listings), [SessionFile(path)])
+
+
+def locate_transcript(path: Path) -> Path | None:
+    """Return a transcript's present path, or None if it was deleted or never written. Raises OSError."""
+    if path.is_file():
+        return path
+    return next(filter(None, (adapter.find_moved(path, list_folder) for adapter in ADAPTERS.values())), None)
+
+
+def read_header(path: Path, *, needs_folder: bool = True) -> Session | None:
+    """Read a transcript up to the folder in which it began. Return None if it holds no conversation.
+
+    Raises one of `lines.READ_ERRORS`, also for an unknown format.
+    """
+    reader = SessionReader()
+    for record in lines.read_records(path):
+        if record.line is None:
+            reader.note_fault(record)
+            continue
+        reader.parse_line(record.line)
+        if reader.session.folder or not needs_folder:
+            return reader.session
+    if reader.has_messages:
+        raise ValueError(UNRECOGNIZED)
+    return None
+
+
+def is_unrecognized(path: Path) -> bool:
+    """Check whether a transcript has content, but no prompt that an adapter can read."""
+    reader = SessionReader()
+    with suppress(*lines.READ_ERRORS):
+        for record in lines.read_records(path):
+            if record.line is None:
+                reader.note_fault(record)
+            elif any(isinstance(step, Prompt) for step in reader.parse_line(record.line)):
+                break
+    return not reader.finish().is_recognized

@@ -1,0 +1,95 @@
+"""Corrects what the hooks took from turns which the user has since taken back."""
+
+import re
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Protocol
+
+from cortex.importers.transcripts import cues, rules, session_log
+from cortex.importers.transcripts.lines import READ_ERRORS
+from cortex.importers.transcripts.model import Answer, Session, Turn, iter_steps, parse_seconds
+from cortex.importers.transcripts.outcomes import extract_prose
+from cortex.importers.transcripts.private_text import split_private, strip_client_text
+from cortex.ingest.sessions import tasks
+from cortex.ingest.sessions.screen import TextScreen
+from cortex.memory import captured, kept_sessions
+from cortex.memory.recent_sessions import RecentSession
+from cortex.memory.text_lines import split_words
+
+
+class CapturedFact(Protocol):
+    """The fields that stored and recalled facts share."""
+
+    @property
+    def content(self) -> str: ...
+    @property
+    def tags(self) -> list[str]: ...
+    @property
+    def key(self) -> str | None: ...
+    @property
+    def valid_from(self) -> str: ...
+    @property
+    def pinned(self) -> bool: ...
+
+
+class UndoneTexts:
+    """The rules and the lessons that only a session's undone turns state."""
+
+    def __init__(self, session: Session) -> None:
+        self._rules = _list_rules(session.undone_turns) - _list_rules(session.surviving_turns)
+        self._undone_prose = _join_explanations(session.undone_turns)
+        self._surviving_prose = _join_explanations(session.surviving_turns) if self._undone_prose else ""
+
+    def include(self, fact: CapturedFact) -> bool:
+        if fact.pinned:
+            return False
+        if captured.LESSON_TAG not in fact.tags:
+            return not {captured.RULE_TAG, captured.CANDIDATE_TAG}.isdisjoint(fact.tags) and fact.content in self._rules
+        # A lesson may have been shortened, or have lost a secret.
+        words = _join_words(max(re.split(r"\[[^\]]*\]|…", fact.content), key=len))
+        return bool(words.strip()) and words in self._undone_prose and words not in self._surviving_prose
+
+
+def make_stale_check(entries: Sequence[RecentSession]) -> Callable[[CapturedFact], bool]:
+    """Return a check for the facts that the next save of these rewound sessions will retract or revise."""
+    keys = {kept_sessions.make_session_key(entry.session) for entry in entries}
+    undone = []
+    for entry in entries:
+        with suppress(*READ_ERRORS):  # the save reports it
+            undone.append((entry, UndoneTexts(session_log.read_session(Path(entry.transcript)))))
+
+    def is_stale(fact: CapturedFact) -> bool:
+        is_lesson = captured.LESSON_TAG in fact.tags
+        return fact.key in keys or any(
+            texts.include(fact) and (is_lesson or parse_seconds(fact.valid_from) >= entry.began_at)
+            for entry, texts in undone
+        )
+
+    return is_stale
+
+
+def read_surviving_title(entry: RecentSession, session: Session | None = None) -> str:
+    """Return the title of a session's latest task that was not taken back. An unreadable session has none."""
+    log = session_log.SessionLog()
+    with suppress(*READ_ERRORS):
+        session_log.add_session(log, session or session_log.read_session(Path(entry.transcript)), since=entry.since)
+    screen = TextScreen(log, entries=[entry], keeps_candidates=True)
+    stated = (tasks.read_task(screen.remove_secrets(prompt), screen.read_prompt) for prompt in reversed(log.prompts))
+    return next((task.title for task in stated if task), "")
+
+
+def _list_rules(turns: list[Turn]) -> set[str]:
+    """Return the rules and candidates that the prompt hook finds in these turns."""
+    prompts = (turn.prompt.text for turn in turns if turn.prompt and cues.may_hint_at_rule(turn.prompt.text))
+    typed = (strip_client_text(split_private(prompt, rules.GAP)[0]) for prompt in prompts)
+    return {rule for text in typed for rule in (*rules.find_explicit(text), *rules.find_candidates(text))}
+
+
+def _join_explanations(turns: list[Turn]) -> str:
+    answers = (step.text[: session_log.HOOK_TEXT_CHARS] for step in iter_steps(turns) if isinstance(step, Answer))
+    return "".join(_join_words(extract_prose(answer)) for answer in answers if cues.may_hold_lesson(answer))
+
+
+def _join_words(text: str) -> str:
+    return f" {' '.join(split_words(text))} "
