@@ -89,14 +89,6 @@ class RecentSession(Struct, kw_only=True, omit_defaults=True):
         self.continues = []
         self.has_steps_left = False
 
-    def mentions(self, text: str) -> bool:
-        """Check whether the title or the transcript has a text, in any case."""
-        wanted = msgspec.json.encode(text).decode()[1:-1].casefold()
-        with suppress(OSError), Path(self.transcript).open(encoding="utf-8", errors="replace") as file:
-            if any(wanted in line.casefold() for line in file):
-                return True
-        return text.casefold() in self.title.casefold()
-
     def uses_memory(self, settings: Settings) -> bool:
         if "url" in self.flags:
             return self.flags["url"] == settings.url

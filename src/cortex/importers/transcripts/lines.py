@@ -42,9 +42,9 @@ def read_records(path: Path, whole_line_bytes: int = CHUNK_BYTES) -> Iterator[Re
         yield from _read_document(file) if path.suffix == ".json" else _read_json_lines(file, whole_line_bytes)
 
 
-def read_lines(path: Path) -> Iterator[Line]:
+def read_lines(path: Path, whole_line_bytes: int = CHUNK_BYTES) -> Iterator[Line]:
     """Yield the objects that can be read. Raises one of READ_ERRORS."""
-    return (record.line for record in read_records(path) if record.line is not None)
+    return (record.line for record in read_records(path, whole_line_bytes) if record.line is not None)
 
 
 def search_lines(path: Path, marks: tuple[bytes, ...]) -> Iterator[Line]:

@@ -7,6 +7,8 @@ from fnmatch import fnmatch
 from pathlib import Path
 from typing import TypeAlias
 
+import msgspec
+
 from cortex.importers.transcripts import lines
 from cortex.importers.transcripts.clients import ADAPTERS
 from cortex.importers.transcripts.clients.adapter import Adapter, ListFolder, SessionFile
@@ -19,6 +21,7 @@ _EMPTY_SESSION_LINES = 20
 # The start of a long transcript that is read in detail, besides its end.
 _HEAD_BYTES = 256 << 10
 _DAMAGED_LINES_MAX = 100
+_SEARCHED_LINE_BYTES = 16 << 20
 
 # Returns the step to keep in place of this one, or None.
 StepFilter: TypeAlias = Callable[[Step], Step | None]
@@ -209,3 +212,15 @@ def is_unrecognized(path: Path) -> bool:
             elif any(isinstance(step, Prompt) for step in reader.parse_line(record.line)):
                 break
     return not reader.finish().is_recognized
+
+
+def contains_text(path: Path, text: str) -> bool:
+    """Check whether any file of a transcript's session has a text, in any case. A missing session has none."""
+    wanted = msgspec.json.encode(text).decode()[1:-1].casefold()
+    with suppress(*lines.READ_ERRORS):
+        present = locate_transcript(path)
+        for file in list_files(present) if present else []:
+            for line in lines.read_lines(file.path, _SEARCHED_LINE_BYTES) if file.path else []:
+                if wanted in msgspec.json.encode(line).decode().casefold():
+                    return True
+    return False

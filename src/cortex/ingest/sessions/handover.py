@@ -9,7 +9,7 @@ from typing import NamedTuple
 from cortex.base import fences, token_count
 from cortex.base.plurals import format_count
 from cortex.base.quoting import abridge, escape_tags, flatten, quote, strip_terminal_escapes
-from cortex.importers.transcripts import session_log
+from cortex.importers.transcripts import cues, session_log
 from cortex.importers.transcripts.model import FileChange, Step, ToolCall, iter_steps
 from cortex.importers.transcripts.private_text import strip_wrappers
 from cortex.importers.transcripts.secret_text import remove_sensitive, shorten
@@ -17,6 +17,7 @@ from cortex.importers.transcripts.session_log import SessionLog
 from cortex.importers.transcripts.tool_calls import list_written_files
 from cortex.ingest.sessions import tasks, unfinished
 from cortex.ingest.sessions.screen import TextScreen
+from cortex.ingest.sessions.tasks import StatedTask
 from cortex.ingest.sessions.unfinished import SessionState
 from cortex.memory.recent_sessions import RecentSession
 
@@ -28,7 +29,7 @@ _SELF_CONTAINED_CHARS = 300
 _ACTION_CHARS = 120
 _OUTPUT_CHARS = 2_000
 _EDIT_CHARS = 400
-_MESSAGES_MAX = 50
+_MESSAGES_MAX = 100
 _MESSAGE_CHARS_MAX = 600
 # If the user's earlier messages do not fit at this length, the oldest ones are left out.
 _MESSAGE_CHARS_MIN = 100
@@ -123,15 +124,9 @@ def _describe_task(log: SessionLog, screen: TextScreen) -> Iterator[_Part]:
     stated = {place: tasks.read_task(prompt, screen.read_prompt) for place, prompt in enumerate(prompts)}
     places = [place for place, task in stated.items() if task]
     current = max(places, default=0)
-    first = min(places, default=0)
-    if (beginning := stated.get(first)) and len(places) > 1:
+    if (beginning := stated.get(min(places, default=0))) and len(places) > 1:
         yield _Part("The session began with", beginning.title, 2)
-    # An earlier request may forbid something that still holds. The first one is repeated only if its title omits some.
-    earlier = [
-        f"{task.title}. {task.prose}" if (task := stated[place]) and task.is_plan else screen.read_prompt(prompt)
-        for place, prompt in enumerate(prompts[:current])
-        if place >= first and not tasks.is_bare_continuation(prompt)
-    ]
+    earlier = _list_earlier(prompts[:current], stated, screen)
     if beginning and earlier[:1] == [beginning.title]:
         del earlier[0]
     yield _join_messages("Earlier requests, oldest first", earlier, 3)
@@ -157,6 +152,18 @@ def _describe_task(log: SessionLog, screen: TextScreen) -> Iterator[_Part]:
         yield _Part("Its plan", _outline_plan(screen.remove_secrets(proposed), screen.read_text), 4)
     elif task and task.is_plan:
         yield _Part("Its plan", _outline_plan(prompts[current], screen.read_prompt), 4)
+
+
+def _list_earlier(prompts: list[str], stated: dict[int, StatedTask | None], screen: TextScreen) -> list[str]:
+    """List the requests before the task, which may forbid something. A bare "yes" would seem to approve the task."""
+    requests = []
+    for place, prompt in enumerate(prompts):
+        task = stated[place]
+        if task and task.is_plan:
+            requests.append(f"{task.title}. {task.prose}")
+        elif task or cues.may_hint_at_rule(prompt):
+            requests.append(screen.read_prompt(prompt))
+    return requests
 
 
 def _join_messages(label: str, texts: list[str], share: int) -> _Part:
@@ -225,19 +232,19 @@ def _fit_part(part: _Part, max_tokens: int) -> str:
 
 
 def _fit_messages(part: _Part, max_tokens: int) -> str:
-    """Shorten the longest messages, and then leave out the oldest."""
+    """Shorten the longest messages, and then leave out the oldest. Those that may forbid something stay longest."""
     chars = _MESSAGE_CHARS_MAX
-    omitted = 0
-    while omitted < len(part.messages):
-        label = f"{part.label} ({omitted} before these not shown)" if omitted else part.label
-        text = " | ".join(abridge(message, chars) for message in part.messages[omitted:])
-        line = _format_part(part._replace(label=label), text)
+    messages = list(part.messages)
+    while messages:
+        omitted = len(part.messages) - len(messages)
+        label = f"{part.label} ({omitted} not shown)" if omitted else part.label
+        line = _format_part(part._replace(label=label), " | ".join(abridge(message, chars) for message in messages))
         if token_count.count(line) <= max_tokens:
             return line
         if chars > _MESSAGE_CHARS_MIN:
             chars = max(_MESSAGE_CHARS_MIN, chars * 3 // 4)
         else:
-            omitted += 1
+            messages.remove(min(messages, key=cues.may_hint_at_rule))
     return ""
 
 

@@ -4,6 +4,8 @@ import hashlib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from cortex.base import times
 from cortex.errors import Invalid
 from cortex.importers.transcripts import reading
@@ -82,7 +84,7 @@ class TurnDigester:
     def iter_turns(self) -> Iterator[UserTurn]:
         """Yield the surviving turns that are wanted. Raises ValueError."""
         has_prompt = False
-        for turn in self._session.turns:
+        for turn in _join_chosen_options(self._session.turns):
             if turn.prompt is not None:
                 self._note_prompt(turn.prompt, is_first=not has_prompt)
                 has_prompt = has_prompt or turn.prompt.sender != "client"
@@ -153,6 +155,18 @@ class TurnDigester:
         if self._private_chars:
             parts = [part._replace(text=self.screen.mask_repetitions(part.text)) for part in parts]
         return parts
+
+
+def _join_chosen_options(turns: list[Turn]) -> list[Turn]:
+    """Make a reply part of the turn before it, if the user only chose among the agent's options."""
+    joined: list[Turn] = []
+    for turn in turns:
+        is_choice = turn.prompt is not None and turn.prompt.is_reply and not turn.prompt.own_words
+        if is_choice and joined and joined[-1].is_undone == turn.is_undone:
+            joined[-1] = replace(joined[-1], steps=[*joined[-1].steps, *turn.steps])
+        else:
+            joined.append(turn)
+    return joined
 
 
 def _is_oversized(prompt: Prompt) -> bool:

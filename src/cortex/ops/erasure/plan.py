@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Collection
 from contextlib import suppress
 from functools import partial
+from pathlib import Path
 
 from msgspec import Struct, field, structs
 
@@ -12,6 +13,7 @@ from cortex.errors import CortexError, NotFound
 from cortex.memory import histories, moves, recent_sessions
 from cortex.memory.captured import CapturedLesson, SharedLesson
 from cortex.memory.erasure import select_unerased
+from cortex.memory.recent_sessions import RecentSession
 from cortex.ops.erasure import report
 from cortex.ops.erasure.requests import BulkErasure, DeleteProject, ErasureRequest, ForgetFacts
 from cortex.ops.erasure.stores import LocalStore, Part, ServerPart, Store, Stores
@@ -138,8 +140,15 @@ def _select_sessions(stores: Stores, selector: selection.FactSelector) -> list[s
         if entry.uses_memory(stores.settings)
         and (selector.all_projects or entry.project == (selector.project or caller.project))
         and not entry.is_withdrawn
-        and (selector.whole_project or entry.mentions(str(selector.containing)))
+        and (selector.whole_project or _mentions(entry, str(selector.containing)))
     ]
+
+
+def _mentions(entry: RecentSession, text: str) -> bool:
+    """Check whether a session's title or one of its files has a text, in any case."""
+    from cortex.importers.transcripts import reading  # few erasures select by text
+
+    return text.casefold() in entry.title.casefold() or reading.contains_text(Path(entry.transcript), text)
 
 
 async def _split_request(stores: Stores, request: BulkErasure) -> list[tuple[Store, BulkErasure]]:

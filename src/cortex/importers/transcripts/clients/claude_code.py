@@ -25,6 +25,7 @@ _NO_MODEL = "<synthetic>"
 # If the user rejects a tool call and explains why, the explanation is in the tool's result.
 _REJECTED = "The user doesn't want to proceed with this tool use."
 _FEEDBACK = "To tell you how to proceed, the user said:"
+_AFTER_FEEDBACK = "Note: The user's next message may contain"
 # It puts this text of its own there if the user wants to discuss a question.
 _CLARIFICATION = "The user wants to clarify these questions."
 _PLAN_FEEDBACK = "\nUser feedback on this plan: "
@@ -296,7 +297,9 @@ def _read_result(part: Line) -> ToolResult:
 
 def _read_feedback(result: ToolResult) -> str:
     """Return the text that the user typed when rejecting a tool call."""
-    text = str(result.output).partition(_FEEDBACK)[2].strip() if result.has_failed and result.is_rejected else ""
+    if not (result.has_failed and result.is_rejected):
+        return ""
+    text = str(result.output).partition(_FEEDBACK)[2].partition(_AFTER_FEEDBACK)[0].strip()
     return "" if text.startswith(_CLARIFICATION) else text
 
 
