@@ -202,11 +202,13 @@ class ClaudeSession(ClientSession):
         self.start("compact")
 
     def fork(self, *, names_source=True):
-        """Copy the surviving lines to a new session. `/branch` names their source, and `--fork-session` does not."""
+        """Copy the surviving lines to a new session. `--fork-session` names their source only in the answers."""
         fork = ClaudeSession(self.home, self.folder, entrypoint=self.entrypoint)
         fork.start("fork")
         for line in self.chain:
             copied = line | {"sessionId": fork.id}
+            if line["type"] == "assistant":
+                copied.setdefault("requestSessionId", self.id)
             if names_source:
                 copied["forkedFrom"] = {"sessionId": self.id, "messageUuid": line["uuid"]}
             append_line(fork.path, copied)

@@ -389,6 +389,70 @@ def test_handover_has_the_answers_in_dialogs(home, client):
 
 
 @each_client
+def test_question_in_a_dialog_does_not_make_private_text_public(home, client):
+    session = begin_session(home, client)
+    session.ask("Write the invoice export for <private>Zorblatt</private>")
+    session.ask_user("Should the export for Zorblatt be CSV?", "Yes")
+    session.edit("export.py")
+    session.answer("The export is written. Zorblatt gets it as CSV.")
+
+    texts = " ".join([*list_contents(home), read_handover(home), str(read_import(home, session.path))])
+
+    assert "The export is written." in texts
+    assert "Zorblatt" not in texts
+
+
+@each_client
+def test_password_in_a_dialog_is_removed(home, client):
+    session = begin_session(home, client)
+    session.ask("Migrate the staging database")
+    session.ask_user("What is the password of the staging database?", "Xk9mQ2vLp7Rt")
+    session.ask_user("Where should the token be stored?", "In the keychain")
+    session.edit("migrate.py")
+    session.answer("The migration is done. I signed in with Xk9mQ2vLp7Rt.")
+
+    texts = " ".join([*list_contents(home), read_handover(home), read_learn_request(home)])
+    imported = str(read_import(home, session.path))
+
+    assert "Xk9mQ2vLp7Rt" not in texts
+    assert "Xk9mQ2vLp7Rt" not in imported
+    assert "In the keychain" in imported
+
+
+def test_dialogs_and_client_messages_do_not_change_the_numbers_of_imported_turns(home):
+    session = begin_session(home)
+    session.write_prompt(TASK)
+    session.ask_user("Which format?", "CSV")
+    session.write_prompt("Tool loaded.")
+    session.write_answer("It is exported.")
+
+    home.run("import", str(session.path))
+
+    numbers = {fact["content"]: fact["seq"] for fact in json.loads(home.run("list", "--json"))["facts"]}
+    assert numbers == {f"user: {TASK}": 0, "user: Which format? → CSV": 0, "assistant: It is exported.": 2}
+
+
+def test_import_with_the_hooks_off_ends_nothing(home):
+    session = begin_session(home)
+    session.write_prompt(TASK)
+    home.run("import", str(session.path))
+
+    home.run("import", str(session.path), "--end-missing", CORTEX_HOOKS="off")
+
+    assert list_contents(home) == [f"user: {TASK}"]
+
+
+def test_script_that_was_cut_off_after_a_command_is_handed_over(home):
+    session = begin_session(home, entrypoint="sdk-cli")
+    session.ask(TASK)
+    session.call("Bash", {"command": "git mv orders.py export.py"})
+    session.hit_limit()
+    session.end()
+
+    assert TASK in read_handover(home)
+
+
+@each_client
 def test_handover_omits_the_answers_in_undone_dialogs(home, client):
     session = begin_session(home, client)
     session.ask(WITHDRAWN)

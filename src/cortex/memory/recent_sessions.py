@@ -51,9 +51,12 @@ class RecentSession(Struct, kw_only=True, omit_defaults=True):
     answered_at: float = 0.0
     # True if subagents were still working when its last turn ended.
     has_running_subagents: bool = False
-    # The transcript's size at each prompt that may follow a rewind of which no save knows, and at that of the title.
+    # The transcript's size at each prompt that has not been checked for a rewind yet.
     unchecked_offsets: list[int] = []
+    # Its size at the prompt that gave the title.
     title_offset: int = 0
+    # True if the user edited a prompt and the client began a new file, of which no save knows yet.
+    has_new_file: bool = False
     # The title of its latest task. It stays empty after a prompt with a secret, which later prompts may repeat.
     title: str = ""
     has_secret: bool = False

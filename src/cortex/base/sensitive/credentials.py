@@ -115,6 +115,11 @@ _NODE_ID = compile_lazily(r"[A-Z]{1,8}_(?:k[gw]|l[AQ])D[NOP]")
 _LABELLED_DATA = compile_lazily(r"[a-z]{4,}:v[0-9]:")
 
 
+def mentions_credential(text: str) -> bool:
+    """Check whether a text has a name such as "password" or "API key", with or without a value."""
+    return _NAME().search(text.lower()) is not None
+
+
 def find(text: str) -> tuple[Match, ...]:
     """Return the credentials in a text, in order and without overlaps. Any random string counts as one."""
     matches = _list_matches(text, skips_ids=False)

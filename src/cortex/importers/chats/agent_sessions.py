@@ -1,6 +1,6 @@
 """The sessions of coding agents, imported as one thread of prompts and replies. Tool output is not retained."""
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator
 from datetime import UTC
 from pathlib import Path
@@ -9,7 +9,7 @@ from cortex.errors import Invalid
 from cortex.importers.chats import codex_history, turns
 from cortex.importers.chats.turns import ChatThread, ChatTurn
 from cortex.importers.dates import DateReader
-from cortex.importers.items import Entry, Passage, ReadOptions, Skip
+from cortex.importers.items import Entry, Passage, ReadOptions, Skip, SkippedEntry
 from cortex.importers.records import json_records
 from cortex.importers.transcripts import lines, private_text, reading
 from cortex.importers.transcripts.fields import Line
@@ -17,6 +17,7 @@ from cortex.importers.transcripts.model import Answer, Notice, Prompt, Session, 
 from cortex.importers.transcripts.screen import SessionScreen
 from cortex.settings import off_switch
 
+_ADDED_PROMPT = "# AGENTS.md instructions for "
 _ASIDE = "a subagent's message, or text that the client added"
 _SECRET = "a secret, which is replaced by a marker"  # noqa: S105  # nosec B105
 _LACKS_HISTORY = "the session's earlier file is missing, so the answer may quote unknown private text"
@@ -34,11 +35,12 @@ def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
         else:
             reader.add_files(files)
             others = _list_faults(reader.session)
+        reader.add_ancestors(path)
     except ValueError as error:
         raise Invalid(f"cannot read the files of the session in {str(path)!r}: {error}", "restore them") from None
     session = reader.finish()
-    if off_switch.excludes_session(session.id, session.parents, session.folder):
-        yield Skip("the whole file", _TURNED_OFF, loss=False)
+    if off_switch.excludes_session(session.id, session.parents, session.folder or reading.find_folder(path)):
+        yield SkippedEntry("the whole file", _TURNED_OFF, loss=False, keys=("",))
         return
     dates = DateReader(options, zone=UTC)
     yield from _read_threads(session, name, options, dates)
@@ -71,7 +73,7 @@ def _read_records(
 def _describe_steps(where: str, steps: list[Step]) -> Iterator[Entry]:
     if any(isinstance(step, Prompt) and step.has_image for step in steps):
         yield Skip(where, turns.ATTACHMENT, loss=False)
-    if any(isinstance(step, Prompt | Answer) and step.text for step in steps):
+    if any(isinstance(step, Prompt | Answer) and step.text.strip() for step in steps):
         return
     if any(isinstance(step, Answer | ToolCall | ToolResult) for step in steps):
         yield Skip(where, turns.TOOL_USE, loss=False)
@@ -88,16 +90,20 @@ def _list_faults(session: Session) -> list[Entry]:
 
 
 def _read_threads(session: Session, name: str, options: ReadOptions, dates: DateReader) -> Iterator[Entry]:
-    """Yield the messages. Those that a fork inherits stay in the thread of its parent, so they are stored once."""
+    """Yield the messages. Those that a fork has from its parent's files stay in the parent's thread."""
     screen = SessionScreen([session])
     threads: dict[str, list[ChatTurn | Entry]] = defaultdict(list)
+    counts: Counter[str] = Counter()
     for turn in session.turns:
         for step in iter_steps([turn]):
-            entries = threads[turn.inherited_from or session.id]
-            if turn.is_undone:
-                entries.append(Skip(step.where, turns.OTHER_BRANCH, loss=False))
-            elif isinstance(step, Prompt | Answer):
-                entries += _read_message(step, screen, keeps_secrets=options.allow_secret)
+            assert isinstance(step, Prompt | Answer), "the reader keeps only messages"
+            entries = list(_read_message(step, screen, keeps_secrets=options.allow_secret))
+            for message in entries:
+                if isinstance(message, ChatTurn) and not message.is_inserted:
+                    message.former_seq = counts[turn.file]
+                    counts[turn.file] += 1
+            skipped = Skip(step.where, turns.OTHER_BRANCH, loss=False)
+            threads[turn.inherited_from or session.id] += [skipped] if turn.is_undone else entries
     # The client's model wrote the title, perhaps from private text or from a prompt that was taken back.
     title = None if screen.private_parts or screen.is_blind else screen.remove_secrets(session.title)
     for session_id, entries in threads.items():
@@ -106,25 +112,25 @@ def _read_threads(session: Session, name: str, options: ReadOptions, dates: Date
 
 
 def _read_message(step: Prompt | Answer, screen: SessionScreen, *, keeps_secrets: bool) -> Iterator[ChatTurn | Entry]:
+    message = ChatTurn(step.where, "assistant", step.text, step.time or None)
     if isinstance(step, Prompt):
-        typed = "" if step.sender == "client" else private_text.strip_client_text(step.text)
-        text, private = private_text.split_private(typed)
-        if private.strip():
-            yield turns.report_private(step.where, typed)
-        elif not text:
+        typed = private_text.strip_client_text(step.text)
+        if not typed or typed.startswith(_ADDED_PROMPT):
             yield Skip(step.where, turns.PROGRAM_TEXT, loss=False)
             return
-        if step.is_reply:  # the agent wrote the question
-            text = screen.remove_quotes(text)
-    elif screen.is_blind:
-        yield Skip(step.where, _LACKS_HISTORY)
-        return
-    elif screen.may_quote(step.text):
-        text = screen.remove_quotes(step.text if keeps_secrets else screen.remove_secrets(step.text))
-        yield Skip(step.where, turns.PRIVATE, loss=False)
-    else:
-        text = step.text
-    if not keeps_secrets and (screened := screen.remove_secrets(text)) != text:
-        text = screened
+        message.speaker = "user"
+        message.text, private = private_text.split_private(typed)
+        message.is_inserted = step.is_goal or step.is_only_queued or (step.is_reply and step.own_words != step.text)
+        if step.sender == "client":
+            message.text = ""
+            message.why_empty = turns.PROGRAM_TEXT
+        elif private.strip():
+            yield turns.report_private(step.where, typed)
+    if not keeps_secrets and (screened := screen.remove_secrets(message.text)) != message.text:
+        message.text = screened
         yield Skip(step.where, _SECRET, loss=False)
-    yield ChatTurn(step.where, "user" if isinstance(step, Prompt) else "assistant", text.strip(), step.time or None)
+    is_agents_text = isinstance(step, Answer) or (step.is_reply and message.is_inserted) or step.is_handover
+    if is_agents_text and screen.may_quote(message.text):
+        message.text = screen.remove_quotes(message.text)
+        yield Skip(step.where, _LACKS_HISTORY if screen.is_blind else turns.PRIVATE, loss=screen.is_blind)
+    yield message

@@ -31,6 +31,11 @@ class ChatTurn(msgspec.Struct):
     speaker: str
     text: str
     time: object = None
+    # Earlier versions did not import such a turn. It shares a number, so that the later turns keep theirs.
+    is_inserted: bool = False
+    # The number that earlier versions may have given it.
+    former_seq: int | None = None
+    why_empty: str = "the turn is empty"
 
 
 class ChatThread(msgspec.Struct, frozen=True):
@@ -51,29 +56,30 @@ def number_turns(turns: Iterable[ChatTurn | Entry], conversation: ChatThread, da
         if not isinstance(turn, ChatTurn):
             yield turn
             continue
-        seq += 1
+        seq += not turn.is_inserted
         if not turn.text.strip():
-            yield Skip(turn.where, "the turn is empty", loss=False)
+            yield Skip(turn.where, turn.why_empty, loss=False)
             continue
         instant = dates.read_if_possible(turn.time, local=False)
         latest = instant or (latest if started else None)
         meta: dict[str, Any] = {"speaker": turn.speaker, **({"conversation": title} if title else {})}
         if turn.time is not None and instant is None:
             meta["timestamp"] = str(turn.time)
-        yield check_text_item(
-            Item(
-                content=f"{turn.speaker}: {strip_citations(turn.text).strip()}",
-                where=turn.where,
-                type="episode",
-                # Tags are searchable, so a search for the title finds the first turn.
-                tags=(title[: limits.TAG_CHARS_MAX],) if title and seq == 0 else (),
-                thread=conversation.thread,
-                seq=seq,
-                source=conversation.source,
-                meta=meta,
-                valid_from=latest,
-            )
+        item = Item(
+            content=f"{turn.speaker}: {strip_citations(turn.text).strip()}",
+            where=turn.where,
+            type="episode",
+            # Tags are searchable, so a search for the title finds the first turn.
+            tags=(title[: limits.TAG_CHARS_MAX],) if title and seq == 0 else (),
+            thread=conversation.thread,
+            seq=max(seq, 0),
+            source=conversation.source,
+            meta=meta,
+            valid_from=latest,
         )
+        if turn.former_seq not in (None, item.seq):  # a short turn that was forgotten is known by its number
+            item = msgspec.structs.replace(item, previous=msgspec.structs.replace(item, seq=turn.former_seq))
+        yield check_text_item(item)
 
 
 def strip_citations(text: str) -> str:

@@ -43,6 +43,8 @@ class Prompt(Step, kw_only=True):
     has_image: bool = False
     # True for an objective that the agent pursues over several turns.
     is_goal: bool = False
+    # True if it was typed during a turn, and the client recorded only how it was queued.
+    is_only_queued: bool = False
 
 
 class Answer(Step, kw_only=True):
@@ -85,6 +87,8 @@ class Turn(Struct, kw_only=True):
     prompt: Prompt | None
     steps: list[Step]
     is_undone: bool = False
+    # The name of its file, if the reader opened that itself.
+    file: str = ""
     # The id of the session from whose files a fork has this turn.
     inherited_from: str = ""
 
@@ -99,8 +103,9 @@ class Session(Struct, kw_only=True):
     # The folder in which it began, and the URL of that repository's remote.
     folder: str = ""
     remote: str = ""
-    # The sessions from which it was forked.
+    # The sessions from which it was forked, and all their prompts, which only the screen needs.
     parents: set[str] = set()
+    ancestors_prompts: list[Prompt] = []
     providers: set[str] = set()
     is_subagent: bool = False
     # These describe the last line that was read.

@@ -126,6 +126,10 @@ class PrivateWords:
         low = text.casefold()
         return not self._words.isdisjoint(list_words(text)) or any(word in low for word in self._long)
 
+    def are_words_of(self, text: str) -> bool:
+        """Like `occur_in`, but ignore a private word inside a longer one."""
+        return bool(self._words) and not self._words.isdisjoint(list_words(text))
+
     def remove_sentences(self, text: str) -> str:
         if not self._words:
             return text

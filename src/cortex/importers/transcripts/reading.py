@@ -9,6 +9,7 @@ from typing import TypeAlias
 
 import msgspec
 
+from cortex.base.system.files import read_start
 from cortex.importers.transcripts import lines
 from cortex.importers.transcripts.clients import ADAPTERS
 from cortex.importers.transcripts.clients.adapter import Adapter, ListFolder, SessionFile
@@ -21,12 +22,15 @@ _EMPTY_SESSION_LINES = 20
 # The start of a long transcript that is read in detail, besides its end.
 _HEAD_BYTES = 256 << 10
 _DAMAGED_LINES_MAX = 100
+_ANCESTORS_MAX = 100
+_MARKER_BYTES_MAX = 16 << 10
 _SEARCHED_LINE_BYTES = 16 << 20
 
 # Returns the step to keep in place of this one, or None.
 StepFilter: TypeAlias = Callable[[Step], Step | None]
 
 _UNDONE = Branch(is_undone=True)
+_ONLY_FILE = SessionFile(Path())
 
 
 def list_folder(folder: Path, pattern: str) -> list[Path]:
@@ -53,15 +57,15 @@ class SessionReader:
         self._detail_bytes = detail_bytes
         self._max_chars = max_chars
         self._adapters = [adapter(self.session) for adapter in ADAPTERS.values()]
-        self._steps: list[tuple[Step, str]] = []
+        self._steps: list[tuple[Step, SessionFile]] = []
         self._chars = 0
         self._lines = 0
         self._has_prompt = False
         # True if the session has content, which then needs a prompt.
         self._has_content = False
 
-    def parse_line(self, line: Line) -> list[Step]:
-        """Return the steps of the next line, without keeping them."""
+    def parse_line(self, line: Line, *, only_prompts: bool = False) -> list[Step]:
+        """Return the steps of the next line, without keeping them. With `only_prompts`, others may be missing."""
         session = self.session
         self._lines += 1
         session.time = get_text(line, "timestamp") or session.time
@@ -70,7 +74,7 @@ class SessionReader:
         if adapter is None:
             self._has_content = True
             return []
-        steps = list(adapter.read_line(line))
+        steps = list(adapter.skim_line(line) if only_prompts else adapter.read_line(line))
         session.folder = session.folder or session.current_folder
         for step in steps:
             step.time = step.time or session.time
@@ -85,7 +89,7 @@ class SessionReader:
         """Keep the steps of the next line, and return all of them."""
         steps = self.parse_line(line)
         for step in steps:
-            self._add_step(step, where, "")
+            self._add_step(step, where, _ONLY_FILE)
         return steps
 
     def add_files(self, files: list[SessionFile]) -> None:
@@ -100,15 +104,32 @@ class SessionReader:
             if file.inherited_from:
                 self.session.parents.add(file.inherited_from)
 
+    def add_ancestors(self, path: Path, list_entries: ListFolder = list_folder) -> None:
+        """Read the prompts of the sessions that this one was forked from. Raises one of `lines.READ_ERRORS`.
+
+        A fork lacks their undone turns, but may have an answer that repeats a secret from one.
+        """
+        session = self.session
+        seen = {"", session.id}
+        while (parent := min(session.parents - seen, default=None)) and len(seen) <= _ANCESTORS_MAX:
+            seen.add(parent)
+            for adapter in self._adapters:
+                for file in adapter.find_session(path, parent, list_entries):
+                    reader = SessionReader(lambda step: step if isinstance(step, Prompt) else None)
+                    reader.add_files([SessionFile(file)])
+                    ancestor = reader.finish()
+                    session.parents |= ancestor.parents
+                    session.ancestors_prompts += [turn.prompt for turn in ancestor.turns if turn.prompt]
+
     def add_subagent_changes(self, path: Path) -> None:
         """Add the files that each subagent changed to the turn that started it. Raises OSError."""
         for adapter in self._adapters:
             for change in adapter.list_subagent_changes(path, list_folder):
                 earlier = [place for place, (step, _) in enumerate(self._steps) if step.time <= change.time]
                 if change.paths and earlier:
-                    step, inherited_from = self._steps[earlier[-1]]
+                    step, file = self._steps[earlier[-1]]
                     change.branch = step.branch
-                    self._steps.insert(earlier[-1] + 1, (change, inherited_from))
+                    self._steps.insert(earlier[-1] + 1, (change, file))
 
     def finish(self) -> Session:
         session = self.session
@@ -117,13 +138,14 @@ class SessionReader:
         session.is_recognized = self._has_prompt or not (self._has_content or self._lines > _EMPTY_SESSION_LINES)
         session.parents -= {"", session.id}
         turn = None
-        for step, inherited_from in self._steps:
-            if isinstance(step, Prompt | Answer) and not step.text:
+        for step, file in self._steps:
+            if isinstance(step, Prompt | Answer) and not step.text.strip():
                 continue
             is_undone = step.branch is not None and step.branch.is_undone
             prompt = step if isinstance(step, Prompt) else None
-            if prompt or turn is None or (turn.is_undone, turn.inherited_from) != (is_undone, inherited_from):
-                turn = Turn(prompt=prompt, steps=[], is_undone=is_undone, inherited_from=inherited_from)
+            name = file.path.name if file.path else ""
+            if prompt or turn is None or (turn.is_undone, turn.file) != (is_undone, name):
+                turn = Turn(prompt=prompt, steps=[], is_undone=is_undone, file=name, inherited_from=file.inherited_from)
                 session.turns.append(turn)
             if prompt is None:
                 turn.steps.append(step)
@@ -156,18 +178,19 @@ class SessionReader:
                 return
             if record.line is None:
                 self.note_fault(record)
-                self._add_step(Notice(kind="unreadable"), "", file.inherited_from)
+                self._add_step(Notice(kind="unreadable"), "", file)
                 continue
-            for step in self.parse_line(record.line):
+            is_in_middle = record.offset in middle
+            for step in self.parse_line(record.line, only_prompts=is_in_middle):
                 if file.undone_from is not None and record.offset >= file.undone_from:
                     step.branch = _UNDONE
-                if isinstance(step, Prompt) or record.offset not in middle:
-                    self._add_step(step, f"{name}line {record.number}", file.inherited_from)
+                if isinstance(step, Prompt) or not is_in_middle:
+                    self._add_step(step, f"{name}line {record.number}", file)
 
-    def _add_step(self, step: Step, where: str, inherited_from: str) -> None:
+    def _add_step(self, step: Step, where: str, file: SessionFile) -> None:
         step.where = where
         if (kept := self._keep(step)) is not None:
-            self._steps.append((kept, inherited_from))
+            self._steps.append((kept, file))
             self._chars += len(kept.text) if isinstance(kept, Prompt | Answer) else 0
 
 
@@ -182,6 +205,13 @@ def locate_transcript(path: Path) -> Path | None:
     if path.is_file():
         return path
     return next(filter(None, (adapter.find_moved(path, list_folder) for adapter in ADAPTERS.values())), None)
+
+
+def find_folder(path: Path) -> str:
+    """Return the folder that a client records next to a transcript instead of in it, or "". Raises OSError."""
+    markers = (adapter.locate_folder_marker(path) for adapter in ADAPTERS.values())
+    marker = next((marker for marker in markers if marker and marker.is_file()), None)
+    return os.fsdecode(read_start(marker, _MARKER_BYTES_MAX)).strip() if marker else ""
 
 
 def read_header(path: Path, *, needs_folder: bool = True) -> Session | None:

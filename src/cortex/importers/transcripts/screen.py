@@ -3,14 +3,16 @@
 from collections.abc import Iterable, Mapping
 from functools import cached_property
 
+from cortex.base.sensitive import credentials
 from cortex.base.sentences import find_sentence_spans
-from cortex.importers.transcripts.model import Session
+from cortex.importers.transcripts.model import Prompt, Session
 from cortex.importers.transcripts.private_text import PrivateWords, list_words, split_private, strip_client_text
 from cortex.importers.transcripts.secret_text import SessionSecrets
 
 REMOVED = "[…]"
 # For text that leaves the machine, only the start of a prompt makes a word public. The rest is often a paste.
 _OPEN_PROMPT_CHARS = 1_000
+_REPLY_WORDS_MAX = 100
 
 
 class SessionScreen:
@@ -25,23 +27,33 @@ class SessionScreen:
         self.private_parts: list[str] = []
         # If prompts are missing, any text of the agent may quote them.
         self.is_blind = False
-        # The public and the private part of each prompt. The words of an undone prompt do not count as public.
+        # The public and the private part of each prompt. Only the user's own, surviving words are public.
         self._prompts: list[tuple[str, str]] = []
         for session in sessions:
             self.is_blind |= session.lacks_history
             for turn in session.turns:
                 if turn.prompt is not None:
-                    self._add_prompt(turn.prompt.text, is_public=not turn.is_undone and turn.prompt.sender != "client")
+                    self._add_prompt(turn.prompt, is_undone=turn.is_undone)
+            for prompt in session.ancestors_prompts:
+                self._add_prompt(prompt, is_undone=True)
             for text in session.damaged_lines:
-                self._add_prompt(text.replace("\\u003c", "<").replace("\\u003e", ">"), is_public=False)
+                self._add_text(text.replace("\\u003c", "<").replace("\\u003e", ">"), own_words="")
 
-    def _add_prompt(self, text: str, *, is_public: bool) -> None:
+    def _add_prompt(self, prompt: Prompt, *, is_undone: bool) -> None:
+        own_words = prompt.own_words if prompt.is_reply or prompt.is_handover else prompt.text
+        self._add_text(prompt.text, "" if is_undone or prompt.sender == "client" else own_words)
+        if prompt.is_reply and credentials.mentions_credential(prompt.text):
+            # The cue for a password is in the agent's question, too far from the value.
+            for word in own_words.split()[:_REPLY_WORDS_MAX]:
+                self.secrets.collect(f"password: {word}")
+
+    def _add_text(self, text: str, own_words: str) -> None:
         public, private = split_private(text)
         if private.strip():
             self.private_parts.append(private)
             self.secrets.collect(private)
         self.secrets.collect(public)
-        self._prompts.append((public if is_public else "", private))
+        self._prompts.append((public if own_words == text else split_private(own_words)[0], private))
 
     @cached_property
     def _private(self) -> PrivateWords:
@@ -69,6 +81,10 @@ class SessionScreen:
     def remove_quotes(self, text: str) -> str:
         """Remove from a text of the agent or of a tool the sentences that may quote private text."""
         return "" if self.is_blind else self._private.remove_sentences(text)
+
+    def remove_relayed(self, prompt: str) -> str:
+        """Remove the private text that an agent put into a prompt, as in a plan."""
+        return self._private.remove_sentences(prompt) if self._private.are_words_of(prompt) else prompt
 
     def read_prompt(self, text: str, gap: str = " ") -> str:
         """Return a prompt without its private parts and its secrets."""

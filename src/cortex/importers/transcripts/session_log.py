@@ -264,6 +264,7 @@ def read_session(path: Path) -> Session:
     # Clients send a transcript path even for sessions that they do not save.
     if present := reading.locate_transcript(path):
         reader.add_files(reading.list_files(present))
+        reader.add_ancestors(present)
         reader.add_subagent_changes(present)
     return reader.finish()
 

@@ -635,7 +635,9 @@ class DocumentUpdate:
         past = []
         for is_current, fact in document_facts.read_facts(tx, wanted, now, task.ctx.reach):
             known = self._known.by_id[fact.id]
-            if fact.revision != known.revision or (fact.key is not None and self._failed_keys & {fact.key, ""}):
+            if fact.revision != known.revision or "" in self._failed_keys:
+                continue
+            if fact.key is not None and fact.key in self._failed_keys:
                 continue
             is_pending = fact.valid_from > now or len(known.files) > 1
             if is_pending or (known.is_current and (is_current or _has_own_key(fact))):

@@ -151,7 +151,9 @@ class ImportTask:
         verdict = judge.judge(new, earlier_id)
         # A turn that was read as a row has other words now, so a comparison of sentences would miss a decision.
         was_row = verdict.earlier is not None and verdict.earlier.thread is None and new.thread is not None
-        is_open = was_row or not (verdict.reason or verdict.earlier or verdict.revisions)
+        # A turn with a new number may be paired with the one that had that number.
+        has_moved = item.previous is not None and item.previous.seq != item.seq and item.previous.thread == item.thread
+        is_open = was_row or has_moved or not (verdict.reason or verdict.earlier or verdict.revisions)
         for former in self._read_as_before(item, new) if is_open else ():
             before = judge.judge(former)
             # A corrected fact stands for only one of the rows that had its text.

@@ -1,11 +1,13 @@
 """The text with which one session takes over from another. It is written from the transcript, and never stored."""
 
+import math
 import os
 import re
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
+from cortex import settings
 from cortex.base import fences, token_count
 from cortex.base.plurals import format_count
 from cortex.base.quoting import abridge, escape_tags, flatten, quote, strip_terminal_escapes
@@ -20,6 +22,7 @@ from cortex.ingest.sessions.screen import TextScreen
 from cortex.ingest.sessions.tasks import StatedTask
 from cortex.ingest.sessions.unfinished import SessionState
 from cortex.memory.recent_sessions import RecentSession
+from cortex.settings import off_switch
 
 HANDOVER_TOKENS = 800
 # A smaller budget has room only for the line that announces the work.
@@ -81,7 +84,9 @@ def _read_sessions(entries: list[RecentSession]) -> tuple[SessionLog, TextScreen
             session = session_log.read_session(Path(entry.transcript))
         except (ValueError, RecursionError) as error:
             raise OSError(f"cannot read {entry.transcript}: {error}") from None
-        session_log.add_session(log, session, since=entry.since)
+        # A fork of a session that was turned off has that one's turns.
+        is_off = off_switch.is_marked(settings.home(), [entry.session, *session.parents])
+        session_log.add_session(log, session, since=math.inf if is_off else entry.since)
     complete = log
     if any(entry.since for entry in entries):
         complete = SessionLog()

@@ -16,27 +16,24 @@ from cortex.settings.project_detection import resolve_path
 
 
 class TextScreen:
-    """A filter that removes secrets, private text, the user's rules and forgotten text from a session's texts.
-
-    `forgotten` are the session's forgotten lessons. Its `entries` have the hashes of any other forgotten text.
-    """
+    """A filter that removes secrets, private text, the user's rules and forgotten text from a session's texts."""
 
     def __init__(
-        self,
-        log: SessionLog,
-        forgotten: Sequence[str] = (),
-        entries: Sequence[RecentSession] = (),
-        *,
-        keeps_candidates: bool = False,
+        self, log: SessionLog, entries: Sequence[RecentSession] = (), *, keeps_candidates: bool = False
     ) -> None:
-        self._forgotten = forgotten
-        self._entries = [entry for entry in entries if entry.forgotten]
+        self.add_forgotten((), entries)
         screen = SessionScreen(log.sessions)
         self.remove_secrets = screen.remove_secrets
         self.may_quote = screen.may_quote
         self._remove_quotes = screen.remove_quotes
+        self._remove_relayed = screen.remove_relayed
         self.has_private_text = bool(screen.private_parts) or screen.is_blind
         self.rules = StatedRules(map(self.remove_secrets, log.prompts), log.notes, keeps_candidates=keeps_candidates)
+
+    def add_forgotten(self, lessons: Sequence[str], entries: Sequence[RecentSession]) -> None:
+        """Also remove a session's forgotten lessons. Its `entries` have the hashes of any other forgotten text."""
+        self._forgotten = lessons
+        self._entries = [entry for entry in entries if entry.forgotten]
 
     def read_answer(self, answer: str) -> str:
         return self.read_text(extract_prose(remove_sensitive(self.remove_secrets(answer))))
@@ -47,7 +44,7 @@ class TextScreen:
         return self.remove_forgotten(self.rules.remove_echoes(self._remove_quotes(text)))
 
     def read_prompt(self, prompt: str) -> str:
-        return self.remove_forgotten(self.rules.remove_from(self.remove_secrets(prompt)))
+        return self.remove_forgotten(self.rules.remove_from(self._remove_relayed(self.remove_secrets(prompt))))
 
     def remove_forgotten(self, text: str) -> str:
         text = remove_sentences(text, self._forgotten)

@@ -18,8 +18,11 @@ from cortex.ops.search.recall import Recall
 
 
 async def add_unfinished_work(call: OperationCall, request: Recall) -> Briefing:
-    """Add unfinished work to a briefing, and leave out what was captured from turns that the user just took back."""
-    briefing = await _add_work(call, request)
+    return await _drop_undone(call, request, await _add_work(call, request))
+
+
+async def _drop_undone(call: OperationCall, request: Recall, briefing: Briefing) -> Briefing:
+    """Leave out the facts that came from turns which the user has just taken back."""
     if (
         request.as_of
         or request.known_at
@@ -34,7 +37,7 @@ async def add_unfinished_work(call: OperationCall, request: Recall) -> Briefing:
         return briefing
     from cortex.ingest.sessions import undone  # it parses transcripts, and most recalls do not
 
-    is_stale = await asyncio.to_thread(undone.make_stale_check, rewound)
+    is_stale = await asyncio.to_thread(undone.make_stale_check, call.backend.settings, rewound)
     facts = [briefings.restore_fact(fact) for fact in briefing.facts if not is_stale(fact)]
     return briefings.rebuild_briefing(briefing, facts, (), has_query=bool(request.query))
 

@@ -6,6 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Protocol
 
+from cortex.errors import Unavailable
 from cortex.importers.transcripts import cues, rules, session_log
 from cortex.importers.transcripts.lines import READ_ERRORS
 from cortex.importers.transcripts.model import Answer, Session, Turn, iter_steps, parse_seconds
@@ -14,13 +15,18 @@ from cortex.importers.transcripts.private_text import split_private, strip_clien
 from cortex.ingest.sessions import tasks
 from cortex.ingest.sessions.screen import TextScreen
 from cortex.memory import captured, kept_sessions
+from cortex.memory.activity.events import digest_session
+from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.recent_sessions import RecentSession
 from cortex.memory.text_lines import split_words
+from cortex.settings import Settings
 
 
 class CapturedFact(Protocol):
     """The fields that stored and recalled facts share."""
 
+    @property
+    def id(self) -> str: ...
     @property
     def content(self) -> str: ...
     @property
@@ -36,7 +42,9 @@ class CapturedFact(Protocol):
 class UndoneTexts:
     """The rules and the lessons that only a session's undone turns state."""
 
-    def __init__(self, session: Session) -> None:
+    def __init__(self, settings: Settings, session_id: str, session: Session) -> None:
+        self._record = ActivityRecord.locate(settings)
+        self._source = digest_session(session_id)
         self._rules = _list_rules(session.undone_turns) - _list_rules(session.surviving_turns)
         self._undone_prose = _join_explanations(session.undone_turns)
         self._surviving_prose = _join_explanations(session.surviving_turns) if self._undone_prose else ""
@@ -45,19 +53,29 @@ class UndoneTexts:
         if fact.pinned:
             return False
         if captured.LESSON_TAG not in fact.tags:
-            return not {captured.RULE_TAG, captured.CANDIDATE_TAG}.isdisjoint(fact.tags) and fact.content in self._rules
+            is_rule = captured.RULE_TAG in fact.tags or captured.CANDIDATE_TAG in fact.tags
+            return is_rule and fact.content in self._rules and not self._is_stated_elsewhere(fact.id)
         # A lesson may have been shortened, or have lost a secret.
         words = _join_words(max(re.split(r"\[[^\]]*\]|…", fact.content), key=len))
         return bool(words.strip()) and words in self._undone_prose and words not in self._surviving_prose
 
+    def _is_stated_elsewhere(self, fact_id: str) -> bool:
+        """Check whether another session stated a rule too. Only the activity record shows it."""
+        with suppress(OSError, Unavailable):
+            captures = (event for event in self._record.read_events() if event.kind == "capture")
+            others = (event for event in captures if event.source != self._source)
+            return any(fact.id == fact_id for event in others for fact in event.changed)
+        return False
 
-def make_stale_check(entries: Sequence[RecentSession]) -> Callable[[CapturedFact], bool]:
+
+def make_stale_check(settings: Settings, entries: Sequence[RecentSession]) -> Callable[[CapturedFact], bool]:
     """Return a check for the facts that the next save of these rewound sessions will retract or revise."""
     keys = {kept_sessions.make_session_key(entry.session) for entry in entries}
     undone = []
     for entry in entries:
         with suppress(*READ_ERRORS):  # the save reports it
-            undone.append((entry, UndoneTexts(session_log.read_session(Path(entry.transcript)))))
+            session = session_log.read_session(Path(entry.transcript))
+            undone.append((entry, UndoneTexts(settings, entry.session, session)))
 
     def is_stale(fact: CapturedFact) -> bool:
         is_lesson = captured.LESSON_TAG in fact.tags

@@ -93,7 +93,8 @@ def list_rewound(settings: Settings) -> list[RecentSession]:
     return [
         entry
         for entry in recent_sessions.read_sessions(settings.home)
-        if entry.uses_memory(settings) and may_have_rewound(Path(entry.transcript), entry.unchecked_offsets)
+        if entry.uses_memory(settings)
+        and (entry.has_new_file or may_have_rewound(Path(entry.transcript), entry.unchecked_offsets))
     ]
 
 
@@ -132,7 +133,8 @@ def _catch_up(entry: RecentSession) -> tuple[float, SessionEnding]:
     entry.transcript = str(path)
     os.stat(entry.worktree)  # noqa: PTH116
     later_prompts = [offset for offset in entry.unchecked_offsets if offset > entry.title_offset]
-    if entry.title and may_have_rewound(path, later_prompts):
+    is_title_stale = may_have_rewound(path, later_prompts) if entry.title else entry.has_new_file
+    if is_title_stale and not entry.has_secret:
         from cortex.ingest.sessions import undone  # it parses the transcript, which only a rewind makes necessary
 
         entry.title = undone.read_surviving_title(entry)

@@ -49,7 +49,7 @@ _CURSOR_NO_DECISION = 1
 _AFTER_TIMEOUT_SECONDS = 0.5
 # If a briefing that comes with a prompt takes longer, the prompt is not matched, so that the briefing arrives in time.
 _LATE_BRIEFING_SECONDS = 0.5 * limits.HOOK_SECONDS
-# A hook waits for the import of followed files, so it collects no garbage while it loads its modules.
+# A background process collects no garbage while it loads its modules.
 _COLLECTED_AFTER_OBJECTS = 200_000
 # These messages omit the project's name, because the repository's author controls it.
 _FIRST_SHARE = (
@@ -215,6 +215,7 @@ def _log_error(words: list[str], message: str) -> None:
 
 def _save_waiting(*, patient: bool) -> None:
     """Save the queued entries. If another process is saving, leave them to it, or wait for it if `patient` is set."""
+    gc.set_threshold(_COLLECTED_AFTER_OBJECTS)
     gc.enable()  # saving may read long transcripts
     from cortex.retrieval.embed.choose import share_resident_model  # other hooks do not embed
 

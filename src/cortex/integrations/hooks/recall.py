@@ -513,7 +513,7 @@ def _drop_undone(config: Settings, event: Event, facts: list[Fact]) -> list[Fact
     if not any(captured.is_from_session(fact.tags, fact.key) for fact in facts):
         return facts
     entries = recent_sessions.read_sessions(config.home)
-    if not any(entry.unchecked_offsets and entry.session != event.session for entry in entries):
+    if not any((entry.unchecked_offsets or entry.has_new_file) and entry.session != event.session for entry in entries):
         return facts
     from cortex.ingest.sessions import unfinished  # usually no other session is in a turn
 
@@ -524,7 +524,7 @@ def _drop_undone(config: Settings, event: Event, facts: list[Fact]) -> list[Fact
 
     for entry in rewound:
         save_queue.enqueue_again(config.home, save_queue.describe_session(entry, is_abandoned=False))
-    is_stale = undone.make_stale_check(rewound)
+    is_stale = undone.make_stale_check(config, rewound)
     save_queue.start_saving(config.home)
     return [fact for fact in facts if not is_stale(fact)]
 

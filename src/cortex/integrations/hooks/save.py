@@ -148,25 +148,31 @@ async def _save_session(home: Path, config: Settings, session: QueuedSession) ->
     log = _read_session_log(home, session)
     transcript = log.sessions[0]
     if off_switch.is_marked(home, [session.session, *transcript.parents]):
+        off_switch.mark_session(home, session.session)
         tracking.drop_session(home, session.session)
         return
     entries = recent_sessions.read_sessions(home)
     entry = recent_sessions.find_session(entries, session.session)
+    screen = TextScreen(log)
     forgotten: list[str] = []
-    is_idle = _is_scripted(config, transcript) and not (log.files or log.commits or log.quiet_commits)
+    is_cut_off = save_tracking.is_cut_off(session, entry)
+    # The changes of shell commands are unknown, so a run that was cut off at work may have made some.
+    has_worked = bool(log.files or log.commits or log.quiet_commits) or (is_cut_off and log.looked)
+    is_idle = _has_only_scripted_prompts(config, transcript) and not has_worked
     try:
         await save_private.retract_undone(config, session.session, transcript)
-        if not is_idle and (lessons := session_summary.collect_lessons(log)):
+        if not is_idle and (lessons := session_summary.collect_lessons(log, screen)):
             forgotten = await save_private.save_lessons(config, session, lessons)
     except (Invalid, TooLarge) as error:  # a retry would be rejected too
         error_log.write_line(home, f"a lesson was not stored: {error.message}")
     finally:  # save the episode even if the private database is damaged
+        screen.add_forgotten(forgotten, [entry] if entry else [])
         summary = session_summary.summarize(
             clients.BY_NAME[session.host].title,
             log,
             Path(session.folder),
-            TextScreen(log, forgotten, [entry] if entry else []),
-            is_cut_off=save_tracking.is_cut_off(session, entry),
+            screen,
+            is_cut_off=is_cut_off,
             continued_title=save_tracking.find_continued_title(entries, entry),
         )
         if summary is not None and not is_idle:
@@ -181,7 +187,7 @@ async def _save_session(home: Path, config: Settings, session: QueuedSession) ->
         error_log.write_line(home, f"cannot check which shared lessons were forgotten: {error.message}")
 
 
-def _is_scripted(config: Settings, transcript: Session) -> bool:
+def _has_only_scripted_prompts(config: Settings, transcript: Session) -> bool:
     if config.attended != "auto":
         return config.attended == "off"
     senders = {turn.prompt.sender for turn in transcript.turns if turn.prompt}

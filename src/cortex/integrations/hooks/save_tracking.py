@@ -32,6 +32,7 @@ def record_save(home: Path, session: QueuedSession, log: SessionLog, size: int, 
             return
         own.saved_bytes = size
         own.is_idle = is_idle
+        own.has_new_file = own.has_new_file and own.transcript != session.transcript
         own.unchecked_offsets = [offset for offset in own.unchecked_offsets if offset >= size]
         # Its title may be that of an undone prompt. A prompt that came after the transcript was read has set it.
         if log.sessions[0].undone_turns and not (own.has_secret or own.unchecked_offsets):

@@ -145,19 +145,23 @@ def summarize(
 
 def _describe_tasks(log: SessionLog, screen: TextScreen) -> tuple[str, list[str]]:
     """Return the title, and lines with the reasons of the first task and of all plans."""
-    stated = (tasks.read_task(screen.remove_secrets(prompt), screen.read_prompt) for prompt in log.prompts)
-    asked = list(filter(None, stated))
+    titles: list[str] = []
     problems = []
-    for task in asked:
-        if task is asked[0] and task.prose.strip() != task.title:
+    for prompt in log.prompts:
+        if titles and "# " not in prompt:  # after the first task, only a plan counts, and it has a heading
+            continue
+        task = tasks.read_task(screen.remove_secrets(prompt), screen.read_prompt)
+        if task is None:
+            continue
+        if not titles and task.prose.strip() != task.title:
             problems.append(task.prose)
         elif task.is_plan:
             problems.append(f"{task.title}. {task.prose}")
+        titles = titles or [task.title]
     proposed = (tasks.read_task(screen.remove_secrets(turn.plan), screen.read_text) for turn in log.turns if turn.plan)
     # A revised plan keeps its title.
     plans = {plan.title: f"{plan.title}. {plan.prose}" if plan.is_plan else plan.prose for plan in proposed if plan}
     lines = [*_format_reasons(PROBLEM, problems), *_format_reasons(PLAN, plans.values())]
-    titles = [task.title for task in asked[:1]]
     if plans and not any(map(tasks.count_words, titles)):
         titles = list(plans)
     return next(iter(titles), ""), lines
@@ -209,11 +213,11 @@ def _list_changes(log: SessionLog, screen: TextScreen, folder: Path, outcomes: l
     return changes[::-1]
 
 
-def collect_lessons(log: SessionLog) -> list[Lesson]:
+def collect_lessons(log: SessionLog, screen: TextScreen | None = None) -> list[Lesson]:
     turns = [turn for turn in log.turns if turn.explanations]
     if not turns:
         return []
-    screen = TextScreen(log)
+    screen = screen or TextScreen(log)
     lessons: dict[str, Lesson] = {}
     for turn in turns:
         prose = "\n".join(map(screen.read_answer, turn.explanations))

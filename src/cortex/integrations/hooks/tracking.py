@@ -75,6 +75,9 @@ def _begin_turn(home: Path, event: Event, flags: dict[str, str], *, is_first: bo
             entries.append(entry)
         if offset and not is_first:
             entry.unchecked_offsets = [*entry.unchecked_offsets, offset][-_UNCHECKED_PROMPTS_MAX:]
+        if entry.transcript not in ("", event.transcript) and os.access(entry.transcript, os.F_OK):
+            entry.has_new_file = True
+            entry.title = ""  # it may be that of the edited prompt
         entry.flags = resolved
         entry.folder = str(event.folder)
         entry.transcript = event.transcript
@@ -138,8 +141,8 @@ def track_end(home: Path, event: Event, *, has_answered: bool) -> bool:
 
 
 def _has_rewound(entry: RecentSession) -> bool:
-    if not entry.unchecked_offsets:
-        return False
+    if entry.has_new_file or not entry.unchecked_offsets:
+        return entry.has_new_file
     from cortex.importers.transcripts import endings  # a session's first turn does not need it
 
     return endings.may_have_rewound(Path(entry.transcript), entry.unchecked_offsets)

@@ -1,11 +1,14 @@
 """The hooks' replies about unfinished work: one line at the start, and a hand-over for a first prompt that asks."""
 
-from cortex.ingest.sessions import unfinished
-from cortex.ingest.sessions.unfinished import SessionState
+from typing import TYPE_CHECKING
+
 from cortex.integrations.hooks import activity, sessions
 from cortex.integrations.hooks.events import Event
 from cortex.memory.project_location import locate_project
 from cortex.settings import Settings
+
+if TYPE_CHECKING:
+    from cortex.ingest.sessions.unfinished import SessionState
 
 
 def announce_work(event: Event, config: Settings, project: str) -> str | None:
@@ -14,11 +17,13 @@ def announce_work(event: Event, config: Settings, project: str) -> str | None:
         with sessions.open_session_state(config.home, event.session) as state:
             state.prompts += 1
         return None
+    from cortex.ingest.sessions import unfinished  # the prompt hook rarely needs it
+
     return unfinished.announce_work(_list_others(event, config, project))
 
 
 def hand_over(event: Event, config: Settings) -> list[str]:
-    from cortex.ingest.sessions import continuing, tasks  # the start hook needs neither
+    from cortex.ingest.sessions import tasks  # the start hook does not need it
 
     prompt = event.prompt.strip()
     if "</" in prompt:
@@ -28,7 +33,7 @@ def hand_over(event: Event, config: Settings) -> list[str]:
         prompt = private_text.strip_wrappers(terms.shorten_prompt(private_text.split_private(prompt)[0]))
     if not (config.recall_prompt_tokens and tasks.find_continuation(prompt)):
         return []
-    from cortex.ingest.sessions import handover  # it parses transcripts
+    from cortex.ingest.sessions import continuing, handover  # they read transcripts
 
     project = locate_project(config, event.folder).name
     states = _list_others(event, config, project)
@@ -42,6 +47,8 @@ def hand_over(event: Event, config: Settings) -> list[str]:
     return [text]
 
 
-def _list_others(event: Event, config: Settings, project: str) -> list[SessionState]:
+def _list_others(event: Event, config: Settings, project: str) -> "list[SessionState]":
+    from cortex.ingest.sessions import unfinished  # the prompt hook rarely needs it
+
     states = unfinished.list_states(config, project, event.folder)
     return [state for state in states if state.entry.session != event.session]

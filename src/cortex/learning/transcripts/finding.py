@@ -51,8 +51,8 @@ class TranscriptSearch:
         adapter = ADAPTERS[client]
         names = {None, *map(adapter.name_folder, self.project.roots)}
         for group in adapter.list_transcripts(self._places, self.list_folder):
-            if group.folder_marker is not None:
-                folder = self._read_marker(client, group, group.folder_marker)
+            if group.paths and (marker := adapter.locate_folder_marker(group.paths[0])):
+                folder = self._read_marker(client, group, marker)
                 if folder and (self.project.owns(folder) or not os.path.lexists(folder)):
                     yield from self._select(client, group.paths, folder)
                 continue

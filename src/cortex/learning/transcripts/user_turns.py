@@ -35,6 +35,7 @@ def read_session(file: TranscriptFile, search: TranscriptSearch) -> Session:
     """Read a session without its tools' input and output. Raises one of READ_ERRORS."""
     reader = reading.SessionReader(_reduce_step, max_chars=SESSION_TEXT_CHARS_MAX)
     reader.add_files(reading.list_files(file.path, search.list_folder))
+    reader.add_ancestors(file.path, search.list_folder)
     session = reader.finish()
     # A file that was moved or copied is resumed under its name.
     session.id = file.path.stem if file.client == "claude-code" else session.id
@@ -75,11 +76,12 @@ class TurnDigester:
         self._search = search
         self._pastes = pastes
         self._is_wanted = is_wanted
-        self._private_chars = 0
+        self._private_chars = sum(len(split_private(prompt.text)[1].strip()) for prompt in session.ancestors_prompts)
         self._written: list[Path] = []
         self._ids: set[str] = set()
         # An agent can paraphrase or translate private text, so no answer is safe once it may have seen any.
         self._hides_answers = session.has_foreign_context or self.screen.is_blind or self.screen.secrets.is_incomplete
+        self._hides_answers |= self._private_chars > 0
 
     def iter_turns(self) -> Iterator[UserTurn]:
         """Yield the surviving turns that are wanted. Raises ValueError."""
@@ -149,7 +151,7 @@ class TurnDigester:
             if abs(time_ms - at_ms) <= _HISTORY_LAG_MS or not (display.startswith("[") and display.endswith("]"))
         ]
         parts = split_prompt(mark_displayed_pastes(text, displays))
-        if prompt.sender == "script" and not self._search.is_attended:
+        if prompt.sender == "script" and not self._search.is_attended:  # it waits for the review
             parts = doubt_parts(parts)
         parts = [part._replace(text=remove_sensitive(part.text)) for part in parts]
         if self._private_chars:

@@ -57,14 +57,10 @@ class SessionFile(Struct, frozen=True):
 
 
 class TranscriptGroup(Struct, frozen=True):
-    """Transcripts that a client keeps together. `name` is the client's name for their project's folder.
-
-    If the transcripts do not record that folder, the file `folder_marker` may have its path.
-    """
+    """Transcripts that a client keeps together. `name` is the client's name for their project's folder."""
 
     paths: list[Path]
     name: str | None = None
-    folder_marker: Path | None = None
 
 
 class Adapter:
@@ -81,6 +77,10 @@ class Adapter:
     def read_line(self, line: Line) -> Iterable[Step]:
         return ()
 
+    def skim_line(self, line: Line) -> Iterable[Step]:
+        """Read a line of which only the prompts are needed. An adapter may save time by leaving out other steps."""
+        return self.read_line(line)
+
     def finish(self) -> None:
         """Mark the branches that only the complete session shows to be undone."""
 
@@ -93,6 +93,16 @@ class Adapter:
     def name_folder(folder: Path) -> str:
         """Return the name of the group that has the sessions of a project's folder."""
         return ""
+
+    @staticmethod
+    def locate_folder_marker(path: Path) -> Path | None:
+        """Return the file that names a transcript's folder, if the transcript itself does not."""
+        return None
+
+    @staticmethod
+    def find_session(path: Path, session_id: str, list_folder: ListFolder) -> list[Path]:
+        """Return the files of another session of the client that wrote `path`."""
+        return []
 
     @staticmethod
     def find_moved(path: Path, list_folder: ListFolder) -> Path | None:

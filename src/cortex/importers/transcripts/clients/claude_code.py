@@ -32,7 +32,7 @@ _PLAN_FEEDBACK = "\nUser feedback on this plan: "
 # The entry points of `claude -p` and of the Agent SDK start with this.
 _SCRIPTED = "sdk-"
 _PROVIDER_BY_REPLY_ID = {"msg_bdrk_": "bedrock", "msg_vrtx_": "vertex"}
-_OWN_FIELDS = frozenset({"parentUuid", "leafUuid", "messageId", "attachment", "operation", "customTitle", "aiTitle"})
+_OWN_FIELDS = frozenset({"leafUuid", "messageId", "attachment", "operation", "customTitle", "aiTitle"})
 
 
 class _Request(Branch):
@@ -58,7 +58,7 @@ class ClaudeCode(Adapter):
 
     @staticmethod
     def recognizes(line: Line) -> bool:
-        if isinstance(line.get("message"), dict) or not _OWN_FIELDS.isdisjoint(line):
+        if "parentUuid" in line or isinstance(line.get("message"), dict) or not _OWN_FIELDS.isdisjoint(line):
             return True
         if line.get("type") == "turn_ended":
             return True
@@ -75,10 +75,16 @@ class ClaudeCode(Adapter):
         steps = list(self._read_steps(line))
         for step in steps:
             step.branch = self._current
-        if line_id:
-            self._by_line[line_id] = self._current
-            self._read_ids.add(line_id)
+        self._add_line_id(line_id)
         return steps
+
+    def skim_line(self, line: Line) -> Iterable[Step]:
+        is_answer = line.get("type") == "assistant" and self._current.was_sent and not self._delivered
+        request = self._by_line.get(get_text(line, "parentUuid"))
+        if request is not self._current or not (is_answer or line.get("type") == "progress"):
+            return self.read_line(line)
+        self._add_line_id(get_text(line, "uuid"))
+        return ()
 
     def finish(self) -> None:
         """Undo each request that the last one does not descend from. A rewind leaves no other trace.
@@ -93,6 +99,11 @@ class ClaudeCode(Adapter):
         for request in self._requests:
             if id(request) not in surviving:
                 request.is_undone = request.was_sent or (request.parent is not None and request.parent.is_undone)
+
+    def _add_line_id(self, line_id: str) -> None:
+        if line_id:
+            self._by_line[line_id] = self._current
+            self._read_ids.add(line_id)
 
     def _note_context(self, line: Line) -> None:
         session = self.session
@@ -116,7 +127,7 @@ class ClaudeCode(Adapter):
             preserved = get_text(get_object(get_object(line, "compactMetadata"), "preservedSegment"), "tailUuid")
             logical = self._by_line.get(get_text(line, "logicalParentUuid"), self._current)
             self._current = self._by_line.get(preserved, logical)
-        elif get_object(line, "summarizeMetadata").get("direction") == "from":
+        elif "summarizeMetadata" in line and get_object(line, "summarizeMetadata").get("direction") == "from":
             self._current = self._before_compaction  # the skipped turns were summarized, not taken back
         elif parent := get_text(line, "parentUuid"):
             self.session.has_gap |= is_prompt and parent not in self._by_line
@@ -235,6 +246,7 @@ class ClaudeCode(Adapter):
         if operation == "enqueue":
             prompt = self.make_prompt(text, self.make_key(""))
             prompt.time = self.session.time
+            prompt.is_only_queued = True
             self._waiting.append(prompt)
         elif operation == "popAll":  # the user took the prompts back to edit them
             self._waiting.clear()
@@ -266,6 +278,14 @@ class ClaudeCode(Adapter):
         projects = path.parent.parent
         folders = list_folder(projects, "*") if projects.name == "projects" else []
         return next((folder / path.name for folder in folders if (folder / path.name).is_file()), None)
+
+    @staticmethod
+    def find_session(path: Path, session_id: str, list_folder: ListFolder) -> list[Path]:
+        if not session_id.replace("-", "").isalnum():
+            return []
+        other = path.with_name(f"{session_id}.jsonl")
+        found = other if other.is_file() else ClaudeCode.find_moved(other, list_folder)
+        return [found] if found else []
 
     def list_subagent_changes(self, path: Path, list_folder: ListFolder) -> Iterator[FileChange]:
         for subagent in list_folder(path.parent / path.stem / "subagents", "agent-*.jsonl"):

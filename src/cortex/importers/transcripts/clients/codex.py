@@ -220,6 +220,10 @@ class Codex(Adapter):
         return next((other for other in _list_related(path, ids[0], list_folder) if _read_ids(other) == ids), None)
 
     @staticmethod
+    def find_session(path: Path, session_id: str, list_folder: ListFolder) -> list[Path]:
+        return _list_related(path, session_id, list_folder)
+
+    @staticmethod
     def list_files(path: Path, list_folder: ListFolder) -> list[SessionFile]:
         session = _read_ids(path)[0]
         own = _list_related(path, session, list_folder) if session else []

@@ -7,6 +7,8 @@ from cortex.importers.transcripts.fields import Line, get_object, get_text
 from cortex.importers.transcripts.model import Answer, Notice, Session, Step, ToolResult
 
 _QUESTION_TOOL = "ask_user"
+# The autopilot answers in the user's name.
+_NO_USER = "The user is not available"
 
 
 class Copilot(Adapter):
@@ -55,6 +57,8 @@ class Copilot(Adapter):
         if (question := self._questions.pop(call, None)) and not has_failed:
             # The result reads "User selected: …" or "User responded: …".
             label, _, answer = get_text(get_object(data, "result"), "content").partition(": ")
+            if answer.startswith(_NO_USER):
+                return
             own_words = [answer] if label == "User responded" else []
             key = self.make_key(get_text(line, "id"))
             yield from self.make_reply(key, {get_text(question, "question", "message"): answer}, own_words)

@@ -134,7 +134,11 @@ class Gemini(Adapter):
             for place in list_folder(root, "*"):
                 paths = list_folder(place / "chats", "session-*")
                 paths = [path for path in paths if path.suffix in (".json", ".jsonl")]
-                yield TranscriptGroup(paths, place.name, place / ".project_root")
+                yield TranscriptGroup(paths, place.name)
+
+    @staticmethod
+    def locate_folder_marker(path: Path) -> Path | None:
+        return path.parent.parent / ".project_root" if path.parent.name == "chats" else None
 
     @staticmethod
     def name_folder(folder: Path) -> str:
