@@ -10,7 +10,8 @@ from tests.mcp.client import connect_client
 
 import cortex
 from cortex.client.api import SyncCortex
-from cortex.importers.transcripts.session_log import SessionLog
+from cortex.importers.transcripts.model import Answer, Prompt, Session, ToolCall, ToolResult, Turn
+from cortex.importers.transcripts.session_log import SessionLog, add_session
 from cortex.integrations.hooks import session_episode
 from cortex.integrations.hooks.session_summary import summarize
 from cortex.memory.episodes.model import PatternData
@@ -202,12 +203,16 @@ def test_forgetting_an_episode_updates_its_patterns_even_after_import(memory: Sy
 def test_saved_session_records_test_outcome_and_lessons(
     tmp_path: Path, command: str, output: str, outcome: str
 ) -> None:
+    steps = [
+        ToolCall(id="1", tool="Edit", arguments={"file_path": "db.py"}),
+        ToolCall(id="2", tool="Bash", arguments={"command": command}),
+        ToolResult(call="2", output=output),
+        Answer(
+            text="Added a migration. The cause was a lock. Next time ask zebra.\n- **Lesson:** stop the queue first."
+        ),
+    ]
     log = SessionLog(tests_passed=False)
-    log.add_prompt("Migrate <private>zebra</private>")
-    log.add_call("1", "Edit", {"file_path": "db.py"})
-    log.add_call("2", "Bash", {"command": command})
-    log.finish_call("2", output, failed=False)
-    log.add_answer("Added a migration. The cause was a lock. Next time ask zebra.\n- **Lesson:** stop the queue first.")
+    add_session(log, Session(turns=[Turn(prompt=Prompt(text="Migrate <private>zebra</private>"), steps=steps)]))
     summary = summarize("Codex", log, tmp_path)
     assert summary
 

@@ -183,6 +183,8 @@ def test_settings_can_be_set_in_the_config_file(person: Path, repo: Path) -> Non
         cache_ttl = 8
         max_memory_mb = 9
         resident = "on"
+        hooks = "off"
+        attended = "on"
         witnesses = ["file:seen", "git:/repo", "https://w.example w.example+01234567+AAAA", "file:seen"]
         [recall]
         tokens = 66
@@ -336,7 +338,8 @@ def test_settings_can_be_set_in_the_config_file(person: Path, repo: Path) -> Non
     code = ("off", "off", 12, 53, 14, 15, 15, "on")
     learn = ("http://host/v1", "small", "sk-2", 16, 17, 18_000, ("shop",))
     models = (*embedder, "query: ", "passage: ", "http://host/e", *learn)
-    expected = (*paths_and_names, *figures, *models, 999, "rrf", *votes, *node, *cluster, *surreal, *code, "on")
+    expected = (*paths_and_names, *figures, *models, 999, "rrf", *votes, *node, *cluster, *surreal, *code)
+    expected = (*expected, "on", "off", "on")
     assert msgspec.structs.astuple(loaded.settings)[: len(SETTINGS)] == expected
     assert {name for name, origin in loaded.origins.items() if origin == "default"} == {
         "home",
@@ -389,6 +392,8 @@ def test_every_setting_has_an_environment_variable(person: Path, repo: Path) -> 
         "code_worker": "off",
         "code_commit_merges": "on",
         "resident": "off",
+        "hooks": "off",
+        "attended": "on",
         "code_memory_mb": "70",
         "redis_url": "unix:///run/redis.sock",
         "log_format": "json",

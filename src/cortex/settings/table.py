@@ -455,8 +455,7 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("resident", "config", value_types.AUTO_SWITCH, "auto",
             "Speed up commands with a background process. `auto` means on, except under `CI` and in edge mode."),
     Setting("hooks", "repository", value_types.LENIENT_SWITCH, "on",
-            "With `off`, hooks add and save nothing, and `learn` and `import` skip those agent sessions. "
-            "A repository can only turn it off."),
+            "With `off`, hooks do nothing, and `learn` and `import` skip those sessions. A repository's `on` is ignored."),
     Setting("attended", "config", value_types.LENIENT_AUTO_SWITCH, "auto",
             "Whether a person writes the prompts. `auto` means no for headless runs, such as `claude -p`."),
 )  # fmt: skip

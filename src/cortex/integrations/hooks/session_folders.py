@@ -1,6 +1,8 @@
 """The folder whose project a session belongs to. A `cd` changes the folder that the client reports."""
 
+import os
 from contextlib import suppress
+from itertools import islice
 from pathlib import Path
 
 from cortex import settings
@@ -15,6 +17,7 @@ from cortex.settings.settings import locate_project_file
 SESSION_FOLDERS_MAX = 10
 # The end of a transcript that is searched for writes in another repository.
 _WRITES_BYTES = 2 << 20
+_LISTED_FOLDERS_MAX = 200
 _NAMED_PROJECTS = 5
 
 
@@ -81,8 +84,12 @@ def describe_inner_projects(config: Settings, folder: Path, project: str) -> lis
     if config.project is not None or project_detection.find_repository_root(folder, home=_find_home()) is not None:
         return []
     parent = project_detection.resolve_path(folder)
-    inner = [entry for entry in known_folders.list_folders(config) if entry.path.is_relative_to(parent)]
-    names = list(dict.fromkeys(one.project for one in inner if one.project != project and (one.path / ".git").exists()))
+    inner = [entry.path for entry in known_folders.list_folders(config) if entry.path.is_relative_to(parent)]
+    with suppress(OSError):  # Cortex may not have run in a clone yet
+        inner += sorted(islice(parent.iterdir(), _LISTED_FOLDERS_MAX))
+    repositories = (path for path in dict.fromkeys(inner) if os.access(path / ".git", os.F_OK))
+    projects = (project_detection.detect(path, home=_find_home()) for path in repositories)
+    names = [name for name in dict.fromkeys(projects) if name != project]
     if not names:
         return []
     more = f" and {len(names) - _NAMED_PROJECTS} more" if len(names) > _NAMED_PROJECTS else ""

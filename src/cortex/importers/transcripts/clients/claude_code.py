@@ -223,7 +223,7 @@ class ClaudeCode(Adapter):
             return
         self._mark_sent()
         while self._delivered:
-            if (queued := self._delivered.popleft()).text:
+            if (queued := self._delivered.popleft()).text and queued.sender != "client":
                 yield queued
         parts = content if isinstance(content, list) else [content]
         for part in parts:

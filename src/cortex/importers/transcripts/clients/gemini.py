@@ -123,7 +123,8 @@ class Gemini(Adapter):
                 get_text(question, "question"): get_text(by_number, str(number))
                 for number, question in enumerate(questions)
             }
-            own_words = [remove_options(answer, questions) for answer in answers.values()]
+            open_questions = [get_text(one, "question") for one in questions if one.get("type") != "yesno"]
+            own_words = [remove_options(answers[question], questions) for question in open_questions]
             yield from self.make_reply(self.make_key(call.id), answers, own_words)
 
     @staticmethod
