@@ -135,6 +135,13 @@ class TestProject:
         assert "not a repository" not in ClaudeSession(home).start()
         assert "not a repository" not in ClaudeSession(home, repositories[0]).start()
 
+    def test_hint_names_a_clone_in_which_cortex_has_not_run(self, home):
+        clone = create_repository(home.work / "api")
+        git(clone, "remote", "add", "origin", "git@example.org:acme/api")
+        home.run("store", "The API is versioned by date", "--project", "acme/api")
+
+        assert '"acme/api"' in ClaudeSession(home).start()
+
     def test_parent_of_repositories_without_facts_gets_no_hint(self, home):
         home.store("Invoices go out on the first.")
         create_repository(home.work / "shop")

@@ -126,11 +126,12 @@ def _locate_on_server(settings: Settings, name: str, checkout: Checkout | None) 
     return ProjectLocation(
         present,
         elsewhere=tuple(old for old in former if aliases.get(old, old) != present),
-        left_local=_keep_local(settings, entry.former) if settings.is_connection and entry.former else (),
+        left_local=keep_with_local_facts(settings, entry.former) if settings.is_connection and entry.former else (),
     )
 
 
-def _keep_local(settings: Settings, names: Sequence[str]) -> tuple[str, ...]:
+def keep_with_local_facts(settings: Settings, names: Sequence[str]) -> tuple[str, ...]:
+    """Return the projects that have facts on this machine."""
     from cortex.settings.connections import unbind_settings  # most machines have no connections
 
     with (

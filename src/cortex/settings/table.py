@@ -455,7 +455,7 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("resident", "config", value_types.AUTO_SWITCH, "auto",
             "Speed up commands with a background process. `auto` means on, except under `CI` and in edge mode."),
     Setting("hooks", "repository", value_types.LENIENT_SWITCH, "on",
-            "With `off`, hooks do nothing, and `learn` and `import` skip those sessions. A repository's `on` is ignored."),
+            "Whether hooks run, and `learn` and `import` read those sessions. A repository can only set `off`."),
     Setting("attended", "config", value_types.LENIENT_AUTO_SWITCH, "auto",
             "Whether a person writes the prompts. `auto` means no for headless runs, such as `claude -p`."),
 )  # fmt: skip

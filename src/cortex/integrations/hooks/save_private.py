@@ -131,10 +131,12 @@ async def retract_undone(config: Settings, session_id: str, session: Session) ->
     """Retract the lessons, rules and candidates of undone turns, unless the user has changed or pinned them since."""
     if not (session.undone_turns and private_record.has_content(config.private_db)):
         return
-    texts = undone.UndoneTexts(config, session_id, session)
 
     def list_undone(tx: Tx) -> tuple[str, ...]:
         fact_ids = captured.list_unchanged_captures(tx, kept_sessions.make_session_key(session_id))
+        if not fact_ids:
+            return ()
+        texts = undone.UndoneTexts(config, session_id, session)
         facts = (lookup.get_current(tx, fact_id) for fact_id in fact_ids)
         return tuple(fact.id for fact in facts if texts.include(fact))
 

@@ -30,13 +30,15 @@ def record_save(home: Path, session: QueuedSession, log: SessionLog, size: int, 
         own = recent_sessions.find_session(entries, session.session)
         if own is None:
             return
+        transcript = log.sessions[0]
+        may_have_rewound = bool(own.unchecked_offsets) or len({turn.file for turn in transcript.turns}) > 1
         own.saved_bytes = size
         own.is_idle = is_idle
         own.has_new_file = own.has_new_file and own.transcript != session.transcript
         own.unchecked_offsets = [offset for offset in own.unchecked_offsets if offset >= size]
         # Its title may be that of an undone prompt. A prompt that came after the transcript was read has set it.
-        if log.sessions[0].undone_turns and not (own.has_secret or own.unchecked_offsets):
-            own.title = undone.read_surviving_title(own, log.sessions[0])
+        if may_have_rewound and transcript.undone_turns and not (own.has_secret or own.unchecked_offsets):
+            own.title = undone.read_surviving_title(own, transcript)
         own.has_steps_left = log.progress.has_steps_left()
         # The time after which it certainly changed files, if it did.
         changed_after = own.began_at if log.files or log.commits or log.quiet_commits else 0

@@ -84,12 +84,14 @@ def describe_inner_projects(config: Settings, folder: Path, project: str) -> lis
     if config.project is not None or project_detection.find_repository_root(folder, home=_find_home()) is not None:
         return []
     parent = project_detection.resolve_path(folder)
-    inner = [entry.path for entry in known_folders.list_folders(config) if entry.path.is_relative_to(parent)]
-    with suppress(OSError):  # Cortex may not have run in a clone yet
-        inner += sorted(islice(parent.iterdir(), _LISTED_FOLDERS_MAX))
-    repositories = (path for path in dict.fromkeys(inner) if os.access(path / ".git", os.F_OK))
-    projects = (project_detection.detect(path, home=_find_home()) for path in repositories)
-    names = [name for name in dict.fromkeys(projects) if name != project]
+    used = [entry.path for entry in known_folders.list_folders(config) if entry.path.is_relative_to(parent)]
+    names = _name_repositories(used)
+    with suppress(OSError):  # a new clone may belong to a project that has facts
+        if clones := _name_repositories(sorted(islice(parent.iterdir(), _LISTED_FOLDERS_MAX))):
+            from cortex.memory.project_location import keep_with_local_facts  # most hooks open no database
+
+            names += keep_with_local_facts(config, clones)
+    names = [name for name in dict.fromkeys(names) if name != project]
     if not names:
         return []
     more = f" and {len(names) - _NAMED_PROJECTS} more" if len(names) > _NAMED_PROJECTS else ""
@@ -99,6 +101,11 @@ def describe_inner_projects(config: Settings, folder: Path, project: str) -> lis
         " Start the session in one of them, or recall with its name as `project`."
     )
     return [note]
+
+
+def _name_repositories(folders: list[Path]) -> list[str]:
+    repositories = (folder for folder in folders if os.access(folder / ".git", os.F_OK))
+    return [project_detection.detect(folder, home=_find_home()) for folder in repositories]
 
 
 def _find_home() -> Path:
