@@ -138,7 +138,7 @@ class TestProject:
     def test_hint_names_a_clone_in_which_cortex_has_not_run(self, home):
         clone = create_repository(home.work / "api")
         git(clone, "remote", "add", "origin", "git@example.org:acme/api")
-        home.run("store", "The API is versioned by date", "--project", "acme/api")
+        run_command(home, "store", "The API is versioned by date", "--project", "acme/api")
 
         assert '"acme/api"' in ClaudeSession(home).start()
 
