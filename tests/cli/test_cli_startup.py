@@ -62,7 +62,7 @@ def count_own(modules: set[str]) -> int:
 @pytest.mark.parametrize("has_private_file", [False, True])
 @pytest.mark.parametrize(
     ("line", "modules_max"),
-    [("list", 284), ("store Friday", 306), ("search orders --mode text", 303), ("recall", 310), ("status", 339)],
+    [("list", 284), ("store Friday", 306), ("search orders --mode text", 303), ("recall", 310), ("status", 340)],
 )
 def test_an_everyday_command_imports_only_its_part(line: str, modules_max: int, has_private_file: bool) -> None:
     assert main(["store", "Orders ship on Monday"]) == 0

@@ -10,7 +10,7 @@ from tests.mcp.client import connect_client
 
 import cortex
 from cortex.client.api import SyncCortex
-from cortex.importers.transcripts.model import Answer, Prompt, Session, ToolCall, ToolResult, Turn
+from cortex.importers.transcripts.model import AgentAnswer, ParsedSession, Prompt, ToolCall, ToolResult, TranscriptTurn
 from cortex.importers.transcripts.session_log import SessionLog, add_session
 from cortex.integrations.hooks import session_episode
 from cortex.integrations.hooks.session_summary import summarize
@@ -207,12 +207,14 @@ def test_saved_session_records_test_outcome_and_lessons(
         ToolCall(id="1", tool="Edit", arguments={"file_path": "db.py"}),
         ToolCall(id="2", tool="Bash", arguments={"command": command}),
         ToolResult(call="2", output=output),
-        Answer(
+        AgentAnswer(
             text="Added a migration. The cause was a lock. Next time ask zebra.\n- **Lesson:** stop the queue first."
         ),
     ]
     log = SessionLog(tests_passed=False)
-    add_session(log, Session(turns=[Turn(prompt=Prompt(text="Migrate <private>zebra</private>"), steps=steps)]))
+    add_session(
+        log, ParsedSession(turns=[TranscriptTurn(prompt=Prompt(text="Migrate <private>zebra</private>"), steps=steps)])
+    )
     summary = summarize("Codex", log, tmp_path)
     assert summary
 

@@ -13,7 +13,16 @@ from cortex.importers.items import Entry, Passage, ReadOptions, Skip, SkippedEnt
 from cortex.importers.records import json_records
 from cortex.importers.transcripts import lines, private_text, reading
 from cortex.importers.transcripts.fields import Line
-from cortex.importers.transcripts.model import Answer, Notice, Prompt, Session, Step, ToolCall, ToolResult, iter_steps
+from cortex.importers.transcripts.model import (
+    AgentAnswer,
+    ClientNotice,
+    ParsedSession,
+    Prompt,
+    ToolCall,
+    ToolResult,
+    TurnStep,
+    iter_steps,
+)
 from cortex.importers.transcripts.screen import SessionScreen
 from cortex.settings import off_switch
 
@@ -26,7 +35,7 @@ _TURNED_OFF = "the setting `hooks` is off for this session"
 
 def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
     """Yield one item per message. The thread is named by session ID, so a re-import adds only new ones."""
-    reader = reading.SessionReader(lambda step: step if isinstance(step, Prompt | Answer) else None)
+    reader = reading.SessionReader(lambda step: step if isinstance(step, Prompt | AgentAnswer) else None)
     history: list[tuple[str, Line]] = []
     try:
         files = reading.list_files(path)
@@ -70,33 +79,33 @@ def _read_records(
                 reader.note_fault(damaged)
 
 
-def _describe_steps(where: str, steps: list[Step]) -> Iterator[Entry]:
+def _describe_steps(where: str, steps: list[TurnStep]) -> Iterator[Entry]:
     if any(isinstance(step, Prompt) and step.has_image for step in steps):
         yield Skip(where, turns.ATTACHMENT, loss=False)
-    if any(isinstance(step, Prompt | Answer) and step.text.strip() for step in steps):
+    if any(isinstance(step, Prompt | AgentAnswer) and step.text.strip() for step in steps):
         return
-    if any(isinstance(step, Answer | ToolCall | ToolResult) for step in steps):
+    if any(isinstance(step, AgentAnswer | ToolCall | ToolResult) for step in steps):
         yield Skip(where, turns.TOOL_USE, loss=False)
-    elif any(isinstance(step, Notice) and step.kind == "aside" for step in steps):
+    elif any(isinstance(step, ClientNotice) and step.kind == "aside" for step in steps):
         yield Skip(where, _ASIDE, loss=False)
     else:
         yield Passage(where)
 
 
-def _list_faults(session: Session) -> list[Entry]:
+def _list_faults(session: ParsedSession) -> list[Entry]:
     if session.damaged_lines or session.has_oversized_lines:
         return [Skip("the session's files", "some lines are not valid JSON, or are too long")]
     return []
 
 
-def _read_threads(session: Session, name: str, options: ReadOptions, dates: DateReader) -> Iterator[Entry]:
+def _read_threads(session: ParsedSession, name: str, options: ReadOptions, dates: DateReader) -> Iterator[Entry]:
     """Yield the messages. Those that a fork has from its parent's files stay in the parent's thread."""
     screen = SessionScreen([session])
     threads: dict[str, list[ChatTurn | Entry]] = defaultdict(list)
     counts: Counter[str] = Counter()
     for turn in session.turns:
         for step in iter_steps([turn]):
-            assert isinstance(step, Prompt | Answer), "the reader keeps only messages"
+            assert isinstance(step, Prompt | AgentAnswer), "the reader keeps only messages"
             entries = list(_read_message(step, screen, keeps_secrets=options.allow_secret))
             for message in entries:
                 if isinstance(message, ChatTurn) and not message.is_inserted:
@@ -111,7 +120,9 @@ def _read_threads(session: Session, name: str, options: ReadOptions, dates: Date
         yield from turns.number_turns(entries, thread, dates)
 
 
-def _read_message(step: Prompt | Answer, screen: SessionScreen, *, keeps_secrets: bool) -> Iterator[ChatTurn | Entry]:
+def _read_message(
+    step: Prompt | AgentAnswer, screen: SessionScreen, *, keeps_secrets: bool
+) -> Iterator[ChatTurn | Entry]:
     message = ChatTurn(step.where, "assistant", step.text, step.time or None)
     if isinstance(step, Prompt):
         typed = private_text.strip_client_text(step.text)
@@ -129,7 +140,7 @@ def _read_message(step: Prompt | Answer, screen: SessionScreen, *, keeps_secrets
     if not keeps_secrets and (screened := screen.remove_secrets(message.text)) != message.text:
         message.text = screened
         yield Skip(step.where, _SECRET, loss=False)
-    is_agents_text = isinstance(step, Answer) or (step.is_reply and message.is_inserted) or step.is_handover
+    is_agents_text = isinstance(step, AgentAnswer) or (step.is_reply and message.is_inserted) or step.is_handover
     if is_agents_text and screen.may_quote(message.text):
         message.text = screen.remove_quotes(message.text)
         yield Skip(step.where, _LACKS_HISTORY if screen.is_blind else turns.PRIVATE, loss=screen.is_blind)

@@ -1,1 +1,1 @@
-"""The one reader of coding agents' sessions, for hooks, hand-overs, `learn` and `import`. See DESIGN.md."""
+"""The one reader of coding agents' sessions, for hooks, hand-overs, learning and imports."""

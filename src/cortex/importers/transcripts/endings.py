@@ -8,7 +8,15 @@ from typing import Literal, NamedTuple, TypeAlias
 
 from cortex.importers.transcripts import lines
 from cortex.importers.transcripts.clients import ADAPTERS
-from cortex.importers.transcripts.model import Answer, Notice, Prompt, Session, Step, ToolCall, ToolResult
+from cortex.importers.transcripts.model import (
+    AgentAnswer,
+    ClientNotice,
+    ParsedSession,
+    Prompt,
+    ToolCall,
+    ToolResult,
+    TurnStep,
+)
 from cortex.importers.transcripts.reading import SessionReader, locate_transcript
 
 ENDING_BYTES = 256 << 10
@@ -57,16 +65,16 @@ def _iter_endings(path: Path) -> Iterator[SessionEnding]:
         steps = [] if line.get("agentId") else reader.parse_line(line)
         if kinds := [(kind, step) for step in steps if (kind := _judge_step(step))]:
             kind, step = next((pair for pair in kinds if pair[0] == "interruption"), kinds[-1])
-            error = step.text if isinstance(step, Notice) else ""
+            error = step.text if isinstance(step, ClientNotice) else ""
             yield SessionEnding(kind, error, step.time, reader.session.current_folder)
     if path.stat().st_size > ENDING_BYTES:
         yield SessionEnding("long")
 
 
-def _judge_step(step: Step) -> EndingKind | None:
-    if isinstance(step, Notice):
+def _judge_step(step: TurnStep) -> EndingKind | None:
+    if isinstance(step, ClientNotice):
         return _NOTICE_KINDS.get(step.kind)
-    if isinstance(step, Answer):
+    if isinstance(step, AgentAnswer):
         return _ANSWER_KINDS[step.kind]
     if isinstance(step, Prompt):
         # A client records its own commands and their output as elements.
@@ -97,13 +105,13 @@ def _follows_rewind(path: Path, offset: int) -> bool:
     for line in lines.read_window(path, offset, ENDING_BYTES):
         steps = reader.add_line(line)
         has_prompt = has_prompt or any(isinstance(step, Prompt) for step in steps)
-        if has_prompt and any(isinstance(step, Answer | ToolCall) for step in steps):
+        if has_prompt and any(isinstance(step, AgentAnswer | ToolCall) for step in steps):
             break
     session = reader.finish()
     return session.has_gap or bool(session.undone_turns)
 
 
-def read_latest(path: Path, max_bytes: int = _BEFORE_PROMPT_BYTES) -> Session:
+def read_latest(path: Path, max_bytes: int = _BEFORE_PROMPT_BYTES) -> ParsedSession:
     """Read a transcript's first line and its last `max_bytes`. Raises OSError."""
     reader = SessionReader()
     first = islice(lines.read_window(path, 0, ENDING_BYTES), path.stat().st_size > max_bytes)

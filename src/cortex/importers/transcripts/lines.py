@@ -24,7 +24,7 @@ READ_ERRORS = (OSError, ValueError, RecursionError)
 _DECODER = msgspec.json.Decoder(Line)
 
 
-class Record(msgspec.Struct):
+class LineRecord(msgspec.Struct):
     """An object of a transcript, or else the text of a damaged line. Neither is set for a line that is too large."""
 
     offset: int
@@ -33,7 +33,7 @@ class Record(msgspec.Struct):
     damaged_text: str = ""
 
 
-def read_records(path: Path, whole_line_bytes: int = CHUNK_BYTES) -> Iterator[Record]:
+def read_records(path: Path, whole_line_bytes: int = CHUNK_BYTES) -> Iterator[LineRecord]:
     """Yield the records of a transcript. Raises one of READ_ERRORS."""
     if path.suffix == ".zst":
         yield from _read_compressed(path, whole_line_bytes)
@@ -65,7 +65,7 @@ def read_window(path: Path, start: int, size: int, *, backwards: bool = False) -
             yield from _decode(data)
 
 
-def _read_compressed(path: Path, whole_line_bytes: int) -> Iterator[Record]:
+def _read_compressed(path: Path, whole_line_bytes: int) -> Iterator[LineRecord]:
     # Few transcripts are compressed.
     if sys.version_info >= (3, 14):
         from compression import zstd
@@ -79,7 +79,7 @@ def _read_compressed(path: Path, whole_line_bytes: int) -> Iterator[Record]:
         raise ValueError(str(error)) from None
 
 
-def _read_document(file: IO[bytes]) -> Iterator[Record]:
+def _read_document(file: IO[bytes]) -> Iterator[LineRecord]:
     """Read the single document of an older Gemini CLI. Its own fields come after its messages."""
     from cortex.importers.records.json_records import JsonStream  # too slow to import for a hook
 
@@ -88,12 +88,12 @@ def _read_document(file: IO[bytes]) -> Iterator[Record]:
     if stream.peek():
         for record in stream.read_object(("messages",)):
             if isinstance(record.value, dict):
-                yield Record(file.tell(), stream.line, record.value)
+                yield LineRecord(file.tell(), stream.line, record.value)
             else:
-                yield Record(file.tell(), stream.line, damaged_text=repr(record.value))
+                yield LineRecord(file.tell(), stream.line, damaged_text=repr(record.value))
 
 
-def _read_json_lines(file: IO[bytes], whole_line_bytes: int) -> Iterator[Record]:
+def _read_json_lines(file: IO[bytes], whole_line_bytes: int) -> Iterator[LineRecord]:
     offset = number = 0
     while data := file.readline(whole_line_bytes):
         number += 1
@@ -101,13 +101,13 @@ def _read_json_lines(file: IO[bytes], whole_line_bytes: int) -> Iterator[Record]
         if is_long:
             data = _finish_line(data, file)
         if is_long and len(data) > TRANSCRIPT_RECORD_BYTES_MAX:
-            yield Record(offset, number)
+            yield LineRecord(offset, number)
         elif lines := _decode(data):
             for line in lines:
-                yield Record(offset, number, line)
+                yield LineRecord(offset, number, line)
         elif data.strip() and (data.endswith(b"\n") or not data.startswith(b"{")):
             # The client may still be writing the last line, which is then not damaged.
-            yield Record(offset, number, damaged_text=data[:CHUNK_BYTES].decode(errors="replace"))
+            yield LineRecord(offset, number, damaged_text=data[:CHUNK_BYTES].decode(errors="replace"))
         offset = file.tell() if is_long else offset + len(data)
 
 

@@ -18,7 +18,7 @@ class Branch(Struct):
     is_undone: bool = False
 
 
-class Step(Struct, kw_only=True):
+class TurnStep(Struct, kw_only=True):
     """One thing that happened. `time` is as the client wrote it, and `where` names the line."""
 
     time: str = ""
@@ -26,7 +26,7 @@ class Step(Struct, kw_only=True):
     branch: Branch | None = None
 
 
-class Prompt(Step, kw_only=True):
+class Prompt(TurnStep, kw_only=True):
     """A message in the user's name. Its `text` still has the elements that the client added."""
 
     text: str
@@ -47,45 +47,45 @@ class Prompt(Step, kw_only=True):
     is_only_queued: bool = False
 
 
-class Answer(Step, kw_only=True):
+class AgentAnswer(TurnStep, kw_only=True):
     """A message of the agent. A remark comes before a tool call. Some clients do not say which kind it is."""
 
     text: str
     kind: Literal["final", "remark", "unknown"] = "unknown"
 
 
-class ToolCall(Step, kw_only=True):
+class ToolCall(TurnStep, kw_only=True):
     id: str
     tool: str
     arguments: dict[str, Any]
 
 
-class ToolResult(Step, kw_only=True):
+class ToolResult(TurnStep, kw_only=True):
     call: str
     output: object
     has_failed: bool = False
     is_rejected: bool = False
 
 
-class FileChange(Step, kw_only=True):
+class WrittenFiles(TurnStep, kw_only=True):
     """Files that the client reports as changed. `call` is None if a subagent changed them."""
 
     paths: list[str]
     call: str | None = None
 
 
-class Notice(Step, kw_only=True):
+class ClientNotice(TurnStep, kw_only=True):
     """The client's own report, or a line that is `unreadable`. An `aside`, like a subagent's message, ends nothing."""
 
     kind: Literal["completion", "error", "interruption", "aside", "unreadable"]
     text: str = ""
 
 
-class Turn(Struct, kw_only=True):
+class TranscriptTurn(Struct, kw_only=True):
     """A prompt and what followed it. Only the steps before the first prompt, or around a rewind, have no prompt."""
 
     prompt: Prompt | None
-    steps: list[Step]
+    steps: list[TurnStep]
     is_undone: bool = False
     # The name of its file, if the reader opened that itself.
     file: str = ""
@@ -93,11 +93,11 @@ class Turn(Struct, kw_only=True):
     inherited_from: str = ""
 
 
-class Session(Struct, kw_only=True):
+class ParsedSession(Struct, kw_only=True):
     """A session's turns in the order in which they happened, including the undone ones."""
 
     id: str = ""
-    turns: list[Turn] = []
+    turns: list[TranscriptTurn] = []
     title: str = ""
     began: str = ""
     # The folder in which it began, and the URL of that repository's remote.
@@ -126,15 +126,15 @@ class Session(Struct, kw_only=True):
     has_gap: bool = False
 
     @property
-    def surviving_turns(self) -> list[Turn]:
+    def surviving_turns(self) -> list[TranscriptTurn]:
         return [turn for turn in self.turns if not turn.is_undone]
 
     @property
-    def undone_turns(self) -> list[Turn]:
+    def undone_turns(self) -> list[TranscriptTurn]:
         return [turn for turn in self.turns if turn.is_undone]
 
 
-def iter_steps(turns: list[Turn]) -> Iterator[Step]:
+def iter_steps(turns: list[TranscriptTurn]) -> Iterator[TurnStep]:
     for turn in turns:
         if turn.prompt is not None:
             yield turn.prompt

@@ -12,9 +12,17 @@ import msgspec
 from cortex.base.system.files import read_start
 from cortex.importers.transcripts import lines
 from cortex.importers.transcripts.clients import ADAPTERS
-from cortex.importers.transcripts.clients.adapter import Adapter, ListFolder, SessionFile
+from cortex.importers.transcripts.clients.adapter import Adapter, ListFolder, SessionPart
 from cortex.importers.transcripts.fields import Line, get_text
-from cortex.importers.transcripts.model import Answer, Branch, Notice, Prompt, Session, Step, Turn
+from cortex.importers.transcripts.model import (
+    AgentAnswer,
+    Branch,
+    ClientNotice,
+    ParsedSession,
+    Prompt,
+    TranscriptTurn,
+    TurnStep,
+)
 
 UNRECOGNIZED = "its format is not recognized"
 # A session that the user closed at once has fewer lines. A longer file without a prompt has an unknown format.
@@ -27,10 +35,10 @@ _MARKER_BYTES_MAX = 16 << 10
 _SEARCHED_LINE_BYTES = 16 << 20
 
 # Returns the step to keep in place of this one, or None.
-StepFilter: TypeAlias = Callable[[Step], Step | None]
+StepFilter: TypeAlias = Callable[[TurnStep], TurnStep | None]
 
 _UNDONE = Branch(is_undone=True)
-_ONLY_FILE = SessionFile(Path())
+_ONLY_FILE = SessionPart(Path())
 
 
 def list_folder(folder: Path, pattern: str) -> list[Path]:
@@ -52,19 +60,19 @@ class SessionReader:
     def __init__(
         self, keep: StepFilter = lambda step: step, *, detail_bytes: int | None = None, max_chars: int | None = None
     ) -> None:
-        self.session = Session()
+        self.session = ParsedSession()
         self._keep = keep
         self._detail_bytes = detail_bytes
         self._max_chars = max_chars
         self._adapters = [adapter(self.session) for adapter in ADAPTERS.values()]
-        self._steps: list[tuple[Step, SessionFile]] = []
+        self._steps: list[tuple[TurnStep, SessionPart]] = []
         self._chars = 0
         self._lines = 0
         self._has_prompt = False
         # True if the session has content, which then needs a prompt.
         self._has_content = False
 
-    def parse_line(self, line: Line, *, only_prompts: bool = False) -> list[Step]:
+    def parse_line(self, line: Line, *, only_prompts: bool = False) -> list[TurnStep]:
         """Return the steps of the next line, without keeping them. With `only_prompts`, others may be missing."""
         session = self.session
         self._lines += 1
@@ -81,18 +89,18 @@ class SessionReader:
             if isinstance(step, Prompt):
                 step.folder = session.current_folder
                 self._has_prompt = True
-            elif isinstance(step, Answer):
+            elif isinstance(step, AgentAnswer):
                 self._has_content = True
         return steps
 
-    def add_line(self, line: Line, where: str = "") -> list[Step]:
+    def add_line(self, line: Line, where: str = "") -> list[TurnStep]:
         """Keep the steps of the next line, and return all of them."""
         steps = self.parse_line(line)
         for step in steps:
             self._add_step(step, where, _ONLY_FILE)
         return steps
 
-    def add_files(self, files: list[SessionFile]) -> None:
+    def add_files(self, files: list[SessionPart]) -> None:
         """Read a session's files. Raises one of `lines.READ_ERRORS`."""
         for file in files:
             if file.path is None:
@@ -116,7 +124,7 @@ class SessionReader:
             for adapter in self._adapters:
                 for file in adapter.find_session(path, parent, list_entries):
                     reader = SessionReader(lambda step: step if isinstance(step, Prompt) else None)
-                    reader.add_files([SessionFile(file)])
+                    reader.add_files([SessionPart(file)])
                     ancestor = reader.finish()
                     session.parents |= ancestor.parents
                     session.ancestors_prompts += [turn.prompt for turn in ancestor.turns if turn.prompt]
@@ -131,7 +139,7 @@ class SessionReader:
                     change.branch = step.branch
                     self._steps.insert(earlier[-1] + 1, (change, file))
 
-    def finish(self) -> Session:
+    def finish(self) -> ParsedSession:
         session = self.session
         for adapter in self._adapters:
             adapter.finish()
@@ -139,13 +147,15 @@ class SessionReader:
         session.parents -= {"", session.id}
         turn = None
         for step, file in self._steps:
-            if isinstance(step, Prompt | Answer) and not step.text.strip():
+            if isinstance(step, Prompt | AgentAnswer) and not step.text.strip():
                 continue
             is_undone = step.branch is not None and step.branch.is_undone
             prompt = step if isinstance(step, Prompt) else None
             name = file.path.name if file.path else ""
             if prompt or turn is None or (turn.is_undone, turn.file) != (is_undone, name):
-                turn = Turn(prompt=prompt, steps=[], is_undone=is_undone, file=name, inherited_from=file.inherited_from)
+                turn = TranscriptTurn(
+                    prompt=prompt, steps=[], is_undone=is_undone, file=name, inherited_from=file.inherited_from
+                )
                 session.turns.append(turn)
             if prompt is None:
                 turn.steps.append(step)
@@ -155,7 +165,7 @@ class SessionReader:
     def has_messages(self) -> bool:
         return self._has_prompt or self._has_content
 
-    def note_fault(self, record: lines.Record) -> None:
+    def note_fault(self, record: lines.LineRecord) -> None:
         self._has_content = True
         if not record.damaged_text:
             self.session.has_oversized_lines = True
@@ -168,7 +178,7 @@ class SessionReader:
                 return adapter
         return None
 
-    def _add_file(self, file: SessionFile, path: Path, name: str) -> None:
+    def _add_file(self, file: SessionPart, path: Path, name: str) -> None:
         middle = range(0)
         if self._detail_bytes is not None:
             middle = range(_HEAD_BYTES, path.stat().st_size - self._detail_bytes)
@@ -178,7 +188,7 @@ class SessionReader:
                 return
             if record.line is None:
                 self.note_fault(record)
-                self._add_step(Notice(kind="unreadable"), "", file)
+                self._add_step(ClientNotice(kind="unreadable"), "", file)
                 continue
             is_in_middle = record.offset in middle
             for step in self.parse_line(record.line, only_prompts=is_in_middle):
@@ -187,17 +197,17 @@ class SessionReader:
                 if isinstance(step, Prompt) or not is_in_middle:
                     self._add_step(step, f"{name}line {record.number}", file)
 
-    def _add_step(self, step: Step, where: str, file: SessionFile) -> None:
+    def _add_step(self, step: TurnStep, where: str, file: SessionPart) -> None:
         step.where = where
         if (kept := self._keep(step)) is not None:
             self._steps.append((kept, file))
-            self._chars += len(kept.text) if isinstance(kept, Prompt | Answer) else 0
+            self._chars += len(kept.text) if isinstance(kept, Prompt | AgentAnswer) else 0
 
 
-def list_files(path: Path, list_entries: ListFolder = list_folder) -> list[SessionFile]:
+def list_files(path: Path, list_entries: ListFolder = list_folder) -> list[SessionPart]:
     """List the files of a transcript's session, oldest first. Raises one of `lines.READ_ERRORS`."""
     listings = (adapter.list_files(path, list_entries) for adapter in ADAPTERS.values())
-    return next(filter(None, listings), [SessionFile(path)])
+    return next(filter(None, listings), [SessionPart(path)])
 
 
 def locate_transcript(path: Path) -> Path | None:
@@ -214,7 +224,7 @@ def find_folder(path: Path) -> str:
     return os.fsdecode(read_start(marker, _MARKER_BYTES_MAX)).strip() if marker else ""
 
 
-def read_header(path: Path, *, needs_folder: bool = True) -> Session | None:
+def read_header(path: Path, *, needs_folder: bool = True) -> ParsedSession | None:
     """Read a transcript up to the folder in which it began. Return None if it holds no conversation.
 
     Raises one of `lines.READ_ERRORS`, also for an unknown format.

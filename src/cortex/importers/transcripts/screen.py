@@ -5,7 +5,7 @@ from functools import cached_property
 
 from cortex.base.sensitive import credentials
 from cortex.base.sentences import find_sentence_spans
-from cortex.importers.transcripts.model import Prompt, Session
+from cortex.importers.transcripts.model import ParsedSession, Prompt
 from cortex.importers.transcripts.private_text import PrivateWords, list_words, split_private, strip_client_text
 from cortex.importers.transcripts.secret_text import SessionSecrets
 
@@ -22,7 +22,7 @@ class SessionScreen:
     `known_secrets` has the kind of each secret that is known from elsewhere.
     """
 
-    def __init__(self, sessions: Iterable[Session], known_secrets: Mapping[str, str] | None = None) -> None:
+    def __init__(self, sessions: Iterable[ParsedSession], known_secrets: Mapping[str, str] | None = None) -> None:
         self.secrets = SessionSecrets(known=known_secrets)
         self.private_parts: list[str] = []
         # If prompts are missing, any text of the agent may quote them.

@@ -12,14 +12,14 @@ from cortex.importers.transcripts import reading
 from cortex.importers.transcripts.clients.adapter import CLIENT_MESSAGES
 from cortex.importers.transcripts.fields import get_text, list_texts
 from cortex.importers.transcripts.model import (
-    Answer,
-    FileChange,
-    Notice,
+    AgentAnswer,
+    ClientNotice,
+    ParsedSession,
     Prompt,
-    Session,
-    Step,
     ToolCall,
     ToolResult,
+    TurnStep,
+    WrittenFiles,
     iter_steps,
     parse_seconds,
 )
@@ -99,7 +99,7 @@ class SessionLog:
     """
 
     # The sessions that it describes. Their undone turns are needed to screen the others.
-    sessions: list[Session] = field(default_factory=list)
+    sessions: list[ParsedSession] = field(default_factory=list)
     prompts: list[str] = field(default_factory=list)
     # The user's replies in dialogs, with their questions.
     replies: list[str] = field(default_factory=list)
@@ -124,23 +124,23 @@ class SessionLog:
     # The most recent timestamp seen in the transcript.
     _timestamp: str = ""
 
-    def add_step(self, step: Step) -> None:
+    def add_step(self, step: TurnStep) -> None:
         self._timestamp = step.time or self._timestamp
         if isinstance(step, Prompt) and step.is_reply:
             self.replies.append(split_private(step.text)[0][:HOOK_TEXT_CHARS])
         elif isinstance(step, Prompt):
             self._add_prompt(step)
-        elif isinstance(step, Answer):
+        elif isinstance(step, AgentAnswer):
             self.add_answer(step.text)
         elif isinstance(step, ToolCall):
             self._add_call(step.id, step.tool, step.arguments)
         elif isinstance(step, ToolResult):
             self._finish_call(step)
-        elif isinstance(step, FileChange):
+        elif isinstance(step, WrittenFiles):
             self._add_files(step.paths)
             if step.call is not None and not (step.call and step.call in self._testing):  # a script made this change
                 self.progress.add_call("", "apply_patch", {"path": " ".join(step.paths)})
-        elif isinstance(step, Notice) and step.text:
+        elif isinstance(step, ClientNotice) and step.text:
             self.client_answer = step.text.strip()
 
     def _add_prompt(self, prompt: Prompt) -> None:
@@ -258,7 +258,7 @@ def _list_possible_messages(command: str) -> set[str]:
     return {part.replace("\0", "'").replace("\1", '"').strip() for part in parts}
 
 
-def read_session(path: Path) -> Session:
+def read_session(path: Path) -> ParsedSession:
     """Read the session of a hook's transcript, wherever its files are now. Raises one of `lines.READ_ERRORS`."""
     reader = reading.SessionReader(detail_bytes=HOOK_TRANSCRIPT_BYTES_MAX)
     # Clients send a transcript path even for sessions that they do not save.
@@ -275,7 +275,7 @@ def read(path: Path) -> SessionLog:
     return log
 
 
-def add_session(log: SessionLog, session: Session, *, since: float | None = None) -> None:
+def add_session(log: SessionLog, session: ParsedSession, *, since: float | None = None) -> None:
     """Append a session's surviving turns. With the Unix time `since`, skip the steps that are not known to be later."""
     log.sessions.append(session)
     for step in iter_steps(session.surviving_turns):

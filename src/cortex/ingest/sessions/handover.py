@@ -12,7 +12,7 @@ from cortex.base import fences, token_count
 from cortex.base.plurals import format_count
 from cortex.base.quoting import abridge, escape_tags, flatten, quote, strip_terminal_escapes
 from cortex.importers.transcripts import cues, session_log
-from cortex.importers.transcripts.model import FileChange, Step, ToolCall, iter_steps
+from cortex.importers.transcripts.model import ToolCall, TurnStep, WrittenFiles, iter_steps
 from cortex.importers.transcripts.private_text import strip_wrappers
 from cortex.importers.transcripts.secret_text import remove_sensitive, shorten
 from cortex.importers.transcripts.session_log import SessionLog
@@ -105,8 +105,8 @@ def _list_doubts(log: SessionLog) -> Iterator[str]:
         yield "The format of its transcript is not recognized."
 
 
-def _has_written(step: Step) -> bool:
-    return isinstance(step, FileChange) or (
+def _has_written(step: TurnStep) -> bool:
+    return isinstance(step, WrittenFiles) or (
         isinstance(step, ToolCall) and bool(list_written_files(step.tool, step.arguments))
     )
 

@@ -9,7 +9,7 @@ from typing import Protocol
 from cortex.errors import Unavailable
 from cortex.importers.transcripts import cues, rules, session_log
 from cortex.importers.transcripts.lines import READ_ERRORS
-from cortex.importers.transcripts.model import Answer, Session, Turn, iter_steps, parse_seconds
+from cortex.importers.transcripts.model import AgentAnswer, ParsedSession, TranscriptTurn, iter_steps, parse_seconds
 from cortex.importers.transcripts.outcomes import extract_prose
 from cortex.importers.transcripts.private_text import split_private, strip_client_text
 from cortex.ingest.sessions import tasks
@@ -42,7 +42,7 @@ class CapturedFact(Protocol):
 class UndoneTexts:
     """The rules and the lessons that only a session's undone turns state."""
 
-    def __init__(self, settings: Settings, session_id: str, session: Session) -> None:
+    def __init__(self, settings: Settings, session_id: str, session: ParsedSession) -> None:
         self._record = ActivityRecord.locate(settings)
         self._source = digest_session(session_id)
         self._rules = _list_rules(session.undone_turns) - _list_rules(session.surviving_turns)
@@ -87,7 +87,7 @@ def make_stale_check(settings: Settings, entries: Sequence[RecentSession]) -> Ca
     return is_stale
 
 
-def read_surviving_title(entry: RecentSession, session: Session | None = None) -> str:
+def read_surviving_title(entry: RecentSession, session: ParsedSession | None = None) -> str:
     """Return the title of a session's latest task that was not taken back. An unreadable session has none."""
     log = session_log.SessionLog()
     with suppress(*READ_ERRORS):
@@ -97,15 +97,15 @@ def read_surviving_title(entry: RecentSession, session: Session | None = None) -
     return next((task.title for task in stated if task), "")
 
 
-def _list_rules(turns: list[Turn]) -> set[str]:
+def _list_rules(turns: list[TranscriptTurn]) -> set[str]:
     """Return the rules and candidates that the prompt hook finds in these turns."""
     prompts = (turn.prompt.text for turn in turns if turn.prompt and cues.may_hint_at_rule(turn.prompt.text))
     typed = (strip_client_text(split_private(prompt, rules.GAP)[0]) for prompt in prompts)
     return {rule for text in typed for rule in (*rules.find_explicit(text), *rules.find_candidates(text))}
 
 
-def _join_explanations(turns: list[Turn]) -> str:
-    answers = (step.text[: session_log.HOOK_TEXT_CHARS] for step in iter_steps(turns) if isinstance(step, Answer))
+def _join_explanations(turns: list[TranscriptTurn]) -> str:
+    answers = (step.text[: session_log.HOOK_TEXT_CHARS] for step in iter_steps(turns) if isinstance(step, AgentAnswer))
     return "".join(_join_words(extract_prose(answer)) for answer in answers if cues.may_hold_lesson(answer))
 
 

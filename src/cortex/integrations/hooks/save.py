@@ -17,7 +17,7 @@ from cortex.client.client import Client
 from cortex.client.opening import open_routed_app
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound, TooLarge, Unavailable
 from cortex.importers.transcripts import reading, session_log
-from cortex.importers.transcripts.model import Answer, Prompt, Session, Turn, iter_steps
+from cortex.importers.transcripts.model import AgentAnswer, ParsedSession, Prompt, TranscriptTurn, iter_steps
 from cortex.importers.transcripts.session_log import SessionLog
 from cortex.ingest.sessions.screen import TextScreen
 from cortex.integrations import clients
@@ -187,7 +187,7 @@ async def _save_session(home: Path, config: Settings, session: QueuedSession) ->
         error_log.write_line(home, f"cannot check which shared lessons were forgotten: {error.message}")
 
 
-def _has_only_scripted_prompts(config: Settings, transcript: Session) -> bool:
+def _has_only_scripted_prompts(config: Settings, transcript: ParsedSession) -> bool:
     if config.attended != "auto":
         return config.attended == "off"
     senders = {turn.prompt.sender for turn in transcript.turns if turn.prompt}
@@ -280,7 +280,7 @@ def _build_environment(entry: QueueEntry) -> Mapping[str, str]:
 
 def _read_session_log(home: Path, session: QueuedSession) -> SessionLog:
     """Read the session's transcript. If the client keeps none, use the prompt and answer from the hook event."""
-    transcript = session_log.read_session(Path(session.transcript)) if session.transcript else Session()
+    transcript = session_log.read_session(Path(session.transcript)) if session.transcript else ParsedSession()
     if not transcript.is_recognized:
         error_log.write_line(home, f"cannot read {session.transcript}: {reading.UNRECOGNIZED}")
     elif transcript.lacks_history:
@@ -289,10 +289,10 @@ def _read_session_log(home: Path, session: QueuedSession) -> SessionLog:
     session_log.add_session(log, transcript)
     if session.prompt and not log.prompts:
         prompt = Prompt(text=session.prompt)
-        transcript.turns.append(Turn(prompt=prompt, steps=[]))
+        transcript.turns.append(TranscriptTurn(prompt=prompt, steps=[]))
         log.add_step(prompt)
     # The user may have taken the event's answer back while it waited in the queue.
-    undone = (step.text.strip() for step in iter_steps(transcript.undone_turns) if isinstance(step, Answer))
+    undone = (step.text.strip() for step in iter_steps(transcript.undone_turns) if isinstance(step, AgentAnswer))
     if session.answer and session.answer.strip() not in undone:
         log.add_answer(session.answer)
     return log

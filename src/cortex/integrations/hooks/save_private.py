@@ -16,7 +16,7 @@ from cortex.client.client import Client
 from cortex.db.connect import Tx, connect_reader, query_value
 from cortex.errors import CortexError
 from cortex.importers.transcripts import rules
-from cortex.importers.transcripts.model import Session
+from cortex.importers.transcripts.model import ParsedSession
 from cortex.ingest.notes import folders, saving
 from cortex.ingest.notes.changes import FolderChanges, list_changes
 from cortex.ingest.sessions import undone
@@ -127,7 +127,7 @@ async def place_episodes(config: Settings) -> None:
         private_record.update_record(config, has_database=has_database, keeps_episodes=False)
 
 
-async def retract_undone(config: Settings, session_id: str, session: Session) -> None:
+async def retract_undone(config: Settings, session_id: str, session: ParsedSession) -> None:
     """Retract the lessons, rules and candidates of undone turns, unless the user has changed or pinned them since."""
     if not (session.undone_turns and private_record.has_content(config.private_db)):
         return

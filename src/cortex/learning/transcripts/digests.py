@@ -7,7 +7,7 @@ from pathlib import Path
 from cortex.base import times
 from cortex.errors import CortexError, Invalid, Unavailable
 from cortex.importers.transcripts.lines import READ_ERRORS
-from cortex.importers.transcripts.model import Session
+from cortex.importers.transcripts.model import ParsedSession
 from cortex.importers.transcripts.secret_text import SessionSecrets
 from cortex.learning.model import Digests, SessionDigest, UserTurn
 from cortex.learning.transcripts.finding import TranscriptFile, TranscriptSearch, describe_failure
@@ -131,14 +131,16 @@ def _read_pastes(
     return {}
 
 
-def _is_turned_off(session: Session, file: TranscriptFile, digests: Digests) -> bool:
+def _is_turned_off(session: ParsedSession, file: TranscriptFile, digests: Digests) -> bool:
     is_off = off_switch.excludes_session(session.id, session.parents, str(file.folder))
     if is_off and _OFF_NOTE not in digests.notes:
         digests.notes.append(_OFF_NOTE)
     return is_off
 
 
-def _report_gaps(digests: Digests, path: Path, session: Session, digester: TurnDigester, *, has_turns: bool) -> None:
+def _report_gaps(
+    digests: Digests, path: Path, session: ParsedSession, digester: TurnDigester, *, has_turns: bool
+) -> None:
     # Damage cannot be repaired, so it fails only the runs that learn from the file.
     damage = digests.problems if has_turns else digests.notes
     if session.damaged_lines:

@@ -12,7 +12,7 @@ from cortex.base.system.client_folders import locate_client_folders
 from cortex.errors import Unavailable
 from cortex.importers.transcripts import reading
 from cortex.importers.transcripts.clients import ADAPTERS
-from cortex.importers.transcripts.clients.adapter import SessionFile, TranscriptGroup
+from cortex.importers.transcripts.clients.adapter import SessionPart, TranscriptGroup
 from cortex.importers.transcripts.lines import READ_ERRORS
 from cortex.learning.transcripts.project_folders import ProjectFolders
 from cortex.settings import Settings
@@ -115,7 +115,7 @@ def read_codex_provider(codex: Path, thread: str) -> str:
     for path in sorted(codex.glob("sessions/*/*/*/*.jsonl")):
         if thread in path.stem:
             try:
-                reader.add_files([SessionFile(path)])
+                reader.add_files([SessionPart(path)])
             except READ_ERRORS as error:
                 raise Unavailable(describe_failure(path, error)) from None
     return reader.session.provider

@@ -10,7 +10,16 @@ from cortex.base import times
 from cortex.errors import Invalid
 from cortex.importers.transcripts import reading
 from cortex.importers.transcripts.lines import OMITTED
-from cortex.importers.transcripts.model import Answer, FileChange, Notice, Prompt, Session, Step, ToolCall, Turn
+from cortex.importers.transcripts.model import (
+    AgentAnswer,
+    ClientNotice,
+    ParsedSession,
+    Prompt,
+    ToolCall,
+    TranscriptTurn,
+    TurnStep,
+    WrittenFiles,
+)
 from cortex.importers.transcripts.outcomes import extract_prose
 from cortex.importers.transcripts.private_text import split_private
 from cortex.importers.transcripts.screen import REMOVED, SessionScreen
@@ -31,7 +40,7 @@ SESSION_PRIVATE_CHARS_MAX = 100_000
 _HISTORY_LAG_MS = 2_000
 
 
-def read_session(file: TranscriptFile, search: TranscriptSearch) -> Session:
+def read_session(file: TranscriptFile, search: TranscriptSearch) -> ParsedSession:
     """Read a session without its tools' input and output. Raises one of READ_ERRORS."""
     reader = reading.SessionReader(_reduce_step, max_chars=SESSION_TEXT_CHARS_MAX)
     reader.add_files(reading.list_files(file.path, search.list_folder))
@@ -44,16 +53,16 @@ def read_session(file: TranscriptFile, search: TranscriptSearch) -> Session:
     return session
 
 
-def _reduce_step(step: Step) -> Step | None:
+def _reduce_step(step: TurnStep) -> TurnStep | None:
     """Keep the messages, the names of written files, and a trace of the calls that run `cortex learn`."""
     if isinstance(step, ToolCall):
         if user_text.runs_learn(step):
             return ToolCall(id=step.id, tool=step.tool, arguments={}, branch=step.branch)
         paths = list_written_files(step.tool, step.arguments)
-        return FileChange(paths=paths, branch=step.branch) if paths else None
-    if isinstance(step, Notice):
+        return WrittenFiles(paths=paths, branch=step.branch) if paths else None
+    if isinstance(step, ClientNotice):
         return step if step.kind == "unreadable" else None
-    return step if isinstance(step, Prompt | Answer | FileChange) else None
+    return step if isinstance(step, Prompt | AgentAnswer | WrittenFiles) else None
 
 
 class TurnDigester:
@@ -61,7 +70,7 @@ class TurnDigester:
 
     def __init__(
         self,
-        session: Session,
+        session: ParsedSession,
         file: TranscriptFile,
         search: TranscriptSearch,
         pastes: Sequence[tuple[int, str]],
@@ -94,7 +103,7 @@ class TurnDigester:
                 return
             folder = Path(turn.prompt.folder if turn.prompt else "")
             self._written += [
-                folder / path for step in turn.steps if isinstance(step, FileChange) for path in step.paths
+                folder / path for step in turn.steps if isinstance(step, WrittenFiles) for path in step.paths
             ]
             answer = self._find_answer(turn)
             if turn.prompt is not None and not turn.is_undone and (digest := self._digest(turn, turn.prompt, answer)):
@@ -110,17 +119,17 @@ class TurnDigester:
         # A first prompt that an agent wrote may carry private text of another session.
         self._hides_answers |= bool(private) or is_oversized or (is_first and prompt.is_handover)
 
-    def _find_answer(self, turn: Turn) -> str:
+    def _find_answer(self, turn: TranscriptTurn) -> str:
         """Return the last answer that the agent gave before it may have seen private text."""
         answer = ""
         for step in turn.steps:
-            if isinstance(step, Notice):  # the unreadable line may be private
+            if isinstance(step, ClientNotice):  # the unreadable line may be private
                 self._hides_answers = True
-            elif isinstance(step, Answer) and not self._hides_answers:
+            elif isinstance(step, AgentAnswer) and not self._hides_answers:
                 answer = step.text.strip(OMITTED) or answer
         return answer
 
-    def _digest(self, turn: Turn, prompt: Prompt, answer: str) -> UserTurn | None:
+    def _digest(self, turn: TranscriptTurn, prompt: Prompt, answer: str) -> UserTurn | None:
         if prompt.sender == "client" or _is_oversized(prompt) or user_text.asks_to_learn(prompt.text):
             return None
         try:
@@ -159,9 +168,9 @@ class TurnDigester:
         return parts
 
 
-def _join_chosen_options(turns: list[Turn]) -> list[Turn]:
+def _join_chosen_options(turns: list[TranscriptTurn]) -> list[TranscriptTurn]:
     """Make a reply part of the turn before it, if the user only chose among the agent's options."""
-    joined: list[Turn] = []
+    joined: list[TranscriptTurn] = []
     for turn in turns:
         is_choice = turn.prompt is not None and turn.prompt.is_reply and not turn.prompt.own_words
         if is_choice and joined and joined[-1].is_undone == turn.is_undone:

@@ -1,4 +1,4 @@
-"""One adapter for each client. No client documents or guarantees its format."""
+"""One adapter for each client, none of which documents or guarantees its format."""
 
 from cortex.importers.transcripts.clients.adapter import Adapter
 from cortex.importers.transcripts.clients.claude_code import ClaudeCode

@@ -11,7 +11,7 @@ from msgspec import DecodeError, Struct, json
 from cortex.base import times
 from cortex.errors import Invalid
 from cortex.importers.transcripts.fields import Line, get_text, has_image, join_text, list_objects
-from cortex.importers.transcripts.model import FileChange, Prompt, Session, Step, ToolCall
+from cortex.importers.transcripts.model import ParsedSession, Prompt, ToolCall, TurnStep, WrittenFiles
 
 # The starts of messages that clients write without marking them in any field.
 CLIENT_MESSAGES = (
@@ -46,7 +46,7 @@ UNIQUE_ID_CHARS = 16
 ListFolder: TypeAlias = Callable[[Path, str], list[Path]]
 
 
-class SessionFile(Struct, frozen=True):
+class SessionPart(Struct, frozen=True):
     """One file of a session. Its lines from the offset `undone_from` on were taken back."""
 
     # None if the file is missing.
@@ -66,7 +66,7 @@ class TranscriptGroup(Struct, frozen=True):
 class Adapter:
     """Converts one client's lines into steps, and notes in `session` what they say about it."""
 
-    def __init__(self, session: Session) -> None:
+    def __init__(self, session: ParsedSession) -> None:
         self.session = session
 
     @staticmethod
@@ -74,10 +74,10 @@ class Adapter:
         """Check whether this client wrote a line."""
         return False
 
-    def read_line(self, line: Line) -> Iterable[Step]:
+    def read_line(self, line: Line) -> Iterable[TurnStep]:
         return ()
 
-    def skim_line(self, line: Line) -> Iterable[Step]:
+    def skim_line(self, line: Line) -> Iterable[TurnStep]:
         """Read a line of which only the prompts are needed. An adapter may save time by leaving out other steps."""
         return self.read_line(line)
 
@@ -110,11 +110,11 @@ class Adapter:
         return None
 
     @staticmethod
-    def list_files(path: Path, list_folder: ListFolder) -> list[SessionFile]:
+    def list_files(path: Path, list_folder: ListFolder) -> list[SessionPart]:
         """List the files of a transcript's session, oldest first. The list is empty if it is the only one."""
         return []
 
-    def list_subagent_changes(self, path: Path, list_folder: ListFolder) -> Iterable[FileChange]:
+    def list_subagent_changes(self, path: Path, list_folder: ListFolder) -> Iterable[WrittenFiles]:
         """List the files that each subagent of the lines so far changed, with the time at which it started."""
         return ()
 

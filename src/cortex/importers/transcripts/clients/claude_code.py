@@ -14,7 +14,16 @@ from cortex.importers.transcripts.clients.adapter import (
     remove_options,
 )
 from cortex.importers.transcripts.fields import Line, get_object, get_text, join_text, list_objects
-from cortex.importers.transcripts.model import Answer, Branch, FileChange, Notice, Prompt, Session, Step, ToolResult
+from cortex.importers.transcripts.model import (
+    AgentAnswer,
+    Branch,
+    ClientNotice,
+    ParsedSession,
+    Prompt,
+    ToolResult,
+    TurnStep,
+    WrittenFiles,
+)
 
 QUEUED_PROMPTS_MAX = 50
 
@@ -44,7 +53,7 @@ class _Request(Branch):
 
 
 class ClaudeCode(Adapter):
-    def __init__(self, session: Session) -> None:
+    def __init__(self, session: ParsedSession) -> None:
         super().__init__(session)
         self._requests = [_Request()]
         # The request of each line, and of each parent that was named before its own line.
@@ -64,9 +73,9 @@ class ClaudeCode(Adapter):
             return True
         return "sessionId" in line and "type" in line and "content" not in line
 
-    def read_line(self, line: Line) -> Iterable[Step]:
+    def read_line(self, line: Line) -> Iterable[TurnStep]:
         if line.get("isSidechain"):
-            return [Notice(kind="aside")]
+            return [ClientNotice(kind="aside")]
         line_id = get_text(line, "uuid")
         if line_id in self._read_ids:
             return ()  # a resumed session may repeat its earlier lines
@@ -78,7 +87,7 @@ class ClaudeCode(Adapter):
         self._add_line_id(line_id)
         return steps
 
-    def skim_line(self, line: Line) -> Iterable[Step]:
+    def skim_line(self, line: Line) -> Iterable[TurnStep]:
         is_answer = line.get("type") == "assistant" and self._current.was_sent and not self._delivered
         request = self._by_line.get(get_text(line, "parentUuid"))
         if request is not self._current or not (is_answer or line.get("type") == "progress"):
@@ -137,7 +146,7 @@ class ClaudeCode(Adapter):
         if "parentUuid" in line:
             self._session_id = get_text(line, "sessionId")
 
-    def _read_steps(self, line: Line) -> Iterable[Step]:
+    def _read_steps(self, line: Line) -> Iterable[TurnStep]:
         kind = line.get("type", line.get("role"))
         if kind == "queue-operation":
             self._apply_queue_operation(line)
@@ -151,11 +160,11 @@ class ClaudeCode(Adapter):
             return self._read_assistant_line(line)
         return ()
 
-    def _read_user_line(self, line: Line) -> Iterator[Step]:
+    def _read_user_line(self, line: Line) -> Iterator[TurnStep]:
         content = get_object(line, "message").get("content", line.get("content"))
         if _is_aside(line):
             self.session.has_foreign_context |= bool(line.get("isCompactSummary")) and len(self._requests) == 1
-            yield Notice(kind="aside")
+            yield ClientNotice(kind="aside")
             return
         results = [_read_result(part) for part in list_objects(content) if part.get("type") == "tool_result"]
         yield from results
@@ -163,7 +172,7 @@ class ClaudeCode(Adapter):
         text = join_text(content)
         feedback = [words for result in results if (words := _read_feedback(result))]
         if text.lstrip().startswith(_INTERRUPTED):
-            yield Notice(kind="interruption")
+            yield ClientNotice(kind="interruption")
         if not text:
             if feedback or "answers" in (dialog := get_object(line, "toolUseResult")) or "annotations" in dialog:
                 yield from self._read_reply(line, self.make_key(key), feedback)
@@ -214,12 +223,12 @@ class ClaudeCode(Adapter):
                     answers[question] = ", ".join(filter(None, [answers.get(question), note]))
         return self.make_reply(key, answers, own_words)
 
-    def _read_assistant_line(self, line: Line) -> Iterator[Step]:
+    def _read_assistant_line(self, line: Line) -> Iterator[TurnStep]:
         message = get_object(line, "message")
         content = message.get("content", line.get("content"))
         self.note_provider(_name_provider(message))
         if _is_aside(line) or message.get("model") == _NO_MODEL:
-            yield Notice(kind="error" if line.get("isApiErrorMessage") else "aside", text=join_text(content))
+            yield ClientNotice(kind="error" if line.get("isApiErrorMessage") else "aside", text=join_text(content))
             return
         self._mark_sent()
         while self._delivered:
@@ -232,13 +241,13 @@ class ClaudeCode(Adapter):
             else:
                 yield _read_answer(join_text([part]), get_text(message, "stop_reason"))
 
-    def _read_queued_prompt(self, line: Line, queued: Line) -> list[Step]:
+    def _read_queued_prompt(self, line: Line, queued: Line) -> list[TurnStep]:
         """Read a prompt that was typed during a turn. Like notifications, it is stored as an attachment."""
         prompt = self.make_prompt(queued.get("prompt"), self.make_key(get_text(line, "uuid")))
         self._discard_queued(prompt.text)
         is_human = get_object(queued, "origin").get("kind", "human") == "human"
         is_typed = is_human and queued.get("commandMode", "prompt") == "prompt" and not queued.get("isMeta")
-        return [prompt] if is_typed and prompt.text else [Notice(kind="aside")]
+        return [prompt] if is_typed and prompt.text else [ClientNotice(kind="aside")]
 
     def _apply_queue_operation(self, line: Line) -> None:
         operation = line.get("operation")
@@ -287,7 +296,7 @@ class ClaudeCode(Adapter):
         found = other if other.is_file() else ClaudeCode.find_moved(other, list_folder)
         return [found] if found else []
 
-    def list_subagent_changes(self, path: Path, list_folder: ListFolder) -> Iterator[FileChange]:
+    def list_subagent_changes(self, path: Path, list_folder: ListFolder) -> Iterator[WrittenFiles]:
         for subagent in list_folder(path.parent / path.stem / "subagents", "agent-*.jsonl"):
             yield _read_subagent_changes(subagent)
 
@@ -300,10 +309,10 @@ def _is_aside(line: Line) -> bool:
     return bool(line.get("isMeta") or line.get("isCompactSummary") or line.get("isApiErrorMessage"))
 
 
-def _read_answer(text: str, stop_reason: str) -> Answer:
+def _read_answer(text: str, stop_reason: str) -> AgentAnswer:
     if not text or stop_reason == "tool_use":
-        return Answer(text=text, kind="remark")
-    return Answer(text=text, kind="final" if stop_reason == "end_turn" else "unknown")
+        return AgentAnswer(text=text, kind="remark")
+    return AgentAnswer(text=text, kind="final" if stop_reason == "end_turn" else "unknown")
 
 
 def _read_result(part: Line) -> ToolResult:
@@ -323,10 +332,10 @@ def _read_feedback(result: ToolResult) -> str:
     return "" if text.startswith(_CLARIFICATION) else text
 
 
-def _read_cursor_ending(line: Line) -> Notice:
+def _read_cursor_ending(line: Line) -> ClientNotice:
     if line.get("status") == "error":
-        return Notice(kind="error", text=get_text(get_object(line, "error") or line, "message", "error"))
-    return Notice(kind="interruption" if line.get("status") == "aborted" else "completion")
+        return ClientNotice(kind="error", text=get_text(get_object(line, "error") or line, "message", "error"))
+    return ClientNotice(kind="interruption" if line.get("status") == "aborted" else "completion")
 
 
 def _name_provider(message: Line) -> str:
@@ -340,7 +349,7 @@ def _name_provider(message: Line) -> str:
     return "" if model == _NO_MODEL else model
 
 
-def _read_subagent_changes(path: Path) -> FileChange:
+def _read_subagent_changes(path: Path) -> WrittenFiles:
     from cortex.importers.transcripts.tool_calls import list_written_files  # most hooks read no subagent
 
     written: dict[str, list[str]] = {}
@@ -353,4 +362,4 @@ def _read_subagent_changes(path: Path) -> FileChange:
                 written[get_text(part, "id")] = list_written_files(get_text(part, "name"), get_object(part, "input"))
             elif part.get("is_error") is True:
                 written.pop(get_text(part, "tool_use_id"), None)
-    return FileChange(paths=[name for names in written.values() for name in names], time=time)
+    return WrittenFiles(paths=[name for names in written.values() for name in names], time=time)

@@ -13,14 +13,23 @@ from cortex.importers.transcripts.clients.adapter import (
     UNIQUE_ID_CHARS,
     Adapter,
     ListFolder,
-    SessionFile,
+    SessionPart,
     TranscriptGroup,
     decode_object,
     make_call,
     remove_options,
 )
 from cortex.importers.transcripts.fields import Line, get_object, get_text, join_text, list_objects, list_texts
-from cortex.importers.transcripts.model import Answer, Branch, FileChange, Notice, Prompt, Session, Step, ToolResult
+from cortex.importers.transcripts.model import (
+    AgentAnswer,
+    Branch,
+    ClientNotice,
+    ParsedSession,
+    Prompt,
+    ToolResult,
+    TurnStep,
+    WrittenFiles,
+)
 
 _NAME = compile_lazily(r"rollout-(?:\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d-)?([^_.]+)(?:_([^_.]+))?\.jsonl(?:\.zst)?")
 _FOLDERS = ("sessions", "archived_sessions")
@@ -39,7 +48,7 @@ _FAILURE = compile_lazily(
 
 
 class Codex(Adapter):
-    def __init__(self, session: Session) -> None:
+    def __init__(self, session: ParsedSession) -> None:
         super().__init__(session)
         # A branch for each prompt that survives so far.
         self._branches = [Branch()]
@@ -51,7 +60,7 @@ class Codex(Adapter):
         self._subagents: dict[str, None] = {}
         # Codex writes each message twice: as displayed, and raw as the model got it, with text that Codex added.
         # The raw ones count only in the files of early versions, which have no others.
-        self._raw_messages: list[Prompt | Answer] = []
+        self._raw_messages: list[Prompt | AgentAnswer] = []
         self._has_displayed = False
 
     @staticmethod
@@ -60,7 +69,7 @@ class Codex(Adapter):
             return True
         return "record_type" in line or "instructions" in line or "session" in line
 
-    def read_line(self, line: Line) -> Iterable[Step]:
+    def read_line(self, line: Line) -> Iterable[TurnStep]:
         payload = get_object(line, "payload")
         changed = get_object(payload, "thread_settings")
         self.note_provider(get_text(payload, "model_provider") or get_text(changed, "model_provider_id"))
@@ -86,7 +95,7 @@ class Codex(Adapter):
             session.parents.add(parent)
             session.has_foreign_context |= not header.get("history_base")
 
-    def _read_event(self, event: Line, *, is_early: bool) -> Iterable[Step]:
+    def _read_event(self, event: Line, *, is_early: bool) -> Iterable[TurnStep]:
         kind = get_text(event, "type")
         if kind == "message":
             return self._read_raw_message(event) if is_early or self._header_id else ()
@@ -100,7 +109,7 @@ class Codex(Adapter):
             return self._read_turn_event(kind, event)
         return self._read_item(get_object(event, "item") if kind == "item_completed" else event)
 
-    def _read_turn_event(self, kind: str, event: Line) -> Iterator[Notice]:
+    def _read_turn_event(self, kind: str, event: Line) -> Iterator[ClientNotice]:
         if kind == "task_started":
             self._turn_id = get_text(event, "turn_id")
             self._prompts_in_turn = 0
@@ -110,20 +119,20 @@ class Codex(Adapter):
         elif kind == "thread_rolled_back":
             count = event.get("num_turns")
             self._roll_back(count if isinstance(count, int) else 0)
-            yield Notice(kind="completion")
+            yield ClientNotice(kind="completion")
         elif kind == "turn_aborted":
-            yield Notice(kind="interruption")
+            yield ClientNotice(kind="interruption")
         elif kind == "error" or event.get("error"):  # Codex also completes a turn that failed.
-            yield Notice(kind="error", text=get_text(get_object(event, "error") or event, "message", "error"))
+            yield ClientNotice(kind="error", text=get_text(get_object(event, "error") or event, "message", "error"))
         elif event.get("last_agent_message"):
-            yield Notice(kind="completion")
+            yield ClientNotice(kind="completion")
 
     def _roll_back(self, count: int) -> None:
         self.session.has_gap |= count >= len(self._branches)
         for _ in range(min(count, len(self._branches) - 1)):
             self._branches.pop().is_undone = True
 
-    def _read_item(self, item: Line) -> Iterable[Step]:
+    def _read_item(self, item: Line) -> Iterable[TurnStep]:
         kind = item.get("type")
         if kind in _PROMPT_KINDS:
             self._drop_raw_messages()
@@ -132,7 +141,7 @@ class Codex(Adapter):
             self._drop_raw_messages()
             return [_read_answer(item)]
         if kind == "FileChange":
-            return [FileChange(paths=list(get_object(item, "changes")), call=get_text(item, "id"))]
+            return [WrittenFiles(paths=list(get_object(item, "changes")), call=get_text(item, "id"))]
         if kind == "CommandExecution":
             has_failed = item.get("exit_code") not in (0, None)
             result = ToolResult(call="", output=item.get("aggregated_output"), has_failed=has_failed)
@@ -156,7 +165,7 @@ class Codex(Adapter):
             prompt.key = self.make_key(message_id)
         return prompt
 
-    def _read_raw_message(self, message: Line) -> list[Step]:
+    def _read_raw_message(self, message: Line) -> list[TurnStep]:
         if self._has_displayed or message.get("role") not in ("user", "assistant"):
             return []
         step = self._read_prompt(message.get("content"), "") if message["role"] == "user" else _read_answer(message)
@@ -182,7 +191,7 @@ class Codex(Adapter):
             prompt.is_goal = True
             yield prompt
 
-    def _read_call(self, event: Line) -> Step:
+    def _read_call(self, event: Line) -> TurnStep:
         arguments = event.get("input") or event.get("arguments")
         if isinstance(arguments, str) and arguments.startswith("{"):
             arguments = decode_object(arguments) or arguments
@@ -191,7 +200,7 @@ class Codex(Adapter):
             self._questions[call.id] = list_objects(call.arguments.get("questions"))
         return call
 
-    def _read_result(self, event: Line) -> Iterator[Step]:
+    def _read_result(self, event: Line) -> Iterator[TurnStep]:
         call = get_text(event, "call_id")
         output = "\n".join(list_texts(event.get("output")))
         yield ToolResult(call=call, output=output, has_failed=_FAILURE().search(output) is not None)
@@ -224,37 +233,37 @@ class Codex(Adapter):
         return _list_related(path, session_id, list_folder)
 
     @staticmethod
-    def list_files(path: Path, list_folder: ListFolder) -> list[SessionFile]:
+    def list_files(path: Path, list_folder: ListFolder) -> list[SessionPart]:
         session = _read_ids(path)[0]
         own = _list_related(path, session, list_folder) if session else []
         latest = max([path, *own], key=_rank_file)
-        chain = [SessionFile(latest)]
+        chain = [SessionPart(latest)]
         while base := _read_base(chain[0].path):
             file_id = get_text(base, "thread_id")
             earlier = [other for other in _list_related(path, file_id, list_folder) if _read_ids(other)[1] == file_id]
             end = base.get("end_byte_offset")
             if not earlier or not isinstance(end, int) or any(file.path == earlier[0] for file in chain):
-                chain.insert(0, SessionFile(None))
+                chain.insert(0, SessionPart(None))
                 break
             owner = _read_ids(earlier[0])[0]
-            chain.insert(0, SessionFile(earlier[0], end, "" if owner == session else owner))
+            chain.insert(0, SessionPart(earlier[0], end, "" if owner == session else owner))
         # A later edit can go back past whole files. Their words must still be screened.
         in_chain = {_read_ids(file.path) for file in chain if file.path}
-        skipped = [SessionFile(other, 0) for other in sorted(own, key=_rank_file) if _read_ids(other) not in in_chain]
+        skipped = [SessionPart(other, 0) for other in sorted(own, key=_rank_file) if _read_ids(other) not in in_chain]
         return [*chain[:-1], *skipped, chain[-1]] if len(chain) > 1 or skipped else []
 
-    def list_subagent_changes(self, path: Path, list_folder: ListFolder) -> Iterator[FileChange]:
+    def list_subagent_changes(self, path: Path, list_folder: ListFolder) -> Iterator[WrittenFiles]:
         for subagent in self._subagents:
             for file in _list_related(path, subagent, list_folder):
-                change = FileChange(paths=[])
+                change = WrittenFiles(paths=[])
                 for line in lines.search_lines(file, (b'"FileChange"',)):
                     change.time = change.time or get_text(line, "timestamp")
                     change.paths += get_object(get_object(get_object(line, "payload"), "item"), "changes")
                 yield change
 
 
-def _read_answer(message: Line) -> Answer:
-    answer = Answer(text=join_text(message.get("content", message.get("message"))))
+def _read_answer(message: Line) -> AgentAnswer:
+    answer = AgentAnswer(text=join_text(message.get("content", message.get("message"))))
     if message.get("phase") == "commentary" or not answer.text:
         answer.kind = "remark"
     elif message.get("phase") == "final_answer":

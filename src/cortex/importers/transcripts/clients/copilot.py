@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 
 from cortex.importers.transcripts.clients.adapter import Adapter, make_call
 from cortex.importers.transcripts.fields import Line, get_object, get_text
-from cortex.importers.transcripts.model import Answer, Notice, Session, Step, ToolResult
+from cortex.importers.transcripts.model import AgentAnswer, ClientNotice, ParsedSession, ToolResult, TurnStep
 
 _QUESTION_TOOL = "ask_user"
 # The autopilot answers in the user's name.
@@ -12,7 +12,7 @@ _NO_USER = "The user is not available"
 
 
 class Copilot(Adapter):
-    def __init__(self, session: Session) -> None:
+    def __init__(self, session: ParsedSession) -> None:
         super().__init__(session)
         self._questions: dict[str, Line] = {}
 
@@ -21,10 +21,10 @@ class Copilot(Adapter):
         kind = get_text(line, "type")
         return isinstance(line.get("data"), dict) and ("." in kind or kind == "abort")
 
-    def read_line(self, line: Line) -> Iterable[Step]:
+    def read_line(self, line: Line) -> Iterable[TurnStep]:
         kind = line["type"]
         data = line["data"]
-        if kind == "session.start":
+        if "sessionId" in data and "context" in data:  # the first event
             self.session.id = self.session.id or get_text(data, "sessionId")
             self.session.current_folder = get_text(get_object(data, "context"), "cwd")
         elif kind in ("user.message", "assistant.message"):
@@ -37,20 +37,20 @@ class Copilot(Adapter):
         elif kind == "tool.execution_complete":
             return self._read_result(line, data)
         elif kind == "abort" and not line.get("agentId"):
-            return [Notice(kind="interruption")]
+            return [ClientNotice(kind="interruption")]
         elif kind == "session.error" and not line.get("agentId"):
-            return [Notice(kind="error", text=get_text(get_object(data, "error") or data, "message", "error"))]
+            return [ClientNotice(kind="error", text=get_text(get_object(data, "error") or data, "message", "error"))]
         return ()
 
-    def _read_message(self, line: Line, data: Line) -> Step:
+    def _read_message(self, line: Line, data: Line) -> TurnStep:
         # Skills, subagents and the autopilot write messages too.
         if data.get("source") not in (None, "user") or line.get("agentId") or data.get("isAutopilotContinuation"):
-            return Notice(kind="aside")
+            return ClientNotice(kind="aside")
         if line["type"] == "user.message":
             return self.make_prompt(data.get("content"), self.make_key(get_text(line, "id")))
-        return Answer(text=get_text(data, "content"), kind="remark" if data.get("toolRequests") else "final")
+        return AgentAnswer(text=get_text(data, "content"), kind="remark" if data.get("toolRequests") else "final")
 
-    def _read_result(self, line: Line, data: Line) -> Iterator[Step]:
+    def _read_result(self, line: Line, data: Line) -> Iterator[TurnStep]:
         call = get_text(data, "toolCallId")
         has_failed = data.get("success") is False or bool(get_object(data, "shellExecution").get("exitCode"))
         yield ToolResult(call=call, output=data.get("result", data.get("error")), has_failed=has_failed)

@@ -15,7 +15,15 @@ from cortex.importers.transcripts.clients.adapter import (
     remove_options,
 )
 from cortex.importers.transcripts.fields import Line, get_object, get_text, join_text, list_objects, list_texts
-from cortex.importers.transcripts.model import Answer, Branch, Notice, Prompt, Session, Step, ToolResult
+from cortex.importers.transcripts.model import (
+    AgentAnswer,
+    Branch,
+    ClientNotice,
+    ParsedSession,
+    Prompt,
+    ToolResult,
+    TurnStep,
+)
 
 _KINDS = ("user", "assistant", "gemini", "model", "info", "error", "warning")
 _OWN_FIELDS = frozenset({"$set", "$patch", "$rewindTo", "projectHash", "sessionId"})
@@ -28,11 +36,11 @@ _INTERRUPTIONS = ("Request cancelled.", "User cancelled the request.")
 
 
 class _Message(Branch):
-    step: Prompt | Answer | None = None
+    step: Prompt | AgentAnswer | None = None
 
 
 class Gemini(Adapter):
-    def __init__(self, session: Session) -> None:
+    def __init__(self, session: ParsedSession) -> None:
         super().__init__(session)
         self._messages: list[_Message] = []
         self._positions: dict[str, int] = {}
@@ -43,13 +51,13 @@ class Gemini(Adapter):
     def recognizes(line: Line) -> bool:
         return line.get("type", line.get("role")) in _KINDS or not _OWN_FIELDS.isdisjoint(line)
 
-    def read_line(self, line: Line) -> Iterator[Step]:
+    def read_line(self, line: Line) -> Iterator[TurnStep]:
         self.session.id = self.session.id or get_text(line, "sessionId")
         self.session.title = get_text(line, "summary") or self.session.title
         self.session.is_subagent |= line.get("kind") == "subagent"
         if "$rewindTo" in line:
             self._rewind(get_text(line, "$rewindTo"))
-            yield Notice(kind="completion")
+            yield ClientNotice(kind="completion")
         self._apply_patch(get_object(line, "$patch"))
         for message in (line, *list_objects(get_object(line, "$set").get("messages"))):
             if message.get("type", message.get("role")) in _KINDS:
@@ -71,7 +79,7 @@ class Gemini(Adapter):
             if position is not None and "content" in update and (step := self._messages[position].step):
                 step.text = join_text(update["content"])
 
-    def _read_message(self, line: Line) -> list[Step]:
+    def _read_message(self, line: Line) -> list[TurnStep]:
         kind = line.get("type", line.get("role"))
         if kind in ("info", "error", "warning"):
             return _read_notice(get_text(line, "content", "message"))
@@ -80,11 +88,11 @@ class Gemini(Adapter):
         # Gemini CLI sets `displayContent` if it expanded file contents into the prompt.
         content = next(filter(None, map(line.get, ("displayContent", "content", "text", "message"))), None)
         calls = list_objects(line.get("toolCalls"))
-        steps: list[Step] = []
+        steps: list[TurnStep] = []
         if message.step is not None:
             message.step.text = join_text(content)
         elif kind != "user":
-            message.step = Answer(text=join_text(content), kind="remark" if calls or not content else "unknown")
+            message.step = AgentAnswer(text=join_text(content), kind="remark" if calls or not content else "unknown")
             steps.append(message.step)
         elif not any("functionResponse" in part for part in list_objects(content)):
             message.step = self.make_prompt(content, self.make_key(message_id))
@@ -104,7 +112,7 @@ class Gemini(Adapter):
             self._messages.append(_Message())
         return self._messages[self._positions.get(message_id, -1)]
 
-    def _read_call(self, line: Line) -> Iterator[Step]:
+    def _read_call(self, line: Line) -> Iterator[TurnStep]:
         call = make_call(get_text(line, "id"), get_text(line, "name"), line.get("args"))
         if not (call.id and call.id in self._started_calls):
             self._started_calls.add(call.id)
@@ -147,7 +155,7 @@ class Gemini(Adapter):
         return compute_sha256(os.fsencode(folder)).hex()
 
 
-def _read_notice(text: str) -> list[Step]:
+def _read_notice(text: str) -> list[TurnStep]:
     if text.startswith(_ERROR):
-        return [Notice(kind="error", text=text)]
-    return [Notice(kind="interruption")] if text in _INTERRUPTIONS else []
+        return [ClientNotice(kind="error", text=text)]
+    return [ClientNotice(kind="interruption")] if text in _INTERRUPTIONS else []
