@@ -247,10 +247,11 @@ class Codex(Adapter):
                 break
             owner = _read_ids(earlier[0])[0]
             chain.insert(0, SessionPart(earlier[0], end, "" if owner == session else owner))
-        # A later edit can go back past whole files. Their words must still be screened.
+        # A later edit can go back past whole files. They come first, so that every answer counts as later than
+        # their private text.
         in_chain = {_read_ids(file.path) for file in chain if file.path}
         skipped = [SessionPart(other, 0) for other in sorted(own, key=_rank_file) if _read_ids(other) not in in_chain]
-        return [*chain[:-1], *skipped, chain[-1]] if len(chain) > 1 or skipped else []
+        return [*skipped, *chain] if len(chain) > 1 or skipped else []
 
     def list_subagent_changes(self, path: Path, list_folder: ListFolder) -> Iterator[WrittenFiles]:
         for subagent in self._subagents:
