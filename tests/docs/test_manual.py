@@ -8,6 +8,7 @@ The `sh` blocks of a page run in order in one `bash -e`, in an empty folder and 
   `cortex serve` and of the MCP server are changed to match. So a page can simply say `http://127.0.0.1:8484`.
 - After a line that starts a Cortex server with `&`, the shell waits until that server listens.
 - A block after `<!-- not run: reason -->` is not run. Its `cortex` commands and options must still exist.
+- Short `cortex` commands run as forks (see `forked_cortex.py`). With CORTEX_TESTS=full, each starts an interpreter.
 
 `pytest tests/docs -k guides/sessions -s` prints the output of every block.
 """
@@ -31,10 +32,13 @@ from pathlib import Path
 
 import click
 import pytest
+from forked_cortex import SERVER_VARIABLE
 
+import forked
 from cortex.cli.command_tree import build_root
 from local_model import FOLDER as MODEL_FOLDER
 from local_model import needs_model
+from sampling import PROFILE
 
 HERE = Path(__file__).parent
 DOCS = HERE.parents[1] / "docs"
@@ -108,13 +112,25 @@ def kill_processes(run_id: str) -> None:
         time.sleep(0.05)
 
 
+def install_forked_cortex(folder: Path) -> int:
+    """Write the page's `cortex` command, and return the descriptor that it must inherit."""
+    script = folder / "bin" / "cortex"
+    script.parent.mkdir()
+    if PROFILE == "quick":
+        paths = [str(HERE), str(HERE.parent)]
+        program = f"import sys; sys.path += {paths}; import forked_cortex; sys.exit(forked_cortex.main())"
+        script.write_text(f"#!{sys.executable}\n{program}\n")
+        script.chmod(0o755)
+    return forked.start_server().fileno()
+
+
 def build_environment(folder: Path, run_id: str, ports: dict[int, int], closed_port: int) -> dict[str, str]:
     proxy = f"http://127.0.0.1:{closed_port}"
     return {
         RUN_VARIABLE: run_id,
         "HOME": str(folder / "home"),
         "TMPDIR": str(folder / "tmp"),
-        "PATH": os.pathsep.join([str(Path(sys.executable).parent), os.environ["PATH"]]),
+        "PATH": os.pathsep.join([str(folder / "bin"), str(Path(sys.executable).parent), os.environ["PATH"]]),
         "LANG": "C.UTF-8",
         "CORTEX_SERVE_PORT": str(ports[SERVE_PORT]),
         "CORTEX_MCP_PORT": str(ports[MCP_PORT]),
@@ -156,11 +172,15 @@ def run_blocks(setup: str, blocks: list[Block], folder: Path, run_id: str) -> st
         closed = stack.enter_context(socket.socket())
         closed.bind(("127.0.0.1", 0))
         stack.callback(kill_processes, run_id)
+        fork_server = install_forked_cortex(folder)
+        environment = build_environment(folder, run_id, ports, closed.getsockname()[1])
+        environment[SERVER_VARIABLE] = f"{fork_server} {Path(f'/proc/self/fd/{fork_server}').readlink()}"
         try:
             code = subprocess.run(
                 ["bash", "-e", folder / "page.sh"],
                 cwd=folder / "work",
-                env=build_environment(folder, run_id, ports, closed.getsockname()[1]),
+                env=environment,
+                pass_fds=[fork_server],
                 stdin=subprocess.DEVNULL,
                 stdout=stack.enter_context((folder / "0.log").open("ab")),
                 stderr=subprocess.STDOUT,
