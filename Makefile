@@ -1,6 +1,6 @@
 # `make test` writes only to this checkout, the user's caches and a temporary folder. CONTRIBUTING.md describes each target.
-.PHONY: test test-all test-groups durations test-lowest coverage check audit soak format methods lists lock
-.PHONY: programs environment test-environment model large-models browser redis etcd clients
+.PHONY: test test-all durations test-lowest coverage check audit soak format methods lists lock
+.PHONY: programs environment test-environment model large-models browser redis etcd clients peers
 
 PYTHON ?= $(shell for p in python3 python3.13 python3.12 python3.11; do \
 	$$p -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null && { echo $$p; break; }; done)
@@ -9,62 +9,44 @@ MADE := src/cortex/methods.py src/cortex/requests.py src/cortex/mcp/reading_tool
 TYPE_CHECKS := mypy-linux mypy-win32 mypy-darwin
 CHECKS := check-style $(TYPE_CHECKS) check-imports check-security check-generated
 .PHONY: $(CHECKS)
-# Tests start hundreds of processes, and each would otherwise recompile all of Cortex.
-export PYTHONDONTWRITEBYTECODE =
 # Find the programs that the targets below unpack.
 export PATH := $(PATH):$(CURDIR)/$(BIN)
-# Use one worker more than there are cores, because tests also wait. More than four slow each other down.
-WORKERS = $(shell $(BIN)/python -c 'import os; print(min(4, (os.cpu_count() or 1) + 1))')
-PYTEST_OPTIONS = -q -n $(WORKERS) -p tests.tiers.plugin -p tests.temporary_files -o tmp_path_retention_policy=failed
-PYTEST = $(BIN)/python -m pytest $(PYTEST_OPTIONS)
-# Each worker collects and runs its own share of the files, so pytest cannot show a percentage.
-QUICK_TESTS := --tier quick --dist each --max-worker-restart 0 -o console_output_style=classic --durations 5
-# Slow tests vary more, so each goes to the next idle worker.
-ALL_TESTS := --dist loadgroup --no-loadscope-reorder --durations 25
-TIERS := $(BIN)/python -m tests.tiers
+JOBS = $(shell $(BIN)/python -c 'import os; print(min(4, (os.cpu_count() or 1) + 1))')
+PYTEST := $(BIN)/python -m pytest -q
 # The make of macOS lacks this option.
 OUTPUT_SYNC := $(if $(filter output-sync,$(.FEATURES)),--output-sync)
 LOCKED := --constraint constraints.txt
 INSTALL := $(BIN)/python -m pip install --quiet $(LOCKED)
 LINTED := src tests scripts setup.py
 
+# The quick tests. TESTS takes any arguments of pytest.
 test: test-environment model
-	$(PYTEST) $(QUICK_TESTS) $(TESTS)
+	$(PYTEST) $(TESTS)
 
-# The checks and all tests but the soak, or only the tests of some groups: make test-all GROUP="code cluster"
-ifeq ($(strip $(GROUP)$(TESTS)),)
 test-all:
-	.ci/run --all
-else
-test-all: test-groups
-endif
-
-# The tests of the groups in GROUP, with the programs that they need. In CI, a missing program fails its test.
-test-groups: programs
-	$(PYTEST) $(ALL_TESTS) --groups "$(GROUP)" $(TESTS)
+	.ci/run
 
 # Move tests between the quick and the slow tier, by the time that they took in the last runs.
 durations: test-environment
-	$(TIERS) record
+	$(BIN)/python -m tests.tiers.durations
 
 # The quick tests with the lowest version of each direct dependency that pyproject.toml allows.
 test-lowest: $(BIN)/uv model
 	$(BIN)/uv venv --quiet --clear --python $(BIN)/python .venv/lowest
 	$(BIN)/uv pip install --quiet --python .venv/lowest --resolution lowest-direct --only-binary :all: \
 		--no-binary cortex-memory-ledger --requirements pyproject.toml --group test --editable .
-	.venv/lowest/bin/python -m pytest $(PYTEST_OPTIONS) $(QUICK_TESTS) $(TESTS)
+	.venv/lowest/bin/python -m pytest -q $(TESTS)
 
-# The models and programs that the groups in GROUP need, or all groups. tests/tiers/groups.toml lists them.
-programs: environment
-	@targets=$$($(TIERS) programs $(GROUP)) && $(MAKE) --no-print-directory model $$targets
+# The models and programs that the slow tests need. The files in make/ add theirs.
+programs: model large-models browser redis etcd clients
 
 # All tests but the soak, with line coverage. TESTS selects tests, and APPEND=1 adds to the last run.
 coverage: programs
-	$(BIN)/python scripts/checks/line_coverage.py $(if $(APPEND),--append) $(PYTEST) $(ALL_TESTS) $(TESTS)
+	$(BIN)/python scripts/checks/line_coverage.py $(if $(APPEND),--append) $(PYTEST) -m "not soak" $(TESTS)
 
 # Lint, spelling, types, the import contract, unused and missing dependencies, generated files.
 check: environment
-	@$(MAKE) --no-print-directory --jobs $(WORKERS) $(OUTPUT_SYNC) $(CHECKS)
+	@$(MAKE) --no-print-directory --jobs $(JOBS) $(OUTPUT_SYNC) $(CHECKS)
 
 check-style: environment
 	$(BIN)/ruff check $(LINTED)
@@ -94,10 +76,10 @@ $(TYPE_CHECKS): mypy-%: environment
 audit: environment
 	$(BIN)/pip-audit --skip-editable
 
-# Tests that take minutes, such as 1,000 rounds of kill -9 and a ten-minute load of a million requests,
-# and all randomized tests with their full number of examples.
-soak: environment model large-models etcd
-	CORTEX_TESTS=full $(BIN)/python -m pytest -m "soak or hypothesis" --timeout 7200
+# Every test at its full size, including those that take minutes, such as 1,000 rounds of kill -9.
+soak: programs peers
+	CORTEX_TESTS=full NODE_PATH=$(CURDIR)/.venv/typescript/node_modules \
+		$(PYTEST) -m "soak or not soak" --timeout 7200 $(TESTS)
 
 format: environment
 	$(BIN)/ruff check --fix $(LINTED)
@@ -125,6 +107,10 @@ model: test-environment
 large-models: environment
 	@$(call pull_model,reranker,92 MB)
 	@$(call pull_model,multilingual,480 MB)
+
+# The vector databases that the benchmarks compare Cortex with. They are too large for the lock file.
+peers: environment
+	$(INSTALL) "chromadb>=1.5,<2" "lancedb>=0.40,<1"
 
 # Chromium is the only program that is installed for the whole system: it has too many dependencies to unpack.
 browser:

@@ -6,7 +6,7 @@ CONTAINER_PACKAGES := buildah podman conmon runc catatonit mmdebstrap debian-arc
 # After Debian 12, podman does not start without netavark, even on the host's network.
 CONTAINER_PACKAGES += $(shell grep -qs '^12\.' /etc/debian_version || echo netavark)
 
-soak: containers
+programs: containers
 
 containers: environment
 	@$(MAKE) --silent .venv/containers/ready >/dev/null || \

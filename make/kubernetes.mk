@@ -1,7 +1,7 @@
 # Tests of the manifests and of docker-compose.yml use programs from conda-forge, and are skipped without them.
 .PHONY: kubernetes kubernetes-server
 
-soak: kubernetes
+programs: kubernetes
 soak: kubernetes-server
 
 kubernetes kubernetes-server: environment

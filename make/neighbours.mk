@@ -1,7 +1,7 @@
 # Programs that people run next to Cortex. Their tests start them, and are skipped if they are unavailable.
 .PHONY: bindfs litestream nginx
 
-soak: bindfs
+programs: bindfs litestream nginx
 
 bindfs: environment
 	@$(call unpack_program,bindfs,bindfs,shared folders)

@@ -1,6 +1,8 @@
 # The sign-in tests start a real OpenID Connect provider themselves, and are skipped if it is unavailable.
 .PHONY: oidc-provider
 
+programs: oidc-provider
+
 # Version 9 does not support Node.js 20.
 OIDC_PROVIDER := oidc-provider@8.8.1
 

@@ -1,7 +1,7 @@
 # The prerequisites of the package, ARM and systemd tests. Everything is unpacked into .venv.
 .PHONY: actionlint arm pythons
 
-soak: actionlint arm
+programs: actionlint arm
 soak: pythons
 
 actionlint: environment

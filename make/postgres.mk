@@ -1,7 +1,7 @@
 # The tests in tests/postgres start PostgreSQL and PgBouncer themselves, and are skipped if these are unavailable.
 .PHONY: postgres
 
-soak: postgres
+programs: postgres
 
 postgres: environment
 	@$(MAKE) --silent .venv/postgres/ready || echo "warning: PostgreSQL is missing: install micromamba to test it" >&2

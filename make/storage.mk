@@ -1,7 +1,7 @@
 # Tests of backups in S3 storage start SeaweedFS themselves, and are skipped if it is unavailable.
 .PHONY: seaweedfs
 
-soak: seaweedfs
+programs: seaweedfs
 
 seaweedfs: environment
 	@$(MAKE) --silent $(BIN)/weed || \

@@ -1,6 +1,8 @@
 # The compiler and the packages for the TypeScript examples in docs/guides.
 .PHONY: typescript
 
+programs: typescript
+
 TYPESCRIPT := typescript@5.9.3 openapi-typescript@7.13.0 openapi-fetch@0.17.0 @types/node@20 \
 	hono@4.13.28 @hono/node-server@1.19.20 openai@6.30.1
 

@@ -1,7 +1,7 @@
 # The smoke test also runs under Wine, with the real CPython for Windows. It is skipped without them.
 .PHONY: wine powershell
 
-soak: wine powershell
+programs: wine powershell
 
 wine: environment
 	@$(MAKE) --silent .venv/wine/ready || \

@@ -11,7 +11,7 @@ PROGRAMS = ("chromium-headless-shell", "chromium", "google-chrome")
 CHROMIUM = next(filter(None, map(shutil.which, PROGRAMS)), None)
 
 BROWSER_MARKS = [
-    needs("a browser", CHROMIUM),
+    needs("a browser", CHROMIUM, "make browser"),
     # One browser at a time is enough for all of these.
     pytest.mark.xdist_group("browser"),
 ]

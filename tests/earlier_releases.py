@@ -10,6 +10,7 @@ import apsw
 import pytest
 
 from cortex.db import migrate
+from suites import describe_missing
 
 ROOT = Path(__file__).parents[1]
 # All tests and runs share these folders, because compiling a release takes longer than most of its tests.
@@ -27,7 +28,7 @@ def use_release(commit: str) -> dict[str, str]:
 def _unpack_sources(commit: str, target: Path) -> None:
     archive = subprocess.run(["git", "archive", commit, "src"], cwd=ROOT, capture_output=True, check=False)
     if archive.returncode:
-        pytest.skip(f"needs a clone with the commit {commit}")
+        pytest.skip(describe_missing(f"the commit {commit}", "git fetch --unshallow"))
     RELEASES.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=RELEASES) as folder:
         subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)

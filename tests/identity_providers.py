@@ -35,7 +35,7 @@ ACCOUNTS: dict[str, dict[str, Any]] = {
 }
 PACKAGES = Path(__file__).parents[1] / ".venv" / "oidc"
 NODE = shutil.which("node")
-needs_real_provider = needs("oidc-provider", NODE and (PACKAGES / "ready").exists())
+needs_real_provider = needs("oidc-provider", NODE and (PACKAGES / "ready").exists(), "make oidc-provider")
 
 # A status and a body, which is JSON unless it is bytes. For a redirect, the second item is the location.
 Reply = tuple[int, Any]

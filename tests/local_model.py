@@ -6,7 +6,7 @@ import pytest
 
 from cortex import settings
 from cortex.retrieval.embed import model_files
-from suites import needs
+from suites import describe_missing, needs
 
 MODELS = settings.load().embedder_folder
 FOLDER: Path = MODELS / model_files.VERSION
@@ -16,7 +16,11 @@ RERANKER_FOLDER: Path = MODELS / model_files.RERANKER.version
 
 needs_model = pytest.mark.skipif(
     not model_files.is_installed(FOLDER, model_files.ENGLISH),
-    reason=f"the English model is not in {MODELS}: {model_files.ENGLISH.pull_hint}",
+    reason=describe_missing("the English model", "make model"),
 )
-needs_multilingual = needs("large models", model_files.is_installed(MULTILINGUAL_FOLDER, model_files.MULTILINGUAL))
-needs_reranker = needs("large models", model_files.is_installed(RERANKER_FOLDER, model_files.RERANKER))
+needs_multilingual = needs(
+    "large models", model_files.is_installed(MULTILINGUAL_FOLDER, model_files.MULTILINGUAL), "make large-models"
+)
+needs_reranker = needs(
+    "large models", model_files.is_installed(RERANKER_FOLDER, model_files.RERANKER), "make large-models"
+)

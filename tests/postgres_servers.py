@@ -19,7 +19,7 @@ PASSWORD = "tr0ub4dor-pg"
 SIGNING_KEY = "a-signing-key-that-only-tests-use"
 WAIT_SECONDS = 120
 
-needs_postgres = needs("PostgreSQL", (INSTALLATION / "ready").exists())
+needs_postgres = needs("PostgreSQL", (INSTALLATION / "ready").exists(), "make postgres")
 
 
 def find_free_port() -> int:

@@ -1,4 +1,4 @@
-"""Choose how many examples and cases to run: few in `make test`, many in `make soak` (CORTEX_TESTS=full)."""
+"""Choose how many examples and cases to run: few by default, and many in `make soak` (CORTEX_TESTS=full)."""
 
 import os
 from collections.abc import Callable, Iterable

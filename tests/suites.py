@@ -1,15 +1,23 @@
-"""System tests, which need another program or a privilege."""
+"""System tests, which need another program, another package or a privilege."""
 
 import os
+import re
 import shutil
 from collections.abc import Generator
+from functools import cache
+from importlib.util import find_spec
+from pathlib import Path
 from typing import Any, NoReturn
 
 import pytest
 
 NO_PRIVILEGE = "missing privilege"
+NOT_INSTALLED = "not installed"
+INSTALL_PACKAGES = "make environment"
 # A test that uses one of these fixtures is a system test.
 SYSTEM_FIXTURES = {"podman": "containers", "seaweed": "S3", "small_disk": "mounts", "folding_disk": "mounts"}
+_FILE_MARK = re.compile(r"^pytestmark = .*\bneeds(_program|_package)?\(", re.MULTILINE)
+_IMPORT_SKIP = re.compile(r"could not import '(\w+)")
 
 
 def uses_module_fixture(item: pytest.Item) -> bool:
@@ -17,13 +25,29 @@ def uses_module_fixture(item: pytest.Item) -> bool:
     return any(overrides[-1].scope == "module" for overrides in definitions)
 
 
-def needs(what: str, found: object) -> pytest.MarkDecorator:
-    """Mark a system test, which is skipped unless `found` is true."""
-    return pytest.mark.system(what, found=bool(found))
+def describe_missing(what: str, install: str) -> str:
+    """Return the reason for a skip that CI does not accept."""
+    return f"{NOT_INSTALLED}: {what}. Install it with `{install}`"
 
 
-def needs_program(name: str) -> pytest.MarkDecorator:
-    return needs(name, shutil.which(name))
+def needs(what: str, found: object, install: str) -> pytest.MarkDecorator:
+    """Mark a system test. Unless `found` is true, it is skipped with the command `install`."""
+    return pytest.mark.system(what, missing=None if found else describe_missing(what, install))
+
+
+def needs_program(name: str, install: str = "") -> pytest.MarkDecorator:
+    return needs(name, shutil.which(name), install or f"make {name}")
+
+
+def needs_package(name: str) -> pytest.MarkDecorator:
+    """Mark a test that needs a package outside the `test` dependency group."""
+    return needs(name, find_spec(name), INSTALL_PACKAGES)
+
+
+@cache
+def is_system_file(path: Path) -> bool:
+    """Check, without importing the file, whether it marks all its tests with `needs`."""
+    return _FILE_MARK.search(path.read_text(encoding="utf-8")) is not None
 
 
 def skip_for_privilege(reason: str) -> NoReturn:
@@ -31,45 +55,61 @@ def skip_for_privilege(reason: str) -> NoReturn:
     pytest.skip(f"{NO_PRIVILEGE}: {reason}")
 
 
-def fail_skipped(report: Any, subject: str) -> None:
-    report.outcome = "failed"
-    report.longrepr = f"{subject} must not be skipped under CI. {report.longrepr[2]}"
+def find_missing_package(error: BaseException | None) -> str | None:
+    """Return the name of the package whose absence caused this error, also by way of `pytest.importorskip`."""
+    while error is not None:
+        if isinstance(error, ModuleNotFoundError):
+            return error.name
+        if isinstance(error, pytest.skip.Exception) and (match := _IMPORT_SKIP.match(str(error))):
+            return match[1]
+        error = error.__cause__
+    return None
+
+
+def skip_for_package(report: Any, path: Path, error: BaseException) -> None:
+    if package := find_missing_package(error):
+        report.outcome = "skipped"
+        report.longrepr = (str(path), 1, describe_missing(package, INSTALL_PACKAGES))
+
+
+def fail_in_ci(report: Any) -> None:
+    if os.environ.get("CI"):
+        report.outcome = "failed"
+        report.longrepr = f"CI must not skip this. {report.longrepr[2]}"
 
 
 class Suites:
-    """A pytest plugin that marks system tests, and fails those that CI would otherwise skip."""
+    """A pytest plugin that skips tests whose programs or packages are missing, and fails them in CI."""
 
     @pytest.hookimpl(wrapper=True)
-    def pytest_make_collect_report(self) -> Generator[None, Any, Any]:
+    def pytest_make_collect_report(self, collector: pytest.Collector) -> Generator[None, Any, Any]:
         report = yield
-        if report.skipped and os.environ.get("CI"):
-            fail_skipped(report, "a file")
+        if isinstance(collector, pytest.Module) and not report.passed:
+            if report.skipped or is_system_file(collector.path):
+                skip_for_package(report, collector.path, report.call.excinfo.value)
+            if report.skipped:
+                fail_in_ci(report)
         return report
 
     def pytest_itemcollected(self, item: pytest.Item) -> None:
         for fixture in SYSTEM_FIXTURES.keys() & set(getattr(item, "fixturenames", ())):
             item.add_marker(pytest.mark.system(SYSTEM_FIXTURES[fixture]))
-        if (
-            uses_module_fixture(item)
-            and not item.get_closest_marker("xdist_group")
-            and item.config.pluginmanager.has_plugin("xdist")
-        ):
+        if uses_module_fixture(item) and not item.get_closest_marker("xdist_group"):
             # Otherwise every worker would set up the fixture.
             item.add_marker(pytest.mark.xdist_group(item.path.stem))
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_setup(self, item: pytest.Item) -> None:
         for mark in item.iter_markers("system"):
-            if not mark.kwargs.get("found", True):
-                pytest.skip(f"not installed: {mark.args[0]}")
+            if reason := mark.kwargs.get("missing"):
+                pytest.skip(reason)
 
     @pytest.hookimpl(wrapper=True)
-    def pytest_runtest_makereport(self, item: pytest.Item) -> Generator[None, Any, Any]:
+    def pytest_runtest_makereport(self, item: pytest.Item, call: pytest.CallInfo) -> Generator[None, Any, Any]:
         report = yield
-        if report.skipped and os.environ.get("CI"):
-            reason = str(report.longrepr)
-            if item.get_closest_marker("system") and NO_PRIVILEGE not in reason:
-                fail_skipped(report, "a system test")
-            elif "could not import" in reason:
-                fail_skipped(report, "a test that lacks a package")
+        if report.skipped and not hasattr(report, "wasxfail"):
+            skip_for_package(report, item.path, call.excinfo.value)
+            reason = report.longrepr[2]
+            if NOT_INSTALLED in reason or (item.get_closest_marker("system") and NO_PRIVILEGE not in reason):
+                fail_in_ci(report)
         return report

@@ -1,6 +1,7 @@
-"""A pytest plugin for long runs, which deletes each test's folder at once, and keeps it in memory if possible.
+"""A pytest plugin that keeps each test's folder in memory if possible, and deletes it at once.
 
-A full run writes gigabytes and syncs every commit. Without this plugin, pytest keeps the files for inspection.
+A full run writes gigabytes and syncs every commit. A run without workers, such as that of a named file, uses pytest's
+folder instead, which stays for inspection if a test fails.
 """
 
 import os
@@ -42,8 +43,8 @@ def tmp_path(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory, temporary_root: Path
 ) -> Iterator[Path]:
     name = re.sub(r"\W", "_", request.node.name)[:NAME_LENGTH_MAX]
-    if request.node.get_closest_marker("system"):
-        # Containers and sandboxes have their own /dev, and some of these tests mount file systems in their folder.
+    # Containers and sandboxes have their own /dev, and some system tests mount file systems in their folder.
+    if request.node.get_closest_marker("system") or not hasattr(request.config, "workerinput"):
         yield tmp_path_factory.mktemp(name)
         return
     # pytest would reuse the path of a deleted folder, and Cortex has caches that are keyed by path.

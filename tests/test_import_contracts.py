@@ -4,14 +4,13 @@ import os
 import subprocess
 import sys
 import tomllib
-from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
 
-from suites import needs
+from suites import needs_package
 
-pytestmark = needs("import-linter", find_spec("importlinter"))
+pytestmark = needs_package("importlinter")
 
 ROOT = Path(__file__).parents[1]
 LINT = "from importlinter.cli import lint_imports_command; lint_imports_command()"

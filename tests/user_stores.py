@@ -14,7 +14,7 @@ from suites import needs
 
 _URL = os.environ.get("TEST_POSTGRES_URL")
 
-needs_contract_database = needs("PostgreSQL", _URL) if _URL else needs_postgres
+needs_contract_database = needs("PostgreSQL", _URL, "make postgres") if _URL else needs_postgres
 ON_POSTGRES = pytest.param("on_postgres", marks=needs_contract_database)
 
 

@@ -1,4 +1,4 @@
-# A pull request or a push runs the tests that it can affect. Every night, and before a release, all tests run.
+# A pull request, a push and a release run every test but the soak. The soak runs every night.
 name: Test
 
 on:
@@ -8,16 +8,11 @@ on:
   schedule:
     - cron: "17 2 * * *"
   workflow_call:
-    inputs:
-      all:
-        description: Run every group of tests
-        type: boolean
-        default: true
 
 permissions:
   contents: read
 
-# Only a pull request's runs replace each other. A push is compared with the push before it, so none may be left out.
+# Only a pull request's runs replace each other.
 concurrency:
   group: test-${{ github.event.pull_request.number || github.run_id }}
   cancel-in-progress: true
@@ -36,13 +31,13 @@ jobs:
           python-version: "3.11"
       - run: make test-lowest
 
-  # Some groups unpack Debian's packages, and run containers as root.
+  # Some tests unpack Debian's packages, and run containers as root.
   test:
     runs-on: ubuntu-24.04
     container:
       image: python:3.11-bookworm
       options: --privileged --init
-    timeout-minutes: 90
+    timeout-minutes: ${{ github.event_name == 'schedule' && 360 || 90 }}
     steps:
       - uses: actions/checkout@v6
         with:
@@ -54,12 +49,10 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
       - run: apt-get update && apt-get install -y --no-install-recommends systemd procps python3
       - run: git config --system --add safe.directory "$PWD"
-      - if: inputs.all || github.event_name == 'schedule'
-        run: make test-all
-      - if: ${{ !inputs.all && github.event_name != 'schedule' }}
+      - if: github.event_name != 'schedule'
         run: .ci/run
-        env:
-          CI_BASE_COMMIT: ${{ github.event.pull_request.base.sha || github.event.before }}
+      - if: github.event_name == 'schedule'
+        run: apt-get install -y --no-install-recommends default-jdk-headless git-lfs golang && make soak
 
   # The smoke test, and the tests that assume nothing about Linux.
   test-portable:
@@ -81,7 +74,7 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: "3.12"
-      - run: python -m pip install --constraint constraints.txt . pytest pytest-timeout hypothesis
+      - run: python -m pip install --constraint constraints.txt . pytest pytest-timeout pytest-xdist hypothesis
       - run: cortex model pull
       - run: python scripts/checks/check_install.py cortex
       - run: xargs python -m pytest -q -m "not (system or soak)" <tests/platforms/portable.txt

@@ -35,7 +35,7 @@ micromamba create --quiet --yes --prefix "$target/python" --platform win-64 --ch
 rm "$target/python/DLLs/_wmi.pyd" # it crashes Wine 8, and `platform` works without it
 "$uv" pip install --quiet --python-platform x86_64-pc-windows-msvc --python-version 3.12 --only-binary :all: \
     --target "$target/python/Lib/site-packages" --constraints "$project/constraints.txt" \
-    --requirements "$project/pyproject.toml" pytest pytest-timeout hypothesis
+    --requirements "$project/pyproject.toml" pytest pytest-timeout pytest-xdist hypothesis
 # Wine 8 lacks this call, and `shutil` works without it.
 echo 'import _winapi; vars(_winapi).pop("CopyFile2", None)' >"$target/python/Lib/site-packages/wine.pth"
 

@@ -3,7 +3,6 @@
 import importlib
 import subprocess
 import sys
-from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
@@ -11,7 +10,7 @@ import pytest
 from cortex import requests
 from cortex.base import aliases, metrics
 from cortex.dispatch.catalog import OPERATIONS
-from suites import needs
+from suites import needs_package
 
 # A line is a module of an earlier version, followed by the request and response classes that it offered.
 OLD_PATHS = [line.split() for line in Path(__file__).with_name("old_import_paths.txt").read_text().splitlines()]
@@ -25,7 +24,7 @@ def test_requests_and_responses_keep_their_old_paths():
             assert isinstance(old_class, type), f"{module}.{name}"
 
 
-@needs("SurrealDB", find_spec("surrealdb"))  # the mirror's modules import it
+@needs_package("surrealdb")  # the mirror's modules import it
 def test_every_alias_leads_to_a_current_module():
     for old, targets in aliases.ALIASES.items():
         importlib.import_module(f"cortex.{old}")

@@ -16,6 +16,7 @@ from cortex.bench.task import Task
 from cortex.bench.votes import plots, scenarios, simulation, simulation_suite
 from cortex.bench.votes.scenarios import Scenario
 from cortex.errors import Conflict, Invalid, Unavailable
+from suites import needs_package
 
 # One run, in one of the processes that the tests are shared by.
 pytestmark = pytest.mark.xdist_group("bench trust")
@@ -24,7 +25,7 @@ QUICK = scenarios.list_scenarios(quick=True)
 FULL = scenarios.list_scenarios(quick=False)
 HOUR_S = 3_600
 
-needs_matplotlib = pytest.mark.skipif(peers.find_version("matplotlib") is None, reason="matplotlib is not installed")
+needs_matplotlib = needs_package("matplotlib")
 
 
 @pytest.fixture(scope="module")

@@ -19,6 +19,7 @@ from cortex.ops.search.embed import EmbedFacts
 from cortex.retrieval.embed.embedder import Vectors
 from cortex.retrieval.embed.stub import WordEmbedder
 from local_model import MODELS, needs_model, needs_reranker
+from suites import describe_missing
 
 ALONE = [
     "vectors of 60 facts: insert, wall per vector",
@@ -97,10 +98,16 @@ def test_each_question_is_embedded_for_one_project_and_again_for_all(tmp_path: P
     assert [embedded.count(question) for question in rounds[0]] == [2, 2]
 
 
-@pytest.mark.parametrize("peer", VECTOR_PEERS)
+@pytest.mark.parametrize(
+    "peer",
+    [
+        pytest.param(peer, marks=pytest.mark.soak if peer in peers.PEERS else pytest.mark.system(peer))
+        for peer in VECTOR_PEERS
+    ],
+)
 def test_a_peer_finds_the_same_vectors(tmp_path: Path, peer: str) -> None:
     if peers.find_version(peer) is None:
-        pytest.skip(f"{peer} is not installed")
+        pytest.skip(describe_missing(peer, "make peers"))
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("CORTEX_EMBEDDER_FOLDER", str(tmp_path / "no models"))
         index.make(Task(probe="make vectors", folder=str(tmp_path), quick=True, size=300))

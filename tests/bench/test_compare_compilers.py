@@ -9,6 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from suites import describe_missing
+
 SCRIPTS = Path(__file__).parents[2] / "scripts" / "measure"
 
 # Each project has one direct call of `area`, and one through an interface.
@@ -30,6 +32,11 @@ PROJECTS = {
         "test/Use.java": "interface Shape { int area(); }\nclass Use {\n void sum(Square one, Shape any) {\n"
         "  one.area();\n  any.area();\n }\n}\n",
     },
+}
+INSTALL_COMMANDS = {
+    "go": "apt-get install golang",
+    "java": "apt-get install default-jdk-headless",
+    "typescript": "make typescript",
 }
 
 
@@ -69,7 +76,7 @@ def test_lines_that_differ_from_the_compiler_lower_the_scores(tmp_path: Path, mo
 @pytest.mark.parametrize("language", PROJECTS)
 def test_each_compiler_confirms_a_direct_call_and_one_through_an_interface(tmp_path: Path, language: str) -> None:
     if not has_compiler(language):
-        pytest.skip(f"not installed: a compiler for {language}")
+        pytest.skip(describe_missing(f"a compiler for {language}", INSTALL_COMMANDS[language]))
     command = [sys.executable, SCRIPTS / "compare_compilers.py", make_clone(tmp_path, language), language]
 
     lines = subprocess.run(command, capture_output=True, text=True, check=True).stdout.splitlines()

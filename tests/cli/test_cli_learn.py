@@ -39,6 +39,7 @@ model = learners.model
 pytestmark = pytest.mark.usefixtures("model")
 
 
+@pytest.mark.quick
 def test_run_shows_size_facts_and_undo(model, process):
     say(PNPM)
 

@@ -21,6 +21,7 @@ def notes(tmp_path: Path) -> str:
 
 
 @needs_model
+@pytest.mark.quick
 def test_story_with_the_model(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("CORTEX_EMBEDDER_KIND", "local")
     monkeypatch.setenv("CORTEX_EMBEDDER_FOLDER", str(MODELS))

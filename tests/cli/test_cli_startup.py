@@ -1,4 +1,4 @@
-"""Imports at command start-up. The tests count modules, because timings depend on the machine."""
+"""Imports at command start-up. The tests forbid slow modules, and `make compare` counts the rest."""
 
 import os
 import subprocess
@@ -55,23 +55,15 @@ def run_command(*arguments: str, cwd: Path | None = None, **environ: str) -> tup
     return done.stdout, set(done.stderr.rpartition("imported:")[2].split())
 
 
-def count_own(modules: set[str]) -> int:
-    return sum(name.partition(".")[0] == "cortex" for name in modules)
-
-
 @pytest.mark.parametrize("has_private_file", [False, True])
-@pytest.mark.parametrize(
-    ("line", "modules_max"),
-    [("list", 284), ("store Friday", 306), ("search orders --mode text", 303), ("recall", 310), ("status", 340)],
-)
-def test_an_everyday_command_imports_only_its_part(line: str, modules_max: int, has_private_file: bool) -> None:
+@pytest.mark.parametrize("line", ["list", "store Friday", "search orders --mode text", "recall", "status"])
+def test_an_everyday_command_imports_only_its_part(line: str, has_private_file: bool) -> None:
     assert main(["store", "Orders ship on Monday"]) == 0
     assert not has_private_file or main(["store", "--private", "The door code is in the drawer"]) == 0
 
     _, imported = run_command(*line.split())
 
     assert set() == imported & SLOW_MODULES
-    assert count_own(imported) <= modules_max
 
 
 def test_a_code_command_imports_only_its_part(tmp_path: Path) -> None:
@@ -82,7 +74,6 @@ def test_a_code_command_imports_only_its_part(tmp_path: Path) -> None:
 
     assert "run" in printed
     assert set() == imported & {*SLOW_MODULES, "cortex.code.syntax", "cortex.ops.facts.write"}
-    assert count_own(imported) <= 292
 
 
 def test_embedding_does_not_import_masked_arrays() -> None:

@@ -32,6 +32,7 @@ def list_bindings():
     return [connection.projects for connection in read_connections(settings.load())]
 
 
+@pytest.mark.quick
 def test_only_current_shareable_revisions_are_uploaded(ana, server):
     meta = json.dumps({"ticket": 7, "log": str(ana.home / "zebra.log")})
     ana.store("The zebra day is Monday", "--key", "day", "--valid-from", "2023-01-01")

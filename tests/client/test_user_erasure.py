@@ -143,6 +143,7 @@ def test_a_copy_in_unused_space_is_removed(local: SyncCortex, tmp_path: Path) ->
     assert find_files(tmp_path) == []
 
 
+@pytest.mark.quick
 def test_no_word_remains_as_a_separator_of_index_pages(local: SyncCortex, tmp_path: Path) -> None:
     for name in "abc":
         local.for_user(name).add([" ".join(f"{number // 10}{name}{MARK}{number % 10}" for number in range(2500)), "ok"])

@@ -81,6 +81,7 @@ def test_ids_of_other_users_do_not_exist(any_memory: SyncCortex, prefix: str) ->
     assert [fact.revision for fact in ana.list_facts()] == [1]
 
 
+@pytest.mark.quick
 def test_developer_and_users_stay_apart(local: SyncCortex) -> None:
     ana = local.for_user("ana")
     own = [

@@ -16,7 +16,7 @@ from cortex.bench.cluster.local_node import LocalNode, wait_for
 from cortex.errors import Unavailable
 from suites import needs
 
-pytestmark = needs("etcd", sys.platform == "linux" and shutil.which("etcd"))
+pytestmark = needs("etcd", sys.platform == "linux" and shutil.which("etcd"), "make etcd")
 
 # A launcher: runs `python -m cortex ...`, and dies when the function in its first argument is called.
 KILL_AT = """

@@ -11,7 +11,7 @@ from cortex.bench.cluster.local_cluster import start_cluster
 from cortex.bench.cluster.local_node import wait_for
 from suites import needs
 
-pytestmark = needs("etcd", sys.platform == "linux" and shutil.which("etcd"))
+pytestmark = needs("etcd", sys.platform == "linux" and shutil.which("etcd"), "make etcd")
 
 
 def add_and_wait(nodes, round_name):

@@ -25,7 +25,7 @@ from cortex.cluster.membership.roster import RosterEntry
 from cortex.errors import CortexError, Unavailable
 from suites import needs
 
-pytestmark = needs("etcd", sys.platform == "linux" and shutil.which("etcd"))
+pytestmark = needs("etcd", sys.platform == "linux" and shutil.which("etcd"), "make etcd")
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from cortex.errors import CortexError
 from earlier_releases import use_release
 from suites import needs
 
-pytestmark = [needs("etcd", sys.platform == "linux" and shutil.which("etcd")), pytest.mark.system]
+pytestmark = [needs("etcd", sys.platform == "linux" and shutil.which("etcd"), "make etcd"), pytest.mark.system]
 
 RELEASE = "2f9b56ae"
 REVIEWED = {"admit": "reviewed", "yes": True}

@@ -396,7 +396,7 @@ def test_odd_paths_reach_pytest_as_text(project: Repository, name: str) -> None:
     assert not (project.root / "hit").exists()
 
 
-@needs_program("node")
+@needs_program("node", "apt-get install nodejs")
 def test_odd_paths_reach_node_as_text(project: Repository) -> None:
     source = make_script_test('const { it } = require("node:test")')
 

@@ -17,7 +17,7 @@ COMPOSE = KUBECTL.with_name("docker-compose")
 # The kustomizations with a workload; `monitoring` is the only other one.
 WORKLOADS = (".", "backup", "upgrade", "restore", "edge", "edge-no-model")
 
-needs_clients = needs("containers", KUBECTL.exists())
+needs_clients = needs("containers", KUBECTL.exists(), "make kubernetes")
 
 
 @cache

@@ -27,7 +27,7 @@ ARM = TOOLS / "arm64"
 PYTHON = ARM / "bin" / "python"
 ALWAYS_IMPORTED = ("anyio", "click", "h11", "httpcore2", "httpx2", "msgspec", "nacl")
 
-pytestmark = [*SHARES_THE_BUILD, needs("QEMU", (ARM / "ready").exists())]
+pytestmark = [*SHARES_THE_BUILD, needs("QEMU", (ARM / "ready").exists(), "make arm")]
 
 # Runs several command lines in one process, since each start takes seconds under emulation.
 RUN_COMMANDS = """

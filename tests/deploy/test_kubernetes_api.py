@@ -27,7 +27,7 @@ Kubectl = Callable[..., str]
 pytestmark = [
     pytest.mark.soak,
     needs_clients,
-    needs("Kubernetes servers", SERVERS.exists() and shutil.which("etcd")),
+    needs("Kubernetes servers", SERVERS.exists() and shutil.which("etcd"), "make kubernetes-server etcd"),
 ]
 
 

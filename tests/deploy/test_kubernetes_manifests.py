@@ -8,7 +8,9 @@ import pytest
 import yaml
 from manifests import WORKLOADS, find_objects, needs_clients, read_pod_template, render
 
-pytestmark = [needs_clients, pytest.mark.xdist_group("manifests")]
+from suites import needs_package
+
+pytestmark = [needs_package("kubernetes_validate"), needs_clients, pytest.mark.xdist_group("manifests")]
 
 
 def test_every_object_passes_strict_validation(tmp_path: Path) -> None:

@@ -20,6 +20,9 @@ from cortex.retrieval.embed.batches import BatchEmbedder
 from cortex.retrieval.embed.stub import WordEmbedder
 from repositories import Repository
 from sampling import mark_cases
+from suites import needs_package
+
+pytestmark = needs_package("surrealdb")
 
 SHOP = {
     "pay.py": 'RATE = 2\n\ndef charge(amount):\n    """Bill the card."""\n    return amount * RATE\n',

@@ -20,6 +20,9 @@ from cortex.retrieval.embed.stub import WordEmbedder
 from embedders import MemoryFactory, contents, cosine, embed, search_semantic
 from memory_harness import Clock, Memory
 from sampling import mark_cases
+from suites import needs_package
+
+pytestmark = needs_package("surrealdb")
 
 
 @pytest.fixture

@@ -21,6 +21,9 @@ from cortex.ops.facts.write import ForgetFact, NewFact, StoreFacts
 from embedders import MemoryFactory
 from memory_harness import Memory
 from nodes import run_server
+from suites import needs_package
+
+pytestmark = needs_package("surrealdb")
 
 COMMAND = (sys.executable, "-m", "cortex", "mirror")
 

@@ -17,7 +17,7 @@ from cortex.db.database import Database
 from cortex.requests import CreateWorkspace
 from memory_harness import Memory
 
-pytestmark = needs("SurrealDB 3", find_spec("surrealdb_embedded"))
+pytestmark = needs("SurrealDB 3", find_spec("surrealdb_embedded"), "make surrealdb")
 
 
 @pytest.fixture

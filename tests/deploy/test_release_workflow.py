@@ -19,7 +19,7 @@ def check_tag(folder: Path, tag: str, version: str) -> None:
     run(*read_step("build", "version"), cwd=folder, GITHUB_REF_NAME=tag)
 
 
-@needs("actionlint", shutil.which("actionlint", path=PATH))
+@needs("actionlint", shutil.which("actionlint", path=PATH), "make actionlint")
 def test_actionlint_finds_nothing() -> None:
     assert run("actionlint", *WORKFLOW.parent.glob("*.yml")) == ""
 

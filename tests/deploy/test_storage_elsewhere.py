@@ -32,8 +32,9 @@ from cortex.base.progress import ignore_progress
 from cortex.base.system import file_lock
 from cortex.code.workspaces.jobs import IndexCode
 from cortex.errors import Conflict, Unavailable
+from suites import needs_package
 
-pytestmark = pytest.mark.xdist_group("seaweed")
+pytestmark = [needs_package("minio"), pytest.mark.xdist_group("seaweed")]
 IN_S3 = pytest.mark.system("S3")
 PASSPHRASE = "olive tram kettle"
 

@@ -21,7 +21,7 @@ from installations import (
 from manifests import read_script
 
 import local_model
-from suites import skip_for_privilege
+from suites import describe_missing, skip_for_privilege
 
 pytestmark = SHARES_THE_BUILD
 
@@ -38,7 +38,9 @@ def cgroup() -> Iterator[Path]:
     if os.geteuid():
         skip_for_privilege("booting systemd needs root")
     if not (all(map(shutil.which, ("systemd-analyze", "curl", "pgrep"))) and find_system_python()):
-        pytest.skip("needs systemd, curl, pgrep, and Python 3.11 or later in /usr/bin")
+        pytest.skip(
+            describe_missing("systemd, curl, pgrep or Python 3.11", "apt-get install systemd curl procps python3")
+        )
     mounts = [line.split() for line in Path("/proc/mounts").read_text().splitlines()]
     writable = [path for _, path, kind, *_ in mounts if kind == "cgroup2" and os.access(path, os.W_OK)]
     if not writable or subprocess.run(["unshare", *NAMESPACES, "--fork", "true"], check=False).returncode:

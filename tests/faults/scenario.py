@@ -11,7 +11,7 @@ from cortex.bench.cluster.local_node import LocalNode, wait_for
 from cortex.bench.cluster.workload import Workload
 from suites import needs
 
-needs_etcd = needs("etcd", sys.platform == "linux" and shutil.which("etcd"))
+needs_etcd = needs("etcd", sys.platform == "linux" and shutil.which("etcd"), "make etcd")
 
 
 @contextmanager

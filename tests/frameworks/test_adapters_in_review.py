@@ -6,6 +6,9 @@ import cortex
 from cortex.integrations.anthropic import CortexMemoryTool
 from cortex.integrations.langgraph import CortexStore
 from cortex.requests import AuditFacts, ListReview
+from suites import needs_package
+
+pytestmark = needs_package("anthropic")
 
 TEXTS = [
     "I prefer pizza with olives",

@@ -14,6 +14,9 @@ from framework_samples import RANDOM_ID, SECRET, USERS, is_on_disk
 import cortex
 from cortex.client.api import SyncCortex
 from cortex.integrations.anthropic import AsyncCortexMemoryTool, CortexMemoryTool
+from suites import needs_package
+
+pytestmark = needs_package("anthropic")
 
 A = "/memories/a.md"
 B = "/memories/trips/Rome.md"

@@ -19,7 +19,7 @@ from fake_models import respond_as_openai, serve_responses
 import cortex
 from local_model import MODELS, needs_model
 from nodes import Node
-from suites import needs
+from suites import needs, needs_package
 
 GUIDE = (Path(__file__).parents[2] / "docs" / "guides" / "applications.md").read_text(encoding="utf-8")
 FIRST_EXAMPLE, SERVICE, LEARNING, SHARING, MEM0_EXPORT = re.findall(
@@ -44,7 +44,11 @@ export async function checkTypes(messages: SdkMessage[]) {
 }
 """
 
-pytestmark = [needs_model, pytest.mark.skipif(sys.platform == "win32", reason="gunicorn needs fork")]
+pytestmark = [
+    needs_package("gunicorn"),
+    needs_model,
+    pytest.mark.skipif(sys.platform == "win32", reason="gunicorn needs fork"),
+]
 
 
 def build_environment(folder: Path, model_url: str = "") -> dict[str, str]:
@@ -174,7 +178,7 @@ def run_typescript_service(folder: Path, node: Node, model_url: str) -> Iterator
             server.terminate()
 
 
-@needs("TypeScript", shutil.which("node") and NODE_MODULES.is_dir())
+@needs("TypeScript", shutil.which("node") and NODE_MODULES.is_dir(), "make typescript")
 def test_typescript_service(shared_node: Node, tmp_path: Path) -> None:
     fact = {"text": "Must avoid kumquats", "turn": "U1", "quote": "I am allergic to kumquats"}
 

@@ -14,6 +14,9 @@ import pytest
 import cortex
 from cortex.integrations.langgraph import CortexStore
 from earlier_releases import use_release
+from suites import needs_package
+
+pytestmark = needs_package("anthropic")
 
 OLD_COMMIT = "c4424911"
 

@@ -13,7 +13,9 @@ from fake_models import Json, Responder, list_tool_results, respond_as_openai, s
 
 import cortex
 from nodes import Node
-from suites import needs
+from suites import needs, needs_package
+
+pytestmark = needs_package("langgraph")
 
 GUIDE = (Path(__file__).parents[2] / "docs" / "guides" / "frameworks.md").read_text(encoding="utf-8")
 # The blocks of a section form one program. tests/docs runs the shell blocks.
@@ -64,7 +66,7 @@ def test_python_example(section: str, tmp_path: Path) -> None:
         assert {hit.fact.project for hit in memory.search("pizza", all_projects=True)} == {project}
 
 
-@needs("TypeScript", shutil.which("node") and NODE_MODULES.is_dir())
+@needs("TypeScript", shutil.which("node") and NODE_MODULES.is_dir(), "make typescript")
 def test_typescript_example(shared_node: Node, tmp_path: Path) -> None:
     variables = {"CORTEX_URL": shared_node.url, "CORTEX_KEY": shared_node.key, "npm_config_offline": "true"}
     (tmp_path / "node_modules").symlink_to(NODE_MODULES)

@@ -21,6 +21,9 @@ from cortex.ops.facts.items import NAMED_PROJECTS_MAX
 from cortex.requests import SearchFacts, SearchItems
 from cortex.retrieval.embed.stub import WordEmbedder
 from nodes import Node
+from suites import needs_package
+
+pytestmark = needs_package("langgraph")
 
 ANA = ("users", "ana")
 

@@ -30,6 +30,9 @@ from local_model import FOLDER as MODEL_FOLDER
 from local_model import needs_model
 from nodes import Node
 from sampling import examples
+from suites import needs_package
+
+pytestmark = needs_package("langgraph")
 
 ANA = ("users", "ana")
 LABELS = ["a", "A", "a/b", "b", "*", "é" * 30]

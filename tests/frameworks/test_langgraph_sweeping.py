@@ -16,6 +16,9 @@ from cortex.client.api import SyncCortex
 from cortex.integrations import langgraph as adapter
 from cortex.integrations.langgraph import AsyncCortexStore, CortexStore
 from cortex.requests import RetractFact
+from suites import needs_package
+
+pytestmark = needs_package("langgraph")
 
 ANA = ("users", "ana")
 PROJECT = "langgraph/users/ana"

@@ -25,6 +25,9 @@ from openai import AsyncOpenAI
 import cortex
 from cortex.client.api import SyncCortex
 from cortex.integrations.openai_agents import CortexSession
+from suites import needs_package
+
+pytestmark = needs_package("agents")
 
 ITEMS: list[Any] = [
     {"role": "user", "content": "yes"},

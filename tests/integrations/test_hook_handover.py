@@ -84,6 +84,7 @@ def test_active_session_may_still_be_running(home):
 
 
 @pytest.mark.parametrize("through", ["prompt", "recall"])
+@pytest.mark.quick
 def test_continue_gives_the_state_of_the_work(home, through):
     home.store("Invoices go out on the first.")
     begin_work(home).hit_limit()

@@ -67,6 +67,7 @@ def ask(home, prompt="", session=None):
     return json.loads(reply)["hookSpecificOutput"]["additionalContext"] if reply else ""
 
 
+@pytest.mark.quick
 def test_lesson_comes_first_in_hooks_recall_and_search(home: Home):
     import_files(home, {"learnings/webhooks.md": NOTE})
 

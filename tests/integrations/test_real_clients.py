@@ -32,7 +32,7 @@ PATH = f"{CLIENTS}{os.pathsep}{os.environ['PATH']}"
 
 
 def needs_client(program: str) -> pytest.MarkDecorator:
-    return needs("real clients", shutil.which(program, path=PATH))
+    return needs("real clients", shutil.which(program, path=PATH), "make clients")
 
 
 @pytest.fixture

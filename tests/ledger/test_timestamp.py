@@ -21,7 +21,7 @@ from suites import needs_program
 
 OPENSSL = shutil.which("openssl") or ""
 pytest.importorskip("rfc3161_client", reason="the extra `timestamps` is not installed")
-pytestmark = needs_program("openssl")
+pytestmark = needs_program("openssl", "apt-get install openssl")
 
 SIGNER = Signer("cortex/transactions/a/b", b"\x01" * 32)
 NOTE = checkpoint.sign(Checkpoint(SIGNER.name, 7, b"r" * 32), SIGNER).encode()

@@ -15,6 +15,8 @@ from pathlib import Path
 
 import pytest
 
+from suites import describe_missing
+
 VERSION = "0.2.0-alpha.12"
 PACKAGES = (f"@modelcontextprotocol/conformance@{VERSION}", "node@22")
 # Extensions that the SDK does not speak either.
@@ -38,7 +40,7 @@ def suite() -> tuple[Path, Path]:
 def _fetch(cache: Path, folder: Path) -> None:
     npm = shutil.which("npm")
     if npm is None:
-        pytest.skip("npm is not installed")
+        pytest.skip(describe_missing("npm", "apt-get install npm"))
     cache.mkdir(parents=True, exist_ok=True)
     made = Path(tempfile.mkdtemp(dir=cache))
     command = [npm, "install", "--no-audit", "--no-fund", "--prefix", str(made), *PACKAGES]

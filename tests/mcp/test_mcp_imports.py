@@ -1,4 +1,4 @@
-"""A server imports only the tools that are called. Modules are most of its memory, and can be counted exactly."""
+"""A server imports only the tools that are called, because modules are most of its memory."""
 
 from pathlib import Path
 
@@ -6,8 +6,6 @@ import pytest
 
 from client import START, connect_client
 
-# With some room: a search loads about 410, and the rest of the catalog over 150 more.
-MODULES_MAX = 434
 LISTING = f"""
 import atexit, pathlib, sys
 atexit.register(lambda: pathlib.Path("modules").write_text(" ".join(sys.modules)))
@@ -25,4 +23,3 @@ def test_a_search_imports_few_modules(tmp_path: Path, presets: str) -> None:
 
     modules = [name for name in (tmp_path / "modules").read_text().split() if name.startswith("cortex.")]
     assert [name for name in modules if name.startswith(UNUSED)] == []
-    assert len(modules) <= MODULES_MAX

@@ -26,6 +26,7 @@ from network_clients import (
 
 from mcp import types
 from nodes import Node, run_server
+from suites import needs_package
 
 every_transport = pytest.mark.parametrize("transport", TRANSPORTS)
 
@@ -480,6 +481,7 @@ def over_http2(url: str, path: str) -> int:
                 return frame[0]
 
 
+@needs_package("granian")
 def test_every_transport_works_with_http2_enabled(tmp_path: Path) -> None:
     async def run(node: Node) -> None:
         for transport in TRANSPORTS:

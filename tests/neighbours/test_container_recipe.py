@@ -15,7 +15,7 @@ from tests.resident.machines import wait_until
 
 from suites import needs_program, skip_for_privilege
 
-pytestmark = needs_program("unshare")
+pytestmark = needs_program("unshare", "apt-get install util-linux")
 
 # The container has another home in place of the host's, the repository at another path, and Docker's name for the host.
 ENTER_CONTAINER = """

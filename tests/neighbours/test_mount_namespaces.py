@@ -18,7 +18,10 @@ from cortex.base.system.daemon.launch import await_greeting
 from repositories import CodeHome, Repository
 from suites import needs_program, skip_for_privilege
 
-pytestmark = [needs_program("unshare"), needs_program("nsenter")]
+pytestmark = [
+    needs_program("unshare", "apt-get install util-linux"),
+    needs_program("nsenter", "apt-get install util-linux"),
+]
 
 UNSHARE = ["unshare", "--mount"] if sys.platform == "linux" and os.geteuid() == 0 else ["unshare", "-Urm"]
 NO_RESIDENT = {"CORTEX_RESIDENT": "off"}

@@ -24,7 +24,7 @@ from embedders import WAIT_SECONDS, MemoryFactory, contents
 from memory_harness import Clock, Memory
 from suites import needs
 
-pytestmark = needs("Redis", shutil.which("redis-server"))
+pytestmark = needs("Redis", shutil.which("redis-server"), "make redis")
 
 
 class Server:

@@ -16,7 +16,11 @@ from suites import needs
 POWERSHELL = shutil.which("pwsh")
 SHELLS = [
     pytest.param(["bash", "-c"], id="bash"),
-    pytest.param([POWERSHELL, "-NoProfile", "-Command"], id="powershell", marks=needs("PowerShell", POWERSHELL)),
+    pytest.param(
+        [POWERSHELL, "-NoProfile", "-Command"],
+        id="powershell",
+        marks=needs("PowerShell", POWERSHELL, "make powershell"),
+    ),
 ]
 
 

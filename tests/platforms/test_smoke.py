@@ -98,6 +98,7 @@ def user(tmp_path: Path) -> Iterator[User]:
 
 
 @needs_model
+@pytest.mark.quick
 def test_quickstart_finds_the_tampering(user: User) -> None:
     del user.environ["CORTEX_EMBEDDER_KIND"]
 
@@ -133,6 +134,7 @@ def test_server_stores_and_searches(user: User) -> None:
         assert json.loads((user.data / "cortex.db.node").read_bytes())["url"] == url
 
 
+@pytest.mark.quick
 def test_mcp_server_stores_and_searches(user: User) -> None:
     hello = {"protocolVersion": "2025-06-18", "capabilities": {}, "clientInfo": {"name": "smoke", "version": "1"}}
 
@@ -163,6 +165,7 @@ def test_pipes_carry_utf8(user: User) -> None:
     assert FACT in user.run("list")
 
 
+@pytest.mark.quick
 def test_installed_hooks_recall_with_and_without_the_resident_process(user: User) -> None:
     user.run("store", FACT)
     user.run("install", "--client", "claude-code", "--hooks", "--yes")
@@ -210,6 +213,7 @@ def test_backup_is_restored_over_the_database(user: User) -> None:
     assert [fact["content"] for fact in user.ask("list")["facts"]] == [FACT]
 
 
+@pytest.mark.quick
 def test_callers_are_found_in_a_plain_folder(user: User) -> None:
     (user.project / "shop").mkdir()
     (user.project / "shop/pay.py").write_bytes(b"def charge():\r\n    pass\r\n")

@@ -56,7 +56,7 @@ def wine_environ(tmp_path: Path) -> Iterator[dict[str, str]]:
         shutil.rmtree(prefix)  # 700 MB
 
 
-@needs("Wine", (WINE / "ready").exists())
+@needs("Wine", (WINE / "ready").exists(), "make wine")
 @needs_model
 @pytest.mark.timeout(900)
 def test_windows_python_passes_the_portable_tests(wine_environ: dict[str, str]) -> None:

@@ -7,8 +7,9 @@ import sys
 
 from local_model import MODELS, needs_model
 from postgres_servers import PASSWORD, needs_postgres, run_sql
+from suites import needs_package
 
-pytestmark = needs_postgres
+pytestmark = [needs_package("psycopg"), needs_postgres]
 
 
 def run_benchmark(url, *options):

@@ -20,8 +20,9 @@ from cortex.requests import PinFact, SetHub, SyncHub, UnsetHub
 from cortex.retrieval.embed.stub import WordEmbedder
 from earlier_releases import use_release
 from postgres_servers import PASSWORD, SIGNING_KEY, needs_postgres, run_sql
+from suites import needs_package
 
-pytestmark = needs_postgres
+pytestmark = [needs_package("psycopg"), needs_postgres]
 
 ROOT = Path(__file__).parents[2]
 OLD_COMMIT = "7210cd63"

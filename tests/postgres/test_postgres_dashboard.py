@@ -9,8 +9,9 @@ from test_postgres_server import TEXT, run_site
 
 from cortex.server.postgres.dashboard import SIGNED_SESSION_SECONDS, SignedSessions
 from postgres_servers import WAIT_SECONDS, needs_postgres
+from suites import needs_package
 
-pytestmark = needs_postgres
+pytestmark = [needs_package("psycopg"), needs_postgres]
 
 USER = "maria7@example.com"
 

@@ -21,8 +21,9 @@ from cortex import verify
 from cortex.errors import Unavailable
 from cortex.retrieval.embed.stub import WordEmbedder
 from postgres_servers import SIGNING_KEY, make_server, needs_postgres, wait_for_sessions, wait_until
+from suites import needs_package
 
-pytestmark = [pytest.mark.soak, needs_postgres]
+pytestmark = [needs_package("psycopg"), pytest.mark.soak, needs_postgres]
 
 MESSAGES = 10_000
 HOSTS = 3

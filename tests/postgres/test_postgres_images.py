@@ -9,8 +9,9 @@ import pytest
 from cortex.postgres import images
 from earlier_releases import use_release
 from postgres_servers import INSTALLATION, SIGNING_KEY, make_server, needs_postgres, run_sql
+from suites import needs_package
 
-pytestmark = needs_postgres
+pytestmark = [needs_package("psycopg"), needs_postgres]
 
 CHAT = [f"The zebra has {number} stripes" for number in range(images.IMAGE_REVISIONS_MIN + 2)]
 SECRET = "My secret is quokkafever"

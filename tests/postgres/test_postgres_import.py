@@ -12,8 +12,9 @@ import pytest
 import forked
 from earlier_releases import use_release
 from postgres_servers import SIGNING_KEY, needs_postgres, run_sql, wait_for_sessions
+from suites import needs_package
 
-pytestmark = needs_postgres
+pytestmark = [needs_package("psycopg"), needs_postgres]
 
 USERS = ("ana", "bob", "cy")
 

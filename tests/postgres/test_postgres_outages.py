@@ -25,16 +25,16 @@ from postgres_servers import (
     wait_for_sessions,
     wait_until,
 )
-from suites import needs_program
+from suites import needs_package, needs_program
 
-pytestmark = needs_postgres
+pytestmark = [needs_package("psycopg"), needs_postgres]
 
 
 def list_texts(user):
     return [message.content for message in user.list_messages().messages]
 
 
-@needs_program("pgbouncer")
+@needs_program("pgbouncer", "make postgres")
 def test_hosts_share_a_transaction_pooler(database_url, open_host, tmp_path):
     with run_pgbouncer(database_url, tmp_path) as url, ThreadPoolExecutor(3) as threads:
 
@@ -131,7 +131,7 @@ def test_reads_continue_while_read_only(postgres, database_url, open_host):
     check_read_only_period(postgres, database_url, open_host)
 
 
-@needs_program("pgbouncer")
+@needs_program("pgbouncer", "make postgres")
 def test_reads_continue_behind_a_pooler(postgres, database_url, open_host, tmp_path):
     with run_pgbouncer(database_url, tmp_path) as url:
         check_read_only_period(postgres, url, open_host)

@@ -8,8 +8,9 @@ from cortex.base import times
 from cortex.cli.main import main
 from cortex.postgres import overview
 from postgres_servers import PASSWORD, SIGNING_KEY, needs_postgres, run_sql
+from suites import needs_package
 
-pytestmark = needs_postgres
+pytestmark = [needs_package("psycopg"), needs_postgres]
 
 
 @pytest.fixture

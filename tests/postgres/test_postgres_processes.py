@@ -13,8 +13,9 @@ import pytest
 
 from cortex.errors import Invalid
 from postgres_servers import SIGNING_KEY, WAIT_SECONDS, needs_postgres, run_sql, wait_for_sessions, wait_until
+from suites import needs_package
 
-pytestmark = needs_postgres
+pytestmark = [needs_package("psycopg"), needs_postgres]
 
 OPENING = """
 import asyncio, os, sys, threading, warnings

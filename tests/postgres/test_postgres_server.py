@@ -30,8 +30,9 @@ from postgres_servers import (
     wait_for_sessions,
     wait_until,
 )
+from suites import needs_package
 
-pytestmark = needs_postgres
+pytestmark = [needs_package("psycopg"), needs_postgres]
 
 TEXT = "I am allergic to peanuts"
 MESSAGES = [{"role": "user", "content": TEXT}]

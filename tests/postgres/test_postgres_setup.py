@@ -14,8 +14,9 @@ from cortex.errors import Conflict, Corrupt, Forbidden, Invalid, Unauthenticated
 from cortex.integrations.frameworks.connection import AdapterConnection
 from cortex.retrieval.embed.stub import WordEmbedder
 from postgres_servers import PASSWORD, needs_postgres, run_sql, wait_for_sessions
+from suites import needs_package
 
-pytestmark = needs_postgres
+pytestmark = [needs_package("psycopg"), needs_postgres]
 
 
 @pytest.fixture

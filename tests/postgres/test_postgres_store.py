@@ -20,8 +20,9 @@ from cortex.requests import ListProjects
 from cortex.retrieval.embed.stub import WordEmbedder
 from local_model import MODELS, needs_model
 from postgres_servers import SIGNING_KEY, needs_postgres, run_sql
+from suites import needs_package
 
-pytestmark = needs_postgres
+pytestmark = [needs_package("psycopg"), needs_postgres]
 
 DOCS = Path(__file__).parents[2] / "docs"
 USER_TABLES = (

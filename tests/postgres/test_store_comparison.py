@@ -17,9 +17,10 @@ from cortex.postgres import images
 from cortex.requests import PinFact
 from cortex.retrieval.embed.stub import WordEmbedder
 from postgres_servers import SIGNING_KEY
+from suites import needs_package
 from user_stores import needs_contract_database
 
-pytestmark = needs_contract_database
+pytestmark = [needs_package("psycopg"), needs_contract_database]
 
 WORDS = [
     "tea",

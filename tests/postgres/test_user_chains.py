@@ -10,8 +10,9 @@ import cortex
 from cortex import verify
 from cortex.postgres import images
 from postgres_servers import needs_postgres, run_sql
+from suites import needs_package
 
-pytestmark = needs_postgres
+pytestmark = [needs_package("psycopg"), needs_postgres]
 
 TABLES = ("chain", "entry", "revision", "vector", "pending")
 

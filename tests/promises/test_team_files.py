@@ -82,6 +82,7 @@ def test_resolved_conflict_is_credited_to_the_merge(team: Team, ana: Teammate) -
 
 
 @pytest.mark.parametrize("years", [(2022, 2024), (2024, 2024), (2090, 2024), (2090, 2091)])
+@pytest.mark.quick
 def test_later_commit_is_the_later_fact(team: Team, ana: Teammate, years: tuple[int, int]) -> None:
     publish_both(ana, years)
     assert list_later(team.join("ben")) == [NEW]

@@ -103,6 +103,7 @@ def test_every_read_marks_until_the_path_returns(shop, memory, private):
     assert list_stale(memory) == []
 
 
+@pytest.mark.quick
 def test_command_line_names_what_is_gone(shop, memory):
     fact = store(memory)
     commit(shop, DELETION)

@@ -11,10 +11,11 @@ from tests.sign_in.oauth_flows import RULES
 from browsers import BROWSER_MARKS, CHROMIUM
 from cortex.bench.cluster.local_node import reserve_port
 from nodes import run_server
+from suites import needs_package
 
 playwright = pytest.importorskip("playwright.sync_api")
 
-pytestmark = BROWSER_MARKS
+pytestmark = [needs_package("playwright"), *BROWSER_MARKS]
 
 
 def sign_in_with_chromium(link: str) -> None:

@@ -75,6 +75,7 @@ def wait_for_new_tokens(ana, old):
         time.sleep(0.01)
 
 
+@pytest.mark.quick
 def test_sign_in_uploads_and_names_the_person(ana, node):
     ana.run("store", "Parcels leave at noon")
 

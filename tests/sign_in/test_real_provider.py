@@ -22,10 +22,11 @@ from tests.sign_in.oauth_flows import RULES
 from cortex.bench.cluster.local_node import reserve_port
 from mcp import Client
 from nodes import Node, run_server
+from suites import needs_package
 
 __all__ = ["home"]
 
-pytestmark = needs_real_provider
+pytestmark = [needs_package("playwright"), needs_real_provider]
 
 
 @dataclass

@@ -142,6 +142,7 @@ def test_public_key_is_served_to_anyone(place: Place) -> None:
     connection.close()
 
 
+@pytest.mark.quick
 def test_split_view_and_rewritten_history_are_refused(place: Place) -> None:
     process, target = place.start_server()
     submit_checkpoint(target, 8)

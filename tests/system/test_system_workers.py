@@ -26,7 +26,7 @@ from mcp.client.streamable_http import streamable_http_client
 from mcp.shared.exceptions import MCPError
 from mcp.types import Implementation, ListRootsResult, Root
 from test_system_node import make_certificate, read_verified_facts, start_node
-from tests.server.dashboard.test_dashboard_browser import BROWSER_MARKS, CHROMIUM, playwright
+from tests.browsers import BROWSER_MARKS, CHROMIUM
 from websockets.sync.client import connect
 
 import cortex
@@ -280,7 +280,7 @@ def test_verification_is_shown_by_another_worker(browsers: list[httpx2.Client]) 
 
 @BROWSER_MARKS[0]
 def test_browser_stays_signed_in(node: Node) -> None:
-    with playwright.sync_playwright() as started:
+    with pytest.importorskip("playwright.sync_api").sync_playwright() as started:
         browser = started.chromium.launch(executable_path=CHROMIUM, args=["--no-sandbox"])
         page = browser.new_page(extra_http_headers={"connection": "close"})
         page.goto(f"{node.url}/facts")

@@ -5,14 +5,13 @@ import shutil
 import signal
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
-from tests.tiers.sample_checkout import ROOT
 
-# Stands in for both make and Python.
+ROOT = Path(__file__).parents[2]
 PROGRAM = """#!/bin/sh
 case $* in
-    *choose) echo core ;;
     "$FAILING"*) exit 2 ;;
     "$HANGING"*) echo hanging; exec sleep 60 ;;
     *) echo "ran $*" ;;
@@ -24,33 +23,32 @@ def start_run(root, *, failing="nothing", hanging="nothing"):
     programs = root / ".venv/bin"
     programs.mkdir(parents=True)
     (root / ".venv/created").touch()
-    for name in ("make", "python"):
-        (programs / name).write_text(PROGRAM)
-        (programs / name).chmod(0o755)
+    (programs / "make").write_text(PROGRAM)
+    (programs / "make").chmod(0o755)
     shutil.copytree(ROOT / ".ci", root / ".ci")
     environ = os.environ | {"PATH": f"{programs}:{os.environ['PATH']}", "FAILING": failing, "HANGING": hanging}
     return subprocess.Popen([root / ".ci/run"], env=environ, stdout=subprocess.PIPE, text=True, start_new_session=True)
 
 
-def test_passing_run_moves_the_rotation_on(tmp_path):
+def test_run_has_the_checks_and_both_tiers(tmp_path):
     run = start_run(tmp_path)
 
     output, _errors = run.communicate()
 
     assert run.returncode == 0
     assert "ran test TESTS=\n" in output
-    assert "test-groups GROUP=core TESTS=--tier slow\nran -m tests.tiers rotate\n" in output
+    assert "ran check\n" in output
+    assert "ran test TESTS=-m slow " in output
 
 
-@pytest.mark.parametrize("step", ["model", "test", "environment", "programs", "check", "--assume-old"])
-def test_failed_step_fails_the_run_and_keeps_the_turn(tmp_path, step):
+@pytest.mark.parametrize("step", ["model", "test", "environment", "programs", "check", "test TESTS=-m"])
+def test_failed_step_fails_the_run(tmp_path, step):
     run = start_run(tmp_path, failing=step)
 
     output, _errors = run.communicate()
 
     assert run.returncode == 2
     assert "(failed)" in output
-    assert "rotate" not in output
 
 
 @pytest.mark.skipif(sys.platform == "darwin", reason="bash 3.2 may keep Ctrl-C ignored in background jobs")

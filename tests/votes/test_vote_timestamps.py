@@ -17,7 +17,7 @@ __all__ = ["made_authority"]
 MemoryFactory = Callable[..., Memory]
 
 
-@needs_program("openssl")
+@needs_program("openssl", "apt-get install openssl")
 def test_timestamp_is_stored_and_stays_valid_after_cosigning(
     authority: Authority, memory_factory: MemoryFactory, tmp_path: Path
 ) -> None:
@@ -40,7 +40,7 @@ def test_timestamp_is_stored_and_stays_valid_after_cosigning(
     assert first.by == "CN=stämper"
 
 
-@needs_program("openssl")
+@needs_program("openssl", "apt-get install openssl")
 def test_timestamp_without_roots_is_stored_but_unchecked(authority: Authority, memory_factory: MemoryFactory) -> None:
     kind = "Content-Type: application/timestamp-reply"
     with serving_stamps(lambda question: (200, kind, authority.answer(question))) as (url, _):

@@ -109,7 +109,7 @@ def test_hub_api_key_is_private_and_deleted_by_unset(sites: Sites, hub: Site) ->
         laptop.sync()
 
 
-@needs_program("openssl")
+@needs_program("openssl", "apt-get install openssl")
 def test_hub_with_a_private_ca_requires_that_ca(sites: Sites, tmp_path: Path) -> None:
     make = "openssl req -x509 -newkey ed25519 -nodes -subj /CN=hub -addext subjectAltName=IP:127.0.0.1 -keyout k -out c"
     subprocess.run(make.split(), cwd=tmp_path, capture_output=True, check=True)

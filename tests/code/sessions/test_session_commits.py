@@ -305,7 +305,7 @@ def test_lock_of_another_git_command_is_respected(shop: Repository, lock: str, m
     assert list_debris(shop) == [str(shop.root / ".git" / lock)]
 
 
-@needs_program("ssh-keygen")
+@needs_program("ssh-keygen", "apt-get install openssh-client")
 def test_commits_are_signed_or_not_made(shop: Repository, tmp_path: Path) -> None:
     key = tmp_path / "signing"
     for name, value in {"commit.gpgsign": "true", "gpg.format": "ssh", "user.signingkey": str(key)}.items():

@@ -12,6 +12,7 @@ from tests.repositories import Repository
 
 from cortex import requests
 from cortex.errors import Conflict
+from suites import needs_program
 
 
 @pytest.fixture
@@ -278,7 +279,7 @@ def test_command_that_installs_needs_no_earlier_install(shop: Repository) -> Non
     assert "3" in read(shop, "node_modules/uuid/package.json")
 
 
-@pytest.mark.system("package managers", found=bool(shutil.which("npm")))
+@needs_program("npm", "apt-get install npm")
 def test_check_fails_after_npm_installs_a_breaking_version(shop: Repository, tmp_path: Path) -> None:
     def add_package(folder: Repository, version: str, module: str) -> None:
         package = Repository(tmp_path / version, shop.home, git=False)

@@ -14,6 +14,7 @@ from tests.repositories import Repository
 
 from cortex import errors, requests
 from cortex.code.commands import environments
+from suites import needs_program
 
 FINDER = """import importlib.util, sys
 class Finder:
@@ -154,7 +155,7 @@ def test_installed_packages_go_with_the_folder_unless_they_were_edited(shop: Rep
     assert shop.ask(requests.CleanSessions()).removed == [str(task.root)]
 
 
-@pytest.mark.system("package managers", found=bool(shutil.which("npm")))
+@needs_program("npm", "apt-get install npm")
 def test_npm_install_leaves_the_original_scoped_package_alone(shop: Repository, tmp_path: Path) -> None:
     def run_npm(folder: Path, *words: str) -> None:
         subprocess.run(["npm", *words, "--offline", "--no-audit"], cwd=folder, env=shop.home.environ, check=True)
@@ -171,7 +172,7 @@ def test_npm_install_leaves_the_original_scoped_package_alone(shop: Repository, 
     assert describe_folder(shop.root / "node_modules") == before
 
 
-@pytest.mark.system("package managers", found=bool(shutil.which("npm")))
+@needs_program("npm", "apt-get install npm")
 def test_a_check_runs_the_merged_package_of_an_npm_workspace(shop: Repository) -> None:
     manifests = {
         "package.json": '{"workspaces": ["pay"]}',

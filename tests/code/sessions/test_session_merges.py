@@ -24,6 +24,7 @@ def list_files(shop: Repository) -> dict[str, object]:
     return {path: content for path, (_, content) in describe_folder(shop.root).items() if content is not False}
 
 
+@pytest.mark.quick
 def test_edits_follow_renames_and_keep_modes_line_ends_and_encodings(shop: Repository) -> None:
     old = make_text("café").replace("\n", "\r\n").encode("latin-1")
     task = start(shop.write({"old.txt": old, "run.sh": "a\n", "docs": "file"}).commit())

@@ -17,6 +17,7 @@ from cortex.code.ops.session_output import format_details, format_merge
 from cortex.code.sessions.jobs import ListSessions, MergeSession, PreviewMerge, StartSession, UpdateSession
 from cortex.errors import Conflict
 from cortex.git.blobs import CONTENT_BYTES_MAX
+from suites import describe_missing
 
 DEBUG = {"notes.txt": f"DEBUG=True\n{NOTES}"}
 UNDONE = {"notes.txt": NOTES, "new.txt": "new\n"}
@@ -230,7 +231,7 @@ def test_fixes_of_a_failing_hook_are_accepted_once(shop: Repository) -> None:
 def test_large_file_is_added_updated_and_removed(shop: Repository, storage: str) -> None:
     if storage == "lfs":
         if not shutil.which("git-lfs"):
-            pytest.skip("needs git-lfs")
+            pytest.skip(describe_missing("git-lfs", "apt-get install git-lfs"))
         shop.git("lfs", "install", "--local")
         shop.git("lfs", "track", "*.bin")
         shop.commit()

@@ -37,6 +37,7 @@ def shop(repository):
         "reset -q --hard; reset -q --hard other; clean -fdq; reset -q --hard HEAD@{1}",
     ],
 )
+@pytest.mark.quick
 def test_a_restore_brings_back_the_edits_and_no_committed_file(shop, commands):
     shop.write(WORK).ask(LOOK)
     for words in commands.split(";"):

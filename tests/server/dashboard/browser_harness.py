@@ -21,7 +21,7 @@ _UNNAMED = """[...document.querySelectorAll('button, summary, a[href], input:not
       || e.labels?.length || e.hidden)).map((e) => e.outerHTML)"""
 
 AXE = Path(__file__).parents[3] / ".venv" / "clients" / "node_modules" / "axe-core" / "axe.min.js"
-needs_axe = needs("axe-core", AXE.exists())
+needs_axe = needs("axe-core", AXE.exists(), "make clients")
 
 _POLLS_MAX = 600
 _project_numbers = itertools.count()

@@ -9,7 +9,9 @@ from browser_harness import MARKUP, PHONE, Desk, check_layout, run_node
 from local_dashboard import start_dashboard
 from test_dashboard_browser import BROWSER_MARKS, RestNode, chromium, expect  # noqa: F401
 
-pytestmark = BROWSER_MARKS
+from suites import needs_package
+
+pytestmark = [needs_package("playwright"), *BROWSER_MARKS]
 
 
 @pytest.fixture(scope="module")

@@ -10,8 +10,9 @@ import cortex
 from cortex.base import times
 from cortex.memory.activity.events import FactRef, RecordedEvent
 from cortex.memory.activity.record import ActivityRecord
+from suites import needs_package
 
-pytestmark = BROWSER_MARKS
+pytestmark = [needs_package("playwright"), *BROWSER_MARKS]
 
 
 def test_an_admin_follows_a_session_to_its_facts_on_a_phone(chromium: Any, tmp_path: Path) -> None:  # noqa: F811

@@ -11,10 +11,11 @@ import pytest
 
 from browsers import BROWSER_MARKS, CHROMIUM
 from nodes import Node, run_server
+from suites import needs_package
 
 playwright = pytest.importorskip("playwright.sync_api")
 
-pytestmark = BROWSER_MARKS
+pytestmark = [needs_package("playwright"), *BROWSER_MARKS]
 
 
 @dataclass(frozen=True)

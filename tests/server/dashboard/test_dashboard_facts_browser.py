@@ -10,7 +10,9 @@ from local_dashboard import start_dashboard
 from test_dashboard_actions_browser import click, desk, node, unfold  # noqa: F401
 from test_dashboard_browser import BROWSER_MARKS, chromium, expect  # noqa: F401
 
-pytestmark = BROWSER_MARKS
+from suites import needs_package
+
+pytestmark = [needs_package("playwright"), *BROWSER_MARKS]
 
 
 _COUNT_VISIBLE = "rows => rows.filter((row) => row.getBoundingClientRect().bottom <= innerHeight).length"

@@ -7,8 +7,9 @@ from local_dashboard import start_dashboard
 from test_dashboard_ui_browser import BROWSER_MARKS, chromium, expect, page  # noqa: F401
 
 from learned_facts import open_learned
+from suites import needs_package
 
-pytestmark = BROWSER_MARKS
+pytestmark = [needs_package("playwright"), *BROWSER_MARKS]
 
 
 QUOTE = "why a server? </q><img src=x onerror=alert(1)><script>alert(2)</script>"

@@ -8,8 +8,9 @@ from test_dashboard_browser import BROWSER_MARKS, chromium, expect  # noqa: F401
 from tests.postgres.test_postgres_server import TEXT, run_site
 
 from postgres_servers import needs_postgres
+from suites import needs_package
 
-pytestmark = [*BROWSER_MARKS, needs_postgres, needs_axe]
+pytestmark = [needs_package("playwright"), *BROWSER_MARKS, needs_postgres, needs_axe]
 
 
 def check_page(page):

@@ -9,8 +9,9 @@ from browser_harness import MARKUP, PHONE, Desk, check_layout, run_node, wait_fo
 from test_dashboard_browser import BROWSER_MARKS, RestNode, chromium, expect  # noqa: F401
 
 from cortex.memory import captured
+from suites import needs_package
 
-pytestmark = BROWSER_MARKS
+pytestmark = [needs_package("playwright"), *BROWSER_MARKS]
 
 
 # No two are about the same subject, so each is one item of the kind `new`. The queue shows them in this order.

@@ -11,8 +11,9 @@ from test_dashboard_browser import BROWSER_MARKS, RestNode, chromium, expect  # 
 from cortex.base import times
 from cortex.memory.activity.events import FactRef, RecordedEvent
 from cortex.memory.activity.record import ActivityRecord
+from suites import needs_package
 
-pytestmark = BROWSER_MARKS
+pytestmark = [needs_package("playwright"), *BROWSER_MARKS]
 
 WIDE = {"viewport": {"width": 1280, "height": 800}}
 _TABS_MAX = 80

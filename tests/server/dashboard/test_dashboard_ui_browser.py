@@ -12,11 +12,12 @@ from local_dashboard import WITHOUT_USER_CHECK, LocalDashboard, start_dashboard
 import cortex
 from browsers import BROWSER_MARKS, CHROMIUM
 from cortex.requests import ListKeys
+from suites import needs_package
 
 playwright = pytest.importorskip("playwright.sync_api")
 expect = playwright.expect
 
-pytestmark = BROWSER_MARKS
+pytestmark = [needs_package("playwright"), *BROWSER_MARKS]
 
 
 @pytest.fixture(scope="module")

@@ -37,6 +37,7 @@ def browser_program(tmp_path: Path) -> Path:
     return program
 
 
+@pytest.mark.quick
 def test_it_opens_the_browser_in_an_empty_home_and_leaves_no_key(tmp_path: Path, browser_program: Path) -> None:
     home = tmp_path / ".cortex"
     with (
@@ -128,7 +129,7 @@ def test_another_user_gets_in_with_neither_the_link_nor_the_cookie(tmp_path: Pat
         assert get_as_nobody(dashboard, "/", cookie) == 403
 
 
-@pytest.mark.parametrize("source", ["proc", pytest.param("lsof", marks=needs_program("lsof"))])
+@pytest.mark.parametrize("source", ["proc", pytest.param("lsof", marks=needs_program("lsof", "apt-get install lsof"))])
 def test_own_connection_must_be_open_and_owned_by_this_user(
     source: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

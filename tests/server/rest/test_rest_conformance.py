@@ -19,9 +19,9 @@ from cortex.server.rest import openapi
 from cortex.server.rest.routes import build_routes
 from nodes import Node, run_server
 from repositories import Repository
-from suites import needs
+from suites import needs_package
 
-pytestmark = needs("schemathesis", found=True)
+pytestmark = needs_package("schemathesis")
 
 CHECKS = [content_type_conformance, response_schema_conformance, status_code_conformance]
 DESCRIBED = [
