@@ -1,17 +1,29 @@
 """Fixtures for the tests of AI client integrations."""
 
-from collections.abc import Iterator
+import subprocess
+from collections.abc import Iterator, Sequence
 from contextlib import closing
 from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
 
 import pytest
 from homes import Home
 from teams import Team
+from tests.cli.working_folder import empty_folder, leave_checkout  # noqa: F401 - fixtures
+
+import forked
+from cortex.base.system import child_process
+
+
+def start_child(command: Sequence[str], **options: Any) -> "subprocess.Popen[bytes]":
+    return (forked.Popen if "cortex.code.worker" in command else subprocess.Popen)(command, **options)
 
 
 @pytest.fixture
-def home(tmp_path: Path) -> Home:
-    """A temporary home folder."""
+def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Home:
+    """A temporary home folder. If a hook in this process starts the code worker, that is a fork."""
+    monkeypatch.setattr(child_process, "subprocess", SimpleNamespace(**vars(subprocess) | {"Popen": start_child}))
     return Home(tmp_path)
 
 

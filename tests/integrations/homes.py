@@ -35,6 +35,7 @@ class Home:
         self.environ = inherited | {"HOME": str(folder), "USERPROFILE": str(folder), "CORTEX_EMBEDDER_KIND": "none"}
         self.environ["CORTEX_RESIDENT"] = "off"
         self.environ["CORTEX_PROJECT"] = "here"
+        self.environ["CORTEX_CODE_MEMORY_MB"] = "1000"  # a forked worker counts all the preloaded modules
         self.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # without cached bytecode, a hook misses its deadline
 
     def start(self, *words: str, **environ: str) -> "subprocess.Popen[bytes]":

@@ -6,6 +6,7 @@ from contextlib import ExitStack
 from typing import Any
 
 import httpx2
+from tests.server.cached_routes import reuse_routes
 
 from cortex import settings
 from cortex.cli.node import build_site
@@ -32,7 +33,8 @@ class InProcessNode:
         """Build the application inside the event loop, because some of its parts start tasks."""
         self.authenticator = Authenticator(self.memory.app)
         self.mcp = Mcp(self.memory.app, self.authenticator)
-        return build_site(self.memory.app, self.authenticator, self.access, traced, self.mcp)
+        with reuse_routes():
+            return build_site(self.memory.app, self.authenticator, self.access, traced, self.mcp)
 
     def key(self, **fields: Any) -> dict[str, str]:
         """Create an API key, and return its Authorization header."""

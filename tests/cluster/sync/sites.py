@@ -15,6 +15,7 @@ from msgspec import Struct
 from starlette.responses import Response
 from starlette.types import ASGIApp
 from tests.cli.argv import drive
+from tests.server.cached_routes import reuse_routes
 
 from cortex import settings
 from cortex.app import open_app
@@ -32,6 +33,25 @@ from cortex.server.rest.app import Rest
 from memory_harness import empty_file
 
 R = TypeVar("R", bound=Struct)
+POLL_SECONDS = 0.02
+
+
+class QuickServer(uvicorn.Server):
+    """Uvicorn without the two pauses of up to 0.1 s that it makes when it stops."""
+
+    async def main_loop(self) -> None:
+        while not await self.on_tick(0):  # noqa: ASYNC110 - another thread sets `should_exit`
+            await asyncio.sleep(POLL_SECONDS)
+
+    async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
+        for server in self.servers:
+            server.close()
+        while True:
+            await asyncio.sleep(0.001)  # a connection that was just accepted must be listed first
+            for connection in list(self.server_state.connections):
+                connection.shutdown()
+            if not self.server_state.connections and not self.server_state.tasks:
+                return
 
 
 class Site:
@@ -56,7 +76,8 @@ class Site:
         self._server: tuple[uvicorn.Server, threading.Thread] | None = None
 
     def build_handler(self) -> ASGIApp:
-        return RequestObserver(Rest(self.app, Authenticator(self.app)), AccessLog())
+        with reuse_routes():
+            return RequestObserver(Rest(self.app, Authenticator(self.app)), AccessLog())
 
     def serve(self, port: int = 0, **tls: Any) -> "Site":
         site = self.build_handler()
@@ -72,7 +93,7 @@ class Site:
         listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.url = f"{'https' if tls else 'http'}://127.0.0.1:{listener.getsockname()[1]}"
         config = uvicorn.Config(proxy, lifespan="off", ws="none", log_config=None, timeout_keep_alive=600, **tls)
-        server = uvicorn.Server(config)
+        server = QuickServer(config)
         self._server = server, threading.Thread(target=lambda: asyncio.run(server.serve([listener])), daemon=True)
         self._server[1].start()
         wait_for(lambda: server.started)
@@ -134,4 +155,4 @@ def wait_for(condition: Callable[[], object]) -> None:
     deadline = time.monotonic() + 120
     while not condition():
         assert time.monotonic() < deadline, "it did not happen"
-        time.sleep(0.02)
+        time.sleep(POLL_SECONDS)
