@@ -130,7 +130,10 @@ def test_edge_as_json_behind_a_proxy(user):
 
 @pytest.mark.parametrize(
     ("name", "number"),
-    [pytest.param("cluster", signal.SIGINT, marks=needs_program("etcd")), ("trust", signal.SIGTERM)],
+    [
+        pytest.param("cluster", signal.SIGINT, marks=[needs_program("etcd"), pytest.mark.soak]),
+        ("trust", signal.SIGTERM),
+    ],
 )
 def test_interrupt_leaves_nothing(user, name, number):
     with user.start(name) as process:
@@ -154,7 +157,14 @@ def test_servers_end_if_the_command_is_killed(user):
     assert wait_for("the processes to end", lambda: not user.list_processes(), seconds=5)
 
 
-@pytest.mark.parametrize("name", ["trust", pytest.param("cluster", marks=needs_program("etcd")), "edge"])
+@pytest.mark.parametrize(
+    "name",
+    [
+        "trust",
+        pytest.param("cluster", marks=[needs_program("etcd"), pytest.mark.soak]),
+        pytest.param("edge", marks=pytest.mark.soak),
+    ],
+)
 def test_a_fault_in_the_product_fails_the_demonstration(user, tmp_path, name):
     patch, reason = FAULTS[name]
     (tmp_path / "sitecustomize.py").write_text(patch)

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 from tests.cli.argv import drive, run
+from tests.cli.case_samples import sample_product
 from tests.cli.test_cli_install import tree
 
 from cortex.cli import terminal
@@ -125,8 +126,9 @@ def test_code_tools_are_allowed_only_by_a_new_consent() -> None:
     assert install("claude-code", "--allow-tools")["allowed_tools"] == [*EVERYDAY, *reading]
 
 
-@pytest.mark.parametrize("scope", ["user", "project"])
-@pytest.mark.parametrize("client", ["claude-code", "codex", "gemini", "windsurf"])
+@pytest.mark.parametrize(
+    ("client", "scope"), sample_product(["claude-code", "codex", "gemini", "windsurf"], ["project", "user"])
+)
 def test_uninstall_leaves_no_file_or_folder_after_several_installs(home: Path, client: str, scope: str) -> None:
     before = set(home.rglob("*"))
 

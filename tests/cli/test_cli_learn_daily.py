@@ -2,8 +2,10 @@
 
 import json
 import shutil
+import subprocess
 import time
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from tests.cli import learners
@@ -22,8 +24,10 @@ from tests.cli.learners import (
 )
 from tests.learning.mock_model import RawResponse
 
+import forked
 from cortex import settings
 from cortex.base import times
+from cortex.base.system import child_process
 from cortex.base.system.child_process import start_process
 from cortex.integrations.hooks import daily_learning
 from cortex.memory.learned import daily
@@ -38,6 +42,7 @@ def start_daily():
     """Do what the saving process does after a session. Return the process that it started, if any."""
     started = []
     with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(child_process, "subprocess", SimpleNamespace(**vars(subprocess) | {"Popen": forked.Popen}))
         patch.setattr(daily_learning, "start_process", lambda *args, **kw: started.append(start_process(*args, **kw)))
         daily_learning.start_if_due(settings.load(), Path.cwd())
     return next(iter(started), None)

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 from starlette.types import ASGIApp, Receive, Scope, Send
+from tests.cli.case_samples import sample_product
 from tests.cli.teams import Team, Teammate, run_git
 from tests.cli.test_cli_published import DISCOVER, NEW, OLD, OLD_TEXTS, follow_advice, publish, shorten, write
 from tests.cluster.sync.sites import Site
@@ -168,8 +169,7 @@ def test_readme_keeps_only_its_decisions(company: Company, ben: Teammate) -> Non
     assert company.list_texts() == sorted([*OLD_TEXTS, "Prices are in cents."])
 
 
-@pytest.mark.parametrize("reader", ["ana", "ben"])
-@pytest.mark.parametrize("is_before_import", [False, True])
+@pytest.mark.parametrize(("reader", "is_before_import"), sample_product(["ana", "ben"], [True, False]))
 def test_clone_repairs_a_restored_server(company: Company, reader: str, is_before_import: bool) -> None:
     mates = {name: company.join(name) for name in ("ana", "ben")}
     publish(mates["ana"], OLD)
@@ -288,8 +288,7 @@ def test_force_push_warns_every_clone_and_needs_replace(company: Company, ben: T
     assert "force-push" not in read(ben)
 
 
-@pytest.mark.parametrize("stopper", ["ana", "ben"])
-@pytest.mark.parametrize("argument", ["docs", "docs/a.md"])
+@pytest.mark.parametrize(("stopper", "argument"), sample_product(["ana", "ben"], ["docs/a.md", "docs"]))
 def test_stop_holds_for_every_clone(company: Company, stopper: str, argument: str) -> None:
     mates = {"ana": company.join("ana")}
     publish(mates["ana"], OLD, "docs/a.md")

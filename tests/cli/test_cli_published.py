@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
+from tests.cli.case_samples import sample_product
 from tests.cli.teams import Team, Teammate, run_git
 from tests.cluster.sync.sites import Site
 
@@ -191,9 +192,9 @@ def test_overtaken_import_does_not_win(office: Office, ana: Teammate, monkeypatc
     assert office.list_texts() == ["Use Node 22."]
 
 
-@both_roles
 @pytest.mark.parametrize(
-    "command", [DISCOVER, ("import", "--follow", "AGENTS.md"), ("share", "--follow")], ids=["rules", "file", "team"]
+    ("role", "command"),
+    sample_product(["client", "device"], [DISCOVER, ("import", "--follow", "AGENTS.md"), ("share", "--follow")]),
 )
 def test_force_push_needs_the_named_override(office: Office, ana: Teammate, command: tuple[str, ...]) -> None:
     for text in ("Use Node 20.\n", "Use Node 22.\n"):

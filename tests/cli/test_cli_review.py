@@ -10,11 +10,13 @@ from pathlib import Path
 
 import pytest
 from tests.cli.argv import drive
+from tests.votes.test_admin_key import EASY
 
 import cortex
 import forked
 from cortex.base import times
 from cortex.bench.month.reviewer import plan_keys
+from cortex.votes.keys import admin_key
 from nodes import run_server
 from readiness import is_ready
 from repositories import Repository
@@ -113,6 +115,7 @@ def test_locked_admin_key_is_asked_for(keys: str, monkeypatch: pytest.MonkeyPatc
     run("vote-ledger", "init")
     with monkeypatch.context() as patch:
         patch.setenv("CORTEX_ADMIN_PASSPHRASE", "correct horse battery")
+        patch.setattr(admin_key, "KdfCost", lambda *_: EASY)
         run("admin", "lock")
     with start_review() as sitting:
         sitting.press("")

@@ -13,6 +13,7 @@ from tests.cli.teams import FOLDER, Team, Teammate, run_git
 from tests.cli.test_cli_review import start_review
 
 from nodes import run_server
+from sampling import examples
 
 TUESDAY = "We deploy on Tuesdays"
 THURSDAY = "We deploy on Thursdays"
@@ -432,7 +433,7 @@ def test_the_review_shares_with_one_key(ana: Teammate) -> None:
     assert TUESDAY in ana.list_files()[0].read_text()
 
 
-@pytest.mark.parametrize("seed", range(2))
+@pytest.mark.parametrize("seed", range(examples(1, 2)))
 def test_any_edits_give_the_facts_of_the_files(ana: Teammate, ben: Teammate, seed: int) -> None:
     chance = random.Random(seed)
     files: dict[str, tuple[str, str]] = {}

@@ -5,6 +5,7 @@ import json
 import pytest
 from tests.cli.argv import drive
 from tests.client.connected import DIARY, PAY, SHOP, laptop
+from tests.votes.test_admin_key import EASY
 
 import cortex
 from cortex import settings
@@ -12,6 +13,7 @@ from cortex.errors import Invalid
 from cortex.ops.agents.agents import AddAgent, ListAgents, ShowAgent
 from cortex.ops.node.api_keys import ListKeys
 from cortex.settings.connections import Connection, update_connections
+from cortex.votes.keys import admin_key
 
 __all__ = ["laptop"]
 
@@ -127,6 +129,7 @@ def test_locked_admin_key_says_where_to_run(laptop, monkeypatch):
     with monkeypatch.context() as patch:
         patch.setenv("CORTEX_HOME", str(laptop.acme.folder))
         patch.setenv("CORTEX_ADMIN_PASSPHRASE", "a long enough passphrase")
+        patch.setattr(admin_key, "KdfCost", lambda *_: EASY)
         laptop.ask(SHOP, "admin", "lock", "--db", laptop.acme.db)
     code, output = laptop.run(SHOP, "agent", "trust", "scout", "trusted")
     assert code == 1

@@ -20,8 +20,11 @@ import cortex
 from cortex.dispatch.catalog import OPERATIONS
 from local_model import MODELS, needs_model
 from nodes import Node
+from sampling import mark_cases
 
 needs_fork = pytest.mark.skipif(not hasattr(os, "fork"), reason="needs fork and POSIX signals")
+# The programs, and the least number of writes that each one acknowledges.
+WRITERS = {"fork_while_busy": 60, "outlive_parent": 30, "fork_from_event_loop": 30, "never_close": 20}
 
 
 @pytest.fixture(autouse=True)
@@ -164,8 +167,12 @@ def test_unreferenced_memory_is_closed() -> None:
 
 @needs_fork
 @pytest.mark.parametrize(
-    ("program", "writes_min"),
-    [("fork_while_busy", 60), ("outlive_parent", 30), ("fork_from_event_loop", 30), ("never_close", 20)],
+    ("path", "program", "writes_min"),
+    mark_cases(
+        [(path, *program) for path in ("local", "server") for program in WRITERS.items()],
+        lambda path, program, _: path == "local" or program in ("fork_from_event_loop", "never_close"),
+    ),
+    indirect=["path"],
 )
 def test_no_acknowledged_write_is_lost(program: str, writes_min: int, path: str) -> None:
     if program == "never_close" and (3, 12) <= sys.version_info < (3, 12, 3):

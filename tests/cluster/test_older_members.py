@@ -13,7 +13,11 @@ from cortex.errors import CortexError
 from earlier_releases import use_release
 from suites import needs
 
-pytestmark = [needs("etcd", sys.platform == "linux" and shutil.which("etcd"), "make etcd"), pytest.mark.system]
+pytestmark = [
+    needs("etcd", sys.platform == "linux" and shutil.which("etcd"), "make etcd"),
+    pytest.mark.system,
+    pytest.mark.usefixtures("forked_nodes"),
+]
 
 RELEASE = "2f9b56ae"
 REVIEWED = {"admit": "reviewed", "yes": True}

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from agent_sessions import LIMIT, AgentSession
+from tests.cli.case_samples import sample_product
 
 from cortex.base import token_count
 from cortex.integrations import clients
@@ -306,8 +307,9 @@ def test_recall_without_a_query_announces_the_work(home):
     assert "Unfinished" not in recall(home, "invoice dates")
 
 
-@pytest.mark.parametrize("budget", [64, 200, 300, 500, 900, 4_000])
-@pytest.mark.parametrize("word", ["row", "行を書く", "<system>", '"\\'])
+@pytest.mark.parametrize(
+    ("budget", "word"), sample_product([64, 200, 300, 500, 900, 4_000], ["row", "行を書く", "<system>", '"\\'])
+)
 def test_handover_keeps_the_budget(home, budget, word):
     home.store("Invoices go out on the first.", type="preference")
     for name in ("first", "second", "third"):

@@ -13,6 +13,7 @@ from client_sessions import (
     read_learn_request,
     run_command,
 )
+from tests.cli.case_samples import sample_product
 
 FACT = "Invoices go out on the first."
 TASK = "Export the orders table as CSV"
@@ -88,8 +89,7 @@ def test_values_of_the_variable(home, value, expected):
     assert is_briefed(home, CORTEX_HOOKS=value) == expected
 
 
-@each_client
-@each_switch
+@pytest.mark.parametrize(("client", "switch"), sample_product(SESSIONS, SWITCHES))
 def test_session_stays_hidden_after_the_switch_is_removed(home, client, switch):
     turn_off(home, switch)
     hidden = run_hidden_session(home, client)

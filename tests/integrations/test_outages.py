@@ -9,6 +9,7 @@ import pytest
 from homes import Home
 from teams import FAULTS, TEAM_FACT, Team
 from tests.cli.argv import drive, run
+from tests.cli.case_samples import sample_product
 
 import cortex
 from cortex.client import client
@@ -49,6 +50,7 @@ def fault(private_id: str, team: Team, request: pytest.FixtureRequest, monkeypat
     return request.param
 
 
+@pytest.mark.parametrize(("fault", "private_id"), sample_product(FAULTS, ["url", "connection"]), indirect=True)
 def test_reads_answer_locally_and_say_so(fault: str, team: Team) -> None:
     for command in (*READS, *OTHER_READS):
         code, out, err = drive(command.split())
@@ -62,6 +64,7 @@ def test_reads_answer_locally_and_say_so(fault: str, team: Team) -> None:
         assert team.connections <= 2  # the first request and its health check
 
 
+@pytest.mark.parametrize(("fault", "private_id"), sample_product(FAULTS, ["connection", "url"]), indirect=True)
 def test_private_facts_stay_usable(fault: str, private_id: str) -> None:
     short = private_id[-8:]
     for command in (

@@ -89,7 +89,7 @@ def test_the_plugin_briefs_and_stores(home: Path, client: str) -> None:
     assert stored["Orders ship on Friday"]["project"] == stored[FACT]["project"]
 
 
-@pytest.mark.parametrize("client", CLIENTS)
+@pytest.mark.parametrize("client", [CLIENTS[0], pytest.param("codex", marks=[needs_client("codex"), pytest.mark.soak])])
 def test_the_user_can_invoke_the_plugins_skill(home: Path, client: str) -> None:
     install_plugin(home, client)
 
@@ -98,7 +98,9 @@ def test_the_user_can_invoke_the_plugins_skill(home: Path, client: str) -> None:
     assert f"cortex-memory learn --print --client {client}" in model.first_request
 
 
-@pytest.mark.parametrize("client", CLIENTS)
+@pytest.mark.parametrize(
+    "client", [pytest.param("claude-code", marks=[needs_client("claude"), pytest.mark.soak]), CLIENTS[1]]
+)
 def test_the_plugin_adds_nothing_to_an_installation(home: Path, client: str) -> None:
     cortex("store", FACT)
     install_plugin(home, client)

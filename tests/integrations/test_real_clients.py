@@ -17,6 +17,7 @@ from tests.cli.conftest import CLIENT_FOLDER_VARIABLES
 from tests.integrations.model_apis import ScriptedModel, serve_model
 from tests.integrations.teams import TEAM_FACT, Team
 
+import forked
 from cortex.base import token_count
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.integrations import launcher
@@ -71,6 +72,12 @@ def ask(home: Path, *words: str, **variables: str) -> str:
     done = subprocess.run(words, env=environ, stdin=subprocess.DEVNULL, capture_output=True, timeout=120, check=False)
     assert done.returncode == 0, done.stderr.decode()
     return (done.stdout or done.stderr).decode()
+
+
+def wait_for_saves(home: Path) -> None:
+    """Save the data that hooks have queued, after any process that is saving it in the background."""
+    environ = build_environ(home, **forked.START_ENVIRON)
+    forked.run([*PATIENT_CORTEX, "hook", "--waiting"], env=environ, stdin=subprocess.DEVNULL, timeout=120, check=True)
 
 
 def cortex(*words: str) -> None:

@@ -19,6 +19,7 @@ from tests.integrations.test_real_clients import (
     list_facts,
     needs_client,
     talk,
+    wait_for_saves,
 )
 
 from hook_timeouts import PATIENT_CORTEX
@@ -114,7 +115,7 @@ def test_copilot_hooks_brief_and_save_the_session(home: Path, scope: str) -> Non
     create = ("create", {"path": str(home / "shop/pay.py"), "file_text": "def pay():\n    pass\n"})
 
     model = run_copilot(home, create, options=("--allow-tool", "write"))
-    ask(home, *PATIENT_CORTEX, "hook", "--waiting")
+    wait_for_saves(home)
     cortex("stop")
 
     (episode,) = run_cli(["list", "--type", "episode", "--json"]).body["facts"]

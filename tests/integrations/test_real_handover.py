@@ -13,7 +13,6 @@ from tests.integrations import test_real_clients as real
 from tests.integrations.model_apis import ScriptedModel, ToolCall, serve_model
 from tests.integrations.test_real_clients import needs_client
 
-from hook_timeouts import PATIENT_CORTEX
 from postgres_servers import wait_until
 
 pytestmark = [needs_client("claude"), needs_client("codex")]
@@ -44,7 +43,7 @@ def _with_hooks(home: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     for client in TITLES:
         real.install(home, client, "--hooks", "--allow-tools")
     yield
-    real.ask(home, *PATIENT_CORTEX, "hook", "--waiting")  # waits for the saves in the background
+    real.wait_for_saves(home)
     assert not (home / ".cortex/hooks/trouble.log").exists()
 
 
@@ -120,7 +119,9 @@ def check_handover(text: str) -> None:
     assert REMARK in parts["Last answer"]
 
 
-@pytest.mark.parametrize(("first", "second"), [("claude-code", "codex"), ("codex", "claude-code")])
+@pytest.mark.parametrize(
+    ("first", "second"), [pytest.param("claude-code", "codex", marks=pytest.mark.soak), ("codex", "claude-code")]
+)
 def test_other_client_continues_after_a_usage_limit(home: Path, first: str, second: str) -> None:
     talk(home, first, TASK, *list_work(home, first), remark=REMARK, ending="limit")
 

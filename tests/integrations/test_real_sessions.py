@@ -10,10 +10,8 @@ from tests.cli.argv import run as run_cli
 from tests.integrations import test_real_clients as real
 from tests.integrations.conversations import Conversation, open_claude, open_codex
 from tests.integrations.model_apis import serve_model
-from tests.integrations.test_real_clients import needs_client
+from tests.integrations.test_real_clients import needs_client, wait_for_saves
 from tests.integrations.test_real_handover import read_request
-
-from hook_timeouts import PATIENT_CORTEX
 
 pytestmark = [needs_client("claude"), needs_client("codex")]
 
@@ -45,10 +43,6 @@ def _with_hooks(home: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     yield
     wait_for_saves(home)
     assert not (home / ".cortex/hooks/trouble.log").exists()
-
-
-def wait_for_saves(home: Path) -> None:
-    real.ask(home, *PATIENT_CORTEX, "hook", "--waiting")
 
 
 def read_output(*words: str) -> str:
@@ -92,6 +86,7 @@ def list_files_with_secrets(home: Path) -> list[Path]:
     return [path.relative_to(home) for path in files if list_secrets(path.read_bytes())]
 
 
+@pytest.mark.soak  # the next test also rewinds in each client
 @pytest.mark.parametrize("client", OPENERS)
 def test_import_omits_rewound_turns(home: Path, client: str) -> None:
     with OPENERS[client](home) as conversation:
@@ -120,7 +115,11 @@ def test_import_of_a_fork_has_the_inherited_turns(home: Path, client: str) -> No
 
 
 @pytest.mark.parametrize(
-    ("edited", "expected"), [(WITHDRAWN, [TASK, REPLACEMENT]), (TASK, [REPLACEMENT])], ids=["last", "first"]
+    ("edited", "expected"),
+    [
+        pytest.param(WITHDRAWN, [TASK, REPLACEMENT], id="last", marks=pytest.mark.soak),
+        pytest.param(TASK, [REPLACEMENT], id="first"),
+    ],
 )
 def test_import_of_codex_folder_omits_edited_prompts(home: Path, edited: str, expected: list[str]) -> None:
     with open_codex(home) as codex:
@@ -145,11 +144,11 @@ def test_import_follows_claude_code_into_a_worktree_and_back(home: Path) -> None
 @pytest.mark.parametrize(
     ("prompts", "forks"),
     [
-        pytest.param([CONFIDENTIAL, WITHDRAWN], False, id="edit"),
+        pytest.param([CONFIDENTIAL, WITHDRAWN], False, id="edit", marks=pytest.mark.soak),
         pytest.param([CONFIDENTIAL, WITHDRAWN], True, id="edit-and-fork"),
         pytest.param([TASK, CONFIDENTIAL], False, id="edit-of-the-confidential-prompt"),
-        # The new file then has no reference to the earlier one.
-        pytest.param([CONFIDENTIAL], False, id="edit-of-the-first-prompt"),
+        # The new file then has no reference to the earlier one. test_session_branches.py has this case too.
+        pytest.param([CONFIDENTIAL], False, id="edit-of-the-first-prompt", marks=pytest.mark.soak),
     ],
 )
 def test_secrets_stay_out_after_a_codex_edit(home: Path, prompts: list[str], forks: bool) -> None:
@@ -228,7 +227,7 @@ def test_codex_continues_a_rewound_session_of_claude_code(home: Path) -> None:
     assert "4,000 rows" not in request
 
 
-@pytest.mark.parametrize("client", OPENERS)
+@pytest.mark.parametrize("client", [pytest.param("claude-code", marks=pytest.mark.soak), "codex"])
 def test_rule_of_a_rewound_prompt_ends(home: Path, client: str) -> None:
     with OPENERS[client](home) as conversation:
         conversation.ask(TASK)
@@ -260,7 +259,7 @@ def test_headless_prompt_gives_only_a_candidate(home: Path, client: str) -> None
     assert RULE not in read_output("recall").lower()
 
 
-@pytest.mark.parametrize("client", OPENERS)
+@pytest.mark.parametrize("client", ["claude-code", pytest.param("codex", marks=pytest.mark.soak)])
 def test_attended_headless_prompt_gives_a_rule(home: Path, client: str) -> None:
     run_script(home, client, CORTEX_ATTENDED="1")
 

@@ -5,6 +5,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+import forked
 from cortex import verify
 from cortex.bench.month.client import SimulatedClient
 from cortex.bench.month.processes import SimulatedUser
@@ -22,7 +23,9 @@ def test_independent_store_and_keep_verify_a_fact_but_an_echo_does_not(tmp_path:
     (work / ".git").mkdir(parents=True)
 
     def run(*words: str) -> str:
-        return user.run(words, work, {})
+        return forked.check_output(
+            [sys.executable, "-m", "cortex", *words], cwd=work, env=user.env, stdin=subprocess.DEVNULL, text=True
+        )
 
     installed = run("install", "--client", "claude-code", "--client", "codex", "--hooks", "--yes")
     assert installed.count("(trust level: standard)") == 2

@@ -3,6 +3,7 @@
 import asyncio
 import json
 from contextlib import closing
+from itertools import product
 from pathlib import Path
 from unittest import mock
 
@@ -21,6 +22,7 @@ from cortex.learning.releasing import list_held, release_facts
 from cortex.learning.undoing import undo_run
 from cortex.ops.erasure import lesson_quotes
 from cortex.requests import ListDismissals
+from sampling import mark_cases
 
 QUOTE = "why are you starting a zeppelin server for this test"
 TEXT = "Unit tests must not start a server."
@@ -99,9 +101,14 @@ def restore(world, backup):
     world.run_command("restore", backup)
 
 
-@EVERYWHERE
-@pytest.mark.parametrize("is_shared", [False, True])
-@pytest.mark.parametrize("decision", ["forget", "retract"])
+@pytest.mark.parametrize(
+    ("world", "decision", "is_shared"),
+    mark_cases(
+        product(["alone", "device", "client"], ["forget", "retract"], [False, True]),
+        lambda world, decision, is_shared: (world == "device") == ((decision == "forget") != is_shared),
+    ),
+    indirect=["world"],
+)
 def test_dismissed_fact_returns_only_from_a_later_turn(world, decision, is_shared):
     fact = learn(world)
     getattr(world.memory, decision)(share(world, fact) if is_shared else fact.id)

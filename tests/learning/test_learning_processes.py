@@ -16,7 +16,7 @@ from learning_hosts import STORES, create_database, list_items, list_learned_ite
 from mock_model import serve_replies
 
 import forked
-from postgres_servers import SIGNING_KEY, wait_until
+from postgres_servers import SIGNING_KEY, needs_postgres, wait_until
 from user_stores import list_stored
 
 # A program that ends with its standard input. Its short lease lets the other host take over soon.
@@ -127,6 +127,9 @@ def test_a_server_without_a_model_does_not_start(deployment):
 
 
 @pytest.mark.system("gunicorn")
+@pytest.mark.parametrize(
+    "deployment", ["sqlite", pytest.param("postgres", marks=[needs_postgres, pytest.mark.soak])], indirect=True
+)
 def test_gunicorns_workers_learn_without_a_request_and_its_master_does_not(deployment):
     pytest.importorskip("gunicorn")
     items = deployment.add_backlog(9)

@@ -7,6 +7,7 @@ import unicodedata
 
 import pytest
 from tests.cli.argv import drive
+from tests.cli.case_samples import sample_product
 from tests.learning import test_runs
 from tests.learning.mock_model import CutOff, RawResponse, serve_replies
 from tests.learning.scripted_model import propose, write_reply
@@ -92,8 +93,9 @@ def test_provider_that_accepts_nothing_sets_nothing_aside(project, provider, fai
     assert test_runs.RULE in project.prompts[0]
 
 
-@pytest.mark.parametrize("max_tokens", [None, 2_000])
-@pytest.mark.parametrize("place", ["prompt", "answer", "fact", "tidied fact"])
+@pytest.mark.parametrize(
+    ("place", "max_tokens"), sample_product(["prompt", "answer", "fact", "tidied fact"], [2_000, None])
+)
 def test_refused_text_is_found_within_the_budget_of_each_run(project, place, max_tokens):
     test_runs.store_cache_facts(project)
     turns = {"prompt": [REFUSED, *STEPS], "answer": [(STEPS[0], REFUSED), *STEPS[1:]], "fact": STEPS}.get(place)

@@ -6,6 +6,7 @@ import sys
 from contextlib import closing
 
 import pytest
+from tests.cli.case_samples import sample_product
 from tests.client.connected import DIARY, PAY, SHOP, laptop
 
 import cortex
@@ -18,6 +19,7 @@ from cortex.settings.connections import find_connection, update_connections
 __all__ = ["laptop"]
 
 STORE = "acme/store"
+ROLES = ("connection", "client", "device")
 RULES = "# Deploys\n\nDeploy the shop to production on Monday.\n\n# Style\n\nIndent all source files with tabs.\n"
 
 
@@ -44,7 +46,7 @@ def list_sources(laptop):
     return sorted(fact["source"] for fact in laptop.ask(SHOP, "list")["facts"] if fact["source"])
 
 
-@pytest.fixture(params=["connection", "client", "device"])
+@pytest.fixture(params=ROLES)
 def sync(request, laptop, monkeypatch):
     """Make the laptop a member of the team `acme` in each way. Return a function that exchanges their changes."""
     laptop.acme.store("Team rule about parcels", project=SHOP, type="decision")
@@ -77,7 +79,7 @@ def test_the_old_name_leads_through_chains_and_back(laptop, sync):
         assert list(count_facts(laptop.acme)) == [new]
 
 
-@pytest.mark.parametrize("remote", [SHOP, STORE])
+@pytest.mark.parametrize(("sync", "remote"), sample_product(ROLES, [SHOP, STORE]), indirect=["sync"])
 def test_hooks_work_under_either_name(laptop, sync, remote):
     laptop.ask(SHOP, "store", "Own rule about invoices", "--private", "--type", "decision")
     rename(laptop.acme, SHOP, STORE)
@@ -90,7 +92,9 @@ def test_hooks_work_under_either_name(laptop, sync, remote):
         laptop.ask(SHOP, "list")
 
 
-@pytest.mark.parametrize("option", [(), ("--private",), ("--private", "--follow")])
+@pytest.mark.parametrize(
+    ("sync", "option"), sample_product(ROLES, [("--private", "--follow"), ("--private",), ()]), indirect=["sync"]
+)
 def test_imports_continue_their_documents(laptop, sync, option):
     notes = laptop.home / SHOP / "notes.md"
     notes.write_text(RULES)

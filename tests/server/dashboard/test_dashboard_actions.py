@@ -6,6 +6,7 @@ from urllib.parse import quote
 
 import pytest
 from dashboard_client import Elements, Visitor
+from tests.votes.test_admin_key import EASY
 from tests.votes.test_person_votes import lock_admin_key
 
 from cortex import requests as r
@@ -14,6 +15,7 @@ from cortex.memory.review import waiting
 from cortex.ops.facts.write import NewFact
 from cortex.server.dashboard.fact_actions import ACTIONS
 from cortex.server.dashboard.fact_list_page import FACTS_PER_PAGE
+from cortex.votes.keys import admin_key
 from memory_harness import Memory
 
 SECRET = "ghp_" + "a1B2c3D4e5" * 3 + "f6G7h8"
@@ -239,8 +241,11 @@ def test_older_facts_are_reached_by_links_and_can_be_decided(
     assert "Nothing needs review among the facts examined" in after
 
 
-def test_a_locked_admin_key_is_explained_and_nothing_is_decided(memory: Memory, visitor: Visitor) -> None:
+def test_a_locked_admin_key_is_explained_and_nothing_is_decided(
+    memory: Memory, visitor: Visitor, monkeypatch: pytest.MonkeyPatch
+) -> None:
     fact = memory.store("Backups run at night")
+    monkeypatch.setattr(admin_key, "KdfCost", lambda *_: EASY)
     lock_admin_key(memory)
     (item,) = memory.call(r.ListReview()).items
 

@@ -19,7 +19,9 @@ def check_page(page):
     assert list_axe_violations(page) == []
 
 
-@pytest.mark.parametrize("window", [{"color_scheme": "light"}, PHONE | {"color_scheme": "dark"}])
+@pytest.mark.parametrize(
+    "window", [pytest.param({"color_scheme": "light"}, marks=pytest.mark.soak), PHONE | {"color_scheme": "dark"}]
+)
 def test_admin_signs_in_and_erases_a_user(postgres, chromium, tmp_path, window):  # noqa: F811
     with run_site(postgres.create_database(), tmp_path, 1) as site, chromium.new_context(**window) as context:
         site.add(0, MARKUP)

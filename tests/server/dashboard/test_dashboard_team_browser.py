@@ -154,7 +154,9 @@ def test_keyboard_exports_and_erases_a_user(desk: Desk) -> None:
 
 
 @needs_axe
-@pytest.mark.parametrize("window", [WIDE | {"color_scheme": "light"}, PHONE | {"color_scheme": "dark"}])
+@pytest.mark.parametrize(
+    "window", [pytest.param(WIDE | {"color_scheme": "light"}, marks=pytest.mark.soak), PHONE | {"color_scheme": "dark"}]
+)
 def test_pages_are_accessible(desk: Desk, window: dict[str, Any]) -> None:
     propose(desk)
     relate_long_urls(desk)
@@ -176,7 +178,9 @@ def test_pages_are_accessible(desk: Desk, window: dict[str, Any]) -> None:
 
 
 @needs_axe
-@pytest.mark.parametrize("window", [WIDE | {"color_scheme": "light"}, PHONE | {"color_scheme": "dark"}])
+@pytest.mark.parametrize(
+    "window", [WIDE | {"color_scheme": "light"}, pytest.param(PHONE | {"color_scheme": "dark"}, marks=pytest.mark.soak)]
+)
 def test_facts_sessions_and_code_are_accessible(desk: Desk, tmp_path: Path, window: dict[str, Any]) -> None:
     fact = desk.store_stale(tmp_path, "Charging adds a fee")
     desk.act_as("cy").ask("POST", f"/v1/facts/{fact}/vote", vote=-1, reason=MARKUP)
