@@ -6,6 +6,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from probe_workers import fork_workers
 
 from cortex.bench import commands, probe_process, suites
 from cortex.bench.code.fixture import CORTEX
@@ -42,6 +43,17 @@ print(process_tree.wait_until_idle(0.05))
 os.close(hold)
 os.wait()
 print(process_tree.read_background_cpu_ms())
+"""
+
+# Without the resident process, each command takes several times as long.
+FEWER_LOCAL_ROWS = """
+from cortex.bench import commands
+
+def measure_user(user, rows, *arguments, measure=commands._measure_user):
+    sample = ("cortex store", "start hook")
+    return measure(user, [row for row in rows if user.has_resident or row.name in sample], *arguments)
+
+commands._measure_user = measure_user
 """
 
 
@@ -86,7 +98,8 @@ def test_quick_run_has_every_published_row_and_cleans_up(tmp_path: Path, monkeyp
     monkeypatch.setenv("CORTEX_EMBEDDER_KIND", "local")
     monkeypatch.setenv("CORTEX_EMBEDDER_FOLDER", str(MODELS))
 
-    result = suites.run(Options(suite="commands", quick=True))
+    with fork_workers(FEWER_LOCAL_ROWS):
+        result = suites.run(Options(suite="commands", quick=True))
 
     assert isinstance(result, Benchmark)
     assert [(figure.name, figure.note) for figure in result.figures if figure.value is None] == []

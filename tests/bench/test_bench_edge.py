@@ -1,13 +1,17 @@
 """The `edge` suite: servers run in separate processes, and all of them exit."""
 
 import itertools
+import os
 import sqlite3
+import subprocess
+import sys
 from contextlib import closing
 from pathlib import Path
 
+import msgspec
 import pytest
 
-from cortex.bench import fixture, suites
+from cortex.bench import fixture
 from cortex.bench.figures import Benchmark
 from cortex.bench.node import node_files, verify_under_load
 from cortex.bench.node.rates import LOAD_MEASURES
@@ -16,6 +20,7 @@ from cortex.bench.task import Task
 from cortex.errors import Unavailable
 from earlier_releases import use_release
 from local_model import MODELS, needs_model
+from sampling import PROFILE
 
 CLIENTS = ("1 client", "32 clients")
 WHAT = (
@@ -40,13 +45,18 @@ LOADS = [
 @pytest.mark.timeout(600)
 def test_a_quick_run_loads_nodes_and_no_request_fails(tmp_path: Path) -> None:
     baseline = use_release("2f9b56ae")["PYTHONPATH"]
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("CORTEX_EMBEDDER_KIND", "local")
-        patch.setenv("CORTEX_EMBEDDER_FOLDER", str(MODELS))
-        patch.setattr("tempfile.tempdir", str(tmp_path))
-        found = suites.run(suites.Options(suite="edge", baseline=baseline, facts=(60,), quick=True))
+    script = Path(__file__).with_name("short_edge_run.py")
+    environ = os.environ | {
+        "CORTEX_EMBEDDER_KIND": "local",
+        "CORTEX_EMBEDDER_FOLDER": str(MODELS),
+        "CORTEX_TESTS": PROFILE,
+        "PYTHONPATH": str(script.parents[1]),
+        "TMPDIR": str(tmp_path),
+    }
 
-    assert isinstance(found, Benchmark)
+    output = subprocess.check_output([sys.executable, script, baseline], env=environ)
+
+    found = msgspec.json.decode(output, type=Benchmark)
     names = {figure.name for figure in found.figures}
     assert set() == {": ".join(pair) for pair in itertools.product(LOADS, LOAD_MEASURES)} - names
     assert [

@@ -1,13 +1,15 @@
 """The suite `month`: stories, scoring, and a short month through the real hooks and tools."""
 
 import json
-import subprocess
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import msgspec
 import pytest
+from probe_workers import WITHOUT_FRAMEWORKS, fork_workers
+from tests.cli.argv import drive
 
 import forked
 from cortex.base import times
@@ -39,6 +41,12 @@ def _share_bytecode(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytes
     if sys.dont_write_bytecode:
         monkeypatch.delenv("PYTHONDONTWRITEBYTECODE", raising=False)
         monkeypatch.setenv("PYTHONPYCACHEPREFIX", str(tmp_path_factory.getbasetemp() / "month-bytecode"))
+
+
+@pytest.fixture(autouse=True)
+def _fork_workers() -> Iterator[None]:
+    with fork_workers(WITHOUT_FRAMEWORKS):
+        yield
 
 
 def build_story() -> dict[str, Any]:
@@ -178,9 +186,8 @@ def test_documented_story_is_valid(tmp_path: Path) -> None:
 
 
 def run_command(folder: Path, story: dict[str, Any], *options: str) -> tuple[int, MonthResult]:
-    command = [sys.executable, "-m", "cortex", "benchmark", "--json", "--suite=month", *options]
-    done = subprocess.run([*command, f"--data={write_story(folder, story)}"], capture_output=True, check=False)
-    return done.returncode, msgspec.json.decode(done.stdout, type=MonthResult)
+    code, output, _ = drive(["benchmark", "--json", "--suite=month", *options, f"--data={write_story(folder, story)}"])
+    return code, msgspec.json.decode(output, type=MonthResult)
 
 
 @needs_model

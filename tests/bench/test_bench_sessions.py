@@ -2,11 +2,12 @@
 
 import json
 import subprocess
-import sys
 from pathlib import Path
 from typing import Any
 
 import pytest
+from probe_workers import WITHOUT_FRAMEWORKS, fork_workers
+from tests.cli.argv import drive
 
 from cortex.bench import suites
 from cortex.bench.sessions import sources
@@ -42,8 +43,10 @@ def test_replay_reports_lines_and_leaves_the_users_files_alone(tmp_path: Path, m
     pairs = tmp_path / "pairs.txt"
     options = ["--json", f"--data={tmp_path}", f"--results={pairs}"]
 
-    output = subprocess.check_output([sys.executable, "-m", "cortex", "benchmark", "sessions", *options])
+    with fork_workers(WITHOUT_FRAMEWORKS):
+        code, output, _ = drive(["benchmark", "sessions", *options])
 
+    assert code == 0
     expected = {"sessions": 3, "skipped": 1, "prompts": 3, "prompts_with_lines": 1, "lines": 1, "own_lines": 0}
     assert expected.items() <= json.loads(output).items()
     assert ANSWER in json.loads(pairs.read_bytes())["line"]
