@@ -117,9 +117,15 @@ class RandomUser:
 
 
 CASES = [(client, seed, 5 if seed < QUICK_SEEDS else len(TOPICS)) for client in SESSIONS for seed in range(20)]
+# An edit goes back past a whole file, whose private text an earlier answer repeats.
+SKIPPED_FILE = ("codex", 9)
 
 
-@pytest.mark.parametrize(("client", "seed", "turns"), mark_cases(CASES, lambda client, seed, turns: seed < QUICK_SEEDS))
+def is_quick_case(client, seed, _turns):
+    return seed < QUICK_SEEDS or (client, seed) == SKIPPED_FILE
+
+
+@pytest.mark.parametrize(("client", "seed", "turns"), mark_cases(CASES, is_quick_case))
 def test_all_readers_see_the_surviving_turns(home, client, seed, turns):
     user = RandomUser(home, client, seed)
     user.run(turns)

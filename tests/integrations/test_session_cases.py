@@ -1,16 +1,20 @@
 """What a session leaves behind after the user took a turn back, and what its hand-over says."""
 
 import json
+import os
 from unittest import mock
 
 import pytest
 from client_sessions import (
     LIMIT,
     SESSIONS,
+    ClientSession,
     CodexSession,
     append_line,
     begin_session,
+    create_id,
     create_repository,
+    format_now,
     git,
     list_candidates,
     list_contents,
@@ -521,3 +525,61 @@ def test_doctor_names_no_transcript_that_it_can_read(home):
     _, output = run_command(home, "doctor")
 
     assert ".jsonl" not in output
+
+
+class CopilotSession(ClientSession):
+    """Copilot CLI, whose rewind cuts the transcript and leaves no trace in it."""
+
+    host = "copilot"
+
+    def create_transcript(self):
+        self.offsets = {}
+        path = self.home.folder / ".copilot/session-state" / self.id / "events.jsonl"
+        append_line(path, {"type": "session.start", "data": {"sessionId": self.id, "context": {"cwd": str(self.cwd)}}})
+        return path
+
+    def write(self, kind, **data):
+        append_line(self.path, {"type": kind, "data": data, "id": create_id(), "timestamp": format_now()})
+
+    def write_prompt(self, prompt):
+        self.offsets[prompt] = self.path.stat().st_size
+        self.write("user.message", content=prompt)
+
+    def write_answer(self, text):
+        self.write("assistant.message", content=text, toolRequests=[])
+
+    def edit(self, name):
+        self.write("tool.execution_start", toolCallId=name, toolName="create", arguments={"path": str(self.cwd / name)})
+        self.write("tool.execution_complete", toolCallId=name, success=True)
+
+    def rewind(self, prompt):
+        os.truncate(self.path, self.offsets[prompt])
+
+
+@pytest.mark.parametrize("is_rewound", [True, False])
+@pytest.mark.parametrize("prompt", ["The password is Tr0ub4dor-x9.", "Log in as <private>Tr0ub4dor-x9</private>."])
+def test_secret_of_a_prompt_that_copilot_deleted_stays_out(home, prompt, is_rewound):
+    session = CopilotSession(home)
+    session.work(TASK, "The export is ready.", "export.py")
+    session.work(prompt, "It is in the settings.", "settings.py")
+    if is_rewound:
+        session.rewind(prompt)
+    session.work(REPLACEMENT, "The header is in place. The export still uses Tr0ub4dor-x9 there.", "header.py")
+    session.end()
+
+    for text in (" ".join(list_contents(home)), read_handover(home)):
+        assert "Tr0ub4dor" not in text
+        assert TASK in text
+        assert ("The header is in place" in text) == (not is_rewound)
+
+
+def test_rewind_of_an_ordinary_prompt_keeps_copilots_answers(home):
+    session = CopilotSession(home)
+    prompt = f"{TASK}. The password is Tr0ub4dor-x9."
+    session.hook("UserPromptSubmit", prompt=prompt)  # Copilot CLI also runs the hooks of other clients
+    session.work(prompt, "The export is ready.", "export.py")
+    session.work(WITHDRAWN)
+
+    take_back(session, WITHDRAWN)
+
+    assert "The header is in place" in read_handover(home)

@@ -118,7 +118,7 @@ class ParsedSession(Struct, kw_only=True):
     has_oversized_lines: bool = False
     is_truncated: bool = False
     is_recognized: bool = True
-    # True if an earlier file of the session is missing, so that its secrets and private text are unknown.
+    # True if earlier turns of the session are missing, so that their secrets and private text are unknown.
     lacks_history: bool = False
     # True if the agent got a summary of a conversation that the session's files may not have.
     has_foreign_context: bool = False

@@ -31,6 +31,7 @@ from cortex.importers.transcripts.private_text import (
     strip_client_text,
 )
 from cortex.importers.transcripts.progress import SessionProgress
+from cortex.importers.transcripts.screen import is_sensitive
 from cortex.importers.transcripts.tool_calls import PATH_ARGUMENTS, WRITING_TOOL, list_patched_files, read_command
 
 # A transcript may have 100 MB, so only the prompts count before its last part, and only the start of each text.
@@ -258,15 +259,22 @@ def _list_possible_messages(command: str) -> set[str]:
     return {part.replace("\0", "'").replace("\1", '"').strip() for part in parts}
 
 
-def read_session(path: Path) -> ParsedSession:
-    """Read the session of a hook's transcript, wherever its files are now. Raises one of `lines.READ_ERRORS`."""
+def read_session(path: Path, sensitive_prompts: int = 0) -> ParsedSession:
+    """Read the session of a hook's transcript, wherever its files are now. Raises one of `lines.READ_ERRORS`.
+
+    If it has fewer than `sensitive_prompts` prompts with a secret or private text, the client has deleted some.
+    """
     reader = reading.SessionReader(detail_bytes=HOOK_TRANSCRIPT_BYTES_MAX)
     # Clients send a transcript path even for sessions that they do not save.
     if present := reading.locate_transcript(path):
         reader.add_files(reading.list_files(present))
         reader.add_ancestors(present)
         reader.add_subagent_changes(present)
-    return reader.finish()
+    session = reader.finish()
+    if sensitive_prompts:
+        prompts = (turn.prompt.text for turn in session.turns if turn.prompt and not turn.prompt.is_reply)
+        session.lacks_history |= sum(map(is_sensitive, prompts)) < sensitive_prompts
+    return session
 
 
 def read(path: Path) -> SessionLog:

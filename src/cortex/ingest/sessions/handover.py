@@ -81,7 +81,7 @@ def _read_sessions(entries: list[RecentSession]) -> tuple[SessionLog, TextScreen
     log = SessionLog()
     for entry in entries:
         try:
-            session = session_log.read_session(Path(entry.transcript))
+            session = session_log.read_session(Path(entry.transcript), entry.sensitive_prompts)
         except (ValueError, RecursionError) as error:
             raise OSError(f"cannot read {entry.transcript}: {error}") from None
         # A fork of a session that was turned off has that one's turns.
@@ -100,7 +100,7 @@ def _list_doubts(log: SessionLog) -> Iterator[str]:
     if any(_has_written(step) for step in iter_steps(undone)):
         yield "The user took back turns that changed files, and some of those changes may remain."
     if any(session.lacks_history for session in log.sessions):
-        yield "An earlier file of its transcript is missing, so only the user's later words are quoted."
+        yield "Part of its transcript is missing, so only the user's remaining words are quoted."
     if not all(session.is_recognized for session in log.sessions):
         yield "The format of its transcript is not recognized."
 

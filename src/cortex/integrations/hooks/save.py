@@ -280,11 +280,14 @@ def _build_environment(entry: QueueEntry) -> Mapping[str, str]:
 
 def _read_session_log(home: Path, session: QueuedSession) -> SessionLog:
     """Read the session's transcript. If the client keeps none, use the prompt and answer from the hook event."""
-    transcript = session_log.read_session(Path(session.transcript)) if session.transcript else ParsedSession()
+    transcript = ParsedSession()
+    if session.transcript:
+        entry = recent_sessions.find_session(recent_sessions.read_sessions(home), session.session)
+        transcript = session_log.read_session(Path(session.transcript), entry.sensitive_prompts if entry else 0)
     if not transcript.is_recognized:
         error_log.write_line(home, f"cannot read {session.transcript}: {reading.UNRECOGNIZED}")
     elif transcript.lacks_history:
-        error_log.write_line(home, f"{session.transcript} is saved without its answers: an earlier file is missing")
+        error_log.write_line(home, f"{session.transcript} is saved without its answers: earlier turns are missing")
     log = SessionLog()
     session_log.add_session(log, transcript)
     if session.prompt and not log.prompts:

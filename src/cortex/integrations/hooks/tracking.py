@@ -11,7 +11,7 @@ from cortex.base.system.files import measure_file
 from cortex.importers.transcripts import cues
 from cortex.integrations import clients
 from cortex.integrations.hooks import folders, save_queue, sessions
-from cortex.integrations.hooks.events import Event
+from cortex.integrations.hooks.events import DELETES_UNDONE_TURNS, Event
 from cortex.memory import recent_sessions
 from cortex.memory.recent_sessions import RecentSession
 from cortex.settings.project_detection import find_worktree, read_branch
@@ -57,6 +57,7 @@ def _begin_turn(home: Path, event: Event, flags: dict[str, str], *, is_first: bo
         drop_session(home, event.session)
         return
     title, has_secret = _read_title(event.prompt) if event.prompt else ("", False)
+    may_be_lost = event.host in DELETES_UNDONE_TURNS and _is_sensitive(event.prompt)
     worktree = find_worktree(event.folder)
     resolved = save_queue.resolve_flags(event, flags)
     offset = measure_file(Path(event.transcript))
@@ -73,6 +74,10 @@ def _begin_turn(home: Path, event: Event, flags: dict[str, str], *, is_first: bo
                 has_secret=not is_first,
             )
             entries.append(entry)
+        # A client that also runs another client's hooks reports each prompt twice.
+        is_repeated = entry.phase == "prompted" and time.time() - entry.prompted_at < sessions.HOOK_TWICE_SECONDS
+        if may_be_lost and not (is_repeated and entry.sensitive_prompts):
+            entry.sensitive_prompts += 1
         if offset and not is_first:
             entry.unchecked_offsets = [*entry.unchecked_offsets, offset][-_UNCHECKED_PROMPTS_MAX:]
         if entry.transcript not in ("", event.transcript) and os.access(entry.transcript, os.F_OK):
@@ -90,6 +95,12 @@ def _begin_turn(home: Path, event: Event, flags: dict[str, str], *, is_first: bo
             entry.title = "" if entry.has_secret else title
             entry.title_offset = offset
         entry.has_secret = entry.has_secret or has_secret
+
+
+def _is_sensitive(prompt: str) -> bool:
+    from cortex.importers.transcripts import screen  # the other clients' prompts do not need it
+
+    return screen.is_sensitive(prompt)
 
 
 def _read_title(prompt: str) -> tuple[str, bool]:
