@@ -386,6 +386,7 @@ def test_command_follows_an_edit_of_the_manifest(project: Repository) -> None:
 
 def run_commands(project: Repository, report: CallReport) -> str:
     environment = project.home.environ | {"PATH": f"{Path(sys.executable).parent}:{project.home.environ['PATH']}"}
+    environment["PYTEST_DISABLE_PLUGIN_AUTOLOAD"] = "1"  # importing the installed plugins takes seconds
     script = " && ".join(report.commands)
     return subprocess.check_output(["sh", "-c", script], cwd=project.root, env=environment, text=True)
 

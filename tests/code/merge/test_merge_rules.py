@@ -9,6 +9,7 @@ from tests.code.merge.merge_cases import CONFLICTING, MERGING, PROPOSING, expand
 from cortex.code.merge.file import merge_file
 from cortex.code.merge.resolution import resolve_all, resolve_by_choice
 from cortex.code.merge.tokens import count_tokens
+from sampling import examples
 
 
 @pytest.mark.parametrize("name", MERGING)
@@ -66,7 +67,7 @@ def edit_members(chance: random.Random, base: dict[str, int]) -> dict[str, int]:
 
 @pytest.mark.parametrize("path", LAYOUTS)
 def test_random_dictionary_edits_merge_symmetrically_and_idempotently(path: str) -> None:
-    for seed in range(25):
+    for seed in range(examples(6, 25)):
         chance = random.Random(seed)
         base = {name: value for value, name in enumerate("bcdef")}
         first = edit_members(chance, base)

@@ -17,6 +17,7 @@ from tests.repositories import CodeHome, Repository
 
 from cortex.code.sessions.jobs import StartSession
 from cortex.errors import Conflict
+from sampling import examples
 
 STOPPED_SHARE_MAX = 0.05
 
@@ -170,7 +171,7 @@ def play_history(folder: Path, seed: int) -> str:
     return outcome
 
 
-@pytest.mark.parametrize("seed", [*range(6), 9141, 9191])
+@pytest.mark.parametrize("seed", [*range(examples(3, 6)), 9141, 9191])
 def test_commits_give_the_tree_of_git_rebase(tmp_path: Path, seed: int) -> None:
     assert play_history(tmp_path, seed) != "stopped"
 

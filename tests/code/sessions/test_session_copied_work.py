@@ -1,6 +1,7 @@
 """Commits that picked up a copy of the user's uncommitted work, and are then amended, reverted or merged again."""
 
 from contextlib import closing
+from itertools import product
 
 import apsw
 import pytest
@@ -10,6 +11,7 @@ from tests.repositories import Repository
 
 from cortex.code.sessions.jobs import AbandonSession, ListSessions, StartSession, UpdateSession
 from cortex.errors import Conflict
+from sampling import mark_cases
 
 MINE = f"{NOTES}hidden\n"
 
@@ -262,18 +264,20 @@ def drop_draft(shop: Repository) -> Repository:
     return task
 
 
+REWRITES = [
+    {"notes.txt": f"{NOTES}one\ntwo\nhost = hidden\n"},
+    {"notes.txt": f"{NOTES}server = 'hidden'\n"},
+    {"notes.txt": f"  host=hidden\r\n{NOTES}"},
+    {"notes.txt": None, "moved.txt": f"{NOTES}server = hidden\n"},
+    {"plan.txt": "server = hidden\n"},
+    {"docs/new.txt": "one\ntwo\nthree\nhost = hidden\n"},
+]
+
+
 @pytest.mark.parametrize(
-    "files",
-    [
-        {"notes.txt": f"{NOTES}one\ntwo\nhost = hidden\n"},
-        {"notes.txt": f"{NOTES}server = 'hidden'\n"},
-        {"notes.txt": f"  host=hidden\r\n{NOTES}"},
-        {"notes.txt": None, "moved.txt": f"{NOTES}server = hidden\n"},
-        {"plan.txt": "server = hidden\n"},
-        {"docs/new.txt": "one\ntwo\nthree\nhost = hidden\n"},
-    ],
+    ("files", "is_reverted"),
+    mark_cases(product(REWRITES, [False, True]), lambda files, is_reverted: REWRITES.index(files) % 2 == is_reverted),
 )
-@pytest.mark.parametrize("is_reverted", [False, True])
 def test_part_of_the_dropped_work_is_not_committed(shop: Repository, files: dict, is_reverted: bool) -> None:
     task = drop_draft(shop)
     commit(task, "Rewrite", files)

@@ -53,7 +53,16 @@ def expect(version: str) -> dict[str, str]:
     return {"test.sh": f"grep -qs {version} node_modules/uuid/package.json .venv/lib/*/*/*/RECORD\n"}
 
 
-@pytest.mark.parametrize("kind", ["npm", "workspace", "pip", "pip folder", "project", "uv"])
+# The next test reads the manifests of the kinds that only `make soak` runs here.
+@pytest.mark.parametrize(
+    "kind",
+    [
+        "workspace",
+        "pip",
+        "uv",
+        *(pytest.param(kind, marks=pytest.mark.soak) for kind in ("npm", "pip folder", "project")),
+    ],
+)
 def test_check_uses_the_packages_that_the_session_installed(shop: Repository, kind: str) -> None:
     install(shop, kind, "3").write(expect("3")).commit()
     task = install(start(shop), kind, "9").commit()

@@ -14,6 +14,7 @@ from cortex import errors
 from cortex.code.flush.jobs import SetCommand
 from cortex.code.locks.jobs import TakeLock
 from cortex.code.sessions import jobs
+from sampling import examples
 
 
 def make_text(word: str) -> str:
@@ -178,7 +179,7 @@ def test_two_processes_that_merge_at_once_both_arrive(shop: Repository) -> None:
 SOAK_RUNS = [pytest.param(seed, 125, marks=[pytest.mark.soak, pytest.mark.timeout(1_800)]) for seed in range(4)]
 
 
-@pytest.mark.parametrize(("seed", "rounds"), [(22, 8), *SOAK_RUNS])
+@pytest.mark.parametrize(("seed", "rounds"), [(22, examples(4, 8)), *SOAK_RUNS])
 def test_killed_merge_is_atomic(shop: Repository, seed: int, rounds: int) -> None:
     chance = random.Random(seed)
     name = ""

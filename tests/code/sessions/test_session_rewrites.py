@@ -1,5 +1,7 @@
 """Sessions whose commits meet a changed history: squashes, dropped commits, fixups and renames in the target."""
 
+from itertools import product
+
 import pytest
 from tests.code.sessions.history_shop import commit, name_user, read_status
 from tests.code.sessions.shop import NOTES, list_conflicts, merge, read, start, start_virtual
@@ -10,6 +12,7 @@ from cortex.code.merge.results import AutoResolution, LineSpan
 from cortex.code.sessions.jobs import ListSessions, ResolveConflict, StartSession, UpdateSession
 from cortex.errors import Conflict
 from cortex.git.blobs import CONTENT_BYTES_MAX
+from sampling import mark_cases
 
 DEBUG = f"DEBUG=True\n{NOTES}"
 
@@ -433,8 +436,13 @@ def test_undo_after_a_squash_with_own_edits_is_a_conflict(shop: Repository) -> N
     assert read(shop, "list.txt") == "a\nb\nc\nown\nd\ne\nf\nfeature\n"
 
 
-@pytest.mark.parametrize("commits", [False, True])
-@pytest.mark.parametrize("way", ["uncommitted", "abandoned", "edited", "undone", "target moved"])
+@pytest.mark.parametrize(
+    ("way", "commits"),
+    mark_cases(
+        product(["uncommitted", "abandoned", "edited", "undone", "target moved"], [False, True]),
+        lambda way, commits: commits or way == "edited",
+    ),
+)
 def test_ordinary_squashes_merge(shop: Repository, way: str, commits: bool) -> None:
     task, _ = pull_target(shop, "merge --squash")
     wanted = read(task, "list.txt")

@@ -15,6 +15,7 @@ from cortex.code.trees import inotify
 from cortex.code.trees.walker import FolderWalker
 from cortex.code.units import UnitId
 from cortex.git import blobs
+from sampling import examples
 
 FOLDERS = ["one", "two", "one/deep", "two/deep"]
 NAMES = ["alpha", "beta", "gamma", "delta"]
@@ -185,7 +186,7 @@ def test_random_edits_give_the_answers_of_a_rebuild(
     chance = random.Random(2 * seed + observer.watch)
     repository.commit().git("branch", "side")
 
-    for step in range(20):
+    for step in range(examples(12, 20)):
         for _ in range(chance.randint(1, 5)):
             edit_randomly(repository, chance)
         if chance.random() < 0.1:
