@@ -4,6 +4,7 @@ import asyncio
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
+from itertools import product
 from pathlib import Path
 from typing import Any
 
@@ -82,10 +83,15 @@ async def _round(app: App, number: int, told: _Outcomes) -> None:
     await gather_outcomes(holding)
 
 
-@pytest.mark.parametrize("every", mark_cases([(9,), (1,)], lambda every: every == 9), ids=["some-places", "all-places"])
-@pytest.mark.parametrize("beside", [False, True], ids=["alone", "beside-a-reader"])
-@pytest.mark.parametrize("times", [1, 2, 3, FOREVER], ids=["once", "twice", "thrice", "for-good"])
-@pytest.mark.parametrize("error", [apsw.FullError, apsw.IOError], ids=["full", "io"])
+def _is_quick_failure(error: Failure, times: int, beside: bool, every: int) -> bool:
+    """Choose half of the combinations, in which every pair of values still occurs."""
+    return every == 9 and beside == ((error is apsw.FullError) == (times in {1, 3}))
+
+
+@pytest.mark.parametrize(
+    ("error", "times", "beside", "every"),
+    mark_cases(product([apsw.FullError, apsw.IOError], [1, 2, 3, FOREVER], [False, True], [9, 1]), _is_quick_failure),
+)
 @pytest.mark.parametrize("operation", ["write", "sync"])
 def test_disk_failure_keeps_exactly_the_acknowledged_writes(
     path: Path,

@@ -18,6 +18,7 @@ from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact
 from memory_harness import Memory
+from sampling import examples
 
 Row = dict[str, Any]
 
@@ -92,7 +93,7 @@ def test_unknown_columns_are_in_the_text(memory: Memory, form: str) -> None:
 @pytest.mark.parametrize("form", FORMATS)
 def test_different_rows_are_never_merged(memory: Memory, monkeypatch: pytest.MonkeyPatch, form: str) -> None:
     memory.hold_background()
-    for seed in range(24):
+    for seed in range(examples(len(CELLS), 24)):
         chance = random.Random(f"{form} {seed}")
         monkeypatch.setattr(surveys, "_BUFFERED_MAX", chance.choice((0, 100)))
         names = [list(CELLS)[seed % len(CELLS)], *chance.sample(list(CELLS), chance.randrange(3))]

@@ -14,6 +14,7 @@ from cortex.ingest.imports.import_files import ImportFiles, ImportReport
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import ForgetFact, RetractFact
 from memory_harness import Memory
+from sampling import examples
 
 # Few values, so that edits often repeat an id, a heading or a text.
 VALUES = {
@@ -26,7 +27,7 @@ VALUES = {
     "person": ("ana", "ben"),
     "kind": ("knowledge", "decision"),
 }
-STEPS = 12
+STEPS = examples(6, 12)
 
 
 def make_note(chance: random.Random) -> Note:

@@ -3,7 +3,9 @@
 import time
 from collections.abc import Callable
 
-LARGE_CHARS = 1 << 20
+from sampling import examples
+
+LARGE_CHARS = examples(1 << 18, 1 << 20)
 SIZE_RATIO = 32
 # Covers the resolution of the clock.
 SLACK_SECONDS = 0.05
