@@ -13,6 +13,8 @@ from cortex.bench.table import lines
 from cortex.errors import Invalid
 from local_model import MODELS, needs_model
 
+pytestmark = pytest.mark.usefixtures("forked_workers")
+
 EMBEDDED = [name for name in (*products.OWN, *products.PEERS) if name != products.MEM0_PGVECTOR]
 INSTALLED = [name for name in EMBEDDED if products.explain_missing(name) is None]
 

@@ -3,6 +3,7 @@
 from pathlib import Path
 
 import pytest
+from probe_workers import fork_workers
 
 from cortex.bench import suites
 from cortex.bench.figures import Benchmark
@@ -46,7 +47,7 @@ NAMES = [
 @pytest.fixture(scope="module")
 def benchmark_run(tmp_path_factory: pytest.TempPathFactory) -> Benchmark:
     temporary = tmp_path_factory.mktemp("temporary")
-    with pytest.MonkeyPatch.context() as patch:
+    with pytest.MonkeyPatch.context() as patch, fork_workers():
         patch.setattr("tempfile.tempdir", str(temporary))
         found = suites.run(suites.Options(suite="ledger", quick=True, entries=(70,)))
     assert isinstance(found, Benchmark)

@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+import forked
 from cortex.bench import suites
 from cortex.bench.notes.questions import QUESTIONS_MAX, NoteQuestion, read_questions
 from cortex.bench.steps import Options
@@ -52,7 +53,7 @@ def run_suite(clone: Path, questions: object, **env: str) -> tuple[int, dict[str
     """Return the exit code, and the figures by name. The results file is next to the clone."""
     command = [sys.executable, "-m", "cortex", "benchmark", "notes", "--json", "--data", str(clone)]
     command += ["--questions", str(write_questions(clone.parent, questions)), "--results", "results.jsonl"]
-    done = subprocess.run(command, capture_output=True, check=False, cwd=clone.parent, env=os.environ | env)
+    done = forked.run(command, capture_output=True, check=False, cwd=clone.parent, env=os.environ | env)
     assert done.stdout, done.stderr
     return done.returncode, {figure["name"]: figure for figure in json.loads(done.stdout)["figures"]}
 

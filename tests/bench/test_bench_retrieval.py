@@ -10,6 +10,7 @@ from typing import Any
 import msgspec
 import pytest
 from msgspec import structs
+from probe_workers import fork_workers
 
 from cortex.bench import published_scores, suites
 from cortex.bench.retrieval import suite
@@ -139,7 +140,7 @@ def test_all_modes_are_top_level_fields_of_the_result(tmp_path: Path, content: s
 
 
 def run_on_own_sets(*, quick: bool) -> RetrievalSets:
-    with pytest.MonkeyPatch.context() as patch:
+    with pytest.MonkeyPatch.context() as patch, fork_workers():
         patch.setenv("CORTEX_EMBEDDER_KIND", "local")
         patch.setenv("CORTEX_EMBEDDER_FOLDER", str(MODELS))
         if quick:

@@ -2,13 +2,14 @@
 
 import json
 import os
-import subprocess
 import sys
+
+import forked
 
 
 def run_benchmark(*arguments, **variables):
     command = [sys.executable, "-m", "cortex", "benchmark", "--quick", "--json", *arguments]
-    return subprocess.run(command, env=os.environ | variables, capture_output=True, text=True, check=False)
+    return forked.run(command, env=os.environ | variables, capture_output=True, text=True, check=False)
 
 
 def test_only_runs_the_matching_step_on_prepared_data():

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import msgspec
 import pytest
+from probe_workers import fork_workers
 
 from cortex.bench import suites
 from cortex.bench.figures import Benchmark
@@ -16,6 +17,7 @@ from cortex.bench.task import Task
 from cortex.bench.votes import plots, scenarios, simulation, simulation_suite
 from cortex.bench.votes.scenarios import Scenario
 from cortex.errors import Conflict, Invalid, Unavailable
+from sampling import examples
 from suites import needs_package
 
 # One run, in one of the processes that the tests are shared by.
@@ -31,7 +33,7 @@ needs_matplotlib = needs_package("matplotlib")
 @pytest.fixture(scope="module")
 def benchmark_run(tmp_path_factory: pytest.TempPathFactory) -> Benchmark:
     temporary = tmp_path_factory.mktemp("temporary")
-    with pytest.MonkeyPatch.context() as patch:
+    with pytest.MonkeyPatch.context() as patch, fork_workers():
         patch.setattr("tempfile.tempdir", str(temporary))
         found = suites.run(suites.Options(suite="trust", quick=True))
     assert isinstance(found, Benchmark)
@@ -72,7 +74,7 @@ def test_guarantees_have_targets_and_known_limits_do_not() -> None:
 
 @pytest.mark.parametrize("key", ["liars on each target, first", "many camouflaged", "slow"])
 def test_a_seed_always_gives_the_same_run(key: str) -> None:
-    first, again, other = (simulation.simulate(QUICK[key], seed, FEW) for seed in (3, 3, 4))
+    first, again, other = (simulation.simulate(QUICK[key], seed, examples(20, FEW)) for seed in (3, 3, 4))
 
     assert first == again
     assert first != other

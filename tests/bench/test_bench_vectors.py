@@ -21,6 +21,8 @@ from cortex.retrieval.embed.stub import WordEmbedder
 from local_model import MODELS, needs_model, needs_reranker
 from suites import describe_missing
 
+pytestmark = pytest.mark.usefixtures("forked_workers")
+
 ALONE = [
     "vectors of 60 facts: insert, wall per vector",
     "vectors of 60 facts: load from segments",
