@@ -32,9 +32,8 @@ from pathlib import Path
 
 import click
 import pytest
-from forked_cortex import SERVER_VARIABLE
+from forked_cortex import serve_commands
 
-import forked
 from cortex.cli.command_tree import build_root
 from local_model import FOLDER as MODEL_FOLDER
 from local_model import needs_model
@@ -112,18 +111,6 @@ def kill_processes(run_id: str) -> None:
         time.sleep(0.05)
 
 
-def install_forked_cortex(folder: Path) -> int:
-    """Write the page's `cortex` command, and return the descriptor that it must inherit."""
-    script = folder / "bin" / "cortex"
-    script.parent.mkdir()
-    if PROFILE == "quick":
-        paths = [str(HERE), str(HERE.parent)]
-        program = f"import sys; sys.path += {paths}; import forked_cortex; sys.exit(forked_cortex.main())"
-        script.write_text(f"#!{sys.executable}\n{program}\n")
-        script.chmod(0o755)
-    return forked.start_server().fileno()
-
-
 def build_environment(folder: Path, run_id: str, ports: dict[int, int], closed_port: int) -> dict[str, str]:
     proxy = f"http://127.0.0.1:{closed_port}"
     return {
@@ -172,15 +159,13 @@ def run_blocks(setup: str, blocks: list[Block], folder: Path, run_id: str) -> st
         closed = stack.enter_context(socket.socket())
         closed.bind(("127.0.0.1", 0))
         stack.callback(kill_processes, run_id)
-        fork_server = install_forked_cortex(folder)
-        environment = build_environment(folder, run_id, ports, closed.getsockname()[1])
-        environment[SERVER_VARIABLE] = f"{fork_server} {Path(f'/proc/self/fd/{fork_server}').readlink()}"
+        if PROFILE == "quick":
+            stack.enter_context(serve_commands(folder / "bin" / "cortex"))
         try:
             code = subprocess.run(
                 ["bash", "-e", folder / "page.sh"],
                 cwd=folder / "work",
-                env=environment,
-                pass_fds=[fork_server],
+                env=build_environment(folder, run_id, ports, closed.getsockname()[1]),
                 stdin=subprocess.DEVNULL,
                 stdout=stack.enter_context((folder / "0.log").open("ab")),
                 stderr=subprocess.STDOUT,
