@@ -10,7 +10,7 @@ from unittest import mock
 
 import cortex
 import forked
-from cortex.integrations.hooks import background, command, error_log
+from cortex.integrations.hooks import background, command, error_log, gone_names
 from cortex.memory.model import Fact
 from cortex.settings import load
 from cortex.settings.connections import Connection, update_connections
@@ -100,6 +100,7 @@ class Home:
             mock.patch.dict(os.environ, self.environ, clear=True),
             mock.patch.object(command, "_read_standard_input", json.dumps(payload).encode),
             mock.patch.object(background, "start_command"),
+            mock.patch.object(gone_names, "_wait_for_update"),  # no command has started that would finish the update
         ):
             return "".join(command._handle_event([host, event, *options]))
 
