@@ -4,7 +4,8 @@ The findings depend on the attacker's level (which hashes and keys they can use)
 evidence that it saved before the attack). Attacks that change the log in the same way share a `Shape`.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
+from itertools import cycle
 from typing import Any, NamedTuple
 
 import pytest
@@ -90,23 +91,38 @@ OF_BOTH: Receipts = ((MISSING | BROKEN, MISSING | BROKEN), (MISSING | BROKEN, MI
 OF_THE_LAST: Receipts = ((MISSING, MISSING), (MISSING, MISSING))
 
 
-def mark_levels(table: Iterable[tuple[str, str]]) -> list[Any]:
+def mark_levels(table: "Mapping[tuple[str, str], Row | Case]") -> list[Any]:
     """Return the test parameters for a table of attacks, with most cases marked for `make soak`.
 
     A normal run tries the first attack at every level, and the others at their weakest and strongest. The weakest level
-    is detected without saved evidence, so only `make soak` checks it with evidence.
+    is detected without saved evidence, so only `make soak` checks it with evidence. If evidence adds the same codes as
+    in an earlier attack, the strongest level is checked with only one kind of evidence, and the kinds take turns.
     """
     cases = list(table)
     params = []
+    evidence = cycle((REMEMBERED, CHECKPOINT, RECEIPTS))
+    checked = []
     for name, level in cases:
         levels = matrix.BY_NAME[name].levels
         is_weakest = level == levels[0] != levels[-1] and name != cases[0][0]
         is_quick = name == cases[0][0] or level in {levels[0], levels[-1]}
         if is_weakest:
             params.append(pytest.param(name, level, (NOTHING,), id=f"{name}, {level}, no memory"))
+        elif is_quick:
+            added = level, list_added_codes(table[name, level].expected_findings(level))
+            if added in checked:
+                is_quick = False
+                memory = next(evidence)
+                params.append(pytest.param(name, level, (NOTHING, memory), id=f"{name}, {level}, {memory}"))
+            checked.append(added)
         marks = pytest.mark.soak if is_weakest or not is_quick else ()
         params.append(pytest.param(name, level, MEMORIES, marks=marks, id=f"{name}, {level}"))
     return params
+
+
+def list_added_codes(findings: AttackFindings) -> list[frozenset[str]]:
+    """Return the codes that each kind of evidence adds, for the owner and then for an outsider."""
+    return [codes - each[NOTHING] for each in (findings.owner, findings.outsider) for codes in each.values()]
 
 
 def filter_findings(memories: Iterable[str], findings: AttackFindings) -> AttackFindings:
