@@ -156,7 +156,7 @@ class DialogueMachine(RuleBasedStateMachine):
 
 
 TestTalking = DialogueMachine.TestCase
-TestTalking.settings = settings(max_examples=examples(5, 15), stateful_step_count=20)
+TestTalking.settings = settings(max_examples=examples(3, 15), stateful_step_count=20)
 
 
 @pytest.fixture

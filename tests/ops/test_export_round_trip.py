@@ -31,6 +31,7 @@ from cortex.requests import (
     VerifyLedger,
 )
 from memory_harness import Memory
+from sampling import examples
 
 MemoryFactory = Callable[..., Memory]
 
@@ -107,8 +108,8 @@ def list_current(memory: Memory) -> list[str]:
 @pytest.mark.parametrize(
     ("name", "history", "count"),
     [
-        *[(name, history, 100) for name in ("all.jsonl", "all.csv") for history in (False, True)],
-        ("memory.db", True, 100),
+        *[(name, history, examples(50, 100)) for name in ("all.jsonl", "all.csv") for history in (False, True)],
+        ("memory.db", True, examples(50, 100)),
         pytest.param("all.jsonl", False, 10_000, marks=pytest.mark.soak),
     ],
 )

@@ -25,6 +25,7 @@ from cortex.retrieval.embed.stub import WordEmbedder
 from embedders import MemoryFactory, embed
 from memory_harness import Memory
 from nodes import Node
+from sampling import examples
 
 KEYS = ["a", "b", "a.b", "", 'q"', "back\\", "x[0]", "é 😀", "it's\n", "0"]
 SCALARS = [
@@ -91,7 +92,7 @@ def test_filters_agree_with_a_plain_evaluator(memory: Memory) -> None:
     metas += [None, {}]
     store_numbered(memory, metas)
 
-    for _ in range(800):
+    for _ in range(examples(300, 800)):
         conditions = []
         for key in rng.sample([*KEYS, "b.a", 'a.q"', "a.0", "a."], rng.randint(1, 2)):
             name = rng.choice(["$eq", "$ne", "$in", "$nin", rng.choice(list(RANGES))])

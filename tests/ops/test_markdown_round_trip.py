@@ -18,7 +18,7 @@ from cortex.ops.ledger.ledger import VerifyLedger
 from cortex.ops.node.database_file import ReadStatus
 from cortex.ops.transfer.export import ExportFacts
 from memory_harness import Clock, Memory
-from sampling import PROFILE
+from sampling import PROFILE, examples
 
 PIECES = [
     "\n",
@@ -74,7 +74,7 @@ def list_current(memory: Memory) -> list[str]:
     return [fact.content for fact in all_facts(memory, every=False)]
 
 
-@settings(derandomize=PROFILE == "quick")
+@settings(derandomize=PROFILE == "quick", max_examples=examples(10, 100))
 @example([("", "", {"key": "a", "valid_from": "2001-01-01T00:00:00Z"})] * 2)
 @given(st.lists(st.tuples(TEXT, TEXT, SHAPE), min_size=1, max_size=6))
 def test_all_facts_round_trip_and_one_edit_is_one_revision(shapes: list[tuple[str, str, Any]]) -> None:

@@ -1,17 +1,25 @@
 """Commits that were pulled from a remote, or merged elsewhere, are not a session's changes."""
 
+from itertools import product
+
 import pytest
 from tests.code.sessions.shop import BILLING, CART, NOTES, list_conflicts, merge, read, start
 from tests.code.sessions.team import add_teammate, list_changed, list_warnings, publish
 from tests.repositories import Repository
 
 from cortex.errors import Conflict
+from sampling import mark_cases
 
 DEARER = BILLING.replace("amount + 1", "amount + 2")
 
 
-@pytest.mark.parametrize("how", ["--rebase", "--no-rebase"])
-@pytest.mark.parametrize("target", ["behind", "level", "ahead", "diverged"])
+@pytest.mark.parametrize(
+    ("target", "how"),
+    mark_cases(
+        product(["behind", "level", "ahead", "diverged"], ["--rebase", "--no-rebase"]),
+        lambda target, how: target == "diverged" or (how == "--rebase") == (target != "ahead"),
+    ),
+)
 def test_pulled_commits_are_not_the_sessions(shop: Repository, how: str, target: str) -> None:
     mate = add_teammate(shop)
     if target == "diverged":
