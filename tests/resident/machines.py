@@ -8,7 +8,7 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
@@ -35,6 +35,9 @@ from cortex.__main__ import main
 from cortex.cli import thin_client
 seconds = float(os.environ.pop("PATIENCE", 100))
 thin_client.ACCEPT_SECONDS = thin_client.HOOK_ACCEPT_SECONDS = thin_client.SILENCE_SECONDS = seconds
+if "msgspec" in sys.modules:  # a fork has imported everything, so its imports do not show where the command ran
+    exit_with = thin_client._exit_with
+    thin_client._exit_with = lambda *a, **k: (os.write(Recorder.handle, b"FORWARDED "), exit_with(*a, **k))
 exec(os.environ.pop("BEFORE", ""))
 sys.exit(main())
 """
@@ -69,10 +72,7 @@ class Outcome:
     out: bytes
     err: bytes
     modules: frozenset[str] | None = field(compare=False, repr=False)
-
-    @property
-    def was_forwarded(self) -> bool:
-        return "msgspec" not in self.modules
+    was_forwarded: bool = field(compare=False)
 
     def read_json(self) -> Any:
         assert self.code == 0, self
@@ -122,8 +122,9 @@ class Machine:
 
                 def finish(data: bytes | None = None) -> Outcome:
                     out, err = process.communicate(data, SECONDS)
-                    modules = frozenset(Path(record.name).read_text().split()) if fresh else None
-                    return Outcome(process.returncode, out or b"", err or b"", modules)
+                    names = frozenset(Path(record.name).read_text().split())
+                    was_forwarded = "FORWARDED" in names if process.is_fork else "msgspec" not in names
+                    return Outcome(process.returncode, out or b"", err or b"", names if fresh else None, was_forwarded)
 
                 process.finish = finish
                 try:
@@ -153,7 +154,7 @@ class Machine:
                     shown += block
             os.close(screen)
             outcome = process.finish()
-        return Outcome(outcome.code, shown, b"", outcome.modules)
+        return replace(outcome, out=shown, err=b"")
 
     def hook(self, event: str, *options: str, env: Any = None, **fields: Any) -> Outcome:
         payload = {"session_id": "one", "transcript_path": "/missing", "cwd": str(self.work), **fields}
@@ -170,7 +171,7 @@ class Machine:
 
     def start_resident(self) -> int:
         """Start the resident process by running a command, and wait until it is ready."""
-        assert self.run("projects").code == 0
+        assert self.run("projects", fresh=False).code == 0
         return wait_until(self.find_pid)
 
     def find_pid(self) -> int | None:

@@ -10,6 +10,7 @@ import subprocess
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -27,9 +28,12 @@ from cortex.dispatch.catalog import OPERATIONS
 from cortex.ops.file_fields import file_fields
 from cortex.settings import load
 from cortex.settings.connections import Connection, update_connections
+from sampling import PROFILE
 
 pytestmark = pytest.mark.xdist_group("forwarded")
 
+# Whether the local run of a comparison starts an interpreter. The forwarded run always does.
+IS_FRESH = PROFILE == "full"
 SOURCE = "class Card:\n    pass\n\n\ndef charge():\n    return Card()\n\n\ndef pay():\n    charge()\n"
 EXAMPLES = [
     "activity",
@@ -123,7 +127,7 @@ def resident_machine(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Machi
 def hide_timings(outcome: Outcome) -> Outcome:
     """Durations, and the sizes of files that the worker has open, differ between any two runs."""
     varying = rb'("\w*(?:_ms|ms|seconds|_bytes|_mb)": ?)[\d.]+|[\d.]+ (?:m?s|MB)\b|\b\d+s ago'
-    return Outcome(outcome.code, re.sub(varying, rb"\1", outcome.out), outcome.err, outcome.modules)
+    return replace(outcome, out=re.sub(varying, rb"\1", outcome.out))
 
 
 def assert_same(forwarded: Outcome, alone: Outcome) -> None:
@@ -149,10 +153,11 @@ def test_forwarded_json_and_narrow_terminal_text_match_local(resident_machine: M
     words = shlex.split(line.format(id=resident_machine.fact_id))
 
     forwarded = resident_machine.run(*words, "--json")
-    assert_same(forwarded, resident_machine.run_alone(*words, "--json", fresh=True))
+    assert_same(forwarded, resident_machine.run_alone(*words, "--json", fresh=IS_FRESH))
     assert forwarded.code == 0
     assert_same(
-        *(resident_machine.run_at_terminal(*words, columns=42, env={"CORTEX_RESIDENT": on}) for on in ("on", "off"))
+        resident_machine.run_at_terminal(*words, columns=42),
+        resident_machine.run_at_terminal(*words, columns=42, env={"CORTEX_RESIDENT": "off"}, fresh=IS_FRESH),
     )
 
 
@@ -167,7 +172,7 @@ def test_piped_text_is_forwarded(resident_machine: Machine) -> None:
 def test_errors_and_warnings_are_the_same(resident_machine: Machine, line: str) -> None:
     forwarded = resident_machine.run(*shlex.split(line))
 
-    assert_same(forwarded, resident_machine.run_alone(*shlex.split(line), fresh=True))
+    assert_same(forwarded, resident_machine.run_alone(*shlex.split(line), fresh=IS_FRESH))
     assert forwarded.code or forwarded.err
 
 
@@ -186,8 +191,10 @@ def test_the_clients_environment_decides_colour_width_and_encoding(
     resident_machine: Machine, env: dict[str, str], is_bold: bool
 ) -> None:
     forwarded, alone = (
-        resident_machine.run_at_terminal("search", "Berlin", columns=70, env={**env, "CORTEX_RESIDENT": on})
-        for on in ("on", "off")
+        resident_machine.run_at_terminal(
+            "search", "Berlin", columns=70, env={**env, "CORTEX_RESIDENT": on}, fresh=fresh
+        )
+        for on, fresh in (("on", True), ("off", IS_FRESH))
     )
 
     assert_same(forwarded, alone)
@@ -348,7 +355,7 @@ def test_forwarded_hook_tells_of_a_retraction(machine: Machine) -> None:
 
 
 def test_connected_projects_hook_runs_once_in_its_own_process(machine: Machine, tmp_path: Path) -> None:
-    machine.run("store", FACT)
+    machine.run_alone("store", FACT)
     machine.start_resident()
     with closing(Team(tmp_path / "server")) as team:
         connection = Connection(url=team.url, key=team.key.secret, projects=("here",))
@@ -365,7 +372,7 @@ def test_connected_projects_hook_runs_once_in_its_own_process(machine: Machine, 
 
 
 def test_connected_clone_names_each_target_once(machine: Machine, tmp_path: Path) -> None:
-    machine.run("store", FACT)
+    machine.run_alone("store", FACT)
     machine.start_resident()
     with closing(Team(tmp_path / "server")) as team:
         connection = Connection(url=team.url, key=team.key.secret, projects=("here",))

@@ -81,7 +81,7 @@ def test_stop_and_uninstall_end_the_code_worker_too(machine: Machine) -> None:
         machine.start_resident()
         machine.run("workspace", "list")
 
-        outcome = machine.run(command)
+        outcome = machine.run(command, fresh=False)
 
         assert [
             line.removeprefix(b"stopped the ").partition(b" (")[0]
@@ -108,12 +108,12 @@ def test_a_hook_starts_it_without_waiting(machine: Machine) -> None:
     ids=["off", "CI", "edge mode"],
 )
 def test_it_is_neither_started_nor_used_when_disabled(machine: Machine, env: dict[str, str | None]) -> None:
-    assert machine.run("list", env=env).code == 0
+    assert machine.run("list", env=env, fresh=False).code == 0
     assert was_started(machine) is False
 
     machine.start_resident()
 
-    assert not machine.run("list", env=env).was_forwarded
+    assert not machine.run("list", env=env, fresh=False).was_forwarded
     assert machine.run("list", env={"CORTEX_RESIDENT": None, "CI": None}).was_forwarded
 
 
@@ -327,7 +327,7 @@ def test_forget_ends_the_process_that_has_seen_the_fact(machine: Machine) -> Non
     pid = machine.start_resident()
     (fact,) = machine.run("list", "--json").read_json()["facts"]
 
-    assert machine.run("forget", fact["id"], "--json").read_json()["state"] == "scrubbed"
+    assert machine.run("forget", fact["id"], "--json", fresh=False).read_json()["state"] == "scrubbed"
 
     assert machine.find_pid() is None
     wait_until(lambda: is_gone(pid))
@@ -346,10 +346,10 @@ def test_forget_reaches_it_from_a_sandbox_without_sockets(machine: Machine) -> N
 
 def test_a_restore_finds_the_database_closed(machine: Machine) -> None:
     machine.start_resident()
-    machine.run("backup", "copy.db")
+    machine.run("backup", "copy.db", fresh=False)
     assert machine.run("store", "After the backup").was_forwarded
 
-    assert machine.run("restore", "copy.db").code == 0
+    assert machine.run("restore", "copy.db", fresh=False).code == 0
 
     listed = machine.run("list", "--json")
     assert listed.was_forwarded is True

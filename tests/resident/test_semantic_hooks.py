@@ -21,7 +21,7 @@ def machine(tmp_path: Path) -> Iterator[Machine]:
 
 
 def find_check(machine: Machine) -> dict[str, Any] | None:
-    checks = machine.run("doctor", "--json").read_json()["checks"]
+    checks = machine.run("doctor", "--json", fresh=False).read_json()["checks"]
     return next((check for check in checks if check["name"] == "prompt matching"), None)
 
 
