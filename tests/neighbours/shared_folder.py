@@ -9,7 +9,12 @@ from pathlib import Path
 
 from tests.resident.machines import wait_until
 
+from sampling import examples
 from suites import skip_for_privilege
+
+# Most tests of a takeover wait for a process that is dead or stopped. The full profile waits as long as Cortex does.
+SHORT_SILENCE = f"from cortex.db import mount_lock; mount_lock.SILENCE_SECONDS /= {examples(10, 1)}\n"
+HASTY_CORTEX = (sys.executable, "-c", f"{SHORT_SILENCE}from cortex.__main__ import main; exit(main())")
 
 
 @contextmanager

@@ -9,7 +9,7 @@ from contextlib import closing, contextmanager
 
 import pytest
 from tests import forked
-from tests.neighbours.shared_folder import build_command, build_environment, mount_again
+from tests.neighbours.shared_folder import HASTY_CORTEX, SHORT_SILENCE, build_command, build_environment, mount_again
 
 import cortex
 from cortex.db.connect import connect
@@ -32,6 +32,8 @@ with cortex.open() as memory:
         except cortex.CortexError as error:
             print(error.message, flush=True)
 """
+# Takes over from a stopped process after its first line of input.
+TAKER = f"{SHORT_SILENCE}input(){HOLDER}"
 
 
 class Sides:
@@ -40,10 +42,12 @@ class Sides:
     def __init__(self, folder):
         self.folder = folder
         self.project = folder / "project"
+        self.has_silent_holder = False
 
     def run(self, side, *words):
         environment = build_environment(self.folder / side)
-        return forked.run(build_command(*words), cwd=self.project, env=environment, capture_output=True, text=True)
+        command = [*HASTY_CORTEX, *words] if self.has_silent_holder else build_command(*words)
+        return forked.run(command, cwd=self.project, env=environment, capture_output=True, text=True)
 
     def list_facts(self, side):
         listed = self.run(side, "--json", "list")
@@ -112,6 +116,7 @@ def test_crash_locks_nobody_out(sides, first, second):
         holder.kill()
     database = sides.folder / "disk/.cortex/cortex.db"
     before = database.stat()
+    sides.has_silent_holder = True
 
     assert sides.run(second, "store", "Beta").returncode == 0
 
@@ -125,6 +130,7 @@ def test_recreated_container_continues(sides):
     with mount_again(sides.folder / "disk", sides.folder / "old"), sides.hold_open("old") as holder:
         assert store(holder, "Alpha") == "stored"
         holder.kill()
+    sides.has_silent_holder = True
 
     assert sides.run("guest", "store", "Beta").returncode == 0
     assert sides.list_facts("guest") == ["Alpha", "Beta"]
@@ -132,7 +138,7 @@ def test_recreated_container_continues(sides):
 
 @BOTH_WAYS
 def test_suspended_process_stops_after_a_takeover(sides, first, second):
-    with sides.hold_open(first) as suspended, sides.hold_open(second, "input()" + HOLDER) as taker:
+    with sides.hold_open(first) as suspended, sides.hold_open(second, TAKER) as taker:
         assert store(suspended, "Alpha") == "stored"
         suspended.send_signal(signal.SIGSTOP)
         assert store(taker, "\nBeta") == "stored"
@@ -167,7 +173,7 @@ apsw.connection_hooks.append(lambda connection: connection.set_update_hook(note_
 apsw.connection_hooks.append(lambda connection: connection.set_commit_hook(stop))
 """
     program = stop_in_commit + HOLDER.replace("        try:", "        is_armed += line.count('!') * [1]\n        try:")
-    with sides.hold_open(first, program) as suspended, sides.hold_open(second, "input()" + HOLDER) as taker:
+    with sides.hold_open(first, program) as suspended, sides.hold_open(second, TAKER) as taker:
         assert store(suspended, "Alpha") == "stored"
         assert store(suspended, "Never acknowledged!") == "stopping"
         assert store(taker, "\nBeta") == "stored"
@@ -185,6 +191,7 @@ def test_guest_is_refused_while_its_suspended_process_has_the_old_files(sides):
     with sides.hold_open("guest") as suspended:
         assert store(suspended, "Alpha") == "stored"
         suspended.send_signal(signal.SIGSTOP)
+        sides.has_silent_holder = True
         assert sides.run("disk", "store", "Beta").returncode == 0
         refused = sides.run("guest", "store", "Refused")
 

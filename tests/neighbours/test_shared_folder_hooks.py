@@ -52,7 +52,9 @@ def test_user_is_told_once_a_session(both, first, second):
     assert log.count("another mount") == 4  # Each further attempt would use a quarter of a hook's time.
 
 
-@BOTH_WAYS
+@pytest.mark.parametrize(
+    ("first", "second"), [("disk", "guest"), pytest.param("guest", "disk", marks=pytest.mark.soak)]
+)
 def test_start_of_a_session_takes_over_after_a_crash(both, first, second):
     with both.hold_open(first, HOLDER_OF_BOTH) as holder:
         assert store(holder, FACT) == "stored"

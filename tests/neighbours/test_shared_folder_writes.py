@@ -18,11 +18,12 @@ from tests.neighbours.shared_folder import build_command, build_environment, mou
 
 import cortex
 from cortex.db import mount_lock, mount_takeover
+from sampling import examples
 from suites import needs_program
 
 pytestmark = needs_program("bindfs")
 
-WRITES = 1_000
+WRITES = examples(160, 1_000)
 FATES = ["exit", "kill", "kill and stay away", "suspend"]
 
 
@@ -54,7 +55,7 @@ def run_processes(home, project, name, speed, count):
 
 
 @pytest.mark.timeout(1_200)
-@pytest.mark.parametrize(("speed", "count"), [(5, 100), pytest.param(1, 25, marks=pytest.mark.soak)])
+@pytest.mark.parametrize(("speed", "count"), [(5, examples(20, 100)), pytest.param(1, 25, marks=pytest.mark.soak)])
 def test_no_acknowledged_write_is_lost(tmp_path, monkeypatch, speed, count):
     disk = tmp_path / "disk"
     project = tmp_path / "project"
