@@ -1,6 +1,7 @@
 """Renames by letter case in merges, updates, flushes and restores, on a disk that ignores case."""
 
 import shutil
+from itertools import starmap
 from pathlib import Path
 
 import pytest
@@ -19,6 +20,11 @@ from cortex.requests import ForkTree, MoveFiles, PreviewFlush, RestoreFiles, Run
 BEFORE = sorted([COMPOSED, "lib/cart.py", "lib/deep/tax.py", "pay.py"])
 AFTER = sorted([COMPOSED, "Lib/cart.py", "Lib/deep/tax.py", "Pay.py"])
 RENAMES = {"pay.py": "Pay.py", "lib": "Lib"}
+
+
+def in_soak(*values: object) -> object:
+    """Leave a case to the soak, because other tests rename in the same way."""
+    return pytest.param(*values, marks=pytest.mark.soak)
 
 
 def rename(folder: Repository, way: str = "git mv") -> Repository:
@@ -47,7 +53,8 @@ def describe(folder: Repository) -> tuple[list[str], list[int]]:
 
 
 @pytest.mark.parametrize(
-    ("way", "commit"), [("mv", False), ("mv", True), ("git mv", False), ("commit", True), ("vfs", False)]
+    ("way", "commit"),
+    [("mv", True), ("vfs", False), *starmap(in_soak, [("mv", False), ("git mv", False), ("commit", True)])],
 )
 def test_a_rename_merges_with_edits_of_the_target(shop: Repository, way: str, commit: bool) -> None:
     task = edit_both(rename(start(shop), way), 1)
@@ -62,7 +69,7 @@ def test_a_rename_merges_with_edits_of_the_target(shop: Repository, way: str, co
     assert commit == (read_status(shop) == [])
 
 
-@pytest.mark.parametrize("way", ["mv", "git mv", "commit"])
+@pytest.mark.parametrize("way", ["mv", in_soak("git mv"), "commit"])
 def test_edits_merge_into_a_target_that_renamed(shop: Repository, way: str) -> None:
     edit_both(start(shop), 1)
     rename(shop, way)
@@ -74,7 +81,7 @@ def test_edits_merge_into_a_target_that_renamed(shop: Repository, way: str) -> N
     assert (BEFORE if way == "mv" else AFTER) == list_index(shop)
 
 
-@pytest.mark.parametrize("way", ["git mv", "commit"])
+@pytest.mark.parametrize("way", ["git mv", in_soak("commit")])
 def test_an_update_brings_a_rename(shop: Repository, way: str) -> None:
     task = edit_both(start(shop), 1)
     edit_both(rename(shop, way), 3)
@@ -86,7 +93,7 @@ def test_an_update_brings_a_rename(shop: Repository, way: str) -> None:
     assert describe(shop) == (AFTER, [1, 3])
 
 
-@pytest.mark.parametrize("way", ["mv", "commit"])
+@pytest.mark.parametrize("way", [in_soak("mv"), "commit"])
 def test_an_update_keeps_a_rename(shop: Repository, way: str) -> None:
     task = rename(start(shop), way)
     edit_both(shop, 3).commit("Edit")

@@ -5,16 +5,14 @@ import sys
 from pathlib import Path
 
 import pytest
-from tests.sampling import mark_cases
 
 ROOT = Path(__file__).parents[2]
-# A flush depends most on the names of files. `make soak` runs all.
-QUICK = ("flush/test_flush.py",)
 FILES = sorted(file.relative_to(ROOT / "tests/code").as_posix() for file in ROOT.glob("tests/code/**/test_*.py"))
 
 
+@pytest.mark.soak
 @pytest.mark.timeout(3_600)
-@pytest.mark.parametrize("file", mark_cases([(file,) for file in FILES], QUICK.__contains__))
+@pytest.mark.parametrize("file", FILES)
 def test_existing_tests_pass(folding_disk: Path, file: str) -> None:
     options = ["-q", "-p", "no:cacheprovider", "-m", "not (soak or system)", f"--basetemp={folding_disk / 'tests'}"]
     command = [sys.executable, "-m", "pytest", *options, f"tests/code/{file}"]

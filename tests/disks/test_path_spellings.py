@@ -78,7 +78,7 @@ def test_a_rename_that_git_does_not_see_changes_nothing(shop: Repository) -> Non
     assert [version.version for version in shop.ask(ShowFileHistory(path="pay.py")).versions] == [1]
 
 
-@pytest.mark.parametrize("seed", range(examples(3, 40)))
+@pytest.mark.parametrize("seed", range(examples(1, 40)))
 def test_impact_agrees_with_git_status(shop: Repository, seed: int) -> None:
     chance = random.Random(seed)
     for step in range(12):
