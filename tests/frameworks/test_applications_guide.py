@@ -101,7 +101,7 @@ def test_first_example_prints_its_comments(tmp_path: Path) -> None:
     assert re.findall(r"^print.*  # (.*)", FIRST_EXAMPLE, re.MULTILINE) == run_python(FIRST_EXAMPLE, tmp_path)
 
 
-@pytest.mark.parametrize("writes", [200, pytest.param(10_000, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("writes", [100, pytest.param(10_000, marks=pytest.mark.soak)])
 def test_service_keeps_every_write_and_erases_a_user(writes: int, tmp_path: Path) -> None:
     users = [f"{name}{number}" for name in ("aB", "Ab") for number in range(writes // 100)]
     texts = {user: [f"{user} ordered parcel {number}" for number in range(50)] for user in users}

@@ -107,7 +107,7 @@ def run_ops(store: BaseStore, ops: list[Op], *, use_async: bool = False) -> Any:
         return type(error)
 
 
-@pytest.mark.parametrize("seed", range(examples(2, 100)))
+@pytest.mark.parametrize("seed", range(examples(1, 100)))
 def test_results_equal_those_of_the_sqlite_store(
     any_memory: SyncCortex, reference: SqliteStore, prefix: str, seed: int
 ) -> None:

@@ -25,6 +25,7 @@ from openai import AsyncOpenAI
 import cortex
 from cortex.client.api import SyncCortex
 from cortex.integrations.openai_agents import CortexSession
+from sampling import examples
 from suites import needs_package
 
 pytestmark = needs_package("agents")
@@ -50,7 +51,7 @@ def test_results_equal_those_of_the_sqlite_session(any_memory: SyncCortex, prefi
     rng = random.Random(1)
 
     async def compare(reference: SQLiteSession) -> None:
-        for _ in range(120):
+        for _ in range(examples(50, 120)):
             name, *arguments = rng.choices(
                 [
                     ("add_items", rng.choices(ITEMS, k=rng.choice([0, 1, 2, 30]))),

@@ -2,9 +2,9 @@
 
 import json
 import os
-import subprocess
 import sys
 
+import forked
 from local_model import MODELS, needs_model
 from postgres_servers import PASSWORD, needs_postgres, run_sql
 from suites import needs_package
@@ -15,7 +15,7 @@ pytestmark = [needs_package("psycopg"), needs_postgres]
 def run_benchmark(url, *options):
     command = [sys.executable, "-m", "cortex", "benchmark", "applications", "--quick", "--json", "--postgres", url]
     environment = os.environ | {"CORTEX_EMBEDDER_FOLDER": str(MODELS)}
-    return subprocess.run([*command, *options], env=environment, capture_output=True, text=True, check=False)
+    return forked.run([*command, *options], env=environment, capture_output=True, text=True, check=False)
 
 
 def list_databases(postgres):

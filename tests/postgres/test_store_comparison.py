@@ -198,7 +198,7 @@ def allow_rounding(value):
     return pytest.approx(value, abs=0.005) if isinstance(value, float) else value
 
 
-@pytest.mark.parametrize("seed", [1, 2, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(3, 23))])
+@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(2, 23))])
 def test_random_calls_agree_on_postgres(contract_url, tmp_path, monkeypatch, seed):
     monkeypatch.setattr(images, "IMAGE_REVISIONS_MIN", 10)
     # Ids break ties, and those of one millisecond would be in a random order.

@@ -13,6 +13,7 @@ from writing_child import IMPORT_LINES, application, write_until_killed
 from child_process import Child
 from cortex.ingest.imports.import_files import ImportFiles
 from cortex.ops.ledger.ledger import VerifyLedger
+from sampling import examples
 
 pytestmark = pytest.mark.skipif(os.name == "nt", reason="needs kill -9")
 
@@ -127,7 +128,7 @@ def _run_lives(folder: Path, seed: int, lives: int) -> None:
 
 
 def test_killed_processes_lose_no_acknowledged_writes(tmp_path: Path) -> None:
-    _run_lives(tmp_path, SEED, 8)
+    _run_lives(tmp_path, SEED, examples(4, 8))
 
 
 @pytest.mark.soak
@@ -137,7 +138,7 @@ def test_thousand_killed_processes_lose_no_acknowledged_writes(tmp_path: Path, s
     _run_lives(tmp_path, SEED + seed, LIVES_PER_FILE)
 
 
-@pytest.mark.parametrize("step", [11, pytest.param(1, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("step", [examples(22, 11), pytest.param(1, marks=pytest.mark.soak)])
 def test_kill_during_the_first_writes_loses_nothing_acknowledged(tmp_path: Path, step: int) -> None:
     for writes in range(1, 90, step):
         folder = tmp_path / str(writes)

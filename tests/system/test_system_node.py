@@ -65,7 +65,7 @@ def start_node(home: Path, **variables: str) -> Iterator[tuple[subprocess.Popen[
     }
     with cortex.open(home / "cortex.db", home=home, embedder_kind="none") as memory:
         secret = memory.create_key(name=os.urandom(4).hex(), scopes=["admin"]).secret
-    with subprocess.Popen(
+    with forked.Popen(
         [*CORTEX, "serve", "--port", "0"],
         env=environment,
         cwd=home,

@@ -17,6 +17,7 @@ from cortex.ops.node.database_file import Reindex
 from cortex.ops.node.doctor import Diagnose
 from cortex.ops.search.embed import EmbedFacts
 from cortex.ops.search.search import SearchFacts
+from sampling import examples
 
 SEED = 20_260_301
 
@@ -46,7 +47,7 @@ def _write_and_search(folder: Path, rounds: int) -> None:
 
 
 def test_two_processes_find_all_acknowledged_facts(tmp_path: Path) -> None:
-    _write_and_search(tmp_path, 20)
+    _write_and_search(tmp_path, examples(8, 20))
 
 
 @pytest.mark.soak
@@ -115,7 +116,7 @@ def _run_lives(folder: Path, seed: int, lives: int) -> None:
 
 @pytest.mark.skipif(os.name == "nt", reason="needs kill -9")
 def test_kill_during_embedding_leaves_no_partial_or_duplicate_vectors(tmp_path: Path) -> None:
-    _run_lives(tmp_path, SEED, 5)
+    _run_lives(tmp_path, SEED, examples(3, 5))
 
 
 @pytest.mark.soak

@@ -36,6 +36,7 @@ from cortex.server import node_file
 from cortex.server.dashboard.sessions import LOGINS_FAILED_MAX
 from mcp import Client, ClientSession
 from nodes import Node, run_server
+from sampling import examples
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="finds the workers in /proc")
 
@@ -469,7 +470,8 @@ def test_killed_workers_lose_no_acknowledged_write(tmp_path: Path, kills: int) -
         wanted = len(acknowledged) + 20
         wait_for(lambda: len(acknowledged) >= wanted)
 
-    with start_node(tmp_path, CORTEX_SERVE_WORKERS="4") as (process, url, secret), ThreadPoolExecutor(4) as pool:
+    workers = str(examples(3, 4))
+    with start_node(tmp_path, CORTEX_SERVE_WORKERS=workers) as (process, url, secret), ThreadPoolExecutor(4) as pool:
         writers = [pool.submit(write, writer) for writer in range(4)]
         try:
             for _ in range(kills):

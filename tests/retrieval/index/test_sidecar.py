@@ -172,21 +172,22 @@ def test_recall_stays_high_with_few_graph_candidates(
     memory = memory_factory(embedder=WordEmbedder(384), vectors_sidecar_from=FROM)
     monkeypatch.setattr(vector_index, "SIDECAR_CANDIDATES_MIN", 100)
     monkeypatch.setattr(limits, "LIST_DEPTH", 20)
-    for start in range(0, 3_000, 1_000):
-        fill(memory, 1_000, start=start)
+    count = examples(1_500, 3_000)
+    for start in range(0, count, 500):
+        fill(memory, 500, start=start)
     embed(memory)
     exact = memory_factory(embedder=WordEmbedder(384), vectors_sidecar_from=0)
-    monkeypatch.setattr(vector_index, "CANDIDATES_MIN", 3_000)
+    monkeypatch.setattr(vector_index, "CANDIDATES_MIN", count)
 
     right = sum(
         len(
             {hit.fact.id for hit in search_semantic(memory, query).hits}
             & {hit.fact.id for hit in search_semantic(exact, query).hits}
         )
-        for query in (f"{WORDS[n % 8]} {WORDS[n % 5]} number{n * 31}" for n in range(40))
+        for query in (f"{WORDS[n % 8]} {WORDS[n % 5]} number{n * 31 % count}" for n in range(40))
     )
 
-    assert count_graph_vectors(memory) == 3_000
+    assert count_graph_vectors(memory) == count
     assert right >= 0.9 * 400
 
 

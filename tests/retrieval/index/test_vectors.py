@@ -313,9 +313,10 @@ def test_many_texts_of_many_passages_are_all_found(memory: Memory) -> None:
 def test_top_ten_recall_is_high_on_clustered_vectors(memory_factory: MemoryFactory) -> None:
     embedder = WordEmbedder(384)
     memory = memory_factory(embedder=embedder)
-    given = [f"{WORDS[n % 6]} {WORDS[n % 5]} theme{n % 50} word{n} and{n % 700}" for n in range(3_000)]
-    for start in range(0, 3_000, 1_000):
-        fill(memory, given[start : start + 1_000])
+    count = examples(1_500, 3_000)
+    given = [f"{WORDS[n % 6]} {WORDS[n % 5]} theme{n % 50} word{n} and{n % 700}" for n in range(count)]
+    for start in range(0, count, 500):
+        fill(memory, given[start : start + 500])
     embed(memory)
     vectors = embedder.embed(given)
     vectors /= (vectors**2).sum(axis=1, keepdims=True) ** 0.5
