@@ -5,7 +5,7 @@ import os
 import signal
 import subprocess
 from collections.abc import Callable, Generator, Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, chdir
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -61,6 +61,18 @@ def _home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
         patch.setenv("CORTEX_RESIDENT", "off")  # otherwise each test's home would start a resident process
         patch.setenv("HOME", home)
         patch.setenv("USERPROFILE", home)
+        yield
+
+
+@pytest.fixture(scope="session")
+def empty_folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return tmp_path_factory.mktemp("empty")
+
+
+@pytest.fixture(autouse=True)
+def _leave_checkout(empty_folder: Path) -> Iterator[None]:
+    """Run outside this checkout, where Cortex would run git for the project and read its whole history."""
+    with chdir(empty_folder):
         yield
 
 

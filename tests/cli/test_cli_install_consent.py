@@ -8,13 +8,13 @@ from typing import Any
 
 import pytest
 from tests.cli.argv import drive, run
-from tests.cli.case_samples import sample_product
 from tests.cli.test_cli_install import tree
 
 from cortex.cli import terminal
 from cortex.integrations import config_paths, find_installed
 from cortex.integrations.find_installed import AccessReport
 from cortex.mcp.reading_tools import READING_TOOLS
+from sampling import sample_product
 
 EVERYDAY = [f"cortex_{name}" for name in ("recall", "search", "show", "store", "revise", "vote")]
 SETTINGS = ".claude/settings.json"

@@ -10,7 +10,6 @@ from pathlib import Path
 
 import pytest
 from starlette.types import ASGIApp, Receive, Scope, Send
-from tests.cli.case_samples import sample_product
 from tests.cli.teams import Team, Teammate, run_git
 from tests.cli.test_cli_published import DISCOVER, NEW, OLD, OLD_TEXTS, follow_advice, publish, shorten, write
 from tests.cluster.sync.sites import Site
@@ -30,6 +29,7 @@ from cortex.settings.connections import bind_settings
 from earlier_releases import return_to_schema_19, use_release
 from hook_timeouts import PATIENT_CORTEX
 from nodes import run_server
+from sampling import sample_product
 
 SHOP = "acme/shop"
 NEW_TEXTS = ["Use Node 22."]

@@ -9,12 +9,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
-from tests.cli.case_samples import sample_product
 from tests.cli.teams import Team, Teammate, run_git
 from tests.cluster.sync.sites import Site
 
 from cortex.ingest.following import files
 from cortex.ops.facts.read import ListFacts
+from sampling import sample_product
 
 OLD = "# Node\n\nUse Node 18.\n\n# Deploys\n\nDeploy on Fridays.\n"
 NEW = "# Node\n\nUse Node 22.\n"

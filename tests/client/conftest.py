@@ -5,7 +5,6 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.cli.working_folder import empty_folder, leave_checkout  # noqa: F401 - fixtures
 
 import cortex
 from cortex.client.api import SyncCortex

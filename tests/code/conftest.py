@@ -6,7 +6,6 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from tests.cli.working_folder import empty_folder, leave_checkout  # noqa: F401 - fixtures
 
 import forked
 from cortex.base.system import child_process

@@ -10,7 +10,6 @@ from typing import Any
 import pytest
 from homes import Home
 from teams import Team
-from tests.cli.working_folder import empty_folder, leave_checkout  # noqa: F401 - fixtures
 
 import forked
 from cortex.base.system import child_process

@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 from agent_sessions import LIMIT, AgentSession
-from tests.cli.case_samples import sample_product
 
 from cortex.base import token_count
 from cortex.integrations import clients
 from cortex.integrations.hooks import save_private
 from cortex.memory import recent_sessions
+from sampling import sample_product
 
 TASK = "Stream the ledger export. It runs out of memory."
 TITLE = "Stream the ledger export."

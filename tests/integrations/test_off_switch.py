@@ -13,7 +13,8 @@ from client_sessions import (
     read_learn_request,
     run_command,
 )
-from tests.cli.case_samples import sample_product
+
+from sampling import sample_product
 
 FACT = "Invoices go out on the first."
 TASK = "Export the orders table as CSV"

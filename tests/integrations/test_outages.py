@@ -9,11 +9,11 @@ import pytest
 from homes import Home
 from teams import FAULTS, TEAM_FACT, Team
 from tests.cli.argv import drive, run
-from tests.cli.case_samples import sample_product
 
 import cortex
 from cortex.client import client
 from cortex.errors import Unauthenticated
+from sampling import sample_product
 
 PRIVATE = "My invoices go to the sandbox in `src/sandbox.py`."
 READS = (

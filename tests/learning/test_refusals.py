@@ -7,7 +7,6 @@ import unicodedata
 
 import pytest
 from tests.cli.argv import drive
-from tests.cli.case_samples import sample_product
 from tests.learning import test_runs
 from tests.learning.mock_model import CutOff, RawResponse, serve_replies
 from tests.learning.scripted_model import propose, write_reply
@@ -18,6 +17,7 @@ from cortex.learning import prompts
 from cortex.learning.model import UserTurn
 from cortex.learning.quotes import find_quote
 from cortex.learning.replies import parse_reply
+from sampling import sample_product
 
 REFUSED = "kill all the children when the parent hangs"
 FILTERED = RawResponse(400, {"error": {"code": "content_filter", "message": REFUSED}})

@@ -11,6 +11,7 @@ from pathlib import Path, PureWindowsPath
 import pytest
 
 from local_model import MODELS, needs_model
+from sampling import PROFILE
 from suites import needs
 
 ROOT = Path(__file__).parents[2]
@@ -61,6 +62,8 @@ def wine_environ(tmp_path: Path) -> Iterator[dict[str, str]]:
 @pytest.mark.timeout(900)
 def test_windows_python_passes_the_portable_tests(wine_environ: dict[str, str]) -> None:
     tests = ["tests/platforms/test_smoke.py", "tests/platforms/test_open_files.py"]
+    if PROFILE == "quick":
+        tests += ["-k", "not demonstration"]
     command = [WINE / "bin/wine", str(PYTHON / "python.exe"), "-m", "pytest", "-q", "-p", "no:cacheprovider", *tests]
 
     # Windows programs need pipes for all three streams. A process that was left behind may hold them open.

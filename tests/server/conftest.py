@@ -5,7 +5,6 @@ from contextlib import ExitStack
 
 import pytest
 from in_process_node import InProcessNode, Log
-from tests.cli.working_folder import empty_folder, leave_checkout  # noqa: F401 - fixtures
 
 from memory_harness import Memory
 

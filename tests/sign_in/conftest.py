@@ -4,7 +4,6 @@ import ssl
 from contextlib import ExitStack
 
 import pytest
-from tests.cli.working_folder import empty_folder, leave_checkout  # noqa: F401 - fixtures
 from tests.identity_providers import CLIENT_ID, CLIENT_SECRET, run_mock_provider
 from tests.sign_in.oauth_flows import PUBLIC_URL, REDIRECT_URI, RULES, InProcessFlow
 from tests.system.test_system_node import make_certificate

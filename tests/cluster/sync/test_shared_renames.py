@@ -6,7 +6,6 @@ import sys
 from contextlib import closing
 
 import pytest
-from tests.cli.case_samples import sample_product
 from tests.client.connected import DIARY, PAY, SHOP, laptop
 
 import cortex
@@ -15,6 +14,7 @@ from cortex import settings
 from cortex.errors import Conflict, Forbidden
 from cortex.requests import ListProjects, RenameProject
 from cortex.settings.connections import find_connection, update_connections
+from sampling import sample_product
 
 __all__ = ["laptop"]
 

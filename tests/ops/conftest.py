@@ -1,3 +1,0 @@
-"""Fixtures for the tests of the operations."""
-
-from tests.cli.working_folder import empty_folder, leave_checkout  # noqa: F401 - fixtures
