@@ -394,3 +394,15 @@ def test_restore_reports_the_lost_link_to_a_shared_fact() -> None:
         _, output = world.run_command("restore", world.backup.path, exit_codes=(1,))
 
         assert "which private facts were shared" in output
+
+
+def test_restore_reports_the_lost_copy_of_an_episode() -> None:
+    with closing(Sequence()) as sequence:
+        sequence.replay("start(); end_session(has_lesson=True); back_up(); forget()")
+        world = sequence.world
+        world.close_memory()
+        destroy_root_page(world.state_folder / "cortex.db", "revision")
+
+        _, output = world.run_command("restore", world.backup.path, exit_codes=(1,))
+
+        assert "left out 1 episode" in output

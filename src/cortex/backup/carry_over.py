@@ -36,6 +36,7 @@ from cortex.memory import (
     erasure,
     forgotten_lines,
     histories,
+    kept_sessions,
     lookup,
     pins,
     projects,
@@ -172,6 +173,7 @@ class CarryOver:
         else:
             self._unrecorded_shares = self._later.list_unrecorded_shares()
         self._warn_of_lost_decisions()
+        self._warn_of_lost_episodes()
         if stranded := self._later.list_stranded(self._side):
             self.warnings.append(
                 f"{format_count(len(stranded), 'fact')} of the backup had been shared or replaced, and what followed"
@@ -360,6 +362,17 @@ class CarryOver:
             self.warnings.append(
                 f"restored {format_count(len(doubtful), 'fact')} that may have been forgotten instead of made"
                 " private; check `cortex list --project user` and `cortex episode list`"
+            )
+
+    def _warn_of_lost_episodes(self) -> None:
+        """Forgetting a lesson erases the episode that quotes it, and stores a copy, which the damage may have hit."""
+        if "revision" not in self._side.lost:
+            return
+        erased = filter(None, (read_version(self._side.backup, fact_id) for fact_id in self._erasures))
+        if episodes := [version for version in erased if str(version.key).startswith(kept_sessions.KEY_PREFIX)]:
+            self.warnings.append(
+                f"left out {format_count(len(episodes), 'episode')} that may only have quoted a forgotten text,"
+                f" because {self._settings.db} was damaged; the backup has the original wording"
             )
 
     def _has_erased_texts(self) -> bool:

@@ -181,12 +181,15 @@ def restore_damaged_database(world: World, database: Path, table: int | str) -> 
     """Restore over a destroyed table. Later removals may be lost only if the exit code says so."""
     _stop_work(world)
     name = destroy_root_page(database, table)
-    code, _ = world.run_command("restore", world.backup.path, exit_codes=(0, 1))
+    code, output = world.run_command("restore", world.backup.path, exit_codes=(0, 1))
     is_private_lost = database == world.private_db and name == "revision"  # this table has the texts
     if database == world.private_db and name == "hub_state":  # without its turn, a retracted fact may enter the review
         for statement in world.expected.statements:
             if statement.state.status == "retracted":
                 statement.proposal = ()
+    if name == "revision" and "may only have quoted a forgotten text" in output:
+        world.is_over = True  # the table had the only copy of an episode without its forgotten lesson
+        return
     _resume_work(world, may_lack_decisions=code == 1, is_private_lost=is_private_lost)
 
 
