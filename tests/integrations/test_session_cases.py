@@ -561,6 +561,7 @@ class CopilotSession(ClientSession):
 def test_secret_of_a_prompt_that_copilot_deleted_stays_out(home, prompt, is_rewound):
     session = CopilotSession(home)
     session.work(TASK, "The export is ready.", "export.py")
+    session.ask("The token of the test account is <private>blue-heron</private>.")  # interrupted
     session.work(prompt, "It is in the settings.", "settings.py")
     if is_rewound:
         session.rewind(prompt)

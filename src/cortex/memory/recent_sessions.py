@@ -60,8 +60,8 @@ class RecentSession(Struct, kw_only=True, omit_defaults=True):
     # The title of its latest task. It stays empty after a prompt with a secret, which later prompts may repeat.
     title: str = ""
     has_secret: bool = False
-    # How many of its prompts had a secret or private text, if its client deletes undone turns from the transcript.
-    sensitive_prompts: int = 0
+    # The checksums of its prompts with a secret or private text, if its client deletes undone turns.
+    sensitive_prompts: set[int] = set()
     # Turns before this time are not handed over. They were forgotten, or `forget` could not mark them.
     since: float | None = None
     # The sessions whose work it took over, oldest first.

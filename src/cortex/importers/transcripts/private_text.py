@@ -1,6 +1,7 @@
 """Removal of text that must not be stored: `<private>…</private>`, quotes from it, and text the client added."""
 
 import re
+import zlib
 from collections.abc import Iterable
 from itertools import accumulate
 
@@ -141,3 +142,8 @@ def list_words(text: str) -> set[str]:
     grams = (full_text.build_unspaced_grams(text) or "").casefold().split()
     words = {*_WORD().findall(text.casefold()), *(gram for gram in grams if len(gram) > 1)}
     return words - full_text.STOP_WORDS
+
+
+def compute_checksum(prompt: str) -> int:
+    """Return a checksum that finds a prompt in a transcript, but is too short to confirm a guess of its secret."""
+    return zlib.crc32(prompt.strip().encode(errors="replace")) & 0xFFFF

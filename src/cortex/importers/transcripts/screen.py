@@ -15,12 +15,6 @@ _OPEN_PROMPT_CHARS = 1_000
 _REPLY_WORDS_MAX = 100
 
 
-def is_sensitive(prompt: str) -> bool:
-    """Check whether a prompt has private text or a secret."""
-    public, private = split_private(prompt)
-    return bool(private.strip() or SessionSecrets([public]).kinds)
-
-
 class SessionScreen:
     """Removes the secrets and the private text of sessions that share a context, and the texts that may quote them.
 

@@ -1,7 +1,7 @@
 """The work of a session's surviving turns: its prompts, files, commits, tests and answers."""
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -25,13 +25,13 @@ from cortex.importers.transcripts.model import (
 )
 from cortex.importers.transcripts.outcomes import find_lessons, is_test_command, read_test_result
 from cortex.importers.transcripts.private_text import (
+    compute_checksum,
     is_interruption,
     read_command_name,
     split_private,
     strip_client_text,
 )
 from cortex.importers.transcripts.progress import SessionProgress
-from cortex.importers.transcripts.screen import is_sensitive
 from cortex.importers.transcripts.tool_calls import PATH_ARGUMENTS, WRITING_TOOL, list_patched_files, read_command
 
 # A transcript may have 100 MB, so only the prompts count before its last part, and only the start of each text.
@@ -259,10 +259,10 @@ def _list_possible_messages(command: str) -> set[str]:
     return {part.replace("\0", "'").replace("\1", '"').strip() for part in parts}
 
 
-def read_session(path: Path, sensitive_prompts: int = 0) -> ParsedSession:
+def read_session(path: Path, sensitive_prompts: Collection[int] = ()) -> ParsedSession:
     """Read the session of a hook's transcript, wherever its files are now. Raises one of `lines.READ_ERRORS`.
 
-    If it has fewer than `sensitive_prompts` prompts with a secret or private text, the client has deleted some.
+    `sensitive_prompts` are the checksums of prompts that the screen must know, and that the client may have deleted.
     """
     reader = reading.SessionReader(detail_bytes=HOOK_TRANSCRIPT_BYTES_MAX)
     # Clients send a transcript path even for sessions that they do not save.
@@ -272,8 +272,8 @@ def read_session(path: Path, sensitive_prompts: int = 0) -> ParsedSession:
         reader.add_subagent_changes(present)
     session = reader.finish()
     if sensitive_prompts:
-        prompts = (turn.prompt.text for turn in session.turns if turn.prompt and not turn.prompt.is_reply)
-        session.lacks_history |= sum(map(is_sensitive, prompts)) < sensitive_prompts
+        checksums = {compute_checksum(turn.prompt.text) for turn in session.turns if turn.prompt}
+        session.lacks_history |= not checksums.issuperset(sensitive_prompts)
     return session
 
 

@@ -283,7 +283,7 @@ def _read_session_log(home: Path, session: QueuedSession) -> SessionLog:
     transcript = ParsedSession()
     if session.transcript:
         entry = recent_sessions.find_session(recent_sessions.read_sessions(home), session.session)
-        transcript = session_log.read_session(Path(session.transcript), entry.sensitive_prompts if entry else 0)
+        transcript = session_log.read_session(Path(session.transcript), entry.sensitive_prompts if entry else ())
     if not transcript.is_recognized:
         error_log.write_line(home, f"cannot read {session.transcript}: {reading.UNRECOGNIZED}")
     elif transcript.lacks_history:

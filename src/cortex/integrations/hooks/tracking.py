@@ -57,7 +57,6 @@ def _begin_turn(home: Path, event: Event, flags: dict[str, str], *, is_first: bo
         drop_session(home, event.session)
         return
     title, has_secret = _read_title(event.prompt) if event.prompt else ("", False)
-    may_be_lost = event.host in DELETES_UNDONE_TURNS and _is_sensitive(event.prompt)
     worktree = find_worktree(event.folder)
     resolved = save_queue.resolve_flags(event, flags)
     offset = measure_file(Path(event.transcript))
@@ -74,10 +73,8 @@ def _begin_turn(home: Path, event: Event, flags: dict[str, str], *, is_first: bo
                 has_secret=not is_first,
             )
             entries.append(entry)
-        # A client that also runs another client's hooks reports each prompt twice.
-        is_repeated = entry.phase == "prompted" and time.time() - entry.prompted_at < sessions.HOOK_TWICE_SECONDS
-        if may_be_lost and not (is_repeated and entry.sensitive_prompts):
-            entry.sensitive_prompts += 1
+        if event.host in DELETES_UNDONE_TURNS:
+            _note_sensitive_prompt(entry, event.prompt, has_secret=has_secret)
         if offset and not is_first:
             entry.unchecked_offsets = [*entry.unchecked_offsets, offset][-_UNCHECKED_PROMPTS_MAX:]
         if entry.transcript not in ("", event.transcript) and os.access(entry.transcript, os.F_OK):
@@ -97,10 +94,12 @@ def _begin_turn(home: Path, event: Event, flags: dict[str, str], *, is_first: bo
         entry.has_secret = entry.has_secret or has_secret
 
 
-def _is_sensitive(prompt: str) -> bool:
-    from cortex.importers.transcripts import screen  # the other clients' prompts do not need it
+def _note_sensitive_prompt(entry: RecentSession, prompt: str, *, has_secret: bool) -> None:
+    from cortex.importers.transcripts import private_text  # only the prompt hook needs it
 
-    return screen.is_sensitive(prompt)
+    # The search for secrets has not seen the end of a long prompt.
+    if has_secret or len(prompt) > PROMPT_CHARS_MAX or private_text.split_private(prompt)[1].strip():
+        entry.sensitive_prompts.add(private_text.compute_checksum(prompt))
 
 
 def _read_title(prompt: str) -> tuple[str, bool]:
