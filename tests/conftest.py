@@ -7,7 +7,6 @@ import subprocess
 from collections.abc import Callable, Generator, Iterator
 from contextlib import ExitStack, chdir
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -91,11 +90,12 @@ def own_node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
 
 
 @pytest.fixture
-def forked_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
+def forked_nodes() -> Iterator[None]:
     """Make the nodes of a local cluster, and the commands on them, start as forks."""
     from cortex.bench.cluster import local_node  # only the cluster tests need the benchmarks
 
-    monkeypatch.setattr(local_node, "subprocess", SimpleNamespace(**vars(subprocess) | {"Popen": forked.Popen}))
+    with forked.replace_popen(local_node):
+        yield
 
 
 @pytest.fixture

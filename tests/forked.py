@@ -23,11 +23,14 @@ import socket
 import subprocess
 import sys
 import threading
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager
 from functools import cache
 from multiprocessing.connection import Connection, Pipe
 from pathlib import Path
+from types import ModuleType, SimpleNamespace
 from typing import Any
+from unittest import mock
 
 # The interpreter and the native libraries read these variables once, when they are loaded.
 START_VARIABLES = re.compile(r"PYTHON|LANG$|LC_|LD_|MALLOC_|OPENBLAS_|OMP_")
@@ -180,6 +183,11 @@ class Popen(subprocess.Popen):
             return self.wait(0)
         except subprocess.TimeoutExpired:
             return None
+
+
+def replace_popen(module: ModuleType, popen: Callable[..., subprocess.Popen] = Popen) -> AbstractContextManager[object]:
+    """Make one of Cortex's modules start its processes with `popen`, until the block ends."""
+    return mock.patch.object(module, "subprocess", SimpleNamespace(**vars(subprocess) | {"Popen": popen}))
 
 
 def run(

@@ -58,8 +58,9 @@ def skip_for_privilege(reason: str) -> NoReturn:
 def find_missing_package(error: BaseException | None) -> str | None:
     """Return the name of the package whose absence caused this error, also by way of `pytest.importorskip`."""
     while error is not None:
-        if isinstance(error, ModuleNotFoundError):
-            return error.name
+        if isinstance(error, ModuleNotFoundError) and error.name:
+            package = error.name.partition(".")[0]
+            return None if find_spec(package) else package
         if isinstance(error, pytest.skip.Exception) and (match := _IMPORT_SKIP.match(str(error))):
             return match[1]
         error = error.__cause__

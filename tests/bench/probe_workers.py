@@ -4,9 +4,7 @@ import subprocess
 import sys
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from types import SimpleNamespace
 from typing import Any
-from unittest import mock
 
 import forked
 from cortex.bench import probe_process
@@ -14,10 +12,6 @@ from sampling import PROFILE
 
 # A simulated user preloads all integrations. These libraries take seconds to import, and no hook needs them.
 WITHOUT_FRAMEWORKS = "import sys; sys.modules.update(langgraph=None, anthropic=None, agents=None)"
-
-
-def replace_popen(module: object, popen: object) -> Any:
-    return mock.patch.object(module, "subprocess", SimpleNamespace(**vars(subprocess) | {"Popen": popen}))
 
 
 def allow_fork(environ: Mapping[str, str]) -> dict[str, str]:
@@ -35,5 +29,5 @@ def fork_workers(prelude: str = "") -> Iterator[None]:
         program = f"{prelude}\nimport runpy; runpy.run_module({module!r}, run_name='__main__')"
         return forked.Popen([sys.executable, "-P", "-c", program, task], env=allow_fork(env), **options)
 
-    with replace_popen(probe_process, start if PROFILE == "quick" else subprocess.Popen):
+    with forked.replace_popen(probe_process, start if PROFILE == "quick" else subprocess.Popen):
         yield

@@ -10,7 +10,7 @@ from contextlib import chdir
 from unittest import mock
 
 import msgspec
-from probe_workers import allow_fork, replace_popen
+from probe_workers import allow_fork
 
 import forked
 from cortex.bench import probe_process, steps, suites, worker
@@ -21,7 +21,11 @@ from sampling import PROFILE
 
 def measure_here(task: Task) -> Answer:
     environ = allow_fork(probe_process.build_environment(task.path))
-    with mock.patch.dict(os.environ, environ, clear=True), chdir(task.path), replace_popen(node_process, forked.Popen):
+    with (
+        mock.patch.dict(os.environ, environ, clear=True),
+        chdir(task.path),
+        forked.replace_popen(node_process, forked.Popen),
+    ):
         return Answer(figures=pkgutil.resolve_name(worker._PROBES[task.probe])(task))
 
 

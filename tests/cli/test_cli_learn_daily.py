@@ -2,10 +2,8 @@
 
 import json
 import shutil
-import subprocess
 import time
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 from tests.cli import learners
@@ -41,8 +39,7 @@ INSTALL = ("install", "--client", "claude-code", "--hooks")
 def start_daily():
     """Do what the saving process does after a session. Return the process that it started, if any."""
     started = []
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(child_process, "subprocess", SimpleNamespace(**vars(subprocess) | {"Popen": forked.Popen}))
+    with pytest.MonkeyPatch.context() as patch, forked.replace_popen(child_process):
         patch.setattr(daily_learning, "start_process", lambda *args, **kw: started.append(start_process(*args, **kw)))
         daily_learning.start_if_due(settings.load(), Path.cwd())
     return next(iter(started), None)

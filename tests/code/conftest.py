@@ -2,7 +2,7 @@
 
 import os
 import subprocess
-from types import SimpleNamespace
+from collections.abc import Iterator
 from typing import Any
 
 import pytest
@@ -13,7 +13,7 @@ from cortex.code.merge.worktree.merge_orders import MERGER_MODULE
 
 
 @pytest.fixture(autouse=True)
-def _forked_merger(monkeypatch: pytest.MonkeyPatch) -> None:
+def _forked_merger() -> Iterator[None]:
     """Start the merger process as a fork, because every merge starts a new one.
 
     Parsers start normally: they are reused, and Cortex measures their memory. So does the merger of a process that
@@ -26,4 +26,5 @@ def _forked_merger(monkeypatch: pytest.MonkeyPatch) -> None:
             return forked.Popen(command, **options)
         return subprocess.Popen(command, **options)
 
-    monkeypatch.setattr(child_process, "subprocess", SimpleNamespace(**vars(subprocess) | {"Popen": start}))
+    with forked.replace_popen(child_process, start):
+        yield

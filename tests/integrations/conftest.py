@@ -4,7 +4,6 @@ import subprocess
 from collections.abc import Iterator, Sequence
 from contextlib import closing
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -20,10 +19,10 @@ def start_child(command: Sequence[str], **options: Any) -> "subprocess.Popen[byt
 
 
 @pytest.fixture
-def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Home:
+def home(tmp_path: Path) -> Iterator[Home]:
     """A temporary home folder. If a hook in this process starts the code worker, that is a fork."""
-    monkeypatch.setattr(child_process, "subprocess", SimpleNamespace(**vars(subprocess) | {"Popen": start_child}))
-    return Home(tmp_path)
+    with forked.replace_popen(child_process, start_child):
+        yield Home(tmp_path)
 
 
 @pytest.fixture

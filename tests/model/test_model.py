@@ -73,7 +73,7 @@ def operations(monkeypatch: pytest.MonkeyPatch) -> mock.Mock:
 
 def check_coverage(performed: set[str], operations: mock.Mock) -> None:
     succeeded = {call.args[0] for call in operations.labels.call_args_list if call.args[-1] == "ok"}
-    assert ACTIONS.keys() - performed == set()
+    assert ACTIONS.keys() - performed == set(), "add the action to one of the TOURS"
     assert list_writing_operations() - succeeded - EXEMPT.keys() == set(), "add an action or an exemption"
 
 

@@ -63,7 +63,8 @@ class Labeller:
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_makereport(self, item: pytest.Function) -> Generator[None, Any, Any]:
         report = yield
-        if not item.get_closest_marker("soak") and not item.get_closest_marker("quick"):
+        if not item.get_closest_marker("soak"):
+            report.stays_quick = item.get_closest_marker("quick") is not None
             report.function = (item.nodeid.partition("::")[0], name_function(item))
             report.shared_seconds = dict(self._fixture_seconds)
             report.uses_module_fixture = uses_module_fixture(item)
@@ -89,11 +90,13 @@ class Stopwatch:
         file, name = report.function
         self._seconds[file, name] += max(0, report.duration - sum(report.shared_seconds.values()))
         self._module_seconds[file] += report.shared_seconds.get("module", 0)
+        if report.stays_quick:
+            self._seconds[file, name] = 0
         if not report.passed:
             self._incomplete.add((file, name))
         if report.when == "call":
             self._cases[file, name] += 1
-            if report.uses_module_fixture:
+            if report.uses_module_fixture and not report.stays_quick:
                 self._module_users.setdefault(file, []).append((file, name))
 
     def pytest_sessionfinish(self) -> None:

@@ -4,6 +4,7 @@ A file or test that the command names runs whatever its tier, and so does whatev
 """
 
 import os
+import re
 import sys
 from collections import Counter
 from pathlib import Path
@@ -49,6 +50,18 @@ def resolve_arguments(config: pytest.Config) -> list[Path]:
     return [(config.invocation_params.dir / word.partition("::")[0]).resolve() for word in config.args]
 
 
+def find_named_soak_tests(config: pytest.Config, items: list[pytest.Function]) -> set[pytest.Function]:
+    """Return the tests of each argument that names a file or a test with nothing but soak cases."""
+    soak_tests = set()
+    for path, argument in zip(resolve_arguments(config), config.args, strict=True):
+        name = argument.partition("::")[2]
+        pattern = re.compile(rf"{re.escape(name)}(\[|::|$)" if name else "")
+        named = [item for item in items if item.path == path and pattern.match(item.nodeid.partition("::")[2])]
+        if all(item.get_closest_marker("soak") for item in named):
+            soak_tests.update(named)
+    return soak_tests
+
+
 class Selection:
     """Marks the slow tests, and leaves out those that the command does not ask for."""
 
@@ -77,10 +90,7 @@ class Selection:
         for item in items:
             if item.path in slow_files or self._is_slow(item):
                 item.add_marker(pytest.mark.slow)
-        # To name nothing but a file's soak tests is to ask for them.
-        ordinary_files = {item.path for item in items if not item.get_closest_marker("soak")}
-        soak_files = self._named_files - ordinary_files
-        wanted = {item for item in items if item.path in soak_files or self._is_wanted(item)}
+        wanted = set(filter(self._is_wanted, items)) | find_named_soak_tests(config, items)
         config.hook.pytest_deselected(items=[item for item in items if item not in wanted])
         items[:] = [item for item in items if item in wanted]
         if hasattr(config, "workerinput"):

@@ -85,6 +85,7 @@ def test_pytest_alone_runs_the_quick_tests_in_workers(checkout):
         ([f"{MIXED}::test_slow"], ["test_slow"]),
         ([f"{MIXED}::test_size"], ["test_size[1]"]),
         ([f"{MIXED}::test_long"], ["test_long"]),
+        ([f"{MIXED}::test_long", f"{MIXED}::test_quick"], ["test_long", "test_quick"]),
         (["-k", "postgres or long"], ["test_store[postgres]"]),
         (["-m", "slow"], SLOW),
         (["-m", "not soak"], QUICK + SLOW),
@@ -136,8 +137,9 @@ def test_missing_part_is_skipped_with_its_command_and_fails_in_ci(checkout, sour
     assert "CI must not skip this" in in_ci.stdout
 
 
-def test_wrong_import_in_an_ordinary_file_is_an_error(checkout):
-    checkout.write_tests("import absent\ndef test_it(): pass")
+@pytest.mark.parametrize("source", ["import absent", "import tests.moved\npytestmark = needs_package('pytest')"])
+def test_wrong_import_is_an_error(checkout, source):
+    checkout.write_tests(f"{source}\ndef test_it(): pass")
 
     assert checkout.run(MIXED).returncode == pytest.ExitCode.INTERRUPTED
 
@@ -168,7 +170,7 @@ def test_fails(): assert 0
 @pytest.mark.quick
 def test_promise(): time.sleep(0.25)
 """
-    checkout.write_tests(source, slow=["test_faster", "test_skips", "test_fails", "test_deleted"])
+    checkout.write_tests(source, slow=["test_faster", "test_skips", "test_fails", "test_promise", "test_deleted"])
     checkout.run(MIXED)
 
     subprocess.run([sys.executable, "-m", "tests.tiers.durations"], cwd=checkout.root, check=True)
