@@ -32,6 +32,9 @@ settings.load_profile(PROFILE)
 # them.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
+# With Python's default of 700 objects, a worker spends up to a tenth of its time on garbage collection.
+gc.set_threshold(50_000)
+
 MemoryFactory = Callable[..., Memory]
 
 
