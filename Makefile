@@ -24,7 +24,7 @@ test: test-environment model
 	$(PYTEST) $(TESTS)
 
 test-all:
-	.ci/run
+	.ci/run --all
 
 # Move tests between the quick and the slow tier, by the time that they took in the last runs.
 durations: test-environment

@@ -1,4 +1,4 @@
-# A pull request, a push and a release run every test but the soak. The soak runs every night.
+# A pull request or a push runs .ci/run, and a release every test but the soak. Every night, the soak runs too.
 name: Test
 
 on:
@@ -8,11 +8,16 @@ on:
   schedule:
     - cron: "17 2 * * *"
   workflow_call:
+    inputs:
+      all:
+        description: Also run the tests whose folders have not changed
+        type: boolean
+        default: true
 
 permissions:
   contents: read
 
-# Only a pull request's runs replace each other.
+# Only a pull request's runs replace each other. A push is compared with the push before it, so none may be left out.
 concurrency:
   group: test-${{ github.event.pull_request.number || github.run_id }}
   cancel-in-progress: true
@@ -50,7 +55,9 @@ jobs:
       - run: apt-get update && apt-get install -y --no-install-recommends systemd procps python3
       - run: git config --system --add safe.directory "$PWD"
       - if: github.event_name != 'schedule'
-        run: .ci/run
+        run: .ci/run ${{ inputs.all && '--all' || '' }}
+        env:
+          CI_BASE_COMMIT: ${{ github.event.pull_request.base.sha || github.event.before }}
       - if: github.event_name == 'schedule'
         run: apt-get install -y --no-install-recommends default-jdk-headless git-lfs golang && make soak
 

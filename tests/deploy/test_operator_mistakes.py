@@ -10,6 +10,7 @@ from cortex import settings
 from cortex.backup.storage.locations import open_location
 from cortex.cluster.membership.discovery import read_peer_list
 from cortex.errors import Invalid
+from suites import needs_package
 
 SECRET = "s" * 32
 SAVED_FORMS = ["{}\n", "{}\r\n", "{}\r", "\ufeff{}\r\n"]
@@ -56,6 +57,7 @@ def test_a_mistyped_bucket_url_is_not_taken_for_a_local_path(url):
 
 
 @pytest.mark.parametrize("endpoint", ["localhost:9000", "htp://localhost:9000"])
+@needs_package("minio")
 def test_aws_endpoint_with_a_wrong_scheme_is_refused_early(endpoint, monkeypatch):
     monkeypatch.setenv("AWS_ENDPOINT_URL", endpoint)
     with pytest.raises(Invalid, match="http:// or https://"):

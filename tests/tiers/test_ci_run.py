@@ -19,15 +19,22 @@ esac
 """
 
 
-def start_run(root, *, failing="nothing", hanging="nothing"):
+def start_run(root, *options, failing="nothing", hanging="nothing"):
     programs = root / ".venv/bin"
     programs.mkdir(parents=True)
     (root / ".venv/created").touch()
     (programs / "make").write_text(PROGRAM)
     (programs / "make").chmod(0o755)
     shutil.copytree(ROOT / ".ci", root / ".ci")
-    environ = os.environ | {"PATH": f"{programs}:{os.environ['PATH']}", "FAILING": failing, "HANGING": hanging}
-    return subprocess.Popen([root / ".ci/run"], env=environ, stdout=subprocess.PIPE, text=True, start_new_session=True)
+    environ = os.environ | {
+        "CI_BASE_COMMIT": "",
+        "PATH": f"{programs}:{os.environ['PATH']}",
+        "FAILING": failing,
+        "HANGING": hanging,
+    }
+    return subprocess.Popen(
+        [root / ".ci/run", *options], env=environ, stdout=subprocess.PIPE, text=True, start_new_session=True
+    )
 
 
 def test_run_has_the_checks_and_both_tiers(tmp_path):
@@ -38,7 +45,29 @@ def test_run_has_the_checks_and_both_tiers(tmp_path):
     assert run.returncode == 0
     assert "ran test TESTS=\n" in output
     assert "ran check\n" in output
+    assert "--ignore" not in output  # without a base commit, anything may have changed
     assert "ran test TESTS=-m slow " in output
+
+
+@pytest.mark.parametrize(
+    ("changed", "options", "skips_wine"),
+    [
+        ("README.md", [], True),
+        ("README.md", ["--all"], False),
+        ("src/cortex/base/system/files.py", [], False),
+        ("tests/platforms/test_new.py", [], False),
+    ],
+)
+def test_wine_runs_only_for_changes_in_its_folders(repository, changed, options, skips_wine):
+    repository.write({"src/cortex/base/system/files.py": ""}).commit()
+    repository.git("update-ref", "refs/remotes/origin/main", "HEAD")
+    repository.write({changed: "# changed"})
+
+    output, _errors = start_run(repository.root, *options).communicate()
+
+    assert "ran test TESTS=-m slow " in output
+    assert ("--ignore tests/platforms/test_wine.py" in output) == skips_wine
+    assert ("--assume-old wine" in output) == skips_wine
 
 
 @pytest.mark.parametrize("step", ["model", "test", "environment", "programs", "check", "test TESTS=-m"])
