@@ -95,15 +95,12 @@ class Suites:
     def pytest_itemcollected(self, item: pytest.Item) -> None:
         for fixture in SYSTEM_FIXTURES.keys() & set(getattr(item, "fixturenames", ())):
             item.add_marker(pytest.mark.system(SYSTEM_FIXTURES[fixture]))
+        for mark in list(item.iter_markers("system")):
+            if reason := mark.kwargs.get("missing"):
+                item.add_marker(pytest.mark.skip(reason))
         if uses_module_fixture(item) and not item.get_closest_marker("xdist_group"):
             # Otherwise every worker would set up the fixture.
             item.add_marker(pytest.mark.xdist_group(item.path.stem))
-
-    @pytest.hookimpl(tryfirst=True)
-    def pytest_runtest_setup(self, item: pytest.Item) -> None:
-        for mark in item.iter_markers("system"):
-            if reason := mark.kwargs.get("missing"):
-                pytest.skip(reason)
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_makereport(self, item: pytest.Item, call: pytest.CallInfo) -> Generator[None, Any, Any]:

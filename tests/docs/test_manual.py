@@ -247,6 +247,8 @@ def find_unknown_word(arguments: list[str]) -> str | None:
 @pytest.mark.parametrize("page", list_pages("getting-started", "guides"))
 def test_page_runs(page: str, tmp_path: Path) -> None:
     blocks = [block for block in parse_blocks((DOCS / page).read_text()) if block.is_run]
+    if any("cortex mirror" in block.text for block in blocks):
+        pytest.importorskip("surrealdb")
     setup = HERE / "setup" / Path(page.replace("/", "-")).with_suffix(".sh")
     # A copy, because a page may remove the model.
     shutil.copytree(MODEL_FOLDER, tmp_path / "home" / ".cache" / "cortex" / "models" / MODEL_FOLDER.name)

@@ -27,6 +27,9 @@ from cortex.retrieval.index.vector_store import PASSAGE
 from embedders import contents, embed, search_semantic
 from memory_harness import Clock, Memory
 from sampling import examples
+from suites import needs_package
+
+pytestmark = needs_package("usearch")
 
 WORDS = ("red", "green", "blue", "boat", "car", "river", "tree", "house")
 FROM = 200
