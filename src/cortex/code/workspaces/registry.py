@@ -82,7 +82,7 @@ def adopt_workspace(folder: Path, location: TreeLocation, project: str) -> Works
             return existing
         names = {record.name for record in records}
         name = next(name for name in _list_numbered_names(_suggest_name(location.workspace_root)) if name not in names)
-        return _insert(folder, _make_record(name, location, project))
+        return _insert(folder, _make_record(name, location, project), records)
 
 
 def create_workspace(
@@ -100,7 +100,7 @@ def create_workspace(
         record = existing or _make_record(name, location, project)
         workspace_type = workspace_type or record.workspace_type
         record = replace(record, name=name, project=project, workspace_type=workspace_type, adopted=False)
-        return _update(folder, record) if existing else _insert(folder, record)
+        return _update(folder, record) if existing else _insert(folder, record, records)
 
 
 def delete_workspace(folder: Path, record: WorkspaceRecord) -> None:
@@ -165,7 +165,7 @@ def _make_record(name: str, location: TreeLocation, project: str) -> WorkspaceRe
     )
 
 
-def _insert(folder: Path, record: WorkspaceRecord) -> WorkspaceRecord:
+def _insert(folder: Path, record: WorkspaceRecord, listed: list[WorkspaceRecord]) -> WorkspaceRecord:
     for workspace_id in _list_numbered_names(record.id):
         path = folder / workspace_id / WORK_FILE_NAME
         if not path.exists():
@@ -178,6 +178,8 @@ def _insert(folder: Path, record: WorkspaceRecord) -> WorkspaceRecord:
             if error.reason == "other_mount":
                 raise
             raise type(error)(error.message, f"restore or upgrade, or move {path.parent} away to start over") from None
+        if all(other.id != workspace_id for other in listed):  # it has become readable since the listing
+            raise Unavailable(f"the workspace database {path} was in use", "try again")
     create_file(folder / _SCRATCH_NAME / WORK_FILE_NAME)
     _update(folder, replace(record, id=_SCRATCH_NAME))
     FolderOrigin(folder / _SCRATCH_NAME).save(Path(record.root))
