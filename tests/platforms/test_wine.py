@@ -17,6 +17,15 @@ from suites import needs
 ROOT = Path(__file__).parents[2]
 WINE = Path(sys.prefix, "wine")
 PYTHON = PureWindowsPath("C:/Program Files/Python")
+# ONNX Runtime uses a processor's AMX instructions, as Windows allows. Linux needs this request, which Wine omits.
+REQUEST_AMX = """
+#include <sys/syscall.h>
+#include <unistd.h>
+enum { ARCH_REQ_XCOMP_PERM = 0x1023, XFEATURE_XTILEDATA = 18 };
+__attribute__((constructor)) static void request_amx(void) {
+    syscall(SYS_arch_prctl, ARCH_REQ_XCOMP_PERM, XFEATURE_XTILEDATA);
+}
+"""
 
 
 def to_windows(path: Path) -> str:
@@ -41,6 +50,9 @@ def wine_environ(tmp_path: Path) -> Iterator[dict[str, str]]:
         "WINEPATH": f"{PYTHON};{PYTHON / 'Library/bin'}",
         "PYTHONPATH": to_windows(ROOT / "src"),
     }
+    if "amx_tile" in Path("/proc/cpuinfo").read_text(encoding="utf-8"):
+        environ["LD_PRELOAD"] = library = str(tmp_path / "request_amx.so")
+        subprocess.run(["cc", "-shared", "-fPIC", "-xc", "-o", library, "-"], input=REQUEST_AMX.encode(), check=True)
     quiet = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.DEVNULL)
     prefix.mkdir()
     try:
