@@ -282,6 +282,7 @@ def measure_cached_search(version: Version) -> Cost:
         for query, session in sessions.items():
             for earlier in [*generate_frequent_queries(EARLIER_SEARCHES), query]:
                 call_tool(client, session, "cortex_search", query=earlier, project="shop", top_k=HITS)
+        time.sleep(1)  # otherwise a fast machine would reuse the rendered result of the search above
         for (query, session), fact in zip(sessions.items(), generate_facts(SESSIONS, label="other"), strict=True):
             stored = call_tool(client, writer, "cortex_store", content=fact.content, project="other")
             require(stored, "Stored", "the unrelated fact was not stored")
