@@ -19,10 +19,10 @@ from cortex.db.database import Database
 from cortex.dispatch.invoke import invoke, invoke_request, require_operation
 from cortex.errors import CortexError
 from cortex.ledger.node_key import NodeKey
-from cortex.memory import private_record
 from cortex.memory.background.embedder_handle import EmbedderHandle
 from cortex.memory.background.semantic_index import SemanticIndex
-from cortex.memory.project_location import ProjectLocation, RenameWatcher, locate_project, may_follow_files
+from cortex.memory.projects import private_record
+from cortex.memory.projects.project_location import ProjectLocation, RenameWatcher, locate_project, may_follow_files
 from cortex.memory.runtime.alerts import Alerts
 from cortex.memory.runtime.answer_cache import AnswerCache
 from cortex.memory.runtime.resource_guard import ResourceGuard

@@ -21,9 +21,9 @@ from cortex.client import temporary_memory
 from cortex.client.opening import open_routed_app
 from cortex.errors import Invalid, NotFound
 from cortex.importers.cortex4 import facts as cortex4_facts
-from cortex.memory import counts
 from cortex.memory.anchors.stored import strip_records
-from cortex.memory.fact_numbers import get_fact_number
+from cortex.memory.facts import counts
+from cortex.memory.facts.fact_numbers import get_fact_number
 from cortex.memory.model import Fact
 from cortex.ops.facts.projects import ListProjects
 from cortex.ops.facts.read import ListFacts, ShowFact

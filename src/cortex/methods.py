@@ -32,7 +32,6 @@ from cortex.ingest.team.model import (
     UpdateTeamMemory,
 )
 from cortex.ledger.findings import Verification
-from cortex.memory.dismissals import DismissalList
 from cortex.memory.graph.entity_graph import EntitySummary
 from cortex.memory.model import ChangedFact, Fact, ForgetReceipt, StoredFact, WrittenFact
 from cortex.memory.prompts.hook_query import HookFacts
@@ -41,6 +40,7 @@ from cortex.memory.search.candidates import Candidates
 from cortex.memory.search.query import Hit
 from cortex.memory.state_records import HubInfo
 from cortex.memory.subscriptions.feed import Feed
+from cortex.memory.versions.dismissals import DismissalList
 from cortex.ops.activity.model import Activity, ListActivity, LookUpToldFacts, ToldFacts, ToldRevision
 from cortex.ops.agents.admin_key import AdminChange, AdminStatus, LockAdmin, RotateAdmin, ShowAdmin, UnlockAdmin
 from cortex.ops.agents.agents import AddAgent, AgentList, AgentView, ListAgents, ShowAgent

@@ -13,8 +13,8 @@ from tests.cli.conftest import Process
 
 from cortex.base import letter_case
 from cortex.errors import Conflict, Forbidden, Invalid
-from cortex.memory.project_access import ProjectAccess
-from cortex.memory.spellings import TAG_ROWS_MAX
+from cortex.memory.facts.spellings import TAG_ROWS_MAX
+from cortex.memory.gate.project_access import ProjectAccess
 from cortex.ops.permissions import Permissions
 from cortex.requests import (
     CreateKey,

@@ -209,7 +209,7 @@ def test_rename_never_changes_the_project_access_of_an_api_key(home: Path) -> No
 
 
 def test_running_program_follows_a_project_rename(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("cortex.memory.project_location.RENAME_CHECK_SECONDS", 0)
+    monkeypatch.setattr("cortex.memory.projects.project_location.RENAME_CHECK_SECONDS", 0)
     shop = make_repository(home / "shop")
 
     with chdir(shop), cortex.open() as memory:

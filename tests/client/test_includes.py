@@ -18,7 +18,7 @@ from tests.earlier_releases import use_release
 import cortex
 from cortex import requests as r
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound
-from cortex.memory import includes
+from cortex.memory.gate import includes
 from cortex.server.headers import FOR_MODEL
 from hook_timeouts import PATIENT_CORTEX
 

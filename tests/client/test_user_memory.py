@@ -17,7 +17,7 @@ from cortex.base import limits
 from cortex.client.api import SyncCortex
 from cortex.client.headers import build_project_header
 from cortex.client.user_memory import SyncUserMemory, UserMemory
-from cortex.memory.fact_numbers import get_fact_number
+from cortex.memory.facts.fact_numbers import get_fact_number
 from cortex.requests import ForgetFacts, ListFacts, ListProjects, ListReview, SearchFacts, StoreFact
 from cortex.server.headers import PROJECT
 from cortex.settings.project_detection import check_name

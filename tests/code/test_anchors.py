@@ -21,7 +21,7 @@ from cortex.code.anchors import comparing, reader
 from cortex.code.hooks import anchored_facts
 from cortex.integrations.hooks import command
 from cortex.ledger.encoding import compute_fact_digest
-from cortex.memory.project_access import ProjectAccess
+from cortex.memory.gate.project_access import ProjectAccess
 from cortex.memory.prompts import selection
 from cortex.ops.fields import as_stored
 from cortex.ops.permissions import Permissions

@@ -16,7 +16,7 @@ from cortex.code.jobs import WorkspaceJob
 from cortex.code.worker import launch
 from cortex.dispatch.catalog import BY_NAME, OPERATIONS
 from cortex.mcp import initialize, tools
-from cortex.memory.project_access import ProjectAccess
+from cortex.memory.gate.project_access import ProjectAccess
 from cortex.ops.permissions import Permissions
 from cortex.requests import CreateWorkspace, ListWorkspaces
 from nodes import run_server

@@ -12,7 +12,7 @@ from cortex.code.answers import questions as ask
 from cortex.code.search.jobs import SearchCode
 from cortex.code.workspaces.jobs import CreateWorkspace, IndexCode
 from cortex.errors import Forbidden
-from cortex.memory.project_access import ProjectAccess
+from cortex.memory.gate.project_access import ProjectAccess
 from cortex.ops.permissions import Permissions
 from repositories import Repository
 

@@ -13,7 +13,7 @@ from cortex.code.vfs import jobs
 from cortex.code.workspaces.jobs import CreateWorkspace
 from cortex.dispatch.catalog import BY_NAME
 from cortex.errors import Conflict, CortexError, Forbidden, MergeFailed, NotFound
-from cortex.memory.project_access import ProjectAccess
+from cortex.memory.gate.project_access import ProjectAccess
 from cortex.ops.episodes import operations as episodes
 from cortex.ops.permissions import Permissions
 from repositories import CodeHome, Repository

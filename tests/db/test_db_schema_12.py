@@ -13,9 +13,9 @@ from cortex.db import migrate
 from cortex.integrations.hooks.recall_from_file import HookFiles
 from cortex.memory.anchors.stored import find_citing
 from cortex.memory.changes import facts
-from cortex.memory.lookup import Filters
+from cortex.memory.facts.lookup import Filters
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.prompts.hook_query import HookQuery
-from cortex.memory.time_view import TimeView
 from cortex.ops.facts.write import NewFact, StoreFacts
 from cortex.requests import CastVote, SearchFacts, ShowFact, VerifyLedger, VerifyVotes
 from cortex.retrieval.embed.stub import WordEmbedder

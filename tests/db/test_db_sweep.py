@@ -12,7 +12,7 @@ from cortex.db import separators, unused_space
 from cortex.db.connect import connect
 from cortex.db.database import Database
 from cortex.errors import Corrupt
-from cortex.memory.erasure import Sample, scan
+from cortex.memory.erasure.erasure import Sample, scan
 
 SECRET = "qzxjvk"
 

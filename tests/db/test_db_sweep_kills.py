@@ -12,7 +12,7 @@ import pytest
 import forked
 from cortex.db.connect import connect
 from cortex.db.database import Database
-from cortex.memory.erasure import Sample, scan
+from cortex.memory.erasure.erasure import Sample, scan
 
 pytestmark = pytest.mark.soak
 

@@ -11,7 +11,7 @@ from agent_sessions import LIMIT, AgentSession
 from cortex.base import token_count
 from cortex.integrations import clients
 from cortex.integrations.hooks import save_private
-from cortex.memory import recent_sessions
+from cortex.memory.sessions import recent_sessions
 from sampling import sample_product
 
 TASK = "Stream the ledger export. It runs out of memory."

@@ -13,7 +13,7 @@ import cortex
 from cortex.importers.transcripts import session_log
 from cortex.importers.transcripts.outcomes import extract_prose, find_lessons
 from cortex.integrations.hooks import session_summary
-from cortex.memory.kept_sessions import remove_sentences
+from cortex.memory.sessions.kept_sessions import remove_sentences
 from nodes import Node
 
 CAUSE = "The root cause was a stale lock file in the cache folder."

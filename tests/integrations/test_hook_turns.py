@@ -8,7 +8,7 @@ from homes import Home
 from tests.integrations.test_hook_lessons import summarize, turn
 
 import cortex
-from cortex.memory import session_turns
+from cortex.memory.sessions import session_turns
 from local_model import MODELS, needs_model
 
 ANSWER = (

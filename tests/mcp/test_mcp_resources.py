@@ -11,7 +11,7 @@ from cortex.app import App
 from cortex.mcp import resources
 from cortex.mcp.project import ProjectResolver
 from cortex.mcp.session import ClientSession
-from cortex.memory.project_access import ProjectAccess
+from cortex.memory.gate.project_access import ProjectAccess
 from cortex.ops.permissions import Permissions
 from memory_harness import Memory
 

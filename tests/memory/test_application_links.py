@@ -5,7 +5,7 @@ from contextlib import closing
 import pytest
 
 from cortex.base.user_projects import make_user_project
-from cortex.memory.application_data import ITEM_TYPE
+from cortex.memory.facts.application_data import ITEM_TYPE
 from cortex.requests import Reindex, ReviseFact, VerifyLedger
 from memory_harness import Memory
 

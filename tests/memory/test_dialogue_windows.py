@@ -14,7 +14,7 @@ from hypothesis.stateful import Bundle, RuleBasedStateMachine, consumes, invaria
 
 from cortex.base import limits
 from cortex.memory.changes import derived_data
-from cortex.memory.erasure import take_samples
+from cortex.memory.erasure.erasure import take_samples
 from cortex.memory.search.search import Explanation
 from cortex.ops.facts.projects import RenameProject
 from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFacts

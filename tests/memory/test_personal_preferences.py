@@ -1,6 +1,6 @@
 """Which texts are about the person rather than about a repository. The examples are model-labelled."""
 
-from cortex.memory.personal_preferences import is_about_person
+from cortex.memory.facts.personal_preferences import is_about_person
 
 PERSONAL = """
 I prefer short answers | The user likes tabs | User prefers pnpm over npm | I don’t like emoji in commit messages

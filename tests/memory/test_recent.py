@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from cortex.base.ids import to_hex
 from cortex.memory.changes import facts
-from cortex.memory.lookup import _BY_FULL_ID, _BY_PARTIAL_ID
+from cortex.memory.facts.lookup import _BY_FULL_ID, _BY_PARTIAL_ID
 from cortex.memory.search import near_duplicates
 from cortex.ops.facts.read import ShowFact
 from cortex.ops.facts.write import ForgetFact, RetractFact

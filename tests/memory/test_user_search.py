@@ -9,7 +9,7 @@ import apsw
 import pytest
 
 from cortex.base.user_projects import make_user_project
-from cortex.memory.application_data import ITEM_TYPE
+from cortex.memory.facts.application_data import ITEM_TYPE
 from cortex.ops.search import search_plan
 from cortex.requests import ForgetFact, NewFact, Recall, RetractFact, SearchFacts, StoreFacts
 from cortex.retrieval.embed.stub import WordEmbedder

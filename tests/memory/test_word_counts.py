@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from cortex.db.connect import Tx
-from cortex.memory.project_access import ProjectAccess
+from cortex.memory.gate.project_access import ProjectAccess
 from cortex.memory.search import word_counts
 from cortex.memory.search.word_counts import WordCounter
 from cortex.ops.facts.write import ForgetFact, NewFact, StoreFacts

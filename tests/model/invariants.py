@@ -14,8 +14,8 @@ from tests.model.world import World
 
 import cortex
 from cortex.db.connect import connect_reader
-from cortex.memory.kept_sessions import remove_prompt_text
 from cortex.memory.model import Fact
+from cortex.memory.sessions.kept_sessions import remove_prompt_text
 from cortex.memory.state_records import RECORD_KINDS
 
 FACTS_MAX = 500

@@ -19,7 +19,7 @@ from tests.mcp import network_clients
 import cortex
 from cortex import settings
 from cortex.integrations.hooks import error_log, events, recall_from_node, save, save_queue
-from cortex.memory import private_record
+from cortex.memory.projects import private_record
 from cortex.memory.prompts.hook_query import HookQuery
 from cortex.ops.facts.projects import ListProjects
 from cortex.ops.facts.write import NewFact, StoreFacts

@@ -16,7 +16,7 @@ from cortex.memory.activity.installed import CLIENT_BY_FILE
 from cortex.memory.activity.joining import join_sessions
 from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.activity.shown import has_complete_record
-from cortex.memory.project_access import ProjectAccess
+from cortex.memory.gate.project_access import ProjectAccess
 from cortex.ops.activity.model import ListActivity
 from cortex.ops.permissions import Permissions
 from memory_harness import Memory

@@ -8,7 +8,7 @@ import pytest
 from cache_workload import PROJECTS, CacheWorkload, assert_equivalent
 
 from cortex.base import times
-from cortex.memory import change_versions
+from cortex.memory.facts import change_versions
 from cortex.memory.runtime import answer_cache
 from cortex.ops.facts.write import NewFact, StoreFacts
 from cortex.ops.search.recall import Recall

@@ -9,7 +9,7 @@ from tests.memory_harness import Clock, Memory
 
 from cortex.base import limits
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound, RateLimited, Unauthenticated
-from cortex.memory.project_access import EVERYWHERE, ProjectAccess
+from cortex.memory.gate.project_access import EVERYWHERE, ProjectAccess
 from cortex.ops.node.api_key_cache import ApiKeyAccess, ApiKeyCache
 from cortex.ops.node.api_keys import CreateKey, ListKeys, NewApiKey, RevokeKey
 from cortex.ops.node.database_file import InitNode

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cortex.memory import change_versions
+from cortex.memory.facts import change_versions
 from cortex.ops.agents.trust_level import RevokeAgent
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts

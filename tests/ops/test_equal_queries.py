@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from cortex.errors import Unavailable
-from cortex.memory.project_access import ProjectAccess
+from cortex.memory.gate.project_access import ProjectAccess
 from cortex.ops.facts.write import ForgetFact, StoreFact
 from cortex.ops.permissions import Permissions
 from cortex.ops.search.recall import Recall

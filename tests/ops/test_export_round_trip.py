@@ -16,7 +16,7 @@ from cortex.base import ids, limits
 from cortex.importers.records import exported_facts
 from cortex.ingest.imports.import_request import ImportReport
 from cortex.ledger.fact_fields import FACT_FIELDS
-from cortex.memory import lookup
+from cortex.memory.facts import lookup
 from cortex.ops.facts.write import NewFact
 from cortex.requests import (
     ExportFacts,

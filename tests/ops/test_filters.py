@@ -17,7 +17,7 @@ import cortex
 from cortex import requests as r
 from cortex.base import limits
 from cortex.base.user_projects import make_user_project
-from cortex.memory.project_access import ProjectAccess
+from cortex.memory.gate.project_access import ProjectAccess
 from cortex.ops.client import http, responses
 from cortex.ops.facts.read import list_facts
 from cortex.ops.permissions import Permissions
@@ -278,7 +278,7 @@ def steps() -> Iterator[list[None]]:
 def test_reads_do_not_grow_with_other_projects(
     steps: list[None], memory_factory: MemoryFactory, monkeypatch: pytest.MonkeyPatch, is_merged: bool
 ) -> None:
-    monkeypatch.setattr("cortex.memory.change_order.is_merged", lambda _: is_merged)
+    monkeypatch.setattr("cortex.memory.facts.change_order.is_merged", lambda _: is_merged)
     memory = memory_factory()
     memory.hold_background()
     fact = memory.store("Green tea", project="a/1", key="drink", meta={"n": 1})

@@ -31,7 +31,7 @@ from cortex.ingest.team.files import TeamFile
 from cortex.ingest.team.model import LinkTeamFiles, ReadTeamMemory, TeamLink, UpdateTeamMemory
 from cortex.memory.activity.events import FactRef, RecordedEvent
 from cortex.memory.activity.record import ActivityRecord
-from cortex.memory.project_access import ProjectAccess
+from cortex.memory.gate.project_access import ProjectAccess
 from cortex.memory.search import word_counts
 from cortex.ops.activity.model import ListActivity, LookUpToldFacts, ToldRevision
 from cortex.ops.agents.agents import ListAgents

@@ -14,9 +14,9 @@ from msgspec import structs
 from cortex.base import times
 from cortex.base.system import process_memory
 from cortex.mcp.output.hits import format_hits
-from cortex.memory import lookup
 from cortex.memory.background import link_schedule, linker
-from cortex.memory.time_view import TimeView
+from cortex.memory.facts import lookup
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.updates import progress, reading, tables
 from cortex.ops.facts.write import NewFact
 from cortex.requests import (

@@ -5,7 +5,7 @@ from itertools import pairwise
 import pytest
 
 from cortex.errors import NotFound
-from cortex.memory.project_access import ProjectAccess
+from cortex.memory.gate.project_access import ProjectAccess
 from cortex.ops.agents.agents import AddAgent, ShowAgent
 from cortex.ops.agents.history import AgentHistory, ReadAgentHistory
 from cortex.ops.agents.trust_level import TrustAgent

@@ -4,7 +4,7 @@ import pytest
 from tests.memory_harness import Memory
 
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound, Unavailable
-from cortex.memory.project_access import ProjectAccess
+from cortex.memory.gate.project_access import ProjectAccess
 from cortex.ops.facts.write import ForgetFact, StoreFact
 from cortex.ops.node import api_keys
 from cortex.ops.node.api_key_cache import ApiKeyCache

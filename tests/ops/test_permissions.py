@@ -4,7 +4,7 @@ import pytest
 
 from cortex.dispatch.catalog import BY_NAME, OPERATIONS
 from cortex.dispatch.invoke import is_permitted
-from cortex.memory.project_access import ProjectAccess
+from cortex.memory.gate.project_access import ProjectAccess
 from cortex.ops.permissions import SCOPES, Permissions, Scope
 
 # By scope: operations for callers who are limited to some projects too, which keep to those and are asked in

@@ -6,7 +6,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from cortex.errors import CortexError
-from cortex.memory.project_access import EVERYWHERE, ProjectAccess
+from cortex.memory.gate.project_access import EVERYWHERE, ProjectAccess
 from cortex.settings.project_detection import check_name
 
 # Many of the signs that mean something in GLOB, in expressions or in SQL, so that names and patterns meet.

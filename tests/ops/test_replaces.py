@@ -13,8 +13,8 @@ from cortex.cli.terminal import Screen
 from cortex.errors import Conflict, Invalid, NotFound, TooLarge
 from cortex.mcp.arguments import decode_arguments
 from cortex.mcp.output import text
+from cortex.memory.gate.project_access import ProjectAccess
 from cortex.memory.model import StoredFact
-from cortex.memory.project_access import ProjectAccess
 from cortex.ops.facts import write
 from cortex.ops.permissions import Permissions
 from embedders import MemoryFactory

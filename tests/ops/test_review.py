@@ -8,10 +8,11 @@ import pytest
 
 from cortex.base import times
 from cortex.errors import Forbidden, Invalid, NotFound
-from cortex.memory import captured, lookup
-from cortex.memory.project_access import ProjectAccess
+from cortex.memory.facts import lookup
+from cortex.memory.gate.project_access import ProjectAccess
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.review import updates, waiting
-from cortex.memory.time_view import TimeView
+from cortex.memory.sessions import captured
 from cortex.memory.updates import reading
 from cortex.ops.facts.commands import FactRetracted, FactsStored
 from cortex.ops.permissions import Permissions

@@ -11,8 +11,8 @@ from cortex.base.ids import shorten_id
 from cortex.db.database import Database
 from cortex.errors import Unavailable
 from cortex.mcp.output import text
+from cortex.memory.gate.project_access import ProjectAccess
 from cortex.memory.model import StoredFact
-from cortex.memory.project_access import ProjectAccess
 from cortex.memory.runtime.store_pace import BURST_STORES
 from cortex.ops.facts.write import NewFact, RetractFact, ReviseFact, StoreFact, StoreFacts
 from cortex.ops.permissions import Permissions

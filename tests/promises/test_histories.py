@@ -14,7 +14,7 @@ from tests.model.world import World
 import cortex
 from cortex.errors import CortexError, NotFound, RevisionConflict, Unavailable
 from cortex.integrations.hooks import save_queue
-from cortex.memory import histories
+from cortex.memory.versions import histories
 from cortex.ops.erasure import places, scrub, stores
 from cortex.ops.sync import forgotten_imports
 from cortex.requests import ForgetFact, ListFacts

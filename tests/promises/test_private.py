@@ -281,7 +281,9 @@ def test_upgraded_client_revives_nothing_from_an_edited_file(ana: Teammate, node
     rules = "# A\n\nUse tabs.\n\n# B\n\nOpen at 8.\n\n# C\n\nOrlo is ill.\n\n# D\n\nNever rebase.\n"
     path = write(ana.clone / name.format(word), rules)
     with sharing_everything(ana), pytest.MonkeyPatch.context() as patch:
-        patch.setattr("cortex.memory.forgotten_lines.store_hashes", lambda *_: None)  # an older client stored none
+        patch.setattr(
+            "cortex.memory.erasure.forgotten_lines.store_hashes", lambda *_: None
+        )  # an older client stored none
         ana.run("revise", find_id(ana, "tabs"), "--valid-until", times.now())
         ana.store("Open at 9.", "--replaces", find_id(ana, "Open"))
         ana.run("forget", find_id(ana, "Orlo"), "--yes")

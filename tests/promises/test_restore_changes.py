@@ -13,7 +13,7 @@ import cortex
 from cortex import requests
 from cortex.backup.restore_database import restore
 from cortex.base.progress import ignore_progress
-from cortex.memory import histories
+from cortex.memory.versions import histories
 
 GRAZ = "The office is in Graz"
 LINZ = "We moved to Linz"

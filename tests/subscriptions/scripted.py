@@ -12,8 +12,8 @@ from typing import Any
 
 from cortex.__main__ import main
 from cortex.db.database import Database
-from cortex.memory import erasure
 from cortex.memory.changes import bulk_erase
+from cortex.memory.erasure import erasure
 from cortex.memory.subscriptions import copies
 from cortex.memory.subscriptions.publishing import PublishedProject
 from cortex.ops.erasure import received

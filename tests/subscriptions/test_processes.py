@@ -18,7 +18,7 @@ from tests.subscriptions.servers import BOOK, SCRIPTED_CORTEX, ask, list_facts, 
 import forked
 from cortex import requests as r
 from cortex.base import resident
-from cortex.memory import erasure
+from cortex.memory.erasure import erasure
 from cortex.ops.facts.write import NewFact
 from hook_timeouts import PATIENT_HOOKS
 

@@ -7,7 +7,7 @@ from tests.votes.voting_team import TOOLS
 from tests.votes.voting_team import team as team  # noqa: PLC0414 - a fixture
 
 from cortex.errors import Forbidden
-from cortex.memory.audience import OWNER
+from cortex.memory.gate.audience import OWNER
 from cortex.ops.agents.agents import AddAgent
 from cortex.ops.node.api_keys import ListKeys, RevokeKey
 from cortex.ops.node_state.grants import derive_person_id

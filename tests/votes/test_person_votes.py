@@ -11,7 +11,7 @@ from cortex.base import ids
 from cortex.errors import Forbidden, KeyNotValid, Locked, NotFound
 from cortex.integrations import clients
 from cortex.memory.activity.client_names import is_client_agent
-from cortex.memory.project_access import ProjectAccess
+from cortex.memory.gate.project_access import ProjectAccess
 from cortex.ops.agents.admin_key import LockAdmin
 from cortex.ops.agents.agents import AddAgent, ListAgents
 from cortex.ops.agents.trust_level import RevokeAgent, TrustAgent

@@ -9,9 +9,9 @@ from tests.cluster.sync.sites import Site
 from tests.sign_in.people_tokens import PUBLIC_URL
 
 from cortex.base import times
-from cortex.memory import vote_target
 from cortex.memory.admission import people, policy
-from cortex.memory.project_access import EVERYWHERE
+from cortex.memory.facts import vote_target
+from cortex.memory.gate.project_access import EVERYWHERE
 from cortex.ops.agents.trust_level import AgentChange, Level, TrustAgent
 from cortex.server.headers import AGENT
 

@@ -27,30 +27,20 @@ from cortex.ingest.imports.import_changes import FileChangesImported, ImportedCh
 from cortex.ingest.notes.changes import find_note_text
 from cortex.ledger import chain, checkpoint_signing
 from cortex.ledger.node_key import NodeKey
-from cortex.memory import (
-    captured,
-    change_order,
-    change_versions,
-    dismissals,
-    erased_users,
-    erasure,
-    forgotten_lines,
-    histories,
-    kept_sessions,
-    lookup,
-    pins,
-    projects,
-    replacements,
-    team,
-)
 from cortex.memory.admission.actors import name_admitter
-from cortex.memory.application_data import PROGRESS_TYPE
 from cortex.memory.changes import bulk_erase, bulk_insert, facts
 from cortex.memory.changes.import_runs import ImportRun
+from cortex.memory.documents import team
+from cortex.memory.erasure import erased_users, erasure, forgotten_lines
+from cortex.memory.facts import change_order, change_versions, lookup, pins
+from cortex.memory.facts.application_data import PROGRESS_TYPE
+from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.learned.messages import list_learned_ids, list_needed_spares, map_learned
 from cortex.memory.learned.records import revert_run
 from cortex.memory.messages.rules import KEEP_RECORD_PREFIX, KEPT, add_flag
 from cortex.memory.model import Fact, RevisionContent
+from cortex.memory.projects import projects
+from cortex.memory.sessions import captured, kept_sessions
 from cortex.memory.state_records import (
     DROPPED_RETRACTIONS,
     FACT_ORIGINS,
@@ -64,7 +54,7 @@ from cortex.memory.state_records import (
     UNSYNCED_RESTORE,
     carry_records,
 )
-from cortex.memory.time_view import compute_effective_now
+from cortex.memory.versions import dismissals, histories, replacements
 from cortex.ops import fields, journal
 from cortex.ops.agents import signing
 from cortex.ops.facts.commands import open_spares, withdraw_learned

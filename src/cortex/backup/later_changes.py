@@ -15,22 +15,16 @@ from cortex.base import times
 from cortex.db.connect import Tx, query_value
 from cortex.ingest.imports import statements
 from cortex.ledger.mark_entries import CONTINUED_BY
-from cortex.memory import (
-    captured,
-    file_parts,
-    histories,
-    lookup,
-    private_record,
-    projects,
-    replacements,
-    slots,
-    team,
-)
+from cortex.memory.documents import file_parts, team
+from cortex.memory.facts import lookup
+from cortex.memory.gate.project_access import EVERYWHERE
 from cortex.memory.messages.rules import WITHDRAWN
 from cortex.memory.model import Fact
-from cortex.memory.project_access import EVERYWHERE
+from cortex.memory.projects import private_record, projects
 from cortex.memory.review import undo_log
+from cortex.memory.sessions import captured
 from cortex.memory.state_records import RECORD_TABLE
+from cortex.memory.versions import histories, replacements, slots
 from cortex.settings.project_detection import USER
 
 _SHARE_SECONDS_MAX = 60

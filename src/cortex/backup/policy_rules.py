@@ -4,10 +4,10 @@ from msgspec import structs
 
 from cortex.backup.sides import Side, select_ids
 from cortex.db.connect import Tx
-from cortex.memory import includes
 from cortex.memory.admission import policy
 from cortex.memory.admission.policy import AdmissionRule
-from cortex.memory.projects import IN_USE, list_renames
+from cortex.memory.gate import includes
+from cortex.memory.projects.projects import IN_USE, list_renames
 from cortex.memory.state_records import HUB_INFO, IncludeRule
 
 UNKNOWN_POLICY = (

@@ -30,7 +30,8 @@ from cortex.ledger import chain, checkpoint_signing, verified_state
 from cortex.ledger.findings import Verification
 from cortex.ledger.node_key import NodeKey
 from cortex.ledger.verified_state import VerifiedState
-from cortex.memory import counts, hidden_facts, private_record
+from cortex.memory.facts import counts
+from cortex.memory.projects import hidden_facts, private_record
 from cortex.memory.state_records import IS_PRIVATE, has_record_table
 from cortex.ops import journal
 from cortex.ops.agents import signing

@@ -20,7 +20,7 @@ from cortex.base.system.files import is_folder_path, is_url, stat_or_none
 from cortex.db.backup import read_memory_id
 from cortex.errors import CortexError, Unavailable
 from cortex.ledger.node_key import NodeKey
-from cortex.memory import private_record
+from cortex.memory.projects import private_record
 from cortex.ops.node import backup_status
 from cortex.ops.node.private_backups import PRIVATE_ONLY_NOTE
 from cortex.ops.node_state.code_files import has_only_code

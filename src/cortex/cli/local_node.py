@@ -9,8 +9,8 @@ from cortex.app import get_default_actor
 from cortex.db.connect import connect_reader
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.errors import CortexError
-from cortex.memory import private_record
 from cortex.memory.background import backlog
+from cortex.memory.projects import private_record
 from cortex.ops.operation import Operation, Request
 from cortex.retrieval.embed import choose
 from cortex.server import node_file

@@ -27,7 +27,7 @@ from cortex.dispatch.catalog import BY_REQUEST, find_output
 from cortex.dispatch.invoke import PartialRead, decode, invoke
 from cortex.errors import CortexError, Locked, TooLarge, Unauthenticated, Unavailable
 from cortex.memory.model import KNOWN_TYPES, PRIVATE_NOTE, StoredFact
-from cortex.memory.project_location import ProjectLocation, locate_project
+from cortex.memory.projects.project_location import ProjectLocation, locate_project
 from cortex.ops.context import Context
 from cortex.ops.node_state.code_files import has_only_code
 from cortex.ops.operation import FileUse, Operation, Request

@@ -25,9 +25,10 @@ from cortex.cli.run import call_operation, encode_json, note_team_memory, print_
 from cortex.db.connect import Tx, connect_reader
 from cortex.db.sqlite_errors import translate
 from cortex.errors import CortexError, Forbidden
-from cortex.memory import lookup, private_record
+from cortex.memory.facts import lookup
+from cortex.memory.gate.time_view import compute_effective_now
+from cortex.memory.projects import private_record
 from cortex.memory.state_records import DEVICES
-from cortex.memory.time_view import compute_effective_now
 from cortex.ops.node.database_file import ReadStatus, Status
 from cortex.ops.subscriptions.state import SubscriptionState
 from cortex.settings import Settings, get_default_project, off_switch
@@ -164,7 +165,7 @@ def list_connection_faults(settings: Settings) -> list[str]:
     was_connected = settings.has_connections or Path(f"{settings.db}.uploads").exists()
     if not (was_connected and settings.url is None and private_record.has_content(settings.db)):
         return []
-    from cortex.memory.hidden_facts import describe_hidden  # most machines have no connections
+    from cortex.memory.projects.hidden_facts import describe_hidden  # most machines have no connections
 
     with _read_database(settings) as tx:
         return describe_hidden(tx, settings, times.now())

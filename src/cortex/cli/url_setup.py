@@ -11,9 +11,9 @@ from cortex.cli import terminal
 from cortex.cli.run import call_operation
 from cortex.db.connect import connect_reader, query_integer
 from cortex.errors import CortexError, Unavailable
-from cortex.memory import private_record
 from cortex.memory.activity.enabled_plugins import list_enabled_plugins
 from cortex.memory.activity.installed import list_installed
+from cortex.memory.projects import private_record
 from cortex.ops.node_state import hub_state
 from cortex.ops.private.enable import SHARED_FOUND, SHARED_HINT, EnablePrivate
 from cortex.server import node_file

@@ -10,7 +10,7 @@ from cortex.base.system.machine import build_local_agent_name
 from cortex.errors import Invalid, Unavailable
 from cortex.memory.activity.joining import IDLE_SECONDS, JoinedSession
 from cortex.memory.activity.record import ActivityRecord
-from cortex.memory.project_access import EVERYWHERE
+from cortex.memory.gate.project_access import EVERYWHERE
 from cortex.ops.activity import deliveries, sessions
 from cortex.ops.activity.clients import list_clients, sort_clients
 from cortex.ops.activity.model import (

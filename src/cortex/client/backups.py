@@ -12,7 +12,7 @@ from cortex.base.progress import ignore_progress
 from cortex.db import backup
 from cortex.db.connect import Tx
 from cortex.errors import Corrupt, Forbidden
-from cortex.memory import private_record
+from cortex.memory.projects import private_record
 from cortex.ops.node import private_backups
 from cortex.ops.node.database_file import BackedUp, Backup
 from cortex.ops.verification.restorable import find_restore_error

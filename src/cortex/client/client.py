@@ -36,7 +36,7 @@ from cortex.errors import BadSignature, CortexError, TooLarge, Unauthenticated, 
 from cortex.importers.following import sources
 from cortex.importers.sources.collect import SourceFile
 from cortex.ingest import renames
-from cortex.memory import private_record, project_aliases
+from cortex.memory.projects import private_record, project_aliases
 from cortex.ops import file_fields
 from cortex.ops.client import http, responses
 from cortex.ops.client.http import HttpCall

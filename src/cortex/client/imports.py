@@ -20,7 +20,7 @@ from cortex.ingest.imports.documents import EndDocuments, list_all
 from cortex.ingest.imports.import_request import FileImported, ImportFiles, ImportReport
 from cortex.ingest.imports.memory_access import run_import
 from cortex.ingest.imports.renamed_folders import build_folder_naming, refuse_other_repositories, refuse_second_names
-from cortex.memory import private_record
+from cortex.memory.projects import private_record
 from cortex.ops.client import older_errors
 from cortex.ops.transfer import private_labels
 from cortex.settings import Settings, document_naming

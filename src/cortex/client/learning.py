@@ -19,7 +19,7 @@ from cortex.learning.model import LearnReport, UserLearnReport
 from cortex.learning.models.choosing import choose_application_model
 from cortex.learning.models.function import FunctionModel
 from cortex.learning.target import LearnTarget
-from cortex.memory.project_location import locate_project
+from cortex.memory.projects.project_location import locate_project
 from cortex.settings import Settings, holds_projects
 from cortex.settings.connections import bind_settings, unbind_settings
 

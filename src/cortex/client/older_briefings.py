@@ -3,7 +3,7 @@
 from msgspec import structs
 
 from cortex.base import rule_scopes
-from cortex.memory import scopes
+from cortex.memory.gate import scopes
 from cortex.memory.recall import briefings
 from cortex.memory.recall.briefings import Briefing
 

@@ -11,7 +11,7 @@ from msgspec import Struct, structs
 from cortex.app import App, open_app, open_private_app
 from cortex.client.client import Client
 from cortex.errors import CortexError
-from cortex.memory import private_record
+from cortex.memory.projects import private_record
 from cortex.ops.context import Context
 from cortex.ops.operation import Request
 from cortex.settings import Settings

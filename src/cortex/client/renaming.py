@@ -11,7 +11,8 @@ from cortex.dispatch.pipeline import run_pipeline
 from cortex.errors import Conflict, CortexError, Invalid
 from cortex.importers.following import sources
 from cortex.ingest.renames import follow_server_renames
-from cortex.memory import private_record, spellings
+from cortex.memory.facts import spellings
+from cortex.memory.projects import private_record
 from cortex.ops.calls import Backend
 from cortex.ops.facts.projects import ListProjects, RenamedProject, RenameProject
 from cortex.ops.operation import Operation

@@ -18,7 +18,7 @@ from cortex.client.files import Emit
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.errors import Forbidden, Invalid
 from cortex.importers.sources.collect import SourceFile
-from cortex.memory import private_record
+from cortex.memory.projects import private_record
 from cortex.ops.client import older_errors
 from cortex.ops.context import Caller, Context
 from cortex.ops.operation import ClientStep, Operation

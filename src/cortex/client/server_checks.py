@@ -9,7 +9,7 @@ from cortex.client.client import Client
 from cortex.client.connecting.checks import read_rights
 from cortex.client.headers import find_sign_in
 from cortex.errors import CortexError, Unavailable
-from cortex.memory.project_access import ProjectAccess
+from cortex.memory.gate.project_access import ProjectAccess
 from cortex.ops.facts.projects import ListProjects
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.node.api_keys import ReadKeyInfo

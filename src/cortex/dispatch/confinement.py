@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from cortex.base.user_projects import is_user_project
-from cortex.memory.project_access import ProjectAccess
+from cortex.memory.gate.project_access import ProjectAccess
 from cortex.ops.context import Context, PrivateHandle
 
 _NO_PRIVATE_DATABASE = PrivateHandle()

@@ -25,7 +25,7 @@ from cortex.db.connect import Tx, query_value
 from cortex.dispatch.invoke import invoke, permit
 from cortex.errors import Conflict, CortexError, Invalid, KeyReused
 from cortex.ledger.chain import LogAppender
-from cortex.memory import lookup
+from cortex.memory.facts import lookup
 from cortex.memory.model import RevisionContent, StoredFact
 from cortex.ops.context import Caller, Context
 from cortex.ops.facts.commands import FactsStored

@@ -11,8 +11,8 @@ from cortex.base.request_base import Request
 from cortex.base.system.invocation import report_target
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.errors import ClockAhead, CortexError, Forbidden
-from cortex.memory import projects
-from cortex.memory.private_record import PrivateLoss
+from cortex.memory.projects import projects
+from cortex.memory.projects.private_record import PrivateLoss
 from cortex.ops import spelling
 from cortex.ops.consistency import has_reviewed_projects
 from cortex.ops.context import Context
@@ -61,7 +61,7 @@ class LocalBackend:
         try:
             await renames.follow_local_renames(self._ctx)
         except CortexError as error:
-            from cortex.memory.private_damage import find_damage  # a database is rarely damaged
+            from cortex.memory.projects.private_damage import find_damage  # a database is rarely damaged
 
             if await asyncio.to_thread(find_damage, self.settings, error) is None:  # otherwise routing reports it
                 raise

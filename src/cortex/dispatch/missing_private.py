@@ -10,11 +10,12 @@ from cortex.base.request_base import Request, asks_for_private, get_project, has
 from cortex.dispatch.local_backend import LocalBackend
 from cortex.errors import Corrupt, CortexError
 from cortex.ingest.imports.import_request import ImportFiles
-from cortex.memory import kept_sessions, private_damage
-from cortex.memory.audience import is_preference_type
-from cortex.memory.personal_preferences import is_about_person
-from cortex.memory.private_record import PrivateLoss
+from cortex.memory.facts.personal_preferences import is_about_person
+from cortex.memory.gate.audience import is_preference_type
+from cortex.memory.projects import private_damage
+from cortex.memory.projects.private_record import PrivateLoss
 from cortex.memory.recall import briefings
+from cortex.memory.sessions import kept_sessions
 from cortex.ops.calls import Backend, add_notes
 from cortex.ops.context import PrivateHandle
 from cortex.ops.episodes.messages import RecordEpisode

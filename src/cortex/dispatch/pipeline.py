@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, TypeVar, cast
 from msgspec import Struct
 
 from cortex.base.request_base import Request, asks_for_private, get_project
-from cortex.memory.project_location import may_follow_files
+from cortex.memory.projects.project_location import may_follow_files
 from cortex.ops.calls import Backend, OperationCall, PipelineStep
 from cortex.ops.consistency import is_following_suspended
 from cortex.ops.operation import Operation, RepositoryStep
@@ -42,7 +42,7 @@ def hand_over(call: OperationCall, request: Request[R]) -> Awaitable[R]:
     """Add unfinished work to a briefing. A server leaves that to its client, even on the same machine."""
     if not call.operation.steps.hands_over or call.backend.caller.face not in ("cli", "mcp", "python"):
         return call.proceed(request)
-    from cortex.memory import recent_sessions
+    from cortex.memory.sessions import recent_sessions
 
     if not os.access(recent_sessions.locate_list(call.backend.settings.home), os.F_OK):
         return call.proceed(request)

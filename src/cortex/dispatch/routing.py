@@ -12,7 +12,7 @@ from cortex.base.system.invocation import report_target
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.dispatch.local_backend import LocalBackend, run_on_database
 from cortex.errors import Corrupt, Internal, Invalid, NotFound
-from cortex.memory.sources import has_private_user_project
+from cortex.memory.gate.sources import has_private_user_project
 from cortex.ops.calls import Backend
 from cortex.ops.context import Context
 from cortex.ops.operation import Operation, RouteName

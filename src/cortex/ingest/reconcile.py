@@ -66,7 +66,7 @@ def decide(statement: Statement | None, entry: str | None, *, has_moved: bool = 
 
 def _decide_edit(statement: Statement, entry: str) -> Outcome:
     from cortex.ingest import sentences  # most hooks find no edit
-    from cortex.memory import record_values
+    from cortex.memory.erasure import record_values
 
     if statement.decision == "restated":
         return Outcome("add", entry)

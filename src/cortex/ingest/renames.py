@@ -10,9 +10,10 @@ from msgspec import structs
 
 from cortex.db.connect import Tx, query_value
 from cortex.errors import CortexError, NotFound, Unavailable
-from cortex.memory import project_aliases, projects, recent_sessions
-from cortex.memory.project_location import may_follow_files
-from cortex.memory.projects import ProjectRename
+from cortex.memory.projects import project_aliases, projects
+from cortex.memory.projects.project_location import may_follow_files
+from cortex.memory.projects.projects import ProjectRename
+from cortex.memory.sessions import recent_sessions
 from cortex.ops.context import Context
 from cortex.settings import Settings, get_default_project, holds_projects
 from cortex.settings.project_detection import USER

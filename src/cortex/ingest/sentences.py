@@ -4,8 +4,8 @@ from collections.abc import Collection, Iterator, Sequence
 from difflib import SequenceMatcher
 from typing import NamedTuple
 
-from cortex.memory import text_lines
-from cortex.memory.text_lines import Line, Words
+from cortex.memory.facts import text_lines
+from cortex.memory.facts.text_lines import Line, Words
 
 # Comparing takes quadratic time. Texts with more sentences than this are not merged, and count as a conflict.
 MERGED_SENTENCES_MAX = 2_000

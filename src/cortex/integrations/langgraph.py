@@ -25,7 +25,7 @@ from cortex.integrations.frameworks import item_reader, langgraph_index, secret_
 from cortex.integrations.frameworks.connection import ATTEMPTS_MAX, AdapterConnection, make_contention_error
 from cortex.integrations.frameworks.extras import require_extra
 from cortex.integrations.frameworks.ttl_sweeper import TtlSweeper
-from cortex.memory.application_data import ITEM_TYPE, UNINDEXED_TYPE
+from cortex.memory.facts.application_data import ITEM_TYPE, UNINDEXED_TYPE
 from cortex.memory.items import json_text, names
 from cortex.memory.items.item_format import ITEM_TYPES, ItemMeta, ItemOrder, ItemScope, decode_value
 from cortex.memory.items.value_filter import compile_value_filter

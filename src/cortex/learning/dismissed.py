@@ -16,13 +16,17 @@ from cortex.db.connect import Tx
 from cortex.errors import Forbidden, NotFound
 from cortex.learning.model import MAY_BE_ERASED, UserTurn
 from cortex.learning.target import LearnTarget
-from cortex.memory import captured, dismissals, file_parts, forgotten_lines, histories, text_lines
-from cortex.memory.dismissals import Dismissal, DismissalList
+from cortex.memory.documents import file_parts
+from cortex.memory.erasure import forgotten_lines
+from cortex.memory.facts import text_lines
+from cortex.memory.gate.sources import has_private_user_project
 from cortex.memory.learned.records import read_quote
 from cortex.memory.model import Fact
-from cortex.memory.sources import has_private_user_project
+from cortex.memory.sessions import captured
 from cortex.memory.state_records import FACT_ORIGINS, USER_REPEATS
 from cortex.memory.statements.judge import JudgedText, judge_statements
+from cortex.memory.versions import dismissals, histories
+from cortex.memory.versions.dismissals import Dismissal, DismissalList
 from cortex.ops.context import Context
 from cortex.ops.facts.authors import list_own_logs
 from cortex.ops.facts.dismissals import ListDismissals

@@ -12,16 +12,18 @@ from cortex.errors import Forbidden, NotFound
 from cortex.learning.stored_secrets import list_readings
 from cortex.learning.target import LearnTarget
 from cortex.learning.transcripts.screening import is_sendable
-from cortex.memory import application_data, audience, captured, kept_sessions, lookup, marks
+from cortex.memory.facts import application_data, lookup, marks
+from cortex.memory.facts.lookup import Filters
+from cortex.memory.gate import audience
+from cortex.memory.gate.sources import FactSource
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.learned import records
 from cortex.memory.learned.reading import RecordReader
 from cortex.memory.learned.records import SHOWN_CHARS_MAX
-from cortex.memory.lookup import Filters
 from cortex.memory.model import PROPOSED, Fact
 from cortex.memory.recall import ranks
-from cortex.memory.sources import FactSource
+from cortex.memory.sessions import captured, kept_sessions
 from cortex.memory.state_records import ASSESSMENTS, JUDGED_FACTS, Assessment, JudgedFact
-from cortex.memory.time_view import TimeView
 from cortex.ops.facts.read import FactPage, ListFacts
 from cortex.ops.search.learned import fetch_named, select_briefed
 from cortex.ops.sources import Sources

@@ -25,7 +25,6 @@ from cortex.learning.replies import (
     report_rejection,
 )
 from cortex.learning.transcripts.screening import is_sendable
-from cortex.memory import captured
 from cortex.memory.activity.events import digest_session
 from cortex.memory.activity.joining import join_sessions
 from cortex.memory.activity.record import ActivityRecord
@@ -33,6 +32,7 @@ from cortex.memory.learned import records
 from cortex.memory.learned.records import SHOWN_CHARS_MAX, Quote
 from cortex.memory.model import Fact, RevisionContent
 from cortex.memory.search.word_stems import extract_stems
+from cortex.memory.sessions import captured
 from cortex.memory.state_records import FACT_ORIGINS, USER_REPEATS, FactOrigin, ReadTurn, UserRepeat
 from cortex.memory.statements.identity import identify_statement
 from cortex.ops.facts.write import NewFact, decide

@@ -15,8 +15,8 @@ from cortex.learning.nearness import Nearness
 from cortex.learning.progress import list_read_turns, list_runs
 from cortex.learning.target import LearnTarget
 from cortex.learning.transcripts.digests import read_digests
-from cortex.memory.captured import LESSON_TAG
 from cortex.memory.learned.daily import RUN_TOKENS_MIN, to_local_date
+from cortex.memory.sessions.captured import LESSON_TAG
 
 DEFAULT_DAYS = 30
 # The tidy step gets what the learn step leaves of this budget.

@@ -14,7 +14,7 @@ from cortex.learning.model import LearnReport
 from cortex.learning.target import LearnTarget
 from cortex.memory.learned import status
 from cortex.memory.learned.status import locate_run_lock
-from cortex.memory.projects import ProjectRename
+from cortex.memory.projects.projects import ProjectRename
 from cortex.memory.state_records import LEARN_RUNS, READ_TURNS, LearnRun
 from cortex.ops.facts.projects import ListProjects
 from cortex.settings.embedder_consent import restrict_embedder

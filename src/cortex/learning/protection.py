@@ -2,9 +2,9 @@
 
 from cortex.ingest.team.model import ReadTeamMemory
 from cortex.learning.target import LearnTarget
-from cortex.memory import captured
 from cortex.memory.learned import protection
 from cortex.memory.model import Fact
+from cortex.memory.sessions import captured
 from cortex.ops.facts.read import ReadHistory
 
 

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from cortex.base import quoting
 from cortex.learning.model import UserTurn
-from cortex.memory import text_lines
+from cortex.memory.facts import text_lines
 from cortex.memory.search.word_stems import extract_stems
 
 # A fact counts as taken from pasted text if it has this many words that only such text has.

@@ -9,9 +9,9 @@ from cortex.base import limits
 from cortex.learning import dismissed
 from cortex.learning.model import MAY_BE_ERASED, UserTurn
 from cortex.learning.target import LearnTarget
-from cortex.memory import captured
 from cortex.memory.learned import records
 from cortex.memory.model import Fact
+from cortex.memory.sessions import captured
 from cortex.memory.state_records import ASSESSMENTS, FACT_ORIGINS
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import ReviseFact

@@ -5,7 +5,7 @@ from typing import Any
 from cortex.base.sensitive import credentials
 from cortex.db.connect import Tx
 from cortex.importers.transcripts.secret_text import is_distinctive
-from cortex.memory import kept_sessions
+from cortex.memory.sessions import kept_sessions
 
 # Row ids are reused after `forget`. If the last revision that was read is gone, the scan starts again.
 _LATER_REVISIONS = """

@@ -13,8 +13,8 @@ from cortex.learning.model import MAY_BE_ERASED
 from cortex.learning.protection import explain_protection
 from cortex.learning.target import LearnTarget
 from cortex.ledger.chain import LogAppender
-from cortex.memory import histories, lookup
 from cortex.memory.changes import bulk_erase
+from cortex.memory.facts import lookup
 from cortex.memory.learned import records
 from cortex.memory.model import Fact
 from cortex.memory.state_records import (
@@ -28,6 +28,7 @@ from cortex.memory.state_records import (
     LearnRun,
     ReadTurn,
 )
+from cortex.memory.versions import histories
 from cortex.ops.erasure.received import scrub_erased
 from cortex.ops.journal import Command
 from cortex.ops.operation import Order

@@ -1,4 +1,4 @@
-"""The identifiers of marks (`memory/marks.py`) in the ledger and in exports."""
+"""The identifiers of marks (`memory/facts/marks.py`) in the ledger and in exports."""
 
 from cortex.base.short_hashes import compute_sha256
 
@@ -13,13 +13,13 @@ UNDO_STEP = f"{PREFIX}04"  #: A step that undoes a decision
 # The marks of team memory (`ingest/team/DESIGN.md`).
 TEAM_LINK = f"{PREFIX}05"  #: The link from a fact to its team file
 TEAM_VERSION = f"{PREFIX}06"  #: The last commit whose team files were read
-# The links of a statement's history (`memory/histories.py`). Only a private database has those of a share.
+# The links of a statement's history (`memory/versions/histories.py`). Only a private database has those of a share.
 CONTINUES = f"{PREFIX}07"  #: The link to a statement's earlier version
 CONTINUED_BY = f"{PREFIX}08"  #: The link to its later version
 SHARED_AS = f"{PREFIX}09"  #: The link from a private fact to the shared one
 SHARED_FROM = f"{PREFIX}0a"  #: The link from a shared fact to the private one
 SHARE_FORGOTTEN = f"{PREFIX}0b"  #: The shared fact was forgotten
-# The marks of `memory/moves.py`.
+# The marks of `memory/versions/moves.py`.
 MOVED = f"{PREFIX}0c"  #: The fact was moved to another project
 MOVE_SPARED = f"{PREFIX}0d"  #: An admin skipped its erasure, which spares the moved copy
 FOLLOWS_MOVES = f"{PREFIX}0e"  #: Its erasure includes a moved copy
@@ -44,7 +44,7 @@ POLICY_SET = f"{PREFIX}31"  #: A project became reviewed (1), which admits the f
 # The marks of subscriptions (`memory/subscriptions/DESIGN.md`).
 COPY_OUTDATED = f"{PREFIX}40"  #: A copy has stopped or has failed for long. The value is the time of its last refresh
 COPY_KEPT = f"{PREFIX}41"  #: The API key that the actor names keeps a copy of the project
-# The mark of `memory/erased_users.py`.
+# The mark of `memory/erasure/erased_users.py`.
 USER_ERASED = f"{PREFIX}50"  #: An application's user was erased completely
 # The `meta` key for the ids of the previous and the next version of a fact in an export. Either can be null.
 VERSIONS_EXPORT_KEY = "cortex.versions"

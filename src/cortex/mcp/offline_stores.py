@@ -7,7 +7,7 @@ from typing import Any, TypeVar
 from msgspec import Struct, structs
 
 from cortex.errors import CortexError, Invalid, Unauthenticated
-from cortex.memory.audience import is_preference_type
+from cortex.memory.gate.audience import is_preference_type
 from cortex.memory.model import UNCONFIRMED_KEY, StoredFact
 from cortex.ops.calls import add_notes
 from cortex.ops.facts.write import NewFact, StoredFacts, StoreFact, StoreFacts

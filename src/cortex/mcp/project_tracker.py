@@ -11,8 +11,8 @@ from msgspec import structs
 
 from cortex.app import App
 from cortex.errors import CortexError
-from cortex.memory import projects
-from cortex.memory.project_location import ProjectLocation, locate_project
+from cortex.memory.projects import projects
+from cortex.memory.projects.project_location import ProjectLocation, locate_project
 from cortex.ops.context import Caller
 from cortex.ops.facts.projects import RenameProject
 from cortex.settings import known_folders

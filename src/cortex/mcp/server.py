@@ -21,7 +21,7 @@ from cortex.mcp import call_tool, initialize, prompts, resources, roots, subscri
 from cortex.mcp.client_folder import is_team_folder
 from cortex.mcp.project import Calling
 from cortex.mcp.session import ClientSession
-from cortex.memory.audience import OWNER
+from cortex.memory.gate.audience import OWNER
 
 P = TypeVar("P")
 T = TypeVar("T")

@@ -10,7 +10,7 @@ import re
 from cortex.base import limits
 from cortex.errors import Forbidden
 from cortex.memory.activity.client_names import is_client_agent
-from cortex.memory.audience import HOLDER_ID_CHARS
+from cortex.memory.gate.audience import HOLDER_ID_CHARS
 from cortex.ops.permissions import Permissions
 
 _HOLDER_NAME_CHARS_MAX = 20

@@ -7,7 +7,7 @@ from typing import Protocol, TypeVar
 from msgspec import Struct, structs
 
 from cortex.base.request_base import Request
-from cortex.memory.private_record import PrivateLoss
+from cortex.memory.projects.private_record import PrivateLoss
 from cortex.ops.context import Caller, Context
 from cortex.ops.operation import Operation
 from cortex.settings import Settings

@@ -18,14 +18,14 @@ from cortex.base.system import random_bytes
 from cortex.db.database import Database
 from cortex.errors import Invalid
 from cortex.ledger.node_key import NodeKey
-from cortex.memory import private_record
 from cortex.memory.background.semantic_index import SemanticIndex
-from cortex.memory.project_access import ProjectAccess
+from cortex.memory.gate.project_access import ProjectAccess
+from cortex.memory.gate.sources import has_private_user_project
+from cortex.memory.projects import private_record
 from cortex.memory.runtime.alerts import Alerts
 from cortex.memory.runtime.answer_cache import AnswerCache
 from cortex.memory.runtime.resource_guard import ResourceGuard
 from cortex.memory.runtime.store_pace import StorePace
-from cortex.memory.sources import has_private_user_project
 from cortex.ops.permissions import EVERYTHING, Permissions
 from cortex.ops.sync_handle import SyncHandle
 from cortex.settings import Settings, project_detection

@@ -14,10 +14,10 @@ from cortex.base.system import files
 from cortex.base.user_projects import is_user_project
 from cortex.errors import Forbidden, Invalid, TooLarge
 from cortex.ledger.fact_fields import FACT_FIELDS, list_fields_of_type
-from cortex.memory.lookup import Filters
+from cortex.memory.facts.lookup import Filters
+from cortex.memory.gate.project_access import ProjectAccess
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import get_fact_fields
-from cortex.memory.project_access import ProjectAccess
-from cortex.memory.time_view import TimeView
 from cortex.ops.context import Context
 from cortex.settings import project_detection
 from cortex.settings.value_types import AGENT_PATTERN
@@ -253,7 +253,7 @@ def narrow_filters(wide: Filters, request: Any) -> Filters:
         wide = msgspec.structs.replace(wide, reach=narrow_reach(wide.reach, request))
     if not request.meta:
         return wide
-    from cortex.memory.meta_filter import compile_filter  # imported late: most requests have no such filter
+    from cortex.memory.gate.meta_filter import compile_filter  # imported late: most requests have no such filter
 
     return msgspec.structs.replace(wide, meta=compile_filter(request.meta))
 

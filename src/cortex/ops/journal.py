@@ -16,8 +16,8 @@ from cortex.db.database import Database
 from cortex.errors import Unavailable
 from cortex.ledger import attribution, chain, checkpoint_signing
 from cortex.ledger.node_key import NodeKey
-from cortex.memory import change_versions
 from cortex.memory.admission.policy import PolicyChanged, has_reviewed
+from cortex.memory.facts import change_versions
 from cortex.memory.state_records import HubInfo
 from cortex.ops import clock_check
 from cortex.ops.node_state import hub_state

@@ -8,9 +8,10 @@ from msgspec import structs
 from cortex.base.letter_case import fold_case
 from cortex.db.connect import Tx
 from cortex.errors import CortexError
-from cortex.memory import application_data, lookup, projects, spellings
+from cortex.memory.facts import application_data, lookup, spellings
+from cortex.memory.gate.project_access import ProjectAccess
 from cortex.memory.model import KNOWN_TYPES
-from cortex.memory.project_access import ProjectAccess
+from cortex.memory.projects import projects
 from cortex.settings import project_detection
 
 _ListSpellings = Callable[[Tx, int, str], list[str]]

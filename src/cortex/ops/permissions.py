@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Literal
 from cortex.base.project_patterns import MixedAccess
 from cortex.base.user_projects import is_user_project
 from cortex.errors import Forbidden
-from cortex.memory.audience import name_person
-from cortex.memory.project_access import EVERYWHERE, ProjectAccess
+from cortex.memory.gate.audience import name_person
+from cortex.memory.gate.project_access import EVERYWHERE, ProjectAccess
 from cortex.settings.project_detection import USER
 
 if TYPE_CHECKING:

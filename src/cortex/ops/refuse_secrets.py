@@ -74,7 +74,7 @@ def check_secrets(
 
 
 def _check_field(new: RevisionContent, name: str, text: str) -> None:
-    from cortex.memory import fact_secrets  # imported late: few texts have anything that looks like a secret
+    from cortex.memory.facts import fact_secrets  # imported late: few texts have anything that looks like a secret
 
     in_application = fact_secrets.is_application_data(new.project, new.type, new.thread)
     _refuse_matches(name, text, fact_secrets.find_secrets(name, text, in_application=in_application), _SECRET_HINT)

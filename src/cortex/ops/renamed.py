@@ -1,4 +1,4 @@
-"""Directs a request for an alias (`memory/project_aliases.py`) to the renamed project."""
+"""Directs a request for an alias (`memory/projects/project_aliases.py`) to the renamed project."""
 
 from collections.abc import Mapping
 from dataclasses import replace

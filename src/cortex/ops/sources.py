@@ -6,8 +6,8 @@ from typing import TypeVar
 from msgspec import Struct, structs
 
 from cortex.db.connect import Tx
-from cortex.memory.lookup import Filters
-from cortex.memory.sources import FactSource, build_sources, compute_now, has_private_user_project, list_included
+from cortex.memory.facts.lookup import Filters
+from cortex.memory.gate.sources import FactSource, build_sources, compute_now, has_private_user_project, list_included
 from cortex.memory.updates.progress import has_waiting_in
 from cortex.ops.context import Context
 from cortex.settings import holds_projects

@@ -14,8 +14,9 @@ from cortex.base import limits
 from cortex.base.request_base import Request, get_project, replace_projects, spans_all_projects
 from cortex.db.connect import Tx
 from cortex.errors import CortexError
-from cortex.memory import application_data, project_aliases, projects
+from cortex.memory.facts import application_data
 from cortex.memory.model import KNOWN_TYPES
+from cortex.memory.projects import project_aliases, projects
 from cortex.ops.context import Context
 from cortex.ops.operation import Operation
 from cortex.settings import project_detection
@@ -83,7 +84,7 @@ async def spell_project(ctx: Context, name: str, pending: str | None = None) -> 
         has_facts = ctx.database.try_read_cached(projects.has_facts, stored)
         if has_facts or (has_facts is None and await ctx.database.read(partial(projects.has_facts, name=stored))):
             return name
-        from cortex.memory import spellings
+        from cortex.memory.facts import spellings
 
         elsewhere = [pending] if pending else []
         if ctx.caller.grant.key is None and ctx.private.exists():
@@ -133,7 +134,7 @@ async def describe_split(ctx: Context, project: str | None) -> str | None:
     name = project or ctx.caller.project
     if not await _read(ctx, partial(projects.may_have_other_spelling, name=name)):
         return None
-    from cortex.memory import spellings
+    from cortex.memory.facts import spellings
 
     others = [each for each in await _read(ctx, partial(spellings.list_projects, name=name)) if each != name]
     other = next(filter(ctx.reach.includes, others), None)

@@ -7,7 +7,7 @@ from cortex.base import limits
 from cortex.base.plurals import format_count
 from cortex.base.user_projects import make_name_start
 from cortex.errors import Corrupt, CortexError, Unavailable
-from cortex.memory.project_access import ProjectAccess
+from cortex.memory.gate.project_access import ProjectAccess
 from cortex.ops.erasure.requests import ForgottenFacts
 from cortex.ops.erasure.retention import ExpiredMessages, ExpireMessages, ForgetMessages
 from cortex.ops.users.listing import ListUsers, UserPage, UserSummary

@@ -10,7 +10,7 @@ from cortex.errors import Corrupt
 from cortex.ledger import chain
 from cortex.ledger.checkpoint import Signer
 from cortex.ledger.mark_entries import ENTRY_KIND
-from cortex.memory import change_versions
+from cortex.memory.facts import change_versions
 from cortex.memory.search import dialogue_windows, near_duplicates
 from cortex.postgres import images, tables
 from cortex.postgres.connections import Connection

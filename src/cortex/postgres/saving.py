@@ -13,8 +13,8 @@ from msgspec import structs
 from cortex.db.connect import Tx
 from cortex.errors import Internal
 from cortex.ledger import chain, checkpoint
-from cortex.memory.application_data import PROGRESS_TYPE
 from cortex.memory.changes.derived_data import EXTRACT
+from cortex.memory.facts.application_data import PROGRESS_TYPE
 from cortex.memory.messages import queries
 from cortex.memory.search import near_duplicates
 from cortex.postgres import tables

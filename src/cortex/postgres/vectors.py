@@ -10,9 +10,9 @@ import numpy as np
 from cortex.base.progress import Progress, ignore_progress
 from cortex.db.connect import Tx
 from cortex.errors import Conflict
-from cortex.memory import lookup
 from cortex.memory.background.embedder_handle import EmbedderHandle
 from cortex.memory.background.semantic_index import SemanticIndex
+from cortex.memory.facts import lookup
 from cortex.memory.search.reranking import ScoreTexts
 from cortex.memory.updates.tables import LINKABLE
 from cortex.postgres.connections import Connections

@@ -14,9 +14,9 @@ from cortex.base import limits
 from cortex.base.request_base import Request
 from cortex.base.system.invocation import make_absolute
 from cortex.errors import Forbidden, Invalid, NotFound
-from cortex.memory import private_record
 from cortex.memory.anchors import gone
 from cortex.memory.model import Fact, WrittenFact
+from cortex.memory.projects import private_record
 from cortex.ops.calls import OperationCall, add_notes
 from cortex.ops.consistency import suspend_following
 from cortex.ops.operation import RepositoryStep

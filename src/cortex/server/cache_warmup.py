@@ -14,7 +14,7 @@ from cortex.db.connect import Tx
 from cortex.dispatch.catalog import BY_NAME, BY_REQUEST
 from cortex.dispatch.invoke import decode
 from cortex.errors import CortexError
-from cortex.memory import change_versions
+from cortex.memory.facts import change_versions
 from cortex.ops.operation import Request, encode_custom
 
 # The number of queries to run at start-up, and the maximum size of each.

@@ -15,7 +15,7 @@ from cortex import requests as r
 from cortex.cli import terminal
 from cortex.errors import Conflict, Invalid, NotFound
 from cortex.ledger.mark_entries import POLICY_SET
-from cortex.memory import change_versions
+from cortex.memory.facts import change_versions
 from cortex.memory.model import PROPOSED
 
 __all__ = ["laptop"]

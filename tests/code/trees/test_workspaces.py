@@ -23,7 +23,7 @@ from cortex.code.workspaces.jobs import (
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound, Unavailable
 from cortex.git import blobs
 from cortex.git.blobs import hash_blob
-from cortex.memory.project_access import ProjectAccess
+from cortex.memory.gate.project_access import ProjectAccess
 from cortex.ops.permissions import Permissions
 
 

@@ -12,10 +12,10 @@ import numpy as np
 import pytest
 
 from cortex.base.user_projects import make_user_project
-from cortex.memory.application_data import ITEM_TYPE
 from cortex.memory.background import embed_lock, semantic_index
 from cortex.memory.background.link_schedule import LinkThread
 from cortex.memory.changes import facts
+from cortex.memory.facts.application_data import ITEM_TYPE
 from cortex.requests import ForgetFact, NewFact, SearchFacts, StoreFacts
 from cortex.retrieval.embed.stub import WordEmbedder
 from cortex.retrieval.index import vector_segments, vector_store

@@ -8,12 +8,14 @@ from tests.memory.replication.replicas import Replica
 from cortex.base import times
 from cortex.base.progress import ignore_progress
 from cortex.ledger.findings import Findings
-from cortex.memory import lookup, pages, slots
 from cortex.memory.changes import derived_data
 from cortex.memory.checks import fact_texts
+from cortex.memory.facts import lookup
+from cortex.memory.gate import pages
+from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.graph import tables
 from cortex.memory.runtime import answer_cache
-from cortex.memory.time_view import TimeView, compute_effective_now
+from cortex.memory.versions import slots
 from cortex.retrieval.index import vector_store
 
 EVERYTHING = lookup.Filters(projects=None)

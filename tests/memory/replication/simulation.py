@@ -15,10 +15,12 @@ from cortex.base import ids, times
 from cortex.errors import Conflict, NotFound
 from cortex.ledger import chain
 from cortex.ledger.exchange.messages import LogRange
-from cortex.memory import change_order, erasure, lookup, pages
 from cortex.memory.changes.import_runs import ImportRun
+from cortex.memory.erasure import erasure
+from cortex.memory.facts import change_order, lookup
+from cortex.memory.gate import pages
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.replication import erasures, rejoin
-from cortex.memory.time_view import TimeView
 from cortex.ops.cluster.conflicts import ConflictSettled, SettleConflict
 from cortex.ops.erasure.commands import FactsErased
 from cortex.ops.facts.commands import ImportAdvanced

@@ -14,10 +14,11 @@ from cortex.errors import Invalid, TooLarge
 from cortex.ledger import chain, checkpoint, encoding, merkle
 from cortex.ledger.exchange import heads, messages
 from cortex.ledger.exchange.messages import LogRange
-from cortex.memory import lookup, pages
+from cortex.memory.facts import lookup
+from cortex.memory.gate import pages
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.replication import intake, rejoin, validation
 from cortex.memory.replication.digests import compute_digests
-from cortex.memory.time_view import TimeView
 
 Trio = list[Replica]
 Damage = Callable[[LogRange], LogRange]

@@ -15,7 +15,7 @@ from cortex.dispatch.catalog import BY_REQUEST
 from cortex.dispatch.idempotency import IdempotentRequests
 from cortex.errors import Conflict, KeyReused, NotFound, RevisionConflict
 from cortex.ledger.exchange.messages import WireReason
-from cortex.memory import change_order
+from cortex.memory.facts import change_order
 from cortex.memory.replication import reasons
 from cortex.ops.sync.exchange import ExchangeSide
 from cortex.retrieval.embed.stub import WordEmbedder

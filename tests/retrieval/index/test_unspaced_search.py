@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from cortex.base import limits
-from cortex.memory.project_access import ProjectAccess
+from cortex.memory.gate.project_access import ProjectAccess
 from cortex.memory.search.search import Hit
 from cortex.ops.facts.write import NewFact, StoreFacts
 from cortex.ops.permissions import Permissions

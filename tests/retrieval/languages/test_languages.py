@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from tests.local_model import MODELS, needs_model, needs_multilingual
 
-from cortex.memory.project_access import ProjectAccess
+from cortex.memory.gate.project_access import ProjectAccess
 from cortex.ops.facts.write import NewFact, StoreFacts
 from cortex.ops.node.database_file import ReadStatus
 from cortex.ops.node.doctor import Diagnose

@@ -13,9 +13,9 @@ from test_dashboard_overview import read_panel
 
 from cortex import requests as r
 from cortex.base import times
-from cortex.memory import browsing
 from cortex.memory.activity.events import FactRef, RecordedEvent
 from cortex.memory.activity.record import ActivityRecord
+from cortex.memory.gate import browsing
 from cortex.memory.model import GIT_META_KEY
 from cortex.ops.facts import summary
 from cortex.ops.node import backup_status

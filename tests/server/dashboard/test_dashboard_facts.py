@@ -12,7 +12,7 @@ from test_dashboard_actions import list_ids, submit
 
 from cortex import requests as r
 from cortex.base import times
-from cortex.memory import browsing
+from cortex.memory.gate import browsing
 from cortex.memory.model import TEAM_META_KEY
 from cortex.ops.transfer import download
 from cortex.server.dashboard import fact_list_page, menu

@@ -5,8 +5,8 @@ from typing import Any
 from cortex.backup.mirror.records import MirrorRecord, RecordKey, decode_key, make_edge
 from cortex.base import times
 from cortex.db.connect import Tx
-from cortex.memory import lookup
-from cortex.memory.tally_sql import select_tally
+from cortex.memory.facts import lookup
+from cortex.memory.gate.tally_sql import select_tally
 from cortex.retrieval.index.vector_store import PASSAGE
 
 # The time at which revision `r` is superseded by the next fact with the same key.

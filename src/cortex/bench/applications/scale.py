@@ -22,8 +22,8 @@ from cortex.client.api import SyncCortex
 from cortex.client.user_memory import SyncUserMemory
 from cortex.db.database import Database
 from cortex.errors import CortexError
-from cortex.memory import erasure
 from cortex.memory.background import index_merge
+from cortex.memory.erasure import erasure
 from cortex.ops.erasure import sweeper
 
 # The calls in each round. Erasures come last, because they leave fewer users.

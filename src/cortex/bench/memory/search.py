@@ -10,7 +10,7 @@ from cortex.bench import clock, corpus, figures, fixture
 from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure, Target
 from cortex.bench.task import Task
-from cortex.memory.project_access import ProjectAccess
+from cortex.memory.gate.project_access import ProjectAccess
 from cortex.ops.ledger.ledger import VerifyLedger
 from cortex.ops.permissions import Permissions
 from cortex.ops.search.recall import Recall

@@ -26,8 +26,8 @@ from cortex.bench.figures import Figure, Target
 from cortex.bench.task import Task
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Unavailable
-from cortex.memory.lookup import Filters
-from cortex.memory.time_view import TimeView
+from cortex.memory.facts.lookup import Filters
+from cortex.memory.gate.time_view import TimeView
 from cortex.ops.search.embed import EmbedFacts
 from cortex.retrieval.embed import choose, model_files
 from cortex.retrieval.embed.embedder import Embedder, Vectors, embed_texts

@@ -21,7 +21,7 @@ from cortex.cli.progress import show_progress
 from cortex.cli.run import call_operation, print_result
 from cortex.dispatch.invoke import decode
 from cortex.errors import Invalid
-from cortex.memory import private_record
+from cortex.memory.projects import private_record
 from cortex.ops.operation import Cli, Operation
 from cortex.settings import Settings
 

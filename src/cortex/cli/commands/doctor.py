@@ -30,9 +30,10 @@ from cortex.integrations import config_paths, find_installed, self_test
 from cortex.integrations.hooks import activity, error_log, recall_from_file, save_queue
 from cortex.integrations.installation import MERGE_DRIVER
 from cortex.learning.transcripts.finding import TranscriptSearch
-from cortex.memory import private_record, recent_sessions
 from cortex.memory.learned.status import read_daily_learning
-from cortex.memory.project_location import locate_project
+from cortex.memory.projects import private_record
+from cortex.memory.projects.project_location import locate_project
+from cortex.memory.sessions import recent_sessions
 from cortex.ops.facts.projects import ListProjects
 from cortex.ops.node.doctor import Check, Diagnose, Diagnosis
 from cortex.ops.node.forgotten_copies import diagnose_copies

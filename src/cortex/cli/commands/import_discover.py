@@ -31,7 +31,7 @@ from cortex.ingest.following.source_run import SourceRun
 from cortex.ingest.imports.documents import EndDocuments, ImportedDocument, ListDocuments
 from cortex.ingest.imports.import_request import FileImported, ImportFiles, ImportReport, report_unread
 from cortex.ingest.imports.renamed_folders import build_folder_naming
-from cortex.memory import private_record
+from cortex.memory.projects import private_record
 from cortex.ops.consistency import suspend_following
 from cortex.settings import Settings, project_detection
 from cortex.settings.document_naming import NamingContext, escape_name

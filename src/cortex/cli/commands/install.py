@@ -45,13 +45,13 @@ from cortex.integrations.clients import ClientProgram, Files
 from cortex.integrations.find_clients import find_clients
 from cortex.integrations.mcp_entry import LaunchCommand
 from cortex.integrations.reversible_edit import FileChange
-from cortex.memory import recent_sessions
 from cortex.memory.activity import keeping
 from cortex.memory.activity.client_names import identify_client
 from cortex.memory.activity.enabled_plugins import REMOVAL_COMMANDS, list_enabled_plugins
 from cortex.memory.activity.installed import list_installed
 from cortex.memory.activity.record import ActivityRecord
-from cortex.memory.project_location import locate_project
+from cortex.memory.projects.project_location import locate_project
+from cortex.memory.sessions import recent_sessions
 from cortex.ops.agents import persons
 from cortex.ops.agents.agents import AddAgent
 from cortex.ops.facts.projects import ListProjects

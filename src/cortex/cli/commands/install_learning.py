@@ -8,7 +8,7 @@ from cortex.cli import exit_codes, terminal
 from cortex.cli.commands.install_plan import Plan
 from cortex.errors import Invalid
 from cortex.memory.learned import daily
-from cortex.memory.project_location import locate_project
+from cortex.memory.projects.project_location import locate_project
 from cortex.settings import Settings, known_folders
 
 

@@ -26,10 +26,10 @@ from cortex.integrations.mcp_entry import LaunchCommand
 from cortex.integrations.reversible_edit import FileEdit
 from cortex.integrations.tool_access import ToolAccess
 from cortex.integrations.tool_permissions import Grant
-from cortex.memory import private_record
 from cortex.memory.activity import keeping
 from cortex.memory.activity.record import ActivityRecord
-from cortex.memory.project_location import locate_project
+from cortex.memory.projects import private_record
+from cortex.memory.projects.project_location import locate_project
 from cortex.settings import Settings
 from cortex.settings.connections import Connection, list_connections
 

@@ -25,7 +25,7 @@ from cortex.learning.model import ConfiguredModel, LearnReport
 from cortex.learning.transcripts.digests import CLIENTS
 from cortex.memory.learned import daily
 from cortex.memory.learned.status import DailyLearning, read_daily_learning
-from cortex.memory.project_location import locate_project
+from cortex.memory.projects.project_location import locate_project
 from cortex.settings import Settings
 
 REPLY_FILE_BYTES_MAX = 1 << 20

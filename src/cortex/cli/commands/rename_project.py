@@ -9,7 +9,7 @@ from cortex.cli.commands.config import write_setting
 from cortex.cli.load_settings import load
 from cortex.cli.operation_command import OperationCommand
 from cortex.errors import Conflict, CortexError, Unavailable
-from cortex.memory.project_location import locate_project
+from cortex.memory.projects.project_location import locate_project
 from cortex.settings import REPOSITORY_FILE, document_naming, toml_file
 from cortex.settings.settings import REPOSITORY_SETTINGS_BYTES_MAX, locate_project_file
 

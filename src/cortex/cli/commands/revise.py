@@ -19,7 +19,7 @@ from cortex.errors import Conflict, CortexError, Invalid, NotFound
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory.anchors.stored import read_records, strip_records
 from cortex.memory.model import Fact, StoredFact, get_fact_fields
-from cortex.memory.replacements import strip_links
+from cortex.memory.versions.replacements import strip_links
 from cortex.ops.facts.read import FactHistory, ReadHistory, ShowFact
 from cortex.ops.facts.replacing import describe_undo
 from cortex.ops.facts.write import ReviseFact

@@ -25,10 +25,10 @@ from cortex.cli.terminal import (
     wrap,
 )
 from cortex.ledger.fact_fields import FACT_FIELDS
-from cortex.memory import scopes, team
 from cortex.memory.anchors.lines import format_anchors, summarize_anchors
 from cortex.memory.anchors.stored import strip_records
-from cortex.memory.captured import is_candidate
+from cortex.memory.documents import team
+from cortex.memory.gate import scopes
 from cortex.memory.learned.records import QUOTE_KEY, Quote
 from cortex.memory.model import (
     ENDED,
@@ -47,7 +47,8 @@ from cortex.memory.model import (
 )
 from cortex.memory.recall import ranks
 from cortex.memory.recall.fact_lines import format_age
-from cortex.memory.replacements import read_link, strip_links
+from cortex.memory.sessions.captured import is_candidate
+from cortex.memory.versions.replacements import read_link, strip_links
 from cortex.ops.facts.replacing import describe_undo
 
 if TYPE_CHECKING:  # a command imports only the operation that it runs
@@ -573,7 +574,7 @@ def _read_headings(fact: Fact) -> str:
     """Return the headings that an import put in front of a section's text."""
     if not fact.meta:
         return ""
-    from cortex.memory.file_parts import FilePart  # only imported facts need it
+    from cortex.memory.documents.file_parts import FilePart  # only imported facts need it
 
     return FilePart(fact.content, fact.key, fact.source, json.dumps(fact.meta), None, None).split_label()[0]
 
@@ -623,7 +624,7 @@ def _format_later_facts(later: list[Fact], screen: Screen, indent: str = "") -> 
         yield label
         label = f"{indent} "
     for fact in later:
-        from cortex.memory.shortening import shorten_fact  # few facts have a later one
+        from cortex.memory.facts.shortening import shorten_fact  # few facts have a later one
 
         text = join_lines(shorten_fact(fact, _LATER_CHARS_MAX))
         disputed = ", objected to" if fact.objection else ""

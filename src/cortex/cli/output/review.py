@@ -8,7 +8,7 @@ from cortex.base.ids import shorten_id
 from cortex.cli import terminal
 from cortex.cli.output.facts import format_evidence
 from cortex.cli.terminal import Screen
-from cortex.memory import scopes
+from cortex.memory.gate import scopes
 from cortex.memory.recall.fact_lines import format_age
 from cortex.ops.review.model import NO_ITEMS_BUT_INCOMPLETE, ReviewFact, ReviewItem, ReviewOutcome, ReviewQueue
 

@@ -10,9 +10,9 @@ from msgspec import Struct
 from cortex.base.request_base import Request
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Invalid, NotFound
-from cortex.memory import lookup
-from cortex.memory.lookup import PROJECT_OF_FACT
-from cortex.memory.project_access import EVERYWHERE
+from cortex.memory.facts import lookup
+from cortex.memory.facts.lookup import PROJECT_OF_FACT
+from cortex.memory.gate.project_access import EVERYWHERE
 from cortex.ops.context import Context
 from cortex.settings.connections import Connection
 from cortex.settings.project_detection import USER

@@ -19,8 +19,8 @@ from cortex.client.connected.destinations import (
 from cortex.dispatch.invoke import run_locally
 from cortex.dispatch.local_backend import LocalBackend
 from cortex.errors import Conflict, Invalid, NotFound, Unauthenticated, Unavailable
-from cortex.memory import projects
-from cortex.memory.project_location import may_follow_files
+from cortex.memory.projects import projects
+from cortex.memory.projects.project_location import may_follow_files
 from cortex.ops.calls import OperationCall
 from cortex.ops.consistency import is_following_suspended
 from cortex.ops.context import Context

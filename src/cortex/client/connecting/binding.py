@@ -15,7 +15,7 @@ from cortex.client.opening import open_routed_app
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound
 from cortex.importers.following import sources
 from cortex.ingest import renames
-from cortex.memory import hidden_facts, project_aliases, projects
+from cortex.memory.projects import hidden_facts, project_aliases, projects
 from cortex.ops.context import Context
 from cortex.ops.private import enable
 from cortex.settings import Settings, get_default_project, known_folders, load

@@ -14,7 +14,7 @@ from cortex.client.sign_in import SavedSignIn
 from cortex.db.connect import connect_reader, query_value
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound, Unavailable
 from cortex.ingest.following.import_counts import FollowedRecord, ReadFollowed
-from cortex.memory import private_record
+from cortex.memory.projects import private_record
 from cortex.memory.state_records import has_record_table
 from cortex.ops.client import older_errors
 from cortex.ops.facts.pin import UnpinFact

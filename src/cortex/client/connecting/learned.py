@@ -7,13 +7,13 @@ from msgspec import structs
 
 from cortex.client.connecting.sorting import ServerRevision
 from cortex.db.connect import Tx
+from cortex.memory.facts.lookup import Filters
+from cortex.memory.gate.sources import FactSource
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.learned.protection import find_protection
 from cortex.memory.learned.reading import RecordReader
-from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
-from cortex.memory.sources import FactSource
 from cortex.memory.state_records import ASSESSMENTS, PROTECTED_REVISIONS, USER_REPEATS, Assessment, UserRepeat
-from cortex.memory.time_view import TimeView
 from cortex.ops.context import Context
 from cortex.ops.sources import open_sources
 

@@ -12,26 +12,19 @@ from cortex.db.connect import Tx
 from cortex.ingest import privacy
 from cortex.ingest.imports import statements
 from cortex.ledger.fact_fields import FACT_FIELDS
-from cortex.memory import (
-    application_data,
-    captured,
-    fact_secrets,
-    histories,
-    lookup,
-    moves,
-    replacements,
-    session_turns,
-    team,
-    unvouched,
-)
 from cortex.memory.anchors import stored
-from cortex.memory.audience import is_personal
-from cortex.memory.file_parts import FilePart
+from cortex.memory.documents import team
+from cortex.memory.documents.file_parts import FilePart
+from cortex.memory.facts import application_data, fact_secrets, lookup
+from cortex.memory.facts.personal_preferences import is_about_person
+from cortex.memory.gate import unvouched
+from cortex.memory.gate.audience import is_personal
+from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.learned.messages import LEARNED_FROM
 from cortex.memory.learned.records import QUOTE_KEY
 from cortex.memory.model import PROPOSAL_KEY, Fact, is_resolved_false
-from cortex.memory.personal_preferences import is_about_person
-from cortex.memory.time_view import TimeView, compute_effective_now
+from cortex.memory.sessions import captured, session_turns
+from cortex.memory.versions import histories, moves, replacements
 from cortex.ops.facts.write import NewFact
 from cortex.settings.uploads import UploadLink
 

@@ -17,7 +17,7 @@ from cortex.errors import Conflict, Forbidden, Invalid, NotFound, TooLarge, Unav
 from cortex.importers.following import check, sources
 from cortex.ingest.following.refresh import refresh_sources
 from cortex.ingest.imports.memory_access import MemoryAccess
-from cortex.memory.audience import PREFERENCE
+from cortex.memory.gate.audience import PREFERENCE
 from cortex.memory.model import Fact
 from cortex.ops.client import responses
 from cortex.ops.context import Context

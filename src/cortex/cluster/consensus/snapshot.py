@@ -12,8 +12,8 @@ from cortex.cluster.consensus.position import OrderPosition, read_position, writ
 from cortex.db.connect import Tx, create_file, query_integer, query_value
 from cortex.errors import Conflict, Corrupt, Unavailable
 from cortex.ledger import verified_state
-from cortex.memory import includes
 from cortex.memory.admission import policy
+from cortex.memory.gate import includes
 from cortex.ops.context import Context
 from cortex.ops.node_state import api_key_records
 from cortex.votes import checkpoint_signing

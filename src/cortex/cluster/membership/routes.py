@@ -17,8 +17,8 @@ from cortex.cluster.membership.member import ClusterMember
 from cortex.cluster.membership.messages import Heartbeat, JoinAnswer, JoinRequest, decode_message
 from cortex.cluster.membership.roster import MEMBERS_MAX, Roster, RosterEntry
 from cortex.errors import Conflict, Invalid, NotFound, Unavailable
-from cortex.memory import includes
 from cortex.memory.admission import policy
+from cortex.memory.gate import includes
 from cortex.ops.node_state.api_key_records import read_records
 
 # The topics used while joining. A token or cluster.secret authenticates them, instead of a certificate.

@@ -11,9 +11,9 @@ from msgspec import Struct, structs
 from cortex.base import limits
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import CortexError, Forbidden, IdConflict, Unavailable
-from cortex.memory import lookup, vote_target
+from cortex.memory.facts import lookup, vote_target
+from cortex.memory.facts.vote_target import VoteTarget
 from cortex.memory.state_records import LAST_BALLOT, HubInfo
-from cortex.memory.vote_target import VoteTarget
 from cortex.ops import refuse_secrets
 from cortex.ops.client import vote_signing
 from cortex.ops.context import Context

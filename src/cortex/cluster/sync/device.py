@@ -32,8 +32,9 @@ from cortex.errors import (
 from cortex.ingest import renames
 from cortex.ledger import chain
 from cortex.ledger.exchange.messages import SyncMessage
-from cortex.memory import lookup, projects
-from cortex.memory.project_location import may_follow_files
+from cortex.memory.facts import lookup
+from cortex.memory.projects import projects
+from cortex.memory.projects.project_location import may_follow_files
 from cortex.memory.state_records import (
     EARLY_OBJECTIONS,
     HUB_INFO,

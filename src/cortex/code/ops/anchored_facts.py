@@ -24,12 +24,12 @@ from cortex.errors import CortexError
 from cortex.memory.anchors import stored
 from cortex.memory.anchors.lines import format_anchors
 from cortex.memory.anchors.with_later import group_lines
-from cortex.memory.lookup import Filters
+from cortex.memory.facts.lookup import Filters
+from cortex.memory.gate.sources import build_sources, hide_copies, withhold_reasons
+from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.model import Fact, is_resolved_false
 from cortex.memory.recall import arranging
 from cortex.memory.recall.arranging import Arrangement
-from cortex.memory.sources import build_sources, hide_copies, withhold_reasons
-from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.memory.updates import reading
 from cortex.ops import fields
 from cortex.ops.context import Context

@@ -21,7 +21,7 @@ from cortex.ingest.imports.commit_fence import Published
 from cortex.ingest.imports.documents import EndDocuments, ImportedDocument, list_all
 from cortex.ingest.imports.import_request import FileImported, ImportFiles
 from cortex.ingest.imports.memory_access import MemoryAccess
-from cortex.memory import private_record
+from cortex.memory.projects import private_record
 from cortex.settings import Settings, document_naming
 from cortex.settings.document_naming import NamingContext, escape_name, name_document
 from cortex.settings.project_detection import USER, resolve_path

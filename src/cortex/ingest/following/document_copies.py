@@ -17,9 +17,10 @@ from cortex.db.connect import Tx, connect
 from cortex.importers.document_names import find_document
 from cortex.ingest import privacy, reconcile, sentences
 from cortex.ingest.imports.memory_access import MemoryAccess
-from cortex.memory import file_parts, lookup
+from cortex.memory.documents import file_parts
+from cortex.memory.facts import lookup
 from cortex.memory.model import get_git_state
-from cortex.memory.replacements import REPLACED_BY
+from cortex.memory.versions.replacements import REPLACED_BY
 from cortex.ops.client import responses
 from cortex.ops.facts.authors import list_own_logs
 from cortex.ops.facts.pin import PinFact

@@ -22,8 +22,9 @@ from cortex.ingest.following import destinations, document_copies, refresh, shar
 from cortex.ingest.following.document_copies import History
 from cortex.ingest.imports.documents import EndDocuments, ImportedDocument, ImportedDocuments, list_all
 from cortex.ingest.imports.memory_access import MemoryAccess
-from cortex.memory import change_order, lookup, projects
+from cortex.memory.facts import change_order, lookup
 from cortex.memory.model import Fact, RevisionContent
+from cortex.memory.projects import projects
 from cortex.memory.state_records import LAST_SYNC
 from cortex.ops import fields
 from cortex.ops.consistency import suspend_following

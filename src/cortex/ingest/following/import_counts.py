@@ -10,9 +10,9 @@ from cortex.db.connect import Tx
 from cortex.ingest.imports.document_facts import DocumentIndex, count_documents
 from cortex.ingest.imports.documents import FollowedChanged, FollowedEntry
 from cortex.ledger.mark_entries import FROM_COMMIT
-from cortex.memory import file_parts, team
 from cortex.memory.admission import policy
-from cortex.memory.time_view import compute_effective_now
+from cortex.memory.documents import file_parts, team
+from cortex.memory.gate.time_view import compute_effective_now
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.facts.write_guard import find_proposer, may_publish, require_publisher

@@ -11,8 +11,8 @@ from cortex.errors import Unavailable
 from cortex.importers.following import check, sources
 from cortex.importers.following.sources import FollowedSource, SourceState
 from cortex.importers.following.stamps import Stamps
+from cortex.memory.documents.team import TEAM_FOLDER, compute_sum, normalize_text
 from cortex.memory.model import DIFFERS_FROM_FILE, NOT_IN_CLONE, POSSIBLY_OUTDATED, TEAM_META_KEY, Fact
-from cortex.memory.team import TEAM_FOLDER, compute_sum, normalize_text
 from cortex.settings import Settings, holds_projects
 
 if TYPE_CHECKING:
@@ -144,7 +144,7 @@ def _list_fetched(source: FollowedSource, state: SourceState) -> list[str]:
 
 def _list_origins(fact: Fact) -> list[str]:
     """List a fact's id and the files that it may come from. TEAM_FOLDER stands for all team files."""
-    from cortex.memory import file_parts  # files are rarely outdated
+    from cortex.memory.documents import file_parts  # files are rarely outdated
 
     source = fact.source or ""
     state = (fact.meta or {}).get(TEAM_META_KEY)

@@ -9,7 +9,7 @@ from cortex.importers.following import check, checkouts
 from cortex.importers.following.sources import FollowedSource
 from cortex.ingest import privacy
 from cortex.ingest.imports.memory_access import MemoryAccess
-from cortex.memory.project_aliases import has_sign_ins
+from cortex.memory.projects.project_aliases import has_sign_ins
 from cortex.ops import consistency
 
 _HAS_KEY_USERS = "SELECT 1 FROM api_key WHERE revoked_at IS NULL AND last_used_at IS NOT NULL AND scope != 'read'"

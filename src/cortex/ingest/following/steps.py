@@ -17,7 +17,7 @@ from cortex.errors import CortexError, Invalid, Unavailable
 from cortex.importers.following import check, sources
 from cortex.importers.following.sources import FollowedSource
 from cortex.ingest.following.outdated import UNFINISHED_NOTE, OutdatedFiles, find_outdated
-from cortex.memory.projects import has_renames
+from cortex.memory.projects.projects import has_renames
 from cortex.ops.calls import OperationCall, add_notes
 from cortex.ops.consistency import suspend_following
 from cortex.ops.operation import FollowingStep

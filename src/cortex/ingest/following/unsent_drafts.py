@@ -30,8 +30,10 @@ from cortex.ingest.team.model import ReadTeamMemory, TeamVersion
 from cortex.ingest.team.refresh import read_agreed_remote
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import HELD_BACK
-from cortex.memory import lookup, marks, projects, team
+from cortex.memory.documents import team
+from cortex.memory.facts import lookup, marks
 from cortex.memory.model import Fact, get_git_state
+from cortex.memory.projects import projects
 from cortex.ops.consistency import suspend_following
 from cortex.ops.context import Context
 from cortex.ops.journal import Command

@@ -14,9 +14,11 @@ from cortex.ingest import sentences, versions
 from cortex.ingest.imports import statements
 from cortex.ingest.imports.statements import HELD_BACK_KEY, StoredStatement
 from cortex.ledger.chain import LogAppender
-from cortex.memory import file_parts, histories, text_lines
-from cortex.memory.file_parts import FilePart
-from cortex.memory.text_lines import Words
+from cortex.memory.documents import file_parts
+from cortex.memory.documents.file_parts import FilePart
+from cortex.memory.facts import text_lines
+from cortex.memory.facts.text_lines import Words
+from cortex.memory.versions import histories
 
 # The number of dismissed entries that a new one is compared with.
 _CANDIDATES_MAX = 8

@@ -15,11 +15,12 @@ from cortex.ingest.imports import document_facts, import_changes, statements
 from cortex.ingest.imports.document_facts import DocumentIndex
 from cortex.ingest.imports.import_changes import EntriesMarked, FileChangesImported, ImportedChange
 from cortex.ledger.mark_entries import ENTRY_GONE
-from cortex.memory import entry_marks, file_parts, histories, slots
 from cortex.memory.changes.import_runs import ImportRun
-from cortex.memory.file_parts import FilePart
+from cortex.memory.documents import entry_marks, file_parts
+from cortex.memory.documents.file_parts import FilePart
+from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.model import Fact, RevisionContent
-from cortex.memory.time_view import TimeView, compute_effective_now
+from cortex.memory.versions import histories, slots
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.facts.write import RetractFact, ReviseFact, retract, revise

@@ -22,8 +22,9 @@ from cortex.importers.notes import long_sections, markdown
 from cortex.importers.notes.markdown import FormerPart
 from cortex.ingest.imports.import_decisions import EntryJudge, Verdict
 from cortex.ingest.imports.import_task import ImportTask
-from cortex.memory import lookup, pins, slots
+from cortex.memory.facts import lookup, pins
 from cortex.memory.model import RevisionContent
+from cortex.memory.versions import slots
 
 _REVISED = "it was revised"
 

@@ -17,8 +17,8 @@ from cortex.db.connect import Tx
 from cortex.errors import NotFound, Retracted, Sensitive
 from cortex.importers.cortex4.votes import ChainFinding, OldAgent, OldTrust, OldVote, format_reason
 from cortex.importers.items import Skip, sanitize_label
-from cortex.memory import vote_target
-from cortex.memory.project_access import EVERYWHERE
+from cortex.memory.facts import vote_target
+from cortex.memory.gate.project_access import EVERYWHERE
 from cortex.ops import refuse_secrets
 from cortex.ops.agents import signing
 from cortex.ops.context import Context

@@ -12,12 +12,14 @@ from cortex.ingest.imports import dismissed_copies, statements
 from cortex.ingest.imports.dismissed_copies import DismissedEntries, Original
 from cortex.ingest.imports.statements import HELD_BACK_KEY, PastEntries, StoredStatement, to_part
 from cortex.ingest.reconcile import OVERRULES_KEY, Outcome, Statement
-from cortex.memory import entry_marks, file_parts, histories, lookup, replacements
 from cortex.memory.changes import facts, restored_facts
 from cortex.memory.changes.restored_facts import RestoredFact
-from cortex.memory.forgotten_lines import ForgottenLines
+from cortex.memory.documents import entry_marks, file_parts
+from cortex.memory.erasure.forgotten_lines import ForgottenLines
+from cortex.memory.facts import lookup
+from cortex.memory.facts.text_lines import Words
 from cortex.memory.model import GIT_META_KEY, SHARED_AS_KEY, Fact, RevisionContent
-from cortex.memory.text_lines import Words
+from cortex.memory.versions import histories, replacements
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.facts import holding_back

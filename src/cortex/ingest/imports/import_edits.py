@@ -18,9 +18,9 @@ from cortex.ingest.imports.import_changes import ImportedChange
 from cortex.ingest.imports.import_decisions import EntryJudge
 from cortex.ingest.imports.import_task import ImportTask
 from cortex.ledger.fact_fields import FACT_FIELDS
-from cortex.memory import lookup
 from cortex.memory.changes import facts
 from cortex.memory.changes.import_runs import ImportRun
+from cortex.memory.facts import lookup
 from cortex.memory.model import Fact, get_git_state
 from cortex.ops.facts import replacing
 from cortex.settings.project_detection import USER

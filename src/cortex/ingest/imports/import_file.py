@@ -37,9 +37,9 @@ from cortex.ingest.imports.import_cortex4_votes import VotesImport
 from cortex.ingest.imports.import_request import FileImported
 from cortex.ingest.imports.import_screening import choose_format
 from cortex.ingest.imports.import_task import ImportTask
-from cortex.memory import spellings
 from cortex.memory.changes import facts, import_runs, restored_facts
 from cortex.memory.changes.import_runs import ImportRun
+from cortex.memory.facts import spellings
 from cortex.memory.model import RevisionContent
 from cortex.ops import fields, spelling
 from cortex.ops.consistency import has_reviewed_projects

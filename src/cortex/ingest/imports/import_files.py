@@ -21,7 +21,7 @@ from cortex.ingest.imports.import_private import FileRouter
 from cortex.ingest.imports.import_request import FileImported, ImportFiles, ImportReport, Skipped
 from cortex.ingest.imports.memory_access import run_import
 from cortex.ingest.imports.renamed_folders import build_folder_naming, find_own_prefix, refuse_second_names
-from cortex.memory import first_share, projects
+from cortex.memory.projects import first_share, projects
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.facts.write_guard import is_device_owner, require_publisher

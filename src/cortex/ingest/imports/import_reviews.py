@@ -13,7 +13,7 @@ from cortex.importers.notes.exported import ExportedItem, compute_checksums
 from cortex.ledger import carried_decisions
 from cortex.ledger.carried_decisions import FactDecisions
 from cortex.ledger.mark_entries import ENDING_DIGITS
-from cortex.memory import lookup
+from cortex.memory.facts import lookup
 from cortex.ops import fields
 from cortex.ops.agents.persons import is_person
 from cortex.ops.context import Context

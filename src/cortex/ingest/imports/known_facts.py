@@ -12,9 +12,10 @@ from cortex.importers.items import Item
 from cortex.importers.notes import markdown
 from cortex.ingest.imports import document_facts, statements
 from cortex.ingest.imports.import_task import EXPORT_KEYS, ImportTask
-from cortex.memory import file_parts, lookup
+from cortex.memory.documents import file_parts
+from cortex.memory.facts import lookup
+from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.model import GIT_META_KEY
-from cortex.memory.time_view import compute_effective_now
 from cortex.ops import fields
 
 # A fact that starts this close to its recorded time has the date of its import, not one from the file.

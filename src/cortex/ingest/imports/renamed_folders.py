@@ -13,8 +13,8 @@ from cortex.errors import Conflict, Forbidden, Invalid, Unavailable
 from cortex.ingest.imports.documents import list_all
 from cortex.ingest.imports.import_request import ImportFiles
 from cortex.ingest.imports.memory_access import IMPORT_ADAPTER
-from cortex.memory import projects
-from cortex.memory.project_location import locate_project
+from cortex.memory.projects import projects
+from cortex.memory.projects.project_location import locate_project
 from cortex.settings import (
     REPOSITORY_FILE,
     Settings,

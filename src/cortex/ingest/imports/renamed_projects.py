@@ -3,8 +3,8 @@
 from typing import Any
 
 from cortex.db.connect import Tx
-from cortex.memory import projects
 from cortex.memory.changes import restored_facts
+from cortex.memory.projects import projects
 from cortex.ops.context import Context
 from cortex.ops.facts import holding_back
 

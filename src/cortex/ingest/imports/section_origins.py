@@ -27,9 +27,10 @@ from cortex.ingest.imports.import_changes import ImportedChange
 from cortex.ingest.imports.import_decisions import Verdict
 from cortex.ingest.imports.import_task import ImportTask
 from cortex.ledger.fact_fields import RECORD_META_KEY
-from cortex.memory import lookup, unvouched
+from cortex.memory.facts import lookup
+from cortex.memory.gate import unvouched
+from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.model import GIT_META_KEY, Fact, RevisionContent, get_git_state
-from cortex.memory.time_view import compute_effective_now
 from cortex.ops import consistency, fields
 from cortex.ops.facts import replacing
 

@@ -15,7 +15,8 @@ from cortex.ingest.imports import known_facts
 from cortex.ingest.imports.document_facts import OPEN_ENDED
 from cortex.ingest.imports.entry_pairing import NewEntry, OldEntry, Pairs
 from cortex.ingest.imports.import_task import ImportTask
-from cortex.memory import record_values, text_lines
+from cortex.memory.erasure import record_values
+from cortex.memory.facts import text_lines
 from cortex.memory.model import Fact
 
 CUT_OFF = "the file seems to be cut off here, so its earlier facts stay; if it is complete, end it with a line break"

@@ -22,9 +22,10 @@ from cortex.ingest.notes import MemoryFolder, folders, splitting
 from cortex.ingest.notes.forgotten import ForgottenNotes
 from cortex.ingest.notes.splitting import MemoryNote
 from cortex.ledger.mark_entries import RESTATED
-from cortex.memory import captured, lookup
-from cortex.memory.captured import ORIGIN_KEY
+from cortex.memory.facts import lookup
 from cortex.memory.model import Fact, RevisionContent
+from cortex.memory.sessions import captured
+from cortex.memory.sessions.captured import ORIGIN_KEY
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER
 
@@ -200,7 +201,7 @@ class _NoteMatcher:
     def _remove_dismissed(self, text: str, last_read: str) -> str | None:
         """Hold back the new sentences that are from a dismissed note. Such a note leaves no fact where it moves."""
         from cortex.ingest import sentences  # most hooks find no changed note
-        from cortex.memory.text_lines import is_distinctive
+        from cortex.memory.facts.text_lines import is_distinctive
 
         if self._dismissed_sentences is None:
             texts = "\n\n".join(self._describe(each).last_read for each in self._dismissed)
@@ -210,7 +211,8 @@ class _NoteMatcher:
 
     def _describe(self, stored: StoredNote) -> reconcile.Statement:
         """Read what a person did to a note's fact, across undone retractions."""
-        from cortex.memory import entry_marks, histories  # most hooks find no changed note
+        from cortex.memory.documents import entry_marks  # most hooks find no changed note
+        from cortex.memory.versions import histories
 
         tx = self._tx
         fact = stored.fact
@@ -243,7 +245,7 @@ class _NoteMatcher:
     def _was_shared(self, fact_id: str) -> bool:
         if self._tx is None or not captured.is_used(self._tx, fact_id):
             return False
-        from cortex.memory import histories  # most hooks find no erased note
+        from cortex.memory.versions import histories  # most hooks find no erased note
 
         return histories.find_shared_id(self._tx, fact_id) is not None
 

@@ -10,7 +10,7 @@ from cortex.memory.model import RevisionContent
 from cortex.settings import Settings
 
 if TYPE_CHECKING:
-    from cortex.memory.forgotten_lines import ForgottenLines
+    from cortex.memory.erasure.forgotten_lines import ForgottenLines
 
 
 class ForgottenNotes(ExitStack):
@@ -48,7 +48,8 @@ class ForgottenNotes(ExitStack):
             return None
         # These are slow to import, and most memories have forgotten nothing.
         from cortex.ledger.node_key import NodeKey
-        from cortex.memory import file_parts, forgotten_lines
+        from cortex.memory.documents import file_parts
+        from cortex.memory.erasure import forgotten_lines
 
         secret = file_parts.derive_secret(NodeKey(self._settings.node_key_path))
         lines = forgotten_lines.ForgottenLines(secret or b"", times.now())

@@ -12,8 +12,9 @@ from cortex.base.request_base import Deadline
 from cortex.errors import Conflict, Invalid, NotFound, TooLarge
 from cortex.ingest import reconcile
 from cortex.ingest.notes.changes import FolderChanges, NoteChange, NoteOrigin
-from cortex.memory import captured, forgotten_lines
+from cortex.memory.erasure import forgotten_lines
 from cortex.memory.model import Fact
+from cortex.memory.sessions import captured
 from cortex.ops.context import Context
 from cortex.ops.facts.write import NewFact, ReviseFact, revise
 from cortex.ops.operation import Instant

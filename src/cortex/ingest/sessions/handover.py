@@ -21,7 +21,7 @@ from cortex.ingest.sessions import tasks, unfinished
 from cortex.ingest.sessions.screen import TextScreen
 from cortex.ingest.sessions.tasks import StatedTask
 from cortex.ingest.sessions.unfinished import SessionState
-from cortex.memory.recent_sessions import RecentSession
+from cortex.memory.sessions.recent_sessions import RecentSession
 from cortex.settings import off_switch
 
 HANDOVER_TOKENS = 800

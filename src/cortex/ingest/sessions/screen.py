@@ -9,9 +9,9 @@ from cortex.importers.transcripts.rules import StatedRules
 from cortex.importers.transcripts.screen import SessionScreen
 from cortex.importers.transcripts.secret_text import remove_sensitive
 from cortex.importers.transcripts.session_log import SessionLog
-from cortex.memory import forgotten_phrases
-from cortex.memory.kept_sessions import remove_sentences
-from cortex.memory.recent_sessions import RecentSession
+from cortex.memory.erasure import forgotten_phrases
+from cortex.memory.sessions.kept_sessions import remove_sentences
+from cortex.memory.sessions.recent_sessions import RecentSession
 from cortex.settings.project_detection import resolve_path
 
 

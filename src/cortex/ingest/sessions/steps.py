@@ -8,10 +8,10 @@ from cortex.base import limits
 from cortex.base.system.invocation import ENVIRON
 from cortex.ingest.sessions import continuing, tasks, unfinished
 from cortex.ingest.sessions.unfinished import SessionState
-from cortex.memory import captured
 from cortex.memory.activity.client_names import identify_client
 from cortex.memory.recall import briefings
 from cortex.memory.recall.briefings import Briefing
+from cortex.memory.sessions import captured
 from cortex.ops.calls import OperationCall
 from cortex.ops.context import Caller
 from cortex.ops.search.recall import Recall

@@ -9,8 +9,8 @@ from cortex.base.sentences import split_sentences
 from cortex.importers.transcripts.outcomes import extract_prose
 from cortex.importers.transcripts.private_text import strip_wrappers
 from cortex.importers.transcripts.secret_text import shorten
-from cortex.memory.kept_sessions import TITLE_CHARS
 from cortex.memory.prompts import terms
+from cortex.memory.sessions.kept_sessions import TITLE_CHARS
 
 # A title takes further sentences until it has this many subject words. "I have an idea." does not name a task.
 TITLE_WORDS_MIN = 3

@@ -14,11 +14,11 @@ from cortex.importers.transcripts.outcomes import extract_prose
 from cortex.importers.transcripts.private_text import split_private, strip_client_text
 from cortex.ingest.sessions import tasks
 from cortex.ingest.sessions.screen import TextScreen
-from cortex.memory import captured, kept_sessions
 from cortex.memory.activity.events import digest_session
 from cortex.memory.activity.record import ActivityRecord
-from cortex.memory.recent_sessions import RecentSession
-from cortex.memory.text_lines import split_words
+from cortex.memory.facts.text_lines import split_words
+from cortex.memory.sessions import captured, kept_sessions
+from cortex.memory.sessions.recent_sessions import RecentSession
 from cortex.settings import Settings
 
 

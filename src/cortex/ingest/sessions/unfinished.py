@@ -11,10 +11,10 @@ from cortex.base.quoting import format_label, quote
 from cortex.importers.transcripts.endings import SessionEnding, may_have_rewound, read_ending
 from cortex.importers.transcripts.model import parse_seconds
 from cortex.importers.transcripts.reading import locate_transcript
-from cortex.memory import recent_sessions
 from cortex.memory.activity.events import name_hook_session
 from cortex.memory.recall.fact_lines import format_age
-from cortex.memory.recent_sessions import RecentSession
+from cortex.memory.sessions import recent_sessions
+from cortex.memory.sessions.recent_sessions import RecentSession
 from cortex.settings import Settings
 from cortex.settings.project_detection import find_worktree, read_branch
 

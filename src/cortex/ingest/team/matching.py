@@ -11,11 +11,13 @@ from cortex.ingest import reconcile
 from cortex.ingest.team.files import TeamFile, compute_sums, describe_fact
 from cortex.ingest.team.model import TeamFileState, read_state
 from cortex.ledger.mark_entries import RESTATED
-from cortex.memory import entry_marks, histories, lookup, team
-from cortex.memory.audience import IS_PROPOSAL
+from cortex.memory.documents import entry_marks, team
+from cortex.memory.facts import lookup
+from cortex.memory.gate.audience import IS_PROPOSAL
+from cortex.memory.gate.time_view import TimeView
+from cortex.memory.gate.unvouched import APART
 from cortex.memory.model import Fact
-from cortex.memory.time_view import TimeView
-from cortex.memory.unvouched import APART
+from cortex.memory.versions import histories
 
 # `current`: it follows a file. `awaited`: it was shared here, but its file was not seen yet. `overruled`: it follows a
 # file, but was ended, replaced or retracted here. `deleted`: its file is gone. `twin`: it only has the same text.

@@ -19,13 +19,16 @@ from cortex.ingest.team.model import (
 )
 from cortex.ingest.team.planning import TeamPlan
 from cortex.ledger.chain import LogAppender
-from cortex.memory import captured, lookup, replacements, team
 from cortex.memory.admission import proposals
 from cortex.memory.changes import facts
+from cortex.memory.documents import team
+from cortex.memory.facts import lookup
+from cortex.memory.gate.project_access import EVERYWHERE
+from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.model import PROPOSED, Fact, is_resolved_false
-from cortex.memory.project_access import EVERYWHERE
+from cortex.memory.sessions import captured
 from cortex.memory.state_records import ASSESSMENTS
-from cortex.memory.time_view import compute_effective_now
+from cortex.memory.versions import replacements
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.facts import replacing

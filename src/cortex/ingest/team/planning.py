@@ -16,9 +16,11 @@ from cortex.ingest.team import files, matching
 from cortex.ingest.team.files import TeamFile
 from cortex.ingest.team.matching import FileGroup, LinkedFact, StatementMatcher
 from cortex.ingest.team.model import TeamFileState, TextOrigin, UpdateTeamMemory
-from cortex.memory import captured, replacements, slots, team
+from cortex.memory.documents import team
+from cortex.memory.documents.team import FILE_FIELDS
 from cortex.memory.model import Fact, RevisionContent
-from cortex.memory.team import FILE_FIELDS
+from cortex.memory.sessions import captured
+from cortex.memory.versions import replacements, slots
 from cortex.ops import fields, refuse_secrets
 from cortex.ops.context import Context
 from cortex.ops.facts import holding_back, replacing

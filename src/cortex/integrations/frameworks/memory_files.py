@@ -12,7 +12,7 @@ from urllib.parse import unquote
 
 from cortex.errors import Conflict, Invalid, NotFound
 from cortex.integrations.frameworks.connection import ATTEMPTS_MAX, AdapterConnection, make_contention_error
-from cortex.memory.application_data import FILE_TYPE
+from cortex.memory.facts.application_data import FILE_TYPE
 from cortex.memory.items import names
 from cortex.memory.model import Fact
 from cortex.requests import ListFacts, RetractFact, ReviseFact, StoreFact

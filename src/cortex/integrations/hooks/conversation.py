@@ -13,9 +13,9 @@ from cortex.base.system.files import read_up_to
 from cortex.integrations import clients
 from cortex.integrations.hooks.events import Event
 from cortex.integrations.hooks.sessions import Session
-from cortex.memory import captured, kept_sessions
 from cortex.memory.model import Fact, describe_inclusion
 from cortex.memory.recall import ranks
+from cortex.memory.sessions import captured, kept_sessions
 
 # At most this much of the end of a transcript is searched. A context is smaller, unless it has many images.
 CONTEXT_BYTES_MAX = 16 << 20

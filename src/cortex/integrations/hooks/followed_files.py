@@ -15,7 +15,7 @@ from cortex.importers.following.sources import FollowedSource
 from cortex.ingest.following import outdated
 from cortex.integrations.hooks import error_log, events, save_queue
 from cortex.integrations.hooks.recall_from_file import HookFiles
-from cortex.memory.project_location import locate_project
+from cortex.memory.projects.project_location import locate_project
 from cortex.memory.prompts.hook_query import HookFacts, HookQuery
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER

@@ -12,13 +12,14 @@ from cortex.base.plurals import format_count
 from cortex.base.system import file_lock
 from cortex.integrations.hooks import folders
 from cortex.integrations.hooks.recall_from_file import HookFiles
-from cortex.memory import captured, lookup
+from cortex.memory.facts import lookup
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.learned.opening import open_records
 from cortex.memory.learned.records import LEARNED_TAG
 from cortex.memory.model import Fact
 from cortex.memory.prompts.hook_query import HookQuery
+from cortex.memory.sessions import captured
 from cortex.memory.state_records import ASSESSMENTS
-from cortex.memory.time_view import TimeView
 
 NOTICE_FACTS_MAX = 2
 NOTICE_FACT_CHARS_MAX = 100

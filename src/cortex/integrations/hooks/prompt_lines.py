@@ -8,15 +8,15 @@ from msgspec import structs
 from cortex.base import limits, times, token_count
 from cortex.base.quoting import escape_tags
 from cortex.importers.transcripts import cues
-from cortex.memory import session_turns
 from cortex.memory.model import Fact
 from cortex.memory.prompts import terms
 from cortex.memory.prompts.hook_query import HookFacts
 from cortex.memory.recall import arranging, briefings, ranks
 from cortex.memory.recall.arranging import Arrangement
+from cortex.memory.sessions import session_turns
 
 if TYPE_CHECKING:
-    from cortex.memory.shortening import FactPassage
+    from cortex.memory.facts.shortening import FactPassage
 
 PROMPT_FACTS_MAX = 3
 _REMINDER_TOKENS = 50
@@ -53,7 +53,7 @@ def write_lines(found: HookFacts, unseen: list[Fact], prompt: str, max_tokens: i
 
 
 def _find_passage(found: HookFacts, prompt: str, fact: Fact) -> "FactPassage | None":
-    from cortex.memory import shortening  # only long facts need it
+    from cortex.memory.facts import shortening  # only long facts need it
 
     matched = found.passages.get(fact.id, fact.content[: limits.SNIPPET_CHARS_MAX])
     is_section = ranks.is_document_part(fact)

@@ -112,7 +112,7 @@ def _may_store(config: Settings, rule: str, prompt: str, private: PrivateWords) 
 
 
 def _classify(config: Settings, text: str, project: str) -> tuple[str, str]:
-    from cortex.memory.personal_preferences import is_about_person  # few prompts state a rule
+    from cortex.memory.facts.personal_preferences import is_about_person  # few prompts state a rule
 
     if config.project is None and is_about_person(rules.strip_opener(text)):
         return "preference", USER
@@ -140,7 +140,7 @@ def _enqueue(config: Settings, event: Event, flags: dict[str, str], texts: list[
 
     from cortex.db.connect import connect_reader
     from cortex.integrations.hooks.recall_from_file import HOOK_BUSY_MS
-    from cortex.memory import captured
+    from cortex.memory.sessions import captured
 
     resolved_flags = save_queue.resolve_flags(event, flags)
     queued = []

@@ -22,14 +22,14 @@ from cortex.integrations.hooks.events import RUN, Event
 from cortex.integrations.hooks.instruction_files import InstructionFiles
 from cortex.integrations.hooks.recall_from_file import HookFiles
 from cortex.integrations.hooks.save_queue import QueuedFolders
-from cortex.memory import captured, kept_sessions, recent_sessions
 from cortex.memory.activity.events import EventKind
 from cortex.memory.anchors import stored
 from cortex.memory.model import Fact
-from cortex.memory.project_location import ProjectLocation, locate_project, may_follow_files
+from cortex.memory.projects.project_location import ProjectLocation, locate_project, may_follow_files
 from cortex.memory.prompts.hook_query import NO_FACTS, Correction, HookFacts, HookQuery
 from cortex.memory.recall import arranging, briefings, fact_lines, line_writer, ranks
 from cortex.memory.recall.arranging import Arrangement
+from cortex.memory.sessions import captured, kept_sessions, recent_sessions
 from cortex.parts import PartSlot
 from cortex.repository import is_checkable
 from cortex.settings import Settings, document_naming
@@ -536,7 +536,7 @@ def _ask_memory(files: HookFiles, query: HookQuery) -> HookFacts:
         with closing(files):
             return _ask_sources(config, files, query)
     except CortexError as error:
-        from cortex.memory import private_damage  # a database is rarely damaged
+        from cortex.memory.projects import private_damage  # a database is rarely damaged
 
         damage = private_damage.find_damage(config, error)
         if damage is None:

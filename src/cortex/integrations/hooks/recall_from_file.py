@@ -15,13 +15,9 @@ from cortex.db.connect import Tx, connect_reader, query_value
 from cortex.db.cortex4_file import is_cortex4, make_migration_error
 from cortex.db.sqlite_errors import translate
 from cortex.errors import CortexError
-from cortex.memory.audience import OWNER
-from cortex.memory.learned.opening import NAMED_FACTS_MAX, open_records
-from cortex.memory.lookup import Filters
-from cortex.memory.project_location import ProjectLocation, locate_project
-from cortex.memory.prompts import selection
-from cortex.memory.prompts.hook_query import NO_FACTS, HookFacts, HookQuery
-from cortex.memory.sources import (
+from cortex.memory.facts.lookup import Filters
+from cortex.memory.gate.audience import OWNER
+from cortex.memory.gate.sources import (
     FactSource,
     build_sources,
     compute_now,
@@ -29,13 +25,17 @@ from cortex.memory.sources import (
     list_included,
     narrow_sources,
 )
+from cortex.memory.gate.time_view import TimeView
+from cortex.memory.learned.opening import NAMED_FACTS_MAX, open_records
+from cortex.memory.projects.project_location import ProjectLocation, locate_project
+from cortex.memory.prompts import selection
+from cortex.memory.prompts.hook_query import NO_FACTS, HookFacts, HookQuery
 from cortex.memory.state_records import has_record_table
-from cortex.memory.time_view import TimeView
 from cortex.memory.updates import reading
 from cortex.settings import Settings, get_default_project, holds_projects, project_detection
 
 if TYPE_CHECKING:
-    from cortex.memory.private_record import PrivateRecord
+    from cortex.memory.projects.private_record import PrivateRecord
     from cortex.memory.prompts.meaning_match import PromptSearches
 
 # The wait for a locked database. It is short because the client is waiting for the hook.
@@ -85,7 +85,7 @@ class HookFiles:
         """Check whether a session's episode would be the first fact that this device shares in a project."""
         if self.settings.url is not None or not self.settings.has_hub_file:
             return False
-        from cortex.memory import first_share, private_record  # only a device needs them
+        from cortex.memory.projects import first_share, private_record  # only a device needs them
 
         record = private_record.read_record(self.settings) or private_record.PrivateRecord()
         if record.keeps_episodes or (project == project_detection.USER and record.keeps_user):

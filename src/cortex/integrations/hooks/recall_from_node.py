@@ -16,8 +16,8 @@ from cortex.client import headers
 from cortex.client.certificates import load_ssl_context
 from cortex.errors import CortexError, Invalid, NotFound, Unavailable
 from cortex.integrations.hooks import error_log, events, hanging_servers
-from cortex.memory import scopes
 from cortex.memory.activity.events import name_hook_session
+from cortex.memory.gate import scopes
 from cortex.memory.prompts.hook_query import HookFacts, HookQuery
 from cortex.memory.recall.briefings import Briefing, restore_fact
 from cortex.ops.client import responses

@@ -12,10 +12,10 @@ from cortex.db.connect import query_integer
 from cortex.errors import CortexError
 from cortex.integrations.hooks import folders
 from cortex.integrations.hooks.recall_from_file import HookFiles
-from cortex.memory.lookup import FROM, Filters
+from cortex.memory.facts.lookup import FROM, Filters
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import UNSHARED_KEY
 from cortex.memory.prompts.hook_query import HookQuery
-from cortex.memory.time_view import TimeView
 from cortex.memory.updates.reading import Source
 
 MENTION_SECONDS = 7 * 86_400

@@ -45,11 +45,12 @@ from cortex.integrations.hooks.save_queue import (
 )
 from cortex.integrations.hooks.session_episode import describe_episode, uses_code_memory
 from cortex.integrations.hooks.session_summary import SessionSummary
-from cortex.memory import kept_sessions, private_record, recent_sessions, session_turns
 from cortex.memory.background import backlog
 from cortex.memory.episodes.evidence import is_rollback
 from cortex.memory.episodes.model import EPISODE, EpisodeData
-from cortex.memory.recent_sessions import RecentSession
+from cortex.memory.projects import private_record
+from cortex.memory.sessions import kept_sessions, recent_sessions, session_turns
+from cortex.memory.sessions.recent_sessions import RecentSession
 from cortex.ops.episodes.messages import DrawPatterns
 from cortex.ops.facts.projects import ListProjects
 from cortex.ops.facts.read import ListFacts

@@ -25,9 +25,13 @@ from cortex.integrations.hooks import activity, error_log, session_summary, sess
 from cortex.integrations.hooks.save_queue import QueuedCandidate, QueuedFolders, QueuedRule, QueuedSession
 from cortex.integrations.hooks.session_summary import Lesson, SessionSummary
 from cortex.ledger.node_key import NodeKey
-from cortex.memory import captured, file_parts, forgotten_quotes, kept_sessions, lookup, private_record
+from cortex.memory.documents import file_parts
+from cortex.memory.erasure import forgotten_quotes
+from cortex.memory.facts import lookup
+from cortex.memory.gate.time_view import TimeView, compute_effective_now
+from cortex.memory.projects import private_record
+from cortex.memory.sessions import captured, kept_sessions
 from cortex.memory.statements.identity import are_identical
-from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops.context import Context
 from cortex.ops.facts.retract_many import FactsRetracted
 from cortex.ops.facts.write import NewFact

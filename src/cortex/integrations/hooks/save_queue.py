@@ -23,7 +23,7 @@ from cortex.integrations.hooks import folders, sessions
 from cortex.integrations.hooks.events import Event, get_action, load_settings
 
 if TYPE_CHECKING:
-    from cortex.memory.recent_sessions import RecentSession
+    from cortex.memory.sessions.recent_sessions import RecentSession
 
 # The interval at which a running session is saved.
 HOOK_SAVE_SECONDS = 600
@@ -209,7 +209,7 @@ def resolve_flags(event: Event, flags: dict[str, str]) -> dict[str, str]:
 
     Another hook may save the session later, with different settings or after its folder is gone.
     """
-    from cortex.memory.project_location import locate_project  # imports SQLite, which most turns do not need
+    from cortex.memory.projects.project_location import locate_project  # imports SQLite, which most turns do not need
 
     agent = clients.get_agent_name(event.host)
     try:

@@ -10,8 +10,8 @@ from cortex.importers.transcripts.session_log import SessionLog
 from cortex.ingest.sessions import undone, unfinished
 from cortex.integrations.hooks import save_queue
 from cortex.integrations.hooks.save_queue import QueuedSession
-from cortex.memory import recent_sessions
-from cortex.memory.recent_sessions import RecentSession
+from cortex.memory.sessions import recent_sessions
+from cortex.memory.sessions.recent_sessions import RecentSession
 
 
 def is_cut_off(session: QueuedSession, entry: RecentSession | None) -> bool:

@@ -88,7 +88,7 @@ def describe_inner_projects(config: Settings, folder: Path, project: str) -> lis
     names = _name_repositories(used)
     with suppress(OSError):  # a new clone may belong to a project that has facts
         if clones := _name_repositories(sorted(islice(parent.iterdir(), _LISTED_FOLDERS_MAX))):
-            from cortex.memory.project_location import keep_with_local_facts  # most hooks open no database
+            from cortex.memory.projects.project_location import keep_with_local_facts  # most hooks open no database
 
             names += keep_with_local_facts(config, clones)
     names = [name for name in dict.fromkeys(names) if name != project]

@@ -18,10 +18,20 @@ from cortex.importers.transcripts.secret_text import remove_sensitive, shorten
 from cortex.importers.transcripts.session_log import SessionLog, SessionTurn
 from cortex.ingest.sessions import tasks
 from cortex.ingest.sessions.screen import TextScreen
-from cortex.memory import kept_sessions, session_turns
-from cortex.memory.kept_sessions import CAUSE, CLIENT, COMMITS, FILES, FOUND, OUTCOME, PLAN, PROBLEM, UNFINISHED
 from cortex.memory.prompts import terms
-from cortex.memory.session_turns import TurnChanges
+from cortex.memory.sessions import kept_sessions, session_turns
+from cortex.memory.sessions.kept_sessions import (
+    CAUSE,
+    CLIENT,
+    COMMITS,
+    FILES,
+    FOUND,
+    OUTCOME,
+    PLAN,
+    PROBLEM,
+    UNFINISHED,
+)
+from cortex.memory.sessions.session_turns import TurnChanges
 from cortex.settings.project_detection import find_worktree
 
 # If its files, commits and outcomes exceed this size, an episode lists fewer files. Prompts rarely match those.

@@ -12,8 +12,8 @@ from cortex.importers.transcripts import cues
 from cortex.integrations import clients
 from cortex.integrations.hooks import folders, save_queue, sessions
 from cortex.integrations.hooks.events import DELETES_UNDONE_TURNS, Event
-from cortex.memory import recent_sessions
-from cortex.memory.recent_sessions import RecentSession
+from cortex.memory.sessions import recent_sessions
+from cortex.memory.sessions.recent_sessions import RecentSession
 from cortex.settings.project_detection import find_worktree, read_branch
 
 # Only the beginning of a prompt can become its title.

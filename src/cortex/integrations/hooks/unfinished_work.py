@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING
 
 from cortex.integrations.hooks import activity, sessions
 from cortex.integrations.hooks.events import Event
-from cortex.memory.project_location import locate_project
+from cortex.memory.projects.project_location import locate_project
 from cortex.settings import Settings
 
 if TYPE_CHECKING:

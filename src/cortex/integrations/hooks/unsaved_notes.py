@@ -10,10 +10,10 @@ from cortex.ingest.notes.changes import FolderChanges, NoteChange, list_changes
 from cortex.integrations import clients
 from cortex.integrations.hooks.recall_from_file import HookFiles
 from cortex.integrations.hooks.save_queue import QueuedFolders
-from cortex.memory import captured
 from cortex.memory.model import Fact
 from cortex.memory.prompts.hook_query import HookFacts
 from cortex.memory.recall.essentials import order_by_rank
+from cortex.memory.sessions import captured
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER
 

@@ -10,7 +10,7 @@ from cortex.base.excerpts import GAP
 from cortex.base.ids import shorten_id
 from cortex.base.quoting import quote_lines
 from cortex.base.sentences import split_sentences
-from cortex.memory import shortening
+from cortex.memory.facts import shortening
 from cortex.memory.model import LATER_LABEL, Fact
 from cortex.memory.recall import fact_lines, ranks
 from cortex.memory.recall.fact_lines import LineDefaults

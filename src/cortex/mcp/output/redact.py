@@ -9,7 +9,7 @@ from typing import TypeVar
 from msgspec import Struct, structs
 
 from cortex.errors import CortexError
-from cortex.memory import projects
+from cortex.memory.projects import projects
 from cortex.ops import refuse_secrets
 from cortex.ops.facts.read import FactView
 from cortex.ops.votes.ballots import CountedVote, CountedVotes

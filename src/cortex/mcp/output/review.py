@@ -2,9 +2,9 @@
 
 from cortex.base.ids import shorten_id
 from cortex.base.quoting import format_label, quote
-from cortex.memory import scopes
+from cortex.memory.facts.shortening import quote_within_chars
+from cortex.memory.gate import scopes
 from cortex.memory.model import Fact
-from cortex.memory.shortening import quote_within_chars
 from cortex.ops.review.model import NO_ITEMS_BUT_INCOMPLETE, WHY_NOT_IN_BULK, ReviewItem, ReviewOutcome, ReviewQueue
 
 _CHARS_MAX = 400

@@ -29,7 +29,7 @@ from cortex.memory.model import (
 )
 from cortex.memory.recall.briefings import Briefing
 from cortex.memory.recall.fact_lines import INTRODUCTION, NO_DEFAULTS, format_facts, format_line, format_objection
-from cortex.memory.replacements import read_link, strip_links
+from cortex.memory.versions.replacements import read_link, strip_links
 from cortex.ops.facts.pin import PinResult
 from cortex.ops.facts.read import FactHistory, FactPage, FactView
 from cortex.ops.facts.write import StoredFacts

@@ -8,7 +8,7 @@ import msgspec
 from msgspec import Struct, structs
 
 from cortex.base import token_count
-from cortex.memory.shortening import shorten_text
+from cortex.memory.facts.shortening import shorten_text
 
 MCP_ABRIDGED_CHARS_MIN = 256
 

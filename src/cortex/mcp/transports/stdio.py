@@ -74,7 +74,7 @@ def _serve(settings: Settings, lines: Lines, outgoing: int, first: bytes, *, ans
             return True
         if not (os.access(f"{settings.db}.privacy", os.F_OK) or settings.node_key_path.exists()):
             return False
-        from cortex.memory import private_record  # the proxy needs no SQLite otherwise
+        from cortex.memory.projects import private_record  # the proxy needs no SQLite otherwise
 
         return private_record.find_loss(settings) is not None
 

@@ -5,8 +5,8 @@ from typing import Any
 from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx
 from cortex.ledger.mark_entries import ADMITTED
-from cortex.memory import audience
 from cortex.memory.admission import actors, disputes, proposals
+from cortex.memory.gate import audience
 from cortex.memory.model import HOW_TO_VOTE, Fact
 
 _LATEST_MARK = (

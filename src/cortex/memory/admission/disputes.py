@@ -7,8 +7,8 @@ from msgspec import structs
 from cortex.db.connect import Tx
 from cortex.memory.admission import people, policy
 from cortex.memory.admission.support import IN_REVIEWED, KEEPS_SUPPORT
+from cortex.memory.gate.tally_sql import DISPUTED, DISPUTED_AT_HUB, select_tally
 from cortex.memory.model import Fact
-from cortex.memory.tally_sql import DISPUTED, DISPUTED_AT_HUB, select_tally
 
 # These stand in for an objection's agent and reason. A voter chooses both, and nobody has admitted them.
 WITHHELD_AGENT = "someone"

@@ -12,12 +12,14 @@ from cortex.db.connect import Tx
 from cortex.errors import Forbidden
 from cortex.ledger.chain import LogAppender, PendingEntry
 from cortex.ledger.mark_entries import ADMITTED, FOLLOWS_MOVES, PIN, PROPOSAL
-from cortex.memory import audience, lookup, marks, pins, team
 from cortex.memory.admission import policy, proposals
 from cortex.memory.admission.writers import ProjectWriter
-from cortex.memory.file_parts import FilePart
+from cortex.memory.documents import team
+from cortex.memory.documents.file_parts import FilePart
+from cortex.memory.facts import lookup, marks, pins
+from cortex.memory.gate import audience
 from cortex.memory.model import GIT_META_KEY, PROPOSAL_KEY, Fact
-from cortex.memory.replacements import REPLACED_BY
+from cortex.memory.versions.replacements import REPLACED_BY
 
 # A suggestion for the review changes no fact, and the other mark only precedes an erasure.
 _HARMLESS_MARKS = (PROPOSAL, FOLLOWS_MOVES)

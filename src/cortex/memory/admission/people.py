@@ -6,7 +6,7 @@ that key. Anyone could have used any other name, so it stands for nobody.
 """
 
 from cortex.db.connect import Tx, query_integer
-from cortex.memory.audience import FIRST_KEY, HOLDER_ID_CHARS, OWNER
+from cortex.memory.gate.audience import FIRST_KEY, HOLDER_ID_CHARS, OWNER
 
 # The number of people whose votes admit a proposal, or hide a fact in a reviewed project.
 PEOPLE_MIN = 2

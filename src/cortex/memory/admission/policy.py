@@ -9,8 +9,8 @@ from cortex.base.project_patterns import to_glob
 from cortex.base.result import Result
 from cortex.base.user_projects import USER_PROJECT_GLOB
 from cortex.db.connect import Tx, query_value
-from cortex.memory.change_versions import mark_all_changed
-from cortex.memory.projects import has_includes
+from cortex.memory.facts.change_versions import mark_all_changed
+from cortex.memory.projects.projects import has_includes
 from cortex.memory.state_records import IncludeRule
 from cortex.settings.project_detection import USER
 

@@ -11,10 +11,12 @@ from msgspec import Struct
 
 from cortex.base.plurals import format_count
 from cortex.db.connect import Tx
-from cortex.memory import application_data, audience, lookup, replacements, slots
 from cortex.memory.anchors.stored import META_KEY as ANCHORS_KEY
+from cortex.memory.facts import application_data, lookup
+from cortex.memory.gate import audience
+from cortex.memory.gate.project_access import EVERYWHERE
 from cortex.memory.model import PROPOSAL_KEY, Fact
-from cortex.memory.project_access import EVERYWHERE
+from cortex.memory.versions import replacements, slots
 from cortex.settings.project_detection import USER
 
 # An SQL condition for the proposals (`r`) that have neither been retracted nor ended at `:now`. It uses their index.

@@ -4,7 +4,7 @@ from typing import NamedTuple
 
 from cortex.db.connect import Tx
 from cortex.memory.admission import actors, policy
-from cortex.memory.audience import name_person
+from cortex.memory.gate.audience import name_person
 
 
 class ProjectWriter(NamedTuple):

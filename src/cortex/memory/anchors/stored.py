@@ -11,10 +11,11 @@ from msgspec import Meta, structs
 from cortex.base import limits
 from cortex.base.anchors import ANCHORS_MAX, Anchor, AnchorRecord, is_within, make_unchecked_anchor
 from cortex.db.connect import Tx
-from cortex.memory import lookup, projects
+from cortex.memory.facts import lookup
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
+from cortex.memory.projects import projects
 from cortex.memory.recall import fading, ranks
-from cortex.memory.time_view import TimeView
 from cortex.memory.updates.reading import Source
 
 F = TypeVar("F", bound=Fact)

@@ -37,7 +37,7 @@ def group_lines(
 
 def _write_line(fact: Fact, now: datetime, remark: str, chars_max: int | None) -> FactLine:
     if chars_max is not None and len(fact.content) > chars_max:
-        from cortex.memory.shortening import shorten_fact  # most anchored facts are short
+        from cortex.memory.facts.shortening import shorten_fact  # most anchored facts are short
 
         fact = structs.replace(fact, content=shorten_fact(fact, chars_max))
     bracket = fact_lines.format_bracket(fact, now, fact_lines.NO_DEFAULTS, remark)

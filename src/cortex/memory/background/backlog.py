@@ -18,13 +18,14 @@ from cortex.base import limits
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.db.database import Database
 from cortex.errors import Conflict
-from cortex.memory import change_versions, kept_sessions, session_turns
 from cortex.memory.background.embed_batch import EmbedTask, TextSpan, Vectored
 from cortex.memory.changes import derived_data
 from cortex.memory.changes.derived_data import EMBED_PASSAGES, EXTRACT
+from cortex.memory.facts import change_versions
+from cortex.memory.gate.project_access import EVERYWHERE, ProjectAccess
 from cortex.memory.graph import tables
-from cortex.memory.project_access import EVERYWHERE, ProjectAccess
 from cortex.memory.search import passages
+from cortex.memory.sessions import kept_sessions, session_turns
 from cortex.memory.updates import tables as updates
 from cortex.memory.updates import weights
 from cortex.retrieval.index import small_projects, vector_store

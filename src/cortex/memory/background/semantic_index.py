@@ -25,7 +25,7 @@ from cortex.memory.background.hnsw_build import HnswBuilder
 from cortex.memory.background.link_schedule import LINK_BEFORE_READ_SECONDS, LINK_SHARE, LinkThread, run_before_close
 from cortex.memory.background.linker import Linker
 from cortex.memory.background.worker import Worker, has_few_cores
-from cortex.memory.project_access import EVERYWHERE, ProjectAccess
+from cortex.memory.gate.project_access import EVERYWHERE, ProjectAccess
 from cortex.memory.search.reranking import ScoreTexts
 from cortex.memory.updates import progress as link_progress
 from cortex.retrieval.embed import choose, model_files

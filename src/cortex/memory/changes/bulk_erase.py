@@ -7,9 +7,10 @@ import msgspec
 
 from cortex.db.connect import Tx
 from cortex.ledger.chain import LogAppender
-from cortex.memory import lookup, mentions
 from cortex.memory.changes import facts
-from cortex.memory.lookup import Filters
+from cortex.memory.erasure import mentions
+from cortex.memory.facts import lookup
+from cortex.memory.facts.lookup import Filters
 from cortex.memory.search import dialogue_windows
 from cortex.retrieval.index import vector_store
 

@@ -10,9 +10,9 @@ from cortex.db.bulk_rows import insert_rows
 from cortex.db.connect import Tx, query_integer
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.encoding import compute_fact_digest
-from cortex.memory import projects
 from cortex.memory.changes import derived_data, facts
 from cortex.memory.model import RevisionContent, get_fact_fields
+from cortex.memory.projects import projects
 
 
 class BulkResult(Struct, frozen=True):

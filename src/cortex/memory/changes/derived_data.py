@@ -8,10 +8,10 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from cortex.db.connect import Tx, query_integer, query_value
-from cortex.memory import captured
 from cortex.memory.graph import tables
 from cortex.memory.model import RevisionContent
 from cortex.memory.search import dialogue_windows, near_duplicates
+from cortex.memory.sessions import captured
 from cortex.memory.updates import tables as updates
 from cortex.retrieval.index import full_text, vector_store
 

@@ -14,11 +14,13 @@ from cortex.errors import Conflict, NotFound, RevisionConflict
 from cortex.ledger.chain import EntryPosition, LogAppender
 from cortex.ledger.encoding import compute_fact_digest
 from cortex.ledger.fact_fields import FACT_FIELDS
-from cortex.memory import audience, change_versions, lookup, projects, unvouched
 from cortex.memory.changes import derived_data
+from cortex.memory.facts import change_versions, lookup
+from cortex.memory.gate import audience, unvouched
+from cortex.memory.gate.time_view import TimeView, clamp_clock_step, compute_effective_now
 from cortex.memory.model import GIT_META_KEY, PROPOSAL_KEY, Fact, RevisionContent, get_fact_fields, get_git_state
+from cortex.memory.projects import projects
 from cortex.memory.search import near_duplicates
-from cortex.memory.time_view import TimeView, clamp_clock_step, compute_effective_now
 from cortex.retrieval.index import full_text
 
 # After this many revisions, lookup keys move from the small indexes of recent rows into the main indexes.

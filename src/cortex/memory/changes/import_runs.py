@@ -7,9 +7,9 @@ from msgspec import Struct, structs
 from cortex.db.connect import Tx
 from cortex.errors import Conflict
 from cortex.ledger.chain import LogAppender
-from cortex.memory import projects
 from cortex.memory.changes import restored_facts
 from cortex.memory.model import RevisionContent
+from cortex.memory.projects import projects
 
 
 class ImportRun(Struct, frozen=True, kw_only=True):

@@ -4,8 +4,9 @@ from typing import Any
 
 from cortex.db.connect import Tx, query_integer
 from cortex.errors import TooLarge
-from cortex.memory import change_versions, projects
 from cortex.memory.changes import derived_data, facts
+from cortex.memory.facts import change_versions
+from cortex.memory.projects import projects
 from cortex.retrieval.index import vector_store
 
 # The maximum number of revisions that a merge may move.

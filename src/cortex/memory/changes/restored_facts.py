@@ -17,8 +17,8 @@ from cortex.db.connect import Tx
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.mark_entries import PIN
-from cortex.memory import lookup, marks, pins
 from cortex.memory.changes import bulk_insert, facts
+from cortex.memory.facts import lookup, marks, pins
 from cortex.memory.model import Fact, RevisionContent
 
 _ENDING_DIGITS = 12
@@ -128,7 +128,7 @@ def _restore(tx: Tx, log: LogAppender, new: RestoredFact) -> bool:
 
 def _join_neighbours(tx: Tx, log: LogAppender, new: RestoredFact, fact_id: str) -> None:
     """Link a fact to the versions next to it. Whichever of two neighbours arrives second records their link."""
-    from cortex.memory import histories  # imported late: a store does not need it
+    from cortex.memory.versions import histories  # imported late: a store does not need it
 
     for origin_id, is_earlier in zip(new.neighbours, (True, False), strict=False):
         if len(origin_id) != len(fact_id):

@@ -13,8 +13,8 @@ from msgspec import Struct
 
 from cortex.base import limits, rule_scopes, times
 from cortex.base.sensitive import credentials, match
-from cortex.memory import application_data, fact_secrets
 from cortex.memory.checks import junk
+from cortex.memory.facts import application_data, fact_secrets
 from cortex.memory.statements.judge import JudgedText, compute_digest
 from cortex.memory.statements.related_pairs import StoredVector, find_related
 from cortex.memory.updates import status

@@ -12,8 +12,8 @@ from cortex.db.connect import Tx, query_integer, query_value
 from cortex.ledger.encoding import compute_fact_digest
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.findings import Findings
-from cortex.memory import change_order, lookup, marks
 from cortex.memory.changes import facts
+from cortex.memory.facts import change_order, lookup, marks
 
 # The size of the cache of compared facts. It avoids repeating the merge rule check for each entry of a fact.
 COMPARED_FACTS_KEPT = 50_000

@@ -11,8 +11,8 @@ from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import Invalid
 from cortex.ledger.encoding import compute_fact_digest
 from cortex.ledger.findings import Findings
-from cortex.memory import change_order, lookup
 from cortex.memory.checks.fact_texts import Erasures
+from cortex.memory.facts import change_order, lookup
 from cortex.votes import events
 from cortex.votes.events import FactResolved
 

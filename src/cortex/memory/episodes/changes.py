@@ -13,17 +13,17 @@ from cortex.base import times
 from cortex.base.anchors import SessionChange, is_within
 from cortex.base.quoting import abridge
 from cortex.errors import Invalid
-from cortex.memory import kept_sessions, session_turns
 from cortex.memory.anchors.stored import choose_literal
 from cortex.memory.episodes import model, queries
 from cortex.memory.episodes.evidence import list_stems
 from cortex.memory.episodes.model import Episode
+from cortex.memory.gate.sources import FactSource, narrow_sources
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
 from cortex.memory.prompts import terms
 from cortex.memory.search.near_duplicates import measure_likeness
-from cortex.memory.session_turns import SavedTurn, TurnChanges
-from cortex.memory.sources import FactSource, narrow_sources
-from cortex.memory.time_view import TimeView
+from cortex.memory.sessions import kept_sessions, session_turns
+from cortex.memory.sessions.session_turns import SavedTurn, TurnChanges
 
 # A briefing looks up this many names of a query, and compares this many changes to see if a name is ambiguous.
 NAMED_PLACES_MAX = 4

@@ -8,8 +8,8 @@ from msgspec import Meta, Struct
 
 from cortex.base.anchors import SessionChange
 from cortex.base.result import Result
-from cortex.memory import kept_sessions
 from cortex.memory.model import Fact
+from cortex.memory.sessions import kept_sessions
 
 D = TypeVar("D", bound=Struct)
 

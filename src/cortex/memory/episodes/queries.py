@@ -5,7 +5,6 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from cortex.base import limits
 from cortex.db.connect import Tx
-from cortex.memory import lookup
 from cortex.memory.episodes.evidence import select_evidence
 from cortex.memory.episodes.model import (
     EPISODE,
@@ -14,9 +13,10 @@ from cortex.memory.episodes.model import (
     read_episode,
     read_pattern,
 )
+from cortex.memory.facts import lookup
+from cortex.memory.gate.project_access import ProjectAccess
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
-from cortex.memory.project_access import ProjectAccess
-from cortex.memory.time_view import TimeView
 
 # A briefing shows a derived pattern only if it has at least this many episodes.
 BRIEFED_EVIDENCE_MIN = 2

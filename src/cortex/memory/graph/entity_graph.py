@@ -14,8 +14,8 @@ from msgspec import Meta
 from cortex.base import limits
 from cortex.base.result import Result
 from cortex.db.connect import Tx, query_value
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.graph import relation_words, tables
-from cortex.memory.time_view import TimeView
 
 _PREDICATES_SHOWN = 3
 

@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from cortex.base import fences
-from cortex.memory import kept_sessions
 from cortex.memory.graph import name_patterns, word_lists
+from cortex.memory.sessions import kept_sessions
 
 # Writing systems that do not use spaces, and their punctuation.
 _UNSPACED = (

@@ -12,8 +12,8 @@ import msgspec
 
 from cortex.base import limits
 from cortex.db.connect import Tx, query_value
-from cortex.memory import captured
 from cortex.memory.model import Fact
+from cortex.memory.sessions import captured
 
 if TYPE_CHECKING:
     from cortex.memory.graph.extract import Extracted, Mentioned

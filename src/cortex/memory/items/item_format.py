@@ -6,7 +6,7 @@ from typing import Any, Literal
 from msgspec import Struct, ValidationError, convert, json
 
 from cortex.base import limits
-from cortex.memory.application_data import ITEM_TYPE, UNINDEXED_TYPE
+from cortex.memory.facts.application_data import ITEM_TYPE, UNINDEXED_TYPE
 from cortex.memory.items import json_text, names
 from cortex.memory.items.value_filter import Matcher
 from cortex.memory.model import Fact

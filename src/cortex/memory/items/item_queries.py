@@ -8,12 +8,13 @@ from msgspec import json
 
 from cortex.base import letter_case, limits
 from cortex.db.connect import Tx, query_value
-from cortex.memory import lookup, pages
+from cortex.memory.facts import lookup
+from cortex.memory.gate import pages
+from cortex.memory.gate.project_access import ProjectAccess
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.items import names
 from cortex.memory.items.item_format import ITEM_TYPES, ItemRow, ItemScope, ItemState
 from cortex.memory.model import Fact
-from cortex.memory.project_access import ProjectAccess
-from cortex.memory.time_view import TimeView
 
 _IN_PROJECTS = "json_each(:projects) AS j CROSS JOIN project AS p ON p.id = j.value"
 _IS_ITEM = f"r.project_id = p.id AND r.type IN {ITEM_TYPES}"

@@ -1,11 +1,12 @@
 """The user's own words from which a fact was learned."""
 
 from cortex.db.connect import Tx
-from cortex.memory import histories, lookup
+from cortex.memory.facts import lookup
 from cortex.memory.learned import records
 from cortex.memory.learned.records import Quote
 from cortex.memory.model import Fact
 from cortex.memory.state_records import FACT_ORIGINS
+from cortex.memory.versions import histories
 
 
 def find_quote(private: Tx, fact: Fact) -> Quote | None:

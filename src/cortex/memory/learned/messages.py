@@ -8,12 +8,13 @@ import msgspec
 
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
-from cortex.memory import histories, lookup
-from cortex.memory.application_data import PROGRESS_TYPE
+from cortex.memory.facts import lookup
+from cortex.memory.facts.application_data import PROGRESS_TYPE
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.learned.records import LEARNED_TAG
 from cortex.memory.messages.rules import EDITED_AT, KEEP_RECORD_PREFIX, KEPT, is_outdated, is_withdrawable
 from cortex.memory.model import Fact
-from cortex.memory.time_view import TimeView
+from cortex.memory.versions import histories
 
 # The `meta` key of a learned fact that names its message, and that of a progress fact that lists the messages read.
 LEARNED_FROM = "cortex.learned_from"

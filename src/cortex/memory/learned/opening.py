@@ -4,10 +4,10 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from cortex.db.connect import Tx, query_value
+from cortex.memory.gate.sources import FactSource
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
-from cortex.memory.sources import FactSource
 from cortex.memory.state_records import has_learn_records
-from cortex.memory.time_view import TimeView
 
 if TYPE_CHECKING:
     from cortex.memory.learned.reading import RecordReader

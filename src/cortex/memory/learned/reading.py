@@ -11,12 +11,15 @@ from msgspec import structs
 from cortex.base import times
 from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx, query_value
-from cortex.memory import captured, histories, kept_sessions, lookup, projects, replacements, slots
+from cortex.memory.facts import lookup
+from cortex.memory.facts.lookup import PROJECT_OF_FACT
+from cortex.memory.gate.sources import FactSource, narrow_sources
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.learned import records
 from cortex.memory.learned.protection import find_protection
-from cortex.memory.lookup import PROJECT_OF_FACT
 from cortex.memory.model import USER_REPEATED, Fact
-from cortex.memory.sources import FactSource, narrow_sources
+from cortex.memory.projects import projects
+from cortex.memory.sessions import captured, kept_sessions
 from cortex.memory.state_records import (
     ASSESSMENTS,
     FACT_ORIGINS,
@@ -27,8 +30,8 @@ from cortex.memory.state_records import (
     LearnRecord,
     has_learn_records,
 )
-from cortex.memory.time_view import TimeView
 from cortex.memory.updates.reading import widen_filters
+from cortex.memory.versions import histories, replacements, slots
 
 # Captured lessons wait for a model's judgement only in a project that had a run within this time.
 LEARNING_ACTIVE_SECONDS = 7 * 86_400

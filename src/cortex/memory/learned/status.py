@@ -9,8 +9,8 @@ from cortex.base.plurals import format_count
 from cortex.base.result import Result
 from cortex.base.system import file_lock
 from cortex.db.connect import Tx
-from cortex.memory import projects
 from cortex.memory.learned import daily
+from cortex.memory.projects import projects
 from cortex.memory.state_records import LEARN_RUNS, USER_REPEATS, LearnRun
 from cortex.settings import Settings
 

@@ -13,9 +13,9 @@ import msgspec
 from msgspec import structs
 
 from cortex.base import times
-from cortex.memory.application_data import MESSAGE_ID, MESSAGE_TYPE
+from cortex.memory.facts.application_data import MESSAGE_ID, MESSAGE_TYPE
 from cortex.memory.model import Fact
-from cortex.memory.replacements import REPLACED_BY, read_link
+from cortex.memory.versions.replacements import REPLACED_BY, read_link
 
 DEFAULT_THREAD = "chat"
 ROLES = ("user", "assistant")

@@ -9,9 +9,9 @@ from typing import NamedTuple
 import msgspec
 from msgspec import structs
 
+from cortex.memory.gate.sources import FactSource
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.prompts.hook_query import CORRECTIONS_MAX, Correction
-from cortex.memory.sources import FactSource
-from cortex.memory.time_view import TimeView
 
 
 class CheckedFacts(NamedTuple):

@@ -6,8 +6,8 @@ from msgspec import Struct, structs
 
 from cortex.base import limits
 from cortex.base.result import Result
-from cortex.memory.audience import OWNER
-from cortex.memory.lookup import Filters
+from cortex.memory.facts.lookup import Filters
+from cortex.memory.gate.audience import OWNER
 from cortex.memory.model import Fact, label_included
 from cortex.memory.recall.arranging import Selection
 

@@ -10,14 +10,14 @@ from functools import partial
 
 from msgspec import Struct, structs
 
-from cortex.memory import projects
+from cortex.memory.gate.sources import FactSource, narrow_sources
+from cortex.memory.gate.time_view import TimeView
+from cortex.memory.projects import projects
 from cortex.memory.prompts import terms, word_match
 from cortex.memory.prompts.hook_query import HookFacts, PromptEmbedding
 from cortex.memory.prompts.word_match import PromptMatch
 from cortex.memory.recall import ranks
 from cortex.memory.search.vector_filter import build_vector_filter
-from cortex.memory.sources import FactSource, narrow_sources
-from cortex.memory.time_view import TimeView
 from cortex.retrieval.index import small_search
 from cortex.retrieval.index.vector_query import PASSAGE, VectorHit, VectorSearch
 

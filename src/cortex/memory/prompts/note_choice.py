@@ -3,13 +3,13 @@
 from collections.abc import Sequence
 
 from cortex.base.rule_scopes import Viewpoint
+from cortex.memory.gate.sources import FactSource
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact, read_record_part
 from cortex.memory.prompts import scope_match, terms
 from cortex.memory.prompts.hook_query import NO_FACTS, HookFacts
 from cortex.memory.prompts.note_match import SectionMatch
 from cortex.memory.recall import arranging, fading
-from cortex.memory.sources import FactSource
-from cortex.memory.time_view import TimeView
 
 NOTES_MAX = 3
 # A further note must exceed the threshold by this factor. On real prompts, few of those below it are useful.
@@ -29,7 +29,7 @@ def choose_notes(
     matches = [match for match in matches if match.score >= score_min]
     if not matches:
         return NO_FACTS
-    from cortex.memory import notes  # most prompts match no section
+    from cortex.memory.documents import notes  # most prompts match no section
     from cortex.memory.prompts.record_outcomes import find_outcome
 
     matches = sorted(matches, key=lambda match: (match.score, match.fact.recorded_at), reverse=True)

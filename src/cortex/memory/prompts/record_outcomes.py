@@ -6,12 +6,12 @@ from operator import eq
 from typing import Any
 
 from cortex.ledger.fact_fields import RECORD_META_KEY
-from cortex.memory import lookup, shortening
+from cortex.memory.facts import lookup, shortening
+from cortex.memory.gate.sources import FactSource
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact, read_record_part
 from cortex.memory.prompts import word_match
 from cortex.memory.recall import ranks
-from cortex.memory.sources import FactSource
-from cortex.memory.time_view import TimeView
 
 _OUTCOMES = (
     f"SELECT r.id, r.key {lookup.FROM} WHERE p.name = ?1 AND r.key >= ?2 || '#' AND r.key < ?2 || '$'"

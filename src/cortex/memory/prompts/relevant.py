@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING
 
 from cortex.base import times
 from cortex.base.rule_scopes import Viewpoint, extract_words
+from cortex.memory.gate.sources import FactSource
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
 from cortex.memory.prompts import note_choice, note_match, terms, turn_match, word_match
 from cortex.memory.prompts.hook_query import NO_FACTS, HookFacts, HookQuery, PromptScores, TermCounts
 from cortex.memory.prompts.word_match import PromptMatch
 from cortex.memory.recall import arranging, fading, ranks
-from cortex.memory.sources import FactSource
-from cortex.memory.time_view import TimeView
 from cortex.memory.updates.reading import TOGETHER_SECONDS
 
 if TYPE_CHECKING:

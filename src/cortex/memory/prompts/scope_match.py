@@ -20,9 +20,9 @@ from cortex.base.rule_scopes import (
     decode_scopes,
     measure_row,
 )
-from cortex.memory import scopes
+from cortex.memory.gate import scopes
+from cortex.memory.gate.sources import FactSource
 from cortex.memory.model import Fact
-from cortex.memory.sources import FactSource
 
 # Leads in term weights. Another folder's rule needs about one more rare word than any nearer fact, and two more than
 # a rule that was written for the agent's own folder.

@@ -7,14 +7,15 @@ from typing import TYPE_CHECKING
 from msgspec import structs
 
 from cortex.base.rule_scopes import Viewpoint
-from cortex.memory import lookup, projects
 from cortex.memory.anchors import stored
+from cortex.memory.facts import lookup
+from cortex.memory.gate.sources import FactSource, narrow_sources, split_included, withhold_reasons
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
+from cortex.memory.projects import projects
 from cortex.memory.prompts.hook_query import NO_FACTS, HookFacts, HookQuery
 from cortex.memory.recall import arranging, ranks
 from cortex.memory.recall.arranging import Arrangement
-from cortex.memory.sources import FactSource, narrow_sources, split_included, withhold_reasons
-from cortex.memory.time_view import TimeView
 from cortex.settings import known_folders
 
 if TYPE_CHECKING:

@@ -7,15 +7,17 @@ from msgspec import structs
 
 from cortex.base.subscribed_projects import is_subscribed_project
 from cortex.db.connect import Tx, query_value
-from cortex.memory import histories, kept_sessions, lookup, moves, replacements, slots
 from cortex.memory.admission import proposals
-from cortex.memory.audience import IS_PROPOSAL
+from cortex.memory.facts import lookup
+from cortex.memory.facts.lookup import Filters
+from cortex.memory.gate.audience import IS_PROPOSAL
+from cortex.memory.gate.sources import FactSource
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.learned.reading import CurrentFacts, find_moved_id, read_visible
-from cortex.memory.lookup import Filters
 from cortex.memory.model import PROPOSAL_KEY, Fact, is_resolved_false
 from cortex.memory.prompts.hook_query import Correction, CorrectionReason
-from cortex.memory.sources import FactSource
-from cortex.memory.time_view import TimeView
+from cortex.memory.sessions import kept_sessions
+from cortex.memory.versions import histories, moves, replacements, slots
 
 # Under a new id, a statement has only later revisions. The first one then stands for the received text.
 _TEXT_AT = "SELECT content FROM revision WHERE fact_id = ? ORDER BY iif(recorded_at <= ?, recorded_at, '') DESC, number"

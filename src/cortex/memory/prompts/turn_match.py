@@ -14,16 +14,18 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from cortex.base import limits, times
 from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.db.connect import Tx, query_value
-from cortex.memory import kept_sessions, lookup, projects, session_turns
+from cortex.memory.facts import lookup
+from cortex.memory.gate.sources import FactSource
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
+from cortex.memory.projects import projects
 from cortex.memory.prompts import terms, word_match
 from cortex.memory.prompts.terms import MatchTerm, TermReader
 from cortex.memory.prompts.word_match import PromptMatch
 from cortex.memory.recall import ranks
 from cortex.memory.search.vector_filter import build_vector_filter
-from cortex.memory.session_turns import SavedTurn
-from cortex.memory.sources import FactSource
-from cortex.memory.time_view import TimeView
+from cortex.memory.sessions import kept_sessions, session_turns
+from cortex.memory.sessions.session_turns import SavedTurn
 from cortex.retrieval.index.vector_query import PASSAGE, VectorHit
 
 if TYPE_CHECKING:

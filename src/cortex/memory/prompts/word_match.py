@@ -18,16 +18,20 @@ from msgspec import Struct, structs
 from cortex.base import limits
 from cortex.base.rule_scopes import Viewpoint
 from cortex.db.connect import Bindings, Tx, query_integer, query_value
-from cortex.memory import audience, kept_sessions, lookup, pins, projects, replacements
-from cortex.memory.lookup import Filters
+from cortex.memory.facts import lookup, pins
+from cortex.memory.facts.lookup import Filters
+from cortex.memory.gate import audience
+from cortex.memory.gate.sources import FactSource
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
+from cortex.memory.projects import projects
 from cortex.memory.prompts import scope_match
 from cortex.memory.prompts.hook_query import TermCounts
 from cortex.memory.prompts.terms import MatchTerm, TermGroup, TermReader, count_words
 from cortex.memory.recall import ranks
-from cortex.memory.sources import FactSource
-from cortex.memory.time_view import TimeView
+from cortex.memory.sessions import kept_sessions
 from cortex.memory.updates import reading
+from cortex.memory.versions import replacements
 
 # Work limits. They cap the rows read per term and per prompt, the rows checked against the filters, the facts and
 # characters compared in detail, and the project rows counted exactly.

@@ -7,11 +7,11 @@ from msgspec import structs
 
 from cortex.base.result import Result
 from cortex.memory.anchors import stored
+from cortex.memory.gate.sources import withhold_reasons
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.learned.opening import open_records
 from cortex.memory.model import Fact
 from cortex.memory.recall import fading, ranks
-from cortex.memory.sources import withhold_reasons
-from cortex.memory.time_view import TimeView
 from cortex.memory.updates import reading
 from cortex.memory.updates.reading import Source
 

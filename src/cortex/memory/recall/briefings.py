@@ -13,18 +13,18 @@ from cortex.base.plurals import format_count
 from cortex.base.quoting import flatten
 from cortex.base.result import Incomplete, Result
 from cortex.ledger.fact_fields import RECORD_META_KEY
-from cortex.memory import unvouched
+from cortex.memory.gate import unvouched
+from cortex.memory.gate.sources import FactSource
+from cortex.memory.gate.time_view import Period
 from cortex.memory.model import Confidence, Contradicts, Fact, Objection, RecordPart, read_record_part
 from cortex.memory.recall import arranging, fact_lines, folding, ranks
 from cortex.memory.recall.arranging import Arrangement, Selection
 from cortex.memory.recall.line_writer import CHARS_PER_TOKEN, RECALL_LINE_TOKENS, BriefingLine, FindPassage, LineWriter
 from cortex.memory.recall.shares import INCLUDED_SHARE
-from cortex.memory.sources import FactSource
-from cortex.memory.time_view import Period
 from cortex.votes.tally import Verdict
 
 if TYPE_CHECKING:
-    from cortex.memory.shortening import FactPassage
+    from cortex.memory.facts.shortening import FactPassage
 
 # With a query, preferences get at most 1/LASTING_PART of the budget.
 LASTING_PART = 4
@@ -243,7 +243,7 @@ def limit_briefing(briefing: Briefing, limit: int, *, has_query: bool) -> Briefi
 
 
 def _find_sent_passage(briefing: Briefing, fact: Fact) -> "FactPassage | None":
-    from cortex.memory import shortening  # few briefings are written again
+    from cortex.memory.facts import shortening  # few briefings are written again
 
     return shortening.find_sent_passage(briefing.text, fact)
 

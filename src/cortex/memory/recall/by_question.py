@@ -6,12 +6,12 @@ from functools import partial
 from cortex.base import limits
 from cortex.base.rule_scopes import Viewpoint
 from cortex.memory.anchors.briefing import BriefingAnchors
+from cortex.memory.gate.sources import FactSource, narrow_sources
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
 from cortex.memory.recall import arranging, briefings, essentials, fading, ranks
 from cortex.memory.recall.arranging import NOTHING, Selection
 from cortex.memory.search import search, session_languages, session_questions
-from cortex.memory.sources import FactSource, narrow_sources
-from cortex.memory.time_view import TimeView
 
 # If no fact is close to the query, show only this many of the nearest instead of filling the budget.
 FAR_FACTS_MAX = 5
@@ -93,7 +93,7 @@ def _complete_best_note(
     best = next(filter(ranks.is_document_part, facts[:_NOTE_RANK_MAX]), None)
     if best is None:
         return facts
-    from cortex.memory import notes  # many memories have no documents
+    from cortex.memory.documents import notes  # many memories have no documents
 
     place = facts.index(best)
     note = notes.read_note(sources, view, best, query, remote.facts).sections

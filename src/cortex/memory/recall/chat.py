@@ -13,18 +13,18 @@ from functools import partial
 from itertools import count
 
 from cortex.base import limits
-from cortex.memory import lookup
-from cortex.memory.application_data import MESSAGE_TYPE
+from cortex.memory.facts import lookup
+from cortex.memory.facts.application_data import MESSAGE_TYPE
+from cortex.memory.gate.meta_filter import MetaFilter
+from cortex.memory.gate.sources import FactSource, narrow_sources
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.learned.messages import fold_repeats
 from cortex.memory.messages.rules import locate_in_time
-from cortex.memory.meta_filter import MetaFilter
 from cortex.memory.model import Fact
 from cortex.memory.recall import briefings, chat_packing, essentials, standing_requests
 from cortex.memory.recall.chat_packing import ChatPage
 from cortex.memory.search import search
 from cortex.memory.search.dialogue_roles import find_asked_role
-from cortex.memory.sources import FactSource, narrow_sources
-from cortex.memory.time_view import TimeView
 
 # The profile and the requests may take these fractions of the budget.
 _PROFILE_PART = 2

@@ -10,10 +10,10 @@ import msgspec
 from cortex.base import rule_scopes, token_count
 from cortex.base.plurals import format_count
 from cortex.base.quoting import format_label
-from cortex.memory import projects
+from cortex.memory.gate.sources import FactSource
+from cortex.memory.gate.time_view import TimeView
+from cortex.memory.projects import projects
 from cortex.memory.recall import ranks
-from cortex.memory.sources import FactSource
-from cortex.memory.time_view import TimeView
 from cortex.settings.project_detection import USER
 
 # Sections of these types are briefed even if their document is a note.

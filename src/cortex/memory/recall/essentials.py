@@ -12,18 +12,20 @@ from msgspec import Struct, structs
 from cortex.base import limits, token_count
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.ledger.fact_fields import RECORD_META_KEY
-from cortex.memory import audience, change_order, kept_sessions, lookup, pins
 from cortex.memory.anchors.briefing import BriefingAnchors
-from cortex.memory.audience import IS_PROPOSAL
+from cortex.memory.facts import change_order, lookup, pins
+from cortex.memory.facts.lookup import Filters
+from cortex.memory.gate import audience
+from cortex.memory.gate.audience import IS_PROPOSAL
+from cortex.memory.gate.sources import FactSource, list_subscribed, narrow_sources
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.learned.opening import open_records
-from cortex.memory.lookup import Filters
 from cortex.memory.model import GIT_META_KEY, Fact
 from cortex.memory.recall import arranging, briefings, documents, fading, ranks, shares
 from cortex.memory.recall.arranging import NOTHING, Selection
 from cortex.memory.recall.briefings import Briefing
 from cortex.memory.recall.line_writer import CHARS_PER_TOKEN, RECALL_LINE_TOKENS, outline_fact
-from cortex.memory.sources import FactSource, list_subscribed, narrow_sources
-from cortex.memory.time_view import TimeView
+from cortex.memory.sessions import kept_sessions
 from cortex.memory.updates import reading
 
 # The last session is searched for among this many recent episodes.

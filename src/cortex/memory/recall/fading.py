@@ -7,10 +7,10 @@ from collections.abc import Sequence
 from datetime import timedelta
 
 from cortex.base import times
-from cortex.memory import file_parts
+from cortex.memory.documents import file_parts
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
 from cortex.memory.recall import ranks
-from cortex.memory.time_view import TimeView
 from cortex.memory.updates import reading
 from cortex.memory.updates.reading import Source
 

@@ -4,7 +4,7 @@ from collections import Counter, defaultdict
 from collections.abc import Sequence
 
 from cortex.base import limits
-from cortex.memory import scopes
+from cortex.memory.gate import scopes
 from cortex.memory.model import Fact
 from cortex.memory.statements.identity import are_identical, count_fixed_signs, identify_statement
 from cortex.settings.project_detection import USER

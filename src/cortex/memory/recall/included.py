@@ -12,13 +12,13 @@ from msgspec import structs
 
 from cortex.base import token_count
 from cortex.base.quoting import format_label
-from cortex.memory import lookup
 from cortex.memory.anchors import stored
+from cortex.memory.facts import lookup
+from cortex.memory.gate.sources import FactSource, split_included, withhold_reasons
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact, label_included
 from cortex.memory.recall import arranging, briefings, essentials, ranks, shares
 from cortex.memory.recall.arranging import NOTHING, S, Selection
-from cortex.memory.sources import FactSource, split_included, withhold_reasons
-from cortex.memory.time_view import TimeView
 
 if TYPE_CHECKING:
     from cortex.memory.search.query import Hit

@@ -12,13 +12,13 @@ from cortex.base import limits, token_count
 from cortex.base.ids import shorten_id
 from cortex.base.quoting import quote_lines, read_quoted
 from cortex.ledger.fact_fields import RECORD_META_KEY
-from cortex.memory import kept_sessions
 from cortex.memory.model import LATER_LABEL, Fact
 from cortex.memory.recall import fact_lines, folding, ranks, shares
 from cortex.memory.recall.fact_lines import LineDefaults
+from cortex.memory.sessions import kept_sessions
 
 if TYPE_CHECKING:
-    from cortex.memory.shortening import FactPassage
+    from cortex.memory.facts.shortening import FactPassage
 
 FindPassage: TypeAlias = "Callable[[Fact], FactPassage | None]"
 
@@ -195,7 +195,7 @@ class LineWriter:
         self, start: BriefingLine, previous: Fact | None, room: int, defaults: LineDefaults
     ) -> BriefingLine | None:
         """Complete a section's line. After another of its file, it is indented and omits what the two share."""
-        from cortex.memory import shortening  # many briefings have no sections
+        from cortex.memory.facts import shortening  # many briefings have no sections
 
         fact = start.fact
         if previous is not None and room < min(shares.LINE_TOKENS_MIN, self._estimate_tokens(fact) // 2):
@@ -250,7 +250,7 @@ class LineWriter:
         return self._quotations[fact.id]
 
     def _quote_excerpt(self, fact: Fact, room: int) -> str:
-        from cortex.memory import shortening  # many briefings have only short facts
+        from cortex.memory.facts import shortening  # many briefings have only short facts
 
         if fact.id not in self._passages:
             self._passages[fact.id] = self._passage(fact) if self._passage else None
@@ -271,7 +271,7 @@ def outline_fact(fact: Fact) -> str:
     if fact.pinned or fact.content.endswith("…"):
         return fact.content
     if _is_record(fact):
-        from cortex.memory import shortening  # most projects have no decision records
+        from cortex.memory.facts import shortening  # most projects have no decision records
 
         return shortening.outline_record(fact)
     return kept_sessions.drop_symbols(fact.content) if fact.type in {kept_sessions.TYPE, "pattern"} else fact.content

@@ -3,10 +3,10 @@
 from collections.abc import Callable, Iterable
 from typing import TypeVar
 
-from cortex.memory import kept_sessions
-from cortex.memory.captured import LESSON_TAG
 from cortex.memory.learned.records import LEARNED_TAG
 from cortex.memory.model import PROPOSED, USER_REPEATED, Fact, describe_inclusion
+from cortex.memory.sessions import kept_sessions
+from cortex.memory.sessions.captured import LESSON_TAG
 
 _Item = TypeVar("_Item")
 

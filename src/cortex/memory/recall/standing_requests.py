@@ -9,12 +9,13 @@ from collections.abc import Iterable, Iterator
 from typing import Any, NamedTuple
 
 from cortex.base.sentences import split_sentences
-from cortex.memory import lookup, projects
-from cortex.memory.application_data import MESSAGE_TYPE
+from cortex.memory.facts import lookup
+from cortex.memory.facts.application_data import MESSAGE_TYPE
+from cortex.memory.gate.sources import FactSource
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.messages.rules import locate_in_time, split_speaker
 from cortex.memory.model import Fact
-from cortex.memory.sources import FactSource
-from cortex.memory.time_view import TimeView
+from cortex.memory.projects import projects
 from cortex.memory.updates.wording import Wording
 from cortex.retrieval.index import full_text
 

@@ -10,8 +10,8 @@ from cortex.db.connect import Tx, query_value
 from cortex.ledger import chain, checkpoint_signing
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.node_key import NodeKey
-from cortex.memory import lookup
 from cortex.memory.changes import facts
+from cortex.memory.facts import lookup
 from cortex.memory.model import RevisionContent
 from cortex.memory.replication import placement, rejoin, rule, settle
 from cortex.memory.replication.rule import MergeEntry

@@ -8,10 +8,11 @@ from cortex.base.user_projects import USER_PROJECT_GLOB, is_user_project
 from cortex.db.connect import Tx, query_value
 from cortex.ledger import attribution, chain, checkpoint_signing
 from cortex.ledger.node_key import NodeKey
-from cortex.memory import change_versions, projects
 from cortex.memory.changes import derived_data
-from cortex.memory.erasure import ADOPTING_ACTOR
+from cortex.memory.erasure.erasure import ADOPTING_ACTOR
+from cortex.memory.facts import change_versions
 from cortex.memory.learned.messages import map_learned
+from cortex.memory.projects import projects
 from cortex.memory.replication import rule, settle
 
 

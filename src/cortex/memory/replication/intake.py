@@ -17,10 +17,12 @@ from cortex.ledger.exchange.foreign_log import CheckedRange, HashedLeaf, require
 from cortex.ledger.exchange.messages import LogRange, WireText
 from cortex.ledger.mark_entries import CONTINUED_BY, FROM_COMMIT, TEAM_VERSION
 from cortex.ledger.node_key import NodeKey
-from cortex.memory import change_versions, forgotten_lines, marks, projects
 from cortex.memory.changes import bulk_erase, derived_data, facts
+from cortex.memory.erasure import forgotten_lines
+from cortex.memory.facts import change_versions, marks
 from cortex.memory.learned.messages import LEARNED_FROM
 from cortex.memory.messages.rules import EDITED_AT
+from cortex.memory.projects import projects
 from cortex.memory.replication import erasures, placement, rule, settle
 
 # Start no chunk that is expected to end later than this. It is half of 200 ms, to allow for slow chunks and the commit.

@@ -10,7 +10,7 @@ from cortex.db.connect import Tx, query_value
 from cortex.ledger import attribution, chain, checkpoint_signing
 from cortex.ledger.exchange.messages import SEND_BYTES, SEND_ENTRIES, LogRange, WireKey, WireLeaf, WireText
 from cortex.ledger.node_key import NodeKey
-from cortex.memory import lookup
+from cortex.memory.facts import lookup
 
 # The approximate size of a range's origin, key, hashes and note.
 _RANGE_BYTES = 700

@@ -7,9 +7,10 @@ from typing import Any
 import msgspec
 
 from cortex.db.connect import Tx, query_integer, query_value
-from cortex.memory import change_versions, projects
 from cortex.memory.changes import derived_data, facts
+from cortex.memory.facts import change_versions
 from cortex.memory.graph import tables
+from cortex.memory.projects import projects
 from cortex.memory.replication import rule
 from cortex.memory.search import dialogue_windows, near_duplicates
 from cortex.retrieval.index import full_text, vector_store

@@ -9,7 +9,7 @@ from typing import Any
 from cortex.base import limits
 from cortex.db.connect import Tx, query_integer
 from cortex.ledger.exchange.messages import REASONS_MAX, WireReason
-from cortex.memory import change_versions
+from cortex.memory.facts import change_versions
 from cortex.votes import events
 
 # Limits on retries of unanswered requests for reasons, in total and per message.

@@ -4,8 +4,8 @@ from collections.abc import Iterable
 from typing import Any
 
 from cortex.db.connect import Tx, query_value
-from cortex.memory import change_versions
 from cortex.memory.changes import derived_data
+from cortex.memory.facts import change_versions
 from cortex.memory.replication import conflicts, placement, rule
 from cortex.memory.search import dialogue_windows
 

@@ -16,7 +16,7 @@ from cortex.ledger.mark_entries import ENDING_DIGITS as ENDING_DIGITS  # noqa: P
 from cortex.ledger.mark_entries import KEPT_REPEAT as KEPT_REPEAT  # noqa: PLC0414
 from cortex.ledger.mark_entries import REVIEWED as REVIEWED  # noqa: PLC0414
 from cortex.ledger.mark_entries import stamp_revision as stamp_revision  # noqa: PLC0414
-from cortex.memory import marks
+from cortex.memory.facts import marks
 
 if TYPE_CHECKING:
     from cortex.ledger.chain import LogAppender

@@ -6,7 +6,7 @@ from cortex.db.connect import Tx
 from cortex.ledger import carried_decisions
 from cortex.ledger.carried_decisions import FactDecisions
 from cortex.ledger.mark_entries import ENDING_DIGITS, REVIEW_EXPORT_KEY, VERSIONS_EXPORT_KEY
-from cortex.memory import marks, pins
+from cortex.memory.facts import marks, pins
 from cortex.memory.model import Fact
 
 

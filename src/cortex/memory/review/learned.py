@@ -2,13 +2,13 @@
 
 from collections.abc import Iterable, Sequence
 
-from cortex.memory import captured
 from cortex.memory.learned.evidence import find_quote
 from cortex.memory.learned.reading import ActiveAssessment, RecordReader
 from cortex.memory.model import Fact
 from cortex.memory.recall import ranks
 from cortex.memory.review.cases import ReviewCase, make_case
 from cortex.memory.review.rows import FactRow, RowReader
+from cortex.memory.sessions import captured
 from cortex.memory.state_records import ASSESSMENTS
 
 _WHY_ASSESSED = {

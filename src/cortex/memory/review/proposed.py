@@ -3,9 +3,10 @@
 from collections.abc import Iterable, Iterator
 
 from cortex.base.plurals import format_count
-from cortex.memory import audience, lookup
 from cortex.memory.admission import proposals
 from cortex.memory.anchors.stored import read_records
+from cortex.memory.facts import lookup
+from cortex.memory.gate import audience
 from cortex.memory.model import KNOWN_TYPES
 from cortex.memory.review.cases import ReviewCase, make_case
 from cortex.memory.review.rows import FactRow, RowReader

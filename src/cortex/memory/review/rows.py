@@ -9,18 +9,21 @@ import msgspec
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Invalid
 from cortex.ledger.mark_entries import DECISION, OVERRULES_KEY
-from cortex.memory import captured, file_parts, kept_sessions, lookup, pins, projects
 from cortex.memory.anchors.stored import META_KEY
-from cortex.memory.application_data import IS_APPLICATION_DATA
-from cortex.memory.audience import IS_PROPOSAL
+from cortex.memory.documents import file_parts
+from cortex.memory.facts import lookup, pins
+from cortex.memory.facts.application_data import IS_APPLICATION_DATA
+from cortex.memory.gate.audience import IS_PROPOSAL
+from cortex.memory.gate.sources import narrow_sources
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.learned.opening import open_records
 from cortex.memory.model import UNSHARED_KEY, Fact
-from cortex.memory.replacements import REPLACED_BY
+from cortex.memory.projects import projects
 from cortex.memory.review import decisions
 from cortex.memory.review.decisions import TopicMark
-from cortex.memory.sources import narrow_sources
-from cortex.memory.time_view import TimeView
+from cortex.memory.sessions import captured, kept_sessions
 from cortex.memory.updates.reading import GROUP_ID, WORDINGS_MAX, Source
+from cortex.memory.versions.replacements import REPLACED_BY
 from cortex.settings.project_detection import USER
 
 # The queue examines this many revisions per database at once, so its cost does not grow with the database.

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from cortex.base.ids import add_dashes, to_hex
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.mark_entries import UNDO_STEP, is_of_kind_sql
-from cortex.memory import marks
-from cortex.memory.project_access import ProjectAccess
+from cortex.memory.facts import marks
+from cortex.memory.gate.project_access import ProjectAccess
 from cortex.memory.review.decisions import read_state
 
 if TYPE_CHECKING:

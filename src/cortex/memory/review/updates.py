@@ -6,7 +6,8 @@ from typing import Any
 import msgspec
 
 from cortex.db.connect import query_value
-from cortex.memory import audience, lookup, replacements
+from cortex.memory.facts import lookup
+from cortex.memory.gate import audience
 from cortex.memory.review.cases import ReviewCase
 from cortex.memory.review.decisions import ENDING_DIGITS, KEPT_REPEAT
 from cortex.memory.review.rows import FactRow, RowReader
@@ -19,6 +20,7 @@ from cortex.memory.updates.reading import (
     STATUS,
     find_overruled,
 )
+from cortex.memory.versions import replacements
 from cortex.settings.project_detection import USER
 
 # One decision ends at most this many wordings. The rest appear in the next listing.

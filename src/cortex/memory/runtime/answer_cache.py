@@ -1,6 +1,6 @@
 """The query cache.
 
-A result is cached with the data versions of its snapshot (memory/change_versions.py). It is reused only while the
+A result is cached with the data versions of its snapshot (memory/facts/change_versions.py). It is reused only while the
 database has the same versions, so a write from any process invalidates it. If facts were only added and do not affect
 the result, it is revalidated and gets the new versions (recent_additions.py, memory/search/cache_revalidate.py). So
 is a result whose projects got none of the new votes. A result also expires when a fact becomes valid or invalid, and
@@ -21,10 +21,10 @@ from cortex.base import limits, metrics, times
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.db.database import Database
 from cortex.errors import Unavailable
-from cortex.memory import change_order, change_versions
-from cortex.memory.change_versions import Versions
+from cortex.memory.facts import change_order, change_versions
+from cortex.memory.facts.change_versions import Versions
+from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.runtime.redis_cache import RedisCache
-from cortex.memory.time_view import compute_effective_now
 
 if TYPE_CHECKING:
     from cortex.memory.runtime.recent_additions import RecentAdditions

@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 
 from cortex.db.connect import Tx
-from cortex.memory.change_versions import Versions
+from cortex.memory.facts.change_versions import Versions
 from cortex.retrieval.index import special_letters, spellings, stemming
 
 # The summary is updated on the event loop, so an update reads only a few short facts.

@@ -6,10 +6,10 @@ from itertools import islice
 from msgspec import structs
 
 from cortex.memory.anchors import stored
+from cortex.memory.gate.sources import FactSource
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.search import snippets
 from cortex.memory.search.search import Hit, Ranking, SearchQuery
-from cortex.memory.sources import FactSource
-from cortex.memory.time_view import TimeView
 
 
 def add_anchored_hits(

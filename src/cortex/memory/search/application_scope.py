@@ -1,8 +1,8 @@
 """Recognition of searches that an application makes for one of its users."""
 
 from cortex.base.user_projects import is_user_project
-from cortex.memory.application_data import TYPES
-from cortex.memory.lookup import Filters
+from cortex.memory.facts.application_data import TYPES
+from cortex.memory.facts.lookup import Filters
 
 
 def selects_items(filters: Filters) -> bool:

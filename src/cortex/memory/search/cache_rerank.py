@@ -14,7 +14,9 @@ from msgspec import structs
 
 from cortex.base import limits
 from cortex.db.connect import Tx
-from cortex.memory import lookup, projects
+from cortex.memory.facts import lookup
+from cortex.memory.gate.time_view import TimeView
+from cortex.memory.projects import projects
 from cortex.memory.search import collecting, ranked_lists, search
 from cortex.memory.search.cache_revalidate import NewFacts
 from cortex.memory.search.candidates import Candidates
@@ -22,7 +24,6 @@ from cortex.memory.search.query import choose_depth
 from cortex.memory.search.ranking import rank_candidates, take_best
 from cortex.memory.search.search import Hit, Ranking, SearchQuery
 from cortex.memory.search.vector_filter import build_vector_filter
-from cortex.memory.time_view import TimeView
 from cortex.retrieval.index.fuse import ListName, Ranked, find_positions
 from cortex.retrieval.index.vector_query import VectorFilter
 from cortex.retrieval.index.vector_store import PASSAGE

@@ -2,7 +2,7 @@
 
 A full-text result stays valid if no new fact contains a query word, hides a shown fact, or is a near duplicate of a
 hit. The check is faster than a search, and its cost does not depend on the size of the database. Any other change to a
-project invalidates the result (memory/change_versions.py). Semantic results are also reranked (cache_rerank.py).
+project invalidates the result (memory/facts/change_versions.py). Semantic results are also reranked (cache_rerank.py).
 """
 
 import json
@@ -11,8 +11,10 @@ from typing import Any
 
 from cortex.base import limits
 from cortex.db.connect import Tx
-from cortex.memory import kept_sessions, lookup, projects
+from cortex.memory.facts import lookup
+from cortex.memory.projects import projects
 from cortex.memory.search import collecting
+from cortex.memory.sessions import kept_sessions
 from cortex.retrieval.index import full_text, spellings
 
 

@@ -10,12 +10,12 @@ from typing import TypeAlias
 from msgspec import structs
 
 from cortex.base.result import Result
+from cortex.memory.gate.sources import pool_row
 from cortex.memory.search import scoped_bm25
 from cortex.memory.search.dialogue_scores import Turn
 from cortex.memory.search.relevance import Relevance
 from cortex.memory.search.scoped_bm25 import WordStatistics
 from cortex.memory.search.speakers import Speakers
-from cortex.memory.sources import pool_row
 from cortex.retrieval.index.fuse import ListName, Ranked
 
 Lists: TypeAlias = dict[ListName, Ranked]

@@ -9,15 +9,17 @@ from typing import Any
 from msgspec import Struct, structs
 
 from cortex.db.connect import Tx
-from cortex.memory import change_order, kept_sessions, lookup, projects
+from cortex.memory.facts import change_order, lookup
+from cortex.memory.gate.sources import FactSource
+from cortex.memory.gate.time_view import TimeView
+from cortex.memory.projects import projects
 from cortex.memory.search import dialogue_scores, period_ranking, relevance, scoped_bm25
 from cortex.memory.search.application_scope import selects_user_data
 from cortex.memory.search.candidates import SESSIONS, VECTOR_LISTS, Candidates, CandidateTraits, Lists, list_rows
 from cortex.memory.search.query import SearchQuery, choose_depth
 from cortex.memory.search.ranked_lists import ListReader
 from cortex.memory.search.vector_filter import build_vector_filter
-from cortex.memory.sources import FactSource
-from cortex.memory.time_view import TimeView
+from cortex.memory.sessions import kept_sessions
 from cortex.retrieval.index import full_text, small_projects, spellings
 from cortex.retrieval.index.fuse import ListName, Ranked
 from cortex.retrieval.index.vector_query import VectorFilter, VectorHit, VectorSearch

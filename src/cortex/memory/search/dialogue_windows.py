@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from cortex.db.connect import Tx, query_value
-from cortex.memory.application_data import MESSAGE_TYPE
+from cortex.memory.facts.application_data import MESSAGE_TYPE
 from cortex.retrieval.index import full_text
 from cortex.retrieval.index.vector_query import VectorFilter
 

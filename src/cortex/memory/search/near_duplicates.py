@@ -17,9 +17,10 @@ import msgspec
 from cortex.base import limits
 from cortex.db.bulk_rows import insert_rows
 from cortex.db.connect import Tx
-from cortex.memory import change_versions, projects
+from cortex.memory.facts import change_versions
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
-from cortex.memory.time_view import TimeView
+from cortex.memory.projects import projects
 from cortex.retrieval.index.full_text import STOP_WORDS, build_unspaced_grams
 
 LIKENESS_CHANCES = 3

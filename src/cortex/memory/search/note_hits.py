@@ -4,12 +4,12 @@ from collections.abc import Sequence
 
 from msgspec import structs
 
-from cortex.memory import notes
+from cortex.memory.documents import notes
+from cortex.memory.gate.sources import FactSource
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.recall import ranks
 from cortex.memory.search import snippets
 from cortex.memory.search.query import Hit, SearchQuery
-from cortex.memory.sources import FactSource
-from cortex.memory.time_view import TimeView
 
 # Only the notes of the first few hits are read.
 _NOTES_MAX = 3

@@ -17,15 +17,16 @@ from msgspec import structs
 
 from cortex.base import times
 from cortex.db.connect import Tx, query_value
-from cortex.memory import lookup, projects
+from cortex.memory.facts import lookup
+from cortex.memory.gate.sources import FactSource
+from cortex.memory.gate.time_view import Period, TimeView
 from cortex.memory.model import Fact
+from cortex.memory.projects import projects
 from cortex.memory.search import session_languages, snippets
 from cortex.memory.search.candidates import WHOLE_QUERY, Candidates, CandidateTraits, Lists, list_rows
 from cortex.memory.search.ranked_lists import ListReader
 from cortex.memory.search.relevance import Relevance
 from cortex.memory.search.time_phrases import EARLIEST, TimePhrase
-from cortex.memory.sources import FactSource
-from cortex.memory.time_view import Period, TimeView
 from cortex.retrieval.index import full_text, spellings
 from cortex.retrieval.index.fuse import BM25_MIN, Fused, Fusion, ListName, Ranked, fuse
 from cortex.retrieval.index.vector_query import VectorFilter

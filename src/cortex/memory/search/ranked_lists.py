@@ -11,10 +11,10 @@ from msgspec import structs
 
 from cortex.base import limits
 from cortex.db.connect import Tx, query_value
-from cortex.memory import change_order
-from cortex.memory.kept_sessions import Sessions
+from cortex.memory.facts import change_order
 from cortex.memory.search import dialogue_windows, scoped_bm25
 from cortex.memory.search.scoped_bm25 import ScopedMatches, WordStatistics
+from cortex.memory.sessions.kept_sessions import Sessions
 from cortex.retrieval.index import full_text
 from cortex.retrieval.index.fuse import ListName, Ranked
 from cortex.retrieval.index.small_projects import bind_projects

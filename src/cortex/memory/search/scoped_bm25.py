@@ -22,8 +22,8 @@ from msgspec import structs
 
 from cortex.base.result import Result
 from cortex.db.connect import Tx, query_integer, query_value
-from cortex.memory import kept_sessions
 from cortex.memory.search.word_counts import UNITS, PhraseCounts, WordCounter
+from cortex.memory.sessions import kept_sessions
 from cortex.retrieval.index import full_text, small_projects
 from cortex.retrieval.index.full_text import Index, Query
 from cortex.retrieval.index.fuse import Ranked

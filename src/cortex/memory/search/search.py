@@ -9,17 +9,18 @@ from msgspec import json, structs
 from cortex.base import limits
 from cortex.base.excerpts import Focus
 from cortex.db.connect import Tx, query_value
-from cortex.memory import lookup, projects
+from cortex.memory.facts import lookup
+from cortex.memory.facts.shortening import FactPassage
+from cortex.memory.gate.sources import FactSource, list_own_rows, locate_row, pool_row
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
+from cortex.memory.projects import projects
 from cortex.memory.recall import ranks
 from cortex.memory.search import collecting, passages, period_ranking, ranking, reranking, snippets
 from cortex.memory.search.application_scope import selects_items
 from cortex.memory.search.candidates import Lists, pool_candidates
 from cortex.memory.search.query import Boost, Explanation, Hit, Mode, SearchQuery
 from cortex.memory.search.snippets import Snippet
-from cortex.memory.shortening import FactPassage
-from cortex.memory.sources import FactSource, list_own_rows, locate_row, pool_row
-from cortex.memory.time_view import TimeView
 from cortex.retrieval.index import full_text, spellings
 from cortex.retrieval.index.full_text import Query
 from cortex.retrieval.index.fuse import Fused, ListName, ListPosition, Ranked, find_positions

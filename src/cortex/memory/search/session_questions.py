@@ -5,13 +5,14 @@ from collections.abc import Sequence
 from msgspec import structs
 
 from cortex.base import limits
-from cortex.memory import kept_sessions, lookup
+from cortex.memory.facts import lookup
+from cortex.memory.gate.sources import FactSource, narrow_sources
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
 from cortex.memory.recall import ranks
 from cortex.memory.search import ranking, search, session_languages, snippets
 from cortex.memory.search.search import Hit, Ranking, SearchQuery
-from cortex.memory.sources import FactSource, narrow_sources
-from cortex.memory.time_view import TimeView
+from cortex.memory.sessions import kept_sessions
 from cortex.retrieval.index import full_text
 
 # This many of the most recently saved sessions are ordered by their dates.

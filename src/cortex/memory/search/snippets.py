@@ -13,7 +13,7 @@ import apsw
 from cortex.base import excerpts, limits
 from cortex.base.excerpts import Focus
 from cortex.db.connect import Tx
-from cortex.memory import shortening
+from cortex.memory.facts import shortening
 from cortex.memory.model import Fact
 from cortex.retrieval.index import unspaced
 from cortex.retrieval.index.full_text import Query

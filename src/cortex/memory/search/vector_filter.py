@@ -1,8 +1,8 @@
 """Conversion of query filters for the vector index. It is separate so that storing a fact need not import search."""
 
-from cortex.memory import lookup
+from cortex.memory.facts import lookup
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.search.application_scope import selects_user_data
-from cortex.memory.time_view import TimeView
 from cortex.retrieval.index.vector_query import VectorFilter
 
 

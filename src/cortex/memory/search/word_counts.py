@@ -16,7 +16,7 @@ import apsw
 import msgspec
 
 from cortex.db.connect import Tx, query_integer
-from cortex.memory.change_versions import Versions, read_versions
+from cortex.memory.facts.change_versions import Versions, read_versions
 from cortex.retrieval.index import full_text, small_projects
 from cortex.retrieval.index.full_text import Index
 from cortex.retrieval.index.stemming import open_tokenizer

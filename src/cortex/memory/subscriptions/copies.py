@@ -15,9 +15,10 @@ from cortex.ledger import encoding, proof
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.exchange.messages import WireText
 from cortex.ledger.mark_entries import COPY_OUTDATED
-from cortex.memory import lookup, marks, projects
 from cortex.memory.changes import bulk_insert, facts
+from cortex.memory.facts import lookup, marks
 from cortex.memory.model import PUBLISHER_KEY, RevisionContent
+from cortex.memory.projects import projects
 from cortex.memory.subscriptions.feed import LONG_FIELDS, PublishedFact, split_hashes
 from cortex.memory.subscriptions.origins import find_last_number
 

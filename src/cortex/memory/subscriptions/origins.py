@@ -7,7 +7,7 @@ import msgspec
 from cortex.base.subscribed_projects import PREFIX
 from cortex.db.connect import Tx, query_integer
 from cortex.ledger import encoding
-from cortex.memory import lookup
+from cortex.memory.facts import lookup
 from cortex.memory.model import Fact, PublishedOrigin
 
 

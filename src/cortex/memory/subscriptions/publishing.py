@@ -12,13 +12,16 @@ from cortex.ledger import chain, checkpoint, checkpoint_signing, merkle
 from cortex.ledger.chain import LogState
 from cortex.ledger.exchange.messages import WireText
 from cortex.ledger.node_key import NodeKey
-from cortex.memory import audience, kept_sessions, lookup, projects
-from cortex.memory.application_data import PROGRESS_TYPE
 from cortex.memory.episodes.model import PATTERN
-from cortex.memory.lookup import Filters
+from cortex.memory.facts import lookup
+from cortex.memory.facts.application_data import PROGRESS_TYPE
+from cortex.memory.facts.lookup import Filters
+from cortex.memory.gate import audience
+from cortex.memory.gate.time_view import TimeView, compute_effective_now
+from cortex.memory.projects import projects
+from cortex.memory.sessions import kept_sessions
 from cortex.memory.subscriptions import feed
 from cortex.memory.subscriptions.feed import Absence, Feed, PublishedFact, PublishedLog, PublisherLabels
-from cortex.memory.time_view import TimeView, compute_effective_now
 
 # No person has this name, so no proposal or personal preference is theirs.
 _OUTSIDER = "\n"

@@ -13,7 +13,8 @@ from cortex.base.result import Result
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import COPY_KEPT, is_of_kind_sql
-from cortex.memory import marks, projects
+from cortex.memory.facts import marks
+from cortex.memory.projects import projects
 
 RENEW_SECONDS = 24 * 60 * 60
 _ACTOR_PREFIX = "subscriber:"

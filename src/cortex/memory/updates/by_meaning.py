@@ -9,7 +9,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from cortex.db.connect import Tx, query_integer
-from cortex.memory import kept_sessions
+from cortex.memory.sessions import kept_sessions
 from cortex.memory.updates.reading import NOT_STATUS
 from cortex.memory.updates.tables import LINKABLE
 from cortex.memory.updates.texts import ComparedText

@@ -6,7 +6,7 @@ from functools import partial
 from typing import Any
 
 from cortex.db.connect import Tx, query_value
-from cortex.memory import change_versions
+from cortex.memory.facts import change_versions
 from cortex.memory.updates import judging, tables
 from cortex.memory.updates.judging import Judgement
 from cortex.memory.updates.neighbours import FileReader, Neighbour

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
-from cortex.memory import projects
-from cortex.memory.project_access import EVERYWHERE
+from cortex.memory.gate.project_access import EVERYWHERE
+from cortex.memory.projects import projects
 from cortex.memory.updates import by_words, status, texts, weights, wording
 from cortex.memory.updates.reading import MAYBE_STATUS, STATUS
 from cortex.memory.updates.tables import LINKABLE

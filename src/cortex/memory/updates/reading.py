@@ -10,13 +10,14 @@ import msgspec
 from msgspec import structs
 
 from cortex.db.connect import Tx, query_value
-from cortex.memory import lookup, scopes, unvouched
-from cortex.memory.lookup import Filters
+from cortex.memory.facts import lookup
+from cortex.memory.facts.lookup import Filters
+from cortex.memory.gate import scopes, unvouched
+from cortex.memory.gate.sources import FactSource
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
 from cortex.memory.review import decisions
-from cortex.memory.sources import FactSource
 from cortex.memory.statements.identity import are_identical
-from cortex.memory.time_view import TimeView
 from cortex.settings.project_detection import USER
 
 # The values of `revision_trait.trait`.

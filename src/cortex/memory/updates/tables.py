@@ -3,8 +3,8 @@
 from typing import Any
 
 from cortex.db.connect import Tx, query_integer, query_value
-from cortex.memory.application_data import TYPES as ADAPTER_TYPES
-from cortex.memory.audience import IS_PROPOSAL
+from cortex.memory.facts.application_data import TYPES as ADAPTER_TYPES
+from cortex.memory.gate.audience import IS_PROPOSAL
 from cortex.memory.model import GIT_META_KEY, UNKNOWN_DATES
 from cortex.memory.updates import status
 from cortex.memory.updates.reading import HAS_CURRENT_RULES, REPLACED_SCORE, RULES_NAME, RULES_VERSION, STATUS

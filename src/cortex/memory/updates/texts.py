@@ -9,11 +9,13 @@ from cortex.base import rule_scopes
 from cortex.base.subscribed_projects import is_subscribed_project
 from cortex.db.connect import Tx
 from cortex.ledger.fact_fields import RECORD_META_KEY
-from cortex.memory import captured, file_parts, replacements
-from cortex.memory.team import TEAM_FOLDER
+from cortex.memory.documents import file_parts
+from cortex.memory.documents.team import TEAM_FOLDER
+from cortex.memory.sessions import captured
 from cortex.memory.updates.reading import FIRST_REV
 from cortex.memory.updates.tables import GIT_DATE, LINKABLE
 from cortex.memory.updates.wording import Wording
+from cortex.memory.versions import replacements
 from cortex.retrieval.embed.model_files import DIMENSION
 from cortex.retrieval.index import vector_store
 

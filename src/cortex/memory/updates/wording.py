@@ -6,7 +6,7 @@ from functools import cached_property, lru_cache
 from itertools import pairwise
 
 from cortex.base.sentences import split_sentences
-from cortex.memory.language_share import is_foreign
+from cortex.memory.facts.language_share import is_foreign
 from cortex.memory.statements import statement_words
 from cortex.retrieval.index import full_text, languages, unspaced
 from cortex.retrieval.index.stemming import stem_word

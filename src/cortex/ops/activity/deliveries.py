@@ -12,7 +12,7 @@ from cortex.errors import Unavailable
 from cortex.memory.activity.events import RecordedEvent
 from cortex.memory.activity.joining import JoinedSession
 from cortex.memory.activity.record import EVERYONE, REPEAT_SECONDS, ActivityRecord, decode_lines, find_first_kept_time
-from cortex.memory.audience import OWNER
+from cortex.memory.gate.audience import OWNER
 from cortex.memory.model import Fact
 from cortex.memory.state_records import DEVICES
 from cortex.ops.activity import sessions

@@ -3,9 +3,9 @@
 import asyncio
 from functools import partial
 
-from cortex.memory import projects
 from cortex.memory.activity.joining import JoinedSession
 from cortex.memory.activity.record import ActivityRecord
+from cortex.memory.projects import projects
 from cortex.ops.activity import deliveries, sessions
 from cortex.ops.activity.clients import list_clients, sort_clients
 from cortex.ops.activity.model import Activity, ClientActivity, ListActivity

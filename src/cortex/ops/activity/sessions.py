@@ -10,7 +10,7 @@ from cortex.errors import NotFound, Unavailable
 from cortex.memory.activity.events import FactRef, RecordedEvent
 from cortex.memory.activity.joining import JoinedSession, join_sessions
 from cortex.memory.activity.record import KEEP_DAYS, ActivityRecord
-from cortex.memory.project_access import ProjectAccess
+from cortex.memory.gate.project_access import ProjectAccess
 from cortex.ops.activity.model import (
     EVENTS_MAX,
     LOOKUPS_MAX,

@@ -5,9 +5,10 @@ from msgspec import structs
 from cortex.base import excerpts, limits, token_count
 from cortex.base.quoting import abridge
 from cortex.db.connect import Tx, query_value
-from cortex.memory import lookup, replacements, slots
+from cortex.memory.facts import lookup
+from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.model import Fact, is_resolved_false
-from cortex.memory.time_view import compute_effective_now
+from cortex.memory.versions import replacements, slots
 from cortex.ops.activity.model import FactState, LookUpToldFacts, ToldFact, ToldFacts, ToldRevision
 from cortex.ops.context import Context
 from cortex.ops.operation import Access, Private, operation

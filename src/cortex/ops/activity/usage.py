@@ -9,9 +9,9 @@ from functools import partial
 
 from msgspec import Struct, structs
 
-from cortex.memory import kept_sessions
 from cortex.memory.activity.client_names import identify_client
 from cortex.memory.activity.joining import JoinedSession
+from cortex.memory.sessions import kept_sessions
 from cortex.ops.activity import deliveries, sessions
 from cortex.ops.activity.clients import sort_clients
 from cortex.ops.activity.model import Activity, ClientActivity, ListActivity, ToldFact

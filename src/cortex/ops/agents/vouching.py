@@ -14,7 +14,7 @@ import msgspec
 
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Forbidden, NotFound
-from cortex.memory.audience import HOLDER_ID_CHARS
+from cortex.memory.gate.audience import HOLDER_ID_CHARS
 from cortex.ops.agent_names import format_suffix, is_agent_of
 from cortex.ops.agents import key_rotation, persons
 from cortex.ops.context import Context

@@ -11,8 +11,8 @@ from cortex.errors import Conflict, NotFound, RevisionConflict
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.encoding import compute_fact_digest
 from cortex.ledger.fact_fields import FACT_FIELDS
-from cortex.memory import lookup
 from cortex.memory.changes import facts
+from cortex.memory.facts import lookup
 from cortex.memory.model import Fact, RevisionContent, get_fact_fields
 from cortex.ops import fields
 from cortex.ops.context import Context

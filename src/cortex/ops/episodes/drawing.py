@@ -13,9 +13,9 @@ from cortex.memory.episodes import queries
 from cortex.memory.episodes.evidence import select_evidence
 from cortex.memory.episodes.model import EPISODE, PATTERN, Episode, read_episode, read_pattern
 from cortex.memory.episodes.patterns import EpisodeGroup, group_episodes, recount_pattern, summarize_group
-from cortex.memory.lookup import Filters
+from cortex.memory.facts.lookup import Filters
+from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.model import PROPOSED, Fact
-from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops.context import Context
 from cortex.ops.facts import write
 

@@ -13,17 +13,17 @@ from cortex.base.anchors import is_within
 from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx
 from cortex.errors import Forbidden, Invalid, NotFound
-from cortex.memory import lookup
 from cortex.memory.admission.policy import is_reviewed
-from cortex.memory.audience import is_others_proposal
 from cortex.memory.episodes import changes, model, queries
 from cortex.memory.episodes.evidence import list_stems
 from cortex.memory.episodes.model import Episode, EpisodeData, OutcomeBasis, PatternData, WorkPattern
 from cortex.memory.episodes.patterns import rank_pattern, recount_pattern
-from cortex.memory.kept_sessions import read_title
+from cortex.memory.facts import lookup
+from cortex.memory.gate.audience import is_others_proposal
+from cortex.memory.gate.sources import FactSource
+from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.model import Fact
-from cortex.memory.sources import FactSource
-from cortex.memory.time_view import TimeView, compute_effective_now
+from cortex.memory.sessions.kept_sessions import read_title
 from cortex.ops import fields, refuse_secrets
 from cortex.ops.anchor_states import load_code_jobs
 from cortex.ops.context import Context

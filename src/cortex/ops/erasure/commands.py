@@ -11,11 +11,14 @@ from cortex.db.connect import Tx, query_value
 from cortex.errors import NotFound
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import MOVED
-from cortex.memory import erased_users, erasure, forgotten_lines, histories, marks, moves, team, versions
 from cortex.memory.changes import bulk_erase, facts
+from cortex.memory.documents import team
+from cortex.memory.erasure import erased_users, erasure, forgotten_lines
+from cortex.memory.facts import marks
+from cortex.memory.facts.lookup import PROJECT_OF_FACT
 from cortex.memory.learned.messages import list_learned_ids, list_needed_spares, map_learned
-from cortex.memory.lookup import PROJECT_OF_FACT
 from cortex.memory.state_records import HUB_INFO
+from cortex.memory.versions import histories, moves, versions
 from cortex.ops.context import Context
 from cortex.ops.facts.authors import require_own_text
 from cortex.ops.facts.commands import Erased, FactErased, open_spares, withdraw_facts

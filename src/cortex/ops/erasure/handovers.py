@@ -1,9 +1,10 @@
 """Applies an erasure to the recent agent sessions, so that no hand-over repeats the text from a transcript."""
 
 from cortex.errors import Unavailable
-from cortex.memory import forgotten_phrases, recent_sessions
-from cortex.memory.recent_sessions import RecentSession
-from cortex.memory.text_lines import split_words
+from cortex.memory.erasure import forgotten_phrases
+from cortex.memory.facts.text_lines import split_words
+from cortex.memory.sessions import recent_sessions
+from cortex.memory.sessions.recent_sessions import RecentSession
 from cortex.ops.erasure.plan import Erasure
 from cortex.settings.project_detection import USER
 

@@ -8,22 +8,17 @@ from functools import cache, partial
 
 from cortex.db.connect import Tx
 from cortex.errors import CortexError
-from cortex.memory import (
-    captured,
-    file_parts,
-    forgotten_lines,
-    forgotten_quotes,
-    histories,
-    kept_sessions,
-    lookup,
-    projects,
-    session_turns,
-)
-from cortex.memory.erasure import is_forgotten, select_unerased
-from cortex.memory.forgotten_quotes import ForgottenQuotes
+from cortex.memory.documents import file_parts
+from cortex.memory.erasure import forgotten_lines, forgotten_quotes
+from cortex.memory.erasure.erasure import is_forgotten, select_unerased
+from cortex.memory.erasure.forgotten_quotes import ForgottenQuotes
+from cortex.memory.facts import lookup
 from cortex.memory.learned.records import QUOTE_KEY, read_quote
 from cortex.memory.model import Fact
+from cortex.memory.projects import projects
+from cortex.memory.sessions import captured, kept_sessions, session_turns
 from cortex.memory.state_records import ASSESSMENTS
+from cortex.memory.versions import histories
 from cortex.ops.context import Context
 from cortex.ops.erasure import lesson_quotes
 from cortex.ops.erasure.plan import Erasure

@@ -11,10 +11,10 @@ from cortex.db.connect import query_value
 from cortex.errors import CortexError, Invalid
 from cortex.importers.transcripts.outcomes import find_former_lessons, find_lessons
 from cortex.ledger.fact_fields import FACT_FIELDS
-from cortex.memory import captured, kept_sessions
-from cortex.memory.captured import CapturedLesson, SharedLesson
-from cortex.memory.lookup import PROJECT_OF_FACT
+from cortex.memory.facts.lookup import PROJECT_OF_FACT
 from cortex.memory.model import Fact
+from cortex.memory.sessions import captured, kept_sessions
+from cortex.memory.sessions.captured import CapturedLesson, SharedLesson
 from cortex.ops.context import Context
 from cortex.ops.erasure.plan import Erasure
 from cortex.ops.erasure.report import RemovedQuote

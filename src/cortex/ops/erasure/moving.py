@@ -8,13 +8,10 @@ from msgspec import structs
 from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx, query_value
 from cortex.errors import CortexError
-from cortex.memory import (
-    histories,
-    lookup,
-    moves,
-)
+from cortex.memory.facts import lookup
 from cortex.memory.model import StoredFact
-from cortex.memory.project_aliases import has_sign_ins, is_replicated
+from cortex.memory.projects.project_aliases import has_sign_ins, is_replicated
+from cortex.memory.versions import histories, moves
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.facts.authors import require_own_text

@@ -14,11 +14,12 @@ from typing import NamedTuple
 from cortex.db import litestream
 from cortex.db.connect import Tx
 from cortex.errors import CortexError, NotFound, Unavailable
-from cortex.memory import file_parts, forgotten_lines
 from cortex.memory.activity.record import ActivityRecord
-from cortex.memory.erasure import list_private_times, read_erased_period
-from cortex.memory.project_access import EVERYWHERE
-from cortex.memory.project_location import may_follow_files
+from cortex.memory.documents import file_parts
+from cortex.memory.erasure import forgotten_lines
+from cortex.memory.erasure.erasure import list_private_times, read_erased_period
+from cortex.memory.gate.project_access import EVERYWHERE
+from cortex.memory.projects.project_location import may_follow_files
 from cortex.memory.state_records import HUB_REFUSAL
 from cortex.memory.subscriptions.readers import list_subscribers
 from cortex.ops.consistency import suspend_following

@@ -10,10 +10,11 @@ from msgspec import Struct, field, structs
 
 from cortex.db.connect import Tx
 from cortex.errors import CortexError, NotFound
-from cortex.memory import histories, moves, recent_sessions
-from cortex.memory.captured import CapturedLesson, SharedLesson
-from cortex.memory.erasure import select_unerased
-from cortex.memory.recent_sessions import RecentSession
+from cortex.memory.erasure.erasure import select_unerased
+from cortex.memory.sessions import recent_sessions
+from cortex.memory.sessions.captured import CapturedLesson, SharedLesson
+from cortex.memory.sessions.recent_sessions import RecentSession
+from cortex.memory.versions import histories, moves
 from cortex.ops.erasure import report
 from cortex.ops.erasure.requests import BulkErasure, DeleteProject, ErasureRequest, ForgetFacts
 from cortex.ops.erasure.stores import LocalStore, Part, ServerPart, Store, Stores

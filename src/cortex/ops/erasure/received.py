@@ -8,10 +8,12 @@ from cortex.base.request_base import Run
 from cortex.base.system.files import stat_or_none
 from cortex.db.connect import Tx
 from cortex.errors import CortexError, NotFound
-from cortex.memory import captured, erasure, forgotten_lines, histories, moves, versions
-from cortex.memory.erasure import is_forgotten
+from cortex.memory.erasure import erasure, forgotten_lines
+from cortex.memory.erasure.erasure import is_forgotten
 from cortex.memory.learned.messages import list_outdated_ids
+from cortex.memory.sessions import captured
 from cortex.memory.state_records import DEVICES
+from cortex.memory.versions import histories, moves, versions
 from cortex.ops.context import Context
 from cortex.ops.erasure import commands, places
 from cortex.ops.erasure.plan import Erasure

@@ -20,14 +20,14 @@ from cortex.base.user_projects import DEFAULT_PREFIX, make_user_project
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, CortexError, Invalid, Unavailable
 from cortex.ledger.chain import LogAppender
-from cortex.memory import lookup
-from cortex.memory.application_data import MESSAGE_TYPE
-from cortex.memory.erasure import select_unerased
+from cortex.memory.erasure.erasure import select_unerased
+from cortex.memory.facts import lookup
+from cortex.memory.facts.application_data import MESSAGE_TYPE
+from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.learned.messages import find_original_id, list_unread_ids, map_learned, omit_kept
 from cortex.memory.messages import queries, rules
 from cortex.memory.model import Unscrubbed
 from cortex.memory.state_records import HUB_INFO
-from cortex.memory.time_view import compute_effective_now
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.erasure import commands, scrub

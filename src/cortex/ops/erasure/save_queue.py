@@ -9,8 +9,8 @@ import msgspec
 
 from cortex.base.system import files
 from cortex.errors import Unavailable
-from cortex.memory import text_lines
-from cortex.memory.erasure_plan import ForgottenText
+from cortex.memory.erasure.erasure_plan import ForgottenText
+from cortex.memory.facts import text_lines
 from cortex.settings import Settings, state_files
 from cortex.settings.project_detection import USER
 

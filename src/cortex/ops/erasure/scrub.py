@@ -17,9 +17,9 @@ from cortex.base.system.file_lock import try_optional_lock
 from cortex.db import litestream, separators
 from cortex.db.database import Database
 from cortex.errors import Unavailable
-from cortex.memory import erasure
 from cortex.memory.activity.record import list_records
-from cortex.memory.erasure import Sample
+from cortex.memory.erasure import erasure
+from cortex.memory.erasure.erasure import Sample
 from cortex.ops.context import Context
 from cortex.ops.erasure.report import ErasureOutcome
 from cortex.ops.node_state import hub_state

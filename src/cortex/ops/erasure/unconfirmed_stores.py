@@ -6,7 +6,7 @@ from cortex.base import limits, times
 from cortex.base.request_base import Instant, LastInstant, Run
 from cortex.db.connect import Tx
 from cortex.errors import CortexError
-from cortex.memory import lookup
+from cortex.memory.facts import lookup
 from cortex.memory.model import UNCONFIRMED_KEY, Fact
 from cortex.ops.context import Context
 from cortex.ops.facts.read import ListFacts

@@ -8,10 +8,10 @@ from msgspec import structs
 
 from cortex.db.connect import Tx, query_value
 from cortex.errors import CortexError, NotFound
-from cortex.memory import histories, moves
-from cortex.memory.erasure import select_unerased
-from cortex.memory.lookup import PROJECT_OF_FACT
-from cortex.memory.project_aliases import load_server_aliases
+from cortex.memory.erasure.erasure import select_unerased
+from cortex.memory.facts.lookup import PROJECT_OF_FACT
+from cortex.memory.projects.project_aliases import load_server_aliases
+from cortex.memory.versions import histories, moves
 from cortex.ops import spelling
 from cortex.ops.erasure.report import ErasureOutcome
 from cortex.ops.erasure.stores import LocalStore, Part, Stores

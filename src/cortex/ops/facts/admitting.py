@@ -9,12 +9,13 @@ from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, NotFound
 from cortex.ledger.chain import LogAppender
-from cortex.memory import lookup, pins, slots
 from cortex.memory.admission import actors, people, proposals
 from cortex.memory.admission.describing import explain_need_of_maintainer
+from cortex.memory.facts import lookup, pins
+from cortex.memory.gate.project_access import EVERYWHERE
+from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.model import PROPOSAL_KEY, Fact
-from cortex.memory.project_access import EVERYWHERE
-from cortex.memory.time_view import compute_effective_now
+from cortex.memory.versions import slots
 from cortex.ops.context import Context
 from cortex.ops.facts import replacing
 from cortex.ops.journal import Command

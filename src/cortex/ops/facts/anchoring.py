@@ -13,10 +13,10 @@ from cortex.base.plurals import format_count
 from cortex.base.quoting import format_label
 from cortex.base.user_projects import is_user_project
 from cortex.errors import CortexError, Invalid, TooLarge, Unavailable
-from cortex.memory import kept_sessions
 from cortex.memory.anchors import stored
 from cortex.memory.anchors.mentions import find_mentions
 from cortex.memory.model import Fact, RevisionContent, StoredFact
+from cortex.memory.sessions import kept_sessions
 from cortex.ops import fields, refuse_secrets
 from cortex.ops.anchor_states import attach_anchors, load_code_jobs
 from cortex.ops.context import Context

@@ -23,8 +23,8 @@ from cortex.importers import readers
 from cortex.memory.anchors import gone
 from cortex.memory.checks import audit_rules, audit_updates
 from cortex.memory.checks.audit_rules import AuditedText, AuditFinding, Kind
-from cortex.memory.lookup import Filters
-from cortex.memory.sources import has_private_user_project
+from cortex.memory.facts.lookup import Filters
+from cortex.memory.gate.sources import has_private_user_project
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.facts import audit_samples

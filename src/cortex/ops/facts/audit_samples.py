@@ -14,17 +14,19 @@ from cortex.db.connect import Tx
 from cortex.importers import document_names, readers
 from cortex.importers.detect import detect
 from cortex.importers.items import Item
-from cortex.memory import captured, file_parts, lookup
 from cortex.memory.anchors import stored
 from cortex.memory.checks import audit_rules
 from cortex.memory.checks.audit_rules import AuditedText, Kind
-from cortex.memory.language_share import is_foreign
-from cortex.memory.lookup import Filters
+from cortex.memory.documents import file_parts
+from cortex.memory.facts import lookup
+from cortex.memory.facts.language_share import is_foreign
+from cortex.memory.facts.lookup import Filters
+from cortex.memory.gate.project_access import ProjectAccess
+from cortex.memory.gate.scopes import read_scopes
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact, get_git_state, is_resolved_false
-from cortex.memory.project_access import ProjectAccess
-from cortex.memory.scopes import read_scopes
+from cortex.memory.sessions import captured
 from cortex.memory.statements.related_pairs import StoredVector
-from cortex.memory.time_view import TimeView
 from cortex.ops import refuse_secrets
 from cortex.ops.anchor_states import attach_to_all
 from cortex.ops.context import Context

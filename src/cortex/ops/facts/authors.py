@@ -11,8 +11,8 @@ from cortex.base.result import Result
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Forbidden
 from cortex.ledger import attribution, chain
+from cortex.memory.gate.tally_sql import SAME_STATEMENT
 from cortex.memory.model import Fact
-from cortex.memory.tally_sql import SAME_STATEMENT
 from cortex.ops.agent_names import is_agent_of
 from cortex.ops.context import Context
 

@@ -14,13 +14,14 @@ from typing import Annotated, Any, Literal, TypeVar, get_type_hints
 from msgspec import Meta, Struct, structs
 
 from cortex.base import limits
-from cortex.memory import browsing, projects, validity
-from cortex.memory.browsing import FacetCounts, FactSelection, Position, Sharing, Sort, SortedRow
-from cortex.memory.lookup import Filters
+from cortex.memory.facts.lookup import Filters
+from cortex.memory.gate import browsing, validity
+from cortex.memory.gate.browsing import FacetCounts, FactSelection, Position, Sharing, Sort, SortedRow
+from cortex.memory.gate.sources import FactSource, hide_user
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
+from cortex.memory.projects import projects
 from cortex.memory.search.snippets import Matcher
-from cortex.memory.sources import FactSource, hide_user
-from cortex.memory.time_view import TimeView
 from cortex.ops import fields, spelling
 from cortex.ops.anchor_states import attach_to_all
 from cortex.ops.context import Context

@@ -8,7 +8,7 @@ from cortex.base.ids import shorten_id
 from cortex.base.letter_case import fold_case
 from cortex.base.request_base import Run
 from cortex.errors import Invalid
-from cortex.memory.browsing import DESCENDING, FacetCounts, Sort, find_file
+from cortex.memory.gate.browsing import DESCENDING, FacetCounts, Sort, find_file
 from cortex.memory.model import Fact
 from cortex.ops.context import Context
 from cortex.ops.facts.browse import BrowsedFacts, BrowseFacts, read_sharing

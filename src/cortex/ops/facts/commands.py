@@ -10,10 +10,13 @@ from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_integer
 from cortex.errors import CortexError, Invalid, RevisionConflict
 from cortex.ledger.chain import LogAppender
-from cortex.memory import entry_marks, lookup, pins, projects, slots, team
 from cortex.memory.admission import policy
-from cortex.memory.audience import is_personal
 from cortex.memory.changes import bulk_insert, facts, import_runs, merge_projects, thread_numbers
+from cortex.memory.documents import entry_marks, team
+from cortex.memory.facts import lookup, pins
+from cortex.memory.gate.audience import is_personal
+from cortex.memory.gate.project_access import EVERYWHERE, ProjectAccess
+from cortex.memory.gate.time_view import TimeView, clamp_clock_step
 from cortex.memory.model import (
     NEAREST_MAX,
     PROPOSED,
@@ -29,9 +32,9 @@ from cortex.memory.model import (
     make_stored_fact,
     make_written_fact,
 )
-from cortex.memory.project_access import EVERYWHERE, ProjectAccess
+from cortex.memory.projects import projects
 from cortex.memory.search import dialogue_windows, near_duplicates
-from cortex.memory.time_view import TimeView, clamp_clock_step
+from cortex.memory.versions import slots
 from cortex.ops.facts import replacing
 from cortex.ops.journal import Command
 from cortex.ops.operation import Order
@@ -321,7 +324,7 @@ class FactRetracted(Command[ChangedFact], frozen=True, kw_only=True, tag="fact_r
     hidden: tuple[str, ...] = ()
 
     def apply(self, tx: Tx, log: LogAppender) -> ChangedFact:
-        from cortex.memory import versions  # imported late: a store does not need it
+        from cortex.memory.versions import versions  # imported late: a store does not need it
 
         current = lookup.get_current(tx, self.fact_id)
         before = slots.find_current_id(tx, current.project, current.key, log.ts)

@@ -15,23 +15,15 @@ from cortex.db.connect import Tx
 from cortex.errors import Conflict, Invalid, RevisionConflict
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import MOVED
-from cortex.memory import (
-    audience,
-    captured,
-    entry_marks,
-    histories,
-    lookup,
-    marks,
-    moves,
-    pins,
-    slots,
-    team,
-    versions,
-)
 from cortex.memory.changes import facts
-from cortex.memory.file_parts import FilePart
+from cortex.memory.documents import entry_marks, team
+from cortex.memory.documents.file_parts import FilePart
+from cortex.memory.facts import lookup, marks, pins
+from cortex.memory.gate import audience
+from cortex.memory.gate.project_access import EVERYWHERE, ProjectAccess
 from cortex.memory.model import PROPOSED, Fact, RevisionContent, StoredFact, is_resolved_false
-from cortex.memory.project_access import EVERYWHERE, ProjectAccess
+from cortex.memory.sessions import captured
+from cortex.memory.versions import histories, moves, slots, versions
 from cortex.ops import fields, refuse_secrets
 from cortex.ops.anchor_states import attach_anchors
 from cortex.ops.context import Context

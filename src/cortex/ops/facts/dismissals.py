@@ -6,8 +6,8 @@ from msgspec import Meta, structs
 
 from cortex.base.request_base import Instant
 from cortex.db.connect import Tx
-from cortex.memory import dismissals
-from cortex.memory.dismissals import DismissalList
+from cortex.memory.versions import dismissals
+from cortex.memory.versions.dismissals import DismissalList
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.operation import Access, Request, operation

@@ -11,9 +11,10 @@ from cortex.base import limits
 from cortex.base.result import Result
 from cortex.db.sqlite_errors import is_out_of_space
 from cortex.errors import Conflict, CortexError, Invalid, NotFound
-from cortex.memory import kept_sessions, projects
 from cortex.memory.anchors.stored import strip_records
 from cortex.memory.background import backlog
+from cortex.memory.gate.sources import FactSource
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.graph import extract, name_patterns, relation_words, tables, traversal
 from cortex.memory.graph.entity_graph import (
     EntityGraph,
@@ -25,8 +26,8 @@ from cortex.memory.graph.entity_graph import (
     build_source,
 )
 from cortex.memory.model import PROPOSED, Fact, StoredFact
-from cortex.memory.sources import FactSource
-from cortex.memory.time_view import TimeView
+from cortex.memory.projects import projects
+from cortex.memory.sessions import kept_sessions
 from cortex.ops import fields, refuse_secrets
 from cortex.ops.context import Context
 from cortex.ops.facts.commands import FactsStored

@@ -10,10 +10,10 @@ from msgspec import structs
 from cortex.base.anchors import AnchorRecord
 from cortex.db.connect import Tx
 from cortex.errors import CortexError
-from cortex.memory import application_data, lookup, spellings
 from cortex.memory.anchors import stored
+from cortex.memory.facts import application_data, lookup, spellings
+from cortex.memory.gate.project_access import ProjectAccess
 from cortex.memory.model import Fact, RevisionContent
-from cortex.memory.project_access import ProjectAccess
 from cortex.ops import fields
 from cortex.ops.facts import replacing
 

@@ -8,13 +8,13 @@ from cortex.base import limits
 from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
-from cortex.memory.application_data import ITEM_TYPE
+from cortex.memory.facts.application_data import ITEM_TYPE
+from cortex.memory.facts.lookup import Filters
+from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.items import item_queries, json_text, names
 from cortex.memory.items.item_format import ItemOrder, ItemScope, ItemState, select_items
 from cortex.memory.items.value_filter import Matcher, compile_value_filter
-from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
-from cortex.memory.time_view import compute_effective_now
 from cortex.ops.context import Context
 from cortex.ops.operation import Access, Request, operation
 from cortex.ops.search import search

@@ -13,14 +13,15 @@ from cortex.base.result import Result
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Invalid, RevisionConflict
 from cortex.ledger.chain import LogAppender
-from cortex.memory import file_parts, lookup
-from cortex.memory.application_data import PROGRESS_TYPE
+from cortex.memory.documents import file_parts
+from cortex.memory.facts import lookup
+from cortex.memory.facts.application_data import PROGRESS_TYPE
+from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.learned import messages
 from cortex.memory.learned.records import LEARNED_TAG
 from cortex.memory.messages import rules
 from cortex.memory.model import Fact, RevisionContent, StoredFact
-from cortex.memory.replacements import REPLACED_BY
-from cortex.memory.time_view import compute_effective_now
+from cortex.memory.versions.replacements import REPLACED_BY
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.facts import replacing, write
@@ -314,7 +315,7 @@ def _build_spare(
 
 def _has_secret(field: str, value: object) -> bool:
     """Check a label of a message, which may have been added with `allow_secret`."""
-    from cortex.memory.fact_secrets import find_secrets  # imported late for fast start-up
+    from cortex.memory.facts.fact_secrets import find_secrets  # imported late for fast start-up
 
     return bool(find_secrets(field, json.encode(value).decode(), in_application=True))
 
@@ -327,7 +328,7 @@ def _describes_message(meta_key: str) -> bool:
 
 def _was_dismissed(tx: Tx, ctx: Context, text: str, message: Fact) -> bool:
     """Check whether a fact with this text was forgotten, retracted or corrected after the message was written."""
-    from cortex.memory import forgotten_lines  # imported late for fast start-up
+    from cortex.memory.erasure import forgotten_lines  # imported late for fast start-up
 
     hashed = forgotten_lines.find_by_hash(tx, file_parts.derive_secret(ctx.node_key) or b"", text, "")
     flag = messages.WITH_MESSAGE

@@ -4,12 +4,12 @@ from typing import Any
 
 from msgspec import Struct, structs
 
-from cortex.memory import lookup
+from cortex.memory.facts import lookup
+from cortex.memory.gate.sources import FactSource
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.graph import traversal
 from cortex.memory.graph.entity_graph import EntityGraph
 from cortex.memory.model import Fact
-from cortex.memory.sources import FactSource
-from cortex.memory.time_view import TimeView
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.facts import graph

@@ -6,7 +6,9 @@ from msgspec import structs
 
 from cortex.db.connect import Tx
 from cortex.ledger.chain import LogAppender
-from cortex.memory import file_parts, forgotten_lines, lookup
+from cortex.memory.documents import file_parts
+from cortex.memory.erasure import forgotten_lines
+from cortex.memory.facts import lookup
 from cortex.memory.messages import queries, rules
 from cortex.memory.model import RevisionContent, StoredFact, get_fact_fields
 from cortex.ops.context import Context

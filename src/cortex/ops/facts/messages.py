@@ -11,7 +11,7 @@ from cortex.base import times
 from cortex.base.request_base import Instant
 from cortex.base.result import Result
 from cortex.errors import Invalid, Unavailable
-from cortex.memory.application_data import MESSAGE_ID, MESSAGE_TYPE
+from cortex.memory.facts.application_data import MESSAGE_ID, MESSAGE_TYPE
 from cortex.memory.messages import rules
 from cortex.memory.messages.shapes import ChatInput, name_message, to_plain
 from cortex.memory.model import StoredFact

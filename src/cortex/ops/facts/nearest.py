@@ -10,13 +10,15 @@ from msgspec import structs
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx
 from cortex.errors import CortexError
-from cortex.memory import application_data, kept_sessions, lookup, projects
-from cortex.memory.language_share import is_foreign
+from cortex.memory.facts import application_data, lookup
+from cortex.memory.facts.language_share import is_foreign
+from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.model import NEAREST_MAX, ComparedBy, NearbyFact, RevisionContent, StoredFact
 from cortex.memory.nearest import word_overlap
 from cortex.memory.nearest.word_overlap import COMPARED_CHARS
+from cortex.memory.projects import projects
 from cortex.memory.search.vector_filter import build_vector_filter
-from cortex.memory.time_view import TimeView, compute_effective_now
+from cortex.memory.sessions import kept_sessions
 from cortex.ops.context import Context
 from cortex.ops.sources import Sources, open_sources
 from cortex.retrieval.embed import model_files

@@ -9,10 +9,12 @@ from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Forbidden
 from cortex.ledger.chain import LogAppender
-from cortex.memory import audience, lookup, marks, pins, slots, unvouched
 from cortex.memory.admission import proposals
+from cortex.memory.facts import lookup, marks, pins
+from cortex.memory.gate import audience, unvouched
+from cortex.memory.gate.project_access import EVERYWHERE
 from cortex.memory.model import PROPOSAL_KEY, PROPOSED, ChangedFact, Fact, is_resolved_false
-from cortex.memory.project_access import EVERYWHERE
+from cortex.memory.versions import slots
 from cortex.ops import fields
 from cortex.ops.anchor_states import attach_anchors
 from cortex.ops.context import Context

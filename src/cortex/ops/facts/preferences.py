@@ -5,9 +5,11 @@ from msgspec import Struct, structs
 from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx
 from cortex.errors import Conflict
-from cortex.memory import audience, lookup, slots
-from cortex.memory.audience import PREFERENCE
+from cortex.memory.facts import lookup
+from cortex.memory.gate import audience
+from cortex.memory.gate.audience import PREFERENCE
 from cortex.memory.model import Fact, RevisionContent
+from cortex.memory.versions import slots
 from cortex.ops.context import Context
 from cortex.ops.facts.commands import FactsStored
 from cortex.settings import Settings

@@ -7,7 +7,8 @@ from cortex.base.ids import to_hex
 from cortex.base.request_base import Run
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, NotFound, Unauthenticated, Unavailable
-from cortex.memory import histories, lookup
+from cortex.memory.facts import lookup
+from cortex.memory.versions import histories
 from cortex.ops.context import Context
 
 _FULL_ID_DIGITS = 32

@@ -13,10 +13,11 @@ from cortex.base.result import Result
 from cortex.base.subscribed_projects import is_subscribed_project
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound, TooLarge
-from cortex.memory import includes, projects
 from cortex.memory.admission import policy
 from cortex.memory.admission.policy import PolicyChanged
-from cortex.memory.project_access import ProjectAccess
+from cortex.memory.gate import includes
+from cortex.memory.gate.project_access import ProjectAccess
+from cortex.memory.projects import projects
 from cortex.memory.state_records import IncludeRule
 from cortex.ops import spelling
 from cortex.ops.context import Context

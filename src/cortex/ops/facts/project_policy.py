@@ -15,14 +15,16 @@ from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import Forbidden, Invalid, NotFound
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import POLICY_SET
-from cortex.memory import includes, marks, projects
 from cortex.memory.admission import policy
 from cortex.memory.admission.actors import name_admitter
 from cortex.memory.admission.policy import AdmissionRule, Admit, PolicyChanged
-from cortex.memory.application_data import PROGRESS_TYPE
-from cortex.memory.audience import IS_PROPOSAL
-from cortex.memory.projects import IN_USE
-from cortex.memory.time_view import TimeView, compute_effective_now
+from cortex.memory.facts import marks
+from cortex.memory.facts.application_data import PROGRESS_TYPE
+from cortex.memory.gate import includes
+from cortex.memory.gate.audience import IS_PROPOSAL
+from cortex.memory.gate.time_view import TimeView, compute_effective_now
+from cortex.memory.projects import projects
+from cortex.memory.projects.projects import IN_USE
 from cortex.ops.agents.persons import is_person
 from cortex.ops.context import Context
 from cortex.ops.facts.write_guard import is_database_shared

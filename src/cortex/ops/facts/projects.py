@@ -12,14 +12,15 @@ from cortex.base.result import Incomplete, Result
 from cortex.base.subscribed_projects import refuse_subscribed
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Invalid
-from cortex.memory import lookup, recent_sessions
 from cortex.memory.admission import policy
-from cortex.memory.application_data import PROGRESS_TYPE
+from cortex.memory.facts import lookup
+from cortex.memory.facts.application_data import PROGRESS_TYPE
+from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.model import CurrentFacts
-from cortex.memory.project_aliases import read_renames
-from cortex.memory.projects import IN_USE, ProjectRename, find_number, has_facts, has_includes
+from cortex.memory.projects.project_aliases import read_renames
+from cortex.memory.projects.projects import IN_USE, ProjectRename, find_number, has_facts, has_includes
+from cortex.memory.sessions import recent_sessions
 from cortex.memory.state_records import IncludeRule
-from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops import fields, refuse_secrets, spelling
 from cortex.ops.context import Context
 from cortex.ops.facts.commands import ProjectRenamed
@@ -137,7 +138,7 @@ async def list_projects(ctx: Context, request: ListProjects) -> Projects:
 
 
 def _add_includes(tx: Tx, ctx: Context, listed: Projects) -> Projects:
-    from cortex.memory import includes  # most databases have none
+    from cortex.memory.gate import includes  # most databases have none
 
     rules = [rule for rule in includes.list_rules(tx) if ctx.reach.includes(rule.project)]
     summaries = [

@@ -11,11 +11,12 @@ from msgspec import structs
 from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx
 from cortex.errors import Forbidden
-from cortex.memory import application_data, lookup, replacements
 from cortex.memory.admission import policy, proposals
 from cortex.memory.admission.proposals import Proposed
 from cortex.memory.changes import facts
+from cortex.memory.facts import application_data, lookup
 from cortex.memory.model import PROPOSAL_KEY, Fact, RevisionContent
+from cortex.memory.versions import replacements
 from cortex.ops import fields
 from cortex.ops.facts import replacing
 

@@ -13,12 +13,15 @@ from cortex.base.result import Incomplete, Result
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Invalid, NotFound
 from cortex.ledger import chain
-from cortex.memory import change_order, lookup, pages, replacements, slots
 from cortex.memory.anchors import stored
-from cortex.memory.application_data import PROGRESS_TYPE
 from cortex.memory.checks import fact_texts
+from cortex.memory.facts import change_order, lookup
+from cortex.memory.facts.application_data import PROGRESS_TYPE
+from cortex.memory.facts.lookup import Filters
+from cortex.memory.gate import pages
+from cortex.memory.gate.tally_sql import select_tally
+from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.learned.records import Quote
-from cortex.memory.lookup import Filters
 from cortex.memory.model import (
     Contradicts,
     Fact,
@@ -34,9 +37,8 @@ from cortex.memory.model import (
     label_included,
 )
 from cortex.memory.search import near_duplicates
-from cortex.memory.tally_sql import select_tally
-from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.memory.updates.reading import Source
+from cortex.memory.versions import replacements, slots
 from cortex.ops import fields
 from cortex.ops.anchor_states import attach_anchors, attach_to_all
 from cortex.ops.consistency import Consistency
@@ -130,8 +132,8 @@ async def show(ctx: Context, request: ShowFact) -> FactView:
     Includes its ledger entry, near duplicates, and conflicting values for its key. `history` adds its revisions and its
     key's other values.
     """
-    from cortex.memory import validity  # imported late: a plain list does not need these
     from cortex.memory.admission.describing import describe_admission
+    from cortex.memory.gate import validity  # imported late: a plain list does not need these
     from cortex.memory.subscriptions.origins import read_origin
 
     def read(tx: Tx) -> FactView:
@@ -169,7 +171,7 @@ async def show(ctx: Context, request: ShowFact) -> FactView:
 
 
 def _read_chain(tx: Tx, ctx: Context, fact: Fact, known_at: str | None = None) -> dict[str, Any]:
-    from cortex.memory import histories  # imported late: a list does not need it
+    from cortex.memory.versions import histories  # imported late: a list does not need it
 
     earlier = replacements.read_earlier(tx, fact, ctx.reach)
     if known_at is not None:
@@ -240,7 +242,7 @@ async def history(ctx: Context, request: ReadHistory) -> FactHistory:
 
     Includes the author and API key of each change, the other values of the fact's key, and the facts that it replaced.
     """
-    from cortex.memory import validity  # imported late: a plain list does not need it
+    from cortex.memory.gate import validity  # imported late: a plain list does not need it
 
     def read(tx: Tx) -> FactHistory:
         fact_id = _resolve_or_name_eraser(tx, ctx, request.id)
@@ -407,7 +409,7 @@ async def list_facts(ctx: Context, request: ListFacts) -> FactPage:
         cursor = _encode_cursor(structs.replace(at, before=shown[-1][0])) if more else None
         facts = [fact for _, fact in shown]
         if request.every or request.retracted:
-            from cortex.memory import validity  # imported late: a plain list does not need it
+            from cortex.memory.gate import validity  # imported late: a plain list does not need it
 
             current = structs.replace(time_view, as_of=at.as_of)
             facts = [validity.add_caveat(tx, fact, current, ctx.reach) for fact in facts]

@@ -12,8 +12,11 @@ from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, Invalid
 from cortex.ledger.chain import LogAppender
-from cortex.memory import lookup, pins, replacements
 from cortex.memory.changes import facts
+from cortex.memory.facts import lookup, pins
+from cortex.memory.gate.project_access import EVERYWHERE, ProjectAccess
+from cortex.memory.gate.tally_sql import select_tally
+from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.model import (
     GIT_META_KEY,
     PROPOSAL_KEY,
@@ -24,10 +27,8 @@ from cortex.memory.model import (
     get_git_state,
     is_resolved_false,
 )
-from cortex.memory.project_access import EVERYWHERE, ProjectAccess
-from cortex.memory.replacements import REPLACED_BY, REPLACES_SHARED
-from cortex.memory.tally_sql import select_tally
-from cortex.memory.time_view import compute_effective_now
+from cortex.memory.versions import replacements
+from cortex.memory.versions.replacements import REPLACED_BY, REPLACES_SHARED
 from cortex.ops import fields
 from cortex.settings.project_detection import USER
 
@@ -53,7 +54,7 @@ _TIED = (
 
 def resolve_all(tx: Tx, names: Iterable[str], reach: ProjectAccess, now: str) -> tuple[str, ...]:
     """Resolve the ids of the facts to replace. An earlier version stands for the latest one."""
-    from cortex.memory import versions  # imported late: most stores replace nothing
+    from cortex.memory.versions import versions  # imported late: most stores replace nothing
 
     return tuple(dict.fromkeys(versions.find_latest(tx, lookup.resolve(tx, name, reach), now) for name in names))
 
@@ -162,7 +163,7 @@ def _end_fact(tx: Tx, log: LogAppender, old: Fact, new_id: str, end: str, ending
 
 
 def record_again(tx: Tx, log: LogAppender, fact: Fact) -> Fact:
-    """Write a revision that reuses the salt. That preserves the fact's author and votes (`memory/tally_sql.py`)."""
+    """Write a revision that reuses the salt. That preserves the fact's author and votes (`gate/tally_sql.py`)."""
     content = RevisionContent(
         id=fact.id, project=fact.project, salt=read_salt(tx, fact), dated=True, **fields.as_stored(fact)
     )

@@ -5,10 +5,11 @@ from typing import ClassVar, Literal
 from cortex.base.result import Result
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.chain import LogAppender
-from cortex.memory import team, versions
 from cortex.memory.changes import facts
+from cortex.memory.documents import team
 from cortex.memory.learned.messages import list_repeats
 from cortex.memory.model import Fact
+from cortex.memory.versions import versions
 from cortex.ops.context import Context
 from cortex.ops.facts.commands import withdraw_learned
 from cortex.ops.facts.selection import (

@@ -14,11 +14,12 @@ from cortex.base.request_base import Run
 from cortex.base.system.files import stat_or_none
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Forbidden, Invalid
-from cortex.memory import lookup, moves, versions
 from cortex.memory.changes import bulk_erase
+from cortex.memory.facts import lookup
+from cortex.memory.gate.sources import has_private_user_project, hide_copies, list_subscribed
 from cortex.memory.model import Fact
-from cortex.memory.sources import has_private_user_project, hide_copies, list_subscribed
 from cortex.memory.state_records import HUB_INFO
+from cortex.memory.versions import moves, versions
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.facts.private_ids import resolve_private
@@ -118,7 +119,7 @@ class FactSelector(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
             self.since, self.until
         )
         if self.meta is not None:
-            from cortex.memory.meta_filter import compile_filter  # most removals have no such filter
+            from cortex.memory.gate.meta_filter import compile_filter  # most removals have no such filter
 
             filters = structs.replace(filters, meta=compile_filter(self.meta))
         # A removal must not reach further than the agent that it names. `describe_unselected` reports the rest.

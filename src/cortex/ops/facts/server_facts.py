@@ -6,7 +6,7 @@ from typing import Any
 from msgspec import structs
 
 from cortex.base import limits
-from cortex.memory.sources import has_private_user_project
+from cortex.memory.gate.sources import has_private_user_project
 from cortex.ops.context import Context
 from cortex.ops.facts.read import FactPage, ListFacts
 from cortex.settings.project_detection import USER

@@ -8,10 +8,10 @@ from cortex.base import times
 from cortex.importers import document_names
 from cortex.memory.anchors import gone, stored
 from cortex.memory.checks import audit_rules
-from cortex.memory.lookup import Filters
+from cortex.memory.facts.lookup import Filters
+from cortex.memory.gate.staleness import Staleness
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
-from cortex.memory.staleness import Staleness
-from cortex.memory.time_view import TimeView
 from cortex.ops import refuse_secrets
 from cortex.ops.anchor_states import attach_to_all
 from cortex.ops.context import Context

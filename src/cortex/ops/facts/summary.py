@@ -5,8 +5,8 @@ from typing import get_args
 
 from msgspec import Struct, structs
 
-from cortex.memory import browsing
-from cortex.memory.browsing import CountedRows, FactOrigin, FactSelection
+from cortex.memory.gate import browsing
+from cortex.memory.gate.browsing import CountedRows, FactOrigin, FactSelection
 from cortex.memory.model import Fact
 from cortex.ops.context import Context
 from cortex.ops.facts import browse

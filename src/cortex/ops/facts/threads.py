@@ -10,10 +10,10 @@ from cortex.base import limits
 from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
-from cortex.memory.application_data import MESSAGE_ID
+from cortex.memory.facts.application_data import MESSAGE_ID
+from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.messages import queries, rules
 from cortex.memory.model import Fact
-from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.operation import Access, Request, operation

@@ -17,8 +17,9 @@ from cortex.db.connect import Tx
 from cortex.errors import CortexError, Forbidden, Invalid, RevisionConflict, TooLarge, Unavailable
 from cortex.ledger.fact_fields import FACT_FIELDS, list_fields_of_type
 from cortex.ledger.mark_entries import PIN_EXPORT_KEY, REVIEW_EXPORT_KEY
-from cortex.memory import captured, lookup, slots
 from cortex.memory.anchors.stored import collect_records
+from cortex.memory.facts import lookup
+from cortex.memory.facts.personal_preferences import is_about_person
 from cortex.memory.learned.records import QUOTE_KEY
 from cortex.memory.model import (
     GIT_META_KEY,
@@ -36,7 +37,8 @@ from cortex.memory.model import (
     get_fact_fields,
     make_written_fact,
 )
-from cortex.memory.personal_preferences import is_about_person
+from cortex.memory.sessions import captured
+from cortex.memory.versions import slots
 from cortex.ops import fields, refuse_secrets
 from cortex.ops.anchor_states import attach_anchors, attach_to_all
 from cortex.ops.consistency import has_reviewed_projects
@@ -294,7 +296,7 @@ async def store_batch(ctx: Context, request: StoreFacts) -> StoredFacts:
 
 
 def _mask_secrets(ctx: Context, request: StoreFacts) -> StoreFacts:
-    from cortex.memory import fact_secrets  # imported late for fast start-up
+    from cortex.memory.facts import fact_secrets  # imported late for fast start-up
 
     masked = []
     for fact in request.facts:
@@ -497,7 +499,7 @@ async def resolve_id(ctx: Context, name: str) -> str:
 
 async def choose_version(ctx: Context, fact_id: str, if_revision: int | None = None) -> tuple[str, list[str]]:
     """Return the id to which a change of this fact applies, with a note if that is a later version."""
-    from cortex.memory import moves, versions  # imported late: a store does not need them
+    from cortex.memory.versions import moves, versions  # imported late: a store does not need them
 
     def find(tx: Tx) -> str:
         latest = versions.find_latest(tx, fact_id, ctx.now())
@@ -651,7 +653,7 @@ def is_unchanged(after: RevisionContent, before: Fact) -> bool:
 def _refuse_adapter_type(ctx: Context, kind: str | None) -> None:
     """Keep a model from hiding a fact from the review, which skips the types of framework adapters."""
     if kind is not None and (ctx.caller.face == "mcp" or ctx.caller.for_model):
-        from cortex.memory import application_data  # imported late for fast start-up
+        from cortex.memory.facts import application_data  # imported late for fast start-up
 
         if kind in application_data.TYPES:
             raise Invalid(f"the type {kind!r} is reserved for framework adapters", "use another type")

@@ -38,7 +38,7 @@ async def note_first_shares(ctx: Context, projects: Iterable[str]) -> list[str]:
     """Return a note for each of these projects that the next write would share with a hub for the first time."""
     if not is_device_owner(ctx):
         return []
-    from cortex.memory.first_share import describe_first_share, is_shared  # only a device needs it
+    from cortex.memory.projects.first_share import describe_first_share, is_shared  # only a device needs it
 
     names = sorted(set(projects))
     return await ctx.database.read(lambda tx: [describe_first_share(name) for name in names if not is_shared(tx, name)])

@@ -14,7 +14,7 @@ from cortex.db.connect import Tx
 from cortex.errors import NotFound
 from cortex.ledger import chain
 from cortex.ledger.mark_entries import ENTRY_KIND, PREFIX
-from cortex.memory import lookup, marks
+from cortex.memory.facts import lookup, marks
 from cortex.memory.model import Fact
 from cortex.ops import fields
 from cortex.ops.context import Context

@@ -15,7 +15,7 @@ from cortex.ledger import chain, checkpoint_signing, export, proof
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.findings import Verification
 from cortex.ledger.node_key import NodeKey
-from cortex.memory import lookup
+from cortex.memory.facts import lookup
 from cortex.memory.subscriptions import copies
 from cortex.ops import fields, write_json
 from cortex.ops.context import Context

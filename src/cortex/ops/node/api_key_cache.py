@@ -15,7 +15,7 @@ from cortex.base.system import server_state
 from cortex.db.connect import Tx
 from cortex.db.database import Database
 from cortex.errors import CortexError, RateLimited, Unauthenticated, Unavailable
-from cortex.memory.project_access import EVERYWHERE, ProjectAccess
+from cortex.memory.gate.project_access import EVERYWHERE, ProjectAccess
 from cortex.ops.node import api_keys
 from cortex.ops.node_state.api_key_expiry import has_expired
 from cortex.ops.node_state.api_key_records import list_key_agents

@@ -13,9 +13,9 @@ from cortex.base.plurals import format_count
 from cortex.base.result import Result
 from cortex.db.connect import Tx, query_integer
 from cortex.errors import Conflict, Invalid, NotFound
-from cortex.memory import kept_sessions
-from cortex.memory.audience import FIRST_KEY
-from cortex.memory.project_access import ProjectAccess
+from cortex.memory.gate.audience import FIRST_KEY
+from cortex.memory.gate.project_access import ProjectAccess
+from cortex.memory.sessions import kept_sessions
 from cortex.ops import fields
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context

@@ -17,13 +17,13 @@ from cortex.db.connect import Tx, query_integer
 from cortex.errors import ClockAhead
 from cortex.ledger import chain, checkpoint_signing
 from cortex.ledger.node_key import NodeKey
-from cortex.memory import counts, lookup
 from cortex.memory.background import backlog
 from cortex.memory.changes import derived_data
+from cortex.memory.facts import counts, lookup
+from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.learned.status import LearningStatus, MessageLearning
 from cortex.memory.model import CurrentFacts, Unscrubbed
 from cortex.memory.subscriptions.readers import Subscriber, list_subscribers
-from cortex.memory.time_view import compute_effective_now
 from cortex.ops import fields
 from cortex.ops.activity.clients import list_clients
 from cortex.ops.activity.model import ClientActivity

@@ -23,8 +23,8 @@ from cortex.errors import Corrupt, CortexError
 from cortex.ledger import chain
 from cortex.ledger.checkpoint import parse_vkey
 from cortex.ledger.exchange import heads
-from cortex.memory import erasure
 from cortex.memory.background import backlog
+from cortex.memory.erasure import erasure
 from cortex.memory.learned.queue import LearningQueue, open_queue
 from cortex.ops.agents import signing
 from cortex.ops.cluster.status import read_status

@@ -11,7 +11,7 @@ from cortex.base import times
 from cortex.base.plurals import format_count
 from cortex.db.connect import connect_reader, query_value
 from cortex.errors import CortexError
-from cortex.memory import histories
+from cortex.memory.versions import histories
 from cortex.settings import Settings, kept_copies
 from cortex.settings.kept_copies import KeptCopy
 

@@ -4,7 +4,7 @@ import shlex
 from itertools import islice
 
 from cortex.db.connect import Tx
-from cortex.memory import spellings
+from cortex.memory.facts import spellings
 
 SPLITS_SHOWN_MAX = 10
 

@@ -1,8 +1,8 @@
 """The suggestion in `doctor` and `status` to use the multilingual model."""
 
 from cortex.db.connect import Tx
-from cortex.memory import language_share
 from cortex.memory.background import backlog
+from cortex.memory.facts import language_share
 from cortex.ops.context import Context
 from cortex.retrieval.embed import choose
 from cortex.retrieval.embed.model_files import ENGLISH, MULTILINGUAL

@@ -14,7 +14,7 @@ from cortex.db import backup
 from cortex.db.connect import Tx, connect, connect_reader, query_value
 from cortex.db.sqlite_errors import translate
 from cortex.errors import Corrupt, CortexError
-from cortex.memory import private_record
+from cortex.memory.projects import private_record
 from cortex.settings import Settings, state_files
 
 PRIVATE_ONLY_NOTE = "only your private facts are in this backup; the shared facts are on the server"

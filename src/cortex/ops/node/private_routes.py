@@ -4,8 +4,8 @@ from typing import TYPE_CHECKING
 
 from msgspec import structs
 
-from cortex.memory import captured
 from cortex.memory.learned.status import read_learning_status
+from cortex.memory.sessions import captured
 from cortex.ops.node.database_file import ReadStatus, Status, read_figures
 from cortex.ops.private.files import BothFiles
 

@@ -17,8 +17,8 @@ from cortex.base.plurals import format_count
 from cortex.db.connect import Tx, query_value
 from cortex.db.sqlite_errors import to_caller_error
 from cortex.errors import CortexError
-from cortex.memory import vote_target
-from cortex.memory.project_access import EVERYWHERE
+from cortex.memory.facts import vote_target
+from cortex.memory.gate.project_access import EVERYWHERE
 from cortex.ops.votes.last_resolution import TRUTHS
 from cortex.votes import log as logs
 from cortex.votes import policy

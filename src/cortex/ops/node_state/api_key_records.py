@@ -9,8 +9,8 @@ from msgspec import Struct, json, structs
 from cortex.base import times
 from cortex.base.project_patterns import MixedAccess
 from cortex.db.connect import Tx
-from cortex.memory.audience import FIRST_KEY
-from cortex.memory.project_access import ProjectAccess
+from cortex.memory.gate.audience import FIRST_KEY
+from cortex.memory.gate.project_access import ProjectAccess
 from cortex.ops.permissions import Scope
 
 # The SQL condition for a row of `api_key` that is not an OAuth grant.

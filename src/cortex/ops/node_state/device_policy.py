@@ -16,10 +16,12 @@ from cortex.errors import Forbidden
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.exchange import heads
 from cortex.ledger.mark_entries import ENDING_DIGITS, FOLLOWS_MOVES
-from cortex.memory import change_versions, marks, moves, projects
 from cortex.memory.admission import policy
+from cortex.memory.facts import change_versions, marks
 from cortex.memory.model import PROPOSAL_KEY
+from cortex.memory.projects import projects
 from cortex.memory.state_records import HUB_INFO, HubInfo, HubRule, IncludeRule
+from cortex.memory.versions import moves
 from cortex.settings.project_detection import USER
 
 _FACT_KINDS = ("fact", "revise", "retract", "erase")

@@ -10,7 +10,7 @@ from msgspec import Struct, structs
 
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, Forbidden, NotFound
-from cortex.memory.audience import HOLDER_ID_CHARS
+from cortex.memory.gate.audience import HOLDER_ID_CHARS
 from cortex.ops.node_state.api_key_records import ApiKeyRecord, KeysChanged, encode_patterns
 from cortex.ops.permissions import Scope
 

@@ -5,7 +5,7 @@ from cortex.db.backup import UNSCRUBBED
 from cortex.db.connect import Tx
 from cortex.errors import Forbidden
 from cortex.ledger.chain import LogAppender
-from cortex.memory import change_order
+from cortex.memory.facts import change_order
 from cortex.memory.state_records import DEVICES, HUB_INFO, HubInfo
 from cortex.settings import Settings
 

@@ -7,8 +7,9 @@ from msgspec import structs
 
 from cortex.db.connect import Tx
 from cortex.ledger.chain import LogAppender
-from cortex.memory import captured, histories
 from cortex.memory.model import StoredFact
+from cortex.memory.sessions import captured
+from cortex.memory.versions import histories
 from cortex.ops.context import Context
 from cortex.ops.facts.commands import FactsStored
 from cortex.ops.facts.write import NewFact, decide

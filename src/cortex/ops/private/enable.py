@@ -10,7 +10,7 @@ from cortex.base.plurals import format_count
 from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Unavailable
-from cortex.memory import change_order
+from cortex.memory.facts import change_order
 from cortex.memory.state_records import LAST_SYNC
 from cortex.ops.context import Context
 from cortex.ops.node_state import hub_state
@@ -106,7 +106,7 @@ def describe_episodes(*, are_private: bool) -> str:
 
 async def record_loss(private: Context) -> None:
     """Record in a new private database that it lacks the erasures and retractions of the lost one."""
-    from cortex.memory import dismissals  # a database is rarely lost
+    from cortex.memory.versions import dismissals  # a database is rarely lost
 
     await private.database.write(partial(dismissals.record_unknown, before=private.now()))
 

@@ -12,7 +12,7 @@ from msgspec import structs
 
 from cortex.base.system import files
 from cortex.errors import Invalid
-from cortex.memory import lookup
+from cortex.memory.facts import lookup
 from cortex.ops.context import Context
 from cortex.ops.private.files import BothFiles
 from cortex.ops.transfer.export import ExportFacts, ExportReport, build_filters, count_retracted, export_facts

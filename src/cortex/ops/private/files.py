@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from cortex.base.request_base import Request, Run, get_project, spans_all_projects
 from cortex.errors import NotFound
-from cortex.memory import lookup
+from cortex.memory.facts import lookup
 from cortex.ops.context import Context
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER, check_name

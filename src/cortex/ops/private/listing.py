@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 from msgspec import structs
 
 from cortex.base.request_base import Run
-from cortex.memory import captured
 from cortex.memory.model import Fact
+from cortex.memory.sessions import captured
 from cortex.ops.facts.projects import ListProjects, Projects, add_summaries
 from cortex.ops.facts.read import FactPage, ListFacts
 from cortex.ops.private.files import BothFiles

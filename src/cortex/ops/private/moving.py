@@ -12,12 +12,14 @@ from cortex.ledger.chain import LogAppender
 from cortex.ledger.exchange import heads
 from cortex.ledger.exchange.messages import LogRange, SyncMessage
 from cortex.ledger.mark_entries import ENDING_DIGITS
-from cortex.memory import change_versions, kept_sessions, lookup, pins, private_record
-from cortex.memory.audience import IS_COPY
 from cortex.memory.changes import bulk_erase, bulk_insert, facts
-from cortex.memory.histories import join, list_earlier
+from cortex.memory.facts import change_versions, lookup, pins
+from cortex.memory.gate.audience import IS_COPY
 from cortex.memory.model import Fact, RevisionContent
+from cortex.memory.projects import private_record
 from cortex.memory.review import exporting
+from cortex.memory.sessions import kept_sessions
+from cortex.memory.versions.histories import join, list_earlier
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.erasure.commands import ERASE_BATCH_FACTS

@@ -13,9 +13,9 @@ from msgspec import structs
 from cortex.base.ids import shorten_id
 from cortex.base.request_base import Deadline, Run
 from cortex.errors import Conflict, CortexError, Invalid, NotFound, Unauthenticated, Unavailable
-from cortex.memory import replacements
 from cortex.memory.model import ChainFact, Fact, WrittenFact
-from cortex.memory.replacements import CHAIN_MAX, PRIVATE, REPLACED_BY, REPLACES_SHARED
+from cortex.memory.versions import replacements
+from cortex.memory.versions.replacements import CHAIN_MAX, PRIVATE, REPLACED_BY, REPLACES_SHARED
 from cortex.ops.facts import anchoring, replacing
 from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.read import FactHistory, FactView, ListFacts, ReadHistory, ShowFact

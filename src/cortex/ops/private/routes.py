@@ -6,7 +6,7 @@ from msgspec import Struct, structs
 
 from cortex.base.request_base import Request, get_fact_id
 from cortex.errors import CortexError, Invalid
-from cortex.memory import private_record
+from cortex.memory.projects import private_record
 from cortex.ops.private.files import BothFiles
 
 if TYPE_CHECKING:

@@ -13,26 +13,18 @@ from cortex.errors import Conflict, CortexError, Forbidden, NotFound, RevisionCo
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.mark_entries import ENDING_DIGITS
-from cortex.memory import (
-    audience,
-    captured,
-    forgotten_lines,
-    histories,
-    kept_sessions,
-    lookup,
-    moves,
-    replacements,
-    session_turns,
-    slots,
-    versions,
-)
 from cortex.memory.changes import bulk_erase
-from cortex.memory.erasure_plan import plan_erasure
+from cortex.memory.erasure import forgotten_lines
+from cortex.memory.erasure.erasure_plan import plan_erasure
+from cortex.memory.facts import lookup
+from cortex.memory.gate import audience
+from cortex.memory.gate.project_access import EVERYWHERE
 from cortex.memory.learned.protection import carry_protection
 from cortex.memory.learned.records import QUOTE_KEY
 from cortex.memory.model import PROPOSED, SHARED_AS_KEY, UNCONFIRMED_KEY, UNSHARED_KEY, Fact
-from cortex.memory.project_access import EVERYWHERE
 from cortex.memory.review import exporting
+from cortex.memory.sessions import captured, kept_sessions, session_turns
+from cortex.memory.versions import histories, moves, replacements, slots, versions
 from cortex.ops.agents.persons import is_person
 from cortex.ops.context import Context
 from cortex.ops.facts.pin import PinFact

@@ -7,12 +7,12 @@ from typing import cast
 from msgspec import structs
 
 from cortex.errors import CortexError, NotFound, Unauthenticated, Unavailable
+from cortex.memory.facts.lookup import Filters, require_one_match
+from cortex.memory.gate.sources import FactSource
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.learned.evidence import find_quote
 from cortex.memory.learned.opening import open_records
-from cortex.memory.lookup import Filters, require_one_match
-from cortex.memory.sources import FactSource
 from cortex.memory.state_records import ASSESSMENTS
-from cortex.memory.time_view import TimeView
 from cortex.ops.facts.read import FactView, ShowFact
 from cortex.ops.private import replacing
 from cortex.ops.private.files import BothFiles

@@ -14,10 +14,15 @@ from cortex.base.request_base import Deadline
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, NotFound
 from cortex.ledger.chain import LogAppender
-from cortex.memory import captured, erasure, file_parts, histories, lookup, projects, replacements
 from cortex.memory.changes import facts
+from cortex.memory.documents import file_parts
+from cortex.memory.erasure import erasure
+from cortex.memory.facts import lookup
 from cortex.memory.model import Fact
+from cortex.memory.projects import projects
+from cortex.memory.sessions import captured
 from cortex.memory.state_records import UNDONE_REPLACEMENTS, UNDONE_SHARE_HASHES, UNDONE_SHARES
+from cortex.memory.versions import histories, replacements
 from cortex.ops.context import Context
 from cortex.ops.journal import Command
 from cortex.ops.operation import Order

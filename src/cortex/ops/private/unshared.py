@@ -10,9 +10,9 @@ from typing import TypeVar
 from msgspec import structs
 
 from cortex.errors import Invalid, NotFound
-from cortex.memory.audience import PREFERENCE, is_preference_type, list_deferred
+from cortex.memory.gate.audience import PREFERENCE, is_preference_type, list_deferred
 from cortex.memory.model import UNSHARED_KEY, Fact, StoredFact
-from cortex.memory.replacements import read_link
+from cortex.memory.versions.replacements import read_link
 from cortex.ops.facts.read import ShowFact
 from cortex.ops.facts.write import NewFact, ReviseFact
 from cortex.ops.private.files import BothFiles

@@ -6,10 +6,13 @@ from msgspec import structs
 
 from cortex.base.ids import shorten_id
 from cortex.errors import Forbidden, Invalid, NotFound
-from cortex.memory import audience, kept_sessions, private_record, projects, slots
-from cortex.memory.audience import is_preference_type
+from cortex.memory.facts.personal_preferences import is_about_person
+from cortex.memory.gate import audience
+from cortex.memory.gate.audience import is_preference_type
 from cortex.memory.model import PRIVATE_NOTE, StoredFact
-from cortex.memory.personal_preferences import is_about_person
+from cortex.memory.projects import private_record, projects
+from cortex.memory.sessions import kept_sessions
+from cortex.memory.versions import slots
 from cortex.ops.calls import add_notes
 from cortex.ops.facts import nearest, preferences, write
 from cortex.ops.facts.read import FactView, ShowFact

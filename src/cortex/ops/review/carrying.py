@@ -9,8 +9,8 @@ from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, NotFound
 from cortex.ledger.carried_decisions import FactDecisions
 from cortex.ledger.mark_entries import DECISION, ENDING_DIGITS, KEPT_REPEAT, REVIEWED, stamp_revision
-from cortex.memory import lookup, marks
-from cortex.memory.project_access import ProjectAccess
+from cortex.memory.facts import lookup, marks
+from cortex.memory.gate.project_access import ProjectAccess
 from cortex.memory.review import decisions
 from cortex.ops.context import Context
 from cortex.ops.review.commands import NewMark, ReviewRecorded

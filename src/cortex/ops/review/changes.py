@@ -9,14 +9,17 @@ from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, CortexError, Sensitive
 from cortex.ledger.mark_entries import DECISION
-from cortex.memory import captured, lookup, slots, team
 from cortex.memory.anchors import gone
+from cortex.memory.documents import team
+from cortex.memory.facts import lookup
 from cortex.memory.learned.protection import make_server_salt
 from cortex.memory.model import UNSHARED_KEY, Fact, WrittenFact
 from cortex.memory.review import decisions
 from cortex.memory.review.cases import ReviewCase
 from cortex.memory.review.rows import FactRow
 from cortex.memory.review.undo_log import ReviewStep, StepKind
+from cortex.memory.sessions import captured
+from cortex.memory.versions import slots
 from cortex.ops.facts import replacing
 from cortex.ops.facts.admitting import ProposalAdmitted
 from cortex.ops.facts.pin import PinFact, explain_absence

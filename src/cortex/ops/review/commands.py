@@ -7,10 +7,10 @@ from msgspec import structs
 from cortex.db.connect import Tx
 from cortex.errors import Forbidden
 from cortex.ledger.chain import LogAppender
-from cortex.memory import change_versions, lookup, marks
 from cortex.memory.changes import facts
+from cortex.memory.facts import change_versions, lookup, marks
+from cortex.memory.gate.project_access import EVERYWHERE
 from cortex.memory.model import TEAM_META_KEY, Fact
-from cortex.memory.project_access import EVERYWHERE
 from cortex.memory.review import decisions, undo_log
 from cortex.memory.review.undo_log import ReviewStep
 from cortex.memory.updates.reading import REPLACED_SCORE

@@ -7,11 +7,11 @@ from functools import partial
 from typing import TypeVar
 
 from cortex.errors import Unauthenticated, Unavailable
-from cortex.memory.lookup import Filters
+from cortex.memory.facts.lookup import Filters
+from cortex.memory.gate.sources import FactSource, hide_copies
 from cortex.memory.model import Fact
 from cortex.memory.review import waiting
 from cortex.memory.review.rows import RowReader
-from cortex.memory.sources import FactSource, hide_copies
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.search.learned import fetch_named

@@ -9,13 +9,14 @@ from cortex.base.anchors import Anchor
 from cortex.base.plurals import format_count
 from cortex.errors import Invalid, NotFound
 from cortex.ledger.mark_entries import PROPOSAL
-from cortex.memory import audience, lookup, vote_target
 from cortex.memory.admission import people, policy, proposals
 from cortex.memory.admission.describing import explain_need_of_maintainer
 from cortex.memory.anchors import gone, stored
+from cortex.memory.facts import lookup, vote_target
+from cortex.memory.gate import audience
+from cortex.memory.gate.project_access import EVERYWHERE
 from cortex.memory.learned.evidence import find_quote
 from cortex.memory.model import Fact
-from cortex.memory.project_access import EVERYWHERE
 from cortex.memory.review import decisions, undo_log, updates, waiting
 from cortex.memory.review.cases import KINDS, ReviewCase, make_case
 from cortex.memory.review.rows import FactRow, RowReader

@@ -14,13 +14,16 @@ from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, Locked, NotFound
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.mark_entries import DECISION
-from cortex.memory import audience, captured, histories, lookup
-from cortex.memory.kept_sessions import IS_SAVED_SESSION
+from cortex.memory.facts import lookup
+from cortex.memory.gate import audience
 from cortex.memory.model import Fact
 from cortex.memory.review import decisions, undo_log
 from cortex.memory.review.rows import RowReader
 from cortex.memory.review.undo_log import DECISION_DIGITS, ITEM_DIGITS, ReviewStep, StepKind
+from cortex.memory.sessions import captured
+from cortex.memory.sessions.kept_sessions import IS_SAVED_SESSION
 from cortex.memory.state_records import ASSESSMENTS
+from cortex.memory.versions import histories
 from cortex.ops.context import Context
 from cortex.ops.facts.copying import RetractionUndone, UnretractFact, copy_revision
 from cortex.ops.facts.pin import PinFact, UnpinFact

@@ -8,11 +8,11 @@ import msgspec
 from msgspec import Struct, structs
 
 from cortex.base import times
-from cortex.memory import change_versions
+from cortex.memory.facts import change_versions
+from cortex.memory.gate.sources import FactSource, has_private_user_project
 from cortex.memory.learned import opening
 from cortex.memory.runtime.answer_cache import CachedResult, Renew, compute_expiry, copy_lists
 from cortex.memory.search.time_phrases import find_expiry
-from cortex.memory.sources import FactSource, has_private_user_project
 from cortex.ops.context import Context
 from cortex.ops.operation import encode_custom
 from cortex.ops.search.fact_query import OpenQuery

@@ -7,9 +7,9 @@ from msgspec import Meta, structs
 
 from cortex.base import limits
 from cortex.errors import Unavailable
+from cortex.memory.gate.sources import FactSource
 from cortex.memory.search import collecting
 from cortex.memory.search.candidates import Candidates, renumber
-from cortex.memory.sources import FactSource
 from cortex.ops.context import Context, PrivateHandle
 from cortex.ops.operation import Access, operation
 from cortex.ops.search.fact_query import FactQuery, OpenQuery, get_query_fields, open_query

@@ -6,11 +6,12 @@ from msgspec import Meta, Struct, structs
 
 from cortex.base import limits
 from cortex.base.rule_scopes import Viewpoint, extract_words
-from cortex.memory import captured, lookup
+from cortex.memory.facts import lookup
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.search import search, session_questions
 from cortex.memory.search.application_scope import selects_items
 from cortex.memory.search.time_phrases import TimePhrase, find_time_phrase
-from cortex.memory.time_view import TimeView
+from cortex.memory.sessions import captured
 from cortex.ops import fields, spelling
 from cortex.ops.context import Context
 from cortex.ops.sources import Sources, find_included, open_sources

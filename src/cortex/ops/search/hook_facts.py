@@ -9,16 +9,16 @@ from cortex.base.sensitive import credentials
 from cortex.base.sensitive.match import redact
 from cortex.errors import CortexError, Forbidden, Invalid
 from cortex.memory.activity.record import ActivityRecord
+from cortex.memory.documents.team import stamp_followed
+from cortex.memory.facts.lookup import Filters
+from cortex.memory.gate.sources import FactSource, withhold_reasons
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.learned.reading import CurrentFacts
-from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
-from cortex.memory.project_aliases import read_aliases
+from cortex.memory.projects.project_aliases import read_aliases
 from cortex.memory.prompts import meaning_match, selection, terms
 from cortex.memory.prompts.hook_query import NO_FACTS, Correction, HookFacts, HookQuery, PromptEmbedding
 from cortex.memory.prompts.meaning_match import PromptSearches
-from cortex.memory.sources import FactSource, withhold_reasons
-from cortex.memory.team import stamp_followed
-from cortex.memory.time_view import TimeView
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.operation import Access, Cli, Private, Steps, operation

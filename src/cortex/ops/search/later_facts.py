@@ -2,12 +2,12 @@
 
 from collections.abc import Sequence
 
-from cortex.memory import replacements
-from cortex.memory.lookup import Filters
+from cortex.memory.facts.lookup import Filters
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
-from cortex.memory.time_view import TimeView
 from cortex.memory.updates import reading
 from cortex.memory.updates.reading import Source
+from cortex.memory.versions import replacements
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.sources import open_sources

@@ -2,12 +2,12 @@
 
 from cortex.base.request_base import Run
 from cortex.errors import Invalid, NotFound
+from cortex.memory.facts.lookup import Filters
+from cortex.memory.gate.sources import FactSource
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.learned.opening import NAMED_FACTS_MAX, open_records
-from cortex.memory.lookup import Filters
 from cortex.memory.model import Fact
-from cortex.memory.sources import FactSource
 from cortex.memory.state_records import has_learn_records
-from cortex.memory.time_view import TimeView
 from cortex.ops.sources import Sources
 
 

@@ -12,6 +12,8 @@ from cortex.memory.admission.policy import has_reviewed
 from cortex.memory.anchors import stored
 from cortex.memory.anchors.briefing import BriefingAnchors, choose_mentioned, choose_nearby
 from cortex.memory.anchors.mentions import find_mentions, find_paths
+from cortex.memory.gate.sources import FactSource, split_included
+from cortex.memory.gate.time_view import Period, TimeView
 from cortex.memory.model import Fact
 from cortex.memory.recall import briefings, by_question, essentials, ranks
 from cortex.memory.recall.arranging import NOTHING, Selection, split_selection
@@ -20,8 +22,6 @@ from cortex.memory.search import cache_revalidate, search
 from cortex.memory.search.cache_revalidate import CachedAnswer
 from cortex.memory.search.query import Boost, ServerMatches
 from cortex.memory.search.ranking import find_recency_expiry
-from cortex.memory.sources import FactSource, split_included
-from cortex.memory.time_view import Period, TimeView
 from cortex.ops import fields
 from cortex.ops.anchor_states import check_facts, load_code_jobs
 from cortex.ops.consistency import Consistency

@@ -11,10 +11,12 @@ from cortex.base.result import Incomplete, Result
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
-from cortex.memory import lookup
 from cortex.memory.anchors import stored
 from cortex.memory.anchors.mentions import find_paths
 from cortex.memory.background import backlog
+from cortex.memory.facts import lookup
+from cortex.memory.gate.sources import FactSource
+from cortex.memory.gate.time_view import Period, TimeView, compute_effective_now
 from cortex.memory.learned.opening import open_records
 from cortex.memory.model import HOW_TO_VOTE, PROPOSED
 from cortex.memory.recall.ranks import is_included
@@ -25,8 +27,6 @@ from cortex.memory.search.application_scope import selects_items, selects_user_d
 from cortex.memory.search.cache_revalidate import CachedAnswer
 from cortex.memory.search.query import ServerMatches
 from cortex.memory.search.ranking import find_recency_expiry
-from cortex.memory.sources import FactSource
-from cortex.memory.time_view import Period, TimeView, compute_effective_now
 from cortex.ops import fields, spelling
 from cortex.ops.anchor_states import check_facts
 from cortex.ops.consistency import Consistency

@@ -9,8 +9,10 @@ from msgspec import Struct, structs
 from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.errors import CortexError, Unavailable
-from cortex.memory import projects
 from cortex.memory.background import backlog
+from cortex.memory.gate.sources import FactSource
+from cortex.memory.gate.time_view import Period, TimeView
+from cortex.memory.projects import projects
 from cortex.memory.search import period_ranking, search, speakers
 from cortex.memory.search.application_scope import selects_items, selects_user_data
 from cortex.memory.search.query import ServerMatches
@@ -18,8 +20,6 @@ from cortex.memory.search.relevance import Floor
 from cortex.memory.search.reranking import ScoreTexts
 from cortex.memory.search.speakers import Speakers
 from cortex.memory.search.time_phrases import TimePhrase
-from cortex.memory.sources import FactSource
-from cortex.memory.time_view import Period, TimeView
 from cortex.ops.context import Context
 from cortex.ops.search.fact_query import OpenQuery
 from cortex.ops.sources import Sources

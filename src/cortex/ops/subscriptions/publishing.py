@@ -9,7 +9,7 @@ from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
 from cortex.ledger import chain, checkpoint_signing
-from cortex.memory import projects
+from cortex.memory.projects import projects
 from cortex.memory.subscriptions import feed, readers
 from cortex.memory.subscriptions.feed import Feed
 from cortex.memory.subscriptions.publishing import PublishedProject

@@ -16,7 +16,7 @@ from cortex.base.result import Result
 from cortex.base.subscribed_projects import ACTOR
 from cortex.errors import Conflict, Corrupt, CortexError, NotFound, TooLarge, Unavailable
 from cortex.ledger import chain
-from cortex.memory import erasure
+from cortex.memory.erasure import erasure
 from cortex.memory.subscriptions import checking, copies, feed
 from cortex.memory.subscriptions.checking import HistoryBroken, KnownHistory
 from cortex.memory.subscriptions.copies import CopiedFact, CopyContents

@@ -7,8 +7,8 @@ from msgspec import structs
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import ADMITTED
-from cortex.memory import marks
-from cortex.memory.audience import IS_PROPOSAL
+from cortex.memory.facts import marks
+from cortex.memory.gate.audience import IS_PROPOSAL
 from cortex.memory.state_records import DEVICES, SkippableEntry
 from cortex.ops.context import Context
 from cortex.ops.facts.project_policy import write_policy_mark

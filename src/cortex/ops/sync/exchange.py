@@ -17,7 +17,7 @@ from cortex.ledger.exchange import heads, messages
 from cortex.ledger.exchange.foreign_log import CheckedRange
 from cortex.ledger.exchange.heads import Comparison
 from cortex.ledger.exchange.messages import LogRange, SyncMessage
-from cortex.memory.erasure import list_unscrubbed, select_with_original_erasure
+from cortex.memory.erasure.erasure import list_unscrubbed, select_with_original_erasure
 from cortex.memory.learned.messages import list_learned_ids
 from cortex.memory.messages.queries import list_kept_ids
 from cortex.memory.replication import erasures, intake, outgoing, reasons, validation

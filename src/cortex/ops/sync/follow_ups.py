@@ -5,14 +5,14 @@ from functools import partial
 
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.exchange.messages import LogRange
-from cortex.memory import versions
-from cortex.memory.erasure import ADOPTING_ACTOR, is_forgotten, would_be_forgotten
-from cortex.memory.erasure_plan import plan_erasure
+from cortex.memory.erasure.erasure import ADOPTING_ACTOR, is_forgotten, would_be_forgotten
+from cortex.memory.erasure.erasure_plan import plan_erasure
+from cortex.memory.gate.project_access import EVERYWHERE
+from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.learned.messages import omit_kept
-from cortex.memory.project_access import EVERYWHERE
 from cortex.memory.replication.intake import SliceResult
 from cortex.memory.state_records import FOLLOW_UPS, SyncFollowUp
-from cortex.memory.time_view import compute_effective_now
+from cortex.memory.versions import versions
 from cortex.ops.context import Context
 from cortex.ops.erasure import received
 from cortex.ops.sync import forgotten_imports

@@ -13,11 +13,13 @@ from msgspec import structs
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import HELD_BACK, RESTATED, RESTORED
-from cortex.memory import entry_marks, file_parts, histories, lookup, marks, pins, team
 from cortex.memory.changes import facts
-from cortex.memory.file_parts import FilePart
-from cortex.memory.forgotten_lines import ForgottenLines
+from cortex.memory.documents import entry_marks, file_parts, team
+from cortex.memory.documents.file_parts import FilePart
+from cortex.memory.erasure.forgotten_lines import ForgottenLines
+from cortex.memory.facts import lookup, marks, pins
 from cortex.memory.model import Fact, RevisionContent
+from cortex.memory.versions import histories
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.facts import holding_back

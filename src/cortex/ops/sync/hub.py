@@ -15,9 +15,10 @@ from cortex.base.system import files, http_post
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import Conflict, CortexError, Invalid, NotFound, Unavailable
 from cortex.ledger.exchange import heads
-from cortex.memory import includes, private_record
 from cortex.memory.admission import policy
-from cortex.memory.sources import has_private_user_project
+from cortex.memory.gate import includes
+from cortex.memory.gate.sources import has_private_user_project
+from cortex.memory.projects import private_record
 from cortex.memory.state_records import HUB_INFO, HubInfo, HubRule, clear_hub_records
 from cortex.memory.subscriptions.copies import list_copies
 from cortex.ops import fields

@@ -10,7 +10,7 @@ from cortex.base.limits import CA_BYTES_MAX
 from cortex.base.system import files, folder_identity, machine, private_files
 from cortex.base.system.machine_id import read_machine_id
 from cortex.errors import Invalid, Unavailable
-from cortex.memory import private_record
+from cortex.memory.projects import private_record
 from cortex.settings import Settings
 
 

@@ -12,11 +12,12 @@ from cortex.errors import Corrupt, Forbidden, Invalid
 from cortex.ledger import checkpoint
 from cortex.ledger.exchange.messages import LogRange, WireLeaf, WireText
 from cortex.ledger.mark_entries import ADMITTED, ENTRY_KIND, POLICY_SET
-from cortex.memory import lookup, marks, projects
 from cortex.memory.admission import policy
-from cortex.memory.erasure import ADOPTING_ACTOR
-from cortex.memory.erasure_plan import plan_erasure
-from cortex.memory.project_access import EVERYWHERE
+from cortex.memory.erasure.erasure import ADOPTING_ACTOR
+from cortex.memory.erasure.erasure_plan import plan_erasure
+from cortex.memory.facts import lookup, marks
+from cortex.memory.gate.project_access import EVERYWHERE
+from cortex.memory.projects import projects
 from cortex.memory.state_records import Refusal, SkippableEntry
 from cortex.ops.context import Context
 from cortex.ops.node_state import device_policy, devices

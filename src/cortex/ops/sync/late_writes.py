@@ -14,9 +14,9 @@ from cortex.db.connect import Tx, query_value
 from cortex.errors import TooLarge
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.exchange.messages import LogRange
-from cortex.memory import project_aliases, projects
 from cortex.memory.changes import merge_projects
-from cortex.memory.lookup import PROJECT_OF_FACT
+from cortex.memory.facts.lookup import PROJECT_OF_FACT
+from cortex.memory.projects import project_aliases, projects
 from cortex.ops.context import Context
 from cortex.ops.journal import Command
 from cortex.ops.operation import Order

@@ -11,10 +11,12 @@ from cortex.ledger.encoding import compute_fact_digest
 from cortex.ledger.exchange.messages import LogRange
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.mark_entries import PIN
-from cortex.memory import lookup, marks, moves, projects
 from cortex.memory.changes import facts, merge_projects
+from cortex.memory.facts import lookup, marks
 from cortex.memory.model import RevisionContent, get_fact_fields
+from cortex.memory.projects import projects
 from cortex.memory.state_records import DEVICES, SkippableEntry
+from cortex.memory.versions import moves
 from cortex.ops.context import Context
 from cortex.ops.journal import Command
 from cortex.ops.node_state import devices

@@ -7,9 +7,10 @@ from msgspec import Meta
 
 from cortex.base.result import Result
 from cortex.db.connect import Tx, query_integer, query_value
-from cortex.memory import change_versions, lookup, projects
+from cortex.memory.facts import change_versions, lookup
+from cortex.memory.gate.unvouched import build_unvouched_sql
+from cortex.memory.projects import projects
 from cortex.memory.state_records import EARLY_OBJECTIONS, VERDICT_CURSOR
-from cortex.memory.unvouched import build_unvouched_sql
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.operation import Access, Remote, Request, Steps, operation

@@ -8,10 +8,12 @@ from msgspec import structs
 from cortex.base.system import files
 from cortex.errors import TooLarge
 from cortex.importers.records import exported_facts
-from cortex.memory import histories, session_turns, validity
-from cortex.memory.browsing import FactSelection
+from cortex.memory.gate import validity
+from cortex.memory.gate.browsing import FactSelection
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.review import exporting
-from cortex.memory.time_view import TimeView
+from cortex.memory.sessions import session_turns
+from cortex.memory.versions import histories
 from cortex.ops.context import Context
 from cortex.ops.facts import browse
 from cortex.ops.facts.read import FactPage

@@ -13,10 +13,12 @@ from cortex.base.system import files
 from cortex.db.connect import Tx, query_integer
 from cortex.errors import Invalid
 from cortex.importers.records import exported_facts
-from cortex.memory import histories, lookup, pages, sources, validity
+from cortex.memory.facts import lookup
+from cortex.memory.gate import pages, sources, validity
+from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.model import Fact
 from cortex.memory.review import exporting
-from cortex.memory.time_view import TimeView, compute_effective_now
+from cortex.memory.versions import histories
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.operation import Access, Cli, Private, Remote, Request, Serving, Steps, Terminal, operation

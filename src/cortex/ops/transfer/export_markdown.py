@@ -12,10 +12,10 @@ from cortex.base.system import files
 from cortex.db.connect import Tx
 from cortex.importers.notes import exported
 from cortex.ledger.carried_decisions import FactDecisions
-from cortex.memory import lookup
+from cortex.memory.facts import lookup
+from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.model import Fact
 from cortex.memory.review import exporting
-from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.ops.context import Context
 
 EXPORT_FILE_FACTS = 1_000

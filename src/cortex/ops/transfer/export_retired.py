@@ -13,7 +13,7 @@ from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.importers.records.exported_facts import IMPORT_REVISIONS_MAX
 from cortex.ledger.fact_fields import FACT_FIELDS
-from cortex.memory import lookup
+from cortex.memory.facts import lookup
 from cortex.memory.model import Fact
 
 # Half of the import limit, so that a line still fits after another JSON encoder rewrites it.

@@ -5,7 +5,7 @@ from cortex.base.result import Result
 from cortex.base.user_projects import DEFAULT_PREFIX, USER_PROJECT_GLOB, is_user_project, make_name_start
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
-from cortex.memory.application_data import PROGRESS_TYPE
+from cortex.memory.facts.application_data import PROGRESS_TYPE
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.operation import Access, Request, Steps, operation

@@ -14,8 +14,8 @@ from cortex.ledger.findings import Findings, LogChecked, Verification, report_un
 from cortex.ledger.node_key import NodeKey
 from cortex.ledger.witnesses import compare
 from cortex.ledger.witnesses.compare import WitnessNote
-from cortex.memory import change_order
 from cortex.memory.checks import fact_texts
+from cortex.memory.facts import change_order
 from cortex.ops.verification import runner
 from cortex.ops.verification.runner import NOTHING, LedgerTask
 

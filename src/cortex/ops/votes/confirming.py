@@ -15,16 +15,17 @@ from cortex.base.system import machine
 from cortex.db.connect import Tx
 from cortex.errors import CortexError, NotFound
 from cortex.ledger import attribution
-from cortex.memory import captured, kept_sessions, lookup
 from cortex.memory.activity import shown
 from cortex.memory.activity.client_names import identify_client, is_client_agent
 from cortex.memory.admission.policy import is_reviewed
 from cortex.memory.admission.proposals import read_proposed
+from cortex.memory.facts import lookup
+from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.model import CONFIRMS_NOTE, Fact, NearbyFact, StoredFact, is_resolved_false
 from cortex.memory.recall import ranks
+from cortex.memory.sessions import captured, kept_sessions
 from cortex.memory.statements.identity import are_identical
 from cortex.memory.statements.judge import Grade, JudgedText, judge_statements
-from cortex.memory.time_view import TimeView, compute_effective_now
 from cortex.memory.updates.reading import WORDINGS_MAX, get_date_key, list_wording_ids
 from cortex.ops.agents import persons
 from cortex.ops.context import Context

@@ -7,7 +7,7 @@ from msgspec import Meta
 from cortex.base import limits
 from cortex.base.result import Result
 from cortex.db.connect import Tx
-from cortex.memory import vote_target
+from cortex.memory.facts import vote_target
 from cortex.ops import fields
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context

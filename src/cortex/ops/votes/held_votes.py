@@ -4,7 +4,7 @@ from typing import Any
 
 from cortex.base import limits
 from cortex.db.connect import Tx
-from cortex.memory import vote_target
+from cortex.memory.facts import vote_target
 from cortex.ops.context import Context
 from cortex.ops.votes import ballots, fact_votes
 from cortex.ops.votes.fact_votes import ReadVotes

@@ -12,8 +12,8 @@ from cortex.base.system import files
 from cortex.db.connect import Tx
 from cortex.errors import CortexError, Invalid, NotFound
 from cortex.ledger import proof
-from cortex.memory import lookup
-from cortex.memory.project_access import ProjectAccess
+from cortex.memory.facts import lookup
+from cortex.memory.gate.project_access import ProjectAccess
 from cortex.ops import fields, write_json
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context

@@ -6,8 +6,8 @@ from msgspec import Meta, structs
 
 from cortex.db.connect import Tx, query_integer
 from cortex.errors import Forbidden
-from cortex.memory import vote_target
 from cortex.memory.admission import policy
+from cortex.memory.facts import vote_target
 from cortex.ops import fields, refuse_secrets
 from cortex.ops.agents import key_rotation, registration_notes
 from cortex.ops.context import Context

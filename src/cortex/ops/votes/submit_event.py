@@ -8,9 +8,9 @@ from msgspec import Meta
 from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.errors import Forbidden, Invalid
-from cortex.memory import vote_target
 from cortex.memory.admission.policy import has_reviewed
-from cortex.memory.project_access import EVERYWHERE
+from cortex.memory.facts import vote_target
+from cortex.memory.gate.project_access import EVERYWHERE
 from cortex.ops import clock_check, fields, refuse_secrets
 from cortex.ops.agent_names import qualify_agent
 from cortex.ops.agents import trust_level

@@ -6,7 +6,7 @@ from msgspec import Meta
 
 from cortex.base.result import Result
 from cortex.db.connect import Tx
-from cortex.memory.vote_target import VoteTarget
+from cortex.memory.facts.vote_target import VoteTarget
 from cortex.votes import standing
 from cortex.votes.log import Log
 from cortex.votes.standing import Standing

@@ -12,9 +12,9 @@ from msgspec import Meta, Struct
 from cortex.base.project_patterns import match_globs
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, CortexError, Forbidden, IdConflict, Invalid, NotFound
-from cortex.memory import vote_target
-from cortex.memory.project_access import ProjectAccess
-from cortex.memory.vote_target import VoteTarget
+from cortex.memory.facts import vote_target
+from cortex.memory.facts.vote_target import VoteTarget
+from cortex.memory.gate.project_access import ProjectAccess
 from cortex.ops import clock_check, consistency, fields, refuse_secrets
 from cortex.ops.agents import derived_keys, signing
 from cortex.ops.context import Context

@@ -5,10 +5,10 @@ from collections.abc import Sequence
 from cortex.base.plurals import format_count
 from cortex.db.connect import Tx, query_value
 from cortex.errors import CortexError
-from cortex.memory import lookup, vote_target
 from cortex.memory.admission import people, policy
 from cortex.memory.admission.describing import explain_need_of_maintainer
 from cortex.memory.admission.proposals import read_proposed
+from cortex.memory.facts import lookup, vote_target
 from cortex.ops.agent_names import add_suffix
 from cortex.ops.agents import persons, vouching
 from cortex.ops.context import Context

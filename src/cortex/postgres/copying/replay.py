@@ -9,8 +9,8 @@ from cortex.db.connect import Tx, query_integer, query_value
 from cortex.ledger import chain
 from cortex.ledger.chain import EntryPosition
 from cortex.ledger.fact_fields import FACT_FIELDS
-from cortex.memory import file_parts
 from cortex.memory.changes import derived_data, facts, import_runs
+from cortex.memory.documents import file_parts
 from cortex.memory.replication.rule import MergeEntry
 from cortex.memory.updates import tables as links
 from cortex.postgres.tables import PROJECT_ID

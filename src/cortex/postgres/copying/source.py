@@ -16,10 +16,11 @@ from cortex.db.sqlite_errors import translate
 from cortex.errors import Corrupt, Invalid
 from cortex.ledger import chain, mark_entries, verified_state
 from cortex.ledger.node_key import NodeKey
-from cortex.memory import file_parts, marks
+from cortex.memory.documents import file_parts
+from cortex.memory.facts import marks
+from cortex.memory.gate.tally_sql import select_tally
 from cortex.memory.replication import rule
 from cortex.memory.replication.rule import MergeEntry
-from cortex.memory.tally_sql import select_tally
 from cortex.ops.verification import facts_log
 from cortex.settings import Settings
 

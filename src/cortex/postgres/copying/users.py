@@ -13,8 +13,8 @@ from cortex.base.progress import Progress
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import Conflict, Corrupt, TooLarge
 from cortex.ledger import mark_entries
-from cortex.memory.application_data import MESSAGE_TYPE
 from cortex.memory.changes.derived_data import EXTRACT
+from cortex.memory.facts.application_data import MESSAGE_TYPE
 from cortex.memory.replication.rule import MergeEntry
 from cortex.postgres import saved_responses, signing
 from cortex.postgres.copying import replay

@@ -4,10 +4,10 @@ from msgspec import structs
 from starlette.responses import Response
 
 from cortex.errors import NotFound
-from cortex.memory import kept_sessions
 from cortex.memory.activity.record import KEEP_DAYS
 from cortex.memory.episodes.model import EpisodeOutcome, read_episode
 from cortex.memory.model import Fact
+from cortex.memory.sessions import kept_sessions
 from cortex.ops.activity import labels, usage
 from cortex.ops.activity.model import SESSIONS_DEFAULT, SESSIONS_MAX, AgentSession, ListActivity, ToldFact
 from cortex.ops.activity.usage import ListedSessions, ReadSessions

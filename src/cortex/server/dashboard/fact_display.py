@@ -2,9 +2,12 @@
 
 from typing import TypeVar
 
-from cortex.memory import kept_sessions, lookup, scopes, session_turns, team
-from cortex.memory.browsing import find_file
+from cortex.memory.documents import team
+from cortex.memory.facts import lookup
+from cortex.memory.gate import scopes
+from cortex.memory.gate.browsing import find_file
 from cortex.memory.model import Fact
+from cortex.memory.sessions import kept_sessions, session_turns
 from cortex.ops.activity.model import ToldFact
 from cortex.server.dashboard.request import PageRequest
 

@@ -11,7 +11,7 @@ import msgspec
 from cortex.base.letter_case import fold_case
 from cortex.base.request_base import LastInstant
 from cortex.errors import Invalid
-from cortex.memory.browsing import FacetCounts
+from cortex.memory.gate.browsing import FacetCounts
 from cortex.ops.operation import Instant
 from cortex.server.dashboard import forms, rendering
 from cortex.server.dashboard.request import PageRequest

@@ -8,7 +8,7 @@ from starlette.responses import Response
 from cortex.base.plurals import format_count
 from cortex.dispatch.invoke import validate
 from cortex.errors import CortexError, Invalid, TooLarge, Unavailable
-from cortex.memory.browsing import FacetCounts
+from cortex.memory.gate.browsing import FacetCounts
 from cortex.memory.model import Fact
 from cortex.ops.activity.usage import FactUse
 from cortex.ops.erasure import operations as erasure

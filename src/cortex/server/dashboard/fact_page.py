@@ -8,10 +8,10 @@ from starlette.responses import Response
 
 from cortex.base import times
 from cortex.errors import CortexError, NotFound
-from cortex.memory import kept_sessions
 from cortex.memory.anchors.stored import strip_records
-from cortex.memory.browsing import Sharing
+from cortex.memory.gate.browsing import Sharing
 from cortex.memory.model import HOW_TO_VOTE, PROPOSAL_KEY, PROPOSED
+from cortex.memory.sessions import kept_sessions
 from cortex.ops.activity.model import LOOKUPS_MAX, LookUpToldFacts, ToldRevision
 from cortex.ops.agents import agents
 from cortex.ops.facts.read import FactView, ShowFact

@@ -15,8 +15,8 @@ from cortex.base.subscribed_projects import is_subscribed_project
 from cortex.base.system import server_state
 from cortex.errors import CortexError, Forbidden, NotFound
 from cortex.ledger.findings import CODES, Finding, Verification
-from cortex.memory import kept_sessions, session_turns
 from cortex.memory.admission.actors import describe_admitter
+from cortex.memory.sessions import kept_sessions, session_turns
 from cortex.ops.ledger import browse, ledger
 from cortex.ops.ledger.checkpoints import ListCheckpoints
 from cortex.ops.ledger.ledger import ProofOfFact, ProveFact, VerifyLedger

@@ -15,9 +15,9 @@ from markdown_it import MarkdownIt
 from markdown_it.token import Token
 from markupsafe import Markup, escape
 
-from cortex.memory import kept_sessions
-from cortex.memory.file_parts import FilePart
+from cortex.memory.documents.file_parts import FilePart
 from cortex.memory.model import Fact
+from cortex.memory.sessions import kept_sessions
 from cortex.server.dashboard.invisible import reveal_invisible
 
 # The dashboard shows a longer text as it is, because parsing its Markdown would delay other requests.

@@ -12,7 +12,7 @@ from cortex.base import limits, times
 from cortex.base.quoting import escape_tags
 from cortex.memory.anchors import stored
 from cortex.memory.anchors.briefing import BriefingAnchors, choose_nearby
-from cortex.memory.browsing import Sharing
+from cortex.memory.gate.browsing import Sharing
 from cortex.memory.prompts.hook_query import HookFacts
 from cortex.memory.recall.arranging import Arrangement
 from cortex.memory.recall.briefings import Briefing, build_briefing

@@ -16,7 +16,7 @@ from cortex.base.user_projects import is_user_project
 from cortex.dispatch.confinement import hide_app_users
 from cortex.dispatch.invoke import PartialRead, invoke, is_permitted, permit, require_operation
 from cortex.errors import CortexError, Forbidden, Invalid, TooLarge
-from cortex.memory.browsing import Sharing
+from cortex.memory.gate.browsing import Sharing
 from cortex.memory.model import Fact
 from cortex.ops.context import Context
 from cortex.ops.facts import browse

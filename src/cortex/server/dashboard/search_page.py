@@ -11,7 +11,7 @@ from starlette.responses import Response
 from cortex.base import times
 from cortex.base.request_base import ViewInstant
 from cortex.errors import CortexError
-from cortex.memory.browsing import Position
+from cortex.memory.gate.browsing import Position
 from cortex.memory.model import Fact
 from cortex.ops.facts.browse import BrowseFacts, browse_facts
 from cortex.ops.facts.day_counts import CountDays, DayCount

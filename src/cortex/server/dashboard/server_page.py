@@ -5,7 +5,7 @@ from typing import NamedTuple
 from starlette.responses import Response
 
 from cortex.db.connect import Tx
-from cortex.memory import counts
+from cortex.memory.facts import counts
 from cortex.ops.cluster import status
 from cortex.ops.node import api_keys, database_file
 from cortex.ops.node.health import ReadHealth

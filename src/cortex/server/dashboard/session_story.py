@@ -4,12 +4,12 @@ from dataclasses import dataclass, field
 
 from msgspec import structs
 
-from cortex.memory import kept_sessions, session_turns
 from cortex.memory.episodes import changes, model
 from cortex.memory.episodes.evidence import list_stems
 from cortex.memory.episodes.model import Episode
 from cortex.memory.model import Fact
-from cortex.memory.session_turns import SavedTurn
+from cortex.memory.sessions import kept_sessions, session_turns
+from cortex.memory.sessions.session_turns import SavedTurn
 from cortex.ops.activity.model import ActivityEvent, AgentSession, ToldFact
 
 

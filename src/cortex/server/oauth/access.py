@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 from cortex.errors import Forbidden
-from cortex.memory.project_access import ProjectAccess
+from cortex.memory.gate.project_access import ProjectAccess
 from cortex.ops.node_state.grants import GrantAccess, logger
 from cortex.ops.permissions import SCOPES, Scope
 from cortex.server.oauth.provider import Identity

@@ -10,7 +10,7 @@ from starlette.types import Receive, Scope, Send
 
 from cortex.app import App
 from cortex.errors import NotFound, Unavailable
-from cortex.memory.project_access import ProjectAccess
+from cortex.memory.gate.project_access import ProjectAccess
 from cortex.ops.context import Caller
 from cortex.ops.node.health import Health, ReadHealth
 from cortex.ops.permissions import Permissions

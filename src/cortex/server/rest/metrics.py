@@ -23,7 +23,7 @@ from cortex.errors import CortexError, Forbidden, NotFound
 from cortex.ledger import chain
 from cortex.memory.admission import proposals
 from cortex.memory.background import backlog
-from cortex.memory.lookup import Filters
+from cortex.memory.facts.lookup import Filters
 from cortex.ops.node.api_key_cache import ApiKeyAccess
 from cortex.ops.node.backup_status import BackupStatus, read_backup_status
 from cortex.ops.verification import run_history

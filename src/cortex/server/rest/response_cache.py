@@ -16,7 +16,7 @@ from cortex.base import limits, metrics, times
 from cortex.base.system.files import locate_restore_plan
 from cortex.ingest.following.idle import IdleCheck
 from cortex.memory.activity.events import SentReply
-from cortex.memory.project_location import may_follow_files
+from cortex.memory.projects.project_location import may_follow_files
 from cortex.memory.runtime.answer_cache import CacheHit
 from cortex.ops.context import Context
 from cortex.ops.node.api_key_cache import ApiKeyAccess

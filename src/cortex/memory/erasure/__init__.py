@@ -1,0 +1,1 @@
+"""Planning and proving an erasure, and keeping erased text from returning."""

@@ -1,0 +1,1 @@
+"""The rows of facts, and their marks, numbers and texts."""

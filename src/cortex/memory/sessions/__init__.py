@@ -1,0 +1,1 @@
+"""Agent sessions, and the facts that hooks capture from them."""
