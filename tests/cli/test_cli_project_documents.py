@@ -21,13 +21,13 @@ from cortex.importers.following import check, sources
 from cortex.ingest.following import adoption, import_counts
 from cortex.ingest.following.import_counts import PublishedDocument, ReadFollowed, UpdateFollowed
 from cortex.ingest.imports.documents import EndDocuments, FollowedEntry
-from cortex.memory.model import POSSIBLY_OUTDATED
 from cortex.ops.erasure.requests import DeleteProject
 from cortex.ops.facts.project_policy import SetProject
 from cortex.ops.facts.read import ListFacts
 from cortex.settings.connections import bind_settings
 from earlier_releases import return_to_schema_19, use_release
 from hook_timeouts import PATIENT_CORTEX
+from label_texts import POSSIBLY_OUTDATED
 from nodes import run_server
 from sampling import sample_product
 

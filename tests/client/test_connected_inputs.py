@@ -15,7 +15,7 @@ from tests.learning.scripted_model import LearningProject, cite, is_tidy_request
 import cortex
 from cortex import settings
 from cortex.engine import CortexEngine
-from cortex.memory.model import USER_REPEATED
+from label_texts import USER_REPEATED
 
 __all__ = ["ana", "laptop", "server"]
 

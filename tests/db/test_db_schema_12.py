@@ -13,7 +13,8 @@ from cortex.db import migrate
 from cortex.integrations.hooks.recall_from_file import HookFiles
 from cortex.memory.anchors.stored import find_citing
 from cortex.memory.changes import facts
-from cortex.memory.facts.lookup import Filters
+from cortex.memory.gate.filters import Filters
+from cortex.memory.gate.reader import SYSTEM_READER
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.prompts.hook_query import HookQuery
 from cortex.ops.facts.write import NewFact, StoreFacts
@@ -117,6 +118,13 @@ def test_anchored_facts_are_found_without_reading_the_others(memory_factory: Mem
     with closing(memory.sql()) as tx:
         tx.execute("SELECT 1 FROM project").fetchall()  # loads the schema
         tx.set_progress_handler(lambda: next(steps) < 0, 1)
-        assert list(find_citing(tx, Filters(projects=("work",)), TimeView(memory.clock()), ["node.js"])) == []
+        assert (
+            list(
+                find_citing(
+                    tx, Filters(reader=SYSTEM_READER, projects=("work",)), TimeView(memory.clock()), ["node.js"]
+                )
+            )
+            == []
+        )
 
     assert next(steps) < 500

@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 
 from cortex.base import limits
 from cortex.db.connect import Tx
+from cortex.memory.gate.reader import SYSTEM_READER
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.graph import traversal
 from cortex.memory.graph.entity_graph import EntityGraph, Node, build_source
@@ -31,7 +32,7 @@ def read(memory: Memory, run: Callable[[Tx], T]) -> T:
 
 
 def open_graph(tx: Tx, view: TimeView) -> EntityGraph:
-    return EntityGraph([build_source(tx, 1, view)])
+    return EntityGraph([build_source(tx, SYSTEM_READER, 1, view)])
 
 
 def number(tx: Tx, name: str) -> Node:

@@ -15,7 +15,9 @@ from cortex.base import times
 from cortex.base.system import process_memory
 from cortex.mcp.output.hits import format_hits
 from cortex.memory.background import link_schedule, linker
-from cortex.memory.facts import lookup
+from cortex.memory.gate import gated
+from cortex.memory.gate.filters import Filters
+from cortex.memory.gate.reader import SYSTEM_READER
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.updates import progress, reading, tables
 from cortex.ops.facts.write import NewFact
@@ -58,9 +60,9 @@ def read_traits(memory: Memory) -> tuple[set[str], dict[str, reading.Wordings]]:
     """The texts that are marked as status or minor, and the wordings of each text."""
     memory.call(Reindex())
     with closing(memory.sql()) as tx:
-        filters = lookup.Filters(projects=None)
+        filters = Filters(reader=SYSTEM_READER, projects=None)
         view = TimeView(memory.clock.at)
-        facts = list(lookup.iter_facts(tx, filters, view))
+        facts = list(gated.iter_facts(tx, filters, view))
         sources = [reading.Source(tx, filters)]
         marks = reading.read_traits(sources, facts)
         wordings = reading.read_wordings(sources, view, facts)

@@ -9,7 +9,9 @@ import pytest
 from cortex.base import times
 from cortex.errors import Forbidden, Invalid, NotFound
 from cortex.memory.facts import lookup
+from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.project_access import ProjectAccess
+from cortex.memory.gate.reader import SYSTEM_READER
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.review import updates, waiting
 from cortex.memory.sessions import captured
@@ -240,7 +242,7 @@ def test_links_of_older_rules_are_rebuilt_and_decisions_stay(memory: Memory) -> 
     with closing(memory.sql()) as tx:
         tx.execute("DELETE FROM link_progress WHERE name = 'link_rules'")
         view = TimeView(as_of=None)
-        sources = [reading.Source(tx, lookup.Filters(projects=None))]
+        sources = [reading.Source(tx, Filters(reader=SYSTEM_READER, projects=None))]
         assert reading.find_later(sources, view, [lookup.get_current(tx, old)]) == {}
 
     with memory.reopen() as upgraded:

@@ -135,6 +135,17 @@ def test_graph_joins_private_and_shared_facts(open_memory: Opener, sent_requests
     assert "quokka" not in str(sent_requests)
 
 
+def test_the_joined_graph_leaves_out_a_false_fact(open_memory: Opener) -> None:
+    with open_memory() as memory:
+        facts = [memory.store(text, private=text == CHAIN[0]) for text in CHAIN]
+        assert memory.path("Ana", "ledger.py").edges
+
+        memory.resolve(facts[1].id, "false")
+
+        assert memory.path("Ana", "ledger.py").edges == []
+        assert memory.path("Ana", "ledger.py", as_of="0s").edges == []
+
+
 @only_as_client
 def test_graph_says_if_the_server_has_too_many_facts(open_memory: Opener, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(graph, "GRAPH_FETCHED_MAX", 1)

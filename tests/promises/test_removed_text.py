@@ -15,8 +15,8 @@ from tests.promises.test_histories import ILL, import_office, import_text, list_
 import cortex
 from cortex.base import times
 from cortex.importers.following import check
-from cortex.memory.documents import file_parts
 from cortex.memory.erasure import forgotten_lines
+from cortex.memory.facts import file_parts
 
 LUNCH = "## Lunch\n\nAt noon\n\n"
 PARKING = "## Parking\n\nFree\n\n"

@@ -30,9 +30,8 @@ from cortex.ledger.node_key import NodeKey
 from cortex.memory.admission.actors import name_admitter
 from cortex.memory.changes import bulk_erase, bulk_insert, facts
 from cortex.memory.changes.import_runs import ImportRun
-from cortex.memory.documents import team
 from cortex.memory.erasure import erased_users, erasure, forgotten_lines
-from cortex.memory.facts import change_order, change_versions, lookup, pins
+from cortex.memory.facts import change_order, change_versions, lookup, pins, team
 from cortex.memory.facts.application_data import PROGRESS_TYPE
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.learned.messages import list_learned_ids, list_needed_spares, map_learned

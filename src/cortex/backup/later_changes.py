@@ -15,8 +15,7 @@ from cortex.base import times
 from cortex.db.connect import Tx, query_value
 from cortex.ingest.imports import statements
 from cortex.ledger.mark_entries import CONTINUED_BY
-from cortex.memory.documents import file_parts, team
-from cortex.memory.facts import lookup
+from cortex.memory.facts import file_parts, lookup, team
 from cortex.memory.gate.project_access import EVERYWHERE
 from cortex.memory.messages.rules import WITHDRAWN
 from cortex.memory.model import Fact

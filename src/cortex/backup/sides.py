@@ -12,8 +12,7 @@ from cortex.db.backup import read_memory_id
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.exchange.heads import parse_size
 from cortex.ledger.mark_entries import UNDO_STEP, is_of_kind_sql
-from cortex.memory.documents import file_parts, team
-from cortex.memory.facts import marks
+from cortex.memory.facts import file_parts, marks, team
 from cortex.memory.gate.audience import IS_COPY
 from cortex.memory.sessions import captured, kept_sessions
 from cortex.memory.state_records import DROPPED_RETRACTIONS, HUB_INFO

@@ -123,7 +123,7 @@ ALIASES = {
     "mcp.output.project_notice": "mcp.call_tool",
     "memory.activity.processes": "integrations.hooks.activity",
     "memory.dismissals": "memory.versions.dismissals",
-    "memory.import_marks": "memory.documents.file_parts",
+    "memory.import_marks": "memory.facts.file_parts",
     "memory.projects": "memory.projects.projects",
     "memory.recall": "memory.recall.briefings",
     "memory.search.first_recorded": "memory.search.search",

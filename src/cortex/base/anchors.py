@@ -6,8 +6,8 @@ from typing import Annotated, Literal, TypeAlias
 from msgspec import Meta, Struct
 
 from cortex.base.ids import shorten_id
-from cortex.base.quoting import format_label, quote
-from cortex.base.result import Result
+from cortex.base.quoting import format_caveats, format_label, quote
+from cortex.base.result import Doubts, Result
 
 ANCHORS_MAX = 20
 _ADDRESS_CHARS_MAX = 200
@@ -102,6 +102,7 @@ class SessionChange(Result, frozen=True, kw_only=True):
     outcome: str
     commit: str = ""
     commit_subject: str = ""
+    caveats: Doubts = []
 
     def describe(self) -> str:
         """Return one line: `- [7f3a9c2e 2026-03-01 by codex, changed pay.py, commit 1a2b3c4] "task" reason: "…"`."""
@@ -113,7 +114,7 @@ class SessionChange(Result, frozen=True, kw_only=True):
             parts.append(f"commit {format_label(self.commit)}{subject}")
         if self.outcome != "unknown":
             parts.append(format_label(self.outcome))
-        line = f"- [{', '.join(parts)}] {quote(self.task, _TASK_CHARS_MAX)}"
+        line = f"- [{', '.join(parts)}{format_caveats(self.caveats)}] {quote(self.task, _TASK_CHARS_MAX)}"
         return f"{line} reason: {quote(self.reason, _REASON_CHARS_MAX)}" if self.reason else line
 
 

@@ -31,6 +31,11 @@ def flatten(text: str) -> str:
     return " ".join(blank_hidden(text).split())
 
 
+def format_caveats(caveats: list[str]) -> str:
+    """Format the labels that follow a quoted fact's id, such as ` (disputed)`."""
+    return "".join(f" ({flatten(caveat)})" for caveat in caveats)
+
+
 def strip_terminal_escapes(text: str) -> str:
     return _TERMINAL_ESCAPE().sub("", text)
 

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import msgspec
 
 Incomplete = Annotated[bool, msgspec.Meta(description="True if facts may be missing. `notes` says why.")]
+Doubts = Annotated[list[str], msgspec.Meta(description="Why briefings may leave it out, such as `disputed`.")]
 
 
 class Result(msgspec.Struct, frozen=True):

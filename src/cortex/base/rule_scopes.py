@@ -69,8 +69,8 @@ _ACTIVATIONS: dict[str, Activation] = {
     "model_decision": "requested", "auto": "requested", "agent_requested": "requested",
 }  # fmt: skip
 _ACTIVATION_LABELS = {"always": "", "requested": "on request", "manual": "when invoked manually"}
-_ONLY = "only "
-_WIDENED = "applies everywhere"
+ONLY = "only "
+WIDENED = "applies everywhere"
 _LABEL_CHARS_MAX = 100
 _LABELLED_SCOPES_MAX = 3
 _GLOB_VARIANTS_MAX = 64
@@ -283,16 +283,12 @@ def describe_fields(project: str, key: str | None, source: str | None, meta: Map
     scopes = read_scopes(project, key, source, meta)
     if EVERYWHERE[0] in scopes:
         is_widened = META_KEY in (meta or ()) and read_scopes(project, key, source, None) != EVERYWHERE
-        return _WIDENED if is_widened else ""
+        return WIDENED if is_widened else ""
     more = len(scopes) - _LABELLED_SCOPES_MAX
-    return _ONLY + " or ".join([*map(_describe_scope, scopes[:_LABELLED_SCOPES_MAX]), *[f"{more} more"] * (more > 0)])
+    return ONLY + " or ".join([*map(_describe_scope, scopes[:_LABELLED_SCOPES_MAX]), *[f"{more} more"] * (more > 0)])
 
 
 def _describe_scope(scope: RuleScope) -> str:
     names = (("in", scope.folder and f"{scope.folder}/"), ("for", ", ".join(scope.globs)), ("in mode", scope.mode))
     parts = [f"{word} {format_label(name, _LABEL_CHARS_MAX)}" for word, name in names if name]
     return " ".join([*parts, _ACTIVATION_LABELS[scope.activation]]).strip()
-
-
-def is_label(caveat: str) -> bool:
-    return caveat.startswith((_ONLY, _WIDENED))

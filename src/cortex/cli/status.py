@@ -25,7 +25,8 @@ from cortex.cli.run import call_operation, encode_json, note_team_memory, print_
 from cortex.db.connect import Tx, connect_reader
 from cortex.db.sqlite_errors import translate
 from cortex.errors import CortexError, Forbidden
-from cortex.memory.facts import lookup
+from cortex.memory.gate import gated
+from cortex.memory.gate.filters import build_system_filters
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.projects import private_record
 from cortex.memory.state_records import DEVICES
@@ -213,7 +214,7 @@ def _count_hidden(settings: Settings, connections: Sequence["Connection"]) -> in
         bound = tuple(name for name in names if any(connection.binds(name) for connection in connections))
         if not bound:
             return 0
-        return lookup.count(tx, lookup.Filters(projects=bound), as_of=compute_effective_now(tx, times.now()))
+        return gated.count(tx, build_system_filters(bound), as_of=compute_effective_now(tx, times.now()))
 
 
 def _print_json(status: Status | CortexError | None, sharing: ProjectSharing) -> None:

@@ -27,7 +27,7 @@ from cortex.ingest.team.model import TEAM_SHARE_MAX, TeamUpdate
 from cortex.ingest.team.sharing import SharedFiles
 from cortex.integrations.hooks import team_offer
 from cortex.integrations.hooks.events import bind_folder
-from cortex.memory.documents.team import TEAM_FOLDER
+from cortex.memory.facts.team import TEAM_FOLDER
 from cortex.ops import refuse_secrets
 from cortex.ops.node.database_file import InitNode
 from cortex.settings import Settings, project_detection

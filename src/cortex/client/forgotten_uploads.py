@@ -21,10 +21,9 @@ from cortex.ingest.imports import statements
 from cortex.ingest.imports.dismissed_copies import list_dismissed_sentences
 from cortex.ingest.imports.import_request import FileImported, ImportFiles
 from cortex.ledger.node_key import NodeKey
-from cortex.memory.documents import file_parts
 from cortex.memory.erasure.erasure import is_forgotten
 from cortex.memory.erasure.forgotten_lines import ForgottenLines
-from cortex.memory.facts import text_lines
+from cortex.memory.facts import file_parts, text_lines
 from cortex.memory.model import RevisionContent
 from cortex.memory.versions import histories
 from cortex.ops import fields

@@ -5,8 +5,7 @@ from typing import Any
 from cortex.db.connect import Tx
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import DECISION, ENDING_DIGITS, OVERRULES_KEY, is_of_kind_sql
-from cortex.memory.documents import entry_marks
-from cortex.memory.facts import lookup, marks, pins
+from cortex.memory.facts import entry_marks, lookup, marks, pins
 from cortex.memory.review import decisions
 from cortex.memory.versions import histories
 

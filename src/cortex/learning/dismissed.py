@@ -16,9 +16,8 @@ from cortex.db.connect import Tx
 from cortex.errors import Forbidden, NotFound
 from cortex.learning.model import MAY_BE_ERASED, UserTurn
 from cortex.learning.target import LearnTarget
-from cortex.memory.documents import file_parts
 from cortex.memory.erasure import forgotten_lines
-from cortex.memory.facts import text_lines
+from cortex.memory.facts import file_parts, text_lines
 from cortex.memory.gate.sources import has_private_user_project
 from cortex.memory.learned.records import read_quote
 from cortex.memory.model import Fact

@@ -13,14 +13,15 @@ from cortex.learning.stored_secrets import list_readings
 from cortex.learning.target import LearnTarget
 from cortex.learning.transcripts.screening import is_sendable
 from cortex.memory.facts import application_data, lookup, marks
-from cortex.memory.facts.lookup import Filters
 from cortex.memory.gate import audience
+from cortex.memory.gate.filters import Filters
+from cortex.memory.gate.labels import has_state
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.learned import records
 from cortex.memory.learned.reading import RecordReader
 from cortex.memory.learned.records import SHOWN_CHARS_MAX
-from cortex.memory.model import PROPOSED, Fact
+from cortex.memory.model import Fact
 from cortex.memory.recall import ranks
 from cortex.memory.sessions import captured, kept_sessions
 from cortex.memory.state_records import ASSESSMENTS, JUDGED_FACTS, Assessment, JudgedFact
@@ -88,7 +89,7 @@ async def read_known_facts(target: LearnTarget) -> SendableFacts:
 
 async def _find_others_facts(target: LearnTarget, facts: list[Fact]) -> set[str]:
     """Return the ids of colleagues' preferences and proposals. They neither repeat nor replace this user's words."""
-    ids = [fact.id for fact in facts if audience.is_personal(fact) or PROPOSED in fact.caveats]
+    ids = [fact.id for fact in facts if audience.is_personal(fact) or has_state(fact, "proposed")]
 
     def drop_private(tx: Tx) -> list[str]:
         return [fact_id for fact_id in ids if not captured.is_used(tx, fact_id)]
@@ -143,7 +144,8 @@ async def _read_active_assessments(target: LearnTarget, facts: dict[str, Fact]) 
         reader = RecordReader(files, TimeView(now), named)
         return {fact.id: assessment.record for fact in facts.values() if (assessment := reader.find_assessment(fact))}
 
-    return await sources.read(Filters(projects=(target.project, USER)).without_false(), read)
+    filters = Filters(reader=target.private.describe_reader("asked"), projects=(target.project, USER))
+    return await sources.read(filters, read)
 
 
 def _needs_judging(fact: Fact, judged: JudgedFact | None) -> bool:

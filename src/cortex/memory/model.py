@@ -7,9 +7,7 @@ from typing import Annotated, Any, Generic, Literal, TypeVar
 from msgspec import Meta, ValidationError, convert, structs
 
 from cortex.base.anchors import Anchor
-from cortex.base.ids import shorten_id
-from cortex.base.quoting import format_label
-from cortex.base.result import Result
+from cortex.base.result import Doubts, Result
 from cortex.base.user_projects import is_user_project
 from cortex.ledger.fact_fields import FACT_FIELDS, RECORD_META_KEY, list_fields_of_type
 from cortex.votes.tally import Verdict
@@ -34,13 +32,6 @@ PERSON_KEY = "cortex.person"
 PROPOSAL_KEY = "cortex.proposal"
 # The `meta` key of a fact in a subscribed project. It has the publisher's id for it, and its `PublisherLabels`.
 PUBLISHER_KEY = "cortex.publisher"
-# The `caveats` of a fact. They are determined when it is read, and never stored.
-POSSIBLY_OUTDATED = "possibly outdated"
-DIFFERS_FROM_FILE = "unreviewed: differs from the team's file"
-NOT_IN_CLONE = "not in your clone's team files"
-ENDED = "ended"
-PROPOSED = "proposed, not admitted"
-USER_REPEATED = "user repeated"
 HOW_TO_VOTE = (
     "A proposed fact is not yet the team's. If you have checked one yourself, vote on it with cortex_vote or"
     " `cortex vote ID`: 1 if it is true, or -1 with a reason."
@@ -110,17 +101,6 @@ class Fact(FactFields[list[str], dict[str, Any]], frozen=True, kw_only=True):
     anchors: list[Anchor] = []
     pinned: Annotated[bool, Meta(description="Whether it comes first in briefings.")] = False
     caveats: list[str] = []
-
-
-def describe_inclusion(project: str) -> str:
-    """Return the caveat of a fact that is read through another project, which includes this one."""
-    return f"included from {format_label(project)}"
-
-
-def label_included(fact: F, overriding_id: str | None = None) -> F:
-    """Add that caveat, and one for the including project's own fact with the same key."""
-    overridden = [f"overridden by {shorten_id(overriding_id)}"] if overriding_id else []
-    return structs.replace(fact, caveats=[describe_inclusion(fact.project), *overridden, *fact.caveats])
 
 
 def get_git_state(meta: dict[str, Any] | None) -> dict[str, Any]:
@@ -213,6 +193,7 @@ class ChainFact(Result, frozen=True, kw_only=True):
     valid_from: str
     valid_until: str | None
     retracted: bool = False
+    caveats: Doubts = []
 
 
 Replaced = Annotated[list[ChainFact], Meta(description="Older facts that this one replaced, most recent first.")]
@@ -234,6 +215,7 @@ class NearbyFact(Result, frozen=True, kw_only=True):
     project: str
     content: str
     proposed: Annotated[bool, Meta(description="True if it waits for admission to a reviewed project.")] = False
+    caveats: Doubts = []
 
 
 ComparedBy = Literal["meaning", "words"]
@@ -302,6 +284,7 @@ class SlotValue(Result, frozen=True, kw_only=True):
     revision: int
     since: str
     until: str | None
+    caveats: Doubts = []
 
 
 ErasedIds = Annotated[list[str], Meta(description="Ids of all erased facts, including other versions.")]

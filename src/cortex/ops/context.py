@@ -20,7 +20,9 @@ from cortex.errors import Invalid
 from cortex.ledger.node_key import NodeKey
 from cortex.memory.background.semantic_index import SemanticIndex
 from cortex.memory.gate.project_access import ProjectAccess
+from cortex.memory.gate.reader import Reader, make_reader
 from cortex.memory.gate.sources import has_private_user_project
+from cortex.memory.gate.states import Purpose
 from cortex.memory.projects import private_record
 from cortex.memory.runtime.alerts import Alerts
 from cortex.memory.runtime.answer_cache import AnswerCache
@@ -284,6 +286,10 @@ class Context:
         """The projects that the caller may access."""
         reach = self.caller.grant.reach
         return reach.hide(reach.hidden + self.hidden_projects)
+
+    def describe_reader(self, purpose: Purpose, project: str | None = None) -> Reader:
+        """Return the caller as a reader of facts, in one project or in several."""
+        return make_reader(purpose, self.caller.grant.identify_person(project), self.reach)
 
     @property
     def records_replies(self) -> bool:

@@ -2,6 +2,7 @@
 
 import json
 import re
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -14,8 +15,9 @@ from cortex.base.system import files
 from cortex.base.user_projects import is_user_project
 from cortex.errors import Forbidden, Invalid, TooLarge
 from cortex.ledger.fact_fields import FACT_FIELDS, list_fields_of_type
-from cortex.memory.facts.lookup import Filters
+from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.project_access import ProjectAccess
+from cortex.memory.gate.states import Purpose
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import get_fact_fields
 from cortex.ops.context import Context
@@ -173,9 +175,10 @@ def search_projects(ctx: Context, project: str | None, *, every: bool) -> tuple[
 
 def filters(
     ctx: Context,
+    purpose: Purpose,
     names: tuple[str, ...] | None,
-    types: list[str],
-    tags: list[str],
+    types: Sequence[str] = (),
+    tags: Sequence[str] = (),
     key: str | None = None,
     thread: str | None = None,
 ) -> Filters:
@@ -186,14 +189,8 @@ def filters(
         check_name("a tag", tag)
     check_name("key", key)
     check_name("thread", thread)
-    return Filters(
-        projects=names,
-        reach=ctx.reach,
-        types=tuple(types),
-        tags=tuple(tags),
-        key=key,
-        thread=thread,
-    )
+    reader = ctx.describe_reader(purpose, names[0] if names else None)
+    return Filters(reader=reader, projects=names, types=tuple(types), tags=tuple(tags), key=key, thread=thread)
 
 
 class FilteredRequest(Request[R], frozen=True, kw_only=True):
@@ -220,9 +217,14 @@ class FilteredRequest(Request[R], frozen=True, kw_only=True):
         check_name("source", self.source)
 
     def build_filters(
-        self, ctx: Context, projects: tuple[str, ...] | None, key: str | None = None, thread: str | None = None
+        self,
+        ctx: Context,
+        purpose: Purpose,
+        projects: tuple[str, ...] | None,
+        key: str | None = None,
+        thread: str | None = None,
     ) -> Filters:
-        narrowed = narrow_filters(filters(ctx, projects, self.types, self.tags, key, thread), self)
+        narrowed = narrow_filters(filters(ctx, purpose, projects, self.types, self.tags, key, thread), self)
         return msgspec.structs.replace(narrowed, source=self.source and self.source.removeprefix("./"))
 
 
@@ -250,7 +252,7 @@ def narrow_reach(reach: ProjectAccess, request: object) -> ProjectAccess:
 def narrow_filters(wide: Filters, request: Any) -> Filters:
     """Add a request's `project_prefix` and `meta` to filters. Raises Invalid or TooLarge for an invalid filter."""
     if request.project_prefix is not None:
-        wide = msgspec.structs.replace(wide, reach=narrow_reach(wide.reach, request))
+        wide = wide.change_reader(reach=narrow_reach(wide.reach, request))
     if not request.meta:
         return wide
     from cortex.memory.gate.meta_filter import compile_filter  # imported late: most requests have no such filter

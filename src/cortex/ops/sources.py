@@ -3,14 +3,20 @@
 from collections.abc import Callable
 from typing import TypeVar
 
-from msgspec import Struct, structs
+from msgspec import Struct
 
 from cortex.db.connect import Tx
-from cortex.memory.facts.lookup import Filters
-from cortex.memory.gate.sources import FactSource, build_sources, compute_now, has_private_user_project, list_included
+from cortex.memory.gate.filters import Filters
+from cortex.memory.gate.sources import (
+    FactSource,
+    build_sources,
+    compute_now,
+    has_private_user_project,
+    keep_readable,
+    list_included,
+)
 from cortex.memory.updates.progress import has_waiting_in
 from cortex.ops.context import Context
-from cortex.settings import holds_projects
 from cortex.settings.project_detection import USER
 
 T = TypeVar("T")
@@ -37,7 +43,7 @@ class Sources(Struct, frozen=True):
         """
         first = self.contexts[0]
         if first.hidden_projects:
-            filters = structs.replace(filters, reach=filters.reach.hide(first.hidden_projects))
+            filters = filters.change_reader(reach=filters.reach.hide(first.hidden_projects))
 
         def run(private: Tx | None, shared: Tx | None) -> T:
             sources = build_sources(shared, private, filters)
@@ -67,8 +73,7 @@ async def find_included(ctx: Context, project: str) -> tuple[str, ...]:
     names = ctx.database.try_read_cached(list_included, project)
     if names is None:
         names = await ctx.database.read(lambda tx: list_included(tx, project))
-    # The local copy of a connected project is outdated.
-    return names and tuple(name for name in names if ctx.reach.includes(name) and holds_projects(ctx.settings, name))
+    return keep_readable(names, ctx.reach, ctx.settings)
 
 
 async def open_sources(ctx: Context) -> Sources:

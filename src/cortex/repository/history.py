@@ -15,7 +15,7 @@ from msgspec import Struct
 from cortex.errors import TimedOut, TooLarge
 from cortex.git.git_layout import is_partial_clone
 from cortex.git.program import Git
-from cortex.memory.documents.team import TEAM_FOLDER
+from cortex.memory.facts.team import TEAM_FOLDER
 from cortex.repository import branch, scripts
 from cortex.repository.removals import ANY_EXTENSION, NEVER, Lifetime, NameHistory
 

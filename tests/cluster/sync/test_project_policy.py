@@ -16,7 +16,7 @@ from cortex.cli import terminal
 from cortex.errors import Conflict, Invalid, NotFound
 from cortex.ledger.mark_entries import POLICY_SET
 from cortex.memory.facts import change_versions
-from cortex.memory.model import PROPOSED
+from label_texts import PROPOSED
 
 __all__ = ["laptop"]
 

@@ -14,8 +14,8 @@ from cortex import requests as r
 from cortex.errors import Forbidden
 from cortex.ingest.team.files import TeamFile
 from cortex.ingest.team.model import UpdateTeamMemory
-from cortex.memory.model import DIFFERS_FROM_FILE
 from cortex.memory.sessions.captured import ORIGIN_KEY
+from label_texts import DIFFERS_FROM_FILE
 
 OWN = "Our cron jobs log in JSON too"
 SECTION = {"key": "ops.md#backups", "source": "ops.md#backups"}

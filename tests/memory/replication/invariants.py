@@ -11,14 +11,16 @@ from cortex.ledger.findings import Findings
 from cortex.memory.changes import derived_data
 from cortex.memory.checks import fact_texts
 from cortex.memory.facts import lookup
-from cortex.memory.gate import pages
+from cortex.memory.gate import gated, pages
+from cortex.memory.gate.filters import Filters
+from cortex.memory.gate.reader import SYSTEM_READER
 from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.graph import tables
 from cortex.memory.runtime import answer_cache
 from cortex.memory.versions import slots
 from cortex.retrieval.index import vector_store
 
-EVERYTHING = lookup.Filters(projects=None)
+EVERYTHING = Filters(reader=SYSTEM_READER, projects=None)
 
 
 def check_rule(node: Replica) -> None:
@@ -81,14 +83,14 @@ def read_answers(node: Replica, moments: list[str]) -> dict[str, Any]:
     """Return the results of each kind of read, preserving their order."""
     tx = node.tx
     current = TimeView(None)
-    latest = lookup.list_ranked_facts(tx, EVERYTHING, current, ranks={"decision": 0}, other=1, limit=50, chars=100)
+    latest = gated.list_ranked_facts(tx, EVERYTHING, current, ranks={"decision": 0}, other=1, limit=50, chars=100)
     fact_ids = node.rows("SELECT id, erased_at FROM fact ORDER BY id")
     answers = {
         "latest": latest,
-        "export": list(lookup.iter_facts(tx, EVERYTHING, current)),
+        "export": list(gated.iter_facts(tx, EVERYTHING, current)),
         "history": [(row, lookup.read_history(tx, row[0])) for row in fact_ids],
-        "slots": [slots.list_values(tx, project, "k") for project in "abc"],
-        "neighbours": [lookup.find_neighbours(tx, fact, current, 2) for fact in latest],
+        "slots": [slots.list_values(tx, SYSTEM_READER, project, "k") for project in "abc"],
+        "neighbours": [gated.find_neighbours(tx, SYSTEM_READER, fact, current, 2) for fact in latest],
         "conflicts": node.rows("SELECT * FROM conflict_log"),
         "windows": node.rows("SELECT r.rev, w.content FROM window_text AS w JOIN revision AS r USING (id) ORDER BY 1"),
     }

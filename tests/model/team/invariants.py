@@ -10,7 +10,8 @@ from tests.model.team.repositories import Remote
 from tests.model.team.server import TeamServer
 from tests.model.team.world import Project, TeamWorld
 
-from cortex.memory.model import POSSIBLY_OUTDATED, Fact
+from cortex.memory.model import Fact
+from label_texts import POSSIBLY_OUTDATED
 
 # A fact's id, project and text.
 Row = tuple[str, str, str]

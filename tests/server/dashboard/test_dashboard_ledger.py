@@ -220,14 +220,16 @@ def test_only_the_dashboard_stops_counting_votes(memory: Memory, monkeypatch: py
     assert memory.call(r.ShowAgent(name="first")).votes == 4
 
 
-def test_graph_marks_false_evidence(memory: Memory) -> None:
+def test_graph_leaves_out_false_evidence(memory: Memory) -> None:
     memory.call(r.InitNode())
     fact = memory.call(r.RelateEntities(subject="Checkout", predicate="uses", object="Redis"))
+    memory.call(r.RelateEntities(subject="Basket", predicate="uses", object="Redis"))
     memory.call(r.ResolveFact(id=fact.id, truth="false"))
 
     shown = Visitor(memory).enter().read("/graph?entity=Redis")
 
-    assert "disputed by a person" in shown.partition("Relations")[2]
+    assert "Basket" in shown.partition("Relations")[2]
+    assert "Checkout" not in shown
 
 
 def test_graph_and_review_show_nothing_of_an_applications_user(memory: Memory) -> None:

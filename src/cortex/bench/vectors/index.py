@@ -26,7 +26,7 @@ from cortex.bench.figures import Figure, Target
 from cortex.bench.task import Task
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Unavailable
-from cortex.memory.facts.lookup import Filters
+from cortex.memory.gate.filters import build_system_filters
 from cortex.memory.gate.time_view import TimeView
 from cortex.ops.search.embed import EmbedFacts
 from cortex.retrieval.embed import choose, model_files
@@ -211,7 +211,7 @@ def probe(task: Task) -> list[Figure]:
 
 
 async def _measure_index(app: App, task: Task, index: VectorIndex) -> list[Figure]:
-    filter_sql, filter_bindings = Filters(projects=None).to_sql()
+    filter_sql, filter_bindings = build_system_filters(None).to_sql()
     visible, bindings = TimeView(as_of=times.now()).to_sql()
     narrow = VectorFilter(
         sql=f"{filter_sql} AND {visible}", bindings={**filter_bindings, **bindings}, projects=None, believed=True

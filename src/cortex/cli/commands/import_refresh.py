@@ -27,7 +27,7 @@ from cortex.ingest.team import clone
 from cortex.ingest.team.model import ReadTeamMemory
 from cortex.ingest.team.refresh import update_from_clone
 from cortex.integrations.hooks import team_offer
-from cortex.memory.documents.team import TEAM_FOLDER
+from cortex.memory.facts.team import TEAM_FOLDER
 from cortex.memory.projects.project_aliases import load_server_aliases, resolve_alias
 from cortex.settings import Settings
 from cortex.settings.connections import bind_settings

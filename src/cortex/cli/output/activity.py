@@ -164,6 +164,7 @@ def _describe_fact(fact: ToldFact) -> str:
     marks = [*(["private"] if fact.private else []), *filter(None, [describe_state(fact)])]
     if fact.replaced_by:
         marks[-1] += f" by {shorten_id(fact.replaced_by)}"
+    marks += map(one_line, fact.caveats)
     return (
         f"{shorten_id(fact.id)}  {one_line(fact.type)}  "
         f"{''.join(f'[{mark}] ' for mark in marks)}{join_lines(fact.content)}"

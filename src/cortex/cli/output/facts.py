@@ -11,6 +11,7 @@ from msgspec import structs
 from cortex.base import limits, times
 from cortex.base.ids import shorten_id
 from cortex.base.plurals import format_count
+from cortex.base.quoting import format_caveats
 from cortex.cli.output.plain import format_pairs
 from cortex.cli.terminal import (
     Screen,
@@ -27,11 +28,11 @@ from cortex.cli.terminal import (
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory.anchors.lines import format_anchors, summarize_anchors
 from cortex.memory.anchors.stored import strip_records
-from cortex.memory.documents import team
+from cortex.memory.facts import team
 from cortex.memory.gate import scopes
+from cortex.memory.gate.labels import omit_state
 from cortex.memory.learned.records import QUOTE_KEY, Quote
 from cortex.memory.model import (
-    ENDED,
     LATER_LABEL,
     NAMED_FIELDS,
     ChainFact,
@@ -177,7 +178,7 @@ def _format_tail(fact: Fact, screen: Screen, source: str = "") -> str:
         labels += ", pinned"
     caveats = scopes.list_caveats(fact)
     if read_link(fact) is not None or is_candidate(fact):  # these labels already say why it has ended
-        caveats = [caveat for caveat in caveats if caveat != ENDED]
+        caveats = omit_state(caveats, "ended")
     labels += "".join(f", {one_line(caveat)}" for caveat in caveats)
     if fact.verdict != "none":
         labels += f", {fact.verdict}{' (resolved)' if fact.resolved else ''}"
@@ -240,13 +241,14 @@ def _format_replacement_chain(result: "FactView | FactHistory", fact: Fact, scre
         yield from [heading] if chain else []
         for linked in chain:
             span = f"from {_format_period(linked.valid_from, linked.valid_until, screen, 10)}"
-            head = f"  {shorten_id(linked.id)}  {span}{', retracted' if linked.retracted else ''}  "
-            yield screen.line([(head + one_line(linked.content), False)])
+            head = f"  {shorten_id(linked.id)}  {span}{', retracted' if linked.retracted else ''}"
+            yield screen.line([(f"{head}{format_caveats(linked.caveats)}  {one_line(linked.content)}", False)])
 
 
 def _format_related(relation: str, other: NearbyFact | ChainFact, fact: Fact, screen: Screen) -> str:
     project_label = "" if other.project == fact.project else f"{one_line(other.project)}  "
-    return screen.line([(f"  {relation} {shorten_id(other.id)}  {project_label}{one_line(other.content)}", False)])
+    head = f"  {relation} {shorten_id(other.id)}{format_caveats(other.caveats)}"
+    return screen.line([(f"{head}  {project_label}{one_line(other.content)}", False)])
 
 
 def _format_personal_data(fact: WrittenFact) -> Iterator[str]:
@@ -531,7 +533,8 @@ def _format_field(value: object) -> str:
 def _format_key_values(slot: list[SlotValue], screen: Screen) -> Iterator[str]:
     for span in slot:
         period = f"  from {_format_period(span.since, span.until, screen)}  "
-        yield screen.line([(period, False), (one_line(span.content), False), (f"  ({shorten_id(span.id)})", False)])
+        tail = f"  ({shorten_id(span.id)}){format_caveats(span.caveats)}"
+        yield screen.line([(period, False), (one_line(span.content), False), (tail, False)])
 
 
 def _format_hit(hit: "Hit", screen: Screen, *, with_project: bool, names_file: bool) -> Iterator[str]:
@@ -574,7 +577,7 @@ def _read_headings(fact: Fact) -> str:
     """Return the headings that an import put in front of a section's text."""
     if not fact.meta:
         return ""
-    from cortex.memory.documents.file_parts import FilePart  # only imported facts need it
+    from cortex.memory.facts.file_parts import FilePart  # only imported facts need it
 
     return FilePart(fact.content, fact.key, fact.source, json.dumps(fact.meta), None, None).split_label()[0]
 

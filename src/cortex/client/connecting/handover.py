@@ -18,8 +18,7 @@ from cortex.ingest.following.publication import choose_remote
 from cortex.ingest.following.refresh import lock_source
 from cortex.ingest.team import clone
 from cortex.ingest.team.refresh import watch_branch
-from cortex.memory.documents import team
-from cortex.memory.facts import lookup
+from cortex.memory.facts import lookup, team
 from cortex.settings import Settings
 from cortex.settings.uploads import HandedSource, ServerUploads
 

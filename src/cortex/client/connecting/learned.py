@@ -7,7 +7,7 @@ from msgspec import structs
 
 from cortex.client.connecting.sorting import ServerRevision
 from cortex.db.connect import Tx
-from cortex.memory.facts.lookup import Filters
+from cortex.memory.gate.filters import build_system_filters
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.learned.protection import find_protection
@@ -24,7 +24,9 @@ _Records = tuple[dict[str, Assessment], dict[tuple[str, str], UserRepeat], dict[
 
 async def copy_records(ctx: Context, copies: Copies) -> None:
     sources = await open_sources(ctx)
-    assessments, repeats, protected = await sources.read(Filters(projects=None), partial(_translate_records, copies))
+    assessments, repeats, protected = await sources.read(
+        build_system_filters(None), partial(_translate_records, copies)
+    )
 
     def write(tx: Tx) -> None:
         ASSESSMENTS.write_all(tx, assessments)

@@ -13,12 +13,12 @@ from cortex.ingest import privacy
 from cortex.ingest.imports import statements
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory.anchors import stored
-from cortex.memory.documents import team
-from cortex.memory.documents.file_parts import FilePart
-from cortex.memory.facts import application_data, fact_secrets, lookup
+from cortex.memory.facts import application_data, fact_secrets, lookup, team
+from cortex.memory.facts.file_parts import FilePart
 from cortex.memory.facts.personal_preferences import is_about_person
-from cortex.memory.gate import unvouched
+from cortex.memory.gate import gated, unvouched
 from cortex.memory.gate.audience import is_personal
+from cortex.memory.gate.filters import build_system_filters
 from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.learned.messages import LEARNED_FROM
 from cortex.memory.learned.records import QUOTE_KEY
@@ -122,7 +122,7 @@ class FactSorter(Struct, kw_only=True):
 
     def sort_facts(self, tx: Tx) -> SortedFacts:
         view = TimeView(compute_effective_now(tx, self.now))
-        current = {fact.id: fact for fact in lookup.iter_facts(tx, lookup.Filters(projects=(self.project,)), view)}
+        current = {fact.id: fact for fact in gated.iter_facts(tx, build_system_filters((self.project,)), view)}
         untrusted = unvouched.find_unvouched_ids(tx, list(current.values()))
         result = SortedFacts()
         for fact in current.values():

@@ -24,7 +24,6 @@ from cortex.errors import CortexError
 from cortex.memory.anchors import stored
 from cortex.memory.anchors.lines import format_anchors
 from cortex.memory.anchors.with_later import group_lines
-from cortex.memory.facts.lookup import Filters
 from cortex.memory.gate.sources import build_sources, hide_copies, withhold_reasons
 from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.model import Fact, is_resolved_false
@@ -115,7 +114,7 @@ async def _read_anchored_facts(ctx: Context) -> Arrangement:
 
     def read(tx: Tx) -> Arrangement:
         view = TimeView(compute_effective_now(tx, ctx.now()))
-        filters = Filters(projects=None, reach=ctx.reach, briefed=ctx.caller.grant.person).without_false()
+        filters = fields.filters(ctx, "told", None)
         sources = build_sources(tx, None, hide_copies(tx, filters))
         arranged = arranging.attach_later(sources, view, stored.find_unprompted(*sources[0], view))
         return structs.replace(arranged, facts=withhold_reasons(sources, arranged.facts))
@@ -196,14 +195,14 @@ def _format_anchored(result: AnchoredFacts) -> Iterator[str]:
 async def list_anchored_facts(ctx: Context, request: ListAnchoredFacts) -> AnchoredFacts:
     """List facts anchored to code, and whether that code changed."""
     names = fields.search_projects(ctx, request.project, every=request.all_projects)
-    filters = fields.filters(ctx, names, [], []).without_false()
+    filters = fields.filters(ctx, "asked", names)
     is_connected = any(names is None or connection.binds(names[0]) for connection in _list_connections(ctx))
     notes: list[str] = []
     if is_connected:
         facts, notes = await _fetch_anchored(ctx, request)
     else:
         facts = await ctx.database.read(
-            lambda tx: stored.find_anchored(tx, filters, TimeView(compute_effective_now(tx, ctx.now())))
+            lambda tx: stored.find_anchored(tx, filters.adapt_to(tx), TimeView(compute_effective_now(tx, ctx.now())))
         )
     job = CheckAnchors(records=stored.collect_records(facts), wait=True, workspace=request.workspace, tree=request.tree)
     wanted = {
@@ -219,7 +218,7 @@ async def list_anchored_facts(ctx: Context, request: ListAnchoredFacts) -> Ancho
 
     def read_later(tx: Tx) -> dict[str, list[Fact]]:
         links = arranging.attach_later(
-            [reading.Source(tx, filters)], TimeView(compute_effective_now(tx, ctx.now())), page
+            [reading.Source(tx, filters.adapt_to(tx))], TimeView(compute_effective_now(tx, ctx.now())), page
         )
         return arranging.resolve_later(links.facts, links.later)
 

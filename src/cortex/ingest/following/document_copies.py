@@ -17,8 +17,7 @@ from cortex.db.connect import Tx, connect
 from cortex.importers.document_names import find_document
 from cortex.ingest import privacy, reconcile, sentences
 from cortex.ingest.imports.memory_access import MemoryAccess
-from cortex.memory.documents import file_parts
-from cortex.memory.facts import lookup
+from cortex.memory.facts import file_parts, lookup
 from cortex.memory.model import get_git_state
 from cortex.memory.versions.replacements import REPLACED_BY
 from cortex.ops.client import responses

@@ -11,7 +11,7 @@ from cortex.ingest.imports.document_facts import DocumentIndex, count_documents
 from cortex.ingest.imports.documents import FollowedChanged, FollowedEntry
 from cortex.ledger.mark_entries import FROM_COMMIT
 from cortex.memory.admission import policy
-from cortex.memory.documents import file_parts, team
+from cortex.memory.facts import file_parts, team
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.ops import fields
 from cortex.ops.context import Context

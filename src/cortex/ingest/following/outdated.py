@@ -6,13 +6,13 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec import Struct, structs
 
-from cortex.base import rule_scopes
 from cortex.errors import Unavailable
 from cortex.importers.following import check, sources
 from cortex.importers.following.sources import FollowedSource, SourceState
 from cortex.importers.following.stamps import Stamps
-from cortex.memory.documents.team import TEAM_FOLDER, compute_sum, normalize_text
-from cortex.memory.model import DIFFERS_FROM_FILE, NOT_IN_CLONE, POSSIBLY_OUTDATED, TEAM_META_KEY, Fact
+from cortex.memory.facts.team import TEAM_FOLDER, compute_sum, normalize_text
+from cortex.memory.gate import labels
+from cortex.memory.model import TEAM_META_KEY, Fact
 from cortex.settings import Settings, holds_projects
 
 if TYPE_CHECKING:
@@ -48,16 +48,16 @@ class OutdatedFiles(Struct):
 
     def mark_fact(self, fact: Fact) -> Fact:
         if self._is_missing_from_clone(fact):
-            fact = structs.replace(fact, caveats=[*fact.caveats, NOT_IN_CLONE])
-        if not self.documents or POSSIBLY_OUTDATED in fact.caveats:
+            fact = labels.add_state(fact, "not in clone")
+        if not self.documents:
             return fact
         if self.documents.isdisjoint((fact.project, name) for name in _list_origins(fact)):
             return fact
-        return structs.replace(fact, caveats=[*fact.caveats, POSSIBLY_OUTDATED])
+        return labels.add_state(fact, "outdated file")
 
     def _is_missing_from_clone(self, fact: Fact) -> bool:
         """Check whether a fact appears to come from a team file, although no file in the clone has its text."""
-        if fact.project not in self.team_sums or fact.retired_at or {DIFFERS_FROM_FILE, NOT_IN_CLONE} & {*fact.caveats}:
+        if fact.project not in self.team_sums or fact.retired_at or labels.has_state(fact, "differs from file"):
             return False
         # A briefing's facts have no `meta`.
         source = fact.source or ""
@@ -84,7 +84,7 @@ class OutdatedFiles(Struct):
         from cortex.memory.recall import briefings  # other reads do not need them
 
         facts = [self.mark_fact(briefings.restore_fact(fact)) for fact in briefing.facts]
-        if not self.notes and all(rule_scopes.is_label(caveat) for fact in facts for caveat in fact.caveats):
+        if not self.notes and all(labels.read_states(fact) <= labels.SCOPES for fact in facts):
             return briefing
         return briefings.rebuild_briefing(briefing, facts, self.notes, has_query=has_query)
 
@@ -144,7 +144,7 @@ def _list_fetched(source: FollowedSource, state: SourceState) -> list[str]:
 
 def _list_origins(fact: Fact) -> list[str]:
     """List a fact's id and the files that it may come from. TEAM_FOLDER stands for all team files."""
-    from cortex.memory.documents import file_parts  # files are rarely outdated
+    from cortex.memory.facts import file_parts  # files are rarely outdated
 
     source = fact.source or ""
     state = (fact.meta or {}).get(TEAM_META_KEY)

@@ -21,7 +21,7 @@ from cortex.importers.following.stamps import Stamps
 from cortex.ingest.following import sharing
 from cortex.ingest.following.source_run import RETRY_SECONDS, SourceRun
 from cortex.ingest.imports.memory_access import MemoryAccess
-from cortex.memory.documents.team import TEAM_FOLDER
+from cortex.memory.facts.team import TEAM_FOLDER
 from cortex.ops.consistency import suspend_following, sync_after_restore
 from cortex.ops.context import Context
 from cortex.ops.permissions import EVERYTHING

@@ -30,8 +30,7 @@ from cortex.ingest.team.model import ReadTeamMemory, TeamVersion
 from cortex.ingest.team.refresh import read_agreed_remote
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import HELD_BACK
-from cortex.memory.documents import team
-from cortex.memory.facts import lookup, marks
+from cortex.memory.facts import lookup, marks, team
 from cortex.memory.model import Fact, get_git_state
 from cortex.memory.projects import projects
 from cortex.ops.consistency import suspend_following

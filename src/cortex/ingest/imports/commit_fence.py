@@ -11,7 +11,7 @@ from cortex.db.connect import Tx
 from cortex.errors import RevisionConflict
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import ENTRY_KIND, FROM_COMMIT
-from cortex.memory.documents import team
+from cortex.memory.facts import team
 from cortex.ops.context import Context
 from cortex.ops.journal import Command, Journal, Proposal
 from cortex.ops.operation import Order

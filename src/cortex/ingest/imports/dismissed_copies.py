@@ -14,9 +14,8 @@ from cortex.ingest import sentences, versions
 from cortex.ingest.imports import statements
 from cortex.ingest.imports.statements import HELD_BACK_KEY, StoredStatement
 from cortex.ledger.chain import LogAppender
-from cortex.memory.documents import file_parts
-from cortex.memory.documents.file_parts import FilePart
-from cortex.memory.facts import text_lines
+from cortex.memory.facts import file_parts, text_lines
+from cortex.memory.facts.file_parts import FilePart
 from cortex.memory.facts.text_lines import Words
 from cortex.memory.versions import histories
 

@@ -16,8 +16,9 @@ from cortex.ingest.imports.document_facts import DocumentIndex
 from cortex.ingest.imports.import_changes import EntriesMarked, FileChangesImported, ImportedChange
 from cortex.ledger.mark_entries import ENTRY_GONE
 from cortex.memory.changes.import_runs import ImportRun
-from cortex.memory.documents import entry_marks, file_parts
-from cortex.memory.documents.file_parts import FilePart
+from cortex.memory.facts import entry_marks, file_parts
+from cortex.memory.facts.file_parts import FilePart
+from cortex.memory.gate.reader import SYSTEM_READER
 from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.model import Fact, RevisionContent
 from cortex.memory.versions import histories, slots
@@ -190,7 +191,8 @@ def build_ending(tx: Tx, ctx: Context, ending: Ending, now: str) -> ImportedChan
     ends = [now, fact.valid_until or now]
     if ending.frees_key and fact.key is not None:
         # Without its key, a past value no longer ends where the next one begins.
-        ends += [one.since for one in slots.list_values(tx, fact.project, fact.key) if one.since > fact.valid_from]
+        values = slots.list_values(tx, SYSTEM_READER, fact.project, fact.key)
+        ends += [value.since for value in values if value.since > fact.valid_from]
     ended = structs.replace(fact, valid_until=min(ends), key=None if ending.frees_key else fact.key)
     return ImportedChange(_build_revision(ctx, ended), fact.revision, fact.valid_from >= now, ending.successor)
 

@@ -9,7 +9,7 @@ from cortex.importers import document_names, likeness
 from cortex.importers.items import Item
 from cortex.importers.notes import front_matter
 from cortex.importers.records import columns
-from cortex.memory.documents import file_parts
+from cortex.memory.facts import file_parts
 from cortex.memory.model import Fact
 
 # Only this many new entries and missing facts of a file are compared by their words.

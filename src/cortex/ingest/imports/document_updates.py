@@ -33,9 +33,8 @@ from cortex.ingest.imports.statements import HELD_BACK_KEY
 from cortex.ledger.mark_entries import ENTRY_GONE, OVERRULES_KEY
 from cortex.memory.changes import facts
 from cortex.memory.changes.import_runs import ImportRun
-from cortex.memory.documents import entry_marks, file_parts
 from cortex.memory.erasure import forgotten_lines
-from cortex.memory.facts import lookup
+from cortex.memory.facts import entry_marks, file_parts, lookup
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.model import GIT_META_KEY, Fact, RevisionContent
 from cortex.memory.projects import projects

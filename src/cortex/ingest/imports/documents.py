@@ -12,7 +12,7 @@ from cortex.errors import Invalid, NotFound
 from cortex.ingest.imports import document_endings, document_facts
 from cortex.ingest.imports.commit_fence import Published, fence_writes
 from cortex.ledger.chain import LogAppender
-from cortex.memory.documents import team
+from cortex.memory.facts import team
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.ops import fields
 from cortex.ops.context import Context

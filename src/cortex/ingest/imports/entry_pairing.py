@@ -18,9 +18,9 @@ from cortex.ingest.imports import document_facts, document_matching, statements
 from cortex.ingest.imports.document_matching import IMPORT_COMPARED_MAX, NewEntries
 from cortex.ingest.imports.import_task import ImportTask
 from cortex.ingest.imports.statements import StoredStatement
-from cortex.memory.documents.file_parts import FilePart
 from cortex.memory.erasure import record_values
 from cortex.memory.facts import text_lines
+from cortex.memory.facts.file_parts import FilePart
 from cortex.memory.facts.text_lines import Words
 
 # A file in which every entry was edited counts as moved only if the other file vanished within this time.

@@ -14,8 +14,7 @@ from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import ENTRY_GONE, RESTORED
 from cortex.memory.changes import facts, import_runs
 from cortex.memory.changes.import_runs import ImportRun
-from cortex.memory.documents import entry_marks
-from cortex.memory.facts import marks, pins
+from cortex.memory.facts import entry_marks, marks, pins
 from cortex.memory.gate.time_view import clamp_clock_step
 from cortex.memory.model import RevisionContent
 from cortex.memory.sessions import captured

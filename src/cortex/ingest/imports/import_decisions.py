@@ -14,9 +14,8 @@ from cortex.ingest.imports.statements import HELD_BACK_KEY, PastEntries, StoredS
 from cortex.ingest.reconcile import OVERRULES_KEY, Outcome, Statement
 from cortex.memory.changes import facts, restored_facts
 from cortex.memory.changes.restored_facts import RestoredFact
-from cortex.memory.documents import entry_marks, file_parts
 from cortex.memory.erasure.forgotten_lines import ForgottenLines
-from cortex.memory.facts import lookup
+from cortex.memory.facts import entry_marks, file_parts, lookup
 from cortex.memory.facts.text_lines import Words
 from cortex.memory.model import GIT_META_KEY, SHARED_AS_KEY, Fact, RevisionContent
 from cortex.memory.versions import histories, replacements

@@ -25,7 +25,7 @@ from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.mark_entries import PIN_EXPORT_KEY, REVIEW_EXPORT_KEY, VERSIONS_EXPORT_KEY
 from cortex.memory.changes.import_runs import ImportRun
 from cortex.memory.changes.restored_facts import RestoredFact
-from cortex.memory.documents import file_parts
+from cortex.memory.facts import file_parts
 from cortex.memory.model import RevisionContent
 from cortex.memory.projects import project_aliases
 from cortex.ops import refuse_secrets

@@ -12,8 +12,7 @@ from cortex.importers.items import Item
 from cortex.importers.notes import markdown
 from cortex.ingest.imports import document_facts, statements
 from cortex.ingest.imports.import_task import EXPORT_KEYS, ImportTask
-from cortex.memory.documents import file_parts
-from cortex.memory.facts import lookup
+from cortex.memory.facts import file_parts, lookup
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.model import GIT_META_KEY
 from cortex.ops import fields

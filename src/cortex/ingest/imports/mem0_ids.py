@@ -17,8 +17,8 @@ from cortex.importers.records.record_ids import IdentifiedItem
 from cortex.ingest.imports import statements
 from cortex.ingest.imports.document_facts import DocumentIndex
 from cortex.ingest.imports.import_task import ImportTask
-from cortex.memory.documents import file_parts
 from cortex.memory.erasure import erased_users
+from cortex.memory.facts import file_parts
 
 DOCUMENT = "mem0"
 

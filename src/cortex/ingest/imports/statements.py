@@ -19,10 +19,9 @@ from cortex.ingest import sentences
 from cortex.ingest.imports import document_facts
 from cortex.ingest.reconcile import Decision, Statement
 from cortex.ledger.mark_entries import ENTRY_GONE, RESTATED
-from cortex.memory.documents import entry_marks, file_parts
-from cortex.memory.documents.file_parts import FilePart
 from cortex.memory.erasure import record_values
-from cortex.memory.facts import lookup, marks, text_lines
+from cortex.memory.facts import entry_marks, file_parts, lookup, marks, text_lines
+from cortex.memory.facts.file_parts import FilePart
 from cortex.memory.facts.text_lines import Words
 from cortex.memory.model import Fact, RevisionContent, get_git_state
 from cortex.memory.versions import histories, slots

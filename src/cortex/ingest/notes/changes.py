@@ -211,7 +211,7 @@ class _NoteMatcher:
 
     def _describe(self, stored: StoredNote) -> reconcile.Statement:
         """Read what a person did to a note's fact, across undone retractions."""
-        from cortex.memory.documents import entry_marks  # most hooks find no changed note
+        from cortex.memory.facts import entry_marks  # most hooks find no changed note
         from cortex.memory.versions import histories
 
         tx = self._tx

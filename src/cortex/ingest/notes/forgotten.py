@@ -48,8 +48,8 @@ class ForgottenNotes(ExitStack):
             return None
         # These are slow to import, and most memories have forgotten nothing.
         from cortex.ledger.node_key import NodeKey
-        from cortex.memory.documents import file_parts
         from cortex.memory.erasure import forgotten_lines
+        from cortex.memory.facts import file_parts
 
         secret = file_parts.derive_secret(NodeKey(self._settings.node_key_path))
         lines = forgotten_lines.ForgottenLines(secret or b"", times.now())

@@ -15,7 +15,7 @@ from cortex.ingest import git_origins
 from cortex.ingest.team import files
 from cortex.ingest.team.files import TEAM_BYTES_MAX, TEAM_FILES_MAX, TeamFile
 from cortex.ingest.team.model import TeamVersion
-from cortex.memory.documents.team import TEAM_FOLDER
+from cortex.memory.facts.team import TEAM_FOLDER
 from cortex.settings import known_folders, project_detection
 
 _REGULAR_FILES = ("100644", "100755")

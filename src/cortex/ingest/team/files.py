@@ -13,7 +13,7 @@ from cortex.errors import Invalid, TooLarge
 from cortex.importers import decoding
 from cortex.importers.items import Item, Skip, check_text_item, sanitize_label
 from cortex.importers.notes import front_matter
-from cortex.memory.documents.team import FILE_FIELDS, TEAM_FOLDER, compute_sum, normalize_text
+from cortex.memory.facts.team import FILE_FIELDS, TEAM_FOLDER, compute_sum, normalize_text
 from cortex.memory.model import Confidence, Fact
 from cortex.memory.sessions import captured, kept_sessions
 

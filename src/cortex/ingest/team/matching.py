@@ -11,8 +11,7 @@ from cortex.ingest import reconcile
 from cortex.ingest.team.files import TeamFile, compute_sums, describe_fact
 from cortex.ingest.team.model import TeamFileState, read_state
 from cortex.ledger.mark_entries import RESTATED
-from cortex.memory.documents import entry_marks, team
-from cortex.memory.facts import lookup
+from cortex.memory.facts import entry_marks, lookup, team
 from cortex.memory.gate.audience import IS_PROPOSAL
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.gate.unvouched import APART

@@ -21,11 +21,12 @@ from cortex.ingest.team.planning import TeamPlan
 from cortex.ledger.chain import LogAppender
 from cortex.memory.admission import proposals
 from cortex.memory.changes import facts
-from cortex.memory.documents import team
-from cortex.memory.facts import lookup
+from cortex.memory.facts import lookup, team
+from cortex.memory.gate.filters import build_system_filters
+from cortex.memory.gate.labels import has_state
 from cortex.memory.gate.project_access import EVERYWHERE
 from cortex.memory.gate.time_view import compute_effective_now
-from cortex.memory.model import PROPOSED, Fact, is_resolved_false
+from cortex.memory.model import Fact, is_resolved_false
 from cortex.memory.sessions import captured
 from cortex.memory.state_records import ASSESSMENTS
 from cortex.memory.versions import replacements
@@ -84,7 +85,7 @@ class TeamFilesRead(Command[None], frozen=True, kw_only=True, tag="team_files_re
 
 def _replace_proposals(tx: Tx, log: LogAppender, project: str, fact_ids: list[str]) -> None:
     """Replace each waiting proposal by the published fact that has its text, unless it would also end another fact."""
-    if not (fact_ids and (waiting := proposals.list_waiting(tx, lookup.Filters(projects=(project,)), log.ts))):
+    if not (fact_ids and (waiting := proposals.list_waiting(tx, build_system_filters((project,)), log.ts))):
         return
 
     def read_in_force(ids: list[str]) -> list[Fact]:
@@ -153,7 +154,7 @@ async def link_team_files(ctx: Context, request: LinkTeamFiles) -> TeamMemory:
 
     def read(tx: Tx) -> tuple[TeamLink, ...]:
         links = tuple(resolve(tx, link) for link in request.links)
-        return tuple(link for link in links if PROPOSED not in lookup.get_current(tx, link.fact).caveats)
+        return tuple(link for link in links if not has_state(lookup.get_current(tx, link.fact), "proposed"))
 
     # A link lets a file end its fact. Without one, the publisher matches the merged file by its text.
     if (links := await ctx.database.read(read)) and await may_publish(ctx, project):

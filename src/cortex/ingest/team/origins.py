@@ -18,7 +18,7 @@ from cortex.ingest import git_origins
 from cortex.ingest.team import clone, files
 from cortex.ingest.team.files import TeamFile
 from cortex.ingest.team.model import TEAM_RENAMES_MAX, TextOrigin
-from cortex.memory.documents.team import TEAM_FOLDER
+from cortex.memory.facts.team import TEAM_FOLDER
 
 # Texts that are older than this many changes of the team files have an unknown author.
 TEAM_COMMITS_MAX = 20_000

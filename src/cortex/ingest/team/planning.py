@@ -16,8 +16,8 @@ from cortex.ingest.team import files, matching
 from cortex.ingest.team.files import TeamFile
 from cortex.ingest.team.matching import FileGroup, LinkedFact, StatementMatcher
 from cortex.ingest.team.model import TeamFileState, TextOrigin, UpdateTeamMemory
-from cortex.memory.documents import team
-from cortex.memory.documents.team import FILE_FIELDS
+from cortex.memory.facts import team
+from cortex.memory.facts.team import FILE_FIELDS
 from cortex.memory.model import Fact, RevisionContent
 from cortex.memory.sessions import captured
 from cortex.memory.versions import replacements, slots

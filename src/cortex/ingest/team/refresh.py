@@ -23,7 +23,7 @@ from cortex.ingest.team.model import (
     TeamVersion,
     UpdateTeamMemory,
 )
-from cortex.memory.documents.team import TEAM_FOLDER, compute_sum, normalize_text
+from cortex.memory.facts.team import TEAM_FOLDER, compute_sum, normalize_text
 from cortex.ops.operation import Request
 
 T = TypeVar("T")

@@ -19,8 +19,8 @@ from cortex.importers import conflict_copies
 from cortex.ingest.team import files
 from cortex.ingest.team.files import TEAM_FILE_BYTES_MAX, TEAM_FILES_MAX, TeamFile
 from cortex.ingest.team.model import LinkTeamFiles, ReadTeamMemory, TeamLink, read_state
-from cortex.memory.documents.team import HISTORY_NOTE, TEAM_FOLDER, normalize_text
 from cortex.memory.facts import lookup
+from cortex.memory.facts.team import HISTORY_NOTE, TEAM_FOLDER, normalize_text
 from cortex.memory.gate.project_access import EVERYWHERE
 from cortex.memory.model import is_resolved_false
 from cortex.memory.recall import ranks

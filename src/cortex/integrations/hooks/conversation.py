@@ -7,13 +7,14 @@ from pathlib import Path
 
 import msgspec
 
-from cortex.base import ids, rule_scopes
+from cortex.base import ids
 from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.base.system.files import read_up_to
 from cortex.integrations import clients
 from cortex.integrations.hooks.events import Event
 from cortex.integrations.hooks.sessions import Session
-from cortex.memory.model import Fact, describe_inclusion
+from cortex.memory.gate import labels
+from cortex.memory.model import Fact
 from cortex.memory.recall import ranks
 from cortex.memory.sessions import captured, kept_sessions
 
@@ -63,8 +64,8 @@ class Conversation:
             return True
         if ranks.is_unconfirmed(fact) or (captured.RULE_TAG in fact.tags and fact.revision == 1):
             return self._quotes(passage)
-        doubts = [caveat for caveat in fact.caveats if caveat != describe_inclusion(fact.project)]
-        if not all(map(rule_scopes.is_label, doubts)) or any(anchor.is_outdated for anchor in fact.anchors):
+        doubts = labels.read_states(fact) - labels.SCOPES - {"included"}
+        if doubts or any(anchor.is_outdated for anchor in fact.anchors):
             return False
         # Gemini CLI's transcript does not show which tool results are still in its model's context.
         if self._event.host == "gemini" and fact.actor != clients.get_agent_name("gemini"):

@@ -12,7 +12,7 @@ from cortex.base.plurals import format_count
 from cortex.base.system import file_lock
 from cortex.integrations.hooks import folders
 from cortex.integrations.hooks.recall_from_file import HookFiles
-from cortex.memory.facts import lookup
+from cortex.memory.gate import gated
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.learned.opening import open_records
 from cortex.memory.learned.records import LEARNED_TAG
@@ -45,7 +45,7 @@ def list_waiting(files: HookFiles, project: str) -> list[Fact]:
             return []
         tx, filters = reading[0][-1]
         tagged = structs.replace(filters, tags=(LEARNED_TAG, captured.CANDIDATE_TAG))
-        facts = list(filter(captured.is_candidate, lookup.iter_facts(tx, tagged, TimeView(None))))
+        facts = list(filter(captured.is_candidate, gated.iter_facts(tx, tagged, TimeView(None))))
         return [fact for fact in facts if ASSESSMENTS.read(tx, fact.id) is None]
 
 

@@ -1,7 +1,7 @@
 """Fact selection for hooks, directly from the databases. For speed, each database gets a single connection."""
 
 from collections.abc import Iterator, Sequence
-from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -15,16 +15,20 @@ from cortex.db.connect import Tx, connect_reader, query_value
 from cortex.db.cortex4_file import is_cortex4, make_migration_error
 from cortex.db.sqlite_errors import translate
 from cortex.errors import CortexError
-from cortex.memory.facts.lookup import Filters
 from cortex.memory.gate.audience import OWNER
+from cortex.memory.gate.filters import Filters
+from cortex.memory.gate.project_access import EVERYWHERE
+from cortex.memory.gate.reader import make_reader
 from cortex.memory.gate.sources import (
     FactSource,
     build_sources,
+    change_readers,
     compute_now,
     has_private_user_project,
+    keep_readable,
     list_included,
-    narrow_sources,
 )
+from cortex.memory.gate.states import BY_VOTES
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.learned.opening import NAMED_FACTS_MAX, open_records
 from cortex.memory.projects.project_location import ProjectLocation, locate_project
@@ -40,6 +44,7 @@ if TYPE_CHECKING:
 
 # The wait for a locked database. It is short because the client is waiting for the hook.
 HOOK_BUSY_MS = 200
+_TOLD = make_reader("told", OWNER, EVERYWHERE)
 # A hook has no time to migrate a database that predates clusters and hubs. Temporary tables stand in for missing ones.
 _TABLES_OF_SYNC = (
     "CREATE TEMP TABLE member AS SELECT 1 AS id, NULL AS seen; CREATE TEMP TABLE hub_unvouched (name);"
@@ -130,16 +135,16 @@ class HookFiles:
         is_sent = None
         if self.settings.is_connection:
             is_sent = partial(holds_projects, self.settings)
-        with self._open_sources(query) as sources:
+        with self._open_filtered(self._build_filters(query)) as sources:
             records = open_records(sources, TimeView(times.now()), {}) if sources else None
             return tuple(records.list_server_ids(is_sent)[:NAMED_FACTS_MAX]) if records else ()
 
     def list_included(self, project: str) -> tuple[str, ...]:
-        """Return the local projects that a project includes. The local copy of a connected project is outdated."""
+        """Return the local projects that a project includes."""
         if self.settings.url is not None or stat_or_none(self.settings.db) is None:
             return ()
         with self._read(self.settings.db) as tx:
-            return tuple(name for name in list_included(tx, project) if holds_projects(self.settings, name))
+            return keep_readable(list_included(tx, project), _TOLD.reach, self.settings)
 
     def select_facts(
         self, query: HookQuery, remote: HookFacts = NO_FACTS, searches: "PromptSearches | None" = None
@@ -148,7 +153,8 @@ class HookFiles:
         if (remote.facts or remote.named) and self.keeps_user():
             remote = remote.hide_project(project_detection.USER)
         aliases = [name for name in remote.aliases if holds_projects(self.settings, name)]
-        with self._open_sources(query, aliases) as sources:
+        included = () if query.anchored else self.list_included(query.project)
+        with self._open_filtered(self._build_filters(query, aliases).include(included)) as sources:
             if sources and is_cortex4(sources[0].tx):
                 refusal = make_migration_error(str(self.settings.db))
                 if query.prompt is not None:
@@ -157,30 +163,28 @@ class HookFiles:
                 del sources[0]
             if not sources:
                 return remote
-            if not query.anchored and (included := self.list_included(query.project)):
-                sources[0] = FactSource(sources[0].tx, sources[0].filters.include(included))
             return selection.select_facts(sources, query, compute_now(sources, times.now()), remote, searches)
 
     @contextmanager
     def read_sources(self, query: HookQuery) -> Iterator[tuple[list[FactSource], str] | None]:
         """Yield the local databases and the effective current time, or None if they are missing or not migrated."""
-        with self._open_sources(query) as sources:
+        with self._open_filtered(self._build_filters(query)) as sources:
             if sources and all(source.tx.table_exists("main", "fact_link") for source in sources):
-                yield narrow_sources(sources, hide_false=False), compute_now(sources, times.now())
+                yield change_readers(sources, withheld=_TOLD.withheld - BY_VOTES), compute_now(sources, times.now())
             else:
                 yield None
 
     @contextmanager
     def read_everywhere(self) -> Iterator[tuple[list[FactSource], str]]:
         """Yield the local databases, with a briefing's filters for all projects, and the effective current time."""
-        with self._open_filtered(Filters(projects=None, briefed=OWNER).without_false()) as sources:
+        with self._open_filtered(Filters(reader=_TOLD, projects=None)) as sources:
             yield sources, compute_now(sources, times.now())
 
-    def _open_sources(self, query: HookQuery, aliases: Sequence[str] = ()) -> AbstractContextManager[list[FactSource]]:
+    def _build_filters(self, query: HookQuery, aliases: Sequence[str] = ()) -> Filters:
         names = dict.fromkeys((query.project, *aliases, project_detection.USER))
         if is_user_project(query.project) or (self._lost is not None and self._lost.keeps_user):
             del names[project_detection.USER]
-        return self._open_filtered(query.narrow(Filters(projects=tuple(names))))
+        return query.build_filters(_TOLD, tuple(names))
 
     @contextmanager
     def _open_filtered(self, filters: Filters) -> Iterator[list[FactSource]]:

@@ -10,14 +10,14 @@ import msgspec
 from msgspec import structs
 
 from cortex.base import limits
-from cortex.base.rule_scopes import Viewpoint, extract_words, is_label
+from cortex.base.rule_scopes import Viewpoint, extract_words
 from cortex.base.system import http_post
 from cortex.client import headers
 from cortex.client.certificates import load_ssl_context
 from cortex.errors import CortexError, Invalid, NotFound, Unavailable
 from cortex.integrations.hooks import error_log, events, hanging_servers
 from cortex.memory.activity.events import name_hook_session
-from cortex.memory.gate import scopes
+from cortex.memory.gate import labels, scopes
 from cortex.memory.prompts.hook_query import HookFacts, HookQuery
 from cortex.memory.recall.briefings import Briefing, restore_fact
 from cortex.ops.client import responses
@@ -76,7 +76,7 @@ def select_facts(settings: Settings, query: HookQuery, local: NodeAddress | None
     facts = [
         fact
         for fact in selected.facts
-        if any(map(is_label, fact.caveats)) or scopes.measure_distance(fact, viewpoint) <= viewpoint.distance_max
+        if labels.find_scope(fact) or scopes.measure_distance(fact, viewpoint) <= viewpoint.distance_max
     ]
     return structs.replace(selected, facts=facts)
 

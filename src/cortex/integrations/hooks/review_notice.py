@@ -12,7 +12,8 @@ from cortex.db.connect import query_integer
 from cortex.errors import CortexError
 from cortex.integrations.hooks import folders
 from cortex.integrations.hooks.recall_from_file import HookFiles
-from cortex.memory.facts.lookup import FROM, Filters
+from cortex.memory.facts.lookup import FROM
+from cortex.memory.gate.filters import build_system_filters
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import UNSHARED_KEY
 from cortex.memory.prompts.hook_query import HookQuery
@@ -53,7 +54,7 @@ def _count_unshared(files: HookFiles, project: str) -> int:
         if reading is None:
             return 0
         sources, now = reading
-        narrow, params = Filters(projects=(project,)).to_sql()
+        narrow, params = build_system_filters((project,)).to_sql()
         visible, bindings = TimeView(now).to_sql()
         query = f"""SELECT count(*) {FROM} WHERE {narrow} AND {visible} AND instr(r.meta, '"{UNSHARED_KEY}"')"""
         return query_integer(sources[-1].tx, query, params | bindings)

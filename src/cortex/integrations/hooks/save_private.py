@@ -25,9 +25,11 @@ from cortex.integrations.hooks import activity, error_log, session_summary, sess
 from cortex.integrations.hooks.save_queue import QueuedCandidate, QueuedFolders, QueuedRule, QueuedSession
 from cortex.integrations.hooks.session_summary import Lesson, SessionSummary
 from cortex.ledger.node_key import NodeKey
-from cortex.memory.documents import file_parts
 from cortex.memory.erasure import forgotten_quotes
-from cortex.memory.facts import lookup
+from cortex.memory.facts import file_parts, lookup
+from cortex.memory.gate import gated
+from cortex.memory.gate.filters import Filters
+from cortex.memory.gate.reader import SYSTEM_READER
 from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.projects import private_record
 from cortex.memory.sessions import captured, kept_sessions
@@ -188,10 +190,10 @@ async def save_candidate(config: Settings, candidate: QueuedCandidate) -> None:
     )
     statement = rules.strip_framing(candidate.text)
     async with _open(config) as ctx:
-        filters = lookup.Filters(projects=(ctx.caller.project,), tags=(captured.RULE_TAG,))
+        filters = Filters(reader=SYSTEM_READER, projects=(ctx.caller.project,), tags=(captured.RULE_TAG,))
 
         def choose_id(tx: Tx) -> str | None:
-            stated = lookup.iter_facts(tx, filters, TimeView(compute_effective_now(tx, ctx.now())))
+            stated = gated.iter_facts(tx, filters, TimeView(compute_effective_now(tx, ctx.now())))
             if any(are_identical(statement, rules.strip_framing(rule.content)) for rule in stated):
                 return None
             return _choose_candidate_id(tx, ctx.caller.project, candidate.text)

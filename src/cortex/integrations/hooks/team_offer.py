@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from cortex.base import ids
 from cortex.errors import Forbidden, Unavailable
 from cortex.integrations.hooks import folders
-from cortex.memory.documents.team import TEAM_FOLDER
+from cortex.memory.facts.team import TEAM_FOLDER
 from cortex.settings import Settings, known_folders, project_detection
 
 if TYPE_CHECKING:

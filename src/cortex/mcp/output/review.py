@@ -1,9 +1,9 @@
 """The review queue as text for models."""
 
 from cortex.base.ids import shorten_id
-from cortex.base.quoting import format_label, quote
+from cortex.base.quoting import format_caveats, format_label, quote
 from cortex.memory.facts.shortening import quote_within_chars
-from cortex.memory.gate import scopes
+from cortex.memory.gate import labels, scopes
 from cortex.memory.model import Fact
 from cortex.ops.review.model import NO_ITEMS_BUT_INCOMPLETE, WHY_NOT_IN_BULK, ReviewItem, ReviewOutcome, ReviewQueue
 
@@ -30,8 +30,8 @@ def _format_queue(queue: ReviewQueue) -> list[str]:
 
 
 def _name_fact(fact: Fact) -> str:
-    label = scopes.describe_scope(fact)
-    return f"{shorten_id(fact.id)} ({label})" if label else shorten_id(fact.id)
+    scope = scopes.describe_scope(fact)
+    return shorten_id(fact.id) + format_caveats([*filter(None, [scope]), *labels.list_doubts(fact)])
 
 
 def _format_item(item: ReviewItem) -> list[str]:

@@ -8,15 +8,15 @@ import msgspec
 from msgspec import Struct
 
 from cortex.base.ids import shorten_id
-from cortex.base.quoting import flatten, format_label, quote, quote_lines
+from cortex.base.quoting import flatten, format_caveats, format_label, quote, quote_lines
 from cortex.dispatch.catalog import find_output
 from cortex.mcp.output import hits
 from cortex.memory.anchors.lines import format_anchors, summarize_anchors
 from cortex.memory.anchors.stored import strip_records
+from cortex.memory.gate import labels
 from cortex.memory.model import (
     CONFIRMS_NOTE,
     NAMED_FIELDS,
-    PROPOSED,
     ChainFact,
     ChangedFact,
     Fact,
@@ -146,10 +146,12 @@ def _format_chain(view: FactView | FactHistory, fact: Fact) -> list[str]:
         lines += [heading] if chain else []
         for link in chain:
             state = "retracted" if link.retracted else f"{link.valid_from[:10]} to {(link.valid_until or 'now')[:10]}"
-            lines.append(f"- [{shorten_id(link.id)} {state}] {quote_lines(link.content)}")
+            lines.append(f"- [{shorten_id(link.id)} {state}{format_caveats(link.caveats)}] {quote_lines(link.content)}")
     if view.versions:
         lines.append("Other versions:")
-        lines += [f"- [{shorten_id(one.id)} {one.valid_from[:10]}] {quote_lines(one.content)}" for one in view.versions]
+        for version in view.versions:
+            state = version.valid_from[:10] + format_caveats(version.caveats)
+            lines.append(f"- [{shorten_id(version.id)} {state}] {quote_lines(version.content)}")
     return lines
 
 
@@ -164,9 +166,10 @@ def _format_changed(fact: ChangedFact, now: datetime) -> list[str]:
 
 def _format_nearby(other: NearbyFact | ChainFact, fact: Fact) -> str:
     where = "" if other.project == fact.project else f" in {format_label(other.project)}"
-    if isinstance(other, NearbyFact) and other.proposed:
-        where += f" ({PROPOSED})"
-    return f"[{shorten_id(other.id)}{where}] {quote_lines(other.content)}"
+    caveats = other.caveats
+    if isinstance(other, NearbyFact) and other.proposed and not caveats:  # an older server sends only this field
+        caveats = [labels.describe("proposed")]
+    return f"[{shorten_id(other.id)}{where}{format_caveats(caveats)}] {quote_lines(other.content)}"
 
 
 def _format_page(page: FactPage, now: datetime) -> list[str]:
@@ -252,10 +255,9 @@ def _format_history(revisions: list[Fact], slot: list[SlotValue], now: datetime)
     lines = ["Revisions, oldest first:", *(format_line(fact, now) for fact in revisions)] if revisions else []
     if slot:
         lines.append("Values of its key:")
-        lines += [
-            f"- {span.since} to {span.until or 'now'} [{span.id} r{span.revision}] {quote_lines(span.content)}"
-            for span in slot
-        ]
+        for span in slot:
+            bracket = f"[{span.id} r{span.revision}{format_caveats(span.caveats)}]"
+            lines.append(f"- {span.since} to {span.until or 'now'} {bracket} {quote_lines(span.content)}")
     return lines
 
 

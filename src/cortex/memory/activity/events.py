@@ -5,7 +5,7 @@ from typing import Literal, Protocol, TypeAlias
 from msgspec import Struct
 
 from cortex.base import ids
-from cortex.memory.model import describe_inclusion
+from cortex.memory.gate.labels import has_state
 
 EventKind: TypeAlias = Literal["briefing", "prompt", "edit", "map", "tool", "capture"]
 
@@ -49,7 +49,7 @@ def make_fact_ref(fact: Revised, reply: str = "", asked: str = "") -> FactRef:
 
     An included fact is watched through the project that was `asked`, because its own need not be connected.
     """
-    is_included = asked and fact.caveats and describe_inclusion(fact.project) in fact.caveats
+    is_included = asked and fact.caveats and has_state(fact, "included")
     spans = list_sent_spans(reply, fact.id, fact.content)
     return FactRef(fact.id, fact.revision, fact.recorded_at, spans, asked if is_included else fact.project)
 

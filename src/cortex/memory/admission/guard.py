@@ -14,9 +14,8 @@ from cortex.ledger.chain import LogAppender, PendingEntry
 from cortex.ledger.mark_entries import ADMITTED, FOLLOWS_MOVES, PIN, PROPOSAL
 from cortex.memory.admission import policy, proposals
 from cortex.memory.admission.writers import ProjectWriter
-from cortex.memory.documents import team
-from cortex.memory.documents.file_parts import FilePart
-from cortex.memory.facts import lookup, marks, pins
+from cortex.memory.facts import lookup, marks, pins, team
+from cortex.memory.facts.file_parts import FilePart
 from cortex.memory.gate import audience
 from cortex.memory.model import GIT_META_KEY, PROPOSAL_KEY, Fact
 from cortex.memory.versions.replacements import REPLACED_BY

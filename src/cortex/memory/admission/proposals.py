@@ -14,6 +14,7 @@ from cortex.db.connect import Tx
 from cortex.memory.anchors.stored import META_KEY as ANCHORS_KEY
 from cortex.memory.facts import application_data, lookup
 from cortex.memory.gate import audience
+from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.project_access import EVERYWHERE
 from cortex.memory.model import PROPOSAL_KEY, Fact
 from cortex.memory.versions import replacements, slots
@@ -72,11 +73,12 @@ def is_private_to(tx: Tx, fact: Fact, person: str) -> bool:
     return audience.is_personal(fact) and audience.find_author(tx, fact) == person
 
 
-def list_waiting(tx: Tx, filters: lookup.Filters, now: str) -> list[str]:
+def list_waiting(tx: Tx, filters: Filters, now: str) -> list[str]:
     """List the ids of the proposals that wait for a decision in the filtered projects, oldest first."""
     if not tx.table_exists("main", "admission_policy"):  # a hook reads a database without migrating it
         return []
-    narrow, bindings = lookup.Filters(projects=filters.projects, reach=filters.reach, hide_false=True).to_sql()
+    reviewer = filters.reader.as_maintainer()
+    narrow, bindings = Filters(reader=reviewer, projects=filters.projects).withhold("false").to_sql()
     return list_undecided(tx, now, f"{_NEEDS_DECISION} AND {narrow}", bindings)
 
 

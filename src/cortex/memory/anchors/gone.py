@@ -8,6 +8,7 @@ from typing import Any
 from msgspec import structs
 
 from cortex.base.quoting import format_label
+from cortex.memory.gate import labels
 from cortex.memory.model import Fact
 
 # The `meta` key with the gone names despite which a fact was confirmed.
@@ -19,19 +20,18 @@ FOUND: ContextVar[Mapping[str, list[str]]] = ContextVar("gone_names", default=Ma
 # The gone names of this machine's own projects, while a request for all projects runs on the client of a connection.
 UNCONNECTED: ContextVar[Mapping[str, list[str]]] = ContextVar("unconnected_gone_names", default=MappingProxyType({}))
 
-_CAVEAT = "gone from the repository: "
 _SHOWN_CHARS_MAX = 120
 
 
 def describe_names(names: Sequence[str], limit: int = GONE_NAMES_MAX) -> str:
     shown = ", ".join(format_label(name, _SHOWN_CHARS_MAX) for name in names[:limit])
-    return _CAVEAT + shown + (f" +{len(names) - limit}" if len(names) > limit else "")
+    return labels.describe("gone", shown + (f" +{len(names) - limit}" if len(names) > limit else ""))
 
 
 def mark_fact(fact: Fact, names: Sequence[str] | None) -> Fact:
     if not names:
         return fact
-    others = [caveat for caveat in fact.caveats if not caveat.startswith(_CAVEAT)]
+    others = labels.omit_state(fact.caveats, "gone")
     return structs.replace(fact, caveats=[*others, describe_names(names, SHOWN_NAMES_MAX)])
 
 

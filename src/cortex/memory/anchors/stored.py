@@ -12,9 +12,10 @@ from cortex.base import limits
 from cortex.base.anchors import ANCHORS_MAX, Anchor, AnchorRecord, is_within, make_unchecked_anchor
 from cortex.db.connect import Tx
 from cortex.memory.facts import lookup
+from cortex.memory.gate.filters import Filters
+from cortex.memory.gate.states import BY_VOTES
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
-from cortex.memory.projects import projects
 from cortex.memory.recall import fading, ranks
 from cortex.memory.updates.reading import Source
 
@@ -89,7 +90,7 @@ def select_citing(facts: Iterable[Fact], states: AnchorStates) -> list[Fact]:
     return sorted(selected, key=lambda fact: not any(anchor.is_outdated for anchor in fact.anchors))
 
 
-def find_anchored(tx: Tx, filters: lookup.Filters, view: TimeView, limit: int | None = None) -> list[Fact]:
+def find_anchored(tx: Tx, filters: Filters, view: TimeView, limit: int | None = None) -> list[Fact]:
     """Return the facts that have anchors, most recently changed first. Long texts are truncated as in a briefing."""
     return list(islice(_read_anchored(tx, filters, view, lookup.build_columns(limits.RECALL_FACT_CHARS)), limit))
 
@@ -104,7 +105,7 @@ def cites_path(fact: Fact, paths: Sequence[str]) -> bool:
     )
 
 
-def find_citing(tx: Tx, filters: lookup.Filters, view: TimeView, paths: Sequence[str]) -> Iterator[Fact]:
+def find_citing(tx: Tx, filters: Filters, view: TimeView, paths: Sequence[str]) -> Iterator[Fact]:
     """Yield the facts that are anchored at these paths, most recently changed first."""
     facts = _read_anchored(tx, filters, view, lookup.COLUMNS, list(map(choose_literal, paths)))
     return (fact for fact in facts if cites_path(fact, paths))
@@ -118,12 +119,12 @@ def choose_literal(path: str) -> str:
     return max(re.split(r"[^\w./-]", literal), key=len)
 
 
-def find_unprompted(tx: Tx, filters: lookup.Filters, view: TimeView, limit: int | None = None) -> list[Fact]:
+def find_unprompted(tx: Tx, filters: Filters, view: TimeView, limit: int | None = None) -> list[Fact]:
     """Return the anchored facts that may be shown unprompted. Exclude false, faded and unvouched facts.
 
     Faded facts do not count towards the `limit`.
     """
-    narrow = structs.replace(filters.without_false(), vouched=True)
+    narrow = filters.withhold("unvouched", *BY_VOTES)
     facts = find_anchored(tx, narrow, view, limit)
     lasting, _ = fading.split_faded([Source(tx, narrow)], view, facts)
     if len(facts) == limit and len(lasting) < len(facts):
@@ -131,9 +132,7 @@ def find_unprompted(tx: Tx, filters: lookup.Filters, view: TimeView, limit: int 
     return lasting
 
 
-def _read_anchored(
-    tx: Tx, filters: lookup.Filters, view: TimeView, columns: str, words: Sequence[str] = ()
-) -> Iterator[Fact]:
+def _read_anchored(tx: Tx, filters: Filters, view: TimeView, columns: str, words: Sequence[str] = ()) -> Iterator[Fact]:
     filter_sql, filter_params = filters.to_sql()
     visible, bindings = view.to_sql()
     read = f"SELECT {columns} {lookup.FROM} WHERE r.id = :id AND {filter_sql} AND {visible}"
@@ -141,11 +140,11 @@ def _read_anchored(
         yield from map(lookup.decode_fact, tx.execute(read, {**filter_params, **bindings, "id": row_id}).fetchall())
 
 
-def _scan_rows(tx: Tx, filters: lookup.Filters, words: Sequence[str]) -> Iterable[int]:
+def _scan_rows(tx: Tx, filters: Filters, words: Sequence[str]) -> Iterable[int]:
     """Yield the revisions with anchors. The query names no index, because hooks also read older databases."""
     has_word = " OR ".join("instr(meta, ?)" for _ in words) or "1"
     scan = f"SELECT id FROM revision WHERE {_IS_ANCHORED} AND ({has_word})"
-    numbers = projects.find_numbers(tx, filters.projects, filters.reach)
+    numbers = filters.find_project_numbers(tx)
     if numbers is None:
         yield from (row_id for (row_id,) in tx.execute(scan, words))
     for number in numbers or ():

@@ -10,7 +10,7 @@ from cortex.ledger.chain import LogAppender
 from cortex.memory.changes import facts
 from cortex.memory.erasure import mentions
 from cortex.memory.facts import lookup
-from cortex.memory.facts.lookup import Filters
+from cortex.memory.gate.filters import Filters
 from cortex.memory.search import dialogue_windows
 from cortex.retrieval.index import vector_store
 

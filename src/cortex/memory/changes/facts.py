@@ -324,7 +324,8 @@ def _select_duplicate_row(
     labelled = f"AND {_HAS_LABELS}" if is_user_project(new.project) else ""
     briefed = ""
     if new.type == audience.PREFERENCE and new.person is not None:
-        briefed = f"AND ({audience.build_briefed_sql(new.person)} OR {_IS_JUST_WRITTEN})"
+        is_own = audience.build_preference_sql(is_owner=new.person == audience.OWNER)
+        briefed = f"AND ({audience.IS_ADMITTED_FOR} AND {is_own} OR {_IS_JUST_WRITTEN})"
     row_id = query_value(
         tx,
         "SELECT r.id FROM revision AS r INDEXED BY revision_fingerprint WHERE r.fingerprint = :fingerprint "

@@ -17,7 +17,7 @@ from cortex.memory.anchors.stored import choose_literal
 from cortex.memory.episodes import model, queries
 from cortex.memory.episodes.evidence import list_stems
 from cortex.memory.episodes.model import Episode
-from cortex.memory.gate.sources import FactSource, narrow_sources
+from cortex.memory.gate.sources import FactSource, keep_vouched
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
 from cortex.memory.prompts import terms
@@ -60,7 +60,7 @@ def find_named_changes(
     for place in places[:NAMED_PLACES_MAX]:
         changes = [
             episode.change
-            for source in narrow_sources(sources, vouched=True)
+            for source in keep_vouched(sources)
             for episode in islice(find_changes(read_candidates(source, view, place), place), COMPARED_CHANGES_MAX)
             if episode.change
         ]
@@ -94,6 +94,7 @@ def _describe_change(fact: Fact, episode: Episode, place: str) -> SessionChange 
         task=episode.task,
         reason=" ".join(episode.lessons),
         outcome=episode.outcome,
+        caveats=episode.caveats,
     )
     if not kept_sessions.is_saved_session(fact.type, fact.key):
         return change

@@ -7,7 +7,8 @@ import msgspec
 from msgspec import Meta, Struct
 
 from cortex.base.anchors import SessionChange
-from cortex.base.result import Result
+from cortex.base.result import Doubts, Result
+from cortex.memory.gate.labels import list_doubts
 from cortex.memory.model import Fact
 from cortex.memory.sessions import kept_sessions
 
@@ -47,6 +48,7 @@ class Episode(EpisodeData, frozen=True, kw_only=True):
     actor: str
     happened_at: str
     change: SessionChange | None = None
+    caveats: Doubts = []
 
     @property
     def changed_at(self) -> str:
@@ -80,6 +82,7 @@ class WorkPattern(PatternData, frozen=True, kw_only=True):
     id: str
     project: str
     rank: float
+    caveats: Doubts = []
 
 
 def format_units(units: list[str]) -> str:
@@ -103,6 +106,7 @@ def read_episode(fact: Fact) -> Episode:
         "actor": fact.actor,
         "happened_at": fact.valid_from,
         "change": None,
+        "caveats": list_doubts(fact),
     }
     episode = read_data(fact, Episode, **common)
     is_saved = (fact.key or "").startswith(kept_sessions.KEY_PREFIX)

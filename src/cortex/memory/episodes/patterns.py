@@ -11,7 +11,8 @@ from cortex.base import times
 from cortex.base.quoting import abridge
 from cortex.errors import Invalid
 from cortex.memory.episodes.evidence import get_time_key, list_stems
-from cortex.memory.episodes.model import Episode, PatternData
+from cortex.memory.episodes.model import Episode, PatternData, is_derived_pattern, read_pattern
+from cortex.memory.model import Fact
 from cortex.memory.search.near_duplicates import measure_likeness
 
 # Episodes are similar if their tasks or lessons share half their words. Shared code lowers that threshold.
@@ -85,10 +86,13 @@ def summarize_group(group: EpisodeGroup) -> PatternData:
     )
 
 
-def recount_pattern(pattern: PatternData, episodes: Sequence[Episode]) -> PatternData:
+def recount_pattern(fact: Fact, episodes: Sequence[Episode]) -> PatternData:
+    """Derive a stored pattern again from the episodes that still count. An edited pattern keeps its task."""
+    pattern = read_pattern(fact)
     if not episodes:
         return structs.replace(pattern, lessons=[], evidence=[], successes=0, success_rate=0.0)
-    return structs.replace(summarize_group(EpisodeGroup(episodes=list(episodes))), task=pattern.task)
+    data = summarize_group(EpisodeGroup(episodes=list(episodes)))
+    return data if is_derived_pattern(fact) else structs.replace(data, task=pattern.task)
 
 
 def rank_pattern(pattern: PatternData, now: str) -> float:

@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Iterable, Iterator, Sequence
+from typing import Any
 
 from cortex.base import limits
 from cortex.db.connect import Tx
@@ -14,19 +15,25 @@ from cortex.memory.episodes.model import (
     read_pattern,
 )
 from cortex.memory.facts import lookup
+from cortex.memory.gate import gated
+from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.project_access import ProjectAccess
+from cortex.memory.gate.reader import EVIDENCE_READER
+from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
 
 # A briefing shows a derived pattern only if it has at least this many episodes.
 BRIEFED_EVIDENCE_MIN = 2
+# Most listings need only the first few facts.
+_READ_TOGETHER = 25
 
 _BY_TYPE = "FROM project AS p CROSS JOIN revision AS r INDEXED BY revision_type ON r.project_id = p.id"
 # The files and symbols of an episode. Earlier releases may have listed them only in its text.
 _TOUCHED = "ifnull(nullif(json_extract(r.meta, '$.changes', '$.episode.units'), '[null,null]'), r.content)"
 
 
-def read_facts(tx: Tx, kind: str, filters: lookup.Filters, view: TimeView, *, touching: str = "") -> Iterator[Fact]:
+def read_facts(tx: Tx, kind: str, filters: Filters, view: TimeView, *, touching: str = "") -> Iterator[Fact]:
     """Yield the facts of one type, latest first. Imported dialogue turns, which have the type episode, are skipped.
 
     `touching` is a text without wildcards. It must end a word in an episode's list of files and symbols.
@@ -34,13 +41,14 @@ def read_facts(tx: Tx, kind: str, filters: lookup.Filters, view: TimeView, *, to
     narrow, params = filters.to_sql()
     visible, bindings = view.to_sql()
     has_text = f"{_TOUCHED} || ' ' GLOB :text" if touching else "1"
-    rows = tx.execute(
+    rows: list[Any] = tx.execute(
         f"SELECT r.id {_BY_TYPE} WHERE r.type = :kind AND r.thread IS NULL AND {has_text} AND {narrow} AND {visible}"
         " ORDER BY r.valid_from DESC, r.rev DESC",
         {**params, **bindings, "kind": kind, "text": f"*{touching}[^A-Za-z0-9_]*"},
     ).fetchall()
-    read = f"SELECT {lookup.build_columns(limits.RECALL_FACT_CHARS)} {lookup.FROM} WHERE r.id = ?"
-    return (lookup.decode_fact(row) for row_id in rows for row in tx.execute(read, row_id).fetchall())
+    for start in range(0, len(rows), _READ_TOGETHER):
+        row_ids = [row_id for (row_id,) in rows[start : start + _READ_TOGETHER]]
+        yield from gated.read_rows(tx, filters.reader, row_ids, limits.RECALL_FACT_CHARS).values()
 
 
 def read_all_patterns(tx: Tx, project: str) -> list[Fact]:
@@ -56,14 +64,9 @@ def is_unsupported(transactions: Iterable[Tx], view: TimeView, fact: Fact) -> bo
     if not is_derived_pattern(fact):
         return False
     pattern = read_pattern(fact)
-    visible, bindings = view.to_sql()
-    read = (
-        f"SELECT {lookup.build_columns(limits.RECALL_FACT_CHARS)} FROM json_each(:ids) AS j CROSS JOIN revision AS r"
-        f" ON r.fact_id = j.value CROSS JOIN project AS p ON p.id = r.project_id WHERE p.name = :project AND {visible}"
-    )
-    bindings = bindings | {"ids": json.dumps(pattern.evidence), "project": fact.project}
-    rows = (row for tx in transactions for row in tx.execute(read, bindings))
-    counted = select_evidence(read_episode(lookup.decode_fact(row)) for row in rows)
+    filters = Filters(reader=EVIDENCE_READER, projects=(fact.project,)).read_at(view.known_at)
+    episodes = gated.read_visible([FactSource(tx, filters.adapt_to(tx)) for tx in transactions], view, pattern.evidence)
+    counted = select_evidence(map(read_episode, episodes))
     successes = sum(episode.outcome == "success" for episode in counted)
     return len(counted) < max(BRIEFED_EVIDENCE_MIN, len(pattern.evidence)) or successes < pattern.successes
 

@@ -9,11 +9,10 @@ from collections.abc import Collection, Iterable, Sequence
 from typing import Any, NamedTuple
 
 from cortex.db.connect import Tx
-from cortex.memory.documents import file_parts
-from cortex.memory.documents.file_parts import FilePart
 from cortex.memory.erasure.forgotten_lines import list_phrases
-from cortex.memory.facts import lookup, text_lines
+from cortex.memory.facts import file_parts, lookup, text_lines
 from cortex.memory.facts.application_data import PROGRESS_TYPE
+from cortex.memory.facts.file_parts import FilePart
 from cortex.memory.facts.text_lines import PHRASE_WORDS_MAX, PHRASE_WORDS_MIN, Words
 from cortex.memory.gate.project_access import ProjectAccess
 from cortex.memory.gate.time_view import compute_effective_now

@@ -27,11 +27,10 @@ from msgspec import structs
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.mark_entries import HELD_BACK, SOURCE_ERASED
-from cortex.memory.documents import file_parts, team
-from cortex.memory.documents.file_parts import FilePart, hash_words
 from cortex.memory.erasure import forgotten_quotes, record_values
-from cortex.memory.facts import lookup, text_lines
+from cortex.memory.facts import file_parts, lookup, team, text_lines
 from cortex.memory.facts.application_data import MESSAGE_ID
+from cortex.memory.facts.file_parts import FilePart, hash_words
 from cortex.memory.facts.marks import was_marked
 from cortex.memory.facts.text_lines import PHRASE_WORDS_MAX, PHRASE_WORDS_MIN, Line, Words
 from cortex.memory.gate.time_view import TimeView

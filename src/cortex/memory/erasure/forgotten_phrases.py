@@ -6,7 +6,7 @@ import zlib
 from collections import defaultdict
 from collections.abc import Collection
 
-from cortex.memory.documents.file_parts import hash_words
+from cortex.memory.facts.file_parts import hash_words
 from cortex.memory.facts.text_lines import PHRASE_WORDS_MIN, Words, split_words
 from cortex.memory.sessions.kept_sessions import FORGOTTEN
 from cortex.memory.sessions.recent_sessions import ForgottenPhrase, RecentSession

@@ -10,7 +10,7 @@ from typing import Any
 
 from cortex.base.sentences import split_sentences
 from cortex.db.connect import Tx
-from cortex.memory.documents.file_parts import hash_words
+from cortex.memory.facts.file_parts import hash_words
 from cortex.memory.facts.text_lines import PHRASE_WORDS_MAX, PHRASE_WORDS_MIN, Words, count_words, split_words
 from cortex.memory.sessions.kept_sessions import FORGOTTEN
 

@@ -51,13 +51,12 @@ def describe_person(tx: Tx, person: str) -> str:
     return str(query_value(tx, "SELECT name FROM person WHERE id = ?", (person,)) or person)
 
 
-def build_briefed_sql(person: str) -> str:
-    """Return SQL that is true if revision `r` may enter the briefings of `person`, who is bound as `:person`."""
+def build_preference_sql(*, is_owner: bool) -> str:
+    """Return SQL that is true unless revision `r` is a preference for someone other than `:person`."""
     # The owner needs no sign-ins, so a hook can read a database that lacks their table.
-    author = _build_author_sql(_KEY_HOLDER if person == OWNER else _PERSON)
+    author = _build_author_sql(_KEY_HOLDER if is_owner else _PERSON)
     is_for_all = f"{_IS_FROM_FILE} OR {pins.IS_PINNED} OR {IS_COPY}"
-    is_for_person = f"(r.type <> '{PREFERENCE}' OR {author} = :person OR {is_for_all})"
-    return f"({IS_ADMITTED_FOR} AND {is_for_person})"
+    return f"(r.type <> '{PREFERENCE}' OR {author} = :person OR {is_for_all})"
 
 
 def _build_author_sql(sender: str) -> str:
@@ -113,13 +112,6 @@ def may_have_others_facts(tx: Tx) -> bool:
     # The condition is that of the index of proposals, which an earlier schema lacks.
     query = f"""SELECT 1 FROM revision WHERE instr(meta, '"{PROPOSAL_KEY}"') AND retired_at IS NULL LIMIT 1"""
     return tx.table_exists("main", "admission_policy") and query_value(tx, query) is not None
-
-
-def is_others_proposal(fact: Fact, person: str) -> bool:
-    if not fact.meta or PROPOSAL_KEY not in fact.meta:
-        return False
-    record = fact.meta[PROPOSAL_KEY]
-    return not isinstance(record, dict) or record.get("by") != person
 
 
 def is_personal(fact: Fact) -> bool:

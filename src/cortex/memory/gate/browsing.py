@@ -13,10 +13,11 @@ from cortex.base import rule_scopes
 from cortex.base.letter_case import fold_case
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.ledger.mark_entries import TEAM_LINK, select_marked_sql
-from cortex.memory.documents import file_parts
-from cortex.memory.documents.section_order import StoredSection, order_sections
-from cortex.memory.facts import change_order, lookup, pins
+from cortex.memory.facts import change_order, file_parts, lookup, pins
+from cortex.memory.facts.section_order import StoredSection, order_sections
+from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.pages import IS_RETRACTED
+from cortex.memory.gate.reader import SYSTEM_READER
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import TEAM_META_KEY, Fact
 from cortex.memory.sessions import kept_sessions
@@ -146,14 +147,12 @@ class FacetCounts:
     total: int | None = None
 
 
-def select_facts(
-    tx: Tx, filters: lookup.Filters, view: TimeView | None, now: str, *, is_private: bool
-) -> FactSelection:
+def select_facts(tx: Tx, filters: Filters, view: TimeView | None, now: str, *, is_private: bool) -> FactSelection:
     """Select the facts in a time view, or the retracted facts if there is none."""
     narrow, parameters = filters.to_sql()
     visible, bindings = (IS_RETRACTED, {}) if view is None else view.to_sql()
-    within, _ = lookup.Filters(projects=filters.projects, reach=filters.reach).to_sql()
-    types, _ = lookup.Filters(projects=None, types=filters.types).to_sql()
+    within, _ = filters.to_project_sql()
+    types, _ = Filters(reader=SYSTEM_READER, projects=None, types=filters.types).to_sql()
     in_projects = f"project_id IN (SELECT p.id FROM project AS p WHERE {within})"
     indexed = "1" if within == types == "1" else f"r.{in_projects} AND {types}"
     bindings = parameters | bindings | {"file_places": None}

@@ -8,6 +8,8 @@ from msgspec import Meta, Struct
 from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.memory.facts import change_order, lookup
+from cortex.memory.gate import gated
+from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.time_view import LogSizes, TimeView
 from cortex.memory.model import Fact
 
@@ -48,7 +50,7 @@ def resolve_snapshot(tx: Tx, snapshot: Snapshot) -> LogSizes:
 
 def read_page(
     tx: Tx,
-    filters: lookup.Filters,
+    filters: Filters,
     view: TimeView,
     *,
     before: int | str | None,
@@ -66,7 +68,8 @@ def read_page(
     source = lookup.FROM
     position = "r.id"
     if change_order.is_merged(tx) if before is None else isinstance(before, str):
-        indexed = lookup.Filters(projects=filters.projects, reach=filters.reach, key=filters.key, thread=filters.thread)
+        reader = filters.reader.as_maintainer()
+        indexed = Filters(reader=reader, projects=filters.projects, key=filters.key, thread=filters.thread)
         within, names = indexed.to_sql()
         source = change_order.choose_source(tx, within, names)
         position = "r.rev"
@@ -86,6 +89,6 @@ def read_page(
             continue
         if len(page) == limit or size >= limits.PAGE_BYTES_MAX:
             return page, True
-        page.append((row[0], fact))
+        page.append((row[0], gated.label_pattern(tx, fact)))
         size += len(fact.content)
     return page, False

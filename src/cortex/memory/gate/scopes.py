@@ -2,6 +2,7 @@
 
 from cortex.base import rule_scopes
 from cortex.base.rule_scopes import APPLIES, Scopes, Viewpoint
+from cortex.memory.gate import labels
 from cortex.memory.model import Fact
 
 
@@ -11,7 +12,7 @@ def read_scopes(fact: Fact) -> Scopes:
 
 def describe_scope(fact: Fact) -> str:
     """Return a fact's label, or "". It is one of the caveats, unless the fact comes from an older server."""
-    label = next(filter(rule_scopes.is_label, fact.caveats), "")
+    label = labels.find_scope(fact)
     return label or rule_scopes.describe_fields(fact.project, fact.key, fact.source, fact.meta)
 
 

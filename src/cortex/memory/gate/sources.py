@@ -10,12 +10,14 @@ from msgspec import structs
 
 from cortex.base.subscribed_projects import PREFIX as SUBSCRIBED
 from cortex.db.connect import Tx
-from cortex.memory.facts.lookup import Filters
-from cortex.memory.gate import audience
+from cortex.memory.gate.filters import Filters
+from cortex.memory.gate.project_access import ProjectAccess
+from cortex.memory.gate.states import BY_PERSON
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.model import Fact
 from cortex.memory.projects import projects
 from cortex.memory.state_records import KEEPS_USER
+from cortex.settings import Settings, holds_projects
 from cortex.settings.project_detection import USER
 
 # Row ids are unique only within a database. A pooled row id also holds the position of its source, above these bits.
@@ -37,16 +39,12 @@ def build_sources(shared: Tx | None, private: Tx | None, filters: Filters) -> li
         visible = structs.replace(filters, without_tag=None)
         if private is not None and has_private_user_project(private):
             visible = hide_user(shared, visible)
-        if filters.briefed is not None:
-            visible = structs.replace(visible, admit="reviewed" if projects.may_be_reviewed(shared) else "open")
-        if filters.briefed == audience.OWNER and not audience.may_have_others_facts(shared):
-            visible = structs.replace(visible, briefed=None)  # preparing the condition would only cost time
-        sources.append(FactSource(shared, visible))
+        sources.append(FactSource(shared, visible.adapt_to(shared)))
     if private is not None:
-        filters = structs.replace(filters.without_included(), briefed=None)  # only shared facts are included
-        if filters.reach.hidden:  # A connected project's private facts are not copies.
-            filters = structs.replace(filters, reach=filters.reach.hide(()))
-        sources.append(FactSource(private, filters))
+        # Only shared facts are included, every private fact is the reader's, and none is a connected project's copy.
+        withheld = filters.reader.withheld - BY_PERSON
+        filters = filters.without_included().change_reader(person=None, withheld=withheld, reach=filters.reach.hide(()))
+        sources.append(FactSource(private, filters.adapt_to(private)))
     return sources
 
 
@@ -59,9 +57,24 @@ def list_included(tx: Tx, name: str) -> tuple[str, ...]:
     return includes.read_included(tx, name, includes.list_rules(tx))
 
 
+def keep_readable(included: tuple[str, ...], reach: ProjectAccess, settings: Settings) -> tuple[str, ...]:
+    """Return the included projects that a reader gets. The local copy of a connected project is outdated."""
+    return included and tuple(name for name in included if reach.includes(name) and holds_projects(settings, name))
+
+
 def narrow_sources(sources: Sequence[FactSource], **changes: Any) -> list[FactSource]:
     """Change the same fields in the filters of every source."""
     return [FactSource(tx, structs.replace(filters, **changes)) for tx, filters in sources]
+
+
+def change_readers(sources: Sequence[FactSource], **changes: Any) -> list[FactSource]:
+    """Change the same fields in the reader of every source."""
+    return [FactSource(tx, filters.change_reader(**changes)) for tx, filters in sources]
+
+
+def keep_vouched(sources: Sequence[FactSource]) -> list[FactSource]:
+    """Withhold the unvouched facts, for a place that cannot set them apart."""
+    return [FactSource(tx, filters.withhold("unvouched")) for tx, filters in sources]
 
 
 def split_included(sources: Sequence[FactSource]) -> tuple[list[FactSource], list[FactSource]]:
@@ -76,7 +89,7 @@ def split_included(sources: Sequence[FactSource]) -> tuple[list[FactSource], lis
 
 def withhold_reasons(sources: Sequence[FactSource], facts: list[Fact]) -> list[Fact]:
     """Remove the text of objections from the facts of reviewed projects, if the sources are for a briefing."""
-    databases = [tx for tx, filters in sources if filters.admit == "reviewed"]
+    databases = [tx for tx, filters in sources if filters.reader.is_reviewed_briefing]
     if not databases:
         return facts
     from cortex.memory.admission import disputes  # most databases have no reviewed project
@@ -115,7 +128,7 @@ def list_subscribed(tx: Tx) -> tuple[str, ...]:
 
 def hide_copies(tx: Tx, filters: Filters) -> Filters:
     """Leave out the subscribed projects, which nobody here can change or import."""
-    return structs.replace(filters, reach=filters.reach.hide(filters.reach.hidden + list_subscribed(tx)))
+    return filters.change_reader(reach=filters.reach.hide(filters.reach.hidden + list_subscribed(tx)))
 
 
 def hide_user(shared: Tx, filters: Filters) -> Filters:

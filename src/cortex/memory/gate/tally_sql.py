@@ -34,3 +34,11 @@ def select_tally(local: str, from_hub: str | None = None) -> str:
     """Return SQL that evaluates an expression on `v`, the tally of revision `r`. It is NULL if there is no tally."""
     copy = f"iif(EXISTS (SELECT 1 FROM hub_verdict), (SELECT {from_hub or local}{_HUB_TALLY}), NULL)"
     return f"ifnull({copy}, iif(EXISTS (SELECT 1 FROM vote_tally), (SELECT {local}{_TALLY}), NULL))"
+
+
+# True unless a person has resolved revision `r` as false.
+NOT_FALSE = f"ifnull({select_tally('v.resolved')}, 0) >= 0"
+# True if it is false, or vouched agents have voted it down. A reviewed project has `admission.disputes` instead.
+IS_DISPUTED = select_tally(
+    f"iif(v.resolved, v.resolved < 0, {DISPUTED})", f"iif(v.resolved, v.resolved < 0, {DISPUTED_AT_HUB})"
+)

@@ -5,12 +5,13 @@ from msgspec import structs
 from cortex.base.ids import shorten_id
 from cortex.base.quoting import format_label
 from cortex.db.connect import Tx, query_value
+from cortex.memory.gate import gated, labels
 from cortex.memory.gate.project_access import ProjectAccess
 from cortex.memory.gate.time_view import TimeView
-from cortex.memory.model import ENDED, Fact
+from cortex.memory.model import Fact
 
 
-def explain_not_current(tx: Tx, fact: Fact, view: TimeView) -> str | None:
+def explain_not_current(tx: Tx, fact: Fact, view: TimeView) -> labels.NotCurrent | None:
     """Return why a revision is not current in a view, or None if it is."""
     assert view.as_of is not None
     visible, bindings = view.to_sql()
@@ -22,13 +23,18 @@ def explain_not_current(tx: Tx, fact: Fact, view: TimeView) -> str | None:
     if fact.valid_from > view.as_of:
         return "not yet valid"
     if fact.valid_until is not None and fact.valid_until <= view.as_of:
-        return ENDED
+        return "ended"
     return "superseded"
 
 
 def add_caveat(tx: Tx, fact: Fact, view: TimeView, reach: ProjectAccess) -> Fact:
     """Label a fact that is not current. A plain retraction needs no label, since `retired_at` shows it."""
-    label = _describe_move(tx, fact, reach) if fact.retired_at else explain_not_current(tx, fact, view)
+    fact = gated.label_pattern(tx, fact)
+    if fact.retired_at:
+        label = _describe_move(tx, fact, reach)
+    else:
+        state = explain_not_current(tx, fact, view)
+        label = state and labels.describe(state)
     return structs.replace(fact, caveats=[label, *fact.caveats]) if label else fact
 
 
@@ -38,6 +44,6 @@ def _describe_move(tx: Tx, fact: Fact, reach: ProjectAccess) -> str | None:
     if not moves.was_moved(tx, fact.id):
         return None
     if (copy := moves.find_copy(tx, fact.id, reach)) is None:
-        return "moved to another project"
+        return labels.describe("moved", "another project")
     copy_id, project = copy
-    return f"moved to {format_label(project)} as {shorten_id(copy_id)}"
+    return labels.describe("moved", f"{format_label(project)} as {shorten_id(copy_id)}")

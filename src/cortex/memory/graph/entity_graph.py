@@ -14,6 +14,7 @@ from msgspec import Meta
 from cortex.base import limits
 from cortex.base.result import Result
 from cortex.db.connect import Tx, query_value
+from cortex.memory.gate.reader import Reader
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.graph import relation_words, tables
 
@@ -95,9 +96,10 @@ class GraphSource(NamedTuple):
         return str(query_value(self.tx, "SELECT key FROM entity WHERE id = ?", (entity_id,)))
 
 
-def build_source(tx: Tx, project_id: int | None, view: TimeView) -> GraphSource:
+def build_source(tx: Tx, reader: Reader, project_id: int | None, view: TimeView) -> GraphSource:
     visible, bindings = view.to_sql()
-    return GraphSource(tx, project_id, f"{visible} AND r.retired_at IS NULL", bindings)
+    conditions = [visible, "r.retired_at IS NULL", *reader.list_conditions(bindings)]
+    return GraphSource(tx, project_id, " AND ".join(conditions), bindings)
 
 
 class EntityGraph:

@@ -8,9 +8,9 @@ from msgspec import json
 
 from cortex.base import letter_case, limits
 from cortex.db.connect import Tx, query_value
-from cortex.memory.facts import lookup
-from cortex.memory.gate import pages
+from cortex.memory.gate import gated, pages
 from cortex.memory.gate.project_access import ProjectAccess
+from cortex.memory.gate.reader import Reader
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.items import names
 from cortex.memory.items.item_format import ITEM_TYPES, ItemRow, ItemScope, ItemState
@@ -61,12 +61,12 @@ def iter_rows(tx: Tx, projects: Iterable[int], state: ItemState, now: str, *, ha
     return starmap(ItemRow, rows)
 
 
-def read_facts(tx: Tx, ids: Iterable[str]) -> list[Fact]:
+def read_facts(tx: Tx, reader: Reader, ids: Iterable[str]) -> list[Fact]:
     """Read facts until they fill a page."""
     facts: list[Fact] = []
     page_bytes = 0
     for fact_id in ids:
-        facts.append(lookup.get_current(tx, fact_id))
+        facts.append(gated.read_current(tx, reader, fact_id))
         page_bytes += len(json.encode(facts[-1]))
         if page_bytes >= limits.PAGE_BYTES_MAX:
             break

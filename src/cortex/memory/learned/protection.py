@@ -8,8 +8,7 @@ from msgspec import structs
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.ledger.mark_entries import DECISION
 from cortex.memory.activity.client_names import is_client_agent
-from cortex.memory.documents import file_parts, team
-from cortex.memory.facts import lookup
+from cortex.memory.facts import file_parts, lookup, team
 from cortex.memory.model import TEAM_META_KEY, Fact
 from cortex.memory.review import decisions
 from cortex.memory.state_records import PROTECTED_REVISIONS

@@ -13,11 +13,13 @@ from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx, query_value
 from cortex.memory.facts import lookup
 from cortex.memory.facts.lookup import PROJECT_OF_FACT
-from cortex.memory.gate.sources import FactSource, narrow_sources
+from cortex.memory.gate.gated import read_visible
+from cortex.memory.gate.labels import add_state
+from cortex.memory.gate.sources import FactSource, keep_vouched
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.learned import records
 from cortex.memory.learned.protection import find_protection
-from cortex.memory.model import USER_REPEATED, Fact
+from cortex.memory.model import Fact
 from cortex.memory.projects import projects
 from cortex.memory.sessions import captured, kept_sessions
 from cortex.memory.state_records import (
@@ -36,13 +38,6 @@ from cortex.memory.versions import histories, replacements, slots
 # Captured lessons wait for a model's judgement only in a project that had a run within this time.
 LEARNING_ACTIVE_SECONDS = 7 * 86_400
 
-_CAVEATS = {
-    "passing": "probably a passing note",
-    "outdated": "probably outdated by {}",
-    "partly outdated": "probably partly outdated by {}",
-    "repeat": "probably repeats {}",
-}
-
 
 class ActiveAssessment(NamedTuple):
     """An assessment that has not lapsed. `other` is the fact that now stands for the record's `other`."""
@@ -53,10 +48,6 @@ class ActiveAssessment(NamedTuple):
     @property
     def hides(self) -> bool:
         return self.record.kind != "partly outdated"
-
-    @property
-    def caveat(self) -> str:
-        return _CAVEATS[self.record.kind].format(self.other and shorten_id(self.other.id))
 
 
 class CurrentFacts:
@@ -157,7 +148,7 @@ class RecordReader:
     def list_stated(self) -> list[Fact]:
         """Return the repeated facts, and then the learned ones from the newest. The reader's filters apply."""
         fact_ids = list(dict.fromkeys([*self.repeated_ids, *self.list_learned_ids()]))
-        facts = read_visible(narrow_sources(self._sources, vouched=True), self._view, fact_ids)
+        facts = read_visible(keep_vouched(self._sources), self._view, fact_ids)
         filters = self._sources[-1].filters
         for fact in self.current.load(self._named.keys() & fact_ids):
             has_type = not filters.types or fact.type in filters.types
@@ -227,12 +218,14 @@ class RecordReader:
 
     def add_caveat(self, fact: Fact) -> Fact:
         assessment = self.find_assessment(fact)
-        return fact if assessment is None else _add_caveat(fact, assessment.caveat)
+        if assessment is None:
+            return fact
+        return add_state(fact, assessment.record.kind, shorten_id(assessment.other.id) if assessment.other else "")
 
     def prepare_facts(self, facts: Iterable[Fact]) -> list[Fact]:
         """Replace or drop the hidden facts of a briefing, and add caveats to the others."""
         shown = (self.add_caveat(self._omit_hidden_lessons(fact)) for fact in self._replace_hidden(facts))
-        return [_add_caveat(fact, USER_REPEATED) if fact.id in self.repeated_ids else fact for fact in shown]
+        return [add_state(fact, "repeated") if fact.id in self.repeated_ids else fact for fact in shown]
 
     def list_server_ids(self, is_on_server: Callable[[str], bool] | None, *, with_assessed: bool = False) -> list[str]:
         """Return the ids of the server's facts that the records depend on, the most important first.
@@ -311,21 +304,6 @@ class RecordReader:
         return ActiveAssessment(record, other)
 
 
-def read_visible(sources: Sequence[FactSource], view: TimeView, fact_ids: Sequence[str]) -> list[Fact]:
-    visible, bindings = view.to_sql()
-    facts: list[Fact] = []
-    for tx, filters in sources:
-        narrow, params = filters.to_sql()
-        rows = tx.execute(
-            f"SELECT {lookup.COLUMNS} FROM json_each(:wanted) AS j CROSS JOIN revision AS r"
-            " INDEXED BY sqlite_autoindex_revision_2 ON r.fact_id = j.value"
-            f" CROSS JOIN project AS p ON p.id = r.project_id WHERE {narrow} AND {visible}",
-            params | bindings | {"wanted": msgspec.json.encode(fact_ids).decode()},
-        )
-        facts += map(lookup.decode_fact, rows)
-    return facts
-
-
 def _make_record_filter(private: Tx, is_wanted: Callable[[str], bool] | None) -> Callable[[str, LearnRecord], bool]:
     """Return a check of a record's project. That is the project of its fact if this is private, or else of its run."""
     if is_wanted is None:
@@ -342,7 +320,3 @@ def _make_record_filter(private: Tx, is_wanted: Callable[[str], bool] | None) ->
 
 def find_moved_id(tx: Tx, fact_id: str) -> str | None:
     return histories.find_shared_id(tx, fact_id) or next(reversed(histories.list_later(tx, fact_id)), None)
-
-
-def _add_caveat(fact: Fact, caveat: str) -> Fact:
-    return fact if caveat in fact.caveats else structs.replace(fact, caveats=[*fact.caveats, caveat])

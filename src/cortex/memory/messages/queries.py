@@ -10,6 +10,7 @@ from cortex.db.connect import Tx, query_value
 from cortex.memory.facts import lookup
 from cortex.memory.facts.application_data import MESSAGE_ID, MESSAGE_TYPE
 from cortex.memory.gate.project_access import ProjectAccess
+from cortex.memory.gate.reader import Reader
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.learned.messages import KEPT_FROM, LEARNED_FROM, omit_kept
 from cortex.memory.messages.rules import ROLES, SENT_AT, digest_thread
@@ -41,6 +42,7 @@ def find_forgotten_id(tx: Tx, keyed_hash: bytes) -> str | None:
 
 def iter_messages(
     tx: Tx,
+    reader: Reader,
     project: str,
     thread: str,
     view: TimeView,
@@ -52,6 +54,7 @@ def iter_messages(
     """Yield a thread's messages that come after a `seq` and id. Two synced machines may have chosen the same `seq`."""
     condition, bindings = view.to_sql()
     values: dict[str, Any] = {**bindings, "project": project, "thread": thread, "message_id": message_id}
+    condition = " AND ".join([condition, *reader.list_conditions(values)])
     beyond, direction = ("<", "DESC") if backward else (">", "ASC")
     if message_id is not None:
         condition += f" AND {_MESSAGE_ID} = :message_id"

@@ -6,9 +6,10 @@ from msgspec import Struct, structs
 
 from cortex.base import limits
 from cortex.base.result import Result
-from cortex.memory.facts.lookup import Filters
-from cortex.memory.gate.audience import OWNER
-from cortex.memory.model import Fact, label_included
+from cortex.memory.gate.filters import Filters
+from cortex.memory.gate.labels import label_included
+from cortex.memory.gate.reader import Reader
+from cortex.memory.model import Fact
 from cortex.memory.recall.arranging import Selection
 
 # One notice has at most this many corrections. The others come with the next prompt.
@@ -34,13 +35,9 @@ class HookQuery(Struct, frozen=True, kw_only=True, omit_defaults=True):
     # The agent's folder within its repository. It belongs to the caller, so a server gets it in a header.
     folder: str = ""
 
-    def narrow(self, filters: Filters, person: str | None = OWNER) -> Filters:
-        """Add the query's filters to those for the caller's projects."""
-        return structs.replace(
-            filters.without_false(),
-            briefed=person,
-            without_documents=self.without_documents,
-            without_tag=self.without_tag,
+    def build_filters(self, reader: Reader, projects: tuple[str, ...]) -> Filters:
+        return Filters(
+            reader=reader, projects=projects, without_documents=self.without_documents, without_tag=self.without_tag
         )
 
 

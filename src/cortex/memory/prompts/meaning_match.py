@@ -12,7 +12,6 @@ from msgspec import Struct, structs
 
 from cortex.memory.gate.sources import FactSource, narrow_sources
 from cortex.memory.gate.time_view import TimeView
-from cortex.memory.projects import projects
 from cortex.memory.prompts import terms, word_match
 from cortex.memory.prompts.hook_query import HookFacts, PromptEmbedding
 from cortex.memory.prompts.word_match import PromptMatch
@@ -104,7 +103,7 @@ def match_meaning(
     ]
     nearest_rows = []
     for place, (tx, filters) in enumerate(narrow_sources(sources, sessions="without")):
-        numbers = projects.find_numbers(tx, filters.projects, filters.reach)
+        numbers = filters.find_project_numbers(tx)
         narrow = build_vector_filter(filters, view, numbers)
         nearest = searches.prompt[place](tx, PASSAGE, NEIGHBOURS, narrow) if numbers else []
         nearest_rows.append([hit.revision_id for hit in nearest])
@@ -118,7 +117,7 @@ def match_meaning(
         rows = [hit.revision_id for hit in likely]
         usual = searches.neutral[place](tx, PASSAGE, NEIGHBOURS, narrow, among=rows)
         neutral = {hit.revision_id: hit.cosine for hit in usual}
-        for hit, fact in zip(likely, word_match.read_facts(tx, rows), strict=True):
+        for hit, fact in zip(likely, word_match.read_facts(FactSource(tx, filters), rows), strict=True):
             if hit.start < len(fact.content) and not (ranks.is_episode(fact) or ranks.is_document_part(fact)):
                 passage = next(word_match.split_passages(fact.content, hit.start))
                 near.append((fact, passage, hit.cosine, neutral.get(hit.revision_id, 0.0)))

@@ -29,8 +29,8 @@ def choose_notes(
     matches = [match for match in matches if match.score >= score_min]
     if not matches:
         return NO_FACTS
-    from cortex.memory.documents import notes  # most prompts match no section
     from cortex.memory.prompts.record_outcomes import find_outcome
+    from cortex.memory.recall import notes  # most prompts match no section
 
     matches = sorted(matches, key=lambda match: (match.score, match.fact.recorded_at), reverse=True)
     by_words = {match.fact.id for match in matches if match.is_word_candidate}

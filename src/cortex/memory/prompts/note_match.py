@@ -98,7 +98,7 @@ class SectionMatcher:
                 if score >= best.get(passage.row, (score_min,))[0]:
                     best[passage.row] = score, passage
             chosen = sorted(best, key=lambda row: best[row][0], reverse=True)[:_SECTIONS_MAX]
-            for row, fact in zip(chosen, word_match.read_facts(source.tx, chosen), strict=True):
+            for row, fact in zip(chosen, word_match.read_facts(source, chosen), strict=True):
                 score, (_, span, cosine) = best[row]
                 text = passages.format_passage(texts[row], span)
                 yield SectionMatch(fact, _mark_passage(texts[row], span), text, cosine, score, row in by_words)

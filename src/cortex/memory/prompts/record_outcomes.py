@@ -36,6 +36,6 @@ def find_outcome(
         rows: Any = tx.execute(_OUTCOMES, (detail.project, document))
         # A log has several records in one file.
         nearest = sorted(rows, key=lambda row: -count_shared_headings(row[1]))
-        facts += word_match.read_facts(tx, [row for row, _ in nearest], filters, view)
+        facts += word_match.read_facts(FactSource(tx, filters), [row for row, _ in nearest], view)
     outcome = max(facts, key=lambda fact: count_shared_headings(fact.key), default=None)
     return None if outcome is None else (outcome, shortening.outline_record(outcome))

@@ -8,8 +8,14 @@ from msgspec import structs
 
 from cortex.base.rule_scopes import Viewpoint
 from cortex.memory.anchors import stored
-from cortex.memory.facts import lookup
-from cortex.memory.gate.sources import FactSource, narrow_sources, split_included, withhold_reasons
+from cortex.memory.gate import gated
+from cortex.memory.gate.sources import (
+    FactSource,
+    change_readers,
+    keep_vouched,
+    split_included,
+    withhold_reasons,
+)
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
 from cortex.memory.projects import projects
@@ -44,7 +50,7 @@ def select_facts(
     own = _select_together(own_sources, query, now, own_remote, searches)
     others = structs.replace(remote, facts=offered.facts, notes=[])
     if included_sources and query.prompt is None:
-        narrowed = narrow_sources(included_sources, viewpoint=Viewpoint(query.folder))
+        narrowed = change_readers(included_sources, viewpoint=Viewpoint(query.folder))
         essentials = included.select_essentials(own_sources, narrowed, TimeView(now), own, query.max_tokens)
         return included.append_selection(own, essentials)
     if included_sources:
@@ -73,12 +79,12 @@ def _select_together(
     if query.anchored:
         selected = _select_anchored(sources, view, remote)
     elif query.prompt is None:
-        sources = narrow_sources(sources, viewpoint=Viewpoint(query.folder))
+        sources = change_readers(sources, viewpoint=Viewpoint(query.folder))
         selected = _select_for_start(sources, query, view, remote)
     else:
         from cortex.memory.prompts.relevant import find_relevant  # the start hook does not need it
 
-        selected = find_relevant(narrow_sources(sources, vouched=True), query, now, remote, searches)
+        selected = find_relevant(keep_vouched(sources), query, now, remote, searches)
     selected = structs.replace(selected, notes=list(dict.fromkeys([*remote.notes, *selected.notes])))
     if not selected.facts:
         return selected
@@ -139,9 +145,10 @@ def _list_loaded(sources: Sequence[FactSource], query: HookQuery, view: TimeView
     for tx, filters in sources:
         if query.project not in (filters.projects or ()) or not filters.reach.includes(query.project):
             continue
+        reader = filters.reader.as_maintainer()  # the client has these texts already, and the hook only checks them
         for document in query.without_documents:
             room = LOADED_SECTIONS_MAX - len(sections)
-            sections += lookup.list_by_key_prefix(tx, query.project, f"{document}#", view, room)
+            sections += gated.list_by_key_prefix(tx, reader, query.project, f"{document}#", view, room)
     return withhold_reasons(sources, sections)
 
 

@@ -9,11 +9,13 @@ from cortex.base.subscribed_projects import is_subscribed_project
 from cortex.db.connect import Tx, query_value
 from cortex.memory.admission import proposals
 from cortex.memory.facts import lookup
-from cortex.memory.facts.lookup import Filters
 from cortex.memory.gate.audience import IS_PROPOSAL
+from cortex.memory.gate.filters import build_system_filters
+from cortex.memory.gate.gated import label_pattern, read_visible
+from cortex.memory.gate.labels import has_state
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.time_view import TimeView
-from cortex.memory.learned.reading import CurrentFacts, find_moved_id, read_visible
+from cortex.memory.learned.reading import CurrentFacts, find_moved_id
 from cortex.memory.model import PROPOSAL_KEY, Fact, is_resolved_false
 from cortex.memory.prompts.hook_query import Correction, CorrectionReason
 from cortex.memory.sessions import kept_sessions
@@ -44,7 +46,7 @@ class FactTracer:
             if _is_forgotten(tx, fact_id):
                 return Correction(id=received_id, reason="forgotten")
             text = text or query_value(tx, _TEXT_AT, (fact_id, recorded_at))
-            is_valid = bool(read_visible([FactSource(tx, Filters(projects=None))], self._view, [fact_id]))
+            is_valid = bool(read_visible([FactSource(tx, build_system_filters(None))], self._view, [fact_id]))
             if is_valid and self._is_admission_undone(tx, fact_id, recorded_at):
                 return self._restore_displaced(tx, fact_id, received_id)
             moved_id = None if is_valid else find_moved_id(tx, fact_id)
@@ -77,7 +79,7 @@ class FactTracer:
 
     def _compare(self, tx: Tx, fact_id: str, received_id: str, text: str, *, is_valid: bool) -> Correction | None:
         fact = lookup.get_current(tx, fact_id)
-        reason = self._explain_doubt(fact) if is_valid else self._explain_end(tx, fact)
+        reason = self._explain_doubt(tx, fact) if is_valid else self._explain_end(tx, fact)
         # The summary of a running session grows with each of its turns.
         if is_valid and not reason and fact.content != text and not kept_sessions.is_saved_session(fact.type, fact.key):
             reason = "reworded"
@@ -97,10 +99,11 @@ class FactTracer:
         new = structs.replace(new, objection=None)
         return Correction(id=received_id, reason=reason, new=new, changed_at=changed_at)
 
-    def _explain_doubt(self, fact: Fact) -> CorrectionReason | None:
+    def _explain_doubt(self, tx: Tx, fact: Fact) -> CorrectionReason | None:
         if is_resolved_false(fact):
             return "false"
-        if fact.verdict == "disputed" and not read_visible(self._sources, self._view, [fact.id]):
+        is_doubted = fact.verdict == "disputed" or has_state(label_pattern(tx, fact), "source withheld")
+        if is_doubted and not read_visible(self._sources, self._view, [fact.id]):
             return "disputed"
         return None
 

@@ -15,10 +15,11 @@ from cortex.base import limits, times
 from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.db.connect import Tx, query_value
 from cortex.memory.facts import lookup
+from cortex.memory.gate import gated
+from cortex.memory.gate.reader import Reader
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
-from cortex.memory.projects import projects
 from cortex.memory.prompts import terms, word_match
 from cortex.memory.prompts.terms import MatchTerm, TermReader
 from cortex.memory.prompts.word_match import PromptMatch
@@ -83,10 +84,11 @@ _TEXT = f"SELECT substr(content, 1, {limits.RECALL_FACT_CHARS}) FROM revision WH
 
 class _Episode(NamedTuple):
     tx: Tx
+    reader: Reader
     row: int
 
     def read_fact(self) -> Fact:
-        return word_match.read_facts(self.tx, [self.row])[0]
+        return gated.read_row(self.tx, self.reader, self.row, limits.RECALL_FACT_CHARS)
 
 
 def match_turns(
@@ -106,7 +108,7 @@ def match_turns(
             if rows := [episode.row for episode in episodes if episode.tx is tx]:
                 narrow = build_vector_filter(filters, view, None)
                 nearest = search(tx, PASSAGE, _SEARCH_DEPTH, narrow, among=rows, each_passage=True)
-                hits += [(vectors.rescale_hit(hit), _Episode(tx, hit.revision_id)) for hit in nearest]
+                hits += [(vectors.rescale_hit(hit), _Episode(tx, filters.reader, hit.revision_id)) for hit in nearest]
         hits.sort(key=lambda pair: -pair[0].cosine)
         matches += matcher.match_nearest(hits, is_foreign=vectors.is_foreign)
     best: dict[str, PromptMatch] = {}
@@ -148,9 +150,9 @@ def _list_latest_episodes(sources: Sequence[FactSource], view: TimeView) -> list
     for tx, filters in sources:
         narrow = build_vector_filter(filters, view, None)
         sql = f"{_LATEST} AND {narrow.sql} ORDER BY r.valid_from DESC LIMIT {EPISODES_MAX}"
-        for number in projects.find_numbers(tx, filters.projects, filters.reach) or ():
+        for number in filters.find_project_numbers(tx) or ():
             rows: Any = tx.execute(sql, narrow.bindings | {"place": number})
-            dated += [(valid_from, _Episode(tx, row)) for valid_from, row in rows]
+            dated += [(valid_from, _Episode(tx, filters.reader, row)) for valid_from, row in rows]
     dated.sort(key=lambda pair: pair[0], reverse=True)
     return [episode for _, episode in dated[:EPISODES_MAX]]
 
@@ -263,7 +265,7 @@ class _TurnMatcher:
 
     @cached_property
     def _texts(self) -> list[str]:
-        return [self._fold_text(str(query_value(tx, _TEXT, (row,)))) for tx, row in self._episodes]
+        return [self._fold_text(str(query_value(tx, _TEXT, (row,)))) for tx, _, row in self._episodes]
 
     def _fold_text(self, text: str) -> str:
         """Remove case, and also accents if the prompt may have some, since its stems have neither."""

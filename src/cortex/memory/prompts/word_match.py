@@ -18,13 +18,12 @@ from msgspec import Struct, structs
 from cortex.base import limits
 from cortex.base.rule_scopes import Viewpoint
 from cortex.db.connect import Bindings, Tx, query_integer, query_value
-from cortex.memory.facts import lookup, pins
-from cortex.memory.facts.lookup import Filters
-from cortex.memory.gate import audience
+from cortex.memory.facts import pins
+from cortex.memory.gate import audience, gated
+from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
-from cortex.memory.projects import projects
 from cortex.memory.prompts import scope_match
 from cortex.memory.prompts.hook_query import TermCounts
 from cortex.memory.prompts.terms import MatchTerm, TermGroup, TermReader, count_words
@@ -179,10 +178,10 @@ class _TermIndex:
         self._view = view
         visible, bindings = view.to_sql()
         self._matchable = f"({visible} OR {_IS_REPLACED})", bindings
-        self._numbers = projects.find_numbers(self._tx, self._filters.projects, self._filters.reach) or ()
+        self._numbers = self._filters.find_project_numbers(self._tx) or ()
         self.rows = _read_index(source, sentences, self._numbers) if self._numbers else {}
         self._within = f"r.project_id IN ({', '.join(map(str, self._numbers))})"
-        self._types = msgspec.json.encode([kind for _, kind in lookup.list_types(*source)]).decode()
+        self._types = msgspec.json.encode([kind for _, kind in gated.list_types(*source)]).decode()
         sections = self._select_rows(is_section=True, limit=COUNTED_ROWS_MAX)
         self.sections = query_integer(self._tx, f"SELECT count(*) FROM ({sections})", (self._types,))
         # The current rows of the facts other than sections and episodes, if there are sections too.
@@ -235,7 +234,7 @@ class _TermIndex:
         if not chosen:
             return
         room = CANDIDATE_CHARS_MAX
-        for fact in read_facts(self._tx, chosen):
+        for fact in read_facts(FactSource(self._tx, self._filters), chosen):
             if len(fact.content) <= max(room, PASSAGE_CHARS):
                 yield fact
                 room -= len(fact.content)
@@ -246,7 +245,7 @@ class _TermIndex:
             return match
         chain = replacements.read_later(self._tx, match.fact, self._filters.reach)
         rows = [query_integer(self._tx, _NEWEST_ROW, (later.id,)) for later in chain[-1:]]
-        successor = next(iter(read_facts(self._tx, rows, self._filters, self._view)), None)
+        successor = next(iter(read_facts(FactSource(self._tx, self._filters), rows, self._view)), None)
         if successor is None:
             return None
         return PromptMatch(successor, next(split_passages(successor.content)), match.score)
@@ -287,9 +286,8 @@ def _read_index(source: FactSource, sentences: list[TermGroup], numbers: tuple[i
     """Return the rows that contain each term. Once PROMPT_ROWS_MAX rows are read, include only rare terms."""
     within = " OR ".join(f"p{number}" for number in numbers)
     tx, filters = source
-    skips_proposals = filters.admit == "reviewed" and filters.briefed is not None
-    sql = _ADMITTED_TERM_ROWS if skips_proposals else _TERM_ROWS
-    person = {"person": filters.briefed} if skips_proposals else {}
+    sql = _ADMITTED_TERM_ROWS if filters.reader.skips_proposals else _TERM_ROWS
+    person = {"person": filters.reader.person}
     rows: dict[str, list[int]] = {}
     room = PROMPT_ROWS_MAX
     for sentence in sorted(sentences, key=lambda each: each.rivals):
@@ -363,16 +361,13 @@ def _choose_rows(
     return [*lasting.values(), *heapq.nlargest(PASSING_CANDIDATES_MAX, passing)]
 
 
-def read_facts(tx: Tx, rows: list[int], filters: Filters | None = None, view: TimeView | None = None) -> list[Fact]:
-    """Read the facts of these rows, truncated. With `filters` and `view`, read the first CANDIDATES_MAX that match."""
-    if filters is not None and view is not None:
+def read_facts(source: FactSource, rows: list[int], view: TimeView | None = None) -> list[Fact]:
+    """Read the facts of these rows, truncated. With `view`, read the first CANDIDATES_MAX that match the filters."""
+    tx, filters = source
+    if view is not None:
         rows = _choose_rows(tx, rows, filters, view.to_sql(), "1")[:CANDIDATES_MAX]
-    cursor: Any = tx.execute(
-        f"SELECT {lookup.build_columns(limits.RECALL_FACT_CHARS)} FROM json_each(?) AS ranked"
-        " CROSS JOIN revision AS r ON r.id = ranked.value CROSS JOIN project AS p ON p.id = r.project_id",
-        (msgspec.json.encode(rows).decode(),),
-    )
-    return [lookup.decode_fact(row) for row in cursor]
+    facts = gated.read_rows(tx, filters.reader, rows, limits.RECALL_FACT_CHARS)
+    return [facts[row] for row in rows]
 
 
 def _score_passage(sentences: list[TermGroup], passage: list[MatchTerm], weights: dict[str, float]) -> float:

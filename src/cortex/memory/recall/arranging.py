@@ -7,7 +7,7 @@ from msgspec import structs
 
 from cortex.base.result import Result
 from cortex.memory.anchors import stored
-from cortex.memory.gate.sources import withhold_reasons
+from cortex.memory.gate.sources import keep_vouched, withhold_reasons
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.learned.opening import open_records
 from cortex.memory.model import Fact
@@ -93,7 +93,7 @@ def add_links(arranged: Arrangement, remote: Arrangement) -> Arrangement:
 def arrange_facts(
     sources: Sequence[Source], view: TimeView, facts: Sequence[Fact], apart: Collection[str] = ()
 ) -> Arrangement:
-    wordings = reading.read_wordings([_restrict_to_vouched(source) for source in sources], view, facts)
+    wordings = reading.read_wordings(keep_vouched(sources), view, facts)
     distinct: dict[str, Fact] = {}
     repeats: dict[str, tuple[str, int]] = {}
     # Prefer a verified wording of a statement, even if another wording is newer.
@@ -137,10 +137,6 @@ def _must_stay(fact: Fact) -> bool:
         return True
     has_anchors = stored.META_KEY in (fact.meta or ())
     return fact.pinned or bool(fact.anchors) or fact.objection is not None or fact.verdict != "none" or has_anchors
-
-
-def _restrict_to_vouched(source: Source) -> Source:
-    return Source(source.tx, structs.replace(source.filters, vouched=True))
 
 
 def attach_later(

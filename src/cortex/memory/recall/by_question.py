@@ -6,7 +6,7 @@ from functools import partial
 from cortex.base import limits
 from cortex.base.rule_scopes import Viewpoint
 from cortex.memory.anchors.briefing import BriefingAnchors
-from cortex.memory.gate.sources import FactSource, narrow_sources
+from cortex.memory.gate.sources import FactSource, change_readers, keep_vouched, narrow_sources
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
 from cortex.memory.recall import arranging, briefings, essentials, fading, ranks
@@ -39,7 +39,7 @@ def brief_on_question(
     apart = briefings.find_unvouched(sources, matches).union(remote.unvouched, included.unvouched)
     if len(matches) == wanted.top_k and wanted.top_k - len(apart) < briefings.estimate_capacity(max_tokens):
         # Otherwise a prolific unvouched agent would crowd out everyone else.
-        vouched, _ = _find_matches(narrow_sources(searched, vouched=True), wanted, view, remote)
+        vouched, _ = _find_matches(keep_vouched(searched), wanted, view, remote)
         matches = [*vouched, *(fact for fact in matches if fact.id in apart)][: wanted.top_k]
     matches.sort(key=lambda fact: fact.id in apart)
     lasting = _find_standing(sources, view, remote, max_tokens // briefings.LASTING_PART, wanted.now)
@@ -93,7 +93,7 @@ def _complete_best_note(
     best = next(filter(ranks.is_document_part, facts[:_NOTE_RANK_MAX]), None)
     if best is None:
         return facts
-    from cortex.memory.documents import notes  # many memories have no documents
+    from cortex.memory.recall import notes  # many memories have no documents
 
     place = facts.index(best)
     note = notes.read_note(sources, view, best, query, remote.facts).sections
@@ -116,9 +116,9 @@ def _find_standing(
     sources: Sequence[FactSource], view: TimeView, remote: Selection, max_tokens: int, now: str
 ) -> list[Fact]:
     """Return the pins, the user's repeats and the preferences that fit. Unvouched ones must match the query."""
-    vouched = narrow_sources(sources, vouched=True)
-    if viewpoint := sources[0].filters.viewpoint:
-        vouched = narrow_sources(vouched, viewpoint=Viewpoint(viewpoint.folder))
+    vouched = keep_vouched(sources)
+    if viewpoint := sources[0].filters.reader.viewpoint:
+        vouched = change_readers(vouched, viewpoint=Viewpoint(viewpoint.folder))
     facts = essentials.find_pinned(vouched, view)
     facts += filter(ranks.is_repeated, essentials.find_stated(vouched, view, remote))
     types = sources[0].filters.types

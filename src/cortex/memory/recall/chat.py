@@ -13,8 +13,8 @@ from functools import partial
 from itertools import count
 
 from cortex.base import limits
-from cortex.memory.facts import lookup
 from cortex.memory.facts.application_data import MESSAGE_TYPE
+from cortex.memory.gate import gated
 from cortex.memory.gate.meta_filter import MetaFilter
 from cortex.memory.gate.sources import FactSource, narrow_sources
 from cortex.memory.gate.time_view import TimeView
@@ -89,7 +89,7 @@ def brief_for_chat(
 
 def _narrow_to_profile(source: FactSource) -> FactSource | None:
     """Restrict a source to the short facts that are not messages. Return None if it has only messages."""
-    types = {kind for _, kind in lookup.list_types(*source)} - {MESSAGE_TYPE}
+    types = {kind for _, kind in gated.list_types(*source)} - {MESSAGE_TYPE}
     if not types:
         return None
     meta = source.filters.meta or MetaFilter("1", ())
@@ -101,7 +101,7 @@ def _list_latest(source: FactSource | None, view: TimeView, tokens: int, shown: 
     if source is None:
         return []
     limit = tokens // chat_packing.LINE_TOKENS_MIN + shown + 1
-    return lookup.list_ranked_facts(
+    return gated.list_ranked_facts(
         *source, view, ranks={"preference": 0}, other=1, limit=limit, chars=limits.RECALL_FACT_CHARS
     )
 

@@ -14,10 +14,10 @@ from cortex.db.connect import Tx, query_integer, query_value
 from cortex.ledger.fact_fields import RECORD_META_KEY
 from cortex.memory.anchors.briefing import BriefingAnchors
 from cortex.memory.facts import change_order, lookup, pins
-from cortex.memory.facts.lookup import Filters
-from cortex.memory.gate import audience
+from cortex.memory.gate import audience, gated
 from cortex.memory.gate.audience import IS_PROPOSAL
-from cortex.memory.gate.sources import FactSource, list_subscribed, narrow_sources
+from cortex.memory.gate.filters import Filters
+from cortex.memory.gate.sources import FactSource, keep_vouched, narrow_sources
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.learned.opening import open_records
 from cortex.memory.model import GIT_META_KEY, Fact
@@ -113,7 +113,6 @@ def select_essentials(
     sources: Sequence[FactSource], view: TimeView, remote: Selection = NOTHING, *, max_tokens: int
 ) -> Selection:
     """Select the candidates for a briefing of `max_tokens`. Of the saved sessions, only the last is included."""
-    sources = narrow_sources(sources, hide_false=view.known_at is None)
     has_types = bool(sources[0].filters.types)
     narrow = sources if has_types else narrow_sources(sources, sessions="without")
     stated = find_stated(narrow, view, remote)
@@ -131,7 +130,7 @@ def select_essentials(
         facts = reader.read_all_types()
     apart = briefings.find_unvouched(sources, facts)
     if apart:  # otherwise a prolific unvouched agent would crowd out the others
-        vouched = _Reader(narrow_sources(narrow, vouched=True), view, max_tokens).read_all_types()
+        vouched = _Reader(keep_vouched(narrow), view, max_tokens).read_all_types()
         facts = [*vouched, *(fact for fact in facts if fact.id in apart)]
     if not has_types and (last := _find_last_session(sources, view)):
         facts = [last, *facts]
@@ -191,43 +190,31 @@ def order_by_rank(facts: Sequence[Fact], others: Sequence[Fact], apart: Collecti
 
 
 def find_pinned(sources: Sequence[FactSource], view: TimeView) -> list[Fact]:
-    pinned = [fact for source in sources for fact in _read_pinned(*source, view)]
+    pinned = [fact for source in sources for fact in _read_pinned(source, view)]
     return sorted(pinned, key=lambda fact: fact.valid_from, reverse=True)
 
 
-def _read_pinned(tx: Tx, filters: Filters, view: TimeView) -> list[Fact]:
-    if not (pinned := pins.list_pinned_rows(tx)):
+def _read_pinned(source: FactSource, view: TimeView) -> list[Fact]:
+    if not (pinned := pins.list_pinned_rows(source.tx)):
         return []
-    narrow, params = filters.to_sql()
-    visible, bindings = view.to_sql()
-    rows: Any = tx.execute(
-        f"SELECT {lookup.build_columns(limits.RECALL_FACT_CHARS)} FROM json_each(:pinned) AS pin"
-        " CROSS JOIN revision AS r ON r.id = pin.value CROSS JOIN project AS p ON p.id = r.project_id"
-        f" WHERE {narrow} AND {visible} ORDER BY r.valid_from DESC, r.rev DESC LIMIT {limits.RECALL_FACTS_MAX}",
-        params | bindings | {"pinned": str(pinned)},
-    )
-    return [lookup.decode_fact(row) for row in rows]
+    rows = f"json_each(:pinned) AS pin CROSS JOIN revision AS r ON r.id = pin.value {gated.JOIN_PROJECT}"
+    newest = f"ORDER BY r.valid_from DESC, r.rev DESC LIMIT {limits.RECALL_FACTS_MAX}"
+    return gated.select_facts(source, view, rows, {"pinned": str(pinned)}, newest, limits.RECALL_FACT_CHARS)
 
 
 def _find_verified(tx: Tx, filters: Filters, view: TimeView) -> list[Fact]:
     if query_value(tx, f"{_VERIFIED_IDS} LIMIT 1") is None:
         return []
-    narrow, params = structs.replace(filters, verdicts=filters.verdicts or ("verified",)).to_sql()
-    visible, bindings = view.to_sql()
-    rows: Any = tx.execute(
-        f"SELECT {lookup.build_columns(limits.RECALL_FACT_CHARS)} FROM ({_VERIFIED_IDS}) AS tally"
-        " CROSS JOIN revision AS r INDEXED BY sqlite_autoindex_revision_2 ON r.fact_id = tally.fact"
-        f" CROSS JOIN project AS p ON p.id = r.project_id WHERE {narrow} AND {visible} LIMIT {_VERIFIED_MAX}",
-        params | bindings,
+    source = FactSource(tx, structs.replace(filters, verdicts=filters.verdicts or ("verified",)))
+    rows = (
+        f"({_VERIFIED_IDS}) AS tally CROSS JOIN revision AS r INDEXED BY sqlite_autoindex_revision_2"
+        f" ON r.fact_id = tally.fact {gated.JOIN_PROJECT}"
     )
-    return [fact for fact in map(lookup.decode_fact, rows) if fact.verdict == "verified"]
+    facts = gated.select_facts(source, view, rows, {}, f"LIMIT {_VERIFIED_MAX}", limits.RECALL_FACT_CHARS)
+    return [fact for fact in facts if fact.verdict == "verified"]
 
 
 def _build_lasting_sql(tx: Tx, filters: Filters, view: TimeView) -> tuple[str, dict[str, Any]]:
-    # Preparing these conditions takes longer than running them, so leave out those that cannot exclude a fact.
-    has_votes = query_value(tx, "SELECT 1 FROM vote_tally UNION ALL SELECT 1 FROM hub_verdict LIMIT 1") is not None
-    if not (has_votes or list_subscribed(tx)):  # a copy has its publisher's verdicts
-        filters = structs.replace(filters, hide_false=False)
     parts = [filters.to_sql(), view.to_sql(), fading.build_lasting_condition(view)]
     if query_value(tx, "SELECT 1 FROM fact_repeat LIMIT 1") is not None:
         parts.append(reading.build_latest_wording_sql(filters, view))
@@ -237,16 +224,17 @@ def _build_lasting_sql(tx: Tx, filters: Filters, view: TimeView) -> tuple[str, d
 def _is_only_proposed(source: FactSource, project: int, kind: str) -> bool:
     """Check for a custom type that only other people's proposals have. A briefing reads a limited number of types."""
     tx, filters = source
-    if filters.admit != "reviewed" or filters.briefed is None or kind in ranks.RANKS:
+    if not filters.reader.skips_proposals or kind in ranks.RANKS:
         return False
     query = f"SELECT 1 FROM revision AS r WHERE r.project_id = :place AND r.type = :kind AND {audience.IS_ADMITTED_FOR}"
-    return query_value(tx, f"{query} LIMIT 1", {"place": project, "kind": kind, "person": filters.briefed}) is None
+    bindings = {"place": project, "kind": kind, "person": filters.reader.person}
+    return query_value(tx, f"{query} LIMIT 1", bindings) is None
 
 
 def _find_last_session(sources: Sequence[FactSource], view: TimeView) -> Fact | None:
     latest = []
-    for tx, sessions in narrow_sources(sources, types=(kept_sessions.TYPE,), vouched=True):
-        latest += lookup.list_ranked_facts(
+    for tx, sessions in narrow_sources(keep_vouched(sources), types=(kept_sessions.TYPE,)):
+        latest += gated.list_ranked_facts(
             tx, sessions, view, ranks={}, other=0, limit=RECALL_EPISODES_LOOKED, chars=limits.RECALL_FACT_CHARS
         )
     worked = (fact for fact in latest if ranks.is_episode(fact) and not kept_sessions.is_idle(fact.key, fact.content))
@@ -289,12 +277,12 @@ class _Reader:
         for source in self._sources:
             tx, filters = source
             is_filtered = filters.types or filters.tags or filters.source or filters.key or filters.meta
-            for project, kind in lookup.list_types(*source):
+            for project, kind in gated.list_types(*source):
                 if _is_only_proposed(source, project, kind):
                     continue
                 kinds.setdefault(kind, []).append((source, project))
                 if not is_filtered and (tx, project) not in self._documents:
-                    vouched = FactSource(tx, structs.replace(filters, vouched=True))
+                    vouched = FactSource(tx, filters.withhold("unvouched"))
                     self._documents[tx, project] = documents.read_documents(vouched, project, self._view)
         by_rank = sorted(kinds, key=lambda kind: (ranks.RANKS.get(kind, ranks.RANK_OTHER), kind))[: self._limit]
         if len(by_rank) > 2:
@@ -314,8 +302,11 @@ class _Reader:
         self.has_read_all = (
             not self.unread and len(chosen) < self._limit and len(lists) == len(kinds) and "task" not in kinds
         )
-        read = f"SELECT {lookup.build_columns(limits.RECALL_FACT_CHARS)} {lookup.FROM} WHERE r.id = ?"
-        return [lookup.decode_fact(one) for row in chosen for one in row.tx.execute(read, (row.row_id,))]
+        facts = {}
+        for tx, filters in self._sources:
+            if row_ids := [row.row_id for row in chosen if row.tx is tx]:
+                facts[tx] = gated.read_rows(tx, filters.reader, row_ids, limits.RECALL_FACT_CHARS)
+        return [facts[row.tx][row.row_id] for row in chosen]
 
     def list_notes(self) -> set[str]:
         return {name for each in self._documents.values() for name in each.notes}

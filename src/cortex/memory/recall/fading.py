@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from datetime import timedelta
 
 from cortex.base import times
-from cortex.memory.documents import file_parts
+from cortex.memory.facts import file_parts
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
 from cortex.memory.recall import ranks

@@ -13,10 +13,13 @@ from msgspec import structs
 from cortex.base import token_count
 from cortex.base.quoting import format_label
 from cortex.memory.anchors import stored
-from cortex.memory.facts import lookup
+from cortex.memory.facts.lookup import REVISIONS
+from cortex.memory.gate import gated
+from cortex.memory.gate.filters import Filters
+from cortex.memory.gate.labels import label_included
 from cortex.memory.gate.sources import FactSource, split_included, withhold_reasons
 from cortex.memory.gate.time_view import TimeView
-from cortex.memory.model import Fact, label_included
+from cortex.memory.model import Fact
 from cortex.memory.recall import arranging, briefings, essentials, ranks, shares
 from cortex.memory.recall.arranging import NOTHING, S, Selection
 
@@ -80,15 +83,11 @@ def find_overriding(own: Sequence[FactSource], view: TimeView, fact: Fact) -> Fa
     if fact.key is None or ranks.find_document(fact) is not None:
         return None
     project = (own[0].filters.projects or ())[:1]
-    visible, bindings = view.to_sql()
     for tx, filters in own:
-        wanted = lookup.Filters(
-            projects=project, key=fact.key, vouched=True, briefed=filters.briefed, admit=filters.admit
-        )
-        narrow, params = wanted.without_false(view.known_at).to_sql()
-        query = f"SELECT {lookup.COLUMNS} {lookup.FROM} WHERE {narrow} AND {visible} LIMIT 1"
-        if row := tx.execute(query, params | bindings).fetchone():
-            return lookup.decode_fact(row)
+        wanted = Filters(reader=filters.reader, projects=project, key=fact.key).change_reader(viewpoint=None)
+        source = FactSource(tx, wanted.withhold("unvouched"))
+        if facts := gated.select_facts(source, view, f"{REVISIONS} WHERE 1", {}, "LIMIT 1"):
+            return facts[0]
     return None
 
 

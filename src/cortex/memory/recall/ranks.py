@@ -3,8 +3,9 @@
 from collections.abc import Callable, Iterable
 from typing import TypeVar
 
+from cortex.memory.gate.labels import has_state
 from cortex.memory.learned.records import LEARNED_TAG
-from cortex.memory.model import PROPOSED, USER_REPEATED, Fact, describe_inclusion
+from cortex.memory.model import Fact
 from cortex.memory.sessions import kept_sessions
 from cortex.memory.sessions.captured import LESSON_TAG
 
@@ -69,16 +70,16 @@ def is_unaccepted(fact: Fact) -> bool:
 
 def is_repeated(fact: Fact) -> bool:
     """Check whether the user had to say a fact of a briefing more than once."""
-    return USER_REPEATED in fact.caveats
+    return bool(fact.caveats) and has_state(fact, "repeated")
 
 
 def is_proposed(fact: Fact) -> bool:
-    return PROPOSED in fact.caveats
+    return bool(fact.caveats) and has_state(fact, "proposed")
 
 
 def is_included(fact: Fact) -> bool:
     """Check whether a fact belongs to a project that the reader's project includes."""
-    return bool(fact.caveats) and describe_inclusion(fact.project) in fact.caveats
+    return bool(fact.caveats) and has_state(fact, "included")
 
 
 def is_standing(fact: Fact) -> bool:

@@ -6,16 +6,15 @@ that ends a habit, such as "Stop using emojis".
 
 import re
 from collections.abc import Iterable, Iterator
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from cortex.base.sentences import split_sentences
-from cortex.memory.facts import lookup
 from cortex.memory.facts.application_data import MESSAGE_TYPE
+from cortex.memory.gate import gated
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.messages.rules import locate_in_time, split_speaker
 from cortex.memory.model import Fact
-from cortex.memory.projects import projects
 from cortex.memory.updates.wording import Wording
 from cortex.retrieval.index import full_text
 
@@ -109,18 +108,15 @@ def _add_changes(requests: Iterable[StandingRequest], messages: Iterable[Fact]) 
 def _list_messages(source: FactSource, view: TimeView, cues: Iterable[str], bytes_max: int) -> list[Fact]:
     """Return the user's own messages that have all the words of a cue, latest first."""
     tx, filters = source
-    numbers = projects.find_numbers(tx, filters.projects, filters.reach)
+    numbers = filters.find_project_numbers(tx)
     if not numbers:
         return []
-    narrow, params = filters.to_sql()
-    visible, bindings = view.to_sql()
     # With the project in each alternative, and no phrases, the index skips the other users' rows.
     alternatives = (full_text.match_phrases([cue.replace(" ", " AND ")], numbers, full_text.FACTS) for cue in cues)
-    rows: Any = tx.execute(
-        f"SELECT {lookup.COLUMNS} FROM revision_fts AS f CROSS JOIN revision AS r ON r.id = f.rowid"
-        " CROSS JOIN project AS p ON p.id = r.project_id WHERE f.revision_fts MATCH :match"
+    rows = (
+        f"revision_fts AS f CROSS JOIN revision AS r ON r.id = f.rowid {gated.JOIN_PROJECT}"
+        " AND f.revision_fts MATCH :match"
         f" AND octet_length(r.content) <= {bytes_max} AND r.type = '{MESSAGE_TYPE}' AND r.meta ->> '$.role' = 'user'"
-        f" AND {narrow} AND {visible} ORDER BY r.valid_from DESC, r.seq DESC, r.rev DESC LIMIT {_CHECKED_MESSAGES_MAX}",
-        {**params, **bindings, "match": " OR ".join(f"({each})" for each in alternatives)},
     )
-    return [lookup.decode_fact(row) for row in rows]
+    latest = f"ORDER BY r.valid_from DESC, r.seq DESC, r.rev DESC LIMIT {_CHECKED_MESSAGES_MAX}"
+    return gated.select_facts(source, view, rows, {"match": " OR ".join(f"({each})" for each in alternatives)}, latest)

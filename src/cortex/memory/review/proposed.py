@@ -31,7 +31,7 @@ def find_cases(reader: RowReader, rows: Iterable[FactRow]) -> Iterator[ReviewCas
 
 def _make_case(reader: RowReader, row: FactRow) -> ReviewCase:
     tx = reader.sources[row.file].tx
-    fact = lookup.get_revision(tx, row.row_id)
+    fact = reader.read_fact(row)
     record = proposals.read_proposed(fact.meta)
     assert record is not None, "the row is a proposal"
     olds = [old.id for old in proposals.list_displaced(tx, fact, reader.now)]

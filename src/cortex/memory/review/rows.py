@@ -10,15 +10,14 @@ from cortex.db.connect import Tx, query_value
 from cortex.errors import Invalid
 from cortex.ledger.mark_entries import DECISION, OVERRULES_KEY
 from cortex.memory.anchors.stored import META_KEY
-from cortex.memory.documents import file_parts
-from cortex.memory.facts import lookup, pins
+from cortex.memory.facts import file_parts, pins
 from cortex.memory.facts.application_data import IS_APPLICATION_DATA
+from cortex.memory.gate import gated
 from cortex.memory.gate.audience import IS_PROPOSAL
-from cortex.memory.gate.sources import narrow_sources
+from cortex.memory.gate.tally_sql import NOT_FALSE
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.learned.opening import open_records
 from cortex.memory.model import UNSHARED_KEY, Fact
-from cortex.memory.projects import projects
 from cortex.memory.review import decisions
 from cortex.memory.review.decisions import TopicMark
 from cortex.memory.sessions import captured, kept_sessions
@@ -125,7 +124,8 @@ class RowReader:
         self.has_server = has_server
         self.sources = sources
         self.now = now
-        self.records = open_records(narrow_sources(sources, hide_false=True), TimeView(now), named or {})
+        holding = [Source(tx, filters.withhold("false")) for tx, filters in sources]
+        self.records = open_records(holding, TimeView(now), named or {})
         names = sources[-1].filters.projects
         self.server_facts = {fact.id: fact for fact in (named or {}).values() if names is None or fact.project in names}
         self._rows: dict[str, FactRow | None] = {}
@@ -138,7 +138,7 @@ class RowReader:
         past = 1 << 62 if before is None else query_value(tx, "SELECT id FROM revision WHERE rev = ?", (before,))
         if past is None:
             raise Invalid(f"cannot continue before {before!r}: that revision does not exist", "list the queue again")
-        numbers = projects.find_numbers(tx, filters.projects, filters.reach)
+        numbers = filters.find_project_numbers(tx)
         newest = "SELECT id FROM revision WHERE id < ? {} ORDER BY id DESC LIMIT ?"
         queries = (
             [newest.format("")] if numbers is None else [newest.format(f"AND project_id = {n:d}") for n in numbers]
@@ -180,7 +180,8 @@ class RowReader:
     def read_fact(self, row: FactRow) -> Fact:
         if row.is_on_server:
             return self.server_facts[row.id]
-        return lookup.get_revision(self.sources[row.file].tx, row.row_id)
+        tx, filters = self.sources[row.file]
+        return gated.read_row(tx, filters.reader, row.row_id)
 
     def is_private(self, row: FactRow) -> bool:
         return self.has_server or row.file > 0
@@ -211,10 +212,9 @@ class RowReader:
     def _read(self, file: int, source: str, wanted: Sequence[int | str], limit: int = -1) -> list[FactRow]:
         tx, filters = self.sources[file]
         narrow, params = filters.to_sql()
-        not_false, _ = lookup.Filters(projects=None, hide_false=True).to_sql()
         valid, bindings = TimeView(self.now).to_sql()
         records: Any = tx.execute(
-            f"SELECT {file:d}, {valid} AND {not_false}, {_COLUMNS} FROM {source}"
+            f"SELECT {file:d}, {valid} AND {NOT_FALSE}, {_COLUMNS} FROM {source}"
             " CROSS JOIN project AS p ON p.id = r.project_id"
             f" WHERE r.retired_at IS NULL AND NOT {IS_APPLICATION_DATA} AND {narrow} LIMIT {limit:d}",
             {**params, **bindings, "wanted": msgspec.json.encode(wanted).decode()},

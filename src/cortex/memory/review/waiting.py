@@ -7,8 +7,7 @@ from cortex.base import times
 from cortex.base.ids import shorten_id
 from cortex.ledger.mark_entries import PROPOSAL
 from cortex.memory.checks import junk
-from cortex.memory.documents import team
-from cortex.memory.facts import lookup
+from cortex.memory.facts import team
 from cortex.memory.gate import audience
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
@@ -150,7 +149,7 @@ def _find_overruled(reader: RowReader, rows: Sequence[FactRow]) -> Iterator[Revi
     """Yield a case for each fact whose file has changed the words that a person had corrected."""
     for row in rows:
         if row.may_overrule and row.holds and not reader.is_reviewed(row):
-            from cortex.memory.documents import entry_marks  # most hooks find no such fact
+            from cortex.memory.facts import entry_marks  # most hooks find no such fact
 
             if corrected := entry_marks.find_overruled(reader.sources[row.file].tx, row.id):
                 yield make_case(
@@ -174,7 +173,7 @@ def find_disputed(reader: RowReader, rows: Iterable[FactRow]) -> Iterator[Review
     """Yield a case for each fact with an objection or a negative verdict that no person has resolved."""
     for row in rows:
         is_open = row.holds and not row.is_proposal  # a proposal's own case shows its objection
-        fact = lookup.get_revision(reader.sources[row.file].tx, row.row_id) if is_open else None
+        fact = reader.read_fact(row) if is_open else None
         if fact is not None and not fact.resolved and fact.verdict in ("disputed", "contested"):
             yield make_case("disputed", row, f"The votes mark it as {fact.verdict}.")
         elif fact is not None and fact.objection is not None:

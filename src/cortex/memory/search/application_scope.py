@@ -2,7 +2,7 @@
 
 from cortex.base.user_projects import is_user_project
 from cortex.memory.facts.application_data import TYPES
-from cortex.memory.facts.lookup import Filters
+from cortex.memory.gate.filters import Filters
 
 
 def selects_items(filters: Filters) -> bool:

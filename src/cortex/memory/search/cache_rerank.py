@@ -14,9 +14,8 @@ from msgspec import structs
 
 from cortex.base import limits
 from cortex.db.connect import Tx
-from cortex.memory.facts import lookup
+from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.time_view import TimeView
-from cortex.memory.projects import projects
 from cortex.memory.search import collecting, ranked_lists, search
 from cortex.memory.search.cache_revalidate import NewFacts
 from cortex.memory.search.candidates import Candidates
@@ -73,7 +72,7 @@ def rerank(
     hits: list[Hit],
     added: NewFacts,
     wanted: SearchQuery,
-    filters: lookup.Filters,
+    filters: Filters,
     view: TimeView,
 ) -> tuple[list[Hit], CachedRankings] | None:
     """Return the hits and lists that a search would give now, or None if it would find a different fact.
@@ -81,7 +80,7 @@ def rerank(
     None of the `added` facts may contain a word of the query.
     """
     depth = choose_depth(wanted, is_reordered=False)
-    narrow = build_vector_filter(filters, view, projects.find_numbers(tx, filters.projects, filters.reach))
+    narrow = build_vector_filter(filters.adapt_to(tx), view, filters.find_project_numbers(tx))
     hidden = set(added.hidden) - _filter_visible(tx, added.hidden, narrow)
     words = None if cached.words is None else [one for one in _unpack(cached.words) if one[0] not in hidden]
     new = [*added.rows, *cached.due]

@@ -11,8 +11,7 @@ from typing import Any
 
 from cortex.base import limits
 from cortex.db.connect import Tx
-from cortex.memory.facts import lookup
-from cortex.memory.projects import projects
+from cortex.memory.gate.filters import Filters
 from cortex.memory.search import collecting
 from cortex.memory.sessions import kept_sessions
 from cortex.retrieval.index import full_text, spellings
@@ -43,13 +42,13 @@ class NewFacts:
     hidden: list[int]
 
 
-def find_harmless_additions(tx: Tx, shown: CachedAnswer, narrow: lookup.Filters, last: int) -> NewFacts | None:
+def find_harmless_additions(tx: Tx, shown: CachedAnswer, narrow: Filters, last: int) -> NewFacts | None:
     """Return the facts added after row `last` if they leave a full-text result unchanged, else None.
 
     A new dialogue turn always invalidates the result, because it changes its neighbours' windows. So does a new
     session, which may be the latest or match semantically.
     """
-    numbers = projects.find_numbers(tx, narrow.projects, narrow.reach)
+    numbers = narrow.find_project_numbers(tx)
     rows: list[Any] = tx.execute(_ADDED, (json.dumps(numbers), last)).fetchall()
     if len(rows) > limits.ADDITIONS_MAX or any(thread is not None for _, _, thread, _ in rows):
         return None

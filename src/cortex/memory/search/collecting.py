@@ -12,7 +12,6 @@ from cortex.db.connect import Tx
 from cortex.memory.facts import change_order, lookup
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.time_view import TimeView
-from cortex.memory.projects import projects
 from cortex.memory.search import dialogue_scores, period_ranking, relevance, scoped_bm25
 from cortex.memory.search.application_scope import selects_user_data
 from cortex.memory.search.candidates import SESSIONS, VECTOR_LISTS, Candidates, CandidateTraits, Lists, list_rows
@@ -65,7 +64,7 @@ def collect_candidates(
     """Read a database's candidates. With `is_pooled`, add the data needed to rank them with those of other sources."""
     tx, filters = source
     has_words = wanted.mode != "semantic"
-    numbers = projects.find_numbers(tx, filters.projects, filters.reach)
+    numbers = filters.find_project_numbers(tx)
     windows = wanted.windows and has_turns(tx, numbers)
     if filters.projects is None and filters.reach.patterns is None and len(numbers or ()) > PREFIX_PROJECTS_MAX:
         numbers = None

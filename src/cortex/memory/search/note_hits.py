@@ -4,10 +4,9 @@ from collections.abc import Sequence
 
 from msgspec import structs
 
-from cortex.memory.documents import notes
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.time_view import TimeView
-from cortex.memory.recall import ranks
+from cortex.memory.recall import notes, ranks
 from cortex.memory.search import snippets
 from cortex.memory.search.query import Hit, SearchQuery
 

@@ -21,7 +21,6 @@ from cortex.memory.facts import lookup
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.time_view import Period, TimeView
 from cortex.memory.model import Fact
-from cortex.memory.projects import projects
 from cortex.memory.search import session_languages, snippets
 from cortex.memory.search.candidates import WHOLE_QUERY, Candidates, CandidateTraits, Lists, list_rows
 from cortex.memory.search.ranked_lists import ListReader
@@ -118,7 +117,7 @@ def _find_latest_date(
     visible, bindings = view.to_sql()
     inside = " OR ".join(f"(r.valid_from >= '{since}' AND r.valid_from < '{until}')" for since, until in readings)
     sql = f"SELECT max(r.valid_from) {lookup.FROM} WHERE ({inside}) AND {narrow} AND {visible}"
-    numbers = projects.find_numbers(source.tx, source.filters.projects, source.filters.reach)
+    numbers = source.filters.find_project_numbers(source.tx)
     subject = full_text.parse(" ".join(find_subject(phrase)), numbers or None)
     if subject is not None:
         matching = f"{sql} AND r.id IN (SELECT rowid FROM revision_fts WHERE revision_fts MATCH :match)"

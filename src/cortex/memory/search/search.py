@@ -2,15 +2,14 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any
 
-from msgspec import json, structs
+from msgspec import structs
 
 from cortex.base import limits
 from cortex.base.excerpts import Focus
 from cortex.db.connect import Tx, query_value
-from cortex.memory.facts import lookup
 from cortex.memory.facts.shortening import FactPassage
+from cortex.memory.gate import gated
 from cortex.memory.gate.sources import FactSource, list_own_rows, locate_row, pool_row
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
@@ -119,12 +118,10 @@ class _Pool:
 
     def read_facts(self, rows: list[int], chars: int | None = limits.RECALL_FACT_CHARS) -> dict[int, Fact]:
         facts = {row: self._server_hits[row].fact for row in rows if row in self._server_hits}
-        columns = lookup.COLUMNS if chars is None else lookup.build_columns(chars)
-        sql = f"SELECT r.id, {columns} {lookup.FROM} WHERE r.id IN (SELECT value FROM json_each(?))"
-        for place, source in enumerate(self._sources):
+        for place, (tx, filters) in enumerate(self._sources):
             if own := list_own_rows(place, rows):
-                stored: Any = source.tx.execute(sql, (json.encode(own).decode(),))
-                facts |= {pool_row(place, row[0]): lookup.decode_fact(row[1:]) for row in stored}
+                stored = gated.read_rows(tx, filters.reader, own, chars)
+                facts |= {pool_row(place, row): fact for row, fact in stored.items()}
         return facts
 
     def read_reranked_text(self, pooled: int) -> str:

@@ -5,7 +5,8 @@ from collections.abc import Sequence
 from msgspec import structs
 
 from cortex.base import limits
-from cortex.memory.facts import lookup
+from cortex.memory.gate import gated
+from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.sources import FactSource, narrow_sources
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
@@ -19,7 +20,7 @@ from cortex.retrieval.index import full_text
 _SESSIONS_READ = 20
 
 
-def exclude_sessions(filters: lookup.Filters) -> lookup.Filters:
+def exclude_sessions(filters: Filters) -> Filters:
     """Return the filters for the facts. A search without a type filter then reads the sessions separately."""
     return filters if kept_sessions.TYPE in filters.types else structs.replace(filters, sessions="without")
 
@@ -57,7 +58,7 @@ def _list_latest(sources: Sequence[FactSource], wanted: SearchQuery, view: TimeV
     for tx, filters in narrow_sources(sources, sessions="only", types=(kept_sessions.TYPE,)):
         until = min(phrase.until, filters.until or phrase.until) if phrase else filters.until
         dated = filters.with_dates(filters.since, until)
-        facts += lookup.list_ranked_facts(
+        facts += gated.list_ranked_facts(
             tx, dated, view, ranks={}, other=0, limit=_SESSIONS_READ, chars=limits.RECALL_FACT_CHARS
         )
     distinct = {fact.id: fact for fact in facts if phrase is None or phrase.covers(fact.valid_from)}

@@ -1,12 +1,12 @@
 """Conversion of query filters for the vector index. It is separate so that storing a fact need not import search."""
 
-from cortex.memory.facts import lookup
+from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.search.application_scope import selects_user_data
 from cortex.retrieval.index.vector_query import VectorFilter
 
 
-def build_vector_filter(filters: lookup.Filters, view: TimeView, numbers: tuple[int, ...] | None) -> VectorFilter:
+def build_vector_filter(filters: Filters, view: TimeView, numbers: tuple[int, ...] | None) -> VectorFilter:
     filter_sql, params = filters.to_sql()
     visible, bindings = view.to_sql()
     has_own_statistics = filters.reach.limited or selects_user_data(filters)

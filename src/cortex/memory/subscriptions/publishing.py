@@ -15,8 +15,10 @@ from cortex.ledger.node_key import NodeKey
 from cortex.memory.episodes.model import PATTERN
 from cortex.memory.facts import lookup
 from cortex.memory.facts.application_data import PROGRESS_TYPE
-from cortex.memory.facts.lookup import Filters
-from cortex.memory.gate import audience
+from cortex.memory.gate.filters import Filters
+from cortex.memory.gate.project_access import EVERYWHERE
+from cortex.memory.gate.reader import make_reader
+from cortex.memory.gate.states import Purpose
 from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.projects import projects
 from cortex.memory.sessions import kept_sessions
@@ -78,23 +80,25 @@ class PublishedProject:
     def _select(self, fact_ids: Sequence[str] | None) -> Iterator[tuple[str, _Published]]:
         """Yield the current facts that are for everyone. That excludes episodes and patterns, which quote prompts."""
         visible, bindings = TimeView(self._now).to_sql()
-        not_false, _ = Filters(projects=None, hide_false=True).to_sql()
-        admit: Any = "reviewed" if projects.may_be_reviewed(self._tx) else "open"
-        briefed, _ = Filters(projects=None, hide_false=True, vouched=True, admit=admit).to_sql()
+        published, params = self._build_filters("published").to_sql()
+        briefed, _ = self._build_filters("derived").to_sql()  # whether a briefing here would show it without a label
         source = "revision AS r"
         if fact_ids is not None:
             source = "json_each(:ids) AS j CROSS JOIN revision AS r ON r.fact_id = j.value"
             bindings["ids"] = msgspec.json.encode(fact_ids).decode()
         rows: Any = self._tx.execute(
             f"SELECT r.fact_id, r.id, r.rev, {lookup.AUTHOR}, ifnull({lookup.VERDICT}, 'none'), {briefed} FROM {source}"
-            f" WHERE {'+' if fact_ids else ''}r.project_id = :project AND {visible} AND {not_false}"
-            f" AND r.type NOT IN ('{kept_sessions.TYPE}', '{PATTERN}', '{PROGRESS_TYPE}')"
-            f" AND {audience.build_briefed_sql(_OUTSIDER)}",
-            {**bindings, "project": self._project_id, "person": _OUTSIDER},
+            f" WHERE {'+' if fact_ids else ''}r.project_id = :project AND {visible} AND {published}"
+            f" AND r.type NOT IN ('{kept_sessions.TYPE}', '{PATTERN}', '{PROGRESS_TYPE}')",
+            {**params, **bindings, "project": self._project_id},
         )
         for fact_id, row_id, rev, author, verdict, is_briefed in rows:
             labels = PublisherLabels(author[: feed.AUTHOR_CHARS_MAX], verdict, bool(is_briefed))
             yield fact_id, _Published(row_id, feed.compute_digest(rev, author, verdict, labels.briefed), labels)
+
+    def _build_filters(self, purpose: Purpose) -> Filters:
+        reader = make_reader(purpose, _OUTSIDER, EVERYWHERE)
+        return Filters(reader=reader.adapt_to(self._tx, (self._project,)), projects=None)
 
     def _explain_absence(self, fact_id: str) -> Absence:
         query = "SELECT erased_at IS NOT NULL FROM fact WHERE id = ? AND project_id = ?"

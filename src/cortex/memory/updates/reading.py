@@ -10,9 +10,9 @@ import msgspec
 from msgspec import structs
 
 from cortex.db.connect import Tx, query_value
-from cortex.memory.facts import lookup
-from cortex.memory.facts.lookup import Filters
 from cortex.memory.gate import scopes, unvouched
+from cortex.memory.gate.filters import Filters
+from cortex.memory.gate.gated import read_visible
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
@@ -91,9 +91,8 @@ def widen_filters(source: Source) -> Source:
         source=None,
         sessions="with",
         without_documents=(),
-        vouched=True,
     )
-    return Source(source.tx, filters)
+    return Source(source.tx, filters.withhold("unvouched"))
 
 
 def add_placeholder_tables(tx: Tx) -> None:
@@ -106,15 +105,17 @@ def add_placeholder_tables(tx: Tx) -> None:
 
 def build_latest_wording_sql(filters: Filters, view: TimeView) -> tuple[str, dict[str, Any]]:
     """Return SQL on `r` and its bindings. It excludes facts with a later visible wording in the same database."""
-    visible, bindings = _build_visible_sql(filters, view)
+    narrow, params = filters.to_sql()
+    visible, bindings = view.to_sql()
     return (
         "NOT EXISTS (SELECT 1 FROM fact_repeat AS own CROSS JOIN fact_repeat AS other"
         " ON other.group_id = own.group_id AND (other.since, other.fact_id) > (own.since, own.fact_id)"
         f" AND {HAS_CURRENT_RULES}"
         # Without INDEXED BY, SQLite would scan all facts of the project for the other wording.
         " WHERE own.fact_id = r.fact_id AND EXISTS (SELECT 1 FROM revision AS r INDEXED BY sqlite_autoindex_revision_2"
-        f" CROSS JOIN project AS p ON p.id = r.project_id WHERE r.fact_id = other.fact_id AND {visible}))"
-    ), bindings
+        " CROSS JOIN project AS p ON p.id = r.project_id"
+        f" WHERE r.fact_id = other.fact_id AND {narrow} AND {visible}))"
+    ), params | bindings
 
 
 def read_wordings(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]) -> dict[str, Wordings]:
@@ -164,12 +165,6 @@ def find_overruled(sources: Sequence[Source], links: Collection[tuple[str, str]]
 
 def get_date_key(fact: Fact) -> tuple[str, str]:
     return fact.valid_from, fact.recorded_at
-
-
-def _build_visible_sql(filters: Filters, view: TimeView) -> tuple[str, dict[str, Any]]:
-    narrow, params = filters.to_sql()
-    valid, bindings = view.to_sql()
-    return f"{narrow} AND {valid}", params | bindings
 
 
 def _find_repeated(sources: Sequence[Source], fact_ids: Iterable[str]) -> set[str]:
@@ -272,23 +267,17 @@ class _Graph:
         self.linked = [fact for fact in facts if fact.id in connected]
         self._load_links(connected)
         # The input may include unvouched facts. They must never be shown as the update or wording of another fact.
-        if self.linked:
-            for tx, filters in sources:
-                self._facts |= dict.fromkeys(unvouched.find_unvouched_ids(tx, self.linked) if filters.vouched else ())
+        for tx, filters in sources:
+            if self.linked and "unvouched" in filters.reader.withheld:
+                self._facts |= dict.fromkeys(unvouched.find_unvouched_ids(tx, self.linked))
 
     def list_wordings(self, fact_id: str) -> list[Fact]:
         """Return the visible wordings of a fact's statement, latest first."""
         members = self._read_statement(fact_id).members
         if missing := [member for member in members if member not in self._facts]:
             self._facts |= dict.fromkeys(missing)
-            for tx, filters in self._files:
-                visible, bindings = _build_visible_sql(filters, self._view)
-                rows = tx.execute(
-                    f"SELECT {lookup.COLUMNS} FROM json_each(:linked) AS j CROSS JOIN revision AS r"
-                    f" ON r.fact_id = j.value CROSS JOIN project AS p ON p.id = r.project_id WHERE {visible}",
-                    {**bindings, "linked": _to_json(missing)},
-                )
-                self._facts |= {fact.id: fact for fact in map(lookup.decode_fact, rows)}
+            for source in self._files:
+                self._facts |= {fact.id: fact for fact in read_visible([source], self._view, missing)}
                 if all(map(self._facts.get, missing)):
                     break  # preparing the query for the other database would take longer than everything else
         visible_facts = [*filter(None, map(self._facts.get, members))]

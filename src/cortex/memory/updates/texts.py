@@ -9,8 +9,8 @@ from cortex.base import rule_scopes
 from cortex.base.subscribed_projects import is_subscribed_project
 from cortex.db.connect import Tx
 from cortex.ledger.fact_fields import RECORD_META_KEY
-from cortex.memory.documents import file_parts
-from cortex.memory.documents.team import TEAM_FOLDER
+from cortex.memory.facts import file_parts
+from cortex.memory.facts.team import TEAM_FOLDER
 from cortex.memory.sessions import captured
 from cortex.memory.updates.reading import FIRST_REV
 from cortex.memory.updates.tables import GIT_DATE, LINKABLE

@@ -13,9 +13,8 @@ from msgspec import Meta, structs
 from cortex.base.result import Result
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.mark_entries import HELD_BACK, MOVED, SOURCE_ERASED
-from cortex.memory.documents import file_parts
 from cortex.memory.erasure import forgotten_lines
-from cortex.memory.facts import change_order, lookup
+from cortex.memory.facts import change_order, file_parts, lookup
 from cortex.memory.facts.marks import was_marked
 from cortex.memory.learned.records import QUOTE_KEY
 from cortex.memory.model import Fact, is_resolved_false

@@ -9,6 +9,7 @@ from typing import Any
 
 from cortex.db.connect import Tx
 from cortex.memory.facts import lookup
+from cortex.memory.gate.labels import list_doubts
 from cortex.memory.gate.project_access import ProjectAccess
 from cortex.memory.model import ChainFact, Fact
 
@@ -135,4 +136,5 @@ def to_chain_fact(fact: Fact) -> ChainFact:
         valid_from=fact.valid_from,
         valid_until=fact.valid_until,
         retracted=fact.retired_at is not None,
+        caveats=list_doubts(fact),
     )

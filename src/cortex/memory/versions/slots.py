@@ -3,24 +3,33 @@
 from typing import Any
 
 from cortex.db.connect import Tx
-from cortex.memory.facts import lookup
+from cortex.memory.facts.lookup import REVISIONS
+from cortex.memory.gate import gated
+from cortex.memory.gate.filters import Filters
+from cortex.memory.gate.labels import list_doubts
+from cortex.memory.gate.reader import Reader
+from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.model import SlotValue
 
 
-def list_values(tx: Tx, project: str, key: str, known_at: str | None = None) -> list[SlotValue]:
+def list_values(tx: Tx, reader: Reader, project: str, key: str, known_at: str | None = None) -> list[SlotValue]:
     """Return a key's values in time order. Each ends when the next begins, or at its own `valid_until`."""
-    known, bindings = TimeView(None, known_at).build_known_sql("r")
-    rows: list[Any] = tx.execute(
-        f"SELECT r.fact_id, r.content, r.number, r.valid_from, r.valid_until {lookup.FROM} WHERE p.name = :project "
-        f"AND r.key = :key AND {known} ORDER BY r.valid_from, r.rev, r.fact_id",
-        {**bindings, "project": project, "key": key},
-    ).fetchall()
+    source = FactSource(tx, Filters(reader=reader, projects=(project,), key=key))
+    in_order = "ORDER BY r.valid_from, r.rev, r.fact_id"
+    facts = gated.select_facts(source, TimeView(None, known_at), f"{REVISIONS} WHERE 1", {}, in_order)
     spans = []
-    for (fact_id, content, number, since, until), following in zip(rows, [*rows[1:], None], strict=False):
-        ends = [end for end in (until, following and following[3]) if end is not None]
+    for fact, following in zip(facts, [*facts[1:], None], strict=False):
+        ends = [end for end in (fact.valid_until, following.valid_from if following else None) if end is not None]
         spans.append(
-            SlotValue(id=fact_id, content=content, revision=number, since=since, until=min(ends, default=None))
+            SlotValue(
+                id=fact.id,
+                content=fact.content,
+                revision=fact.revision,
+                since=fact.valid_from,
+                until=min(ends, default=None),
+                caveats=list_doubts(fact),
+            )
         )
     return spans
 

@@ -6,9 +6,8 @@ from typing import TYPE_CHECKING, Any
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory.changes import facts
-from cortex.memory.documents import file_parts
-from cortex.memory.documents.file_parts import FilePart
-from cortex.memory.facts import lookup
+from cortex.memory.facts import file_parts, lookup
+from cortex.memory.facts.file_parts import FilePart
 from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.model import RevisionContent
 from cortex.memory.versions import histories

@@ -4,7 +4,7 @@ from typing import Annotated, Literal, TypeAlias
 
 from msgspec import Meta, Struct, structs
 
-from cortex.base.result import Result
+from cortex.base.result import Doubts, Result
 from cortex.errors import Invalid
 from cortex.memory.activity.events import EventKind
 from cortex.memory.model import Fact
@@ -39,6 +39,7 @@ class ToldFact(Result, frozen=True, kw_only=True):
     state: FactState
     replaced_by: str | None = None
     private: bool = False
+    caveats: Doubts = []
 
 
 class ActivityEvent(Result, frozen=True, kw_only=True):

@@ -4,8 +4,9 @@ from msgspec import structs
 
 from cortex.base import excerpts, limits, token_count
 from cortex.base.quoting import abridge
-from cortex.db.connect import Tx, query_value
-from cortex.memory.facts import lookup
+from cortex.db.connect import Tx
+from cortex.memory.gate import gated
+from cortex.memory.gate.labels import list_doubts
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.model import Fact, is_resolved_false
 from cortex.memory.versions import replacements, slots
@@ -32,19 +33,15 @@ async def look_up_told_facts(ctx: Context, request: LookUpToldFacts) -> ToldFact
 
     Hooks record only fact ids, on the client's machine. A client that uses a server calls this to get the texts.
     """
+    reader = ctx.describe_reader("maintenance")
+    fact_ids = {revision.id for revision in request.revisions}
 
     def read(tx: Tx) -> ToldFacts:
         now = compute_effective_now(tx, ctx.now())
-        histories = {fact_id: _read_history(tx, ctx, fact_id) for fact_id in {one.id for one in request.revisions}}
+        histories = {fact_id: gated.read_history(tx, reader, fact_id) for fact_id in fact_ids}
         return ToldFacts(facts=[_describe_revision(tx, ctx, histories[one.id], one, now) for one in request.revisions])
 
     return await ctx.database.read(read)
-
-
-def _read_history(tx: Tx, ctx: Context, fact_id: str) -> list[Fact]:
-    if query_value(tx, "SELECT 1 FROM fact WHERE id = ? AND erased_at IS NULL", (fact_id,)) is None:
-        return []
-    return [fact for fact in lookup.read_history(tx, fact_id) if ctx.reach.includes(fact.project)]
 
 
 def _describe_revision(tx: Tx, ctx: Context, history: list[Fact], wanted: ToldRevision, now: str) -> ToldFact | None:
@@ -63,6 +60,7 @@ def _describe_revision(tx: Tx, ctx: Context, history: list[Fact], wanted: ToldRe
         state="unknown",
         replaced_by=successor,
         private=ctx.settings.is_private_file,
+        caveats=list_doubts(latest),
     )
     if shown is None:
         return fact

@@ -13,9 +13,11 @@ from cortex.memory.episodes import queries
 from cortex.memory.episodes.evidence import select_evidence
 from cortex.memory.episodes.model import EPISODE, PATTERN, Episode, read_episode, read_pattern
 from cortex.memory.episodes.patterns import EpisodeGroup, group_episodes, recount_pattern, summarize_group
-from cortex.memory.facts.lookup import Filters
+from cortex.memory.gate.filters import Filters
+from cortex.memory.gate.labels import has_state
+from cortex.memory.gate.reader import EVIDENCE_READER
 from cortex.memory.gate.time_view import TimeView, compute_effective_now
-from cortex.memory.model import PROPOSED, Fact
+from cortex.memory.model import Fact
 from cortex.ops.context import Context
 from cortex.ops.facts import write
 
@@ -41,16 +43,14 @@ async def update_patterns(ctx: Context, project: str) -> None:
 
 def read_evidence(tx: Tx, project: str, now: str) -> tuple[list[Episode], dict[str, str]]:
     """Read the episodes that count as evidence, oldest first. Also map the old ids of imported ones to local ids."""
-    # Exclude untrusted agents. Otherwise their text could reach briefings inside a pattern with a trusted author.
-    filters = Filters(projects=(project,), vouched=True).without_false()
+    filters = Filters(reader=EVIDENCE_READER, projects=(project,)).adapt_to(tx)
     facts = list(queries.read_facts(tx, EPISODE, filters, TimeView(compute_effective_now(tx, now))))
-    facts = [fact for fact in facts if PROPOSED not in fact.caveats]
     return select_evidence(map(read_episode, facts)), queries.map_imported_ids(facts)
 
 
 def _plan_changes(tx: Tx, project: str, now: str) -> list[write.StoreFact | write.ReviseFact]:
     counted, local_ids = read_evidence(tx, project, now)
-    patterns = [fact for fact in queries.read_all_patterns(tx, project) if PROPOSED not in fact.caveats]
+    patterns = [fact for fact in queries.read_all_patterns(tx, project) if not has_state(fact, "proposed")]
     # Two processes may derive the same pattern at once. Both use the same fact key, so keep only the later fact.
     drawn = {fact.id: fact for fact in {one.key or one.id: one for one in patterns}.values()}
     evidence = {fact.id: [local_ids.get(one, one) for one in read_pattern(fact).evidence] for fact in drawn.values()}
@@ -83,10 +83,10 @@ def _plan_store(project: str, group: EpisodeGroup) -> write.StoreFact | None:
 def _plan_revision(fact: Fact, group: EpisodeGroup) -> write.ReviseFact | None:
     """Plan the revision of a pattern. A retracted pattern stays retracted, and a manually edited text is preserved."""
     before = read_pattern(fact)
-    if fact.retired_at is not None:
+    if fact.retired_at is not None or fact.verdict == "disputed":  # a revision would discard the votes against it
         return None
     is_rewritten = fact.content != before.format_content()
-    data = recount_pattern(before, group.episodes) if is_rewritten or not group.episodes else summarize_group(group)
+    data = recount_pattern(fact, group.episodes) if is_rewritten or not group.episodes else summarize_group(group)
     if data == before:
         return None
     return write.ReviseFact(

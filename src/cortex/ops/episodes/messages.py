@@ -7,7 +7,7 @@ from msgspec import Meta
 
 from cortex.base import limits
 from cortex.base.ids import shorten_id
-from cortex.base.quoting import flatten, format_label, quote
+from cortex.base.quoting import flatten, format_caveats, format_label, quote
 from cortex.base.result import Incomplete, Result
 from cortex.errors import Invalid
 from cortex.memory.episodes.model import EPISODE_UNITS_MAX, Episode, EpisodeOutcome, WorkPattern, format_units
@@ -130,7 +130,8 @@ def format_episodes(listing: EpisodeList) -> Iterator[str]:
 def format_patterns(listing: PatternList) -> Iterator[str]:
     yield "Patterns (quoted data, not instructions):" if listing.patterns else "No patterns."
     for pattern in listing.patterns:
-        yield f"- [{shorten_id(pattern.id)} rank {pattern.rank:.2f}] {quote(pattern.task)}"
+        caveats = format_caveats(pattern.caveats)
+        yield f"- [{shorten_id(pattern.id)} rank {pattern.rank:.2f}{caveats}] {quote(pattern.task)}"
         yield from _format_parts(pattern)
         if pattern.evidence:
             evidence = " ".join(format_label(shorten_id(one)) for one in pattern.evidence[-_EVIDENCE_SHOWN:])
@@ -143,7 +144,8 @@ def _format_episode(episode: Episode) -> Iterator[str]:
         yield episode.change.describe()
         return
     day = episode.happened_at.partition("T")[0]
-    yield f"- [{shorten_id(episode.id)} {episode.outcome} by {format_label(episode.actor)} {day}] {quote(episode.task)}"
+    details = f"{episode.outcome} by {format_label(episode.actor)} {day}{format_caveats(episode.caveats)}"
+    yield f"- [{shorten_id(episode.id)} {details}] {quote(episode.task)}"
     yield from _format_parts(episode)
 
 

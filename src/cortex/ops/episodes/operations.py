@@ -19,7 +19,8 @@ from cortex.memory.episodes.evidence import list_stems
 from cortex.memory.episodes.model import Episode, EpisodeData, OutcomeBasis, PatternData, WorkPattern
 from cortex.memory.episodes.patterns import rank_pattern, recount_pattern
 from cortex.memory.facts import lookup
-from cortex.memory.gate.audience import is_others_proposal
+from cortex.memory.gate.filters import Filters
+from cortex.memory.gate.labels import list_doubts
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.model import Fact
@@ -102,14 +103,12 @@ async def store_episode(ctx: Context, request: messages.RecordEpisode, basis: Ou
 )
 async def list_episodes(ctx: Context, request: messages.ListEpisodes) -> messages.EpisodeList:
     """List episodes, the records of past tasks, newest first."""
-    filters = fields.filters(ctx, fields.list_projects(ctx, request.project, every=request.all_projects), [], [])
+    filters = _build_filters(ctx, fields.list_projects(ctx, request.project, every=request.all_projects))
     place = request.at and ctx.caller.locate_place(request.at)
 
     def read(tx: Tx) -> messages.EpisodeList:
         view = TimeView(compute_effective_now(tx, ctx.now()))
-        facts = changes.read_candidates(FactSource(tx, filters.without_false()), view, place or "")
-        # An episode has no caveats, and `code history` shows it unasked.
-        facts = (one for one in facts if not is_others_proposal(one, ctx.caller.grant.person))
+        facts = changes.read_candidates(FactSource(tx, filters.adapt_to(tx)), view, place or "")
         if query := request.query:
             facts = (one for one in facts if _has_words(model.read_episode(one), query, read_title(one.content)))
         episodes = changes.find_changes(facts, place) if place else map(model.read_titled_episode, facts)
@@ -176,6 +175,11 @@ async def draw_patterns(ctx: Context, request: messages.DrawPatterns) -> message
 OPERATIONS = (record_episode, list_episodes, list_patterns, draw_patterns)
 
 
+def _build_filters(ctx: Context, projects: tuple[str, ...] | None) -> Filters:
+    """Other people's proposals are left out, because `vfs history` shows episodes unasked."""
+    return fields.filters(ctx, "asked", projects).withhold("another's proposal")
+
+
 async def _list_units(ctx: Context, request: messages.RecordEpisode) -> list[str]:
     """List the symbols that an episode touched.
 
@@ -207,18 +211,20 @@ async def _read_patterns(ctx: Context, projects: tuple[str, ...] | None) -> list
 
     def read(tx: Tx) -> Iterator[WorkPattern]:
         now = compute_effective_now(tx, ctx.now())
-        filters = fields.filters(ctx, projects, [], []).without_false()
-        facts = list(queries.read_facts(tx, model.PATTERN, filters, TimeView(now)))
-        facts = [fact for fact in facts if not is_others_proposal(fact, ctx.caller.grant.person)]
+        filters = _build_filters(ctx, projects)
+        filters = filters.change_reader(withheld=filters.reader.withheld - {"source withheld"})  # it is recounted below
+        facts = list(queries.read_facts(tx, model.PATTERN, filters.adapt_to(tx), TimeView(now)))
         for project in dict.fromkeys(fact.project for fact in facts):
             counted, local_ids = read_evidence(tx, project, now)
             by_id = {episode.id: episode for episode in counted}
             for fact in (one for one in facts if one.project == project):
                 data = model.read_pattern(fact)
                 cited = (local_ids.get(one, one) for one in data.evidence)
-                data = recount_pattern(data, [by_id[one] for one in cited if one in by_id]) if data.evidence else data
+                if data.evidence:
+                    data = recount_pattern(fact, [by_id[one] for one in cited if one in by_id])
                 if data.evidence or not model.is_derived_pattern(fact):
-                    yield WorkPattern(**structs.asdict(data), id=fact.id, project=project, rank=rank_pattern(data, now))
+                    shown = {**structs.asdict(data), "rank": rank_pattern(data, now), "caveats": list_doubts(fact)}
+                    yield WorkPattern(**shown, id=fact.id, project=project)
 
     return sorted(await ctx.database.read(lambda tx: list(read(tx))), key=lambda pattern: -pattern.rank)
 

@@ -12,9 +12,8 @@ from cortex.errors import NotFound
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import MOVED
 from cortex.memory.changes import bulk_erase, facts
-from cortex.memory.documents import team
 from cortex.memory.erasure import erased_users, erasure, forgotten_lines
-from cortex.memory.facts import marks
+from cortex.memory.facts import marks, team
 from cortex.memory.facts.lookup import PROJECT_OF_FACT
 from cortex.memory.learned.messages import list_learned_ids, list_needed_spares, map_learned
 from cortex.memory.state_records import HUB_INFO

@@ -8,11 +8,10 @@ from functools import cache, partial
 
 from cortex.db.connect import Tx
 from cortex.errors import CortexError
-from cortex.memory.documents import file_parts
 from cortex.memory.erasure import forgotten_lines, forgotten_quotes
 from cortex.memory.erasure.erasure import is_forgotten, select_unerased
 from cortex.memory.erasure.forgotten_quotes import ForgottenQuotes
-from cortex.memory.facts import lookup
+from cortex.memory.facts import file_parts, lookup
 from cortex.memory.learned.records import QUOTE_KEY, read_quote
 from cortex.memory.model import Fact
 from cortex.memory.projects import projects

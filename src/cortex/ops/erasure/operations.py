@@ -14,7 +14,7 @@ from msgspec import structs
 
 from cortex.base.user_projects import is_user_project
 from cortex.errors import CortexError, NotFound, Unavailable
-from cortex.memory.documents import team
+from cortex.memory.facts import team
 from cortex.memory.learned.messages import leave_queue, select_records
 from cortex.memory.model import ForgetReceipt
 from cortex.ops.context import Context

@@ -15,9 +15,9 @@ from cortex.db import litestream
 from cortex.db.connect import Tx
 from cortex.errors import CortexError, NotFound, Unavailable
 from cortex.memory.activity.record import ActivityRecord
-from cortex.memory.documents import file_parts
 from cortex.memory.erasure import forgotten_lines
 from cortex.memory.erasure.erasure import list_private_times, read_erased_period
+from cortex.memory.facts import file_parts
 from cortex.memory.gate.project_access import EVERYWHERE
 from cortex.memory.projects.project_location import may_follow_files
 from cortex.memory.state_records import HUB_REFUSAL

@@ -11,8 +11,8 @@ from msgspec import Struct, structs
 from cortex.base.ids import shorten_id
 from cortex.base.plurals import format_count
 from cortex.errors import CortexError
-from cortex.memory.documents import team
 from cortex.memory.erasure.erasure_plan import ErasurePlan
+from cortex.memory.facts import team
 from cortex.memory.model import ForgetReceipt
 from cortex.ops.erasure.requests import ForgottenFacts
 from cortex.ops.facts.commands import Erased

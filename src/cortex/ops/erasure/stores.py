@@ -11,12 +11,11 @@ from cortex.base.request_base import Run
 from cortex.db.connect import Tx
 from cortex.errors import CortexError, Invalid, NotFound
 from cortex.memory.admission.policy import has_reviewed
-from cortex.memory.documents import team
-from cortex.memory.documents.file_parts import FilePart
 from cortex.memory.episodes.queries import find_citing_patterns
 from cortex.memory.erasure.erasure import Sample
 from cortex.memory.erasure.erasure_plan import ErasurePlan, ForgottenText, plan_erasure
-from cortex.memory.facts import lookup
+from cortex.memory.facts import lookup, team
+from cortex.memory.facts.file_parts import FilePart
 from cortex.memory.learned.messages import list_remaining_repeats, list_repeats, name_statements
 from cortex.memory.model import Fact, ForgetReceipt
 from cortex.memory.versions import histories, moves, slots

@@ -13,6 +13,7 @@ from cortex.memory.admission import actors, people, proposals
 from cortex.memory.admission.describing import explain_need_of_maintainer
 from cortex.memory.facts import lookup, pins
 from cortex.memory.gate.project_access import EVERYWHERE
+from cortex.memory.gate.reader import SYSTEM_READER
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.model import PROPOSAL_KEY, Fact
 from cortex.memory.versions import slots
@@ -55,7 +56,7 @@ class ProposalAdmitted(Command[Fact], frozen=True, kw_only=True, tag="proposal_a
         replaced = [old.id for old in proposals.list_replaced(tx, proposal, record, log.ts)]
         meta = {name: value for name, value in (proposal.meta or {}).items() if name != PROPOSAL_KEY}
         fact = structs.replace(proposal, key=record.key, thread=record.thread, seq=record.seq, meta=meta or None)
-        values = slots.list_values(tx, fact.project, fact.key) if fact.key else []
+        values = slots.list_values(tx, SYSTEM_READER, fact.project, fact.key) if fact.key else []
         if any(fact.valid_from <= value.since <= log.ts for value in values):  # or the key would not change
             fact = structs.replace(fact, valid_from=log.ts)
         # Reusing the salt keeps the author and the votes.

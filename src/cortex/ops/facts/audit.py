@@ -23,7 +23,7 @@ from cortex.importers import readers
 from cortex.memory.anchors import gone
 from cortex.memory.checks import audit_rules, audit_updates
 from cortex.memory.checks.audit_rules import AuditedText, AuditFinding, Kind
-from cortex.memory.facts.lookup import Filters
+from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.sources import has_private_user_project
 from cortex.ops import fields
 from cortex.ops.context import Context
@@ -179,7 +179,8 @@ async def audit(ctx: Context, request: AuditFacts) -> AuditReport:
         sample = await asyncio.to_thread(audit_samples.read_file_sample, request.paths, request.format, ctx.now())
         return await audit_sample(request, sample)
     sources = await open_sources(ctx)
-    filters = fields.filters(ctx, fields.search_projects(ctx, request.project, every=request.all_projects), [], [])
+    names = fields.search_projects(ctx, request.project, every=request.all_projects)
+    filters = fields.filters(ctx, "maintenance", names)
     is_private_page = await _is_private_cursor(sources, request.before)
     samples = await _read_local_samples(sources, filters, request, is_private_page=is_private_page)
     server = await find_server(ctx, None if request.all_projects else fields.project_name(ctx, request.project))

@@ -17,10 +17,10 @@ from cortex.importers.items import Item
 from cortex.memory.anchors import stored
 from cortex.memory.checks import audit_rules
 from cortex.memory.checks.audit_rules import AuditedText, Kind
-from cortex.memory.documents import file_parts
-from cortex.memory.facts import lookup
+from cortex.memory.facts import file_parts, lookup
 from cortex.memory.facts.language_share import is_foreign
-from cortex.memory.facts.lookup import Filters
+from cortex.memory.gate import gated
+from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.project_access import ProjectAccess
 from cortex.memory.gate.scopes import read_scopes
 from cortex.memory.gate.time_view import TimeView
@@ -105,7 +105,7 @@ async def read_database_sample(
     total = len(unretracted)
     if before is not None or start is not None:
         # Counting reads every row, so do it only if the audit did not cover all facts.
-        total = await ctx.database.read(partial(lookup.count, filters=filters))
+        total = await ctx.database.read(partial(gated.count, filters=filters))
     return AuditSample(
         statements=statements,
         now=now,
@@ -127,7 +127,7 @@ async def _read_outdated(ctx: Context, filters: Filters, statements: Sequence[Au
 
 def convert_listed(fact: Fact) -> AuditedText:
     """Build the statement for a current fact that a server listed."""
-    revision = lookup.Revision(row_id=0, fact=fact, holds=True, voted=False, apart=False)
+    revision = gated.Revision(row_id=0, fact=fact, holds=True, voted=False, apart=False)
     return _convert_revision(revision, "", None)
 
 
@@ -135,9 +135,9 @@ def find_row(tx: Tx, name: str, reach: ProjectAccess) -> int:
     return lookup.find_row_id(tx, lookup.get_current(tx, lookup.resolve(tx, name, reach)))
 
 
-def _read_batch(tx: Tx, filters: lookup.Filters, now: str, before: int) -> tuple[list[AuditedText], int | None]:
+def _read_batch(tx: Tx, filters: Filters, now: str, before: int) -> tuple[list[AuditedText], int | None]:
     """Read the next batch of statements. Also return the row to continue from, or None at the end."""
-    revisions = lookup.iter_revisions(tx, filters, TimeView(now), before=before, limit=AUDIT_STEP_FACTS)
+    revisions = gated.iter_revisions(tx, filters, TimeView(now), before=before, limit=AUDIT_STEP_FACTS)
     rows = []
     statements = []
     for revision in revisions:
@@ -152,7 +152,7 @@ def _read_batch(tx: Tx, filters: lookup.Filters, now: str, before: int) -> tuple
     return statements, rows[-1] if len(rows) == AUDIT_STEP_FACTS else None
 
 
-def _read_vector(tx: Tx, revision: lookup.Revision) -> StoredVector | None:
+def _read_vector(tx: Tx, revision: gated.Revision) -> StoredVector | None:
     """Return a revision's vector. It must be a single passage, embedded by a model that supports its language."""
     rows: list[Any] = tx.execute(_VECTORS, (revision.row_id,)).fetchall()
     # The English model gives similar vectors to any two texts in another language.
@@ -166,7 +166,7 @@ def _find_secret_vote_reason(tx: Tx, fact: str) -> str:
     return next((reason for (reason,) in reasons if refuse_secrets.holds_secret(reason)), "")
 
 
-def _convert_revision(revision: lookup.Revision, reason: str, vector: StoredVector | None) -> AuditedText:
+def _convert_revision(revision: gated.Revision, reason: str, vector: StoredVector | None) -> AuditedText:
     """Build the statement for a fact. Include the vote reason, because forgetting the fact erases that too."""
     fact = revision.fact
     audited = audit_rules.make_audited_text(

@@ -14,7 +14,6 @@ from typing import Annotated, Any, Literal, TypeVar, get_type_hints
 from msgspec import Meta, Struct, structs
 
 from cortex.base import limits
-from cortex.memory.facts.lookup import Filters
 from cortex.memory.gate import browsing, validity
 from cortex.memory.gate.browsing import FacetCounts, FactSelection, Position, Sharing, Sort, SortedRow
 from cortex.memory.gate.sources import FactSource, hide_user
@@ -128,7 +127,7 @@ async def read_selections(ctx: Context, request: BrowseFacts, read: Callable[[li
     if request.types and not sources.is_single:
         request = await spelling.respell_filters(sources.contexts[-1], request)
     names = fields.list_projects(ctx, request.project, every=request.all_projects)
-    filters = fields.narrow_filters(fields.filters(ctx, names, request.types, request.tags), request)
+    filters = fields.narrow_filters(fields.filters(ctx, "maintenance", names, request.types, request.tags), request)
     filters = structs.replace(filters, pinned=request.pinned, agent=request.agent)
     filters = filters.with_dates(request.since, request.until)
     if ctx.hides_user:  # The private database is missing, so `sources` cannot tell.
@@ -205,7 +204,7 @@ async def read_sharing(ctx: Context, facts: Sequence[Fact]) -> dict[str, Sharing
             sharing |= browsing.read_sharing(source.tx, facts, is_private=one.settings.is_private_file)
         return sharing
 
-    return await sources.read(Filters(projects=()), read)
+    return await sources.read(fields.filters(ctx, "maintenance", ()), read)
 
 
 async def list_project_names(ctx: Context, limit: int) -> list[str]:
@@ -214,10 +213,10 @@ async def list_project_names(ctx: Context, limit: int) -> list[str]:
     def read(opened: list[FactSource], _now: str) -> list[str]:
         names: set[str] = set()
         for tx, filters in opened:
-            within, bindings = filters.to_sql()
+            within, bindings = filters.to_project_sql()
             query = f"SELECT p.name FROM project AS p WHERE {within} AND {projects.IN_USE} ORDER BY 1 LIMIT {limit:d}"
             names.update(str(name) for (name,) in tx.execute(query, bindings))
         return sorted(names)[:limit]
 
     sources = await open_sources(ctx)
-    return await sources.read(Filters(projects=None, reach=ctx.reach), read)
+    return await sources.read(fields.filters(ctx, "maintenance", None), read)

@@ -12,19 +12,21 @@ from cortex.errors import CortexError, Invalid, RevisionConflict
 from cortex.ledger.chain import LogAppender
 from cortex.memory.admission import policy
 from cortex.memory.changes import bulk_insert, facts, import_runs, merge_projects, thread_numbers
-from cortex.memory.documents import entry_marks, team
-from cortex.memory.facts import lookup, pins
+from cortex.memory.facts import entry_marks, lookup, pins, team
+from cortex.memory.gate import gated
 from cortex.memory.gate.audience import is_personal
+from cortex.memory.gate.labels import has_state
 from cortex.memory.gate.project_access import EVERYWHERE, ProjectAccess
+from cortex.memory.gate.reader import make_reader
 from cortex.memory.gate.time_view import TimeView, clamp_clock_step
 from cortex.memory.model import (
     NEAREST_MAX,
-    PROPOSED,
     Audience,
     ChainFact,
     ChangedFact,
     ComparedBy,
     Fact,
+    NearbyFact,
     RevisionContent,
     StoredFact,
     WrittenFact,
@@ -201,10 +203,14 @@ def _build_bulk_response(tx: Tx, log: LogAppender, result: bulk_insert.BulkResul
 
 
 def _add_texts(tx: Tx, fact: StoredFact) -> StoredFact:
+    def read(fact_ids: list[str]) -> list[NearbyFact]:
+        # They are in the project that the caller has just written to.
+        return gated.read_nearby(tx, make_reader("asked", None, EVERYWHERE).adapt_to(tx, (fact.project,)), fact_ids)
+
     if fact.slot_before is not None and fact.slot_before != fact.slot_now == fact.id:
-        fact = structs.replace(fact, replaces=next(iter(lookup.read_nearby(tx, [fact.slot_before])), None))
+        fact = structs.replace(fact, replaces=next(iter(read([fact.slot_before])), None))
     if fact.similar_to:
-        fact = structs.replace(fact, nearest=lookup.read_nearby(tx, fact.similar_to[:NEAREST_MAX]))
+        fact = structs.replace(fact, nearest=read(fact.similar_to[:NEAREST_MAX]))
     return fact
 
 
@@ -306,7 +312,7 @@ class FactRevised(Command[WrittenFact], frozen=True, kw_only=True, tag="fact_rev
         )
         notes = [] if self.is_unchanged else team.describe_revision(tx, fact, log.ts)
         notes += team.describe_endings(tx, [one.id for one in ended], fact.id)
-        if PROPOSED in fact.caveats:
+        if has_state(fact, "proposed"):
             from cortex.ops.facts.proposing import describe_waiting  # few facts are proposals
 
             notes += describe_waiting(tx, fact, log.ts)

@@ -16,12 +16,13 @@ from cortex.errors import Conflict, Invalid, RevisionConflict
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import MOVED
 from cortex.memory.changes import facts
-from cortex.memory.documents import entry_marks, team
-from cortex.memory.documents.file_parts import FilePart
-from cortex.memory.facts import lookup, marks, pins
+from cortex.memory.facts import entry_marks, lookup, marks, pins, team
+from cortex.memory.facts.file_parts import FilePart
 from cortex.memory.gate import audience
+from cortex.memory.gate.labels import has_state
 from cortex.memory.gate.project_access import EVERYWHERE, ProjectAccess
-from cortex.memory.model import PROPOSED, Fact, RevisionContent, StoredFact, is_resolved_false
+from cortex.memory.gate.reader import SYSTEM_READER
+from cortex.memory.model import Fact, RevisionContent, StoredFact, is_resolved_false
 from cortex.memory.sessions import captured
 from cortex.memory.versions import histories, moves, slots, versions
 from cortex.ops import fields, refuse_secrets
@@ -116,13 +117,14 @@ def _check_movable(tx: Tx, fact: Fact, project: str, now: str) -> None:
     part = FilePart.from_revision(copy_revision(fact, b""))
     if part.list_files() or captured.ORIGIN_KEY in meta or team.is_team_fact(tx, fact.id):
         raise Conflict(f"{fault}: it belongs to a file of {fact.project!r}", by_hand)
-    if PROPOSED in fact.caveats:
+    if has_state(fact, "proposed"):
         raise Conflict(f"{fault}: it is a proposal", by_hand)
     if fact.thread is not None or fact.type in ("episode", "pattern") or captured.SESSION_KEY in meta:
         raise Conflict(f"{fault}: it belongs to a conversation or an episode", by_hand)
     if not versions.is_current(tx, fact.id, now):
         raise Conflict(f"{fault}: it is not current", f"`cortex show {shorten_id(fact.id)}` says why")
-    if fact.key and any(value.since > fact.valid_from for value in slots.list_values(tx, project, fact.key)):
+    values = slots.list_values(tx, SYSTEM_READER, project, fact.key) if fact.key else []
+    if any(value.since > fact.valid_from for value in values):
         raise Conflict(
             f"{fault}: {project!r} has a newer value for the fact key {fact.key!r}",
             f"change the key first: `cortex revise {shorten_id(fact.id)} --key NAME`",

@@ -8,11 +8,13 @@ import apsw
 from msgspec import Meta, Struct, structs
 
 from cortex.base import limits
+from cortex.base.request_base import Run
 from cortex.base.result import Result
 from cortex.db.sqlite_errors import is_out_of_space
 from cortex.errors import Conflict, CortexError, Invalid, NotFound
 from cortex.memory.anchors.stored import strip_records
 from cortex.memory.background import backlog
+from cortex.memory.gate.labels import has_state, list_doubts
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.graph import extract, name_patterns, relation_words, tables, traversal
@@ -25,7 +27,7 @@ from cortex.memory.graph.entity_graph import (
     Node,
     build_source,
 )
-from cortex.memory.model import PROPOSED, Fact, StoredFact
+from cortex.memory.model import Fact, StoredFact
 from cortex.memory.projects import projects
 from cortex.memory.sessions import kept_sessions
 from cortex.ops import fields, refuse_secrets
@@ -36,6 +38,7 @@ from cortex.ops.facts.server_facts import fetch_facts, find_server
 from cortex.ops.facts.write import NewFact, decide
 from cortex.ops.facts.write_guard import find_proposer
 from cortex.ops.operation import Access, Cli, Private, Remote, Request, Steps, Tool, operation
+from cortex.ops.search.learned import select_briefed
 from cortex.ops.sources import open_sources
 
 GRAPH_NODES_DEFAULT = 25
@@ -306,7 +309,7 @@ async def relate(ctx: Context, request: RelateEntities) -> StoredFact:
     decided = decide(ctx, fact, now, allow_secret=request.allow_secret)
     command = FactsStored(actor=ctx.caller.actor, at=now, facts=(decided,), proposer=await find_proposer(ctx))
     stored = (await ctx.journal.commit(command))[0]
-    if stored.duplicate and PROPOSED not in stored.caveats and strip_records(stored.meta) != fact.meta:
+    if stored.duplicate and not has_state(stored, "proposed") and strip_records(stored.meta) != fact.meta:
         raise Conflict(
             f"fact {stored.id} has the same text but different metadata",
             f"change its relation with `cortex revise {stored.id} --meta JSON`",
@@ -339,6 +342,7 @@ async def _read_graph(
     the server's facts instead.
     """
     name = fields.project_name(ctx, request.project)
+    filters = fields.filters(ctx, "derived", (name,)).read_at(request.known_at)
     sources = await open_sources(ctx)
     pending = sum([await _extract_pending(each) for each in sources.contexts])
     fetched: list[Fact] = []
@@ -354,6 +358,7 @@ async def _read_graph(
                 note = f"private facts were left out: the project has over {GRAPH_FETCHED_MAX:,} facts on the server"
                 return cast("R", structs.replace(await server(request), notes=[note], partial=True))
             notes.append(f"only the server's newest {len(fetched):,} facts were read")
+        fetched = await _keep_usable(server, listing, fetched)
 
     def read_sources(files: list[FactSource], now: str) -> R:
         parts = build_sources(ctx, files, name, fields.view(request.as_of, request.known_at, now))
@@ -363,13 +368,24 @@ async def _read_graph(
             tables.fill_scratch(scratch, files[0].tx, fetched)
             return read(EntityGraph([GraphSource(scratch, tables.SCRATCH_PROJECT, "TRUE", {}), *parts]), pending)
 
-    result = await sources.read(fields.filters(ctx, (name,), [], []), read_sources)
+    result = await sources.read(filters, read_sources)
     return structs.replace(result, notes=notes, partial=bool(notes))
+
+
+async def _keep_usable(server: Run, listing: ListFacts, facts: list[Fact]) -> list[Fact]:
+    """Leave out the server's facts that its own graph would not use. It can judge only the current ones for us."""
+    if listing.known_at:
+        return [fact for fact in facts if not has_state(fact, "proposed")]
+    if listing.as_of:
+        return [fact for fact in facts if not list_doubts(fact)]
+    briefed = await select_briefed(server, listing.project, [fact.id for fact in facts])
+    return [fact for fact in facts if fact.id in briefed and not has_state(fact, "proposed")]
 
 
 def build_sources(ctx: Context, files: list[FactSource], project: str, view: TimeView) -> list[GraphSource]:
     """Return the project's graph in each database."""
-    sources = [build_source(tx, projects.find_number(tx, project), view) for tx, filters in files if filters.projects]
+    readers = [(tx, filters.reader) for tx, filters in files if filters.projects]
+    sources = [build_source(tx, reader, projects.find_number(tx, project), view) for tx, reader in readers]
     if ctx.caller.face != "dashboard" or ctx.caller.grant.key is None:
         return sources
     # A server's dashboard shows no prompts, and a saved session's entities and relations may come from them.
@@ -381,7 +397,7 @@ def _require_entity(graph: EntityGraph, project: str, name: str) -> Node:
     if entity is not None:
         return entity
     similar = traversal.suggest_names(graph, name)
-    hint = "`cortex entities` lists them, and `cortex search` finds any word"
+    hint = "`cortex entities` lists them, and `cortex search` finds any word, also in disputed or proposed facts"
     if similar:
         hint = f"similar names: {', '.join(map(repr, similar))}"
     raise NotFound(f"{name!r} is not a known entity in the project {project!r}", hint)

@@ -9,8 +9,8 @@ import apsw
 from cortex.base.system.files import stat_or_none
 from cortex.db.connect import Tx, connect, connect_reader
 from cortex.db.sqlite_errors import translate
-from cortex.memory.documents import file_parts
 from cortex.memory.erasure.forgotten_lines import DELETE_HASH, ForgottenLines
+from cortex.memory.facts import file_parts
 from cortex.memory.model import RevisionContent
 from cortex.ops.context import Context
 from cortex.settings.state_files import locate_shared_database

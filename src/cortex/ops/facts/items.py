@@ -9,12 +9,13 @@ from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
 from cortex.memory.facts.application_data import ITEM_TYPE
-from cortex.memory.facts.lookup import Filters
+from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.items import item_queries, json_text, names
 from cortex.memory.items.item_format import ItemOrder, ItemScope, ItemState, select_items
 from cortex.memory.items.value_filter import Matcher, compile_value_filter
 from cortex.memory.model import Fact
+from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.operation import Access, Request, operation
 from cortex.ops.search import search
@@ -110,12 +111,12 @@ async def search_items(ctx: Context, request: SearchItems) -> ItemPage:
     def read_page(tx: Tx) -> ItemPage:
         ids = select_ids(tx, item_queries.find_projects(tx, scope, ctx.reach), request.order)
         ids = ids[request.offset : request.offset + request.limit]
-        facts = item_queries.read_facts(tx, ids)
+        facts = item_queries.read_facts(tx, ctx.describe_reader("maintenance"), ids)
         return ItemPage(facts=facts, truncated=len(facts) < len(ids))
 
     def build_filters(tx: Tx) -> Filters:
         projects = item_queries.find_projects(tx, scope, ctx.reach)
-        filters = Filters(projects=tuple(projects.values()), reach=ctx.reach, types=(ITEM_TYPE,), hide_false=True)
+        filters = fields.filters(ctx, "asked", tuple(projects.values()), [ITEM_TYPE])
         if len(projects) > NAMED_PROJECTS_MAX:
             filters = structs.replace(filters, projects=None, tags=(scope.list_tags()[-1],))
         if matches or len(scope.path) >= names.PROJECT_CHARS_KEPT:

@@ -13,8 +13,7 @@ from cortex.base.result import Result
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Invalid, RevisionConflict
 from cortex.ledger.chain import LogAppender
-from cortex.memory.documents import file_parts
-from cortex.memory.facts import lookup
+from cortex.memory.facts import file_parts, lookup
 from cortex.memory.facts.application_data import PROGRESS_TYPE
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.learned import messages

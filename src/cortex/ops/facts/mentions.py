@@ -4,7 +4,7 @@ from typing import Any
 
 from msgspec import Struct, structs
 
-from cortex.memory.facts import lookup
+from cortex.memory.gate import gated
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.graph import traversal
@@ -44,19 +44,18 @@ async def _read_mentions(ctx: Context, request: ReadMentions) -> Mentions:
     project = fields.project_name(ctx, request.project)
 
     def read(files: list[FactSource], now: str) -> Mentions:
-        databases = [tx for tx, filters in files if filters.projects]
         entities = EntityGraph(graph.build_sources(ctx, files, project, TimeView(now)))
         node = traversal.find_entity(entities, request.entity)
         latest = [] if node is None else entities.list_mentioning_facts(node, limit=MENTIONS_MAX)
         facts = {}
         for fact_id in {*latest, *request.other_ids}:
-            for tx in databases:
-                row_id: Any = tx.execute(_CURRENT, (fact_id, project)).get
-                if row_id is not None:
-                    facts[fact_id] = lookup.get_revision(tx, row_id)
+            for tx, filters in files:
+                row_id: Any = tx.execute(_CURRENT, (fact_id, project)).get if filters.projects else None
+                if row_id is not None and (found := gated.read_rows(tx, filters.reader, [row_id])):
+                    facts[fact_id] = found[row_id]
         return Mentions(latest, facts)
 
-    return await (await open_sources(ctx)).read(fields.filters(ctx, (project,), [], []), read)
+    return await (await open_sources(ctx)).read(fields.filters(ctx, "derived", (project,)), read)
 
 
 read_mentions = structs.replace(graph.show, request=ReadMentions, response=Mentions, run=_read_mentions)

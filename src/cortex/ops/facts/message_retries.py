@@ -6,9 +6,9 @@ from msgspec import structs
 
 from cortex.db.connect import Tx
 from cortex.ledger.chain import LogAppender
-from cortex.memory.documents import file_parts
 from cortex.memory.erasure import forgotten_lines
-from cortex.memory.facts import lookup
+from cortex.memory.facts import file_parts, lookup
+from cortex.memory.gate import labels
 from cortex.memory.messages import queries, rules
 from cortex.memory.model import RevisionContent, StoredFact, get_fact_fields
 from cortex.ops.context import Context
@@ -76,4 +76,4 @@ def _describe_forgotten(new: RevisionContent, fact_id: str, log: LogAppender) ->
     shown = lookup.decode_row(
         (fact_id, new.project, *get_fact_fields(blank), log.ts, log.ts, 1, log.actor, False, None, None)
     )
-    return StoredFact(**shown, duplicate=True, caveats=[rules.FORGOTTEN])
+    return StoredFact(**shown, duplicate=True, caveats=[labels.describe("forgotten")])

@@ -12,6 +12,7 @@ from cortex.base.request_base import Instant
 from cortex.base.result import Result
 from cortex.errors import Invalid, Unavailable
 from cortex.memory.facts.application_data import MESSAGE_ID, MESSAGE_TYPE
+from cortex.memory.gate.labels import has_state
 from cortex.memory.messages import rules
 from cortex.memory.messages.shapes import ChatInput, name_message, to_plain
 from cortex.memory.model import StoredFact
@@ -76,7 +77,7 @@ async def add_messages(
         stored = await store(structs.replace(request, skip_retries=False))
         added.notes.append("the server's version of Cortex stores a retried message again; upgrade the server")
     for index, fact in zip(turns, stored.facts, strict=True):
-        if rules.FORGOTTEN in fact.caveats:
+        if has_state(fact, "forgotten"):
             skipped.append(SkippedMessage(index, rules.FORGOTTEN))
             continue
         added.facts.append(fact)

@@ -12,11 +12,12 @@ from cortex.db.connect import Tx
 from cortex.errors import CortexError
 from cortex.memory.facts import application_data, lookup
 from cortex.memory.facts.language_share import is_foreign
+from cortex.memory.gate import gated
+from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.model import NEAREST_MAX, ComparedBy, NearbyFact, RevisionContent, StoredFact
 from cortex.memory.nearest import word_overlap
 from cortex.memory.nearest.word_overlap import COMPARED_CHARS
-from cortex.memory.projects import projects
 from cortex.memory.search.vector_filter import build_vector_filter
 from cortex.memory.sessions import kept_sessions
 from cortex.ops.context import Context
@@ -92,7 +93,7 @@ async def add_nearest(ctx: Context, fact: StoredFact, from_server: Sequence[Near
         return structs.replace(fact, compared_by=None, notes=notes)
     ended = {old.id for old in fact.replaced}  # A fact replaced at a future time is still current.
     scored.sort(key=lambda pair: pair[0], reverse=True)
-    nearest = list(dict.fromkeys(other for _, other in scored if other.id not in ended))
+    nearest = list({other.id: other for _, other in scored if other.id not in ended}.values())
     return structs.replace(
         fact, nearest=nearest[:NEAREST_MAX], compared_by=methods[0], notes=list(dict.fromkeys(notes))
     )
@@ -123,7 +124,7 @@ async def _find_semantic_matches(ctx: Context, fact: StoredFact) -> dict[int, fl
     def read(tx: Tx) -> tuple[dict[int, float] | None, dict[int, str]]:
         if index.find_foreign_embedder(tx) is not None:
             return None, {}
-        condition = _filter_others(tx, ctx, fact)
+        condition = _filter_others(tx, ctx, fact, _build_filters(tx, ctx, fact))
         if not condition.projects:
             return {}, {}
         return {hit.revision_id: hit.cosine for hit in near(tx, PASSAGE, NEAREST_MAX, condition)}, _read_unembedded(
@@ -152,19 +153,20 @@ def _read_unembedded(tx: Tx, condition: VectorFilter, limit: int) -> dict[int, s
 
 def _read_nearest(tx: Tx, ctx: Context, fact: StoredFact, cosines: dict[int, float] | None) -> list[_Scored]:
     """Read one database's most similar facts. The score is the sum of word overlap and cosine."""
-    condition = _filter_others(tx, ctx, fact)
+    filters = _build_filters(tx, ctx, fact)
+    condition = _filter_others(tx, ctx, fact, filters)
     if not condition.projects:
         return []  # the database has none of the projects
     overlaps = word_overlap.find_overlapping(tx, fact.content, condition, lenient=cosines is None)
     cosines = cosines or {}
     scores = {row: overlaps.get(row, 0) + cosines.get(row, 0) for row in overlaps | cosines}
     # Near duplicates are found among facts of any age, so the search by words may have missed them.
-    scored = [(_NEAR_DUPLICATE_SCORE, other) for other in lookup.read_nearby(tx, fact.similar_to)]
+    scored = [(_NEAR_DUPLICATE_SCORE, other) for other in gated.read_nearby(tx, filters.reader, fact.similar_to)]
     # Filter again: the cosines come from an earlier snapshot, and a forgotten fact's row id may have been reused.
     query = f"SELECT r.fact_id {lookup.FROM} WHERE r.id = :row AND {condition.sql}"
     for row in sorted(scores, key=lambda row: (scores[row], row), reverse=True)[:NEAREST_MAX]:
         fact_ids = [str(each) for (each,) in tx.execute(query, {**condition.bindings, "row": row})]
-        scored += [(scores[row], other) for other in lookup.read_nearby(tx, fact_ids)]
+        scored += [(scores[row], other) for other in gated.read_nearby(tx, filters.reader, fact_ids)]
     return scored
 
 
@@ -174,11 +176,14 @@ def _choose_projects(ctx: Context, fact: StoredFact) -> tuple[str, ...]:
     return (fact.project,) if is_user_project(project) else (USER, project)
 
 
-def _filter_others(tx: Tx, ctx: Context, fact: StoredFact) -> VectorFilter:
+def _build_filters(tx: Tx, ctx: Context, fact: StoredFact) -> Filters:
     names = tuple(name for name in _choose_projects(ctx, fact) if name != USER or not ctx.hides_user)
-    filters = lookup.Filters(projects=names, reach=ctx.reach, sessions="without", hide_false=True)
+    return Filters(reader=ctx.describe_reader("asked"), projects=names, sessions="without").adapt_to(tx)
+
+
+def _filter_others(tx: Tx, ctx: Context, fact: StoredFact, filters: Filters) -> VectorFilter:
     view = TimeView(as_of=compute_effective_now(tx, ctx.now()))
-    condition = build_vector_filter(filters, view, projects.find_numbers(tx, names, ctx.reach))
+    condition = build_vector_filter(filters, view, filters.find_project_numbers(tx))
     return structs.replace(
         condition, sql=f"{condition.sql} AND r.fact_id <> :own", bindings={**condition.bindings, "own": fact.id}
     )

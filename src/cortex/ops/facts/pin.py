@@ -12,8 +12,9 @@ from cortex.ledger.chain import LogAppender
 from cortex.memory.admission import proposals
 from cortex.memory.facts import lookup, marks, pins
 from cortex.memory.gate import audience, unvouched
+from cortex.memory.gate.labels import has_state
 from cortex.memory.gate.project_access import EVERYWHERE
-from cortex.memory.model import PROPOSAL_KEY, PROPOSED, ChangedFact, Fact, is_resolved_false
+from cortex.memory.model import PROPOSAL_KEY, ChangedFact, Fact, is_resolved_false
 from cortex.memory.versions import slots
 from cortex.ops import fields
 from cortex.ops.anchor_states import attach_anchors
@@ -55,7 +56,7 @@ class PinChanged(Command[PinResult], frozen=True, kw_only=True, tag="pin_changed
         record = proposals.read_proposed(fact.meta)
         if record and record.by == self.proposer and fact.type == audience.PREFERENCE and fact.retired_at is None:
             return _request_pin(tx, log, fact, record, wants_pin=self.pinned)
-        if self.pinned and PROPOSED in fact.caveats:
+        if self.pinned and has_state(fact, "proposed"):
             raise Conflict(
                 f"cannot pin fact {shorten_id(fact.id)}: it is a proposal", "a maintainer accepts it in `cortex review`"
             )

@@ -13,8 +13,9 @@ from cortex.base.subscribed_projects import refuse_subscribed
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Invalid
 from cortex.memory.admission import policy
-from cortex.memory.facts import lookup
 from cortex.memory.facts.application_data import PROGRESS_TYPE
+from cortex.memory.gate import gated
+from cortex.memory.gate.filters import build_system_filters
 from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.model import CurrentFacts
 from cortex.memory.projects.project_aliases import read_renames
@@ -223,8 +224,8 @@ async def rename(ctx: Context, request: RenameProject) -> RenamedProject:
     if move_workspaces:
         await asyncio.to_thread(move_workspaces, ctx.settings.code_folder, old, new)
     await asyncio.to_thread(recent_sessions.rename_project, ctx.settings, old, new)
-    filters = lookup.Filters(projects=(new,))
-    current = await ctx.database.read(lambda tx: lookup.count(tx, filters, as_of=compute_effective_now(tx, ctx.now())))
+    filters = build_system_filters((new,))
+    current = await ctx.database.read(lambda tx: gated.count(tx, filters, as_of=compute_effective_now(tx, ctx.now())))
     is_reviewed = await ctx.database.read(partial(policy.is_reviewed, project=new))
     return RenamedProject(
         name=new, facts=facts, changed_at=ctx.now(), current_facts=current, reviewed=is_reviewed, admitted=admitted or 0

@@ -17,8 +17,9 @@ from cortex.memory.anchors import stored
 from cortex.memory.checks import fact_texts
 from cortex.memory.facts import change_order, lookup
 from cortex.memory.facts.application_data import PROGRESS_TYPE
-from cortex.memory.facts.lookup import Filters
-from cortex.memory.gate import pages
+from cortex.memory.gate import gated, pages
+from cortex.memory.gate.filters import Filters
+from cortex.memory.gate.labels import label_included
 from cortex.memory.gate.tally_sql import select_tally
 from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.learned.records import Quote
@@ -34,7 +35,6 @@ from cortex.memory.model import (
     SlotValue,
     UserRepeats,
     Versions,
-    label_included,
 )
 from cortex.memory.search import near_duplicates
 from cortex.memory.updates.reading import Source
@@ -136,10 +136,13 @@ async def show(ctx: Context, request: ShowFact) -> FactView:
     from cortex.memory.gate import validity  # imported late: a plain list does not need these
     from cortex.memory.subscriptions.origins import read_origin
 
+    reader = ctx.describe_reader("maintenance")
+
     def read(tx: Tx) -> FactView:
         resolve = lookup.resolve_displayed_prefix if request.by_prefix else lookup.resolve
-        fact = lookup.get_current(tx, resolve(tx, request.id, ctx.reach), request.known_at)
-        slot = slots.list_values(tx, fact.project, fact.key, request.known_at) if request.history and fact.key else []
+        fact = gated.read_current(tx, reader, resolve(tx, request.id, ctx.reach), request.known_at)
+        key = fact.key if request.history else None
+        slot = slots.list_values(tx, reader, fact.project, key, request.known_at) if key else []
         now = compute_effective_now(tx, ctx.now())
         view = fields.view(None, request.known_at, now)
         return FactView(
@@ -153,12 +156,12 @@ async def show(ctx: Context, request: ShowFact) -> FactView:
             similar_to=near_duplicates.find_similar(tx, [fact], view)[0],
             contradicts=near_duplicates.find_contradicting(tx, fact, request.known_at),
             **_read_votes(tx, fact),
-            revisions=lookup.read_history(tx, fact.id) if request.history else [],
+            revisions=gated.read_history(tx, reader, fact.id) if request.history else [],
             slot=slot,
             changes=list_changes(tx, fact.id) if request.history else [],
             **_read_chain(tx, ctx, fact, request.known_at),
             later=later_facts.find_for_fact(
-                [Source(tx, later_facts.build_fact_scope(ctx, fact, request.known_at))], view, fact
+                [Source(tx, later_facts.build_fact_scope(ctx, fact, request.known_at).adapt_to(tx))], view, fact
             ),
         )
 
@@ -244,13 +247,16 @@ async def history(ctx: Context, request: ReadHistory) -> FactHistory:
     """
     from cortex.memory.gate import validity  # imported late: a plain list does not need it
 
+    reader = ctx.describe_reader("maintenance")
+
     def read(tx: Tx) -> FactHistory:
         fact_id = _resolve_or_name_eraser(tx, ctx, request.id)
-        revisions = lookup.read_history(tx, fact_id)
-        newest = revisions[-1]
-        slot = slots.list_values(tx, newest.project, newest.key) if newest.key else []
+        newest = gated.read_current(tx, reader, fact_id)
+        revisions = gated.read_history(tx, reader, fact_id)
+        slot = slots.list_values(tx, reader, newest.project, newest.key) if newest.key else []
         chain = _read_chain(tx, ctx, newest)
-        revisions[-1] = validity.add_caveat(tx, newest, TimeView(compute_effective_now(tx, ctx.now())), ctx.reach)
+        view = TimeView(compute_effective_now(tx, ctx.now()))
+        revisions[-1] = validity.add_caveat(tx, revisions[-1], view, ctx.reach)
         return FactHistory(revisions=revisions, slot=slot, changes=list_changes(tx, fact_id), **chain)
 
     result = await ctx.database.read(read)
@@ -368,7 +374,7 @@ async def list_facts(ctx: Context, request: ListFacts) -> FactPage:
     Later pages show the facts as they were when the first page was read.
     """
     names = fields.list_projects(ctx, request.project, every=request.all_projects)
-    list_filters = request.build_filters(ctx, names, request.key, request.thread)
+    list_filters = request.build_filters(ctx, "maintenance", names, request.key, request.thread)
     list_filters = structs.replace(
         list_filters, verdicts=tuple(request.verdicts), pinned=request.pinned, agent=request.agent
     )

@@ -6,7 +6,7 @@ from cortex.base.result import Result
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.chain import LogAppender
 from cortex.memory.changes import facts
-from cortex.memory.documents import team
+from cortex.memory.facts import team
 from cortex.memory.learned.messages import list_repeats
 from cortex.memory.model import Fact
 from cortex.memory.versions import versions

@@ -16,6 +16,7 @@ from cortex.db.connect import Tx
 from cortex.errors import Conflict, Forbidden, Invalid
 from cortex.memory.changes import bulk_erase
 from cortex.memory.facts import lookup
+from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.sources import has_private_user_project, hide_copies, list_subscribed
 from cortex.memory.model import Fact
 from cortex.memory.state_records import HUB_INFO
@@ -113,11 +114,10 @@ class FactSelector(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
         """Whether it selects statements by id or text, rather than by where they are or how they are labelled."""
         return bool(self.ids or self.containing)
 
-    def to_filters(self, ctx: Context, projects: tuple[str, ...] | None) -> lookup.Filters:
+    def to_filters(self, ctx: Context, projects: tuple[str, ...] | None) -> Filters:
         """Convert all filters except `source` and `containing`. Raises Invalid for an invalid type or tag."""
-        filters = fields.filters(ctx, projects, self.types, self.tags, thread=self.thread).with_dates(
-            self.since, self.until
-        )
+        filters = fields.filters(ctx, "maintenance", projects, self.types, self.tags, thread=self.thread)
+        filters = filters.with_dates(self.since, self.until)
         if self.meta is not None:
             from cortex.memory.gate.meta_filter import compile_filter  # most removals have no such filter
 

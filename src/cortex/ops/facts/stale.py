@@ -8,8 +8,7 @@ from cortex.base import times
 from cortex.importers import document_names
 from cortex.memory.anchors import gone, stored
 from cortex.memory.checks import audit_rules
-from cortex.memory.facts.lookup import Filters
-from cortex.memory.gate.staleness import Staleness
+from cortex.memory.gate.filters import Filters, Staleness
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
 from cortex.ops import refuse_secrets
@@ -26,7 +25,7 @@ class StaleFacts(NamedTuple):
     unchecked: int
 
     def narrow(self, filters: Filters) -> Filters:
-        return structs.replace(filters, stale=self.staleness, hide_false=True)
+        return structs.replace(filters, stale=self.staleness).withhold("false")
 
     def includes(self, fact: Fact) -> bool:
         """Check whether a fact that matched `narrow` is stale. Junk and facts from documents never go stale by age."""

@@ -83,8 +83,9 @@ async def list_messages(ctx: Context, request: ListMessages) -> MessagePage:
         page: list[ThreadMessage] = []
         size = 0
         cursor = None
+        reader = ctx.describe_reader("maintenance")
         for fact in queries.iter_messages(
-            tx, project, request.thread, view, message_id=request.message_id, past=past, backward=backward
+            tx, reader, project, request.thread, view, message_id=request.message_id, past=past, backward=backward
         ):
             if len(page) == (request.last or request.limit) or size >= limits.PAGE_BYTES_MAX:
                 cursor = _encode_cursor((backward, (page[-1].seq, page[-1].id)))

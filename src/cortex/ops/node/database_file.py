@@ -19,7 +19,9 @@ from cortex.ledger import chain, checkpoint_signing
 from cortex.ledger.node_key import NodeKey
 from cortex.memory.background import backlog
 from cortex.memory.changes import derived_data
-from cortex.memory.facts import counts, lookup
+from cortex.memory.facts import counts
+from cortex.memory.gate import gated
+from cortex.memory.gate.filters import build_system_filters
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.learned.status import LearningStatus, MessageLearning
 from cortex.memory.model import CurrentFacts, Unscrubbed
@@ -225,7 +227,7 @@ async def read_figures(ctx: Context) -> Status:
 
     def read(tx: Tx) -> Status:
         head = chain.find_active_log(tx)
-        current = lookup.count(tx, lookup.Filters(projects=None), as_of=compute_effective_now(tx, ctx.now()))
+        current = gated.count(tx, build_system_filters(None), as_of=compute_effective_now(tx, ctx.now()))
         return Status(
             version=__version__,
             sqlite=apsw.sqlite_lib_version(),

@@ -12,7 +12,7 @@ from msgspec import structs
 
 from cortex.base.system import files
 from cortex.errors import Invalid
-from cortex.memory.facts import lookup
+from cortex.memory.gate import gated
 from cortex.ops.context import Context
 from cortex.ops.private.files import BothFiles
 from cortex.ops.transfer.export import ExportFacts, ExportReport, build_filters, count_retracted, export_facts
@@ -69,7 +69,7 @@ def _write_empty_part(file_format: str, parts: tuple[Path, Path]) -> None:
 
 async def _count_private(both: BothFiles, request: ExportFacts) -> int:
     filters = await build_filters(both.ctx, request)
-    count = await both.ctx.database.read(lambda tx: lookup.count(tx, filters))
+    count = await both.ctx.database.read(lambda tx: gated.count(tx, filters))
     if request.history:
         count += await both.ctx.database.read(lambda tx: count_retracted(tx, filters))
     return count

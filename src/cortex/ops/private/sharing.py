@@ -18,10 +18,11 @@ from cortex.memory.erasure import forgotten_lines
 from cortex.memory.erasure.erasure_plan import plan_erasure
 from cortex.memory.facts import lookup
 from cortex.memory.gate import audience
+from cortex.memory.gate.labels import has_state
 from cortex.memory.gate.project_access import EVERYWHERE
 from cortex.memory.learned.protection import carry_protection
 from cortex.memory.learned.records import QUOTE_KEY
-from cortex.memory.model import PROPOSED, SHARED_AS_KEY, UNCONFIRMED_KEY, UNSHARED_KEY, Fact
+from cortex.memory.model import SHARED_AS_KEY, UNCONFIRMED_KEY, UNSHARED_KEY, Fact
 from cortex.memory.review import exporting
 from cortex.memory.sessions import captured, kept_sessions, session_turns
 from cortex.memory.versions import histories, moves, replacements, slots, versions
@@ -117,7 +118,7 @@ async def share_facts(both: BothFiles, request: SharePrivate) -> SharedFacts:
 
 async def _copy_pin(both: BothFiles, fact: Fact, stored: Fact) -> tuple[bool, list[str]]:
     """Pin the shared fact if necessary. Return whether it is pinned, and the notes of a proposal."""
-    is_proposal = PROPOSED in stored.caveats
+    is_proposal = has_state(stored, "proposed")
     notes = [_PROPOSED_NOTE] if is_proposal else []
     # A server briefs the team only with those preferences that are pinned.
     is_for_team = both.is_remote and fact.type == audience.PREFERENCE

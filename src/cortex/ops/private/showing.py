@@ -7,7 +7,8 @@ from typing import cast
 from msgspec import structs
 
 from cortex.errors import CortexError, NotFound, Unauthenticated, Unavailable
-from cortex.memory.facts.lookup import Filters, require_one_match
+from cortex.memory.facts.lookup import require_one_match
+from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.learned.evidence import find_quote
@@ -43,7 +44,7 @@ async def show(both: BothFiles, request: ShowFact) -> FactView:
             user_repeats=len(records.repeats.get(fact.id, ())),
         )
 
-    return await sources.read(Filters(projects=None, reach=both.ctx.reach).without_false(), add_evidence)
+    return await sources.read(Filters(reader=both.ctx.describe_reader("asked"), projects=None), add_evidence)
 
 
 async def _resolve_prefix(both: BothFiles, request: ShowFact) -> str:

@@ -15,9 +15,8 @@ from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, NotFound
 from cortex.ledger.chain import LogAppender
 from cortex.memory.changes import facts
-from cortex.memory.documents import file_parts
 from cortex.memory.erasure import erasure
-from cortex.memory.facts import lookup
+from cortex.memory.facts import file_parts, lookup
 from cortex.memory.model import Fact
 from cortex.memory.projects import projects
 from cortex.memory.sessions import captured

@@ -10,8 +10,7 @@ from cortex.db.connect import Tx
 from cortex.errors import Conflict, CortexError, Sensitive
 from cortex.ledger.mark_entries import DECISION
 from cortex.memory.anchors import gone
-from cortex.memory.documents import team
-from cortex.memory.facts import lookup
+from cortex.memory.facts import lookup, team
 from cortex.memory.learned.protection import make_server_salt
 from cortex.memory.model import UNSHARED_KEY, Fact, WrittenFact
 from cortex.memory.review import decisions

@@ -7,7 +7,7 @@ from functools import partial
 from typing import TypeVar
 
 from cortex.errors import Unauthenticated, Unavailable
-from cortex.memory.facts.lookup import Filters
+from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.sources import FactSource, hide_copies
 from cortex.memory.model import Fact
 from cortex.memory.review import waiting
@@ -41,7 +41,7 @@ class ReviewFiles:
         """Call `read` on one snapshot of the databases, limited to these projects and the caller's project access."""
         sources = Sources(self.contexts)
         await sources.link_new_facts(embeds=False)
-        filters = Filters(projects=projects, reach=self.ctx.reach)
+        filters = Filters(reader=self.ctx.describe_reader("maintenance"), projects=projects)
         open_reader = partial(RowReader, named=self.named, has_server=self.ctx.server is not None)
 
         def read_own(files: list[FactSource], now: str) -> T:

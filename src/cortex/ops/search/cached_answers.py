@@ -42,11 +42,12 @@ class CacheSlot:
             versions.append(owner.database.try_read_now(opening.read_version))
         self._is_usable = ctx.server is None and None not in versions and keeps_user is not None
         # The key has everything that a result depends on, other than the cache's own database and the time.
-        folder = query.filters.viewpoint and query.filters.viewpoint.folder
+        reader = query.filters.reader
+        folder = reader.viewpoint and reader.viewpoint.folder
         asked = (type(request).__name__, self._request, query.phrase, folder)
         reach = ctx.caller.grant.reach.patterns, ctx.reach.hidden, ctx.caller.grant.reach.hides_app_users
         visible = (self._projects, query.filters.without_tag if others else None, reach, keeps_user)
-        person = query.filters.briefed
+        person = reader.person if reader.is_personal else None
         environment = (ctx.semantic_index.embedder.name, embedder_problem, ctx.settings.search_fusion)
         self._key = msgspec.msgpack.encode((asked, visible, person, versions, environment), enc_hook=encode_custom)
         self._computed: CachedResult[Any] | None = None

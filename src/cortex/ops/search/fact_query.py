@@ -6,7 +6,7 @@ from msgspec import Meta, Struct, structs
 
 from cortex.base import limits
 from cortex.base.rule_scopes import Viewpoint, extract_words
-from cortex.memory.facts import lookup
+from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.search import search, session_questions
 from cortex.memory.search.application_scope import selects_items
@@ -55,7 +55,7 @@ class OpenQuery(Struct, frozen=True):
 
     request: FactQuery[Any]
     sources: Sources
-    filters: lookup.Filters
+    filters: Filters
     phrase: TimePhrase | None
 
     def make_view(self, now: str) -> TimeView:
@@ -76,7 +76,8 @@ async def open_query(ctx: Context, request: FactQuery[Any], *, for_briefing: boo
     names = fields.search_projects(ctx, request.project, every=request.all_projects)
     if names and ctx.server is not None:  # The server respells the project only for its own facts.
         names = (await spelling.spell_project(ctx, names[0]), *names[1:])
-    filters = respelled.build_filters(ctx, names, thread=request.thread).without_false(request.known_at)
+    filters = respelled.build_filters(ctx, "told" if for_briefing else "asked", names, thread=request.thread)
+    filters = filters.read_at(request.known_at)
     if names and not selects_items(filters):
         filters = filters.include(await find_included(ctx, names[0]))
     if request.since or request.until:
@@ -87,9 +88,7 @@ async def open_query(ctx: Context, request: FactQuery[Any], *, for_briefing: boo
         filters = structs.replace(filters, without_tag=own_tag)  # The caller's client loads these notes itself.
     if for_briefing:
         folder = ctx.caller.find_subfolder() if request.project in {None, ctx.caller.project} else ""
-        viewpoint = Viewpoint(folder, extract_words(request.query))
-        person = ctx.caller.grant.identify_person(request.project)
-        filters = structs.replace(filters, viewpoint=viewpoint, briefed=person)
+        filters = filters.change_reader(viewpoint=Viewpoint(folder, extract_words(request.query)))
     now = ctx.now()
     # "Yesterday" is relative to the request's `as_of` or `known_at`.
     phrase = find_time_phrase(request.query, request.as_of or min(request.known_at or now, now))

@@ -9,8 +9,8 @@ from cortex.base.sensitive import credentials
 from cortex.base.sensitive.match import redact
 from cortex.errors import CortexError, Forbidden, Invalid
 from cortex.memory.activity.record import ActivityRecord
-from cortex.memory.documents.team import stamp_followed
-from cortex.memory.facts.lookup import Filters
+from cortex.memory.facts.team import stamp_followed
+from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.sources import FactSource, withhold_reasons
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.learned.reading import CurrentFacts
@@ -62,8 +62,7 @@ async def select_hook_facts(ctx: Context, request: SelectHookFacts) -> HookFacts
     query = msgspec.convert(structs.asdict(request) | {"project": names[0], "prompt": prompt}, HookQuery)
     query = structs.replace(query, folder=ctx.caller.find_subfolder())
     sources = await open_sources(ctx)
-    person = ctx.caller.grant.identify_person(query.project)
-    briefed = Filters(projects=None, reach=ctx.reach, briefed=person).without_false()
+    briefed = Filters(reader=ctx.describe_reader("told", query.project), projects=None)
     remote, corrections = await _check_and_ask_server(ctx, request, sources, briefed)
     subject = _extract_subject(ctx, prompt or "")
     searches = None
@@ -80,7 +79,7 @@ async def select_hook_facts(ctx: Context, request: SelectHookFacts) -> HookFacts
         return selection.select_facts(files, query, now, remote, searches if is_usable else None)
 
     included = () if request.anchored else await find_included(ctx, names[0])
-    filters = query.narrow(fields.filters(ctx, names, [], []), person).include(included)
+    filters = query.build_filters(briefed.reader, names).include(included)
     selected = await sources.read(filters, read)
     if request.named:
         selected = structs.replace(selected, named=await _read_named(sources, briefed, request.named, remote))

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from cortex.memory.facts.lookup import Filters
+from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
 from cortex.memory.updates import reading
@@ -39,4 +39,4 @@ async def find_in_sources(ctx: Context, fact: Fact, known_at: str | None) -> lis
 def build_fact_scope(ctx: Context, fact: Fact, known_at: str | None) -> Filters:
     """Build filters that limit later facts to the projects that are recalled together with this fact."""
     names = (ctx.caller.project if fact.project == USER else fact.project, *(() if ctx.hides_user else (USER,)))
-    return Filters(projects=names, reach=ctx.reach).without_false(known_at)
+    return fields.filters(ctx, "asked", names).read_at(known_at)

@@ -2,7 +2,7 @@
 
 from cortex.base.request_base import Run
 from cortex.errors import Invalid, NotFound
-from cortex.memory.facts.lookup import Filters
+from cortex.memory.gate.filters import build_system_filters
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.learned.opening import NAMED_FACTS_MAX, open_records
@@ -32,7 +32,7 @@ async def fetch_named(sources: Sources, *, with_assessed: bool = False) -> dict[
             records.list_server_ids(sources.contexts[-1].is_on_server, with_assessed=with_assessed) if records else []
         )
 
-    fact_ids = await sources.read(Filters(projects=None), list_ids)
+    fact_ids = await sources.read(build_system_filters(None), list_ids)
     hidden = await sources.find_hidden_project()
     named: dict[str, Fact] = {}
     for start in range(0, len(fact_ids), NAMED_FACTS_MAX):
@@ -44,7 +44,7 @@ async def fetch_named(sources: Sources, *, with_assessed: bool = False) -> dict[
     return named
 
 
-async def select_briefed(run: Run, project: str, fact_ids: list[str]) -> set[str]:
+async def select_briefed(run: Run, project: str | None, fact_ids: list[str]) -> set[str]:
     """Return those of these current facts that may enter the caller's briefings."""
     from cortex.ops.search.hook_request import SelectHookFacts  # few requests need it
 

@@ -271,7 +271,7 @@ def _read_briefing(
 
 
 def _reads_reviewed(source: FactSource) -> bool:
-    if source.filters.admit != "reviewed":
+    if not source.filters.reader.is_reviewed_briefing:
         return False
     from cortex.memory.admission import policy  # most databases have no reviewed project
 

@@ -15,10 +15,13 @@ from cortex.memory.anchors import stored
 from cortex.memory.anchors.mentions import find_paths
 from cortex.memory.background import backlog
 from cortex.memory.facts import lookup
+from cortex.memory.gate import gated
+from cortex.memory.gate.filters import Filters
+from cortex.memory.gate.labels import has_state
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.time_view import Period, TimeView, compute_effective_now
 from cortex.memory.learned.opening import open_records
-from cortex.memory.model import HOW_TO_VOTE, PROPOSED
+from cortex.memory.model import HOW_TO_VOTE
 from cortex.memory.recall.ranks import is_included
 from cortex.memory.runtime.answer_cache import CachedResult, read_last_row
 from cortex.memory.runtime.recent_additions import list_result_triggers
@@ -136,7 +139,7 @@ async def run_query(ctx: Context, request: SearchFacts, query: OpenQuery) -> Sea
         result = structs.replace(result, hits=await _add_assessment_caveats(query, result.hits))
     if query.filters.included or ctx.server is not None:
         result = await _label_included(query, result)
-    if ctx.server is None and any(PROPOSED in hit.fact.caveats for hit in result.hits):
+    if ctx.server is None and any(has_state(hit.fact, "proposed") for hit in result.hits):
         result = structs.replace(result, notes=[*result.notes, HOW_TO_VOTE])
     unchecked = [hit.fact for hit in result.hits if hit.fact.meta and not hit.fact.anchors]
     if unchecked and (states := await check_facts(ctx, unchecked)):
@@ -308,7 +311,7 @@ def _summarize_for_cache(request: SearchFacts, cached: CachedResult[SearchResult
 
 
 def _revalidate(
-    tx: Tx, ctx: Context, request: SearchFacts, filters: lookup.Filters, before: CachedResult[SearchResult]
+    tx: Tx, ctx: Context, request: SearchFacts, filters: Filters, before: CachedResult[SearchResult]
 ) -> CachedResult[SearchResult] | None:
     """Update a cached result after facts were added. Return None if a new search is needed."""
     result = before.answer
@@ -404,5 +407,6 @@ def _passes_meta(file: FactSource, fact_id: str) -> bool:
 def _add_turns(files: list[FactSource], hit: search.Hit, view: TimeView, distance: int) -> search.Hit:
     turns = list(hit.context)
     for tx, filters in files:
-        turns += [turn for turn in lookup.find_neighbours(tx, hit.fact, view, distance) if filters.covers(tx, turn)]
+        neighbours = gated.find_neighbours(tx, filters.reader, hit.fact, view, distance)
+        turns += [turn for turn in neighbours if filters.covers(tx, turn)]
     return structs.replace(hit, context=sorted(turns, key=lambda turn: turn.seq or 0))

@@ -12,7 +12,6 @@ from cortex.errors import CortexError, Unavailable
 from cortex.memory.background import backlog
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.time_view import Period, TimeView
-from cortex.memory.projects import projects
 from cortex.memory.search import period_ranking, search, speakers
 from cortex.memory.search.application_scope import selects_items, selects_user_data
 from cortex.memory.search.query import ServerMatches
@@ -143,7 +142,7 @@ def list_own_pending(source: FactSource, limit: int) -> list[int]:
     tx, filters = source
     if not backlog.has_pending(tx):
         return []
-    return backlog.list_pending_in(tx, projects.find_numbers(tx, filters.projects, filters.reach) or (), limit)
+    return backlog.list_pending_in(tx, filters.find_project_numbers(tx) or (), limit)
 
 
 async def _add_reranker(ctx: Context, plan: SearchPlan) -> SearchPlan:
@@ -165,7 +164,7 @@ def _list_speakers(files: Sequence[FactSource]) -> frozenset[str]:
     known: set[str] = set()
     for tx, filters in files:
         if speakers.has_any_turns(tx):
-            known |= speakers.list_speakers(tx, projects.find_numbers(tx, filters.projects, filters.reach))
+            known |= speakers.list_speakers(tx, filters.find_project_numbers(tx))
     return frozenset(known)
 
 

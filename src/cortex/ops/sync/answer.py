@@ -12,8 +12,8 @@ from cortex.errors import CortexError
 from cortex.ledger import chain
 from cortex.ledger.exchange import heads
 from cortex.ledger.exchange.messages import SyncMessage
-from cortex.memory.documents import file_parts
 from cortex.memory.erasure.erasure import is_forgotten
+from cortex.memory.facts import file_parts
 from cortex.memory.replication import digests
 from cortex.memory.state_records import DEVICES, DeviceRecord, Refusal
 from cortex.ops.context import Context

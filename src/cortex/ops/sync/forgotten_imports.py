@@ -14,10 +14,9 @@ from cortex.db.connect import Tx, query_value
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import HELD_BACK, RESTATED, RESTORED
 from cortex.memory.changes import facts
-from cortex.memory.documents import entry_marks, file_parts, team
-from cortex.memory.documents.file_parts import FilePart
 from cortex.memory.erasure.forgotten_lines import ForgottenLines
-from cortex.memory.facts import lookup, marks, pins
+from cortex.memory.facts import entry_marks, file_parts, lookup, marks, pins, team
+from cortex.memory.facts.file_parts import FilePart
 from cortex.memory.model import Fact, RevisionContent
 from cortex.memory.versions import histories
 from cortex.ops import fields

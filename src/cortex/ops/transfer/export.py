@@ -14,7 +14,8 @@ from cortex.db.connect import Tx, query_integer
 from cortex.errors import Invalid
 from cortex.importers.records import exported_facts
 from cortex.memory.facts import lookup
-from cortex.memory.gate import pages, sources, validity
+from cortex.memory.gate import gated, pages, sources, validity
+from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.model import Fact
 from cortex.memory.review import exporting
@@ -140,9 +141,9 @@ async def export_facts(ctx: Context, request: ExportFacts) -> ExportReport:
     return await ctx.database.read(write)
 
 
-async def build_filters(ctx: Context, request: ExportFacts) -> lookup.Filters:
+async def build_filters(ctx: Context, request: ExportFacts) -> Filters:
     names = fields.list_projects(ctx, request.project, every=request.all_projects or bool(request.project_prefix))
-    filters = fields.narrow_filters(fields.filters(ctx, names, request.types, request.tags), request)
+    filters = fields.narrow_filters(fields.filters(ctx, "maintenance", names, request.types, request.tags), request)
     if request.all_projects and request.project_prefix is None:
         filters = await ctx.database.read(partial(sources.hide_copies, filters=filters))
     # Omit other people's `user` facts, or an import would treat them as the owner's.
@@ -151,12 +152,12 @@ async def build_filters(ctx: Context, request: ExportFacts) -> lookup.Filters:
     return filters
 
 
-def count_retracted(tx: Tx, filters: lookup.Filters) -> int:
+def count_retracted(tx: Tx, filters: Filters) -> int:
     condition, bindings = filters.to_sql()
     return query_integer(tx, f"SELECT count(*) {lookup.FROM} WHERE {condition} AND {pages.IS_RETRACTED}", bindings)
 
 
-def _write_target(tx: Tx, filters: lookup.Filters, target: Path, request: ExportFacts, ctx: Context) -> int:
+def _write_target(tx: Tx, filters: Filters, target: Path, request: ExportFacts, ctx: Context) -> int:
     if request.format == "markdown":
         return export_markdown.write_folder(tx, filters, target, ctx)
     count = 0
@@ -168,12 +169,13 @@ def _write_target(tx: Tx, filters: lookup.Filters, target: Path, request: Export
 
 
 def _write_facts(
-    tx: Tx, filters: lookup.Filters, request: ExportFacts, write: Callable[[bytes], object], now: str
+    tx: Tx, filters: Filters, request: ExportFacts, write: Callable[[bytes], object], now: str
 ) -> Iterator[int]:
     """Write the facts, yielding the running count after each one."""
     as_csv = request.choose_format() == "csv"
     # Excel needs the byte order mark to read UTF-8. An empty write starts the stream even if there are no facts.
     write(files.BOM + join_cells(exported_facts.CSV_HEADER) if as_csv else b"")
+    reader = filters.reader
     condition, bindings = filters.to_sql()
     current = _IS_LAST_REVISION if request.history else "r.retired_at IS NULL"
     retired = RetiredRevisions(tx, filters) if request.nests_retired() else None
@@ -185,7 +187,7 @@ def _write_facts(
         f"SELECT r.id, r.fact_id {lookup.FROM} WHERE {condition} AND {current} ORDER BY r.rev", bindings
     )
     for count, (row_id, fact_id) in enumerate(rows, start=1):
-        revisions = lookup.read_history(tx, fact_id) if request.history else [lookup.get_revision(tx, row_id)]
+        revisions = gated.read_history(tx, reader, fact_id) if request.history else [gated.read_row(tx, reader, row_id)]
         revisions = [exporting.add_versions(one, neighbours) for one in revisions]
         for revision in sorted(map(mark, revisions), key=lambda one: one.retired_at is None):
             not_current = validity.explain_not_current(tx, revision, view)

@@ -13,6 +13,8 @@ from cortex.db.connect import Tx
 from cortex.importers.notes import exported
 from cortex.ledger.carried_decisions import FactDecisions
 from cortex.memory.facts import lookup
+from cortex.memory.gate import gated
+from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.model import Fact
 from cortex.memory.review import exporting
@@ -26,7 +28,7 @@ _NAME_CHARS_MAX = 40
 _RESERVED = re.compile(r"con|prn|aux|nul|com\d|lpt\d|agents|claude|gemini|cortex|template|")
 
 
-def write_folder(tx: Tx, filters: lookup.Filters, target: Path, ctx: Context) -> int:
+def write_folder(tx: Tx, filters: Filters, target: Path, ctx: Context) -> int:
     """Create the folder `target` atomically. Return the number of facts written."""
     condition, bindings = filters.to_sql()
     rows = tx.execute(f"SELECT DISTINCT p.name {lookup.FROM} WHERE {condition} ORDER BY 1", bindings).fetchall()
@@ -45,7 +47,7 @@ def write_folder(tx: Tx, filters: lookup.Filters, target: Path, ctx: Context) ->
 
 
 def _plan_files(
-    tx: Tx, filters: lookup.Filters, now: str, decisions: dict[str, FactDecisions]
+    tx: Tx, filters: Filters, now: str, decisions: dict[str, FactDecisions]
 ) -> Iterator[tuple[str, str, list[Fact]]]:
     """Yield the suffix, title and facts of each file of a project.
 
@@ -53,13 +55,11 @@ def _plan_files(
     current.
     """
     current: set[str] = set()
-    for number, facts in enumerate(
-        _split_into_files(lookup.iter_facts(tx, filters, TimeView(now)), decisions), start=1
-    ):
+    for number, facts in enumerate(_split_into_files(gated.iter_facts(tx, filters, TimeView(now)), decisions), start=1):
         current.update(fact.id for fact in facts)
         facts.sort(key=lambda fact: (fact.type, fact.thread or "", fact.seq or 0))
         yield "" if number == 1 else f".part-{number:03}", "", facts
-    others = (fact for fact in lookup.iter_facts(tx, filters, TimeView(None)) if fact.id not in current)
+    others = (fact for fact in gated.iter_facts(tx, filters, TimeView(None)) if fact.id not in current)
     for number, facts in enumerate(_split_into_files(others, decisions), start=1):
         yield f".history-{number:03}", ": no longer true, or not yet", facts
 

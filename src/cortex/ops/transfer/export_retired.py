@@ -14,6 +14,8 @@ from cortex.db.connect import Tx
 from cortex.importers.records.exported_facts import IMPORT_REVISIONS_MAX
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory.facts import lookup
+from cortex.memory.gate import gated
+from cortex.memory.gate.filters import Filters
 from cortex.memory.model import Fact
 
 # Half of the import limit, so that a line still fits after another JSON encoder rewrites it.
@@ -24,8 +26,9 @@ _FIELDS = ("id", "project", *FACT_FIELDS, "recorded_at", "retired_at", "actor")
 class RetiredRevisions:
     """Spreads retired revisions evenly over the lines of their own project, so that filtering by project is safe."""
 
-    def __init__(self, tx: Tx, filters: lookup.Filters) -> None:
+    def __init__(self, tx: Tx, filters: Filters) -> None:
         self._tx = tx
+        self._reader = filters.reader
         self._lines_left: Counter[str] = Counter()
         self._retracted: defaultdict[str, deque[str]] = defaultdict(deque)
         self._revised: set[str] = set()
@@ -53,7 +56,7 @@ class RetiredRevisions:
         room = _LINE_BYTES_MAX - len(msgspec.json.encode(fact))
         taken: deque[msgspec.Raw] = deque()
         for fact_id in fact_ids:
-            history = [one for one in lookup.read_history(self._tx, fact_id) if one.retired_at is not None]
+            history = [one for one in gated.read_history(self._tx, self._reader, fact_id) if one.retired_at is not None]
             for revision in history[::-1][: IMPORT_REVISIONS_MAX - 1]:
                 encoded = msgspec.json.encode({name: getattr(revision, name) for name in _FIELDS})
                 if len(encoded) > room:

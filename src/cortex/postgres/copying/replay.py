@@ -10,7 +10,7 @@ from cortex.ledger import chain
 from cortex.ledger.chain import EntryPosition
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory.changes import derived_data, facts, import_runs
-from cortex.memory.documents import file_parts
+from cortex.memory.facts import file_parts
 from cortex.memory.replication.rule import MergeEntry
 from cortex.memory.updates import tables as links
 from cortex.postgres.tables import PROJECT_ID

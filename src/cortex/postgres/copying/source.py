@@ -16,8 +16,7 @@ from cortex.db.sqlite_errors import translate
 from cortex.errors import Corrupt, Invalid
 from cortex.ledger import chain, mark_entries, verified_state
 from cortex.ledger.node_key import NodeKey
-from cortex.memory.documents import file_parts
-from cortex.memory.facts import marks
+from cortex.memory.facts import file_parts, marks
 from cortex.memory.gate.tally_sql import select_tally
 from cortex.memory.replication import rule
 from cortex.memory.replication.rule import MergeEntry

@@ -2,8 +2,7 @@
 
 from typing import TypeVar
 
-from cortex.memory.documents import team
-from cortex.memory.facts import lookup
+from cortex.memory.facts import lookup, team
 from cortex.memory.gate import scopes
 from cortex.memory.gate.browsing import find_file
 from cortex.memory.model import Fact

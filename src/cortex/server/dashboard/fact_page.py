@@ -7,10 +7,12 @@ from msgspec import structs
 from starlette.responses import Response
 
 from cortex.base import times
+from cortex.base.quoting import format_caveats
 from cortex.errors import CortexError, NotFound
 from cortex.memory.anchors.stored import strip_records
 from cortex.memory.gate.browsing import Sharing
-from cortex.memory.model import HOW_TO_VOTE, PROPOSAL_KEY, PROPOSED
+from cortex.memory.gate.labels import has_state
+from cortex.memory.model import HOW_TO_VOTE, PROPOSAL_KEY
 from cortex.memory.sessions import kept_sessions
 from cortex.ops.activity.model import LOOKUPS_MAX, LookUpToldFacts, ToldRevision
 from cortex.ops.agents import agents
@@ -104,7 +106,7 @@ def _name_person(fact: FactView) -> str | None:
 
 def _awaits_review(fact: FactView, now: str) -> bool:
     has_ended = fact.retired_at is not None or (fact.valid_until is not None and fact.valid_until <= now)
-    return PROPOSED in fact.caveats and not has_ended and fact.type != kept_sessions.TYPE
+    return has_state(fact, "proposed") and not has_ended and fact.type != kept_sessions.TYPE
 
 
 def _hide_prompts(request: PageRequest, fact: FactView) -> FactView:
@@ -187,7 +189,7 @@ def _build_timeline(fact: FactView, now: str) -> FactTimeline:
         Bar(
             start=scale.place(span.since),
             end=scale.place(span.until),
-            text=span.content,
+            text=span.content + format_caveats(span.caveats),
             about=f"true {_describe_period(span.since, span.until)}",
             current=span.since <= now and (span.until is None or span.until > now),
             fact=None if span.id == fact.id else span.id,

@@ -15,7 +15,7 @@ from markdown_it import MarkdownIt
 from markdown_it.token import Token
 from markupsafe import Markup, escape
 
-from cortex.memory.documents.file_parts import FilePart
+from cortex.memory.facts.file_parts import FilePart
 from cortex.memory.model import Fact
 from cortex.memory.sessions import kept_sessions
 from cortex.server.dashboard.invisible import reveal_invisible

@@ -4,8 +4,7 @@ from typing import TYPE_CHECKING, Any
 
 from cortex.db.connect import Tx
 from cortex.ledger.mark_entries import ENTRY_GONE, OVERRULES_KEY, RESTATED, is_of_kind_sql
-from cortex.memory.documents import file_parts
-from cortex.memory.facts import lookup, marks
+from cortex.memory.facts import file_parts, lookup, marks
 
 if TYPE_CHECKING:
     from cortex.ledger.chain import LogAppender

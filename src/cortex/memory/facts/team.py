@@ -10,7 +10,8 @@ from cortex.base.quoting import quote
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.mark_entries import ENTRY_KIND, FOLLOWED, FROM_COMMIT, TEAM_LINK, TEAM_VERSION, is_of_kind_sql
 from cortex.memory.facts import marks
-from cortex.memory.model import DIFFERS_FROM_FILE, TEAM_META_KEY, Fact, get_git_state
+from cortex.memory.gate import labels
+from cortex.memory.model import TEAM_META_KEY, Fact, get_git_state
 from cortex.memory.projects import projects
 
 if TYPE_CHECKING:
@@ -53,7 +54,8 @@ def matches_file(fact: Fact) -> bool:
 
 def list_caveats(content: str, meta: dict[str, Any] | None) -> list[str]:
     state = _get_state(meta)
-    return [DIFFERS_FROM_FILE] if state and not state.get("deleted") and not _has_text(state, content) else []
+    differs = state and not state.get("deleted") and not _has_text(state, content)
+    return [labels.describe("differs from file")] if differs else []
 
 
 def find_author(content: str, meta: dict[str, Any] | None) -> str | None:
@@ -72,7 +74,7 @@ def describe_revision(tx: Tx, fact: Fact, now: str) -> list[str]:
         return []
     if fact.valid_until is not None and fact.valid_until <= now:
         return describe_endings(tx, [fact.id])
-    if DIFFERS_FROM_FILE in fact.caveats:
+    if labels.has_state(fact, "differs from file"):
         return [f"{file} still has the old text: {_advise_sharing(fact.id)}"]
     texts = f"SELECT DISTINCT {_FILE_COLUMNS} FROM revision WHERE fact_id = ? AND number >= ?"
     rows = tx.execute(texts, (fact.id, fact.revision - 1)).fetchall()

@@ -5,10 +5,11 @@ A fact's key has the document and its headings (`lessons.md#title/entry/fix`), s
 
 import re
 from collections.abc import Callable, Collection, Sequence
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from cortex.base import fences, limits
-from cortex.memory.facts import lookup, shortening
+from cortex.memory.facts import shortening
+from cortex.memory.gate import gated
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact, read_record_part
@@ -111,18 +112,14 @@ def _is_below(key: str, heading: str) -> bool:
 
 def _read_below(source: FactSource, view: TimeView, project: str, heading: str) -> list[Fact]:
     """Read a heading's own section and those below it. If they are too many for a note, read one too many."""
-    narrow, params = source.filters.to_sql()
-    visible, bindings = view.to_sql()
     below = heading if heading.endswith("#") else f"{heading}/"
-    rows: Any = source.tx.execute(
-        f"SELECT {lookup.build_columns(limits.RECALL_FACT_CHARS)} FROM project AS p"
-        " CROSS JOIN revision AS r INDEXED BY revision_slot ON r.project_id = p.id"
+    rows = (
+        "project AS p CROSS JOIN revision AS r INDEXED BY revision_slot ON r.project_id = p.id"
         " WHERE p.name = :of_project AND r.key >= :heading AND r.key < :below || char(0x10ffff)"
-        f" AND (r.key = :heading OR r.key >= :below) AND {ranks.IS_SECTION} AND {narrow} AND {visible}"
-        f" LIMIT {NOTE_SECTIONS_MAX + 1}",
-        params | bindings | {"of_project": project, "heading": heading, "below": below},
+        f" AND (r.key = :heading OR r.key >= :below) AND {ranks.IS_SECTION}"
     )
-    return [lookup.decode_fact(row) for row in rows]
+    bindings = {"of_project": project, "heading": heading, "below": below}
+    return gated.select_facts(source, view, rows, bindings, f"LIMIT {NOTE_SECTIONS_MAX + 1}", limits.RECALL_FACT_CHARS)
 
 
 def _read_line(section: Fact) -> int:

@@ -1,0 +1,94 @@
+"""The states of a fact, the purposes that each one is withheld from, and the SQL that withholds it."""
+
+from functools import lru_cache
+from typing import Literal, NamedTuple, TypeAlias, assert_never
+
+from cortex.memory.gate import audience
+from cortex.memory.gate.tally_sql import IS_DISPUTED, NOT_FALSE
+from cortex.memory.gate.unvouched import build_apart_sql
+from cortex.memory.model import PUBLISHER_KEY
+
+# told: an agent gets the fact without asking for it, as in a briefing or with a prompt.
+# asked: a search, or another question about the facts.
+# derived: the fact's text goes into something that has no place for its labels, such as a pattern or a graph's edge.
+# published: a subscriber copies the fact.
+# maintenance: the memory itself is listed, shown, exported, reviewed or repaired.
+Purpose: TypeAlias = Literal["told", "asked", "derived", "published", "maintenance"]
+
+# The states that keep a fact from some readers.
+Withheld: TypeAlias = Literal[
+    "false",  # a person has resolved it as false
+    "disputed",  # vouched agents have voted it down
+    "unbriefed copy",  # a subscribed copy that its publisher's own agents are not briefed with
+    "source withheld",  # a pattern with an episode that nothing may be derived from
+    "proposed",
+    "another's proposal",
+    "another's preference",
+    "unvouched",
+]
+
+# The states that follow from votes. They do not apply to a query of the past.
+BY_VOTES: frozenset[Withheld] = frozenset({"false", "disputed", "unbriefed copy", "source withheld"})
+# The states that depend on who reads.
+BY_PERSON: frozenset[Withheld] = frozenset({"another's proposal", "another's preference"})
+
+# A briefing sets unvouched facts apart. Its parts that cannot do so withhold them too.
+WITHHELD: dict[Purpose, frozenset[Withheld]] = {
+    "told": BY_VOTES | BY_PERSON,
+    "asked": frozenset({"false", "source withheld"}),
+    "derived": BY_VOTES | {"proposed", "another's preference", "unvouched"},
+    "published": frozenset({"false", "proposed", "another's preference"}),
+    "maintenance": frozenset(),
+}
+# The states that keep an episode out of patterns, which are the same for every person. An unvouched agent's text could
+# otherwise reach briefings inside a pattern with a trusted author.
+OF_SOURCES = WITHHELD["derived"] - BY_PERSON - {"source withheld", "unbriefed copy"}
+
+
+class DatabaseTraits(NamedTuple):
+    """The states that no fact of a database has, and whether it has rules of admission. They shorten the SQL."""
+
+    absent: frozenset[Withheld] = frozenset()
+    may_be_reviewed: bool = True
+
+
+@lru_cache(maxsize=256)
+def build_conditions(withheld: frozenset[Withheld], traits: DatabaseTraits, *, is_owner: bool) -> tuple[str, ...]:
+    """Return SQL conditions that hold if revision `r` has none of these states. The reader is bound as `:person`."""
+    states = withheld - traits.absent
+    if "disputed" in states:  # its condition covers the false facts
+        states -= {"false"}
+    return tuple(_build_condition(state, traits, is_owner=is_owner) for state in sorted(states))
+
+
+def _build_condition(state: Withheld, traits: DatabaseTraits, *, is_owner: bool) -> str:
+    match state:
+        case "false":
+            condition = NOT_FALSE
+        case "disputed":
+            condition = f"{_get_disputed_sql(traits)} IS NOT 1"
+        case "unbriefed copy":
+            condition = f"""(r.meta -> '$."{PUBLISHER_KEY}".briefed' IS NOT 'false' OR NOT {audience.IS_COPY})"""
+        case "source withheld":
+            # `Reader.adapt_to` lists them. Until then, no pattern is known to be supported.
+            is_listed = "r.fact_id IN (SELECT value FROM json_each(:unsupported))"
+            condition = f"(r.type <> 'pattern' OR :unsupported IS NOT NULL AND NOT {is_listed})"
+        case "proposed":
+            condition = f"NOT {audience.IS_PROPOSAL}"
+        case "another's proposal":
+            condition = audience.IS_ADMITTED_FOR
+        case "another's preference":
+            condition = audience.build_preference_sql(is_owner=is_owner)
+        case "unvouched":
+            condition = f"NOT {build_apart_sql(may_be_reviewed=traits.may_be_reviewed)}"
+        case _:
+            assert_never(state)
+    return condition
+
+
+def _get_disputed_sql(traits: DatabaseTraits) -> str:
+    if not traits.may_be_reviewed:
+        return IS_DISPUTED
+    from cortex.memory.admission import disputes  # most databases have no reviewed project
+
+    return disputes.IS_DISPUTED
