@@ -24,7 +24,8 @@ SUBJECT = "Billingworks"
 FILE = "invoices.py"
 SYMBOL = f"{FILE}:export_invoices"
 USER = "alice"
-# A state's fact and episode each have a name that no other text has. To add a state, add it here and to `Team._plant`.
+# A state's fact and episode each have a name that no other text has. A new state also needs one of `_DETAILS`, a line
+# in `Team._plant`, and its rows in `TABLE` and `LABELS` of `test_gate.py`.
 NAMES = {
     "plain": ("Amberlake", "Ashgrove"),
     "disputed": ("Birchwood", "Bramblewick"),
@@ -119,7 +120,7 @@ class Team:
     def _store(self, state: str, caller: str = "owner", actor: str | None = None, **fields: Any) -> list[str]:
         """Store a state's fact, which cites the code, and its episode, which changed that code."""
         name, episode_name = NAMES[state]
-        detail = _DETAILS[list(NAMES).index(state) % len(_DETAILS)]
+        detail = _DETAILS[list(NAMES).index(state)]
         cited = self.facts and self.call("owner", r.ShowFact(id=self.facts[0].id)).entry.meta
         anchor = {"meta": cited} if cited else {"at": [SYMBOL]}
         requests = {("fact", name): {"content": f"{SUBJECT} uses {name} {detail}", "type": "decision", **anchor}}

@@ -5,6 +5,7 @@ import pkgutil
 import re
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from itertools import zip_longest
 from pathlib import Path
 from typing import Any, get_args
 
@@ -15,6 +16,8 @@ from planted import FILE, NAMES, PROJECT, SUBJECT, SYMBOL, USER, Planted, Team, 
 
 from cortex.base import times
 from cortex.base.request_base import encode_custom
+from cortex.cli.output import renderers
+from cortex.cli.terminal import Screen
 from cortex.dispatch.catalog import OPERATIONS
 from cortex.errors import CortexError
 from cortex.integrations.hooks.events import HookAction, get_action
@@ -41,7 +44,7 @@ TABLE = {
 LABELS = {
     "disputed": "disputed",
     "false": "disputed",
-    "proposed": r"proposed, not admitted|cortex\.proposal",
+    "proposed": "proposed, not admitted",
     "unvouched": '"briefed": false',
 }
 
@@ -61,6 +64,8 @@ class Row:
     withholds: tuple[str, ...] = ()
     # False if it needs a folder or a file on the owner's machine.
     is_remote: bool = True
+    # False if it has only the stored fields of a fact, from which the labels follow again.
+    has_labels: bool = True
 
 
 BOTH = ("fact", "episode")
@@ -100,7 +105,7 @@ OPERATION_ROWS = {
     "fact.show": [Row("maintenance", BOTH, {"history": True}, by_id)],
     "fact.history": [Row("maintenance", BOTH, for_each=by_id)],
     "activity.facts": [Row("maintenance", BOTH, for_each=lambda fact: {"revisions": [{"id": fact.id, "revision": 1}]})],
-    "transfer.export": [Row("maintenance", BOTH, {"output": "export.jsonl"}, is_remote=False)],
+    "transfer.export": [Row("maintenance", BOTH, {"output": "export.jsonl"}, is_remote=False, has_labels=False)],
     # These select a few facts for a person to judge.
     "review.list": [Row("maintenance", ())],
     "memory.audit": [Row("maintenance", ())],
@@ -193,18 +198,21 @@ def check_outputs(team: Team, row: Row, caller: str, texts: list[str], data: Any
         if expected == "absent":
             assert fact.name not in everything, about
         elif expected == "apart":
-            assert not any(fact.name in each.partition("Set apart")[0] for each in texts), about
+            for shown, fields in zip_longest(texts, data or ()):
+                is_listed = fact.id in (fields or {}).get("unvouched", ())
+                assert is_listed or fact.name not in shown.partition("Set apart")[0], about
         elif expected != "owner" and fact.kind in row.kinds:
             assert fact.name in everything, about
-        if expected == "labelled" and not is_html:
+        if expected == "labelled" and row.has_labels and not is_html:
             lines = [line for each in texts for line in each.splitlines() if fact.name in line]
-            lines = [line for line in lines if not line.startswith("  meta:")]  # a field below the fact's own line
+            # `show` has these lines below the one with the labels.
+            lines = [line for line in lines if not line.lstrip().startswith(("meta", "| "))]
             for quote in (*lines, *list_records(data, fact.name)):
                 assert re.search(LABELS[fact.state], quote), f"{about}: {quote}"
 
 
 def run_operation(team: Team, operation: Any, caller: str, arguments: dict[str, Any]) -> tuple[str, Any]:
-    """Return an operation's text for a model, and its JSON. An error has only a text, without the quoted request."""
+    """Return an operation's texts for a model and a terminal, and its JSON. An error's text omits the request."""
     required = {field.name for field in msgspec.structs.fields(operation.request) if field.required}
     values = {name: REQUIRED[name] for name in required - arguments.keys()} | arguments
     try:
@@ -213,8 +221,11 @@ def run_operation(team: Team, operation: Any, caller: str, arguments: dict[str, 
         return re.sub("|".join(re.escape(repr(each)) for each in values.values()), "", str(error)), None
     if "output" in values:
         return "", list(map(json.loads, Path(values["output"]).read_text().splitlines()))
-    shown = text.render(response, times.parse(times.now())) if operation.mcp else ""
-    return shown, msgspec.to_builtins(response, enc_hook=encode_custom, str_keys=True)
+    now = times.parse(times.now())
+    lines = [text.render(response, now)] if operation.mcp else []
+    if operation.cli:
+        lines += renderers.render_result(response, Screen(width=None, color=False, now=now))
+    return "\n".join(lines), msgspec.to_builtins(response, enc_hook=encode_custom, str_keys=True)
 
 
 def test_the_table_has_every_purpose_and_planted_state():

@@ -8,7 +8,7 @@ from cortex.base.ids import shorten_id
 from cortex.cli import terminal
 from cortex.cli.output.facts import format_evidence
 from cortex.cli.terminal import Screen
-from cortex.memory.gate import scopes
+from cortex.memory.gate import labels, scopes
 from cortex.memory.recall.fact_lines import format_age
 from cortex.ops.review.model import NO_ITEMS_BUT_INCOMPLETE, ReviewFact, ReviewItem, ReviewOutcome, ReviewQueue
 
@@ -48,6 +48,7 @@ def _format_fact(shown: ReviewFact, screen: Screen, width: int, in_full: bool) -
     label = "" if shown.role == "fact" else f"{shown.role}: "
     text = terminal.wrap(label + terminal.one_line(fact.content), width)
     flags = {"private": shown.private, "pinned": fact.pinned, fact.verdict: fact.verdict != "none"}
+    flags |= dict.fromkeys(labels.list_doubts(fact), True)
     key = [] if fact.key is None else [f"key {fact.key}"]
     details = [shorten_id(fact.id), fact.project, *key, fact.actor, format_age(fact.valid_from, screen.now)]
     details += filter(None, [scopes.describe_scope(fact)])

@@ -32,7 +32,8 @@ BY_VOTES: frozenset[Withheld] = frozenset({"false", "disputed", "unbriefed copy"
 # The states that depend on who reads.
 BY_PERSON: frozenset[Withheld] = frozenset({"another's proposal", "another's preference"})
 
-# A briefing sets unvouched facts apart. Its parts that cannot do so withhold them too.
+# A briefing sets unvouched facts apart. Its parts that cannot do so withhold them too. A session is corrected when one
+# of its facts gets a label of `told`, and the labels of `derived` go with a fact's text wherever it is quoted.
 WITHHELD: dict[Purpose, frozenset[Withheld]] = {
     "told": BY_VOTES | BY_PERSON,
     "asked": frozenset({"false", "source withheld"}),
