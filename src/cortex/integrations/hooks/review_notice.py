@@ -54,10 +54,9 @@ def _count_unshared(files: HookFiles, project: str) -> int:
         if reading is None:
             return 0
         sources, now = reading
-        narrow, params = build_system_filters((project,)).to_sql()
-        visible, bindings = TimeView(now).to_sql()
-        query = f"""SELECT count(*) {FROM} WHERE {narrow} AND {visible} AND instr(r.meta, '"{UNSHARED_KEY}"')"""
-        return query_integer(sources[-1].tx, query, params | bindings)
+        visible, bindings = build_system_filters((project,)).to_visible_sql(TimeView(now))
+        query = f"""SELECT count(*) {FROM} WHERE {visible} AND instr(r.meta, '"{UNSHARED_KEY}"')"""
+        return query_integer(sources[-1].tx, query, bindings)
 
 
 def _read_due(path: Path) -> float:

@@ -133,11 +133,10 @@ def find_unprompted(tx: Tx, filters: Filters, view: TimeView, limit: int | None 
 
 
 def _read_anchored(tx: Tx, filters: Filters, view: TimeView, columns: str, words: Sequence[str] = ()) -> Iterator[Fact]:
-    filter_sql, filter_params = filters.to_sql()
-    visible, bindings = view.to_sql()
-    read = f"SELECT {columns} {lookup.FROM} WHERE r.id = :id AND {filter_sql} AND {visible}"
+    visible, bindings = filters.to_visible_sql(view)
+    read = f"SELECT {columns} {lookup.FROM} WHERE r.id = :id AND {visible}"
     for row_id in sorted(_scan_rows(tx, filters, words), reverse=True):
-        yield from map(lookup.decode_fact, tx.execute(read, {**filter_params, **bindings, "id": row_id}).fetchall())
+        yield from map(lookup.decode_fact, tx.execute(read, {**bindings, "id": row_id}).fetchall())
 
 
 def _scan_rows(tx: Tx, filters: Filters, words: Sequence[str]) -> Iterable[int]:

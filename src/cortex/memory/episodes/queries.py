@@ -38,13 +38,12 @@ def read_facts(tx: Tx, kind: str, filters: Filters, view: TimeView, *, touching:
 
     `touching` is a text without wildcards. It must end a word in an episode's list of files and symbols.
     """
-    narrow, params = filters.to_sql()
-    visible, bindings = view.to_sql()
+    visible, bindings = filters.to_visible_sql(view)
     has_text = f"{_TOUCHED} || ' ' GLOB :text" if touching else "1"
     rows: list[Any] = tx.execute(
-        f"SELECT r.id {_BY_TYPE} WHERE r.type = :kind AND r.thread IS NULL AND {has_text} AND {narrow} AND {visible}"
+        f"SELECT r.id {_BY_TYPE} WHERE r.type = :kind AND r.thread IS NULL AND {has_text} AND {visible}"
         " ORDER BY r.valid_from DESC, r.rev DESC",
-        {**params, **bindings, "kind": kind, "text": f"*{touching}[^A-Za-z0-9_]*"},
+        {**bindings, "kind": kind, "text": f"*{touching}[^A-Za-z0-9_]*"},
     ).fetchall()
     for start in range(0, len(rows), _READ_TOGETHER):
         row_ids = [row_id for (row_id,) in rows[start : start + _READ_TOGETHER]]

@@ -13,6 +13,7 @@ from cortex.memory.gate.project_access import ProjectAccess
 from cortex.memory.gate.reader import SYSTEM_READER, Reader
 from cortex.memory.gate.states import BY_VOTES, Withheld
 from cortex.memory.gate.tally_sql import SAME_STATEMENT, select_tally
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
 from cortex.memory.projects import projects
 from cortex.memory.sessions import kept_sessions
@@ -135,6 +136,12 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
                 parts.append(f"{test} :only_{name}")
                 bindings[f"only_{name}"] = wanted
         return " AND ".join(parts) or "1", bindings
+
+    def to_visible_sql(self, view: TimeView) -> tuple[str, dict[str, Any]]:
+        """Return an SQL condition for the matching revisions that are visible in `view`, and its bindings."""
+        narrow, params = self.to_sql()
+        visible, bindings = view.to_sql()
+        return f"{narrow} AND {visible}", params | bindings
 
     def to_project_sql(self) -> tuple[str, dict[str, Any]]:
         """Return an SQL condition on `p` alone, and its bindings."""

@@ -30,11 +30,10 @@ def select_facts(
     source: FactSource, view: TimeView, rows: str, bindings: Mapping[str, Any], tail: str = "", chars: int | None = None
 ) -> list[Fact]:
     """Read the matching facts among `rows`, the SQL from FROM to the end of a condition. `tail` sorts and limits."""
-    narrow, params = source.filters.to_sql()
-    visible, at = view.to_sql()
+    visible, params = source.filters.to_visible_sql(view)
     columns = COLUMNS if chars is None else build_columns(chars)
-    query = f"SELECT {columns} FROM {rows} AND {narrow} AND {visible} {tail}"
-    return [decode_fact(row) for row in source.tx.execute(query, {**params, **at, **bindings})]
+    query = f"SELECT {columns} FROM {rows} AND {visible} {tail}"
+    return [decode_fact(row) for row in source.tx.execute(query, {**params, **bindings})]
 
 
 def read_visible(sources: Sequence[FactSource], view: TimeView, fact_ids: Sequence[str]) -> list[Fact]:
@@ -151,8 +150,7 @@ def list_types(tx: Tx, filters: Filters) -> list[tuple[int, str]]:
 
 def _list_latest(tx: Tx, filters: Filters, view: TimeView, place: int, kind: str, limit: int) -> list[Any]:
     """Return the sort key and row id of the most recently changed facts of one type in one project."""
-    narrow, params = structs.replace(filters, projects=None).change_reader(reach=EVERYWHERE).to_sql()
-    visible, bindings = view.to_sql()
+    visible, bindings = structs.replace(filters, projects=None).change_reader(reach=EVERYWHERE).to_visible_sql(view)
     within = "r.project_id = :place AND r.type = :kind"
     named = {"place": place, "kind": kind}
     source = "FROM revision AS r"
@@ -161,27 +159,23 @@ def _list_latest(tx: Tx, filters: Filters, view: TimeView, place: int, kind: str
         source = change_order.choose_source(tx, within, named)
         order = "r.rev"
     return tx.execute(
-        f"SELECT {order}, r.id {source} WHERE {within} AND {narrow} AND {visible} ORDER BY {order} DESC LIMIT :limit",
-        {**params, **bindings, **named, "limit": limit},
+        f"SELECT {order}, r.id {source} WHERE {within} AND {visible} ORDER BY {order} DESC LIMIT :limit",
+        {**bindings, **named, "limit": limit},
     ).fetchall()
 
 
 def iter_facts(tx: Tx, filters: Filters, view: TimeView) -> Iterator[Fact]:
     """Yield all matching facts, least recently changed first."""
-    narrow, params = filters.to_sql()
-    visible, bindings = view.to_sql()
+    visible, bindings = filters.to_visible_sql(view)
     source, order = (change_order.BY_REV, "r.rev") if change_order.is_merged(tx) else (FROM, "r.id")
-    rows = tx.execute(
-        f"SELECT {COLUMNS} {source} WHERE {narrow} AND {visible} ORDER BY {order}", {**params, **bindings}
-    )
+    rows = tx.execute(f"SELECT {COLUMNS} {source} WHERE {visible} ORDER BY {order}", bindings)
     return (decode_fact(row) for row in rows)
 
 
 def count(tx: Tx, filters: Filters, *, as_of: str | None = None) -> int:
     """Count the unretracted facts that match. With `as_of`, count only those that are current at that time."""
-    narrow, params = filters.to_sql()
-    visible, bindings = TimeView(as_of).to_sql()
-    return query_integer(tx, f"SELECT count(*) {FROM} WHERE {narrow} AND {visible}", params | bindings)
+    visible, bindings = filters.to_visible_sql(TimeView(as_of))
+    return query_integer(tx, f"SELECT count(*) {FROM} WHERE {visible}", bindings)
 
 
 class Revision(msgspec.Struct, frozen=True):

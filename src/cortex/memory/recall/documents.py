@@ -72,15 +72,14 @@ def read_documents(source: FactSource, place: int, view: TimeView) -> Documents:
     others = sorted(set(names).difference(documents.briefed))[:_INSPECTED_MAX]
     if not others:
         return documents
-    narrow, params = source.filters.to_sql()
-    visible, bindings = view.to_sql()
-    sections = f"SELECT {_TRAITS} {_OF_DOCUMENT} AND {ranks.IS_SECTION} AND {narrow} AND {visible}"
+    visible, bindings = source.filters.to_visible_sql(view)
+    sections = f"SELECT {_TRAITS} {_OF_DOCUMENT} AND {ranks.IS_SECTION} AND {visible}"
     # An included handbook's shortest pages are stubs, which every session of every project would get.
-    params["statement_bytes"] = 0 if source.filters.included else _STATEMENT_BYTES_MAX
+    bindings["statement_bytes"] = 0 if source.filters.included else _STATEMENT_BYTES_MAX
     rows = source.tx.execute(
         f"SELECT d.value, (SELECT {_IS_BRIEFED} FROM ({sections} LIMIT {_SECTIONS_CHECKED}))"
         " FROM json_each(:names) AS d",
-        params | bindings | {"place": place, "names": msgspec.json.encode(others).decode()},
+        bindings | {"place": place, "names": msgspec.json.encode(others).decode()},
     )
     for name, is_briefed in rows:
         if is_briefed is not None:

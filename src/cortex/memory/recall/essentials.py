@@ -215,7 +215,7 @@ def _find_verified(tx: Tx, filters: Filters, view: TimeView) -> list[Fact]:
 
 
 def _build_lasting_sql(tx: Tx, filters: Filters, view: TimeView) -> tuple[str, dict[str, Any]]:
-    parts = [filters.to_sql(), view.to_sql(), fading.build_lasting_condition(view)]
+    parts = [filters.to_visible_sql(view), fading.build_lasting_condition(view)]
     if query_value(tx, "SELECT 1 FROM fact_repeat LIMIT 1") is not None:
         parts.append(reading.build_latest_wording_sql(filters, view))
     return " AND ".join(sql for sql, _ in parts), {name: each for _, named in parts for name, each in named.items()}

@@ -113,18 +113,17 @@ def _find_latest_date(
     source: FactSource, phrase: TimePhrase, readings: Sequence[tuple[str, str]], view: TimeView
 ) -> tuple[bool, str]:
     """Return whether a relevant fact is dated in any of the periods, and the latest date of one, or of any fact."""
-    narrow, params = structs.replace(source.filters, sessions="with").to_sql()
-    visible, bindings = view.to_sql()
+    visible, bindings = structs.replace(source.filters, sessions="with").to_visible_sql(view)
     inside = " OR ".join(f"(r.valid_from >= '{since}' AND r.valid_from < '{until}')" for since, until in readings)
-    sql = f"SELECT max(r.valid_from) {lookup.FROM} WHERE ({inside}) AND {narrow} AND {visible}"
+    sql = f"SELECT max(r.valid_from) {lookup.FROM} WHERE ({inside}) AND {visible}"
     numbers = source.filters.find_project_numbers(source.tx)
     subject = full_text.parse(" ".join(find_subject(phrase)), numbers or None)
     if subject is not None:
         matching = f"{sql} AND r.id IN (SELECT rowid FROM revision_fts WHERE revision_fts MATCH :match)"
         match = subject.to_expression(full_text.FACTS)
-        if latest := query_value(source.tx, matching, {**params, **bindings, "match": match}):
+        if latest := query_value(source.tx, matching, {**bindings, "match": match}):
             return True, str(latest)
-    return False, str(query_value(source.tx, sql, {**params, **bindings}) or "")
+    return False, str(query_value(source.tx, sql, bindings) or "")
 
 
 def describe_period(phrase: TimePhrase) -> Period:

@@ -7,12 +7,11 @@ from cortex.retrieval.index.vector_query import VectorFilter
 
 
 def build_vector_filter(filters: Filters, view: TimeView, numbers: tuple[int, ...] | None) -> VectorFilter:
-    filter_sql, params = filters.to_sql()
-    visible, bindings = view.to_sql()
+    visible, bindings = filters.to_visible_sql(view)
     has_own_statistics = filters.reach.limited or selects_user_data(filters)
     return VectorFilter(
-        sql=f"{filter_sql} AND {visible}",
-        bindings={**params, **bindings},
+        sql=visible,
+        bindings=bindings,
         projects=numbers,
         believed=view.known_at is None and view.before is None,
         apart=filters.reach.patterns is not None or (numbers is not None and has_own_statistics),

@@ -105,8 +105,7 @@ def add_placeholder_tables(tx: Tx) -> None:
 
 def build_latest_wording_sql(filters: Filters, view: TimeView) -> tuple[str, dict[str, Any]]:
     """Return SQL on `r` and its bindings. It excludes facts with a later visible wording in the same database."""
-    narrow, params = filters.to_sql()
-    visible, bindings = view.to_sql()
+    visible, bindings = filters.to_visible_sql(view)
     return (
         "NOT EXISTS (SELECT 1 FROM fact_repeat AS own CROSS JOIN fact_repeat AS other"
         " ON other.group_id = own.group_id AND (other.since, other.fact_id) > (own.since, own.fact_id)"
@@ -114,8 +113,8 @@ def build_latest_wording_sql(filters: Filters, view: TimeView) -> tuple[str, dic
         # Without INDEXED BY, SQLite would scan all facts of the project for the other wording.
         " WHERE own.fact_id = r.fact_id AND EXISTS (SELECT 1 FROM revision AS r INDEXED BY sqlite_autoindex_revision_2"
         " CROSS JOIN project AS p ON p.id = r.project_id"
-        f" WHERE r.fact_id = other.fact_id AND {narrow} AND {visible}))"
-    ), params | bindings
+        f" WHERE r.fact_id = other.fact_id AND {visible}))"
+    ), bindings
 
 
 def read_wordings(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]) -> dict[str, Wordings]:
