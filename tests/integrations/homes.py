@@ -10,6 +10,7 @@ from unittest import mock
 
 import cortex
 import forked
+from cortex.importers.transcripts import session_log
 from cortex.integrations.hooks import background, command, error_log, gone_names
 from cortex.memory.model import Fact
 from cortex.settings import load
@@ -127,3 +128,9 @@ class Home:
         path = self.folder / "transcript.jsonl"
         path.write_text("".join(json.dumps(line) + "\n" for line in lines))
         return str(path)
+
+
+def read_session_log(path: Path) -> session_log.SessionLog:
+    log = session_log.SessionLog()
+    session_log.add_session(log, session_log.read_session(path))
+    return log

@@ -3,9 +3,8 @@
 import json
 
 import pytest
-from homes import Home
+from homes import Home, read_session_log
 
-from cortex.importers.transcripts import session_log
 from cortex.integrations.hooks import events
 
 
@@ -44,7 +43,7 @@ def test_copilot_transcript_has_only_the_users_prompts(home: Home) -> None:
     path.write_text("\n".join(map(json.dumps, lines)))
 
     event = events.read("copilot", "SessionEnd", b'{"session_id": "a-1"}', home.environ | {"COPILOT_HOME": ""})
-    log = session_log.read(path)
+    log = read_session_log(path)
 
     assert str(path) == event.transcript
     assert log.prompts == ["Fix it"]

@@ -9,7 +9,7 @@ from typing import Any
 
 import apsw
 import pytest
-from homes import Home
+from homes import Home, read_session_log
 
 from cortex.base import token_count
 from cortex.importers.transcripts import session_log
@@ -41,7 +41,7 @@ def make_edit(path: str) -> dict[str, Any]:
 
 def summarize_transcript(home: Home, *lines: dict[str, Any]) -> session_summary.SessionSummary | None:
     """What is kept of a session of Claude Code with this transcript."""
-    return session_summary.summarize("Claude Code", session_log.read(Path(home.transcript(*lines))), home.work)
+    return session_summary.summarize("Claude Code", read_session_log(Path(home.transcript(*lines))), home.work)
 
 
 def summary(home: Home, *lines: dict[str, Any]) -> str:

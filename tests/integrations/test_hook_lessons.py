@@ -7,10 +7,9 @@ from typing import Any
 from uuid import uuid4
 
 import pytest
-from homes import Home
+from homes import Home, read_session_log
 
 import cortex
-from cortex.importers.transcripts import session_log
 from cortex.importers.transcripts.outcomes import extract_prose, find_lessons
 from cortex.integrations.hooks import session_summary
 from cortex.memory.sessions.kept_sessions import remove_sentences
@@ -30,7 +29,7 @@ def turn(prompt: str, answer: str, tool: str = "Read", at: str | None = None) ->
 
 
 def summarize(home: Home, *lines: dict[str, Any]) -> session_summary.SessionSummary:
-    summary = session_summary.summarize("Claude Code", session_log.read(Path(home.transcript(*lines))), home.work)
+    summary = session_summary.summarize("Claude Code", read_session_log(Path(home.transcript(*lines))), home.work)
     assert summary is not None
     return summary
 
@@ -126,7 +125,7 @@ def test_lessons_are_limited_and_hold_no_secret_or_private_text(home: Home) -> N
     lines = turn("Fix it <private>Zanzibar</private>", f"The cause was Zanzibar. The cause was the token {token}.")
     lines += [line for n in range(30) for line in turn(f"Look at case {n}", f"The cause was limit {n}.")]
 
-    lessons = [one.text for one in session_summary.collect_lessons(session_log.read(Path(home.transcript(*lines))))]
+    lessons = [one.text for one in session_summary.collect_lessons(read_session_log(Path(home.transcript(*lines))))]
 
     assert len(lessons) == session_summary.SESSION_LESSONS_MAX
     assert lessons[:2] == ["The cause was the token [GitHub token removed].", "The cause was limit 0."]

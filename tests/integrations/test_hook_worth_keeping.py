@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from homes import Home
+from homes import Home, read_session_log
 
 from cortex.importers.transcripts import private_text, session_log
 from cortex.integrations.hooks import session_summary
@@ -27,7 +27,7 @@ def make_reply(text: str, *calls: tuple[str, dict[str, str]]) -> dict[str, Any]:
 
 def summarize_session(home: Home, *lines: dict[str, Any]) -> str:
     """All that is kept of a session; nothing where it is not."""
-    happened = session_log.read(Path(home.transcript(*lines)))
+    happened = read_session_log(Path(home.transcript(*lines)))
     told = session_summary.summarize("Claude Code", happened, home.work)
     return "" if told is None else "\n".join([told.content, *told.asked])
 
@@ -185,4 +185,4 @@ def test_reading_ends_when_a_long_transcript_is_emptied_meanwhile(
 
     monkeypatch.setattr(session_log, "strip_client_text", empty_file)
 
-    assert session_log.read(path).prompts == ["Why does it fail?"]
+    assert read_session_log(path).prompts == ["Why does it fail?"]

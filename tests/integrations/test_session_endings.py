@@ -4,8 +4,8 @@ import json
 
 import pytest
 from agent_sessions import AgentSession
+from homes import read_session_log
 
-from cortex.importers.transcripts import session_log
 from cortex.importers.transcripts.endings import ENDING_BYTES, read_ending
 
 TASK = "Stream the ledger export"
@@ -137,7 +137,7 @@ def write(path, *lines):
 
 
 def read_progress(folder, *lines):
-    return session_log.read(write(folder / "session.jsonl", *lines)).progress
+    return read_session_log(write(folder / "session.jsonl", *lines)).progress
 
 
 def is_offered(home, client, *lines, has_answered=False):

@@ -277,12 +277,6 @@ def read_session(path: Path, sensitive_prompts: Collection[int] = ()) -> ParsedS
     return session
 
 
-def read(path: Path) -> SessionLog:
-    log = SessionLog()
-    add_session(log, read_session(path))
-    return log
-
-
 def add_session(log: SessionLog, session: ParsedSession, *, since: float | None = None) -> None:
     """Append a session's surviving turns. With the Unix time `since`, skip the steps that are not known to be later."""
     log.sessions.append(session)
