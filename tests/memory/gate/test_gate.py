@@ -24,7 +24,7 @@ from cortex.integrations.hooks.events import HookAction, get_action
 from cortex.mcp import resources
 from cortex.mcp.output import text
 from cortex.memory.facts import lookup
-from cortex.memory.gate.states import Purpose
+from cortex.memory.gate.states import Purpose, Withheld
 
 pytestmark = pytest.mark.quick
 
@@ -228,9 +228,11 @@ def run_operation(team: Team, operation: Any, caller: str, arguments: dict[str, 
     return "\n".join(lines), msgspec.to_builtins(response, enc_hook=encode_custom, str_keys=True)
 
 
-def test_the_table_has_every_purpose_and_planted_state():
+def test_the_table_has_every_purpose_and_state():
     assert get_args(Purpose) == PURPOSES
     assert TABLE.keys() == NAMES.keys()
+    # The planted proposal is another's. Patterns are in `test_derived_text.py`, and copies in `tests/subscriptions`.
+    assert set(get_args(Withheld)) - TABLE.keys() == {"another's proposal", "source withheld", "unbriefed copy"}
 
 
 @pytest.mark.parametrize("name", EXCEPTIONS)
