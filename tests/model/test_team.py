@@ -52,6 +52,10 @@ SCRIPTS = {
     "a folder stays shared if it was never read between two connections": """
         start(layout='docs'); connect(); follow(); disconnect(); push(change='delete'); connect()
     """,
+    "a rule stays private if its clone connects again after a force-push, until it replaces the server's": """
+        start(layout='docs'); follow(); connect(); force_push(change='add', section=1); disconnect(); connect()
+        replace(at='ana/shop'); read_rules(); push(change='delete', section=1); read_rules()
+    """,
     "a file that was untracked while connecting is shared once it is pushed": """
         start(layout='docs'); draft(change='add'); follow(); connect(); push(); read_rules()
     """,

@@ -231,7 +231,7 @@ def run_operation(team: Team, operation: Any, caller: str, arguments: dict[str, 
 def test_the_table_has_every_purpose_and_state():
     assert get_args(Purpose) == PURPOSES
     assert TABLE.keys() == NAMES.keys()
-    # The planted proposal is another's. Patterns are in `test_derived_text.py`, and copies in `tests/subscriptions`.
+    # The planted proposal is another's. See `test_derived_text.py` for patterns, and `test_subscribed_copies.py`.
     assert set(get_args(Withheld)) - TABLE.keys() == {"another's proposal", "source withheld", "unbriefed copy"}
 
 

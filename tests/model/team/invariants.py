@@ -164,11 +164,11 @@ def check_rows(world: TeamWorld, rows: list[Row], projects: list[Project], place
 
 
 def _compare_rules(world: TeamWorld, rows: list[Row], project: Project, place: str) -> None:
-    """Check that a person sees the server's rules, and besides them at most drafts."""
+    """Check that a person sees the server's rules, and besides them at most drafts and rules that it holds back."""
     shared = _list_rules(world, world.person.bindings[project].list_facts(), project)
     seen = _list_rules(world, rows, project)
     require_none(f"LOST rules {place}", shared - seen)
-    require_none(f"REVIVED rules {place}", seen - shared - world.drafts)
+    require_none(f"REVIVED rules {place}", seen - shared - world.drafts - world.person.held_rules)
 
 
 def _list_rows(world: TeamWorld, project: str | None) -> list[Row]:

@@ -86,6 +86,7 @@ def replace(world: TeamWorld, at: str) -> None:
     desk.clone.fetch()
     command = FOLLOW_COMMANDS[world.layout] if desk.clone.is_followed else ("import", "--refresh")
     world.run_command(*command, "--replace")
+    world.person.held_rules.difference_update(*remote.history)
     remote.shared = remote.newest
     remote.due = remote.newest
     remote.may_be_held = False
@@ -178,6 +179,8 @@ def connect(world: TeamWorld, at: str, *, has_pattern: bool) -> None:
     for project in person.projects.values():
         if project is desk.project or (has_pattern and project.server is server):
             _upload(world, project)
+    if desk.clone.remote.may_be_held:
+        person.held_rules.update(desk.clone.rules)
     desk.connect_options = options
     if world.layout == ".cortex/team":  # these files are shared with a server only on request
         desk.clone.is_followed = False

@@ -59,6 +59,8 @@ class Person:
     projects: dict[str, Project]
     bindings: dict[Project, TeamServer] = field(default_factory=dict)
     keys: dict[TeamServer, str] = field(default_factory=dict)
+    # The rules that `connect` may have kept private, because the server awaited `--replace` after a force-push.
+    held_rules: set[str] = field(default_factory=set)
 
     @property
     def local(self) -> str:
