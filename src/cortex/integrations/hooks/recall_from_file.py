@@ -22,13 +22,11 @@ from cortex.memory.gate.reader import make_reader
 from cortex.memory.gate.sources import (
     FactSource,
     build_sources,
-    change_readers,
     compute_now,
     has_private_user_project,
     keep_readable,
     list_included,
 )
-from cortex.memory.gate.states import BY_VOTES
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.learned.opening import NAMED_FACTS_MAX, open_records
 from cortex.memory.projects.project_location import ProjectLocation, locate_project
@@ -170,7 +168,8 @@ class HookFiles:
         """Yield the local databases and the effective current time, or None if they are missing or not migrated."""
         with self._open_filtered(self._build_filters(query)) as sources:
             if sources and all(source.tx.table_exists("main", "fact_link") for source in sources):
-                yield change_readers(sources, withheld=_TOLD.withheld - BY_VOTES), compute_now(sources, times.now())
+                with_voted_down = [FactSource(tx, filters.ignore_votes()) for tx, filters in sources]
+                yield with_voted_down, compute_now(sources, times.now())
             else:
                 yield None
 

@@ -92,7 +92,10 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
 
     def read_at(self, known_at: str | None) -> "Filters":
         """Return the filters for a recorded time. Today's votes withhold nothing from a query of the past."""
-        return self if known_at is None else self.change_reader(withheld=self.reader.withheld - BY_VOTES)
+        return self if known_at is None else self.ignore_votes()
+
+    def ignore_votes(self) -> "Filters":
+        return self.change_reader(withheld=self.reader.withheld - BY_VOTES)
 
     def adapt_to(self, tx: Tx) -> "Filters":
         """Return the filters for one snapshot of one database. Until then, they may withhold every pattern."""

@@ -60,7 +60,7 @@ def _describe_revision(tx: Tx, ctx: Context, history: list[Fact], wanted: ToldRe
         state="unknown",
         replaced_by=successor,
         private=ctx.settings.is_private_file,
-        caveats=list_doubts(latest),
+        caveats=[] if state == "false" else list_doubts(latest),
     )
     if shown is None:
         return fact
