@@ -9,7 +9,7 @@ import httpx2
 import pytest
 from tests.client.connected import SHOP
 from tests.client.connected import laptop as laptop  # noqa: PLC0414 - a fixture
-from tests.cluster.sync.sites import Site
+from tests.cluster.sync.sites import Site, wait_for
 
 import cortex
 from cortex.base import ids
@@ -89,6 +89,7 @@ class Target:
 
     def find_item(self):
         self.ana.store(f"Note: {RULE}")
+        wait_for(lambda: self.ana.review(kinds=["duplicates"]).items)  # a busy server links the two facts later
         return self.ana.review(kinds=["duplicates"]).items[0]
 
     def decide(self):

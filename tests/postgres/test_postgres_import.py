@@ -11,7 +11,7 @@ import pytest
 
 import forked
 from earlier_releases import use_release
-from postgres_servers import SIGNING_KEY, needs_postgres, run_sql, wait_for_sessions
+from postgres_servers import SIGNING_KEY, needs_postgres, run_sql, wait_for_sessions, wait_until
 from suites import needs_package
 
 pytestmark = [needs_package("psycopg"), needs_postgres]
@@ -59,6 +59,7 @@ def test_killed_import_is_finished_by_the_next(open_host, export, environment, d
     with psycopg.connect(database_url) as blocker:
         blocker.execute("SELECT 1 FROM cortex.chain WHERE project = %s FOR UPDATE", (bob.project,))
         with forked.Popen(command, env=environment) as process:
+            wait_until(lambda: memory.for_user("ana").export())  # this host's embedding may wait for the lock too
             wait_for_sessions(database_url, "wait_event_type = 'Lock'")
             process.kill()
     assert count_facts(memory) == [2, 1, 0]

@@ -109,7 +109,10 @@ def open_for_replacing(path: Path, flags: int, absent_hint: str) -> Iterator[tup
     """
     with ExitStack() as stack:
         if sys.platform == "win32":
-            os.close(open_private(path, flags, absent_hint))  # create the folder, or report that the file is missing
+            # Without the lock, opening the file fails while its holder replaces it. Do so only to create the folder,
+            # or to report that the file is missing.
+            if not os.path.exists(path.parent if flags & os.O_CREAT else path):  # noqa: PTH110 - it never raises
+                os.close(open_private(path, flags, absent_hint))
             resolved = path.resolve()
             stack.enter_context(lock_exclusively(resolved.with_name(f".{resolved.name}")))
         for _ in range(RECEIPT_TRIES_MAX):
