@@ -43,7 +43,7 @@ TABLE = {
 # A pattern for the label of each state that is "labelled" somewhere, in JSON and in text.
 LABELS = {
     "disputed": "disputed",
-    "false": "disputed",
+    "false": 'disputed|"state": "false"',
     "proposed": "proposed, not admitted",
     "unvouched": '"briefed": false',
 }
