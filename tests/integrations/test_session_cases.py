@@ -26,6 +26,7 @@ from client_sessions import (
 )
 
 from cortex.base import token_count
+from cortex.memory.sessions import recent_sessions
 
 TASK = "Export the orders table as CSV"
 WITHDRAWN = "Delete the rows older than a year"
@@ -572,6 +573,23 @@ def test_secret_of_a_prompt_that_copilot_deleted_stays_out(home, prompt, is_rewo
         assert "Tr0ub4dor" not in text
         assert TASK in text
         assert ("The header is in place" in text) == (not is_rewound)
+
+
+def test_secret_that_copilot_deleted_stays_out_after_its_session_has_left_the_list(home):
+    session = CopilotSession(home)
+    prompt = "Use the password Tr0ub4dor-x9 for the export."
+    session.work(TASK, "The export is ready.", "export.py")
+    session.work(prompt, "It is in the settings.", "settings.py")
+    session.rewind(prompt)
+    session.work(REPLACEMENT, "The header is in place. The export still uses Tr0ub4dor-x9 there.", "header.py")
+    home.save()
+    with recent_sessions.change_sessions(home.cortex_home) as entries:
+        entries.clear()
+
+    session.work("Add a footer to the export too", "The footer is in place.", "footer.py")
+    session.end()
+
+    assert "Tr0ub4dor" not in " ".join([*list_contents(home), read_handover(home)])
 
 
 def test_rewind_of_an_ordinary_prompt_keeps_copilots_answers(home):

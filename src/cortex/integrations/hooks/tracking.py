@@ -26,6 +26,8 @@ _HOOK_DELAY_SECONDS = 10
 _UNCHECKED_PROMPTS_MAX = 10
 _PLAN_BYTES = 1 << 20
 _PLAN_CALL = re.compile(rb'[".](?:TodoWrite|TaskCreate|TaskUpdate|update_plan|write_todos|manage_todo_list)["(]')
+# No prompt has this checksum. It stands for those that a session may have deleted before it was listed again.
+_UNKNOWN_PROMPT = -1
 
 
 def track_prompt(home: Path, event: Event, flags: dict[str, str]) -> bool:
@@ -73,6 +75,8 @@ def _begin_turn(home: Path, event: Event, flags: dict[str, str], *, is_first: bo
                 has_secret=not is_first,
             )
             entries.append(entry)
+            if event.host in DELETES_UNDONE_TURNS and _has_answered_turn(event):
+                entry.sensitive_prompts.add(_UNKNOWN_PROMPT)
         if event.host in DELETES_UNDONE_TURNS:
             _note_sensitive_prompt(entry, event.prompt, has_secret=has_secret)
         if offset and not is_first:
@@ -92,6 +96,15 @@ def _begin_turn(home: Path, event: Event, flags: dict[str, str], *, is_first: bo
             entry.title = "" if entry.has_secret else title
             entry.title_offset = offset
         entry.has_secret = entry.has_secret or has_secret
+
+
+def _has_answered_turn(event: Event) -> bool:
+    """Check the transcript, because the hooks' own count of a session's prompts expires too."""
+    from cortex.importers.transcripts import endings  # only a session's first hook needs it
+
+    with suppress(OSError):  # the client has not written it yet
+        return any(turn.prompt and turn.steps for turn in endings.read_latest(Path(event.transcript)).turns)
+    return False
 
 
 def _note_sensitive_prompt(entry: RecentSession, prompt: str, *, has_secret: bool) -> None:
