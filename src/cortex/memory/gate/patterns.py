@@ -5,8 +5,8 @@ import msgspec
 from cortex.db.connect import Tx
 from cortex.memory.gate.states import OF_SOURCES, DatabaseTraits, build_conditions
 
-# A derived pattern quotes its task, whereas the text of one that somebody wrote is the task. A pattern that was
-# recounted after it lost all its episodes still quotes the first one, and has a NULL here.
+# A derived pattern quotes its task inside its text. In a pattern that a user stored, the task is the entire text.
+# A pattern that has lost all its episodes still quotes the first one's task, and its `episode` is NULL.
 _CITED = """
 SELECT r.fact_id AS pattern, r.project_id AS place, j.value AS episode FROM {projects} CROSS JOIN revision AS r
 ON r.project_id = p.id AND r.type = 'pattern' LEFT JOIN json_each(r.meta, '$.pattern.evidence') AS j
