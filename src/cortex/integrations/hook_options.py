@@ -9,6 +9,8 @@ NO_KEEP = "--no-keep"
 CODE = "--code"
 # The option for hooks that also follow the memory folders of Claude Code and Codex.
 FOLLOW_MEMORY = "--follow-memory"
+# The option for hooks that also keep the prompts and final answers of each conversation.
+KEEP_CONVERSATIONS = "--keep-conversations"
 # The option for the hooks of a plugin, which give way to those from `cortex install`.
 PLUGIN = "--plugin"
 
@@ -24,6 +26,6 @@ def split_options(words: Iterable[str]) -> tuple[list[str], dict[str, str]]:
         option, equals, value = word.partition("=")
         if option in _OPTIONS:
             flags[option[2:]] = value if equals else next(rest, "")
-        elif word not in (NO_KEEP, CODE, FOLLOW_MEMORY, PLUGIN):
+        elif word not in (NO_KEEP, CODE, FOLLOW_MEMORY, KEEP_CONVERSATIONS, PLUGIN):
             arguments.append(word)
     return arguments, flags
