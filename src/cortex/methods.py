@@ -531,7 +531,7 @@ class Methods:
         consistency: Literal["local", "linearizable"] | None = None,
         by_prefix: bool | None = None,
     ) -> FactView:
-        """Show one fact in full.
+        """Show one fact in full, or open an earlier conversation.
 
         Includes its ledger entry, near duplicates, and conflicting values for its key. `history` adds its revisions and
         its key's other values.

@@ -39,7 +39,7 @@ from cortex.ops.node import private_backups, restore_diff
 from cortex.ops.node.restore_diff import RestoreDiff, RevertedChange
 from cortex.ops.verification import restorable
 from cortex.ops.votes import log
-from cortex.retrieval.index import hnsw
+from cortex.retrieval.index import full_text, hnsw
 from cortex.settings import Settings, kept_copies
 from cortex.settings.uploads import locate_uploads
 from cortex.votes import log as logs
@@ -360,8 +360,7 @@ def _prepare_copy(staging: Staging, keys: ExitStack, database: _Database, source
             checkpoint_signing.begin_origin(copy, active, key, at=times.now(), actor=actor)
             member_note = _prepare_member(staging.stack, settings, copy)
             database.votes_note = member_note or _resume_votes(staging, keys, database, copy)
-            for index in ("revision_fts", "window_fts"):
-                copy.execute(f"INSERT INTO {index} ({index}) VALUES ('rebuild')")
+            full_text.rebuild(copy)
         copy.execute("COMMIT")
 
 

@@ -26,7 +26,19 @@ DAMAGE = (
     UnicodeDecodeError,
 )
 # Search indexes are large, and say nothing about a user's decisions.
-_DERIVED = ("sqlite_", "revision_fts", "window_fts", "vector", "likeness", "entity", "mention", "relation", "link")
+_DERIVED = (
+    "sqlite_",
+    "revision_fts",
+    "window_fts",
+    "turn_fts",
+    "turn_vector",
+    "vector",
+    "likeness",
+    "entity",
+    "mention",
+    "relation",
+    "link",
+)
 
 
 class Salvaged(NamedTuple):

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 from cortex.db.connect import Tx
 
-_INDEXES = ("revision_fts", "window_fts")
+_INDEXES = ("revision_fts", "window_fts", "turn_fts")
 _PAGES = (
     "SELECT segid, term, block FROM {0}_idx LEFT JOIN {0}_data ON id = (segid << 37) + (pgno >> 1)"
     " WHERE length(term) > 1"  # the first byte only identifies the kind of index

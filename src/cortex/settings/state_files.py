@@ -291,6 +291,12 @@ STATE_FILES: tuple[StateFile, ...] = (
         "An empty file for each agent session that ran with `hooks` set to `off`.",
         "`learn`, `import` and the hooks of a resumed session may read those sessions.",
     ),
+    StateFile(
+        "unkept turns",
+        ("<home>/hooks/unkept",),
+        "An empty file for each past pause, and for each agent session whose hooks had `--no-keep`.",
+        "Those turns are kept if their transcript is read again.",
+    ),
     StateFile("hook pause", ("<home>/hooks/paused",), "The marker of `cortex pause`.", "The hooks run again."),
     StateFile(
         "verified state",

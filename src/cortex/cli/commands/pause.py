@@ -6,10 +6,12 @@ import click
 
 from cortex import settings
 from cortex.base.system import private_files
+from cortex.base.system.files import stat_or_none
 from cortex.cli import terminal
 from cortex.cli.click_classes import CommandLine, read_globals
 from cortex.cli.load_settings import name_targets
 from cortex.errors import CortexError, Invalid, Unavailable
+from cortex.settings import unkept
 from cortex.settings.settings import PAUSE_FILE
 
 
@@ -20,8 +22,8 @@ def pause(ctx: click.Context, *, undo: bool) -> None:
     """Pause the hooks until you run `cortex resume`.
 
     Paused hooks add nothing to prompts, and save no rules, agent sessions or files. Agents can still call Cortex's
-    tools. A pause hides nothing in a transcript from `cortex learn`, or from the hooks once they resume. To keep
-    one run or one repository out of the memory, use the setting `hooks`.
+    tools. The turns made during a pause stay out of kept conversations, but `cortex learn` and a session's episode
+    still read them. To keep one run or one repository out of the memory, use the setting `hooks`.
     """
     options = read_globals(ctx)
     if options.flags:
@@ -33,9 +35,11 @@ def pause(ctx: click.Context, *, undo: bool) -> None:
         name_targets(settings.load())
     marker = settings.home() / PAUSE_FILE
     try:
-        if undo:
+        began = stat_or_none(marker)
+        if undo and began is not None:
+            unkept.record_pause(settings.home(), began.st_mtime)
             marker.unlink(missing_ok=True)
-        else:
+        elif not undo and began is None:
             private_files.make_folder(marker.parent)
             marker.touch(mode=0o600)
     except OSError as error:

@@ -49,6 +49,8 @@ from cortex.memory.model import (
 from cortex.memory.recall import ranks
 from cortex.memory.recall.fact_lines import format_age
 from cortex.memory.sessions.captured import is_candidate
+from cortex.memory.sessions.kept_sessions import is_saved_session
+from cortex.memory.sessions.opened import EXPIRED_ORDERS
 from cortex.memory.versions.replacements import read_link, strip_links
 from cortex.ops.facts.replacing import describe_undo
 
@@ -290,8 +292,13 @@ def render_pin_result(fact: "PinResult", screen: Screen) -> Iterator[str]:
 
 
 def render_fact_details(fact: "FactView", screen: Screen) -> Iterator[str]:
+    if fact.conversation is not None:
+        yield from fact.conversation.format_lines()
+        return
     yield format_fact_line(fact, screen, content=[(f"revision {fact.revision}", False)])
     yield from format_block(fact.content, _QUOTED)
+    if is_saved_session(fact.type, fact.key):
+        yield f"This is from an earlier session. {EXPIRED_ORDERS}"
     yield from format_evidence(fact.quote, fact.user_repeats)
     if fact.quote and is_candidate(fact) and fact.retired_at is None:
         yield one_line(f"Unsure: {fact.quote.doubt} Agents see it once you accept it in `cortex review`.")

@@ -82,6 +82,13 @@ class SessionScreen:
         """Remove from a text of the agent or of a tool the sentences that may quote private text."""
         return "" if self.is_blind else self._private.remove_sentences(text)
 
+    def mask_private(self, text: str) -> str:
+        """Replace the sentences that may quote private text, and keep the layout of the others."""
+        if not (self.private_parts and self._private.occur_in(text)):
+            return text
+        sentences = (text[start:end] for start, end in find_sentence_spans(text))
+        return "".join(f" {REMOVED} " if self._private.occur_in(one) else one for one in sentences)
+
     def remove_relayed(self, prompt: str) -> str:
         """Remove the private text that an agent put into a prompt, as in a plan."""
         return self._private.remove_sentences(prompt) if self._private.are_words_of(prompt) else prompt

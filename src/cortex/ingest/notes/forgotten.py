@@ -1,4 +1,4 @@
-"""Holds forgotten lines back from notes. A hook uses it too, so it needs no open application."""
+"""Holds forgotten lines back from notes and conversations. A hook uses it too, so it needs no open application."""
 
 from contextlib import ExitStack, closing
 from functools import cached_property
@@ -11,6 +11,7 @@ from cortex.settings import Settings
 
 if TYPE_CHECKING:
     from cortex.memory.erasure.forgotten_lines import ForgottenLines
+    from cortex.memory.erasure.forgotten_quotes import ForgottenQuotes
 
 
 class ForgottenNotes(ExitStack):
@@ -31,6 +32,28 @@ class ForgottenNotes(ExitStack):
             return new.content
         kept = self._lines.remove_from(self._databases[0], new)
         return None if kept is None else kept.content
+
+    def mask_quotes(self, text: str, project: str) -> str:
+        """Replace what a text of a conversation quotes from forgotten facts, or what they were learned from."""
+        if self._lines is None:
+            return text
+        text = self._lines.mask_quotes(self._databases, text, project)
+        return text if self._quotes is None else str(self._quotes.remove_from(text))
+
+    def lacks_entry(self, key: str, project: str) -> bool:
+        """Check whether the fact with this fact key was forgotten, and has no copy."""
+        if self._lines is None or not self._lines.has_entry(key, project):
+            return False
+        query = (
+            "SELECT 1 FROM project AS p CROSS JOIN revision AS r ON r.project_id = p.id WHERE p.name = ? AND r.key = ?"
+        )
+        return not any(query_value(tx, query, (project, key)) for tx in self._databases)
+
+    @cached_property
+    def _quotes(self) -> "ForgottenQuotes | None":
+        from cortex.memory.erasure import forgotten_quotes  # most memories have forgotten nothing
+
+        return None if self._private is None else forgotten_quotes.read_forgotten(self._private, self._settings)
 
     @cached_property
     def _databases(self) -> list[Tx]:

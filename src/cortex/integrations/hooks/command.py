@@ -22,7 +22,7 @@ from cortex.base.system import invocation
 from cortex.errors import CortexError, Forbidden, Invalid
 from cortex.importers.transcripts import cues
 from cortex.integrations import clients
-from cortex.integrations.hook_options import CODE, FOLLOW_MEMORY, NO_KEEP, PLUGIN, split_options
+from cortex.integrations.hook_options import CODE, FOLLOW_MEMORY, KEEP_CONVERSATIONS, NO_KEEP, PLUGIN, split_options
 from cortex.integrations.hooks import (
     error_log,
     events,
@@ -241,6 +241,7 @@ def _handle_event(words: list[str], *, may_hand_back: bool = False) -> list[str]
     deadline = started + CODE_SECONDS
     arguments, flags = split_options(words)
     event = _read_event(arguments, _read_standard_input)._replace(keeps=NO_KEEP not in words)
+    event = event._replace(keeps_conversation=event.keeps and KEEP_CONVERSATIONS in words)
     if get_action(event.name) != "edit":  # it concerns the files of a tool, wherever they are
         event = event._replace(folder=session_folders.choose_folder(event, flags))
     events.RUN.get().event = event
@@ -375,7 +376,11 @@ def _run_action(
             words, lambda: is_outdated.append(tracking.track_end(home, event, has_answered=has_answered))
         )
     always = action != "turn" or any(is_outdated)
-    if NO_KEEP not in words and (save_queue.enqueue(home, event, flags, always=always) or queued):
+    has_turns = event.keeps_conversation and bool(event.session and event.transcript) and not event.subagent
+    if has_turns:
+        resolved = save_queue.resolve_flags(event, flags)
+        save_queue.enqueue_conversation(home, event.host, event.session, event.transcript, resolved)
+    if NO_KEEP not in words and (save_queue.enqueue(home, event, flags, always=always) or queued or has_turns):
         save_queue.start_saving(home)
     return []
 

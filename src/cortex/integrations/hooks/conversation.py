@@ -16,7 +16,7 @@ from cortex.integrations.hooks.sessions import Session
 from cortex.memory.gate import labels
 from cortex.memory.model import Fact
 from cortex.memory.recall import ranks
-from cortex.memory.sessions import captured, kept_sessions
+from cortex.memory.sessions import captured, kept_sessions, turns
 
 # At most this much of the end of a transcript is searched. A context is smaller, unless it has many images.
 CONTEXT_BYTES_MAX = 16 << 20
@@ -74,6 +74,13 @@ class Conversation:
             return False
         # A revision may have changed a single word.
         return self._quotes(passage) if fact.revision == 1 else self._has_text(fact.content)
+
+    def has_turn(self, fact: Fact) -> bool:
+        """Check whether a kept turn, or the end of an episode, was said in this conversation or inherited by it."""
+        if fact.type != turns.TYPE:
+            return self._has_captured(fact) or self._quotes(fact.content.rpartition("\n")[2])
+        answer = turns.read_text(fact).answer
+        return bool(answer) and self._quotes(answer)
 
     def has_line(self, fact: Fact) -> bool:
         """Check whether an inherited briefing or tool result has a fact. A line may abridge the fact's text."""

@@ -74,6 +74,8 @@ class Event(NamedTuple):
     subagent: str = ""
     # False if the hook was installed with --no-keep.
     keeps: bool = True
+    # True if it was installed with --keep-conversations.
+    keeps_conversation: bool = False
     # True if subagents go on working after the end of a turn.
     has_running_subagents: bool = False
 

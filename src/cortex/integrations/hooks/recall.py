@@ -36,6 +36,9 @@ from cortex.settings import Settings, document_naming
 from cortex.settings.project_detection import find_subfolder
 
 SUBAGENT_TOKENS_MAX = 600
+# The number of a session's prompts that may get pointers to earlier sessions, and the room that those need.
+POINTER_REPLIES_MAX = 2
+POINTER_TOKENS_MAX = 150
 
 ARRANGE_ANCHORS = PartSlot[Callable[[Settings, Event, HookFacts, list[Fact]], list[Fact]]]("hook anchors")
 
@@ -321,6 +324,8 @@ def answer_prompt(event: Event, config: Settings) -> list[str]:
         # The first prompt describes the task, so use it to choose among the stored facts that the briefing omitted.
         loosely = state.lacks_facts and bool(prompt)
         state.lacks_facts = state.lacks_facts and not prompt
+        is_opening = not state.has_task
+        state.has_task = state.has_task or bool(prompt)
         state.corrected = {}
         corrections.read_tool_calls(config, event, state)
     if not (prompt or state.received):
@@ -340,7 +345,21 @@ def answer_prompt(event: Event, config: Settings) -> list[str]:
     changes = [each.label_included(included) for each in add_remote(checked, found.corrections or [])]
     notices = _deliver_corrections(config, event, project, state.received, changes)
     room = config.recall_prompt_tokens - sum(map(token_count.count, notices))
-    return notices + _deliver_matches(config, event, query, found, room)
+    saved = [fact for fact in found.facts if _is_saved_session(fact)]
+    found = structs.replace(found, facts=[fact for fact in found.facts if not _is_saved_session(fact)])
+    texts = notices
+    may_point = bool(prompt) and not event.subagent and state.pointer_replies < POINTER_REPLIES_MAX
+    if may_point and (saved or stat_or_none(config.private_db)) and room >= POINTER_TOKENS_MAX:
+        from cortex.integrations.hooks import pointers  # the start hook does not need it
+
+        pointed = pointers.point_to_sessions(config, event, project, prompt, saved, is_opening=is_opening)
+        room -= sum(map(token_count.count, pointed))
+        texts = notices + pointed
+    return texts + _deliver_matches(config, event, query, found, room)
+
+
+def _is_saved_session(fact: Fact) -> bool:
+    return kept_sessions.is_saved_session(fact.type, fact.key) and not fact.pinned
 
 
 def _ask_for_corrections(config: Settings, query: HookQuery) -> HookFacts:

@@ -42,7 +42,7 @@ if TYPE_CHECKING:
 
 # The wait for a locked database. It is short because the client is waiting for the hook.
 HOOK_BUSY_MS = 200
-_TOLD = make_reader("told", OWNER, EVERYWHERE)
+TOLD = make_reader("told", OWNER, EVERYWHERE)
 # A hook has no time to migrate a database that predates clusters and hubs. Temporary tables stand in for missing ones.
 _TABLES_OF_SYNC = (
     "CREATE TEMP TABLE member AS SELECT 1 AS id, NULL AS seen; CREATE TEMP TABLE hub_unvouched (name);"
@@ -142,7 +142,7 @@ class HookFiles:
         if self.settings.url is not None or stat_or_none(self.settings.db) is None:
             return ()
         with self._read(self.settings.db) as tx:
-            return keep_readable(list_included(tx, project), _TOLD.reach, self.settings)
+            return keep_readable(list_included(tx, project), TOLD.reach, self.settings)
 
     def select_facts(
         self, query: HookQuery, remote: HookFacts = NO_FACTS, searches: "PromptSearches | None" = None
@@ -176,14 +176,14 @@ class HookFiles:
     @contextmanager
     def read_everywhere(self) -> Iterator[tuple[list[FactSource], str]]:
         """Yield the local databases, with a briefing's filters for all projects, and the effective current time."""
-        with self._open_filtered(Filters(reader=_TOLD, projects=None)) as sources:
+        with self._open_filtered(Filters(reader=TOLD, projects=None)) as sources:
             yield sources, compute_now(sources, times.now())
 
     def _build_filters(self, query: HookQuery, aliases: Sequence[str] = ()) -> Filters:
         names = dict.fromkeys((query.project, *aliases, project_detection.USER))
         if is_user_project(query.project) or (self._lost is not None and self._lost.keeps_user):
             del names[project_detection.USER]
-        return query.build_filters(_TOLD, tuple(names))
+        return query.build_filters(TOLD, tuple(names))
 
     @contextmanager
     def _open_filtered(self, filters: Filters) -> Iterator[list[FactSource]]:

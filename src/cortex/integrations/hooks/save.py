@@ -37,6 +37,7 @@ from cortex.integrations.hooks import (
 )
 from cortex.integrations.hooks.save_queue import (
     QueuedCandidate,
+    QueuedConversation,
     QueuedFolders,
     QueuedRule,
     QueuedSession,
@@ -56,6 +57,7 @@ from cortex.ops.facts.projects import ListProjects
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import RetractFact, ReviseFact, StoreFact
 from cortex.ops.facts.write_guard import is_database_shared
+from cortex.ops.kept_turns import embed_turns
 from cortex.ops.node.api_keys import ReadKeyInfo
 from cortex.ops.operation import Instant
 from cortex.ops.search.catch_up import catch_up
@@ -69,6 +71,7 @@ _Memory: TypeAlias = App | Client
 _SUBJECTS: Mapping[type, str] = {
     QueuedRule: "a rule from a prompt",
     QueuedCandidate: "a possible rule from a prompt",
+    QueuedConversation: "a conversation",
     QueuedFolders: "a client's memory folder",
 }
 
@@ -118,6 +121,8 @@ async def index_new_facts(config: Settings, *, for_ms: int) -> None:
         for ctx in contexts:
             await backlog.renew_session_vectors(ctx.database)
         await catch_up(app.context, for_ms=for_ms)
+        if has_private:
+            await embed_turns(contexts[-1], seconds=for_ms / 1_000)
         indexes = [ctx.semantic_index for ctx in contexts]
     # An index keeps its error only in memory, so raise it to get it logged. A missing model is not an error.
     for index in indexes:
@@ -133,6 +138,8 @@ async def _save_entry(home: Path, entry: QueueEntry) -> Settings:
         await save_private.save_rule(config, entry)
     elif isinstance(entry, QueuedCandidate):
         await save_private.save_candidate(config, entry)
+    elif isinstance(entry, QueuedConversation):
+        await save_private.save_conversation(config, entry)
     elif isinstance(entry, QueuedFolders):
         await save_private.save_folders(config, entry)
     elif isinstance(entry, QueuedStart):

@@ -1,4 +1,4 @@
-"""Saving of captured facts to the private database: lessons, rules, candidates, and the clients' notes."""
+"""Saving to the private database: lessons, rules, candidates, conversations and the clients' notes."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, closing
@@ -19,14 +19,20 @@ from cortex.importers.transcripts import rules
 from cortex.importers.transcripts.model import ParsedSession
 from cortex.ingest.notes import folders, saving
 from cortex.ingest.notes.changes import FolderChanges, list_changes
-from cortex.ingest.sessions import undone
+from cortex.ingest.sessions import keeping, spoken, undone
 from cortex.integrations import clients
 from cortex.integrations.hooks import activity, error_log, session_summary, sessions
-from cortex.integrations.hooks.save_queue import QueuedCandidate, QueuedFolders, QueuedRule, QueuedSession
+from cortex.integrations.hooks.events import DELETES_UNDONE_TURNS
+from cortex.integrations.hooks.save_queue import (
+    QueuedCandidate,
+    QueuedConversation,
+    QueuedFolders,
+    QueuedRule,
+    QueuedSession,
+)
 from cortex.integrations.hooks.session_summary import Lesson, SessionSummary
-from cortex.ledger.node_key import NodeKey
 from cortex.memory.erasure import forgotten_quotes
-from cortex.memory.facts import file_parts, lookup
+from cortex.memory.facts import lookup
 from cortex.memory.gate import gated
 from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.reader import SYSTEM_READER
@@ -92,16 +98,11 @@ def remove_forgotten_quotes(config: Settings, summary: SessionSummary) -> Sessio
         return summary
     try:
         with closing(connect_reader(config.private_db, busy_timeout_ms=config.busy_timeout_ms)) as tx:
-            erased = forgotten_quotes.list_flagged(tx, forgotten_quotes.HAS_QUOTE)
-            forgotten = erased.keys() - forgotten_quotes.list_flagged(tx, forgotten_quotes.HAS_COPIES)
-            if not forgotten:
-                return summary
-            secret = file_parts.derive_secret(NodeKey(config.node_key_path)) or b""
-            quotes = forgotten_quotes.ForgottenQuotes(tx, secret, forgotten)
+            quotes = forgotten_quotes.read_forgotten(tx, config)
     except (apsw.Error, CortexError) as error:
         error_log.write_line(config.home, f"a session is saved without its prompts: {config.private_db}: {error}")
         return summary.remove_prompts()
-    return convert(quotes.remove_from(to_builtins(summary)), SessionSummary)
+    return summary if quotes is None else convert(quotes.remove_from(to_builtins(summary)), SessionSummary)
 
 
 def takes_episode(config: Settings, fact_id: str | None) -> bool:
@@ -153,6 +154,19 @@ async def retract_undone(config: Settings, session_id: str, session: ParsedSessi
 
 def _name_origin(session_id: str) -> dict[str, Any] | None:
     return {captured.STATED_IN_KEY: kept_sessions.make_session_key(session_id)} if session_id else None
+
+
+async def save_conversation(config: Settings, queued: QueuedConversation) -> None:
+    """Keep the turns that a session's transcript has gained. Raises one of `lines.READ_ERRORS`."""
+    session = spoken.read_transcript(Path(queued.transcript))
+    session.id = queued.session
+    if not session.turns or keeping.is_excluded(config, session):
+        return
+    async with _open(config) as ctx:
+        await keeping.keep_session(
+            ctx, config, session, queued.host, lists_all_turns=queued.host in DELETES_UNDONE_TURNS
+        )
+        await keeping.erase_outdated(ctx)
 
 
 async def save_rule(config: Settings, rule: QueuedRule) -> None:

@@ -46,6 +46,7 @@ _RULE = "rule-"
 _CANDIDATE = "candidate-"
 _FOLDERS = "notes-"
 _START = "start-"
+_CONVERSATION = "conversation-"
 
 
 class QueuedSession(Struct, frozen=True, kw_only=True):
@@ -63,6 +64,15 @@ class QueuedSession(Struct, frozen=True, kw_only=True):
     has_ended: bool = False
     # True if no hook queued it, because it stopped without an event.
     is_abandoned: bool = False
+
+
+class QueuedConversation(Struct, frozen=True, kw_only=True):
+    """A session whose new turns are to be kept. Unlike its episode, they are saved after every turn."""
+
+    host: str
+    session: str
+    transcript: str
+    flags: dict[str, str]
 
 
 class QueuedStart(Struct, frozen=True, kw_only=True):
@@ -103,7 +113,7 @@ class QueuedFolders(Struct, frozen=True, kw_only=True):
     flags: dict[str, str]
 
 
-QueueEntry: TypeAlias = QueuedSession | QueuedStart | QueuedRule | QueuedCandidate | QueuedFolders
+QueueEntry: TypeAlias = QueuedSession | QueuedConversation | QueuedStart | QueuedRule | QueuedCandidate | QueuedFolders
 
 
 def enqueue_rules(home: Path, rules: list[QueuedRule]) -> None:
@@ -122,6 +132,11 @@ def enqueue_candidate(home: Path, candidate: QueuedCandidate) -> None:
 
 def enqueue_folders(home: Path, queued: QueuedFolders) -> None:
     _write(home, _FOLDERS + ids.uuid8(ascii(queued)), queued)
+
+
+def enqueue_conversation(home: Path, host: str, session: str, transcript: str, flags: dict[str, str]) -> None:
+    queued = QueuedConversation(host=host, session=session, transcript=transcript, flags=flags)
+    _write(home, _CONVERSATION + ids.uuid8(session), queued)
 
 
 def enqueue_again(home: Path, session: QueuedSession) -> None:
@@ -294,6 +309,8 @@ def _read(path: Path) -> QueueEntry | None:
             return msgspec.json.decode(path.read_bytes(), type=QueuedRule)
         if path.name.startswith(_CANDIDATE):
             return msgspec.json.decode(path.read_bytes(), type=QueuedCandidate)
+        if path.name.startswith(_CONVERSATION):
+            return msgspec.json.decode(path.read_bytes(), type=QueuedConversation)
         if path.name.startswith(_START):
             return msgspec.json.decode(path.read_bytes(), type=QueuedStart)
         if path.name.startswith(_FOLDERS):

@@ -54,6 +54,8 @@ def record_save(home: Path, session: QueuedSession, log: SessionLog, size: int, 
                 entry.is_superseded = True
             if entry.phase != "ended" and not entry.is_withdrawn and stamp.st_size != entry.saved_bytes:
                 save_queue.enqueue_again(home, save_queue.describe_session(entry, is_abandoned=True))
+                if entry.keeps_conversation:  # its last prompt may have had no answer
+                    save_queue.enqueue_conversation(home, entry.host, entry.session, entry.transcript, entry.flags)
 
 
 def find_continued_title(entries: list[RecentSession], entry: RecentSession | None) -> str:

@@ -61,6 +61,9 @@ class Session(Struct):
     lacks_map: bool = False
     # True if the briefing omitted facts and no prompt has been matched since.
     lacks_facts: bool = False
+    # True once a prompt with a subject was matched, and the number of replies that had pointers to earlier sessions.
+    has_task: bool = False
+    pointer_replies: int = 0
     # The recorded time of the newest learned fact that a briefing or a prompt's reply has considered.
     learned_until: str = ""
     # The ids of the learned preferences that did not fit in the briefing.
@@ -154,6 +157,7 @@ def forget_answers(home: Path, session: str, subagent: str) -> None:
             state.told = []
             state.source = ""
             state.last_cue = (0, 0.0)
+            state.has_task = state.has_task and state.prompts > 1
             state.learned_until = ""
             state.received |= state.corrected
 

@@ -14,6 +14,7 @@ from cortex.integrations.hooks import folders, save_queue, sessions
 from cortex.integrations.hooks.events import DELETES_UNDONE_TURNS, Event
 from cortex.memory.sessions import recent_sessions
 from cortex.memory.sessions.recent_sessions import RecentSession
+from cortex.settings import unkept
 from cortex.settings.project_detection import find_worktree, read_branch
 
 # Only the beginning of a prompt can become its title.
@@ -55,6 +56,9 @@ def track_start(home: Path, event: Event, flags: dict[str, str]) -> None:
 
 
 def _begin_turn(home: Path, event: Event, flags: dict[str, str], *, is_first: bool) -> None:
+    if not event.keeps and event.session:
+        folders.make_folder(home)
+        unkept.mark_session(home, event.session)
     if not (event.keeps and event.session and event.transcript):
         drop_session(home, event.session)
         return
@@ -85,6 +89,7 @@ def _begin_turn(home: Path, event: Event, flags: dict[str, str], *, is_first: bo
             entry.has_new_file = True
             entry.title = ""  # it may be that of the edited prompt
         entry.flags = resolved
+        entry.keeps_conversation = event.keeps_conversation
         entry.folder = str(event.folder)
         entry.transcript = event.transcript
         entry.worktree = str(worktree)

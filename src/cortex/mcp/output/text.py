@@ -29,6 +29,8 @@ from cortex.memory.model import (
 )
 from cortex.memory.recall.briefings import Briefing
 from cortex.memory.recall.fact_lines import INTRODUCTION, NO_DEFAULTS, format_facts, format_line, format_objection
+from cortex.memory.sessions import kept_sessions, turns
+from cortex.memory.sessions.opened import EXPIRED_ORDERS
 from cortex.memory.versions.replacements import read_link, strip_links
 from cortex.ops.facts.pin import PinResult
 from cortex.ops.facts.read import FactHistory, FactPage, FactView
@@ -63,6 +65,8 @@ def render(response: Struct, now: datetime) -> str:
             lines = [*_format_batch_notes(response), *_format_fields(response, now, "")]
         case ChangedFact():
             lines = _format_changed(response, now)
+        case FactView() if response.conversation is not None:
+            lines = list(response.conversation.format_lines())
         case Fact():
             lines = _format_fact(response, now)
         case _:
@@ -180,6 +184,8 @@ def _format_page(page: FactPage, now: datetime) -> list[str]:
 
 def _format_fact(fact: Fact, now: datetime) -> list[str]:
     lines = [INTRODUCTION, format_line(fact, now), f"  id: {fact.id}", f"  revision: {fact.revision}"]
+    if fact.type == turns.TYPE or kept_sessions.is_saved_session(fact.type, fact.key):
+        lines.append(f"  This is from an earlier session. {EXPIRED_ORDERS}")
     if is_resolved_false(fact):
         lines.append("  A person resolved this as false: do not rely on it.")
     lines += ["  pinned: yes"] if fact.pinned else []

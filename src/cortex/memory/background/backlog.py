@@ -26,6 +26,7 @@ from cortex.memory.gate.project_access import EVERYWHERE, ProjectAccess
 from cortex.memory.graph import tables
 from cortex.memory.search import passages
 from cortex.memory.sessions import kept_sessions, session_turns
+from cortex.memory.sessions.turns import IS_NO_TURN
 from cortex.memory.updates import tables as updates
 from cortex.memory.updates import weights
 from cortex.retrieval.index import small_projects, vector_store
@@ -113,7 +114,7 @@ def count_missed(tx: Tx) -> int:
     """Count the revisions that have no vectors and are not queued. This is 0 unless the database was altered."""
     return query_integer(
         tx,
-        "SELECT count(*) FROM revision AS r WHERE NOT EXISTS"
+        f"SELECT count(*) FROM revision AS r WHERE {IS_NO_TURN} AND NOT EXISTS"
         " (SELECT 1 FROM vector AS v WHERE v.revision_id = r.id AND v.kind = ?1)"
         " AND NOT EXISTS (SELECT 1 FROM pending AS p WHERE p.task = ?1 AND p.revision_id = r.id)",
         (EMBED_PASSAGES,),

@@ -12,6 +12,7 @@ from cortex.memory.graph import tables
 from cortex.memory.model import RevisionContent
 from cortex.memory.search import dialogue_windows, near_duplicates
 from cortex.memory.sessions import captured
+from cortex.memory.sessions.turns import IS_NO_TURN
 from cortex.memory.updates import tables as updates
 from cortex.retrieval.index import full_text, vector_store
 
@@ -22,11 +23,14 @@ JOINED_ONE_IN = 20
 # The tasks in the table `pending`. The first is numbered like its kind of vector.
 EMBED_PASSAGES = vector_store.PASSAGE
 EXTRACT = 3
+# The turns of kept conversations are never queued, so they reach no embedder and no graph.
+_QUEUE = f"INSERT OR IGNORE INTO pending SELECT ?, id FROM revision AS r WHERE {IS_NO_TURN} AND"
 
 
 def index_revision(tx: Tx, row_id: int, *, turn: bool) -> None:
     """Index a newly inserted revision. `turn` is true if it is part of a thread."""
-    full_text.add(tx, row_id)
+    if full_text.add(tx, row_id) is full_text.TURNS:
+        return
     # Insert one row at a time. A multi-row statement opens a savepoint, which makes FTS5 flush its buffer.
     tx.executemany("INSERT OR IGNORE INTO pending VALUES (?, ?)", [(EMBED_PASSAGES, row_id), (EXTRACT, row_id)])
     updates.add_revision(tx, row_id)
@@ -36,9 +40,10 @@ def index_revision(tx: Tx, row_id: int, *, turn: bool) -> None:
 
 def index_revisions_after(tx: Tx, last_id: int) -> None:
     for task in (EMBED_PASSAGES, EXTRACT):
-        tx.execute("INSERT OR IGNORE INTO pending SELECT ?, id FROM revision WHERE id > ?", (task, last_id))
+        tx.execute(f"{_QUEUE} id > ?", (task, last_id))
     updates.add_revisions_after(tx, last_id)
-    full_text.add_after(tx, last_id)
+    for index in (full_text.FACTS, full_text.TURNS):
+        full_text.add_after(tx, last_id, index)
     # All turns are inserted by now. Each window is therefore indexed once, not again when the next turn arrives.
     turns: list[Any] = tx.execute(
         "SELECT id FROM revision NOT INDEXED WHERE id > ? AND thread IS NOT NULL AND seq IS NOT NULL", (last_id,)
@@ -62,7 +67,7 @@ def store_extracted(tx: Tx, row_ids: Sequence[int], extracted: Sequence[tables.R
 def queue_outdated_graph(tx: Tx) -> None:
     """If the graph was built with older rules, clear it and queue all current facts for extraction."""
     if tables.is_outdated(tx):
-        tx.execute("INSERT OR IGNORE INTO pending SELECT ?, id FROM revision WHERE retired_at IS NULL", (EXTRACT,))
+        tx.execute(f"{_QUEUE} retired_at IS NULL", (EXTRACT,))
         tables.clear(tx)
         vector_store.renew_epoch(tx)  # tell the in-memory indexes about this change, which has no ledger entry
 
@@ -116,13 +121,13 @@ def move_revisions(tx: Tx, row_ids: Sequence[int], move: Callable[[], None]) -> 
     for row_id in row_ids:
         near_duplicates.remove(tx, row_id)
         tables.remove(tx, row_id)
-        tx.execute("INSERT OR IGNORE INTO pending VALUES (?, ?)", (EXTRACT, row_id))
+        tx.execute(f"{_QUEUE} id = ?", (EXTRACT, row_id))
     if row_ids:
         updates.queue_range(tx, min(row_ids) - 1, max(row_ids))
 
 
 def queue_revision(tx: Tx, row_id: int) -> None:
-    tx.execute("INSERT OR IGNORE INTO pending VALUES (?, ?)", (EXTRACT, row_id))
+    tx.execute(f"{_QUEUE} id = ?", (EXTRACT, row_id))
     updates.queue_again(tx, [row_id])
 
 
@@ -146,6 +151,7 @@ def remove_revision(tx: Tx, row_id: int) -> None:
     near_duplicates.remove(tx, row_id)
     tables.remove(tx, row_id)
     vector_store.remove(tx, row_id)
+    tx.execute("DELETE FROM turn_vector WHERE revision_id = ?", (row_id,))
     updates.remove_revision(tx, row_id)
     tx.execute("DELETE FROM pending WHERE revision_id = ? AND task IN (?, ?)", (row_id, EMBED_PASSAGES, EXTRACT))
 
@@ -167,8 +173,7 @@ def rebuild(tx: Tx) -> int:
         vector_store.remove(tx, row_id)
     tx.executemany("DELETE FROM vector WHERE id = ?", [(row_id,) for row_id in vector_store.find_damaged_rows(tx)])
     tx.execute(
-        "INSERT OR IGNORE INTO pending SELECT ?, id FROM revision WHERE id NOT IN"
-        " (SELECT revision_id FROM vector WHERE kind = ?)",
+        f"{_QUEUE} id NOT IN (SELECT revision_id FROM vector WHERE kind = ?)",
         (EMBED_PASSAGES, vector_store.PASSAGE),
     )
     updates.rebuild(tx)  # do this first: it empties the table that holds the graph's version

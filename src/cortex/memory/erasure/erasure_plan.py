@@ -5,7 +5,7 @@ and copies are inferred. An inference can be wrong, so such a fact is erased onl
 """
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Any, NamedTuple
 
 from cortex.db.connect import Tx
@@ -14,11 +14,12 @@ from cortex.memory.facts import file_parts, lookup, text_lines
 from cortex.memory.facts.application_data import PROGRESS_TYPE
 from cortex.memory.facts.file_parts import FilePart
 from cortex.memory.facts.text_lines import PHRASE_WORDS_MAX, PHRASE_WORDS_MIN, Words
+from cortex.memory.gate.filters import build_system_filters
 from cortex.memory.gate.project_access import ProjectAccess
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.learned.messages import list_learned_ids, omit_kept
 from cortex.memory.projects import projects
-from cortex.memory.sessions import kept_sessions
+from cortex.memory.sessions import kept_sessions, turns
 from cortex.memory.state_records import FACT_ORIGINS
 from cortex.memory.versions import histories, moves, slots, versions
 from cortex.retrieval.index import full_text, small_projects
@@ -40,7 +41,8 @@ class ForgottenText:
         self.lines: set[Words] = set()
         self._distinctive: set[Words] = set()
         self._short_texts: set[Words] = set()
-        for part in set(parts):
+        self._parts = set(parts)
+        for part in self._parts:
             phrases = list_phrases(part)
             # All of a client's sessions have this line.
             if client := kept_sessions.find_client_line(part.key, part.content):
@@ -56,6 +58,10 @@ class ForgottenText:
         for words in self._distinctive:
             self._lengths[words[:PHRASE_WORDS_MIN]].add(len(words))
         self._first_words = {words[0] for words in self._distinctive}
+
+    def select_parts(self, is_selected: Callable[[FilePart], bool]) -> "ForgottenText":
+        selected = set(filter(is_selected, self._parts))
+        return self if selected == self._parts else ForgottenText(selected)
 
     def list_distinctive(self) -> set[Words]:
         return self._distinctive
@@ -78,7 +84,7 @@ class ForgottenText:
         if not phrases or project_ids == ():
             return []
         condition, bindings = reach.to_sql("p.name")
-        condition += f" AND r.type <> '{PROGRESS_TYPE}'"  # all such records have the same text
+        condition += f" AND r.type <> '{PROGRESS_TYPE}' AND {turns.IS_NO_TURN}"  # all such records have the same text
         is_small = project_ids and small_projects.has_few_rows(tx, project_ids, len(excluded) + _SCANNED_ROWS_MAX)
         # The index splits and folds other scripts differently.
         if not is_small and len(phrases) <= _SEARCHED_PHRASES_MAX and all(map(str.isascii, phrases)):
@@ -91,7 +97,26 @@ class ForgottenText:
             revisions = _read_facts(tx, [fact_id]).get(fact_id, [])
             if any(reach.includes(one.project) and self.occurs_in(one.part.read_quote()) for one in revisions):
                 holders.add(fact_id)
+        # Other text is removed from the turns, so only the repetitions of a turn remain there.
+        if any(part.is_turn for part in self._parts):
+            of_turns = self.select_parts(lambda part: part.is_turn)
+            holders.update(of_turns.find_turns(tx, None, excluded))
         return sorted(holders.difference(excluded))
+
+    def find_turns(self, tx: Tx, names: tuple[str, ...] | None, excluded: Collection[str] = ()) -> list[str]:
+        """Return the kept turns of these projects, or of all, that have the text."""
+        phrases = [f'"{" ".join(words)}"' for words in self._distinctive]
+        condition, bindings = build_system_filters(names).to_project_sql()
+        if 0 < len(phrases) <= _SEARCHED_PHRASES_MAX and all(map(str.isascii, phrases)):
+            condition += " AND r.id IN (SELECT rowid FROM turn_fts(:query))"
+            bindings["query"] = full_text.match_phrases(phrases, None, full_text.TURNS)
+        rows: Any = tx.execute(
+            "SELECT r.fact_id, r.content FROM project AS p CROSS JOIN revision AS r ON r.project_id = p.id"
+            f" WHERE r.type = '{turns.TYPE}' AND {condition}",
+            bindings,
+        )
+        skipped = set(excluded)
+        return [fact_id for fact_id, content in rows if fact_id not in skipped and self.occurs_in(content)]
 
     def _occurs_in_part(self, part: FilePart) -> bool:
         return any(map(self.occurs_in, {part.content, part.split_label()[1], part.key or ""}))

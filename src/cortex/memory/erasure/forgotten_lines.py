@@ -39,6 +39,8 @@ from cortex.memory.messages.rules import identify_message
 from cortex.memory.model import PROPOSAL_KEY, Fact, RevisionContent
 from cortex.memory.projects import projects
 from cortex.memory.sessions import captured
+from cortex.memory.sessions.kept_sessions import FORGOTTEN
+from cortex.memory.sessions.turns import IS_NO_TURN
 from cortex.memory.versions import histories, slots
 from cortex.retrieval.index import full_text
 
@@ -60,7 +62,9 @@ _INSERT = "INSERT OR IGNORE INTO forgotten_part VALUES (?, ?)"
 _REVISIONS = f"SELECT r.log, r.idx, {file_parts.COLUMNS} FROM revision AS r WHERE r.fact_id = ? ORDER BY r.number"
 _BY_PHRASE = "revision_fts CROSS JOIN revision AS r ON r.id = revision_fts.rowid WHERE revision_fts MATCH :wanted"
 # The full-text index splits and folds other scripts differently.
-_NOT_ASCII = "revision AS r WHERE r.project_id = :wanted AND octet_length(r.content) > length(r.content)"
+_NOT_ASCII = (
+    f"revision AS r WHERE r.project_id = :wanted AND {IS_NO_TURN} AND octet_length(r.content) > length(r.content)"
+)
 # A fact that a restore dropped has no project, so its hashes apply to every project.
 _OWNER = (
     "SELECT (SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id"
@@ -81,7 +85,8 @@ def hash_forgotten(tx: Tx, key: "NodeKey", fact_ids: Iterable[str], *, with_prop
     for fact_id in fact_ids:
         rows: list[Any] = tx.execute(_REVISIONS, (fact_id,)).fetchall()
         parts = [FilePart(*row[2:]) for row in rows]
-        if was_marked(tx, SOURCE_ERASED, fact_id):
+        # A turn stays forgotten by its id, and its lines say nothing about other texts.
+        if was_marked(tx, SOURCE_ERASED, fact_id) or any(part.is_turn for part in parts):
             continue
         parts = [part for part in parts if with_proposals or not _is_proposed(part)]
         if parts and was_marked(tx, HELD_BACK, fact_id):
@@ -235,8 +240,8 @@ class ForgottenLines:
         # Unsaved hashes that `_learn_lines` added, each with its fact and the hash of the whole entry.
         self.learned: list[tuple[bytes, str, bytes]] = []
         self._by_project: dict[tuple[bytes, str], set[str]] = {}
-        self._holders: dict[tuple[Words, str], set[str]] = {}
-        self._unindexed: dict[int, dict[str, str]] = {}
+        self._holders: dict[tuple[Words, str, str], set[str]] = {}
+        self._unindexed: dict[tuple[str, int], dict[str, str]] = {}
 
     def __bool__(self) -> bool:
         return bool(self._facts)
@@ -325,6 +330,18 @@ class ForgottenLines:
         tags = [tag for tag in msgspec.json.decode(new.tags) if f"#{tag}" in rest or f"#{tag}" not in body]
         meta = _remove_from_meta(new.meta, phrases)
         return structs.replace(new, content=label + rest, tags=msgspec.json.encode(tags).decode(), meta=meta)
+
+    def mask_quotes(self, databases: Iterable[Tx], text: str, project: str) -> str:
+        """Replace the forgotten lines in a text that belongs to no file, unless a current fact has them too."""
+        lines = set()
+        for match in self._match(text, project, is_record=False) if self._projects else ():
+            is_quote = match.is_whole or text_lines.count_words(match.words) >= _QUOTE_WORDS_MIN
+            holders = (self.find_holders(tx, match.words, project) for tx in databases)
+            if is_quote and text_lines.is_distinctive(match.words) and not any(holders):
+                lines.update(match.lines)
+        for line in sorted(lines, reverse=True):
+            text = f"{text[: line.start]}{FORGOTTEN}{text[line.end :]}"
+        return text
 
     def _learn_lines(self, part: FilePart, whole: bytes, project: str) -> None:
         """Hash the lines of an entry of which an earlier Cortex version hashed only the whole text."""
@@ -451,18 +468,18 @@ class ForgottenLines:
         project_id = projects.find_number(tx, project)
         if project_id is None:
             return set()
-        if (words, project) not in self._holders:
+        if (words, project, tx.filename) not in self._holders:
             phrase = " ".join(words)
             if phrase.isascii():
                 texts = self._read_current(
                     tx, _BY_PHRASE, full_text.match_phrases([f'"{phrase}"'], (project_id,), full_text.FACTS)
                 )
             else:
-                if project_id not in self._unindexed:
-                    self._unindexed[project_id] = self._read_current(tx, _NOT_ASCII, project_id)
-                texts = self._unindexed[project_id]
-            self._holders[words, project] = {file for file, text in texts.items() if f" {phrase} " in text}
-        return self._holders[words, project]
+                if (tx.filename, project_id) not in self._unindexed:
+                    self._unindexed[tx.filename, project_id] = self._read_current(tx, _NOT_ASCII, project_id)
+                texts = self._unindexed[tx.filename, project_id]
+            self._holders[words, project, tx.filename] = {file for file, text in texts.items() if f" {phrase} " in text}
+        return self._holders[words, project, tx.filename]
 
     def _read_current(self, tx: Tx, selection: str, wanted: str | int) -> dict[str, str]:
         """Return the words of the selected current facts, by file."""

@@ -10,9 +10,11 @@ from typing import Any
 
 from cortex.base.sentences import split_sentences
 from cortex.db.connect import Tx
-from cortex.memory.facts.file_parts import hash_words
+from cortex.ledger.node_key import NodeKey
+from cortex.memory.facts.file_parts import derive_secret, hash_words
 from cortex.memory.facts.text_lines import PHRASE_WORDS_MAX, PHRASE_WORDS_MIN, Words, count_words, split_words
 from cortex.memory.sessions.kept_sessions import FORGOTTEN
+from cortex.settings import Settings
 
 # These values are flags: the fact had a quote, and no `forget` has removed the copies of that quote yet.
 HAS_QUOTE = b"quoted"
@@ -112,6 +114,14 @@ class ForgottenQuotes:
             if hash_words(self._secret, b"quote", words[start:end]) in self._hashes:
                 return end
         return min(cuts.intersection(ends), default=None) if has_opening else None
+
+
+def read_forgotten(tx: Tx, settings: Settings) -> ForgottenQuotes | None:
+    """Return the quotes whose copies a `forget` has removed, or None if the private database has none."""
+    forgotten = list_flagged(tx, HAS_QUOTE).keys() - list_flagged(tx, HAS_COPIES)
+    if not forgotten:
+        return None
+    return ForgottenQuotes(tx, derive_secret(NodeKey(settings.node_key_path)) or b"", forgotten)
 
 
 def _read_words(text: str) -> Words:

@@ -8,6 +8,7 @@ from cortex.db.backup import UNSCRUBBED
 from cortex.db.connect import Tx, query_integer
 from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.projects.projects import IN_USE
+from cortex.memory.sessions.turns import IS_NO_TURN
 
 
 class Counts(Struct, frozen=True, kw_only=True):
@@ -30,7 +31,9 @@ def count_stored_facts(tx: Tx) -> int:
 
 def count_valid_by_type(tx: Tx, now: str) -> dict[str, int]:
     valid, bindings = TimeView(as_of=compute_effective_now(tx, now)).to_sql()
-    rows: Any = tx.execute(f"SELECT r.type, count(*) FROM revision AS r WHERE {valid} GROUP BY r.type", bindings)
+    rows: Any = tx.execute(
+        f"SELECT r.type, count(*) FROM revision AS r WHERE {valid} AND {IS_NO_TURN} GROUP BY r.type", bindings
+    )
     return dict(rows)
 
 
@@ -44,7 +47,7 @@ def count_checkpoints(tx: Tx) -> int:
 
 def count(tx: Tx) -> Counts:
     return Counts(
-        facts=query_integer(tx, "SELECT count(*) FROM revision WHERE retired_at IS NULL"),
+        facts=query_integer(tx, f"SELECT count(*) FROM revision AS r WHERE retired_at IS NULL AND {IS_NO_TURN}"),
         revisions=query_integer(tx, "SELECT count(*) FROM revision"),
         projects=query_integer(tx, f"SELECT count(*) FROM project AS p WHERE {IN_USE}"),
         forgotten=query_integer(tx, "SELECT count(*) FROM fact WHERE erased_at IS NOT NULL"),

@@ -11,6 +11,7 @@ import msgspec
 
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.mark_entries import PREFIX as MARK_PREFIX
+from cortex.memory.sessions import kept_sessions, turns
 
 if TYPE_CHECKING:
     from cortex.ledger.node_key import NodeKey  # hooks import this module but never sign
@@ -56,6 +57,15 @@ class FilePart(NamedTuple):
     def is_section(self) -> bool:
         name = (self.source or "").rpartition("#")[0]
         return bool(name) and (self.key or "").startswith(f"{name}#")
+
+    @property
+    def is_turn(self) -> bool:
+        """Whether the part is a turn of a kept conversation."""
+        return self.thread is not None and f'"{turns.ORIGIN_KEY}":' in (self.meta or "")
+
+    @property
+    def is_session(self) -> bool:
+        return bool(kept_sessions.find_client_line(self.key, self.content))
 
     def list_files(self) -> list[str]:
         """Return the files that the part was imported from."""

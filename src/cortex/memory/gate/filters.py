@@ -90,6 +90,9 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
     def withhold(self, *states: Withheld) -> "Filters":
         return self.change_reader(withheld=self.reader.withheld.union(states))
 
+    def admit_turns(self) -> "Filters":
+        return structs.replace(self, reader=self.reader.admit_turns())
+
     def read_at(self, known_at: str | None) -> "Filters":
         """Return the filters for a recorded time. Today's votes withhold nothing from a query of the past."""
         return self if known_at is None else self.ignore_votes()
@@ -198,7 +201,7 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def build_system_filters(names: tuple[str, ...] | None) -> Filters:
-    """Select every fact of these projects, for code that counts or changes facts and shows their text to nobody."""
+    """Select these projects' facts, for code that counts or changes facts and shows their text to nobody."""
     return Filters(reader=SYSTEM_READER, projects=names)
 
 

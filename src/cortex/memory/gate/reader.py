@@ -11,7 +11,7 @@ from cortex.db.connect import Tx
 from cortex.memory.facts import pins
 from cortex.memory.gate import audience, patterns, states
 from cortex.memory.gate.project_access import EVERYWHERE, ProjectAccess
-from cortex.memory.gate.states import BY_PERSON, OF_SOURCES, WITHHELD, DatabaseTraits, Purpose, Withheld
+from cortex.memory.gate.states import ALWAYS, BY_PERSON, OF_SOURCES, WITHHELD, DatabaseTraits, Purpose, Withheld
 from cortex.memory.projects import projects
 
 # Each column is false if no fact can have the states beside it. `?1` lists the projects that are read, or is NULL.
@@ -53,12 +53,16 @@ class Reader(Struct, frozen=True, kw_only=True):
         return self.is_reviewed_briefing and "another's proposal" not in self.traits.absent
 
     def as_maintainer(self) -> "Reader":
-        """Return the same person as a maintainer, who gets every fact within their reach."""
+        """Return the same person as a maintainer, who gets every fact within their reach but the turns."""
         return make_reader("maintenance", self.person, self.reach)
+
+    def admit_turns(self) -> "Reader":
+        return structs.replace(self, withheld=self.withheld - {"turn"})
 
     def adapt_to(self, tx: Tx, names: tuple[str, ...] | None, only_pattern: str | None = None) -> "Reader":
         """Return the reader for these projects in one snapshot. Preparing a condition takes longer than running it."""
-        if not (self.withheld and tx.table_exists("main", "vote_tally")):  # a hook may meet a database of CORTEX 4
+        # A hook may meet a database of CORTEX 4, which lacks the tables.
+        if self.withheld <= ALWAYS or not tx.table_exists("main", "vote_tally"):
             return self
         row: Any = tx.execute(_PROBE, (None if names is None else msgspec.json.encode(names).decode(),)).fetchone()
         absent: set[Withheld] = set()

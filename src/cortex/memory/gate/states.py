@@ -7,6 +7,7 @@ from cortex.memory.gate import audience
 from cortex.memory.gate.tally_sql import IS_DISPUTED, NOT_FALSE
 from cortex.memory.gate.unvouched import build_apart_sql
 from cortex.memory.model import PUBLISHER_KEY
+from cortex.memory.sessions.turns import IS_NO_TURN
 
 # told: an agent gets the fact without asking for it, as in a briefing or with a prompt.
 # asked: a search, or another question about the facts.
@@ -25,21 +26,25 @@ Withheld: TypeAlias = Literal[
     "another's proposal",
     "another's preference",
     "unvouched",
+    "turn",  # a turn of a kept conversation
 ]
 
 # The states that follow from votes. They do not apply to a query of the past.
 BY_VOTES: frozenset[Withheld] = frozenset({"false", "disputed", "unbriefed copy", "source withheld"})
+# Turns never fill a briefing, a list, the review, the graph or an export. Only a pointer, a search, `show` and
+# `forget` ask for them, with `admit_turns`.
+ALWAYS: frozenset[Withheld] = frozenset({"turn"})
 # The states that depend on who reads.
 BY_PERSON: frozenset[Withheld] = frozenset({"another's proposal", "another's preference"})
 
 # A briefing sets unvouched facts apart. Its parts that cannot do so withhold them too. A session is corrected when one
 # of its facts gets a label of `told`, and the labels of `derived` go with a fact's text wherever it is quoted.
 WITHHELD: dict[Purpose, frozenset[Withheld]] = {
-    "told": BY_VOTES | BY_PERSON,
-    "asked": frozenset({"false", "source withheld"}),
-    "derived": BY_VOTES | {"proposed", "another's preference", "unvouched"},
-    "published": frozenset({"false", "proposed", "another's preference"}),
-    "maintenance": frozenset(),
+    "told": ALWAYS | BY_VOTES | BY_PERSON,
+    "asked": ALWAYS | {"false", "source withheld"},
+    "derived": ALWAYS | BY_VOTES | {"proposed", "another's preference", "unvouched"},
+    "published": ALWAYS | {"false", "proposed", "another's preference"},
+    "maintenance": ALWAYS,
 }
 # The states that keep an episode out of patterns, which are the same for every person. An unvouched agent's text could
 # otherwise reach briefings inside a pattern with a trusted author.
@@ -82,6 +87,8 @@ def _build_condition(state: Withheld, traits: DatabaseTraits, *, is_owner: bool)
             condition = audience.build_preference_sql(is_owner=is_owner)
         case "unvouched":
             condition = f"NOT {build_apart_sql(may_be_reviewed=traits.may_be_reviewed)}"
+        case "turn":
+            condition = IS_NO_TURN
         case _:
             assert_never(state)
     return condition

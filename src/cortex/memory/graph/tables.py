@@ -14,6 +14,7 @@ from cortex.base import limits
 from cortex.db.connect import Tx, query_value
 from cortex.memory.model import Fact
 from cortex.memory.sessions import captured
+from cortex.memory.sessions.turns import IS_NO_TURN
 
 if TYPE_CHECKING:
     from cortex.memory.graph.extract import Extracted, Mentioned
@@ -99,7 +100,7 @@ def clear(tx: Tx) -> None:
 
 _MISSING = (
     "FROM json_each(?) AS wanted JOIN revision AS r ON r.id = wanted.value WHERE r.retired_at IS NULL"
-    f" AND NOT {captured.IS_CANDIDATE}"
+    f" AND NOT {captured.IS_CANDIDATE} AND {IS_NO_TURN}"
     " AND NOT EXISTS (SELECT 1 FROM mention AS m WHERE m.revision_id = r.id) GROUP BY r.id ORDER BY r.id"
 )
 

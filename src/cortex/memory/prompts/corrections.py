@@ -23,6 +23,7 @@ class CheckedFacts(NamedTuple):
 
 def check_received(sources: Sequence[FactSource], now: str, received: Mapping[str, str]) -> CheckedFacts:
     """Find the first corrections. A fact that the sources' filters put out of reach counts as unknown."""
+    sources = [FactSource(tx, filters.admit_turns()) for tx, filters in sources]
     checked = CheckedFacts([], {})
     doubtful = dict(received)
     for source in sources:

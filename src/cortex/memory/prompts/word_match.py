@@ -28,7 +28,7 @@ from cortex.memory.prompts import scope_match
 from cortex.memory.prompts.hook_query import TermCounts
 from cortex.memory.prompts.terms import MatchTerm, TermGroup, TermReader, count_words
 from cortex.memory.recall import ranks
-from cortex.memory.sessions import kept_sessions
+from cortex.memory.sessions import kept_sessions, turns
 from cortex.memory.updates import reading
 from cortex.memory.versions import replacements
 
@@ -274,6 +274,8 @@ def split_passages(text: str, start: int = 0) -> Iterator[str]:
 def _count_rows(tx: Tx, project: int, *, exactly: bool) -> int:
     """Count a project's revisions. Unless `exactly` is set, estimate a large count from the spread of the row ids."""
     source = f"FROM revision WHERE project_id = {project}"
+    if kept := turns.count_turns(tx, project):
+        return query_integer(tx, f"SELECT count(*) {source}") - kept
     reached = None if exactly else query_value(tx, f"SELECT id {source} ORDER BY id LIMIT 1 OFFSET {COUNTED_ROWS_MAX}")
     if not isinstance(reached, int):
         return query_integer(tx, f"SELECT count(*) {source}")

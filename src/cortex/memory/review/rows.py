@@ -21,6 +21,7 @@ from cortex.memory.model import UNSHARED_KEY, Fact
 from cortex.memory.review import decisions
 from cortex.memory.review.decisions import TopicMark
 from cortex.memory.sessions import captured, kept_sessions
+from cortex.memory.sessions.turns import IS_NO_TURN
 from cortex.memory.updates.reading import GROUP_ID, WORDINGS_MAX, Source
 from cortex.memory.versions.replacements import REPLACED_BY
 from cortex.settings.project_detection import USER
@@ -139,7 +140,7 @@ class RowReader:
         if past is None:
             raise Invalid(f"cannot continue before {before!r}: that revision does not exist", "list the queue again")
         numbers = filters.find_project_numbers(tx)
-        newest = "SELECT id FROM revision WHERE id < ? {} ORDER BY id DESC LIMIT ?"
+        newest = f"SELECT id FROM revision AS r WHERE id < ? AND {IS_NO_TURN} {{}} ORDER BY id DESC LIMIT ?"
         queries = (
             [newest.format("")] if numbers is None else [newest.format(f"AND project_id = {n:d}") for n in numbers]
         )

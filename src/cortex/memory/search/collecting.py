@@ -19,6 +19,7 @@ from cortex.memory.search.query import SearchQuery, choose_depth
 from cortex.memory.search.ranked_lists import ListReader
 from cortex.memory.search.vector_filter import build_vector_filter
 from cortex.memory.sessions import kept_sessions
+from cortex.memory.sessions.turns import IS_NO_TURN
 from cortex.retrieval.index import full_text, small_projects, spellings
 from cortex.retrieval.index.fuse import ListName, Ranked
 from cortex.retrieval.index.vector_query import VectorFilter, VectorHit, VectorSearch
@@ -174,7 +175,8 @@ def add_traits(tx: Tx, wanted: SearchQuery, candidates: Candidates, *, is_pooled
 def has_turns(tx: Tx, numbers: tuple[int, ...] | None) -> bool:
     if numbers is None:
         return tx.execute("SELECT 1 FROM turn_window LIMIT 1").fetchone() is not None
-    sql = f"SELECT 1 FROM {small_projects.REVISIONS} WHERE r.thread IS NOT NULL AND r.retired_at IS NULL LIMIT 1"
+    sql = f"SELECT 1 FROM {small_projects.REVISIONS} WHERE r.thread IS NOT NULL AND r.retired_at IS NULL"
+    sql += f" AND {IS_NO_TURN} LIMIT 1"
     return tx.execute(sql, small_projects.bind_projects(numbers)).fetchone() is not None
 
 

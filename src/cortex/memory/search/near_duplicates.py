@@ -21,6 +21,7 @@ from cortex.memory.facts import change_versions
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
 from cortex.memory.projects import projects
+from cortex.memory.sessions.turns import IS_NO_TURN
 from cortex.retrieval.index.full_text import STOP_WORDS, build_unspaced_grams
 
 LIKENESS_CHANCES = 3
@@ -167,7 +168,9 @@ def remove(tx: Tx, revision_id: int) -> None:
 def rebuild(tx: Tx) -> None:
     tx.execute("DELETE FROM likeness")
     tx.execute("DELETE FROM likeness_recent")
-    rows = tx.execute("SELECT id, project_id, content FROM revision WHERE retired_at IS NULL ORDER BY id")
+    rows = tx.execute(
+        f"SELECT id, project_id, content FROM revision AS r WHERE retired_at IS NULL AND {IS_NO_TURN} ORDER BY id"
+    )
     for revision_id, project_id, content in rows:
         _add(tx, "likeness", revision_id, project_id, compute_text_minhashes(content))
 

@@ -23,7 +23,7 @@ from msgspec import structs
 from cortex.base.result import Result
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.memory.search.word_counts import UNITS, PhraseCounts, WordCounter
-from cortex.memory.sessions import kept_sessions
+from cortex.memory.sessions import kept_sessions, turns
 from cortex.retrieval.index import full_text, small_projects
 from cortex.retrieval.index.full_text import Index, Query
 from cortex.retrieval.index.fuse import Ranked
@@ -172,7 +172,7 @@ def _count_having(tx: Tx, phrase: str, projects: tuple[int, ...] | None, index: 
 
 
 def _count_rows(tx: Tx) -> int:
-    return query_integer(tx, "SELECT coalesce(max(id), 0) FROM revision")
+    return query_integer(tx, "SELECT coalesce(max(id), 0) FROM revision") - turns.count_turns(tx)
 
 
 def read_statistics(tx: Tx, parsed: Query, index: Index, rows: Sequence[int]) -> WordStatistics:

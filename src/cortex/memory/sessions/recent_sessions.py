@@ -47,6 +47,7 @@ class RecentSession(Struct, kw_only=True, omit_defaults=True):
     prompted_at: float = 0.0
     worktree: str = ""
     branch: str = ""
+    keeps_conversation: bool = False
     phase: SessionPhase = "prompted"
     answered_at: float = 0.0
     # True if subagents were still working when its last turn ended.

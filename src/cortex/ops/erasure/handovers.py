@@ -18,7 +18,9 @@ def clean_sessions(erasure: Erasure) -> None:
     outcome = erasure.outcome
     erased = {*outcome.erased, *(fact_id for store in erasure.stores.local for fact_id in store.erased)}
     parts = [part for part in erasure.done if part.role != "quote"]
-    phrases = {words for part in parts for words in part.text.list_distinctive()}
+    # A forgotten turn withdraws its own session. Its lines, such as "All tests pass", say nothing about the others.
+    texts = [part.text.select_parts(lambda one: not one.is_turn) for part in parts]
+    phrases = {words for text in texts for words in text.list_distinctive()}
     phrases.update(filter(None, [split_words(erasure.containing or "")]))
     projects: set[str | None] = {project for part in parts for project in part.projects}
     if (client := erasure.stores.client) and client.caller.project in projects:
@@ -27,7 +29,7 @@ def clean_sessions(erasure: Erasure) -> None:
     copies = {quote.id: quote.replacement for quote in outcome.removed_quotes if phrases}
 
     def is_selected(entry: RecentSession) -> bool:
-        return entry.episode in erased or entry.session in outcome.sessions
+        return entry.episode in erased or entry.session in {*outcome.sessions, *outcome.withdrawn_sessions}
 
     def is_affected(entry: RecentSession) -> bool:
         return is_selected(entry) or (entry.uses_memory(settings) and not projects.isdisjoint((entry.project, USER)))

@@ -19,7 +19,7 @@ from cortex.memory.sessions import captured, kept_sessions, session_turns
 from cortex.memory.state_records import ASSESSMENTS
 from cortex.memory.versions import histories
 from cortex.ops.context import Context
-from cortex.ops.erasure import lesson_quotes
+from cortex.ops.erasure import conversations, lesson_quotes
 from cortex.ops.erasure.plan import Erasure
 from cortex.ops.erasure.report import ErasureOutcome, RemovedQuote
 from cortex.ops.erasure.stores import LocalStore, Store
@@ -73,6 +73,8 @@ async def _clean_project(erasure: Erasure, private: Context, project: str, fact_
         if erasure.quotes is not None:
             texts = [erasure.quotes.get(fact_id) for fact_id in fact_ids]
             await store.ctx.database.read(partial(_report_remains, quotes=quotes, texts=texts, outcome=outcome))
+    if erasure.stores.private is not None:
+        await conversations.remove_quotes(erasure, erasure.stores.private, project, quotes.remove_from)
     outcome.copies += await private.database.read(partial(_list_rewordings, fact_ids=fact_ids))
     await private.database.write(partial(_clear_flags, fact_ids=fact_ids))
 

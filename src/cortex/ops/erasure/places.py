@@ -198,6 +198,14 @@ async def _remove_learned_quotes(erasure: Erasure) -> None:
         await learned_quotes.remove_quotes(erasure, erasure.stores.private)
 
 
+async def _clean_conversations(erasure: Erasure) -> None:
+    """Replace each kept turn that quotes the erased text by a copy without the quote."""
+    if erasure.stores.private is not None:
+        from cortex.ops.erasure import conversations  # they are kept only in a private database
+
+        await conversations.remove_forgotten_text(erasure, erasure.stores.private)
+
+
 async def _clean_save_queue(erasure: Erasure) -> None:
     """Remove the text from the rules and sessions that a hook has captured, but not yet stored."""
     if not erasure.stores.is_owner:
@@ -317,6 +325,8 @@ PLACES = (
     Place(_remove_learned_quotes, may_wait=True, on_postgres=False),
     *_PLACES_BY_TEXT,
     Place(_clean_recent_sessions, files=("recent sessions",), by_id=True, on_postgres=False),
+    # A save that runs meanwhile either sees the hashes of the place before, or has stored its turns by now.
+    Place(_clean_conversations, on_postgres=False),
     Place(_clean_followed_state, files=("followed state",), by_id=True, on_postgres=False),
     Place(_clean_vote_receipts, files=("vote receipts",), by_id=True, on_postgres=False),
     Place(_clear_caches, by_id=True),

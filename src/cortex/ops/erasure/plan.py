@@ -62,6 +62,10 @@ async def make_plan(stores: Stores, request: ErasureRequest) -> Erasure:
     for part in erasure.parts:
         await find_copies(erasure, part)
     await _find_delivered(erasure)
+    if stores.private is not None:
+        from cortex.ops.erasure import session_parts  # conversations are kept only in a private database
+
+        erasure.parts += await session_parts.plan_sessions(stores, stores.private, erasure.parts, erasure.outcome)
     return erasure
 
 

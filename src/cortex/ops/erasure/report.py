@@ -95,6 +95,12 @@ class ErasureOutcome(Struct):
     patterns: list[str] = []
     quoting: list[str] = []
     removed_quotes: list[RemovedQuote] = []
+    # The kept turns of the erased episodes, the episodes of the erased turns, and the turns that lost a quote.
+    session_turns: list[str] = []
+    session_episodes: list[str] = []
+    cleaned_turns: list[str] = []
+    # The ids of the agent sessions that lose a kept turn, and so their hand-over.
+    withdrawn_sessions: set[str] = set()
 
     # What remains. `copies` may include facts that a later step erased.
     copies: list[str] = []
@@ -212,6 +218,8 @@ def _describe_preview(outcome: ErasureOutcome, selector: FactSelector) -> Iterat
 
 def _describe_erasure(outcome: ErasureOutcome) -> Iterator[str]:
     yield from map(_describe_quote, outcome.removed_quotes)
+    if outcome.cleaned_turns:
+        yield f"Removed the text from {format_count(len(outcome.cleaned_turns), 'turn')} of kept conversations."
     if outcome.sessions:
         yield f"Ended the hand-over of {format_count(len(outcome.sessions), 'recent agent session')}."
     yield from _describe_peers(outcome)
@@ -236,6 +244,10 @@ def _describe_plans(outcome: ErasureOutcome, verb: str) -> Iterator[str]:
         yield f"This includes its shared or private versions ({_format_ids(outcome.linked)})."
     if versions := sorted(set(outcome.versions)):
         yield f"{verb} {format_count(len(versions), 'other version')} ({_format_ids(versions)})."
+    if outcome.session_turns:
+        yield f"{verb} the kept conversation of each session ({format_count(len(outcome.session_turns), 'turn')})."
+    if outcome.session_episodes:
+        yield f"{verb} the episode of each session, which quotes its turns ({_format_ids(outcome.session_episodes)})."
     if kept := _merge(*(plan.kept for plan in plans)):
         yield f"Versions without the forgotten lines are kept: {_format_ids(kept)}."
     if files := _merge(*(plan.files for plan in plans)):
@@ -334,7 +346,7 @@ def _describe_workspaces(outcome: ErasureOutcome) -> Iterator[str]:
 
 
 def _drop_erased(outcome: ErasureOutcome, fact_ids: list[str]) -> list[str]:
-    erased = {*outcome.erased, *outcome.patterns, *outcome.quoting}
+    erased = {*outcome.erased, *outcome.patterns, *outcome.quoting, *outcome.session_turns, *outcome.session_episodes}
     return [fact_id for fact_id in fact_ids if fact_id not in erased]
 
 

@@ -99,6 +99,10 @@ class LocalStore(Struct, eq=False):
         part.preview = selection.SelectedFacts(0, "", [])
         return part
 
+    async def plan_quotes(self, ids: list[str]) -> "LocalPart":
+        """Plan to erase facts in batches because they quote the selected ones."""
+        return structs.replace(await self.plan_copies(ids, follows_moves=False), role="quote")
+
     def _list_remaining(self, tx: Tx, name: str) -> list[str]:
         """List the versions that are left of an erased fact, because `forget` was interrupted or was an older one."""
         fact_id = lookup.resolve(tx, name, self.ctx.reach, forgotten=True)

@@ -21,6 +21,7 @@ from cortex.memory.model import CurrentFacts
 from cortex.memory.projects.project_aliases import read_renames
 from cortex.memory.projects.projects import IN_USE, ProjectRename, find_number, has_facts, has_includes
 from cortex.memory.sessions import recent_sessions
+from cortex.memory.sessions.turns import IS_NO_TURN
 from cortex.memory.state_records import IncludeRule
 from cortex.ops import fields, refuse_secrets, spelling
 from cortex.ops.context import Context
@@ -120,7 +121,7 @@ async def list_projects(ctx: Context, request: ListProjects) -> Projects:
             f"SELECT p.name, count(r.id) FILTER (WHERE {visible}), count(r.id), max(r.recorded_at),"
             f" {policy.build_is_reviewed_sql('p.name')}"
             " FROM project AS p LEFT JOIN revision AS r"
-            f" ON r.project_id = p.id AND r.retired_at IS NULL AND r.type <> '{PROGRESS_TYPE}'"
+            f" ON r.project_id = p.id AND r.retired_at IS NULL AND r.type <> '{PROGRESS_TYPE}' AND {IS_NO_TURN}"
             f" WHERE {within} AND {IN_USE} GROUP BY p.name ORDER BY p.name",
             patterns | bindings,
         )

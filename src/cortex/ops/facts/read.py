@@ -20,6 +20,7 @@ from cortex.memory.facts.application_data import PROGRESS_TYPE
 from cortex.memory.gate import gated, pages
 from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.labels import label_included
+from cortex.memory.gate.reader import Reader
 from cortex.memory.gate.tally_sql import select_tally
 from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.learned.records import Quote
@@ -37,6 +38,8 @@ from cortex.memory.model import (
     Versions,
 )
 from cortex.memory.search import near_duplicates
+from cortex.memory.sessions import turns
+from cortex.memory.sessions.opened import OpenedConversation
 from cortex.memory.updates.reading import Source
 from cortex.memory.versions import replacements, slots
 from cortex.ops import fields
@@ -100,6 +103,7 @@ class FactView(Fact, frozen=True, kw_only=True):
         str | None, Meta(description="In a reviewed project: who admitted it, or what a proposal waits for.")
     ] = None
     origin: Annotated[PublishedOrigin | None, Meta(description="In a subscribed project: its publisher.")] = None
+    conversation: Annotated[OpenedConversation | None, Meta(description="For a kept turn: its conversation.")] = None
 
 
 class ShowFact(Request[FactView], frozen=True, kw_only=True):
@@ -127,7 +131,7 @@ class ShowFact(Request[FactView], frozen=True, kw_only=True):
     example={"id": "4f3a9c2e"},
 )
 async def show(ctx: Context, request: ShowFact) -> FactView:
-    """Show one fact in full.
+    """Show one fact in full, or open an earlier conversation.
 
     Includes its ledger entry, near duplicates, and conflicting values for its key. `history` adds its revisions and its
     key's other values.
@@ -136,7 +140,7 @@ async def show(ctx: Context, request: ShowFact) -> FactView:
     from cortex.memory.gate import validity  # imported late: a plain list does not need these
     from cortex.memory.subscriptions.origins import read_origin
 
-    reader = ctx.describe_reader("maintenance")
+    reader = ctx.describe_reader("maintenance").admit_turns()
 
     def read(tx: Tx) -> FactView:
         resolve = lookup.resolve_displayed_prefix if request.by_prefix else lookup.resolve
@@ -148,6 +152,7 @@ async def show(ctx: Context, request: ShowFact) -> FactView:
         return FactView(
             **structs.asdict(validity.add_caveat(tx, fact, view, ctx.reach)),
             entry=_read_entry(tx, fact),
+            conversation=None if request.history else _open_conversation(tx, reader, fact, view),
             person=find_person(tx, fact),
             admission=None if request.known_at else describe_admission(tx, fact, now),
             origin=read_origin(tx, fact),
@@ -171,6 +176,14 @@ async def show(ctx: Context, request: ShowFact) -> FactView:
         return label_included(shown)  # Its anchors are in another repository.
     shown = await attach_anchors(ctx, shown)
     return structs.replace(shown, revisions=await attach_to_all(ctx, shown.revisions)) if request.history else shown
+
+
+def _open_conversation(tx: Tx, reader: Reader, fact: Fact, view: TimeView) -> OpenedConversation | None:
+    if fact.type != turns.TYPE:
+        return None
+    from cortex.memory.sessions import conversations  # most facts are no turns
+
+    return conversations.open_conversation(tx, reader, fact, view)
 
 
 def _read_chain(tx: Tx, ctx: Context, fact: Fact, known_at: str | None = None) -> dict[str, Any]:
@@ -247,7 +260,7 @@ async def history(ctx: Context, request: ReadHistory) -> FactHistory:
     """
     from cortex.memory.gate import validity  # imported late: a plain list does not need it
 
-    reader = ctx.describe_reader("maintenance")
+    reader = ctx.describe_reader("maintenance").admit_turns()
 
     def read(tx: Tx) -> FactHistory:
         fact_id = _resolve_or_name_eraser(tx, ctx, request.id)

@@ -196,6 +196,8 @@ async def select_ids(ctx: Context, selector: FactSelector, *, believed_only: boo
     ids = [await resolve_id(ctx, name) for name in selector.ids]
     projects = None if ids else fields.list_projects(ctx, selector.project, every=selector.all_projects)
     filters = selector.to_filters(ctx, projects)
+    if not believed_only:  # a turn can be forgotten, but not retracted
+        filters = filters.admit_turns()
 
     def read(tx: Tx) -> list[str]:
         named = ids

@@ -13,7 +13,7 @@ from cortex.base.ids import shorten_id
 from cortex.base.result import Result
 from cortex.base.sensitive.match import redact
 from cortex.base.user_projects import is_user_project
-from cortex.db.connect import Tx
+from cortex.db.connect import Tx, query_value
 from cortex.errors import CortexError, Forbidden, Invalid, RevisionConflict, TooLarge, Unavailable
 from cortex.ledger.fact_fields import FACT_FIELDS, list_fields_of_type
 from cortex.ledger.mark_entries import PIN_EXPORT_KEY, REVIEW_EXPORT_KEY
@@ -37,7 +37,7 @@ from cortex.memory.model import (
     get_fact_fields,
     make_written_fact,
 )
-from cortex.memory.sessions import captured
+from cortex.memory.sessions import captured, turns
 from cortex.memory.versions import slots
 from cortex.ops import fields, refuse_secrets
 from cortex.ops.anchor_states import attach_anchors, attach_to_all
@@ -504,6 +504,7 @@ async def choose_version(ctx: Context, fact_id: str, if_revision: int | None = N
     def find(tx: Tx) -> str:
         latest = versions.find_latest(tx, fact_id, ctx.now())
         moves.refuse_moved(tx, latest, ctx.reach)
+        turns.refuse_turn(query_value(tx, "SELECT type FROM revision WHERE fact_id = ?", (latest,)))
         return latest
 
     latest = ctx.database.try_read_now(find) or await ctx.database.read(find)
@@ -651,7 +652,8 @@ def is_unchanged(after: RevisionContent, before: Fact) -> bool:
 
 
 def _refuse_adapter_type(ctx: Context, kind: str | None) -> None:
-    """Keep a model from hiding a fact from the review, which skips the types of framework adapters."""
+    """Keep a model from hiding a fact from the review, which skips turns and the types of framework adapters."""
+    turns.refuse_turn(kind)
     if kind is not None and (ctx.caller.face == "mcp" or ctx.caller.for_model):
         from cortex.memory.facts import application_data  # imported late for fast start-up
 

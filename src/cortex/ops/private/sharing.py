@@ -24,7 +24,7 @@ from cortex.memory.learned.protection import carry_protection
 from cortex.memory.learned.records import QUOTE_KEY
 from cortex.memory.model import SHARED_AS_KEY, UNCONFIRMED_KEY, UNSHARED_KEY, Fact
 from cortex.memory.review import exporting
-from cortex.memory.sessions import captured, kept_sessions, session_turns
+from cortex.memory.sessions import captured, kept_sessions, session_turns, turns
 from cortex.memory.versions import histories, moves, replacements, slots, versions
 from cortex.ops.agents.persons import is_person
 from cortex.ops.context import Context
@@ -210,6 +210,7 @@ async def _record_lesson_link(both: BothFiles, fact: Fact, shared_id: str) -> No
 async def _read_shareable(both: BothFiles, name: str) -> Fact:
     fact_id = await both.find_private(name) or refuse_unknown(name)
     fact = await both.ctx.database.read(partial(lookup.get_current, fact_id=fact_id))
+    turns.refuse_turn(fact.type)
     now = both.ctx.now()
     slot = await both.ctx.database.read(partial(slots.find_current_id, project=fact.project, key=fact.key, now=now))
     if fact.retired_at is None and captured.is_candidate(fact):

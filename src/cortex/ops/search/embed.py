@@ -1,6 +1,7 @@
 """The operation that embeds pending facts and extracts their entities."""
 
 import asyncio
+import math
 from collections.abc import Awaitable, Callable
 from typing import Annotated
 
@@ -11,6 +12,7 @@ from cortex.base.result import Result
 from cortex.db.connect import Tx, query_integer
 from cortex.errors import Unavailable
 from cortex.ops.context import Context
+from cortex.ops.kept_turns import embed_turns
 from cortex.ops.operation import Access, Cli, Private, Request, Serving, Terminal, operation
 
 # Limits on pauses that an embedding server requests: their length, and how many in a row without progress.
@@ -66,6 +68,8 @@ async def embed(ctx: Context, request: EmbedFacts) -> Embedded:
     await _run_with_pauses(ctx, lambda: ctx.semantic_index.adopt(delete_all=request.anew))
     cause = await _embed_backlog(ctx)
     await ctx.semantic_index.link_backlog()
+    if ctx.settings.is_private_file:
+        await embed_turns(ctx, seconds=math.inf)
 
     def read(tx: Tx) -> tuple[int, int]:
         return query_integer(tx, "SELECT count(*) FROM vector"), ctx.semantic_index.count_pending(tx)

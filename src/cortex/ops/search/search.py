@@ -30,6 +30,7 @@ from cortex.memory.search.application_scope import selects_items, selects_user_d
 from cortex.memory.search.cache_revalidate import CachedAnswer
 from cortex.memory.search.query import ServerMatches
 from cortex.memory.search.ranking import find_recency_expiry
+from cortex.memory.sessions import turns
 from cortex.ops import fields, spelling
 from cortex.ops.anchor_states import check_facts
 from cortex.ops.consistency import Consistency
@@ -123,7 +124,30 @@ async def find(ctx: Context, request: SearchFacts) -> SearchResult:
     Use plain words; there are no query operators. A time such as "last week" favours facts from then. Search before
     making a decision, in case one exists.
     """
-    return await run_query(ctx, request, await open_query(ctx, request))
+    query = await open_query(ctx, request)
+    if not await _may_find_turns(query):
+        return await run_query(ctx, request, query)
+    from cortex.ops.search import turn_hits  # only a memory with kept conversations needs it
+
+    result = await run_query(ctx, structs.replace(request, explain=True), query)
+    wanted = turn_hits.TurnSearch(
+        query=query, top_k=request.top_k, context=request.context, min_score=request.min_score
+    )
+    hits, has_close_turn = await turn_hits.add_turns(wanted, result.hits)
+    if not request.explain:
+        hits = [structs.replace(hit, explain=[]) for hit in hits]
+    close = result.close or has_close_turn
+    notes = [note for note in result.notes if note != relevance.FAR_NOTE]
+    if hits and not close:
+        notes.append(relevance.FAR_NOTE)
+    return structs.replace(result, hits=hits, close=close, notes=notes)
+
+
+async def _may_find_turns(query: OpenQuery) -> bool:
+    private = query.sources.contexts[-1]
+    if not private.settings.is_private_file or (query.filters.types and turns.TYPE not in query.filters.types):
+        return False
+    return await private.database.read(turns.has_turns)
 
 
 async def run_query(ctx: Context, request: SearchFacts, query: OpenQuery) -> SearchResult:

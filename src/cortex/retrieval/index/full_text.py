@@ -53,8 +53,11 @@ def _define_index(table: str, view: str, searched: tuple[str, ...], weights: str
 FACTS = _define_index("revision_fts", "revision_text", ("content", "labels", "grams"), "1.0, 0.6, 1.0, 0.0")
 # Indexes each dialogue turn together with its neighbours.
 WINDOWS = _define_index("window_fts", "window_text", ("content", "grams"), "1.0, 1.0, 0.0")
+# Indexes the turns of kept conversations, which FACTS leaves out.
+TURNS = _define_index("turn_fts", "turn_text", ("content", "grams"), "1.0, 1.0, 0.0")
+INDEXES = (FACTS, WINDOWS, TURNS)
 
-# This must match the tokenizer that the migrations declare for both indexes.
+# This must match the tokenizer that the migrations declare for the indexes.
 TOKENIZER = "porter unicode61 remove_diacritics 2"
 
 # Left alone, FTS5 collects up to 16 small segments, and every 64 commits does enough merging to delay the next writes.
@@ -202,9 +205,12 @@ def build_unspaced_grams(text: str) -> str | None:
     return " ".join(pieces) or None
 
 
-def add(tx: Tx, row_id: int, index: Index = FACTS) -> None:
+def add(tx: Tx, row_id: int, index: Index = FACTS) -> Index:
+    """Index a row, and return the index that took it. A kept turn goes to TURNS instead of FACTS."""
     # Read the row and insert it as values, because INSERT … SELECT makes FTS5 flush its buffer every time.
-    tx.execute(index.adding, _read_row(tx, row_id, index))
+    index, row = _read_row(tx, row_id, index)
+    tx.execute(index.adding, row)
+    return index
 
 
 def add_after(tx: Tx, last_id: int, index: Index = FACTS) -> None:
@@ -216,7 +222,8 @@ def add_after(tx: Tx, last_id: int, index: Index = FACTS) -> None:
 
 def remove(tx: Tx, row_id: int, index: Index = FACTS) -> None:
     """Remove a row from the index. Call this before deleting the row or any data that it refers to."""
-    tx.execute(index.removing, _read_row(tx, row_id, index))
+    index, row = _read_row(tx, row_id, index)
+    tx.execute(index.removing, row)
     # A savepoint makes FTS5 flush its buffer. Without a flush, removing and re-indexing a row under `secure-delete` can
     # leave the old words in the index.
     tx.execute("SAVEPOINT removed; RELEASE removed").fetchall()
@@ -228,13 +235,13 @@ def merge_segments(tx: Tx) -> None:
 
 
 def rebuild(tx: Tx) -> None:
-    for index in (FACTS, WINDOWS):
+    for index in INDEXES:
         tx.execute(f"INSERT INTO {index.table} ({index.table}) VALUES ('rebuild')")
 
 
 def check(tx: Tx) -> None:
     """Raise SQLite's corruption error unless the indexes match the facts exactly."""
-    for index in (FACTS, WINDOWS):
+    for index in INDEXES:
         tx.execute(f"INSERT INTO {index.table} ({index.table}, rank) VALUES ('integrity-check', 1)")
 
 
@@ -242,7 +249,9 @@ def _compose_characters(text: str) -> str:
     return text if text.isascii() else _DECOMPOSED().sub(lambda found: unicodedata.normalize("NFC", found[0]), text)
 
 
-def _read_row(tx: Tx, row_id: int, index: Index) -> tuple[Any, ...]:
+def _read_row(tx: Tx, row_id: int, index: Index) -> tuple[Index, tuple[Any, ...]]:
     row = tx.execute(index.reading, (row_id,)).fetchone()
+    if row is None and index is FACTS:
+        return _read_row(tx, row_id, TURNS)
     assert row is not None, f"row {row_id} of {index.view}"
-    return tuple(row)
+    return index, tuple(row)

@@ -1,8 +1,9 @@
 """Copilot CLI, which writes a list of events."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
+from pathlib import Path
 
-from cortex.importers.transcripts.clients.adapter import Adapter, make_call
+from cortex.importers.transcripts.clients.adapter import Adapter, ListFolder, TranscriptGroup, make_call
 from cortex.importers.transcripts.fields import Line, get_object, get_text
 from cortex.importers.transcripts.model import AgentAnswer, ClientNotice, ParsedSession, ToolResult, TurnStep
 
@@ -20,6 +21,11 @@ class Copilot(Adapter):
     def recognizes(line: Line) -> bool:
         kind = get_text(line, "type")
         return isinstance(line.get("data"), dict) and ("." in kind or kind == "abort")
+
+    @staticmethod
+    def list_transcripts(client_folders: Mapping[str, Path], list_folder: ListFolder) -> Iterator[TranscriptGroup]:
+        folders = list_folder(client_folders["copilot"] / "session-state", "*")
+        yield TranscriptGroup([path for folder in folders for path in list_folder(folder, "events.jsonl")])
 
     def read_line(self, line: Line) -> Iterable[TurnStep]:
         kind = line["type"]

@@ -1,0 +1,113 @@
+"""Keeps the conversations of the agent sessions that a project had before its hooks did."""
+
+import asyncio
+from contextlib import closing
+from pathlib import Path
+
+from msgspec import Struct, structs
+
+from cortex.app import App, open_private_app
+from cortex.base import times
+from cortex.base.plurals import format_count
+from cortex.client.opening import open_routed_app
+from cortex.errors import CortexError, Unavailable
+from cortex.importers.transcripts.clients import ADAPTERS
+from cortex.importers.transcripts.lines import READ_ERRORS
+from cortex.ingest.sessions import keeping, spoken
+from cortex.integrations import clients
+from cortex.learning.transcripts.finding import TranscriptFile, TranscriptSearch, describe_failure
+from cortex.memory.activity.keeping import is_recording
+from cortex.memory.activity.record import ActivityRecord
+from cortex.memory.projects.project_location import locate_project
+from cortex.memory.sessions import turns
+from cortex.ops.kept_turns import embed_turns
+from cortex.settings import Settings, off_switch
+from cortex.settings.project_detection import find_user_home
+
+# The newest turns are embedded for this long. Each later save of a session embeds some more.
+EMBED_SECONDS = 20
+
+
+class PastSessions(Struct):
+    """A project's transcripts, oldest first, and what could not be searched."""
+
+    files: list[TranscriptFile]
+    problems: list[str]
+    notes: list[str]
+
+
+class KeptHistory(Struct):
+    """The numbers of the sessions and turns that were newly kept."""
+
+    problems: list[str]
+    notes: list[str]
+    sessions: int = 0
+    turns: int = 0
+
+
+def find_past_sessions(settings: Settings, folder: Path) -> PastSessions:
+    """Find the sessions of the project in `folder` that are within the retention, in every client's files."""
+    home = find_user_home()
+    if home is None:
+        raise Unavailable("cannot find transcripts: the home folder is unknown", "set HOME")
+    since = times.add_seconds(times.now(), seconds=-turns.RETENTION_DAYS * 86_400)
+    search = TranscriptSearch(settings, folder, home, since)
+    record = ActivityRecord.locate(settings)
+    projects = {locate_project(settings, folder).name, *search.project.names}
+    past = PastSessions([], search.problems, [])
+    for client in ADAPTERS:
+        if all(is_recording(record, client, project) for project in projects):
+            past.files += search.find(client)
+        else:
+            past.notes.append(f"left out the sessions of {client}: it was installed with --no-keep")
+    if search.unassigned:
+        past.notes.append(f"left out sessions in folders that may have held another project: {min(search.unassigned)}")
+    past.files.sort()
+    return past
+
+
+def keep_past_sessions(settings: Settings, folder: Path, past: PastSessions) -> KeptHistory:
+    """Keep the turns that are not kept yet. A transcript that cannot be read is one of the `problems`."""
+    history = KeptHistory(list(past.problems), list(past.notes))
+    if not past.files:
+        return history
+    settings = structs.replace(settings, project=locate_project(settings, folder).name)
+    if settings.url is None:
+        open_routed_app(settings, face="cli", cwd=folder).close()  # `forget` needs the shared database too
+    # A fork has copies of its parent's turns, so the older session must claim them first.
+    for client in sorted({file.client for file in past.files}):
+        own = structs.replace(settings, agent=settings.agent or clients.get_agent_name(client))
+        with closing(open_private_app(own, face="cli", cwd=folder)) as app:
+            asyncio.run(_keep_files(app, settings, [file for file in past.files if file.client == client], history))
+    with closing(open_private_app(settings, face="cli", cwd=folder)) as app:
+        asyncio.run(_finish_history(app, history))
+    return history
+
+
+async def _keep_files(app: App, settings: Settings, files: list[TranscriptFile], history: KeptHistory) -> None:
+    for file in files:
+        try:
+            session = spoken.read_transcript(file.path)
+            session.id = session.id or file.path.stem
+            if keeping.is_excluded(settings, session) or off_switch.find_origin(file.folder) is not None:
+                continue
+        except (*READ_ERRORS, CortexError) as error:
+            history.problems.append(describe_failure(file.path, error))
+            continue
+        added = await keeping.keep_session(app.context, settings, session, file.client)
+        history.sessions += added > 0
+        history.turns += added
+        if added and (session.damaged_lines or session.lacks_history):
+            history.problems.append(f"left out part of {file.path}: some of the session is damaged or missing")
+
+
+async def _finish_history(app: App, history: KeptHistory) -> None:
+    await keeping.erase_outdated(app.context)
+    try:
+        waiting = await embed_turns(app.context, seconds=EMBED_SECONDS)
+    except CortexError as error:
+        history.problems.append(f"the turns are found only by their words: {error.message}")
+        return
+    if waiting:
+        older = format_count(waiting, "older turn")
+        history.notes.append(f"found only by their words for now: {older}; `cortex embed` finishes them at once")
