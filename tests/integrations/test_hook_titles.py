@@ -122,31 +122,6 @@ def test_database_with_an_api_key_gets_no_prompt_text(home):
     assert "2 GB" not in episode.content
 
 
-def create_key(home, name, *options):
-    return home.run("key", "create", "--name", name, *options)
-
-
-def test_new_api_key_warns_of_earlier_prompts_until_they_are_private(home):
-    save(home, PLAN)
-
-    warning = create_key(home, "ben")
-
-    assert "prompts that are quoted in 1 saved agent session" in warning
-    assert "`cortex private enable --episodes private`" in warning
-    assert "warning" not in create_key(home, "cy", "--projects", "other")
-    home.run("private", "enable", "--episodes", "private")
-    assert "warning" not in create_key(home, "dee")
-    assert REASON in home.private_facts()[0].content
-
-
-def test_new_api_key_does_not_warn_of_sessions_without_prompts(home):
-    home.open().close()
-    create_key(home, "ben")
-    save(home, PLAN)
-
-    assert "warning" not in create_key(home, "cy")
-
-
 def test_sharing_a_private_episode_removes_its_prompt_text(home):
     home.run("private", "enable", "--episodes", "private")
     episode = save(home, PLAN)

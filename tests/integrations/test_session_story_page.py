@@ -103,22 +103,22 @@ def test_a_server_shows_no_prompt(home: Home) -> None:
 
     with home.open() as memory:
         memory.call(r.ReviseFact(id=episode.id, tags=["billing"]))
-        earlier = memory.store(episode.content, type="episode", key="session earlier")
-        replacement = memory.store("Totals are rounded after tax", replaces=[earlier.id])
         key = memory.call(r.CreateKey(name="lead", scopes=["admin"])).secret
 
-    with open_server(home, key) as browser:
+    with open_server(home, key) as browser, home.open() as memory:
+        # The hook's own episode is private by now. These stand for those that a client of an earlier release sends.
+        earlier = memory.store(episode.content, type="episode", key="session earlier")
+        replacement = memory.store("Totals are rounded after tax", replaces=[earlier.id])
+        sent = memory.store(episode.content, type="episode", key="session sent")
         stories = re.findall(r'href="(/activity/\w+)', browser.get("/activity").text)
         addresses = ["/", "/facts", "/search", "/search?q=rounded", "/activity", f"/facts/{episode.id}", *stories]
         addresses += ["/facts.csv", "/facts.jsonl", f"/facts/{replacement.id}", f"/facts/{earlier.id}"]
+        addresses.append(f"/facts/{sent.id}")
         pages = {address: browser.get(address).text for address in addresses}
 
     assert len(stories) == 2
     assert [address for address, page in pages.items() if re.search("quokka|wombat|numbat", page)] == []
-    assert all(
-        "rounded once" in pages[address]
-        for address in ("/", "/facts", "/facts.csv", f"/facts/{episode.id}", stories[1])
-    )
+    assert all("rounded once" in pages[address] for address in ("/", "/facts", "/facts.csv", f"/facts/{sent.id}"))
 
 
 @pytest.mark.parametrize("change", ["forget its lesson", "share it"])

@@ -2,11 +2,12 @@
 
 import asyncio
 import gc
+import logging
 import signal
 import socket
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AbstractContextManager, AsyncExitStack, ExitStack, asynccontextmanager, nullcontext
+from contextlib import AbstractContextManager, AsyncExitStack, ExitStack, asynccontextmanager, nullcontext, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
@@ -20,6 +21,7 @@ from cortex.db.connect import query_value
 from cortex.errors import Invalid
 from cortex.mcp.transports.lazy_asgi import Mcp
 from cortex.ops.node import api_keys, disk_reserve
+from cortex.ops.private import earlier_prompts
 from cortex.ops.sync.hub import apply_hub_settings
 from cortex.server import cache_warmup, node_file, server, tls
 from cortex.server.authentication import Authenticator
@@ -51,6 +53,8 @@ GC_ROUNDS_PER_FULL = 400
 MEMBERSHIP_POLL_SECONDS = 0.5
 
 NO_KEY_NOTE = "No API key exists yet. To create one, run: cortex key create --name me --scopes admin"
+
+logger = logging.getLogger("cortex.serving.server")
 
 
 def run(
@@ -217,13 +221,17 @@ async def start_mirror(app: App, stack: AsyncExitStack) -> None:
 
 
 async def prepare_api_keys(app: App, note: Callable[[str], None]) -> None:
-    """Reserve disk space for revoking API keys, or explain how to create the first key."""
+    """Make the database ready for other people, or explain how to create the first API key."""
     settings = app.context.settings
     if settings.serve_public_url and settings.log_format == "text":
         note(f"People sign in at {settings.serve_public_url}")
     has_key = await app.context.database.read(api_keys.has_valid_key)
+    with suppress(OSError):  # A server also starts on a full disk, where hooks cannot save a session either.
+        settings.served_file.write_text("sign-in" if settings.oidc_issuer else "")
     if has_key or settings.oidc_issuer:
         disk_reserve.fill_reserve(settings.db)
+        for warning in await earlier_prompts.prepare_server(app.context):
+            logger.warning(warning)
     elif settings.log_format == "text":  # a JSON log is read by programs, so it gets no advice
         note(NO_KEY_NOTE)
 

@@ -180,6 +180,12 @@ STATE_FILES: tuple[StateFile, ...] = (
         "It is written again from the private database.",
     ),
     StateFile(
+        "server record",
+        ("<db>.served",),
+        "The record that a server has served the database, so that hooks leave prompts out of its episodes.",
+        "It is written again when a server starts.",
+    ),
+    StateFile(
         "followed list",
         ("<db>.followed/sources.json", "<home>/remote-*.followed/sources.json"),
         "The files and folders that this machine follows.",

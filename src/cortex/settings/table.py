@@ -236,6 +236,11 @@ class Settings(Struct, frozen=True, kw_only=True):
         return self.hub_folder / "hub.json"
 
     @property
+    def served_file(self) -> Path:
+        """The file that shows that a server has served the database. It is empty unless that offered sign-in."""
+        return Path(f"{self.db}.served")
+
+    @property
     def has_hub_file(self) -> bool:
         """Whether this is a device. Every write checks it, and building a Path takes longer than the system call."""
         return os.access(f"{self.db}.hub", os.F_OK) and self.hub_file.exists()

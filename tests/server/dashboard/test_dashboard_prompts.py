@@ -1,4 +1,4 @@
-"""A server's pages of review, graph and ledger, with a session that was saved before the first API key."""
+"""A server's pages of review, graph and ledger, with a session with prompts that arrived after the API key was created."""
 
 import re
 
@@ -21,9 +21,9 @@ def save_session(memory: Memory, content: str = PROMPTED, **fields: object) -> s
 
 def test_review_shows_a_disputed_session_without_prompts(memory: Memory) -> None:
     memory.call(r.InitNode())
+    visitor = Visitor(memory).enter()
     memory.call(r.AddAgent(name="cy", trust="trusted"))
     memory.call(r.CastVote(id=save_session(memory), vote=-1, agent="cy", reason="It was not fixed"))
-    visitor = Visitor(memory).enter()
 
     page = visitor.get("/review").text
     item = re.findall(r'data-item="([^"]+)"', page)[0]
@@ -36,9 +36,9 @@ def test_review_shows_a_disputed_session_without_prompts(memory: Memory) -> None
 
 
 def test_graph_has_no_name_from_a_prompt(memory: Memory) -> None:
+    visitor = Visitor(memory).enter()
     save_session(memory)
     memory.store("Checkout uses Redis")
-    visitor = Visitor(memory).enter()
 
     assert "Checkout uses Redis" in visitor.read("/graph?entity=Redis")
     for path in ("/graph", "/graph?entity=Redis", "/graph?entity=Quok"):
@@ -47,9 +47,9 @@ def test_graph_has_no_name_from_a_prompt(memory: Memory) -> None:
 
 @pytest.mark.parametrize("fields", [{}, {"content": CLEAN, "meta": {"turn_prompts": ["Ask Quokka Jones"]}}])
 def test_proof_of_a_revision_with_prompts_is_refused(memory: Memory, fields: dict[str, object]) -> None:
+    visitor = Visitor(memory).enter()
     fact_id = save_session(memory, **fields)  # type: ignore[arg-type]
     memory.call(r.ReviseFact(id=fact_id, content=f"{CLEAN}, tax.py"))
-    visitor = Visitor(memory).enter()
 
     refusal = visitor.get(f"/facts/{fact_id}/proof.json?revision=1")
 
@@ -59,6 +59,7 @@ def test_proof_of_a_revision_with_prompts_is_refused(memory: Memory, fields: dic
 
 
 def test_proof_of_a_session_without_prompts_downloads(memory: Memory) -> None:
+    visitor = Visitor(memory).enter()
     fact_id = save_session(memory, CLEAN)
 
-    assert "rounded once" in Visitor(memory).enter().get(f"/facts/{fact_id}/proof.json").text
+    assert "rounded once" in visitor.get(f"/facts/{fact_id}/proof.json").text

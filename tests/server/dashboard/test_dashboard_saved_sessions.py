@@ -1,4 +1,4 @@
-"""A server's fact page and export, with a session that was saved before the first API key."""
+"""A server's fact page and export, with a session with prompts that arrived after the API key was created."""
 
 import re
 
@@ -13,9 +13,9 @@ from memory_harness import Memory
 
 @pytest.mark.parametrize("extension", ["csv", "jsonl"])
 def test_an_export_says_that_it_lacks_prompts(memory: Memory, extension: str) -> None:
+    visitor = Visitor(memory).enter()
     save_session(memory, meta={"asked": ["Ask Quokka Jones"]})
     memory.store("Checkout uses Redis")
-    visitor = Visitor(memory).enter()
 
     export = visitor.get(f"/facts.{extension}")
 
@@ -29,9 +29,10 @@ def test_an_export_says_that_it_lacks_prompts(memory: Memory, extension: str) ->
 
 @pytest.mark.parametrize("fields", [{}, {"content": CLEAN, "meta": {"asked": ["Ask Quokka Jones"]}}])
 def test_a_fact_says_that_its_prompts_are_hidden(memory: Memory, fields: dict[str, object]) -> None:
+    visitor = Visitor(memory).enter()
     fact_id = save_session(memory, **fields)  # type: ignore[arg-type]
 
-    page = Visitor(memory).enter().get(f"/facts/{fact_id}").text
+    page = visitor.get(f"/facts/{fact_id}").text
 
     assert "quokka" not in page.lower()
     assert "shown without its prompts" in page
@@ -40,10 +41,11 @@ def test_a_fact_says_that_its_prompts_are_hidden(memory: Memory, fields: dict[st
 
 
 def test_earlier_revisions_lose_their_prompts_if_the_type_has_changed(memory: Memory) -> None:
+    visitor = Visitor(memory).enter()
     fact_id = save_session(memory)
     memory.call(r.ReviseFact(id=fact_id, type="knowledge", content="Checkout uses Redis"))
 
-    page = Visitor(memory).enter().get(f"/facts/{fact_id}").text
+    page = visitor.get(f"/facts/{fact_id}").text
 
     assert "quokka" not in page.lower()
     assert "rounded once" in page
@@ -51,9 +53,10 @@ def test_earlier_revisions_lose_their_prompts_if_the_type_has_changed(memory: Me
 
 @pytest.mark.parametrize("address", ["/search?q=quokka", "/search?q=quoka+redis", "/facts?q=quok", "/facts?q=redis"])
 def test_a_search_shows_no_excerpt_of_a_hidden_prompt(memory: Memory, address: str) -> None:
+    visitor = Visitor(memory).enter()
     save_session(memory, meta={"asked": ["Ask Quokka Jones"]})
 
-    page = Visitor(memory).enter().get(address).text
+    page = visitor.get(address).text
 
     assert "rounded once" in page
     assert not re.search("Quokka|Jones|quokka.py", page)

@@ -1,5 +1,6 @@
 """The remarks that accompany a write: its audience, a clock that has jumped, or a hub that will not get it."""
 
+import os
 from collections.abc import Iterable
 from functools import partial
 from typing import TypeVar
@@ -90,9 +91,12 @@ async def is_database_shared(ctx: Context) -> bool:
     settings = ctx.settings
     if settings.has_hub_file or settings.hub_url or settings.cluster_peers or settings.roster_path.exists():
         return True
+    is_served = os.access(f"{settings.db}.served", os.F_OK)  # every store asks, and building a Path is slower
+    if is_served and settings.served_file.stat().st_size:
+        return True
 
     def has_readers(tx: Tx) -> bool:
-        return has_key_holders(tx) or bool(hub_state.list_devices(tx))
+        return has_key_holders(tx, is_served=is_served) or bool(hub_state.list_devices(tx))
 
     is_shared = ctx.database.try_read_now(has_readers)
     return await ctx.database.read(has_readers) if is_shared is None else is_shared

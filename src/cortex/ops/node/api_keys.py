@@ -9,19 +9,17 @@ import msgspec
 from msgspec import Meta, structs
 
 from cortex.base import limits, times
-from cortex.base.plurals import format_count
 from cortex.base.result import Result
 from cortex.db.connect import Tx, query_integer
 from cortex.errors import Conflict, Invalid, NotFound
 from cortex.memory.gate.audience import FIRST_KEY
 from cortex.memory.gate.project_access import ProjectAccess
-from cortex.memory.sessions import kept_sessions
 from cortex.ops import fields
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
 from cortex.ops.journal import Proposal
 from cortex.ops.node import disk_reserve
-from cortex.ops.node_state import grants, hub_state
+from cortex.ops.node_state import grants
 from cortex.ops.node_state.api_key_expiry import has_expired, parse_expiry
 from cortex.ops.node_state.api_key_records import (
     IS_API_KEY,
@@ -33,6 +31,7 @@ from cortex.ops.node_state.api_key_records import (
 )
 from cortex.ops.operation import Access, Cli, Request, Serving, Steps, Terminal, operation
 from cortex.ops.permissions import SCOPES, Permissions, Scope
+from cortex.ops.private import earlier_prompts
 from cortex.ops.subscriptions.state import SubscriptionState
 
 KEYS_MAX = 10_000
@@ -162,34 +161,20 @@ async def create(ctx: Context, request: CreateKey) -> NewApiKey:
     """Create an API key and show it once.
 
     Only its SHA-256 hash is stored, so it cannot be shown again. It works until it expires or is revoked.
+    Saved agent sessions that quote your prompts first move to the private database.
     """
     key, hashed = generate_key(ctx, request)
-    await ctx.journal.commit_events(lambda tx: Proposal(decide_creation(tx, key, hashed), lambda tx, applied: key))
-    await asyncio.to_thread(disk_reserve.fill_reserve, ctx.database.path)
-    warnings = await ctx.database.read(lambda tx: _warn_of_prompts(tx, key))
-    return await _add_confirmations(ctx, structs.replace(key, warnings=warnings))
-
-
-def _warn_of_prompts(tx: Tx, key: ApiKey) -> list[str]:
-    """Warn of the sessions that hooks saved with their prompts, while nobody else could read the database."""
+    await ctx.database.read(lambda tx: decide_creation(tx, key, hashed))  # a refused key moves nothing
+    warnings = await earlier_prompts.move_sessions(ctx)
     reach = ProjectAccess(None if key.projects is None else (*key.projects, *key.read_projects))
-    rows: Any = tx.execute(
-        "SELECT p.name, r.fact_id, r.content, r.meta -> '$.asked' IS NOT NULL FROM revision AS r"
-        f" JOIN project AS p ON p.id = r.project_id WHERE {kept_sessions.IS_SAVED_SESSION} AND r.content IS NOT NULL"
-    )
-    exposed = {
-        fact_id
-        for project, fact_id, content, has_prompts in rows
-        if reach.includes(project) and (has_prompts or kept_sessions.quotes_prompt(content))
-    }
-    if not exposed:
-        return []
-    if hub_state.has_peers(tx):  # a fact that other machines have cannot become private
-        advice = "to erase all episodes, run `cortex forget --type episode --all-projects`"
-    else:
-        advice = "to make episodes and `user` facts private, run `cortex private enable --episodes private`"
-    sessions = format_count(len(exposed), "saved agent session")
-    return [f"this key can read the prompts that are quoted in {sessions}; {advice} on the database's machine"]
+
+    def decide(tx: Tx) -> Proposal[NewApiKey]:
+        earlier_prompts.refuse_readable(tx, reach)
+        return Proposal(decide_creation(tx, key, hashed), lambda tx, applied: key)
+
+    await ctx.journal.commit_events(decide)
+    await asyncio.to_thread(disk_reserve.fill_reserve, ctx.database.path)
+    return await _add_confirmations(ctx, structs.replace(key, warnings=warnings))
 
 
 async def create_first_key(ctx: Context) -> str | None:
@@ -201,7 +186,11 @@ async def create_first_key(ctx: Context) -> str | None:
             return Proposal(KeysChanged(()), lambda tx, applied: None)
         return Proposal(decide_creation(tx, key, hashed), lambda tx, applied: key.secret)
 
-    return None if await ctx.database.read(_count_keys) else await ctx.journal.commit_events(decide)
+    if await ctx.database.read(_count_keys):
+        return None
+    if ctx.settings.served_file.exists():  # Otherwise the key is of no use until a server starts, which moves them.
+        await earlier_prompts.move_sessions(ctx)
+    return await ctx.journal.commit_events(decide)
 
 
 def _count_keys(tx: Tx) -> int:
@@ -373,6 +362,7 @@ async def update(ctx: Context, request: UpdateKey) -> ApiKey:
     The key keeps its secret. The change applies at once, also to the OAuth grants that came from the key.
     """
     patterns = encode_patterns(_split_commas(request.read_projects))
+    await earlier_prompts.move_sessions(ctx)
 
     def decide(tx: Tx) -> Proposal[ApiKey]:
         named = [key for key in read_records(tx, request.id) if key.revoked_at is None]
@@ -383,6 +373,8 @@ async def update(ctx: Context, request: UpdateKey) -> ApiKey:
                 f"the API key {request.id!r} already reads all projects",
                 "to make some of them read-only, create a key with --projects '*' and --read-projects",
             )
+        if request.read_projects:
+            earlier_prompts.refuse_readable(tx, ProjectAccess(tuple(_split_commas(request.read_projects))))
         updated = tuple(
             structs.replace(key, read_projects=patterns, read_changes=key.read_changes + 1) for key in named
         )

@@ -107,7 +107,7 @@ def list_gaining_write(tx: Tx, old: str, new: str) -> list[str]:
     return names
 
 
-def has_key_holders(tx: Tx) -> bool:
-    """Check whether anyone else may read the database. The key that `cortex init` creates counts once it is used."""
-    sql = f"SELECT 1 FROM api_key WHERE {VALID} AND (name <> '{FIRST_KEY}' OR last_used_at IS NOT NULL) LIMIT 1"
-    return tx.execute(sql, (times.now(),)).fetchone() is not None
+def has_key_holders(tx: Tx, *, is_served: bool = False) -> bool:
+    """Check whether anyone else may read the database. The key from `cortex init` counts once it is used or served."""
+    sql = f"SELECT 1 FROM api_key WHERE {VALID} AND (name <> '{FIRST_KEY}' OR last_used_at IS NOT NULL OR ?) LIMIT 1"
+    return tx.execute(sql, (times.now(), is_served)).fetchone() is not None

@@ -28,7 +28,7 @@ from cortex.ops.context import Context
 from cortex.ops.node_state import device_policy, devices, hub_state
 from cortex.ops.node_state.api_key_expiry import expires_soon
 from cortex.ops.operation import Access, Cli, Operation, Remote, Request, Serving, Steps, Terminal, operation
-from cortex.ops.private import enable, moving, sharing
+from cortex.ops.private import earlier_prompts, enable, moving, sharing
 from cortex.ops.sync import admit, hub_file, leaving, private_changes, repair_clock, verdicts
 from cortex.ops.sync.hub_file import HubAddress
 from cortex.ops.sync.hub_status import HUB, HubStatus, describe_lag, describe_problems, read_device_status
@@ -111,6 +111,7 @@ async def _connect(ctx: Context, request: SetHub, *, makes_private: bool) -> Hub
 
     def count_leaving(tx: Tx) -> dict[str, int]:
         staying = set(moving.list_own_facts(tx, ctx, moving.USER_FACTS, hub_heads) if makes_private else ())
+        staying.update(earlier_prompts.list_movable(tx, ctx, hub_heads))
         if request.episodes == "private":
             staying.update(enable.list_unsent_episodes(tx, ctx, hub_heads))
         return leaving.count_leaving(tx, hub_heads or {}, staying)
@@ -122,6 +123,7 @@ async def _connect(ctx: Context, request: SetHub, *, makes_private: bool) -> Hub
     # Do this before writing the address, because any process may start syncing after that.
     user_notes = await _place_user(ctx, request, hub_heads, makes_private=makes_private)
     user_notes.append(await enable.place_episodes(ctx, request.episodes, hub_heads))
+    user_notes += await earlier_prompts.move_sessions(ctx, hub_heads)
     user_notes += leaving.describe_leaving(counts)
 
     def save_info(tx: Tx) -> None:

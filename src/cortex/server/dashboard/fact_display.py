@@ -33,7 +33,7 @@ def describe_scope(fact: Fact) -> str:
 
 
 def hide_prompts(request: PageRequest, fact: F) -> F:
-    """Remove the user's words from a saved session on a server. Those saved before the first API key have some."""
+    """Remove the user's words from a saved session on a server. Those from other machines may have some."""
     return fact if request.is_local else session_turns.hide_prompts(fact)
 
 
