@@ -15,6 +15,7 @@ from cortex.importers.detect import detect
 from cortex.importers.items import DETECT_ALL, Entry, Notice, ReadOptions
 from cortex.importers.records import columns, csv_notes
 
+AGENT_SESSION_FORMATS = ("claude-code", "codex", "gemini-cli")
 _READ_NOTE = "cortex.importers.notes.markdown:read"
 # Readers are listed by name so that each one, with its dependencies, is imported only when needed.
 _READERS = {
@@ -34,9 +35,7 @@ _READERS = {
     "chatgpt": "cortex.importers.chats.chatgpt:read",
     "claude": "cortex.importers.chats.claude:read",
     "slack": "cortex.importers.chats.slack:read",
-    "claude-code": "cortex.importers.chats.agent_sessions:read",
-    "codex": "cortex.importers.chats.agent_sessions:read",
-    "gemini-cli": "cortex.importers.chats.agent_sessions:read",
+    **dict.fromkeys(AGENT_SESSION_FORMATS, "cortex.importers.chats.agent_sessions:read"),
     "mcp-memory": "cortex.importers.memories.mcp_memory:read",
     "mem0": "cortex.importers.memories.mem0:read",
     "openmemory": "cortex.importers.memories.openmemory:read",

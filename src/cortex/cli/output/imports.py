@@ -1,11 +1,12 @@
 """Text output of import results."""
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 
 from cortex.base import limits
 from cortex.base.plurals import format_count
 from cortex.cli.terminal import Screen, one_line
+from cortex.importers.readers import AGENT_SESSION_FORMATS
 from cortex.importers.sources.folders import SkippedFile
 from cortex.ingest.imports.import_cortex4_votes import TrustImported
 from cortex.ingest.imports.import_request import FileImported, ImportReport
@@ -16,9 +17,12 @@ _EXAMPLES = 5
 
 
 def render_import(report: ImportReport, screen: Screen) -> Iterator[str]:
-    is_short = len(report.files) <= _FILES_LISTED
-    listed = [file for file in report.files if is_short or _needs_details(file)]
-    others = [file for file in report.files if not (is_short or _needs_details(file))]
+    sessions = [file for file in report.files if _is_session(file)]
+    files = [file for file in report.files if not _is_session(file) or _needs_details(file)]
+    is_short = len(files) <= _FILES_LISTED
+    listed = [file for file in files if is_short or _needs_details(file)]
+    others = [file for file in files if not (is_short or _needs_details(file))]
+    yield from _summarize_sessions(sessions)
     for file in listed:
         resumed = f", resumed at {file.resumed_at}" if file.resumed_at else ""
         yield f"{one_line(file.path)}  {one_line(file.format)}  {format_counts(file, dry_run=report.dry_run)}{resumed}"
@@ -39,6 +43,20 @@ def render_import(report: ImportReport, screen: Screen) -> Iterator[str]:
 
 def _needs_details(file: FileImported) -> bool:
     return bool(file.failed or file.trust or (file.ended and not file.skips))
+
+
+def _is_session(file: FileImported) -> bool:
+    return file.format in AGENT_SESSION_FORMATS
+
+
+def _summarize_sessions(files: list[FileImported]) -> Iterator[str]:
+    """Yield each harmless remark once. Most lines of a transcript are tool calls, which are always skipped."""
+    for name, count in Counter(file.format for file in files).items():
+        yield f"read {format_count(count, 'agent session')} ({one_line(name)}); pass --json for the counts of each"
+    reasons = dict.fromkeys(skip.reason for file in files for skip in file.skips if not skip.loss)
+    yield from (f"  skipped: {one_line(reason)} (nothing lost)" for reason in reasons)
+    notices = dict.fromkeys(text for file in files if not _needs_details(file) for text in file.notices)
+    yield from (f"  note: {one_line(text)}" for text in notices)
 
 
 def _group_remarks(files: Iterable[FileImported]) -> Iterator[str]:
@@ -67,10 +85,12 @@ def format_counts(result: ImportReport | FileImported, *, dry_run: bool) -> str:
 
 def format_remarks(file: FileImported) -> Iterator[str]:
     yield from (f"  note: {one_line(text)}" for text in file.notices)
-    for skip in file.skips:
+    skips = [skip for skip in file.skips if skip.loss or not _is_session(file)]
+    for skip in skips:
         yield f"  skipped {one_line(skip.where)}: {one_line(skip.reason)}{'' if skip.loss else ' (nothing lost)'}"
-    if file.skipped > len(file.skips):
-        yield f"  and {file.skipped - len(file.skips)} more"
+    total = file.lost if _is_session(file) else file.skipped
+    if total > len(skips):
+        yield f"  and {total - len(skips)} more"
     if file.trust is not None:
         yield from _format_imported_trust(file.trust)
     if file.error is not None:

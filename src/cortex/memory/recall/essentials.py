@@ -4,6 +4,7 @@ import heapq
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Sequence
 from datetime import datetime
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -232,11 +233,15 @@ def _is_only_proposed(source: FactSource, project: int, kind: str) -> bool:
 
 
 def _find_last_session(sources: Sequence[FactSource], view: TimeView) -> Fact | None:
+    list_latest = partial(
+        gated.list_ranked_facts, ranks={}, other=0, limit=RECALL_EPISODES_LOOKED, chars=limits.RECALL_FACT_CHARS
+    )
     latest = []
-    for tx, sessions in narrow_sources(keep_vouched(sources), types=(kept_sessions.TYPE,)):
-        latest += gated.list_ranked_facts(
-            tx, sessions, view, ranks={}, other=0, limit=RECALL_EPISODES_LOOKED, chars=limits.RECALL_FACT_CHARS
-        )
+    for tx, filters in narrow_sources(keep_vouched(sources), types=(kept_sessions.TYPE,)):
+        episodes = list_latest(tx, filters, view)
+        if any(map(ranks.is_in_agent_thread, episodes)):  # An import must not hide the session that hooks saved last.
+            episodes += list_latest(tx, structs.replace(filters, sessions="only"), view)
+        latest += episodes
     worked = (fact for fact in latest if ranks.is_episode(fact) and not kept_sessions.is_idle(fact.key, fact.content))
     return max(worked, key=lambda fact: fact.valid_from, default=None)
 
@@ -332,6 +337,8 @@ class _Reader:
     def _choose_rows(self, kind: str, tx: Tx, place: int, *, is_section: bool) -> tuple[str, str, dict[str, Any]]:
         """Return the FROM clause, the condition and the bindings for a type's stored facts or its briefed sections."""
         within = f"r.project_id = :place AND r.type = :kind AND {ranks.IS_SECTION} = {is_section:d}"
+        if kind == kept_sessions.TYPE:
+            within += f" AND NOT {ranks.IS_AGENT_TURN}"
         named: dict[str, Any] = {"place": place, "kind": kind}
         if not self._skips_notes(kind, tx, place, is_section=is_section):
             return lookup.FROM, within, named

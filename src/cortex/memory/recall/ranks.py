@@ -6,7 +6,7 @@ from typing import TypeVar
 from cortex.memory.gate.labels import has_state
 from cortex.memory.learned.records import LEARNED_TAG
 from cortex.memory.model import Fact
-from cortex.memory.sessions import kept_sessions
+from cortex.memory.sessions import kept_sessions, turns
 from cortex.memory.sessions.captured import LESSON_TAG
 
 _Item = TypeVar("_Item")
@@ -20,6 +20,15 @@ _RANK_REPEATED = -1
 IS_SECTION = "(instr(ifnull(r.key, ''), '#') > 0 AND instr(ifnull(r.source, ''), '#') > 0)"
 # The same, without the facts whose key and source merely contain a `#`, such as `issue#7` and a link to a comment.
 IS_DOCUMENT_PART = f"({IS_SECTION} AND substr(r.key, 1, instr(r.key, '#')) = substr(r.source, 1, instr(r.source, '#')))"
+
+# The threads of imported agent sessions, and of Codex's list of prompts. Their turns are found only by a query.
+_AGENT_THREADS = (turns.THREAD_PREFIX, "prompts:")
+_IS_IN_AGENT_THREAD = " OR ".join(f"ifnull(r.thread, '') GLOB '{prefix}*'" for prefix in _AGENT_THREADS)
+IS_AGENT_TURN = f"(({_IS_IN_AGENT_THREAD}) AND ifnull(r.meta ->> '$.speaker', '') IN ('user', 'assistant'))"
+
+
+def is_in_agent_thread(fact: Fact) -> bool:
+    return (fact.thread or "").startswith(_AGENT_THREADS)
 
 
 def is_document_part(fact: Fact) -> bool:
