@@ -37,9 +37,12 @@ def test_story_without_an_embedder(monkeypatch: pytest.MonkeyPatch) -> None:
 
     code, out, err = argv.drive(["quickstart"])
 
-    stored, updated, answer, _, tampered = re.split(r"\n\d\. ", out.decode())[1:]
+    chat, task, stored, updated, answer, _, tampered = re.split(r"\n\d\. ", out.decode())[1:]
     assert code == 0
     assert err == b""
+    assert "the bank is shut" in chat
+    assert "cortex_show" in task
+    assert task.index("the bank is shut") < task.index("I suggest Mondays")
     assert "Tuesdays" in stored
     assert "Thursdays" in updated
     assert "Thursdays" in answer
@@ -47,6 +50,21 @@ def test_story_without_an_embedder(monkeypatch: pytest.MonkeyPatch) -> None:
     assert "FACT_CHANGED" in tampered
     assert max(map(len, out.decode().splitlines())) <= 80
     assert not settings.load().db.exists()
+
+
+def test_decision_reaches_another_client_without_touching_the_users_files(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    monkeypatch.setenv("CORTEX_EMBEDDER_KIND", "none")
+    monkeypatch.setenv("CORTEX_HOOKS", "off")
+    monkeypatch.setenv("CORTEX_RECALL_PROMPT_TOKENS", "0")
+    before = set(tmp_path.rglob("*"))
+
+    result = argv.run(["--json", "quickstart"]).body
+
+    assert "2 turns" in result["pointer"]
+    assert "Send invoices on Wednesdays" in result["user_words"][-1]
+    assert set(tmp_path.rglob("*")) == before
 
 
 def test_document_is_imported_and_searched(notes: str, monkeypatch: pytest.MonkeyPatch) -> None:

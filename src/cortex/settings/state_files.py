@@ -343,8 +343,8 @@ STATE_FILES: tuple[StateFile, ...] = (
     ),
     StateFile(
         "quickstart proof",
-        ("<data>/proof.json", "<data>/trust.txt"),
-        "The example proof of `cortex quickstart`.",
+        ("<data>/proof.json", "<data>/trust.txt", "<data>/chat.jsonl"),
+        "The example proof and chat of `cortex quickstart`.",
         "Nothing.",
     ),
     StateFile("models", ("<home>/models",), "Embedding models, if there is no cache folder.", "Install them again."),

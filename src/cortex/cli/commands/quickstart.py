@@ -1,4 +1,4 @@
-"""`cortex quickstart`: a short story on a throwaway database, in which two agents share a fact that changes.
+"""`cortex quickstart`: a short story on a throwaway database, in which two agents share decisions.
 
 Every step runs a real operation. The local model is downloaded first if that takes less than a minute.
 The other demonstrations need servers, and are in `cortex.bench.demos`.
@@ -27,6 +27,7 @@ from cortex.base.plurals import format_count
 from cortex.base.system.python_command import build_python_command
 from cortex.cli import sandbox, terminal
 from cortex.cli.click_classes import CommandLine, read_globals
+from cortex.cli.commands import quickstart_hooks
 from cortex.cli.load_settings import load
 from cortex.cli.progress import show_progress
 from cortex.cli.run import print_result
@@ -36,7 +37,7 @@ from cortex.ingest.imports.import_files import ImportFiles
 from cortex.memory.model import Fact, StoredFact
 from cortex.memory.search.search import Hit
 from cortex.ops.context import Context
-from cortex.ops.facts.read import ListFacts
+from cortex.ops.facts.read import ListFacts, ShowFact
 from cortex.ops.facts.write import StoreFact
 from cortex.ops.ledger.ledger import MakeCheckpoint, ProveFact, VerifyLedger
 from cortex.ops.search.model import PullModel
@@ -51,6 +52,11 @@ MODEL_QUICKSTART_SECONDS = 60
 _DEMOS = ("trust", "cluster", "edge")
 _PROJECT = "webshop"
 _DOCUMENT_PROJECT = "document"
+_CHAT = (
+    ("Which day should we send the invoices?", "I suggest Mondays, at the start of the week."),
+    ("No, the bank is shut on Mondays. Send invoices on Wednesdays.", "Wednesdays it is."),
+)
+_TASK = "Write the weekly job that sends the invoices."
 _FACT_KEY = "deploy-day"
 _FIRST_DECISION = "We deploy to production on Tuesdays."
 _OTHER_FACTS = ("Prices are stored in cents, never as floats.", "The payment tests need a running Redis.")
@@ -71,6 +77,8 @@ To see more, run `cortex quickstart` with `trust`, `cluster` or `edge`."""
 _DEMO_END = "The servers have stopped, and their databases have been deleted."
 
 _WORD = re.compile(r"[^\W\d_]{5,24}")
+_POINTER_ID = re.compile(r"^- \[([0-9a-f]+) ", re.MULTILINE)
+_LINE_CHARS = 80
 _QUERY_WORDS = 4
 _PROSE_CHARS = 600
 _SNIPPET_CHARS = 150
@@ -97,6 +105,8 @@ class Quickstart(Struct, frozen=True, kw_only=True):
     verified: bool
     proof_valid: bool
     tampering_found: list[str]
+    pointer: str
+    user_words: list[str]
 
 
 class Demonstration(Struct, frozen=True, kw_only=True):
@@ -113,8 +123,9 @@ class Demonstration(Struct, frozen=True, kw_only=True):
 def quickstart(ctx: click.Context, document: str | None) -> int:
     """See how Cortex works, on a throwaway database.
 
-    One agent stores a fact and later updates it. Another agent finds the current version, and Cortex detects an attempt
-    to tamper with it. If you pass a Markdown or text file as DOCUMENT, Cortex also imports and searches that file.
+    What you decide in a chat with one agent reaches another. One agent then stores a fact and updates it, the other
+    finds the current version, and Cortex detects an attempt to tamper with it. If you pass a Markdown or text file as
+    DOCUMENT, Cortex also imports and searches that file.
 
     The model for semantic search is downloaded first if that takes less than a minute, and is saved for later use.
     Without the model, the quickstart uses full-text search.
@@ -178,6 +189,8 @@ class _Story:
     async def run(self, document: Path | None) -> Quickstart:
         self._print("Two agents work on a web shop. They share a throwaway Cortex database.")
         embedder = await self._prepare_model()
+        await self._keep_chat()
+        pointer, user_words = await self._follow_pointer()
         started = time.perf_counter()
         await self._store_facts()
         decision = await self._update_decision()
@@ -200,6 +213,8 @@ class _Story:
             verified=True,
             proof_valid=True,
             tampering_found=await self._detect_tampering(decision),
+            pointer=pointer,
+            user_words=user_words,
         )
         return result if document is None else await self._search_document(document, result)
 
@@ -221,14 +236,34 @@ class _Story:
             return None
         return choose.get_embedder_name(self._settings)
 
+    async def _keep_chat(self) -> None:
+        self._print_step("1. You settle a question in a chat with Claude Code. Cortex keeps the chat.")
+        for prompt, answer in _CHAT:
+            self._print_quoted(f"You: {prompt}\nClaude: {answer}")
+        await quickstart_hooks.save_chat(self._settings, _CHAT)
+
+    async def _follow_pointer(self) -> tuple[str, list[str]]:
+        """Return the reply of Codex's prompt hook, and the user's words in the conversation that it points to."""
+        self._print_step("2. Later, you give Codex a task. Its prompt hook points to that chat.")
+        self._print_quoted(f"You: {_TASK}")
+        pointer = await asyncio.to_thread(quickstart_hooks.run_prompt_hook, self._settings, _TASK)
+        self._print_quoted(pointer)
+        turn_id = _POINTER_ID.search(pointer)
+        opened = turn_id and (await self._app.call(ShowFact(id=turn_id[1]), context=self._act_as("codex"))).conversation
+        if not opened:
+            raise Corrupt(f"the prompt hook did not point to the chat: {pointer!r}", _BUG_HINT)
+        self._print("   Codex opens it, and gets your decision before Claude's first proposal:")
+        self._print_quoted("\n".join(opened.format_lines()))
+        return pointer, [turn.prompt for turn in opened.session.turns]
+
     async def _store_facts(self) -> None:
-        self._print_step("1. Claude stores what it learns about the project.")
+        self._print_step("3. Claude stores what it learns about the project.")
         await self._store(StoreFact(content=_FIRST_DECISION, type="decision", key=_FACT_KEY))
         for content in _OTHER_FACTS:
             await self._store(StoreFact(content=content))
 
     async def _update_decision(self) -> StoredFact:
-        self._print_step("2. The team changes its release day, and Claude updates the fact.")
+        self._print_step("4. The team changes its release day, and Claude updates the fact.")
         decision = await self._store(StoreFact(content=_NEW_DECISION, type="decision", key=_FACT_KEY))
         if decision.replaces is None:
             raise Corrupt("the new fact did not replace the old one", _BUG_HINT)
@@ -236,7 +271,7 @@ class _Story:
         return decision
 
     async def _find_decision(self, decision: Fact) -> tuple[Hit, float]:
-        self._print_step(f'3. Codex, another agent, asks: "{_QUESTION}"')
+        self._print_step(f'5. Codex asks: "{_QUESTION}"')
         hit, search_ms = await self._search(_QUESTION, _PROJECT)
         if hit.fact.id != decision.id:
             raise Corrupt(f"the search did not return the current fact: {hit.snippet!r}", _BUG_HINT)
@@ -244,7 +279,7 @@ class _Story:
         return hit, search_ms
 
     async def _verify_ledger(self, decision: Fact) -> int:
-        self._print_step("4. Cortex records every change in a signed ledger, and verifies it.")
+        self._print_step("6. Cortex records every change in a signed ledger, and verifies it.")
         report = await self._app.call(VerifyLedger())
         if not report.ok:
             raise Corrupt(f"the new ledger failed verification: {report.findings}", _BUG_HINT)
@@ -266,7 +301,7 @@ class _Story:
             raise Corrupt(f"the new proof failed verification: {json.loads(process.stdout or b'{}')}", _BUG_HINT)
 
     async def _detect_tampering(self, decision: Fact) -> list[str]:
-        self._print_step("5. Someone edits the database file with SQL, bypassing Cortex.")
+        self._print_step("7. Someone edits the database file with SQL, bypassing Cortex.")
         connection = apsw.Connection(str(self._settings.db))
         with connection:
             connection.execute("UPDATE revision SET content = ? WHERE fact_id = ?", (_FORGED_DECISION, decision.id))
@@ -286,7 +321,7 @@ class _Story:
         if report.error or not report.stored:
             reason = report.error or "it contains no facts"
             raise Invalid(f"cannot import {document}: {reason}", "pass a Markdown or text file")
-        self._print_step(f"6. Cortex imports {format_count(report.stored, 'fact')} from {document}.")
+        self._print_step(f"8. Cortex imports {format_count(report.stored, 'fact')} from {document}.")
         query = _choose_query((await self._app.call(ListFacts(project=_DOCUMENT_PROJECT, limit=1000))).facts)
         self._print(f'   A search for "{query}" finds:')
         hit, search_ms = await self._search(query, _DOCUMENT_PROJECT)
@@ -327,6 +362,11 @@ class _Story:
 
     def _print_fact(self, fact_id: str, text: str) -> None:
         self._print(f"     {shorten_id(fact_id)}  {textwrap.shorten(text, _SNIPPET_CHARS, placeholder='…')}")
+
+    def _print_quoted(self, text: str) -> None:
+        for line in text.splitlines():
+            for part in textwrap.wrap(line, _LINE_CHARS, initial_indent=" " * 5, subsequent_indent=" " * 7):
+                self._print(part)
 
     def _print(self, line: str) -> None:
         if not self._is_quiet:
