@@ -8,7 +8,7 @@ from cortex.memory.activity.record import KEEP_DAYS
 from cortex.memory.episodes.model import EpisodeOutcome, read_episode
 from cortex.memory.model import Fact
 from cortex.memory.sessions import kept_sessions
-from cortex.ops.activity import labels, usage
+from cortex.ops.activity import kept_turns, labels, usage
 from cortex.ops.activity.model import SESSIONS_DEFAULT, SESSIONS_MAX, AgentSession, ListActivity, ToldFact
 from cortex.ops.activity.usage import ListedSessions, ReadSessions
 from cortex.ops.facts.browse import BrowseFacts, browse_facts
@@ -55,6 +55,7 @@ async def show(request: PageRequest) -> Response:
         person=listed.people.get(session.id),
         is_remote=session.id in listed.remote,
         story=story,
+        conversation=await kept_turns.read_first_page(request.context, session),
         labels=labels,
     )
 

@@ -6,7 +6,7 @@ from cortex.memory.facts import lookup, team
 from cortex.memory.gate import scopes
 from cortex.memory.gate.browsing import find_file
 from cortex.memory.model import Fact
-from cortex.memory.sessions import kept_sessions, session_turns
+from cortex.memory.sessions import kept_sessions, session_turns, turns
 from cortex.ops.activity.model import ToldFact
 from cortex.server.dashboard.request import PageRequest
 
@@ -26,6 +26,10 @@ def is_revised(fact: Fact, now: str) -> bool:
     if fact.revision == 1 or (fact.valid_until is not None and fact.valid_until <= now):
         return False
     return not kept_sessions.is_saved_session(fact.type, fact.key) and find_file(fact) is None
+
+
+def is_turn(fact: Fact) -> bool:
+    return fact.type == turns.TYPE
 
 
 def describe_scope(fact: Fact) -> str:

@@ -13,7 +13,8 @@ from cortex.memory.anchors.stored import strip_records
 from cortex.memory.gate.browsing import Sharing
 from cortex.memory.gate.labels import has_state
 from cortex.memory.model import HOW_TO_VOTE, PROPOSAL_KEY
-from cortex.memory.sessions import kept_sessions
+from cortex.memory.sessions import kept_sessions, turns
+from cortex.ops.activity import kept_turns
 from cortex.ops.activity.model import LOOKUPS_MAX, LookUpToldFacts, ToldRevision
 from cortex.ops.agents import agents
 from cortex.ops.facts.read import FactView, ShowFact
@@ -56,6 +57,8 @@ class FactTimeline:
 async def show(request: PageRequest, fault: CortexError | None = None) -> Response:
     """Show a fact by its full or short ID. If `fault` is set, show the rejected form again with its input."""
     stored = await request.call(ShowFact(id=request.path["id"], history=True))
+    if fact_display.is_turn(stored):
+        return await _show_turn(request, stored, fault)
     fact = _hide_prompts(request, stored)
     history = await request.call(ReadLedgerHistory(fact=fact.id)) if request.may(ledger.ledger_history) else None
     sharing = (await request.read_sharing([fact])).get(fact.id)
@@ -90,6 +93,21 @@ async def show(request: PageRequest, fault: CortexError | None = None) -> Respon
         may_prove_votes=request.may(history_and_proofs.prove),
         offered=offered,
         received=await read_panel(fact_use.read_recipients(request, fact)),
+        notice=forms.pop_notice(request),
+        fault=fault,
+    )
+
+
+async def _show_turn(request: PageRequest, turn: FactView, fault: CortexError | None) -> Response:
+    """Show a turn with its conversation, because a session that was read from history has no page of its own."""
+    return rendering.render_page(
+        "turn.html",
+        200 if fault is None else get_http_status(fault),
+        request=request,
+        fact=turn,
+        text=turns.read_text(turn),
+        conversation=await kept_turns.read_page_around(request.context, turn),
+        offered={"forget"} & fact_actions.list_allowed(request, turn.project),
         notice=forms.pop_notice(request),
         fault=fault,
     )

@@ -140,6 +140,7 @@ def create_environment() -> Environment:
     }
     env.filters["json"] = lambda value: msgspec.json.encode(value).decode()
     env.tests["error"] = lambda value: isinstance(value, CortexError)
+    env.tests["turn"] = fact_display.is_turn
     env.tests["revised"] = fact_display.is_revised
     env.globals |= {"link": build_link, "asset": build_asset_link, "with_ids": split_ids}
     return env
