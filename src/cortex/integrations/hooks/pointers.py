@@ -48,7 +48,7 @@ class Pointer(NamedTuple):
     detail: str
 
     def compute_checksum(self) -> int:
-        return zlib.crc32(f"pointer {(self.fact.thread or self.fact.key or '')[-8:]}".encode())
+        return zlib.crc32(f"pointer {(self.fact.thread or self.fact.key or self.fact.id)[-8:]}".encode())
 
     def format_line(self) -> str:
         day = times.parse(self.fact.valid_from).astimezone().date()

@@ -13,7 +13,6 @@ from cortex.memory.prompts import terms
 from cortex.memory.prompts.hook_query import HookFacts
 from cortex.memory.recall import arranging, briefings, ranks
 from cortex.memory.recall.arranging import Arrangement
-from cortex.memory.sessions import session_turns
 
 if TYPE_CHECKING:
     from cortex.memory.facts.shortening import FactPassage
@@ -29,18 +28,15 @@ def measure_room(prompt: str, max_tokens: int) -> int:
 
 def write_lines(found: HookFacts, unseen: list[Fact], prompt: str, max_tokens: int) -> briefings.Briefing:
     """Format the first few unseen facts. A guessed update follows its fact, and does not count as one of them."""
-    quoted = " ".join(found.passages.get(fact.id, "") for fact in unseen if ranks.is_episode(fact))
-    # Skip a lesson that a shown episode already quotes.
-    first = [f for f in unseen if ranks.is_episode(f) or f.content not in quoted]
-    parts = {fact.id: _cut_to_turn(fact, found.passages.get(fact.id, fact.content)) for fact in found.facts}
+    parts = {fact.id: _add_date(fact) for fact in found.facts}
     links = Arrangement(facts=list(parts.values()), later=found.later)
-    facts = arranging.insert_later([parts[fact.id] for fact in _limit_matches(first, found)], links)
+    facts = arranging.insert_later([parts[fact.id] for fact in _limit_matches(unseen, found)], links)
     write = partial(
         briefings.build_briefing,
         facts,
         now=times.now(),
         passage=partial(_find_passage, found, prompt),
-        focused={fact.id for fact in found.facts if fact.id in found.passages and _needs_focus(fact)},
+        focused={fact.id for fact in found.facts if fact.id in found.passages and not ranks.is_document_part(fact)},
         links=links,
     )
     briefing = write(max_tokens=max_tokens)
@@ -79,19 +75,7 @@ def _limit_matches(facts: list[Fact], found: HookFacts) -> list[Fact]:
     return kept
 
 
-def _needs_focus(fact: Fact) -> bool:
-    """Check whether a fact is reduced to its matching passage even if there is room for all of it."""
-    return not (_has_turns(fact) or ranks.is_document_part(fact))
-
-
-def _has_turns(fact: Fact) -> bool:
-    return ranks.is_episode(fact) and session_turns.has_turns(fact.content)
-
-
-def _cut_to_turn(fact: Fact, passage: str) -> Fact:
-    """Put its date before an episode, and reduce a saved session to the turn that matches a prompt."""
+def _add_date(fact: Fact) -> Fact:
     if not ranks.is_episode(fact):
         return fact
-    if not _has_turns(fact):
-        passage = fact.content
-    return structs.replace(fact, content=f"On {times.parse(fact.valid_from).astimezone().date()}: {passage}")
+    return structs.replace(fact, content=f"On {times.parse(fact.valid_from).astimezone().date()}: {fact.content}")

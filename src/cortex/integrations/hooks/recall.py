@@ -29,7 +29,7 @@ from cortex.memory.projects.project_location import ProjectLocation, locate_proj
 from cortex.memory.prompts.hook_query import NO_FACTS, Correction, HookFacts, HookQuery
 from cortex.memory.recall import arranging, briefings, fact_lines, line_writer, ranks
 from cortex.memory.recall.arranging import Arrangement
-from cortex.memory.sessions import captured, kept_sessions, recent_sessions
+from cortex.memory.sessions import captured, kept_sessions, recent_sessions, session_turns
 from cortex.parts import PartSlot
 from cortex.repository import is_checkable
 from cortex.settings import Settings, document_naming
@@ -230,7 +230,7 @@ def _is_rule(fact: Fact) -> bool:
 def _outline_fact(fact: Fact) -> Fact:
     """Reduce a fact to what the briefing shows, so that only that text is checked.
 
-    Of a saved session, that is where it ended. Its turns come with the prompts that they are relevant to.
+    Of a saved session, that is where it ended. A prompt about one of its turns gets a pointer to it.
     """
     if fact.pinned or not kept_sessions.is_saved_session(fact.type, fact.key):
         return structs.replace(fact, content=line_writer.outline_fact(fact))
@@ -359,7 +359,7 @@ def answer_prompt(event: Event, config: Settings) -> list[str]:
 
 
 def _is_saved_session(fact: Fact) -> bool:
-    return kept_sessions.is_saved_session(fact.type, fact.key) and not fact.pinned
+    return ranks.is_episode(fact) and session_turns.has_turns(fact.content)
 
 
 def _ask_for_corrections(config: Settings, query: HookQuery) -> HookFacts:
@@ -431,17 +431,17 @@ def _add_caveats(config: Settings, event: Event, project: str, found: HookFacts)
 
 
 def _list_unseen(found: HookFacts, conversation: Conversation, shown: set[int]) -> list[Fact]:
-    """Return the facts that the model does not have yet, with at most one turn of an earlier session."""
+    """Return the facts that the model does not have yet, with at most one episode."""
     unseen = []
-    has_turn = False
+    has_episode = False
     for fact in found.facts:
-        if has_turn and ranks.is_episode(fact):
+        if has_episode and ranks.is_episode(fact):
             continue
         passage = found.passages.get(fact.id)
         is_new = shown.isdisjoint((_compute_checksum(fact, passage), _compute_checksum(fact)))
         if is_new and not conversation.contains(fact, passage or fact.content):
             unseen.append(fact)
-            has_turn = has_turn or ranks.is_episode(fact)
+            has_episode = has_episode or ranks.is_episode(fact)
     return unseen
 
 
@@ -616,8 +616,6 @@ def _select_semantically(config: Settings, files: HookFiles, query: HookQuery) -
 
 def _compute_checksum(fact: Fact, passage: str | None = None) -> int:
     """Return a checksum that changes whenever a fact is worth showing again."""
-    if passage not in {None, "…"} and ranks.is_episode(fact):
-        return zlib.crc32(msgspec.json.encode(passage))  # A turn stays the same while its episode grows.
     doubts = fact.verdict in {"disputed", "contested"}, fact.objection and fact.objection.reason
     outdated = [anchor.address for anchor in fact.anchors if anchor.is_outdated]
     return zlib.crc32(msgspec.json.encode((fact.id, fact.revision, doubts, passage, *outdated, *fact.caveats)))

@@ -60,7 +60,7 @@ def find_threads(tx: Tx, project: str, episode_key: str) -> list[str]:
         "SELECT DISTINCT r.thread FROM project AS p CROSS JOIN revision AS r INDEXED BY revision_thread"
         f" ON r.project_id = p.id WHERE p.name = ?1 AND r.thread GLOB '{THREAD_PREFIX}*'"
         " AND substr(r.thread, -length(?2)) = ?2 AND r.seq IS NULL",
-        (project, episode_key.partition(" ")[2]),
+        (project, episode_key.partition(" ")[2] or None),
     )
     return [thread for (thread,) in rows]
 
