@@ -111,6 +111,7 @@ def test_turns_are_in_no_list_or_count(home: Home) -> None:
     assert [address for address, page in pages.items() if re.search("Quokka|Wombat bank", page.text)] == []
     assert "cortex.turn" not in pages["/facts"].text
     assert "1 new fact" in read_text(pages["/"].text)
+    assert "1 fact in 1 project" in read_text(pages["/"].text)
 
 
 def test_api_key_gets_no_conversation(home: Home) -> None:

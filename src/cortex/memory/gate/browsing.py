@@ -20,7 +20,7 @@ from cortex.memory.gate.pages import IS_RETRACTED
 from cortex.memory.gate.reader import SYSTEM_READER
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import TEAM_META_KEY, Fact
-from cortex.memory.sessions import kept_sessions
+from cortex.memory.sessions import kept_sessions, turns
 from cortex.retrieval.index import full_text
 
 # Staleness is tested outside SQL, which is slow. The Facts page counts this many stale facts in each database.
@@ -484,13 +484,14 @@ def count_by_project(selection: FactSelection) -> list[ProjectCount]:
     rows: Any = tx.execute(
         f"SELECT p.name, count(*) FROM ({doubtful}) AS doubtful CROSS JOIN revision AS r ON r.id = doubtful.id"
         f" CROSS JOIN project AS p ON p.id = r.project_id WHERE r.retired_at IS NULL AND NOT ({visible})"
-        " GROUP BY p.name",
+        f" AND {turns.IS_NO_TURN} GROUP BY p.name",
         selection.bindings | bindings,
     )
     outdated = dict(rows)
     own = "FROM revision WHERE project_id = p.id"
     rows = tx.execute(
-        f"SELECT p.name, (SELECT count(*) {own}) - (SELECT count(*) {own} AND retired_at IS NOT NULL),"
+        f"SELECT p.name, (SELECT count(*) {own}) - (SELECT count(*) {own} AND retired_at IS NOT NULL)"
+        f" - (SELECT count(*) {own} AND type = '{turns.TYPE}' AND retired_at IS NULL),"
         f" (SELECT recorded_at {own} ORDER BY id DESC LIMIT 1) FROM project AS p WHERE {selection.projects}",
         selection.bindings,
     )
