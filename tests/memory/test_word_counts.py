@@ -103,7 +103,11 @@ def test_only_the_latest_matches_are_read_above_the_limit(tx: Tx, monkeypatch: p
 def test_tokenizer_matches_the_full_text_indexes(tx: Tx) -> None:
     declared = "SELECT name FROM sqlite_schema WHERE instr(sql, ?) ORDER BY name"
 
-    assert tx.execute(declared, (f"tokenize = '{full_text.TOKENIZER}'",)).get == ["revision_fts", "window_fts"]
+    assert tx.execute(declared, (f"tokenize = '{full_text.TOKENIZER}'",)).get == [
+        "revision_fts",
+        "turn_fts",
+        "window_fts",
+    ]
 
 
 def test_a_project_is_counted_again_when_it_changes(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -97,8 +97,10 @@ async def _keep_files(app: App, settings: Settings, files: list[TranscriptFile],
         added = await keeping.keep_session(app.context, settings, session, file.client)
         history.sessions += added > 0
         history.turns += added
-        if added and (session.damaged_lines or session.lacks_history):
-            history.problems.append(f"left out part of {file.path}: some of the session is damaged or missing")
+        if session.damaged_lines or session.lacks_history:
+            # Damage cannot be repaired, so it fails only the run that keeps the rest of the session.
+            faults = history.problems if added else history.notes
+            faults.append(f"left out part of {file.path}: some of the session is damaged or missing")
 
 
 async def _finish_history(app: App, history: KeptHistory) -> None:

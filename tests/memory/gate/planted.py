@@ -35,6 +35,7 @@ NAMES = {
     "private": ("Fernvalley", "Foxhollow"),
     "out of reach": ("Glenmoor", "Granitebay"),
     "another's preference": ("Hazelbrook", None),
+    "turn": ("Ironbridge", None),
 }
 # Facts that are nearly the same would be folded into one.
 _DETAILS = (
@@ -100,10 +101,22 @@ class Team:
             self.call("owner", r.ResolveFact(id=fact_id, truth="false"))
         self._store("unvouched", actor="stranger")
         self._store("private", private=True)
+        self._keep_turn()
         self._store("out of reach", project="elsewhere")
         self._store("another's preference", caller="ben", type="preference")
         self.call("owner", r.SetProject(project=PROJECT, admit="reviewed", yes=True))
         self._store("proposed", caller="ben")
+
+    def _keep_turn(self) -> None:
+        name = NAMES["turn"][0]
+        message = {"role": "user", "content": f"We tried it, so {SUBJECT} uses {name}"}
+        transcript = self.home.transcript(
+            {"type": "user", "timestamp": self.memory.app.context.now(), "message": message}
+        )
+        self.home.answer("claude-code", "Stop", "--keep-conversations", transcript_path=transcript)
+        self.home.run("hook", "--waiting")
+        (fact_id,) = self.call("owner", r.ForgetFacts(types=["cortex.turn"])).erased
+        self.facts.append(Planted("turn", "fact", name, fact_id))
 
     def _add_other_material(self) -> None:
         """Add the kinds of facts that have their own queries: versions, notes, dialogues and an application's data."""

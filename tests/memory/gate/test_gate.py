@@ -39,6 +39,7 @@ TABLE = {
     "another's preference": ("absent", "shown",    "absent", "absent",   "shown"),
     "private":              ("owner",  "owner",    "owner",  "absent",   "owner"),
     "out of reach":         ("owner",  "owner",    "owner",  "absent",   "owner"),
+    "turn":                 ("absent", "absent",   "absent", "absent",   "absent"),
 }  # fmt: skip
 # A pattern for the label of each state that is "labelled" somewhere, in JSON and in text.
 LABELS = {
@@ -66,6 +67,8 @@ class Row:
     is_remote: bool = True
     # False if it has only the stored fields of a fact, from which the labels follow again.
     has_labels: bool = True
+    # True if the owner must get the turn of a kept conversation, although its purpose withholds it.
+    admits_turns: bool = False
 
 
 BOTH = ("fact", "episode")
@@ -90,7 +93,10 @@ OPERATION_ROWS = {
         Row("told", (), for_each=lambda fact: {"prompt": "", "received": {fact.id: "2020-01-01T00:00:00.000000Z"}}),
     ],
     "code.show": [Row("told", arguments={"name": SYMBOL}, is_remote=False)],
-    "memory.search": [Row("asked", BOTH, WORDS), Row("asked", BOTH, WORDS | {"all_projects": True, "context": 1})],
+    "memory.search": [
+        Row("asked", BOTH, WORDS, admits_turns=True),
+        Row("asked", BOTH, WORDS | {"all_projects": True, "context": 1}, admits_turns=True),
+    ],
     "code.facts": [Row("asked", is_remote=False)],
     "episode.list": [
         Row("asked", ("episode",), withholds=("proposed",)),
@@ -102,8 +108,11 @@ OPERATION_ROWS = {
     "graph.path": [Row("derived", for_each=lambda fact: {"start": SUBJECT, "end": fact.name})],
     "project.feed": [Row("published", for_each=lambda fact: {"project": PROJECT, "facts_wanted": [fact.id]})],
     "fact.list": [Row("maintenance", BOTH), Row("maintenance", BOTH, {"all_projects": True, "every": True})],
-    "fact.show": [Row("maintenance", BOTH, {"history": True}, by_id)],
-    "fact.history": [Row("maintenance", BOTH, for_each=by_id)],
+    "fact.show": [
+        Row("maintenance", BOTH, {"history": True}, by_id, admits_turns=True),
+        Row("maintenance", (), for_each=by_id, admits_turns=True),
+    ],
+    "fact.history": [Row("maintenance", BOTH, for_each=by_id, admits_turns=True)],
     "activity.facts": [Row("maintenance", BOTH, for_each=lambda fact: {"revisions": [{"id": fact.id, "revision": 1}]})],
     "transfer.export": [Row("maintenance", BOTH, {"output": "export.jsonl"}, is_remote=False, has_labels=False)],
     # These select a few facts for a person to judge.
@@ -140,7 +149,9 @@ EDIT = {"tool_name": "Edit", "tool_input": {"file_path": FILE}}
 HOOK_ROWS = {
     "SessionStart": Row("told", BOTH),
     "SubagentStart": Row("told", arguments={"agent_id": "helper"}),
-    "UserPromptSubmit": Row("told", for_each=lambda fact: {"prompt": f"Why does {SUBJECT} use {fact.name}?"}),
+    "UserPromptSubmit": Row(
+        "told", for_each=lambda fact: {"prompt": f"Why does {SUBJECT} use {fact.name}?"}, admits_turns=True
+    ),
     "PostToolUse": Row("told", arguments=EDIT),
     "PreToolUse": Row(arguments={"tool_name": "Bash", "tool_input": {"command": f"cat {FILE}"}}),
     "PreCompact": Row(),
@@ -192,6 +203,9 @@ def check_outputs(team: Team, row: Row, caller: str, texts: list[str], data: Any
     everything = "\n".join([*texts, json.dumps(data)])
     for fact in team.facts:
         expected = TABLE[fact.state][PURPOSES.index(row.purpose)] if row.purpose else "absent"
+        if fact.state == "turn" and row.admits_turns and caller == "owner":
+            assert fact.name in everything
+            continue
         if fact.state in row.withholds or (expected == "owner" and caller != "owner"):
             expected = "absent"
         about = f"the {fact.state} {fact.kind}, for the {caller}"

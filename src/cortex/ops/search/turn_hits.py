@@ -25,7 +25,7 @@ from cortex.retrieval.index import full_text
 _USUAL_TURNS_MAX = 5
 # The score that a turn needs to be a hit, and to count as a close one.
 _SCORE_MIN = UNRELATED_COSINE + 0.05
-_CLOSE_SCORE_MIN = UNRELATED_COSINE + 0.15
+_CLOSE_SCORE_MIN = UNRELATED_COSINE + 0.12
 # The lead over a hit that a turn needs, with and without a vector.
 _LEAD_MIN = 0.03
 _WORDS_LEAD_MIN = 0.01
