@@ -72,7 +72,7 @@ def test_yes_makes_the_tools_visible_and_grants_nothing(home: Path, monkeypatch:
 def test_each_consent_has_its_own_question(
     home: Path, monkeypatch: pytest.MonkeyPatch, allow: bool, follow: bool
 ) -> None:
-    answers = {"Add": True, "Allow": allow, "Follow": follow}
+    answers = {"Add": True, "Keep": False, "Allow": allow, "Follow": follow}
     monkeypatch.setattr(terminal, "is_interactive", lambda: True)
     monkeypatch.setattr(terminal, "confirm", lambda question: answers.pop(question.split()[0]))
 

@@ -49,7 +49,7 @@ def test_detected_clients_are_confirmed_together(home: Path, monkeypatch: pytest
 
     assert drive(["install"])[0] == 0
     assert questions[0] == "Connect Cortex to Codex, Gemini CLI?"
-    assert (4 if agreed else 1) == len(questions)
+    assert (5 if agreed else 1) == len(questions)
     assert agreed == (home / ".codex/config.toml").exists() == (home / ".gemini/settings.json").exists()
 
 

@@ -12,7 +12,7 @@ from cortex.base import limits
 from cortex.errors import Conflict
 from cortex.integrations import json_edit, rules_text
 from cortex.integrations.clients import ClientProgram, Form, Hooks
-from cortex.integrations.hook_options import CODE, FOLLOW_MEMORY, NO_KEEP
+from cortex.integrations.hook_options import CODE, FOLLOW_MEMORY, KEEP_CONVERSATIONS, NO_KEEP
 from cortex.integrations.hooks import events
 from cortex.integrations.json_edit import Json, Step, get_elements, get_members
 from cortex.integrations.mcp_entry import LaunchCommand
@@ -253,6 +253,7 @@ def _list_words(launch: LaunchCommand, host: ClientProgram, event: str) -> list[
     words = [*launch.words, "hook", host.name, event, *options, *([] if launch.keep else [NO_KEEP])]
     words += [CODE] if launch.code else []
     words += [FOLLOW_MEMORY] if launch.follow_memory and launch.keep else []
+    words += [KEEP_CONVERSATIONS] if launch.keep_conversations and launch.keep else []
     return words
 
 

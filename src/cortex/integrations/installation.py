@@ -24,7 +24,7 @@ from cortex.integrations import (
 )
 from cortex.integrations.clients import ClientProgram, Files
 from cortex.integrations.config_paths import MachinePaths, Scope, choose_files_to_write, list_files
-from cortex.integrations.hook_options import CODE, FOLLOW_MEMORY, NO_KEEP
+from cortex.integrations.hook_options import CODE, FOLLOW_MEMORY, KEEP_CONVERSATIONS, NO_KEEP
 from cortex.integrations.json_edit import get_elements, get_members
 from cortex.integrations.mcp_entry import LaunchCommand
 from cortex.integrations.reversible_edit import FileEdit
@@ -110,6 +110,7 @@ class InstalledState(NamedTuple):
     code: bool
     follows: bool = False
     has_rules_only: bool = False
+    keeps_conversations: bool = False
 
 
 def read_installed_state(host: ClientProgram, scope: Scope, machine: MachinePaths, home: Path) -> InstalledState:
@@ -138,10 +139,16 @@ def read_installed_state(host: ClientProgram, scope: Scope, machine: MachinePath
         return InstalledState(
             passed_settings, has_rules, is_foreign, keeps=False, code="code" in tool_sets, has_rules_only=True
         )
-    keeps = not any(NO_KEEP in hooks_entry.split_words(command) for command in commands)
-    code = any(CODE in hooks_entry.split_words(command) for command in commands)
-    follows = any(FOLLOW_MEMORY in hooks_entry.split_words(command) for command in commands)
-    return InstalledState(passed_settings, bool(commands), is_foreign, keeps, code, follows)
+    words = {word for command in commands for word in hooks_entry.split_words(command)}
+    return InstalledState(
+        passed_settings,
+        bool(commands),
+        is_foreign,
+        keeps=NO_KEEP not in words,
+        code=CODE in words,
+        follows=FOLLOW_MEMORY in words,
+        keeps_conversations=KEEP_CONVERSATIONS in words,
+    )
 
 
 def _read_trusted_files(

@@ -48,6 +48,8 @@ class LaunchCommand(NamedTuple):
     follow_memory: bool = False
     # The project's folder, for a client that does not start the server there.
     folder: Path | None = None
+    # Whether the hooks keep each turn's prompt and final answer.
+    keep_conversations: bool = False
 
 
 def build_server_edit(host: ClientProgram, path: Path, launch: LaunchCommand) -> FileEdit:

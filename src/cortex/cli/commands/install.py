@@ -12,11 +12,12 @@ from cortex import settings
 from cortex.app import App
 from cortex.base.system.invocation import get_current_folder
 from cortex.base.version import DISTRIBUTION
-from cortex.cli import sandbox, terminal, url_setup
+from cortex.cli import exit_codes, sandbox, terminal, url_setup
 from cortex.cli.click_classes import CommandLine, read_globals
 from cortex.cli.commands.install_consent import ask_for_consent, confirm_clients
+from cortex.cli.commands.install_history import keep_history, print_history
 from cortex.cli.commands.install_learning import end_daily_learning, offer_learning
-from cortex.cli.commands.install_plan import Choices, Plan, describe_plan, make_plan
+from cortex.cli.commands.install_plan import Choices, Plan, can_keep_conversations, describe_plan, make_plan
 from cortex.cli.commands.install_print import print_entries
 from cortex.cli.commands.install_results import (
     GIT,
@@ -60,7 +61,7 @@ from cortex.settings import Loaded, Settings, project_detection, state_files
 
 _CLIENTS = click.Choice(list(clients.BY_NAME))
 _SCOPES = click.Choice(["user", "project"])
-_NO_CHOICES = Choices(hooks=None, no_keep=False, skill=False, code=False, allow_tools=None, follow_memory=None)
+_NO_CHOICES = Choices()
 _DRY_RUN = click.option("--dry-run", is_flag=True, help="Show the changes without writing them.")
 
 
@@ -86,11 +87,18 @@ _DRY_RUN = click.option("--dry-run", is_flag=True, help="Show the changes withou
     default=None,
     help="Share the notes of Claude Code and Codex with your other clients. Implies --hooks.",
 )
+@click.option(
+    "--keep-conversations/--no-keep-conversations",
+    default=None,
+    help="Keep prompts and final answers on this machine, also from this project's existing sessions. Implies --hooks.",
+)
 @click.option("--skill", is_flag=True, help="Install a skill that tells the model when to use Cortex.")
 @click.option("--code", is_flag=True, help="Add code memory: its tools, a code map, and notes after edits.")
 @click.option("--git-merge", is_flag=True, help="Install the syntax-aware git merge driver. Alone, it skips clients.")
 @click.option(
-    "--yes", is_flag=True, help="Connect without asking. Does not imply --allow-tools, --follow-memory or learning."
+    "--yes",
+    is_flag=True,
+    help="Connect without asking. Does not imply --allow-tools, --follow-memory, --keep-conversations or learning.",
 )
 @_DRY_RUN
 @click.option("--print", "print_only", is_flag=True, help="Print the server's entry, for --client or any other client.")
@@ -104,6 +112,7 @@ def install(
     no_keep: bool,
     allow_tools: bool | None,
     follow_memory: bool | None,
+    keep_conversations: bool | None,
     skill: bool,
     code: bool,
     git_merge: bool,
@@ -114,11 +123,12 @@ def install(
     """Connect Cortex to your AI tools.
 
     Adds Cortex to each tool's configuration and changes nothing else. `cortex uninstall` restores the files. Without
-    --client, Cortex detects the tools on this machine. At a terminal, it asks before it adds hooks, allows tools or
-    follows memory folders, and it offers `cortex learn`. Installing again preserves your earlier choices.
+    --client, Cortex detects the tools on this machine. At a terminal, it asks before it adds hooks, keeps
+    conversations, allows tools or follows memory folders, and it offers `cortex learn`. Installing again preserves your
+    earlier choices.
     """
     options = read_globals(ctx)
-    choices = Choices(hooks, no_keep, skill, code, allow_tools, follow_memory)
+    choices = Choices(hooks, no_keep, skill, code, allow_tools, follow_memory, keep_conversations)
     loaded = load(options)
     home = loaded.settings.home
     _check_choices(choices, loaded.settings)
@@ -160,18 +170,23 @@ def install(
     ]
     if remote is not None:
         url_setup.set_up_client(remote, is_new_person=is_new_client)
-    exit_code = print_installed([*_install_driver(git_config, loaded, dry_run=False), *results], options)
-    if exit_code or options.json:
-        return exit_code
-    return offer_learning(loaded.settings, plans, may_ask=not yes and terminal.is_interactive())
+    results = [*_install_driver(git_config, loaded, dry_run=False), *results]
+    if options.json:
+        return print_installed(results, options, history=keep_history(plans))
+    print_installed(results, options)  # first, because reading many sessions takes a while
+    history = keep_history(plans)
+    exit_code = print_history(history) if history else exit_codes.DONE
+    return offer_learning(loaded.settings, plans, may_ask=not yes and terminal.is_interactive()) or exit_code
 
 
 def _check_choices(choices: Choices, current: Settings) -> None:
     if choices.code and current.code_enabled == "off":
         raise Invalid("code memory is turned off", "set code.enabled to on, or omit --code")
-    if choices.follow_memory and choices.no_keep:
-        raise Invalid("cannot combine --follow-memory with --no-keep", "omit one of them")
-    needs_hooks = {"--follow-memory": choices.follow_memory, "--no-keep": choices.no_keep, "--code": choices.code}
+    needs_saving = {"--follow-memory": choices.follow_memory, "--keep-conversations": choices.keep_conversations}
+    for option, is_set in needs_saving.items():
+        if is_set and choices.no_keep:
+            raise Invalid(f"cannot combine {option} with --no-keep", "omit one of them")
+    needs_hooks = needs_saving | {"--no-keep": choices.no_keep, "--code": choices.code}
     for option, is_set in needs_hooks.items():
         if is_set and choices.hooks is False:
             raise Invalid(f"cannot combine {option} with --no-hooks", "omit one of them")
@@ -227,6 +242,8 @@ def _drop_unsupported_choices(host: ClientProgram, choices: Choices) -> Choices:
     if host.hooks is None and (choices.hooks or choices.no_keep or choices.follow_memory):
         hooks = choices.hooks if host.rules != Files() else None
         supported = supported._replace(hooks=hooks, no_keep=False, follow_memory=None)
+    if choices.keep_conversations and not can_keep_conversations(host):
+        supported = supported._replace(keep_conversations=None)
     if supported != choices:
         terminal.note([f"note: skipped the options that {host.title} does not support"])
     return supported

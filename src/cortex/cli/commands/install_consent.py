@@ -3,8 +3,10 @@
 from collections.abc import Callable
 from typing import NamedTuple
 
+from cortex.base.plurals import format_count
 from cortex.cli import terminal
-from cortex.cli.commands.install_plan import Choices, Plan, can_allow_tools, describe_plan
+from cortex.cli.commands.install_history import count_past_sessions
+from cortex.cli.commands.install_plan import Choices, Plan, can_allow_tools, can_keep_conversations, describe_plan
 from cortex.cli.commands.install_results import PlanItem, format_plan
 
 
@@ -12,13 +14,19 @@ class _Offer(NamedTuple):
     """A question about an optional feature.
 
     `is_open` checks whether a plan still needs the answer, `accept` applies a yes, and `topics` selects the plan items
-    that explain the feature.
+    that explain the feature. `describe_extra` returns the part of the question that depends on the accepted plans.
     """
 
     question: str
     is_open: Callable[[Plan], bool]
     accept: Callable[[Choices], Choices]
     topics: tuple[str, ...]
+    describe_extra: Callable[[list[Plan]], str] = lambda _plans: ""
+
+
+def _describe_history(plans: list[Plan]) -> str:
+    count = count_past_sessions(plans)
+    return f", and read this project's {format_count(count, 'existing session')}" if count else ""
 
 
 _OFFERS = (
@@ -27,6 +35,18 @@ _OFFERS = (
         lambda plan: plan.choices.hooks is None and plan.host.hooks is not None and not plan.hooks,
         lambda choices: choices._replace(hooks=True),
         ("hooks", "sessions", "rules", "nudge", "privacy"),
+    ),
+    _Offer(
+        "Keep conversations in {}{extra}?",
+        lambda plan: (
+            plan.choices.keep_conversations is None
+            and can_keep_conversations(plan.host)
+            and plan.launch.keep
+            and not plan.launch.keep_conversations
+        ),
+        lambda choices: choices._replace(keep_conversations=True),
+        ("conversations",),
+        _describe_history,
     ),
     _Offer(
         "Allow these tools without a prompt in {}?",
@@ -66,7 +86,8 @@ def ask_for_consent(plans: list[Plan], replan: Callable[[Plan, Choices], Plan], 
             for name, plan in accepted.items()
         }
         terminal.note(["", "If you agree:", *_explain_items(explained, shown)])
-        if terminal.confirm(offer.question.format(_list_titles([*accepted.values()]))):
+        offered = list(accepted.values())
+        if terminal.confirm(offer.question.format(_list_titles(offered), extra=offer.describe_extra(offered))):
             plans = [accepted.get(plan.host.name, plan) for plan in plans]
     return plans
 

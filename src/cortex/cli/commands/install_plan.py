@@ -6,8 +6,10 @@ from pathlib import Path
 from typing import NamedTuple
 
 from cortex import settings
+from cortex.base.system.invocation import get_current_folder
 from cortex.cli.commands.install_results import PlanItem
 from cortex.errors import CortexError, Invalid
+from cortex.importers.transcripts.clients import ADAPTERS
 from cortex.integrations import (
     clients,
     config_paths,
@@ -30,7 +32,8 @@ from cortex.memory.activity import keeping
 from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.projects import private_record
 from cortex.memory.projects.project_location import locate_project
-from cortex.settings import Settings
+from cortex.memory.sessions import turns
+from cortex.settings import Settings, known_folders
 from cortex.settings.connections import Connection, list_connections
 
 _OFF_VALUES: dict[type, str] = {bool: "false", list: "[]", dict: "{}"}
@@ -39,12 +42,13 @@ _OFF_VALUES: dict[type, str] = {bool: "false", list: "[]", dict: "{}"}
 class Choices(NamedTuple):
     """The optional parts that the user chose. None keeps the choice of an earlier install."""
 
-    hooks: bool | None
-    no_keep: bool
-    skill: bool
-    code: bool
-    allow_tools: bool | None
-    follow_memory: bool | None
+    hooks: bool | None = None
+    no_keep: bool = False
+    skill: bool = False
+    code: bool = False
+    allow_tools: bool | None = None
+    follow_memory: bool | None = None
+    keep_conversations: bool | None = None
 
 
 class Plan(NamedTuple):
@@ -65,6 +69,13 @@ class Plan(NamedTuple):
     # The files that this client no longer needs, but that stay as they are for other clients.
     released: tuple[Path, ...] = ()
     connections: Sequence[Connection] = ()
+    # Whether the hooks kept conversations before this install.
+    kept_conversations: bool = False
+
+    @property
+    def reads_history(self) -> bool:
+        """Whether to read the project's existing sessions. A preserved choice is no consent to that."""
+        return bool(self.choices.keep_conversations and known_folders.find_checkout(get_current_folder()))
 
     @property
     def allowed_tools(self) -> list[str]:
@@ -84,13 +95,15 @@ def make_plan(host: ClientProgram, scope: Scope, home: Path, overrides: dict[str
         project = locate_project(client_settings, machine.project).name
         before = before._replace(keeps=keeping.is_recording(ActivityRecord.locate(client_settings), host.name, project))
     has_rules_only = host.hooks is None and host.rules != Files()
-    _check_follow_memory(host, before, choices)
+    _check_saving_options(host, before, choices)
     keeps_hooks = before.hooked and choices.hooks is not False
-    keep = not choices.no_keep and bool(choices.hooks or choices.follow_memory or (keeps_hooks and before.keeps))
+    asks_to_save = choices.hooks or choices.follow_memory or choices.keep_conversations
+    keep = not choices.no_keep and bool(asks_to_save or (keeps_hooks and before.keeps))
     code = choices.code or ((keeps_hooks or has_rules_only) and before.code)
     hooks = keep or choices.no_keep or keeps_hooks or (code and host.hooks is not None)
     keep = keep and not has_rules_only
     follow = keep and (before.follows if choices.follow_memory is None else choices.follow_memory)
+    conversations = before.keeps_conversations if choices.keep_conversations is None else choices.keep_conversations
     agent = (client_settings.agent if client_settings.url is not None else None) or _name_agent(
         host, scope, home, machine
     )
@@ -98,6 +111,7 @@ def make_plan(host: ClientProgram, scope: Scope, home: Path, overrides: dict[str
     command = launcher.find_command(home)
     tool_sets = client_settings.mcp_tools
     launch = LaunchCommand(command, agent, flags, before.strange, keep, code, tool_sets, follow, folder)
+    launch = launch._replace(keep_conversations=keep and conversations)
     grant = tool_permissions.read_grant(host, scope, machine, home)._replace(withdraw=choices.allow_tools is False)
     access = _predict_access(host, scope, machine, client_settings, launch, grant)
     if choices.allow_tools and can_allow_tools(host, scope):
@@ -121,21 +135,30 @@ def make_plan(host: ClientProgram, scope: Scope, home: Path, overrides: dict[str
     rules = hooks and has_rules_only
     hooks = hooks and not rules
     connections = list_connections(client_settings)
-    return Plan(
-        host, scope, choices, client_settings, launch, edits, hooks, access, grant, rules, released, connections
-    )
+    plan = Plan(host, scope, choices, client_settings, launch, edits, hooks, access, grant, rules, released)
+    return plan._replace(connections=connections, kept_conversations=before.keeps_conversations)
 
 
 def can_allow_tools(host: ClientProgram, scope: Scope) -> bool:
     return host.approvals is not None and bool(scope == "user" or host.approvals.files.project)
 
 
-def _check_follow_memory(host: ClientProgram, before: installation.InstalledState, choices: Choices) -> None:
+def can_keep_conversations(host: ClientProgram) -> bool:
+    return host.name in ADAPTERS
+
+
+def _check_saving_options(host: ClientProgram, before: installation.InstalledState, choices: Choices) -> None:
     if choices.follow_memory and host.hooks is None:
         raise Invalid(f"cannot follow memory folders: {host.title} does not support hooks", "leave out --follow-memory")
-    if choices.follow_memory and before.hooked and not (before.keeps or choices.hooks):
+    if choices.keep_conversations and not can_keep_conversations(host):
         raise Invalid(
-            f"cannot follow memory folders: the hooks of {host.title} were installed with --no-keep",
+            f"cannot keep conversations: Cortex cannot read the transcripts of {host.title}",
+            "leave out --keep-conversations",
+        )
+    if (choices.follow_memory or choices.keep_conversations) and before.hooked and not (before.keeps or choices.hooks):
+        action = "follow memory folders" if choices.follow_memory else "keep conversations"
+        raise Invalid(
+            f"cannot {action}: the hooks of {host.title} were installed with --no-keep",
             "pass --hooks, which also saves sessions",
         )
 
@@ -279,6 +302,8 @@ def _describe_hooks(plan: Plan) -> Iterator[PlanItem]:
     elif plan.hooks:
         text = "Nothing from your sessions and prompts is saved, unless the model stores it. Turn on: --hooks."
         yield PlanItem(topic="sessions", enabled=False, text=text)
+    if can_keep_conversations(plan.host):
+        yield _describe_conversations(plan)
     if plan.launch.follow_memory:
         text = (
             "Hooks read the notes that Claude Code and Codex keep for themselves (~/.claude/projects/*/memory,"
@@ -289,6 +314,30 @@ def _describe_hooks(plan: Plan) -> Iterator[PlanItem]:
         option = "--follow-memory" if plan.launch.keep else "--hooks --follow-memory"
         text = f"Cortex does not read the notes that Claude Code and Codex keep for themselves. Turn on: {option}."
     yield PlanItem(topic="memory folders", enabled=plan.launch.follow_memory, text=text)
+
+
+def _describe_conversations(plan: Plan) -> PlanItem:
+    if not plan.launch.keep_conversations:
+        option = "--keep-conversations" if plan.launch.keep else "--hooks --keep-conversations"
+        text = f"Hooks do not keep the full text of your prompts and the answers. Turn on: {option}."
+        if plan.kept_conversations or plan.choices.keep_conversations is False:
+            text += (
+                " Conversations that were already kept stay. To erase them, run"
+                " `cortex forget-many --type cortex.turn --all-projects`."
+            )
+        return PlanItem(topic="conversations", enabled=False, text=text)
+    sentences = [
+        "Hooks keep each prompt and final answer, without tool output, in the private database on this machine.",
+        f"They stay for {turns.RETENTION_DAYS} days, up to {turns.PROJECT_TURNS_MAX:,} turns per project.",
+        "Backups will hold this text.",
+        "An agent that opens a pointer to a conversation, or finds it in a search, shows it to its own provider.",
+    ]
+    if plan.reads_history:
+        sentences.append("This project's existing sessions are kept too, from every client that Cortex can read.")
+    elif plan.choices.keep_conversations:
+        sentences.append("To keep a project's existing sessions too, run this command again in that project.")
+    sentences.append("Turn off: --no-keep-conversations.")
+    return PlanItem(topic="conversations", enabled=True, text=" ".join(sentences))
 
 
 def _describe_capture(host: ClientProgram) -> Iterator[PlanItem]:
@@ -322,6 +371,8 @@ def _describe_privacy(plan: Plan) -> PlanItem:
             sentences.append("Session outcomes are private too.")
         else:
             sentences.append("Session outcomes go where the model's facts go, and may quote a lesson.")
+        if plan.launch.keep_conversations:
+            sentences.append("Kept conversations are never synced or stored on a server.")
         sentences.append("Hooks never save credentials, and neither save nor send text in <private> tags.")
     return PlanItem(topic="privacy", enabled=True, text=" ".join(sentences))
 

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 
 from msgspec import Struct, structs
 
-from cortex.cli import terminal
+from cortex.cli import exit_codes, terminal
 from cortex.cli.click_classes import Globals
 from cortex.cli.run import print_result
 from cortex.integrations import clients
@@ -59,10 +59,31 @@ class InstallResult(Struct, frozen=True, kw_only=True):
     trust: str | None = None
 
 
+class History(Struct, kw_only=True):
+    """The numbers of existing sessions and turns that were newly kept. `problems` says what is missing."""
+
+    sessions: int = 0
+    turns: int = 0
+    problems: list[str] = []
+    notes: list[str] = []
+
+    @property
+    def exit_code(self) -> int:
+        return exit_codes.REFUSED if self.problems else exit_codes.DONE
+
+
 class InstallResults(InstallResult, frozen=True, kw_only=True):
-    """The result for each client, in `installed`. The other fields repeat the last client's result."""
+    """The result for each client, in `installed`. The inherited fields repeat the last client's result.
+
+    `history` is None unless the project's existing sessions were read.
+    """
 
     installed: list[InstallResult]
+    history: History | None = None
+
+    @property
+    def exit_code(self) -> int:
+        return self.history.exit_code if self.history else exit_codes.DONE
 
 
 class UninstallResult(Struct, frozen=True, kw_only=True):
@@ -72,9 +93,10 @@ class UninstallResult(Struct, frozen=True, kw_only=True):
     files: list[ChangedFile]
 
 
-def print_installed(results: list[InstallResult], options: Globals) -> int:
+def print_installed(results: list[InstallResult], options: Globals, *, history: History | None = None) -> int:
     if options.json:
-        return print_result(InstallResults(**structs.asdict(results[-1]), installed=results), as_json=True)
+        combined = InstallResults(**structs.asdict(results[-1]), installed=results, history=history)
+        return print_result(combined, as_json=True)
     if plan := format_plan({result.client: result.plan for result in results if result.client != GIT}):
         terminal.say(["The plan:", *plan, ""])
     for result in results:
