@@ -26,10 +26,11 @@ from cortex.errors import CortexError
 from cortex.importers.transcripts import reading
 from cortex.importers.transcripts.clients import ADAPTERS
 from cortex.ingest.following.listing import diagnose_followed
-from cortex.integrations import config_paths, find_installed, self_test
+from cortex.integrations import clients, config_paths, find_installed, self_test
 from cortex.integrations.hooks import activity, error_log, recall_from_file, save_queue
-from cortex.integrations.installation import MERGE_DRIVER
+from cortex.integrations.installation import MERGE_DRIVER, read_installed_state
 from cortex.learning.transcripts.finding import TranscriptSearch
+from cortex.memory.activity.enabled_plugins import list_enabled_plugins
 from cortex.memory.learned.status import read_daily_learning
 from cortex.memory.projects import private_record
 from cortex.memory.projects.project_location import locate_project
@@ -312,6 +313,29 @@ def _check_switch() -> list[Check]:
     return []
 
 
+def _check_conversations(settings: Settings, entries: list[find_installed.InstalledEntry]) -> list[Check]:
+    """Offer --keep-conversations for hooks that save sessions without it. A plugin's hooks never have the option."""
+    hooks = [entry for entry in entries if entry.kind == "hooks" and entry.host.name in ADAPTERS]
+    installed = {entry.host.name for entry in hooks}
+    by_scope = {"user": [clients.BY_NAME[name] for name in list_enabled_plugins() if name not in installed]}
+    for entry in hooks:
+        state = read_installed_state(entry.host, entry.scope, config_paths.read_machine_paths(), settings.home)
+        if state.hooked and state.keeps and not state.keeps_conversations:
+            by_scope.setdefault(entry.scope, []).append(entry.host)
+    titles = dict.fromkeys(host.title for hosts in by_scope.values() for host in hosts)
+    if not titles:
+        return []
+    commands = []
+    for scope, hosts in by_scope.items():
+        options = dict.fromkeys(f"--client {host.name}" for host in hosts)
+        scope_option = " --scope project" if scope == "project" else ""
+        if options:
+            commands.append(f"`cortex install {' '.join(options)}{scope_option} --keep-conversations`")
+    found = f"not kept in {', '.join(titles)}, so agents cannot read what you decided in earlier ones"
+    hint = f"to keep them and this project's existing sessions, run {' and '.join(commands)}; --dry-run explains it"
+    return [Check(name="conversations", ok=True, found=found, hint=hint)]
+
+
 def _check_clients(settings: Settings) -> list[Check]:
     installed = (
         []
@@ -321,6 +345,7 @@ def _check_clients(settings: Settings) -> list[Check]:
     checks = asyncio.run(self_test.check(installed))
     if not installed and settings.url is None and not is_new_memory(settings):
         checks.append(Check(name="clients", ok=True, found="none was connected with `cortex install`", hint=""))
+    checks += _check_conversations(settings, [entry for entry, _ in installed])
     if (settings.home / PAUSE_FILE).exists():
         hint = "run `cortex resume` to turn them on again"
         checks.append(Check(name="pause", ok=True, found="the hooks are paused", hint=hint, warning=True))

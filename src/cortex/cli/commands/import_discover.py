@@ -4,10 +4,11 @@ import asyncio
 import itertools
 import tempfile
 from collections.abc import Collection, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from functools import partial
 from pathlib import Path
 
+import apsw
 from msgspec import Struct, structs
 
 from cortex.base import limits
@@ -22,7 +23,8 @@ from cortex.cli.load_settings import load
 from cortex.cli.output import imports
 from cortex.cli.run import call_operation, follow_project, note_team_memory, print_result
 from cortex.cli.terminal import one_line
-from cortex.errors import Forbidden
+from cortex.db.connect import connect_reader
+from cortex.errors import CortexError, Forbidden
 from cortex.importers import discovery
 from cortex.importers.discovery import Discovered
 from cortex.importers.sources.folders import SkippedFile
@@ -31,9 +33,12 @@ from cortex.ingest.following.source_run import SourceRun
 from cortex.ingest.imports.documents import EndDocuments, ImportedDocument, ListDocuments
 from cortex.ingest.imports.import_request import FileImported, ImportFiles, ImportReport, report_unread
 from cortex.ingest.imports.renamed_folders import build_folder_naming
+from cortex.integrations import past_sessions
 from cortex.memory.projects import private_record
+from cortex.memory.projects.project_location import LOCATION_BUSY_MS
+from cortex.memory.sessions import turns
 from cortex.ops.consistency import suspend_following
-from cortex.settings import Settings, project_detection
+from cortex.settings import Settings, known_folders, project_detection
 from cortex.settings.document_naming import NamingContext, escape_name
 
 # The plan shows this many facts of each file.
@@ -94,13 +99,16 @@ def discover(options: Globals, *, yes: bool | None, watch: bool, allow_secret: b
     others = import_leftovers.list_other_markdown(settings, naming, discovered, skipped)
     result = structs.replace(run(discovered, skipped, dry_run=True), other_markdown=others)
     terminal.note([] if options.json else map(one_line, followed.notes))
+    session_notes = [] if options.json else _describe_past_sessions(settings, naming.project)
     if yes is None:
         _print_discovery(result, as_json=options.json)
+        terminal.note(session_notes)
         return 0
     if result.changes and not yes:
         _print_discovery(result, as_json=options.json)
         if options.json or not (terminal.is_interactive() and terminal.confirm("Import these files?")):
             terminal.note(["nothing was imported: run `cortex import --discover --yes` to import these files"])
+            terminal.note(session_notes)
             return result.exit_code
     was_previewed = result.changes and not yes
     if result.changes or (yes and followed.is_published):
@@ -112,7 +120,7 @@ def discover(options: Globals, *, yes: bool | None, watch: bool, allow_secret: b
     notes = followed.follow(taken, is_confirmed=bool(yes)) if yes or taken else []
     if yes or was_previewed:
         notes += followed.update_hooked_notes(discovered)
-    notes += _describe_losses(result)
+    notes += [*_describe_losses(result), *session_notes]
     terminal.note([] if options.json else map(one_line, notes))
     if not watch:
         return result.exit_code
@@ -131,6 +139,25 @@ def discover(options: Globals, *, yes: bool | None, watch: bool, allow_secret: b
 
     watch_files.watch(stamps, lambda: [each.path for each in discover_again()[0]], import_changed)
     return 0
+
+
+def _describe_past_sessions(settings: Settings, project: str) -> list[str]:
+    """Say how to keep the project's past sessions, unless it already has a kept conversation."""
+    folder = get_current_folder()
+    if known_folders.find_checkout(folder) is None:
+        return []
+    try:
+        if settings.private_db.exists():
+            with closing(connect_reader(settings.private_db, busy_timeout_ms=LOCATION_BUSY_MS)) as tx:
+                if any(turns.count_kept(tx, project)):
+                    return []
+        files = past_sessions.find_past_sessions(settings, folder).files
+    except (CortexError, apsw.Error):
+        return []  # the import does not depend on this, and `cortex doctor` reports the fault
+    if not files:
+        return []
+    sessions = format_count(len(files), "past session")
+    return [f"this project also has {sessions}: to make them searchable, run `cortex install --keep-conversations`"]
 
 
 def _describe_losses(result: Discovery) -> list[str]:
