@@ -1478,7 +1478,8 @@ class Methods:
     ) -> NewApiKey:
         """Create an API key and show it once.
 
-        Only its SHA-256 hash is stored, so it cannot be shown again. It works until it expires or is revoked.
+        Only its SHA-256 hash is stored, so it cannot be shown again. It works until it expires or is revoked. Saved
+        agent sessions that quote your prompts first move to the private database.
         """
         return await self.call(CreateKey(**_drop_unset(locals())))
 
