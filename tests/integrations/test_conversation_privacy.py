@@ -344,9 +344,42 @@ def test_restore_keeps_turns_and_does_not_revive_a_forgotten_one(home):
     assert run_command(home, "backup", backup)[0] == 0
     home.run("forget", list_turns(home)[1].id)
 
-    code, output = run_command(home, "restore", backup, "--force")
+    code, output = run_command(home, "restore", backup)
 
     assert code == 0, output
     read_again(home, session)
     assert [text.partition("\n")[0] for text in read_turns(home)] == [QUESTION, "Thanks, that is all"]
     assert len(search(home, "quokka")) == 1
+
+
+def test_restore_of_an_older_backup_does_not_revive_a_forgotten_turn(home):
+    session = begin_chat(home)
+    session.work(QUESTION, PROPOSAL)
+    backup = str(home.folder / "backup")
+    assert run_command(home, "backup", backup)[0] == 0
+    session.work(DECISION)
+    session.work("And the reminders?")
+    home.run("forget", list_turns(home)[1].id)
+
+    code, output = run_command(home, "restore", backup)
+
+    assert code == 0, output
+    read_again(home, session)
+    assert [text.partition("\n")[0] for text in read_turns(home)] == [
+        QUESTION,
+        "And the reminders?",
+        "Thanks, that is all",
+    ]
+
+
+def test_restore_keeps_the_rest_of_a_turn_that_lost_a_sentence(home):
+    decide(home)
+    home.store("The wombat bank is shut on Mondays")
+    backup = str(home.folder / "backup")
+    assert run_command(home, "backup", backup)[0] == 0
+    home.run("forget", search(home, "wombat", "--type", "knowledge")[0]["id"])
+
+    code, output = run_command(home, "restore", backup)
+
+    assert code == 0, output
+    assert [fact["content"][:35] for fact in search(home, "Wednesdays")] == ["[forgotten] Send them on Wednesdays"]

@@ -473,6 +473,7 @@ class LaterChanges:
             versions = [read_version(other.current, one) for one in ended if read_version(other.backup, one)]
             wanted += [str(one.read_meta(replacements.REPLACED_BY)) for one in versions if one]
         wanted += side.rewritten_episodes
+        wanted += side.list_rewritten_turns()
         wanted += side.list_spared_copies()
         wanted += [one.link for one in removals if one.link]  # these lead to a replacement that survives
         halves = []

@@ -14,7 +14,7 @@ from cortex.ledger.exchange.heads import parse_size
 from cortex.ledger.mark_entries import UNDO_STEP, is_of_kind_sql
 from cortex.memory.facts import file_parts, marks, team
 from cortex.memory.gate.audience import IS_COPY
-from cortex.memory.sessions import captured, kept_sessions
+from cortex.memory.sessions import captured, kept_sessions, turns
 from cortex.memory.state_records import DROPPED_RETRACTIONS, HUB_INFO
 from cortex.memory.versions import histories, moves
 from cortex.ops.node_state import hub_state
@@ -198,6 +198,16 @@ class Side:
         if not saved:
             return {}
         return {one.id: old for one in self.list_newer() if (old := saved.get((one.key, one.valid_from)))}
+
+    def list_rewritten_turns(self) -> list[str]:
+        """List the copies that took the place of the backup's kept turns, for example without a forgotten sentence."""
+        first_ids = {new.id: new.read_meta(turns.ORIGIN_KEY) for new in self.list_newer()}
+        known = "SELECT 1 FROM fact WHERE id = ?"
+        return [
+            new
+            for new, first in first_ids.items()
+            if first and self.backup and query_value(self.backup, known, (str(first),))
+        ]
 
     def list_spared_copies(self) -> list[str]:
         """List the facts that were moved since the backup, and whose originals were then erased."""
