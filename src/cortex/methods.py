@@ -1496,7 +1496,8 @@ class Methods:
     async def update_key(self, *, id: str, read_projects: list[str] | None = None, clear: bool | None = None) -> ApiKey:
         """Replace the projects that an API key may only read.
 
-        The key keeps its secret. The change applies at once, also to the OAuth grants that came from the key.
+        The key keeps its secret. The change applies at once, also to the OAuth grants that came from the key. Saved
+        agent sessions that quote your prompts first move to the private database.
         """
         return await self.call(UpdateKey(**_drop_unset(locals())))
 

@@ -101,7 +101,16 @@ def test_turns_fill_no_listing_or_export(home, command):
 
 
 @pytest.mark.parametrize(
-    "command", ["private share ID", "share ID", "pin ID", "retract ID", "revise ID Other", "move ID elsewhere"]
+    "command",
+    [
+        "private share ID",
+        "share ID",
+        "pin ID",
+        "retract ID",
+        "revise ID Other",
+        "move ID elsewhere",
+        "store New --replaces ID",
+    ],
 )
 def test_turn_can_only_be_shown_or_forgotten(home, command):
     decide(home)
@@ -383,3 +392,76 @@ def test_restore_keeps_the_rest_of_a_turn_that_lost_a_sentence(home):
 
     assert code == 0, output
     assert [fact["content"][:35] for fact in search(home, "Wednesdays")] == ["[forgotten] Send them on Wednesdays"]
+
+
+@pytest.mark.parametrize("selection", ["forget ID", "forget --thread THREAD --yes"])
+def test_forgotten_turn_stays_out_of_a_later_episode_and_of_learn(home, selection):
+    session = decide(home)
+    turn = list_turns(home)[1]
+    assert run_command(home, *selection.replace("ID", turn.id).replace("THREAD", turn.thread).split())[0] == 0
+
+    session.work("Now write the job", "The job is written.", "job.py")
+    session.end()
+
+    assert len(home.episodes()) == 1
+    assert list_holders(home, "wombat") == []
+    request = read_learn_request(home)
+    assert "Now write the job" in request
+    assert "wombat" not in request
+
+
+@pytest.mark.parametrize("client", ["claude-code", "codex"])
+def test_fork_does_not_revive_a_forgotten_session(home, client):
+    set_hook_options(home)
+    session = begin_chat(home, client)
+    session.work(DECISION, "Done.", "invoices.py")
+    session.end()
+    home.run("forget", home.episodes()[0].id)
+    set_hook_options(home, KEEP)
+
+    session.fork().work("And the reminders?", "On the 20th.")
+
+    assert read_turns(home) == ["And the reminders?\n\n→ On the 20th."]
+
+
+@pytest.mark.parametrize("erasure", ["project delete here", "forget-many --containing wombat"])
+def test_erasure_before_consent_holds_for_the_history(home, erasure):
+    set_hook_options(home)
+    decide(home)
+    home.store("The wombat is a marsupial")
+    home.run(*erasure.split(), "--yes")
+    (home.cortex_home / "hooks" / "recent.json").unlink()
+
+    assert read_history(home).turns == 0
+    decide(home)
+    assert read_history(home).turns == 2
+
+
+def test_session_that_is_resumed_after_a_week_keeps_its_earlier_turns(home):
+    set_hook_options(home)
+    session = decide(home)
+    (home.cortex_home / "hooks" / "recent.json").unlink()
+    set_hook_options(home, KEEP)
+
+    with mock.patch("cortex.integrations.hooks.tracking._HOOK_DELAY_SECONDS", 0):
+        session.work("And the reminders?")
+
+    assert len(read_turns(home)) == 3
+
+
+def test_undone_turn_is_erased_after_its_project_was_renamed(home):
+    session = decide(home)
+    with home.open() as memory:
+        memory.rename_project("here", "billing")
+
+    session.rewind(DECISION)
+    session.work("Send them on Fridays.")
+
+    assert PRIVATE_DB not in list_holders(home, "wombat")
+
+
+def test_private_text_of_an_answer_is_not_kept(home):
+    begin_chat(home).work(QUESTION, "It is <private>Zebulon</private> who decides.")
+
+    assert "who decides" in read_turns(home)[0]
+    assert list_holders(home, "Zebulon") == []

@@ -1,8 +1,10 @@
 """What the user decided in a conversation is kept, and reaches the next agent through a pointer or a search."""
 
 import json
+from contextlib import closing
 from unittest import mock
 
+import apsw
 import pytest
 from kept_chats import (
     AGREEMENT,
@@ -309,3 +311,15 @@ def test_full_project_loses_its_oldest_turns_for_good(home, monkeypatch):
         session.work(f"Step {number}")
 
     assert [text[:6] for text in read_turns(home)] == ["Step 2", "Step 3", "Step 4"]
+
+
+def test_prompt_gets_its_facts_if_the_turns_are_damaged(home):
+    decide(home)
+    home.store("The weekly job for the quokka invoices runs in Airflow")
+    with closing(apsw.Connection(str(home.cortex_home / "cortex.db.private"))) as connection:
+        connection.execute("UPDATE turn_fts_data SET block = x'ffffffffffff' WHERE id > 1")
+
+    reply = home.answer("claude-code", "UserPromptSubmit", prompt=TASK)  # a briefing would have shown the fact
+
+    assert "runs in Airflow" in reply
+    assert "pointers to earlier sessions were left out" in home.read_error_log()

@@ -21,7 +21,7 @@ from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.projects.project_location import locate_project
 from cortex.memory.sessions import turns
 from cortex.ops.kept_turns import embed_turns
-from cortex.settings import Settings, off_switch
+from cortex.settings import Settings, off_switch, unkept
 from cortex.settings.project_detection import find_user_home
 
 # The newest turns are embedded for this long. Each later save of a session embeds some more.
@@ -62,7 +62,9 @@ def find_past_sessions(settings: Settings, folder: Path) -> PastSessions:
             past.notes.append(f"left out the sessions of {client}: it was installed with --no-keep")
     if search.unassigned:
         past.notes.append(f"left out sessions in folders that may have held another project: {min(search.unassigned)}")
-    past.files.sort()
+    if unkept.list_erasures(settings.home, [("project", project) for project in projects]):
+        past.notes.append("left out the turns from before this project's facts were erased")
+    past.files.sort()  # A fork has copies of its parent's turns, so the older session must claim them first.
     return past
 
 
@@ -74,7 +76,6 @@ def keep_past_sessions(settings: Settings, folder: Path, past: PastSessions) -> 
     settings = structs.replace(settings, project=locate_project(settings, folder).name)
     if settings.url is None:
         open_routed_app(settings, face="cli", cwd=folder).close()  # `forget` needs the shared database too
-    # A fork has copies of its parent's turns, so the older session must claim them first.
     for client in sorted({file.client for file in past.files}):
         own = structs.replace(settings, agent=settings.agent or clients.get_agent_name(client))
         with closing(open_private_app(own, face="cli", cwd=folder)) as app:

@@ -95,8 +95,19 @@ def replace_turn(ctx: Context, old: Fact, text: TurnText, *, answered_at: str = 
         at=old.valid_from,
         answered_at=answered_at or meta[turns.ANSWERED_KEY],
     )
-    successor = msgspec.structs.replace(new, id=ids.uuid8(f"turn after\n{old.id}"), project=old.project)
+    successor = msgspec.structs.replace(new, id=_identify_successor(old.id), project=old.project)
     return TurnChange(successor, old.id, hides_text)
+
+
+def _identify_successor(turn_id: str) -> str:
+    return ids.uuid8(f"turn after\n{turn_id}")
+
+
+def is_forgotten(tx: Tx, turn_id: str) -> bool:
+    """Check whether a turn was erased without a replacement."""
+    while captured.is_used(tx, successor := _identify_successor(turn_id)):
+        turn_id = successor
+    return captured.is_used(tx, turn_id) and not erasure.select_unerased(tx, [turn_id])
 
 
 async def commit_changes(ctx: Context, changes: Sequence[TurnChange]) -> int:

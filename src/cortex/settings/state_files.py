@@ -300,7 +300,7 @@ STATE_FILES: tuple[StateFile, ...] = (
     StateFile(
         "unkept turns",
         ("<home>/hooks/unkept",),
-        "An empty file for each past pause, and for each agent session whose hooks had `--no-keep`.",
+        "An empty file for each past pause, erasure of a project or recent session, and session with `--no-keep`.",
         "Those turns are kept if their transcript is read again.",
     ),
     StateFile("hook pause", ("<home>/hooks/paused",), "The marker of `cortex pause`.", "The hooks run again."),

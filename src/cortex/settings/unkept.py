@@ -1,48 +1,79 @@
-"""The records of what must stay out of kept conversations: pauses, and the sessions of hooks with --no-keep.
+"""The records of what must stay out of kept conversations: pauses, erasures, and the sessions of hooks with --no-keep.
 
-A transcript shows neither, and may be read again later. So both leave empty files, which hold no text.
+A transcript shows none of them, and may be read again later. So each leaves an empty file, whose name holds no text.
 """
 
 import os
 import time
+from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
+from typing import Literal, TypeAlias
 
 from cortex.base import ids
+from cortex.settings.settings import PAUSE_FILE
+
+# The start and end of a time, in Unix seconds.
+Period: TypeAlias = tuple[float, float]
+# The id of an agent session, or the name of a project.
+Subject: TypeAlias = tuple[Literal["session", "project"], str]
+
+_PAUSE = "pause"
 
 
 def record_pause(home: Path, began: float) -> None:
     """Record a pause that ends now. Raises OSError."""
-    _touch(_locate_folder(home) / f"pause {began:.3f} {time.time():.3f}")
+    _touch(home, f"{_PAUSE} {began:.3f} {time.time():.3f}")
 
 
-def list_pauses(home: Path, marker: Path) -> list[tuple[float, float]]:
-    """Return the start and end of each pause, in Unix seconds. `marker` exists during one. Raises OSError."""
+def record_erasure(home: Path, subject: Subject) -> None:
+    """Record that all that a session or a project has said so far is forgotten. Raises OSError."""
+    _touch(home, f"{_name_subject(subject)} 0 {time.time():.3f}")
+
+
+def list_pauses(home: Path) -> list[Period]:
+    """Raises OSError."""
     pauses = []
     # A pause is recorded before its marker is removed, so reading in this order misses none.
     with suppress(FileNotFoundError):
-        pauses.append((marker.stat().st_mtime, float("inf")))
-    for path in _locate_folder(home).glob("pause * *"):
-        _, began, ended = path.name.split(" ", 2)
-        with suppress(ValueError):  # another program's file
-            pauses.append((float(began), float(ended)))
-    return pauses
+        pauses.append(((home / PAUSE_FILE).stat().st_mtime, float("inf")))
+    return pauses + _list_periods(home, {_PAUSE})
+
+
+def list_erasures(home: Path, subjects: Iterable[Subject]) -> list[Period]:
+    """Raises OSError."""
+    return _list_periods(home, set(map(_name_subject, subjects)))
 
 
 def mark_session(home: Path, session_id: str) -> None:
-    """Raises OSError."""
+    """Keep all of a session out, including its future turns. Raises OSError."""
     if not is_marked(home, [session_id]):
-        _touch(_locate_folder(home) / ids.uuid8(session_id))
+        _touch(home, ids.uuid8(session_id))
 
 
 def is_marked(home: Path, session_ids: list[str]) -> bool:
     return any(os.access(_locate_folder(home) / ids.uuid8(session_id), os.F_OK) for session_id in session_ids)
 
 
+def _list_periods(home: Path, names: set[str]) -> list[Period]:
+    periods = []
+    for path in _locate_folder(home).glob("* * *"):
+        name, began, ended = path.name.split(" ", 2)
+        with suppress(ValueError):  # another program's file
+            periods += [(float(began), float(ended))] if name in names else []
+    return periods
+
+
+def _name_subject(subject: Subject) -> str:
+    return ids.uuid8("\n".join(subject))
+
+
 def _locate_folder(home: Path) -> Path:
     return home / "hooks" / "unkept"
 
 
-def _touch(path: Path) -> None:
-    path.parent.mkdir(mode=0o700, exist_ok=True)
-    path.touch(0o600)
+def _touch(home: Path, name: str) -> None:
+    folder = _locate_folder(home)
+    for place in (home, folder.parent, folder):
+        place.mkdir(mode=0o700, exist_ok=True)
+    (folder / name).touch(0o600)

@@ -32,7 +32,18 @@ from cortex.settings import Settings
 SHOWN_TEXT_CHARS = 2_000
 _NOT_IN_IDS = re.compile(r"[^0-9A-Fa-f#\s-]")
 _SHORT_OPTION = re.compile(r"-[A-Za-z]")
-_SELECTORS = ("containing", "tags", "source", "types", "agent", "since", "until", "whole_project", "all_projects")
+_SELECTORS = (
+    "containing",
+    "tags",
+    "source",
+    "thread",
+    "types",
+    "agent",
+    "since",
+    "until",
+    "whole_project",
+    "all_projects",
+)
 
 
 class _Removal(NamedTuple):
@@ -66,6 +77,7 @@ class RemoveCommand(OperationCommand):
                 shell_complete=complete_as("tag"),
                 help="Select facts with this tag. May be repeated.",
             ),
+            click.Option(["--thread"], help="Select the turns of this thread, such as a kept conversation."),
             click.Option(["--source"], help="Select facts with exactly this source."),
             click.Option(
                 ["--type", "types"],

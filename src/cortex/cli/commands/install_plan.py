@@ -322,7 +322,7 @@ def _describe_conversations(plan: Plan) -> PlanItem:
         text = f"Hooks do not keep the full text of your prompts and the answers. Turn on: {option}."
         if plan.kept_conversations or plan.choices.keep_conversations is False:
             text += (
-                " Conversations that were already kept stay. To erase them, run"
+                " Conversations that were already kept stay. To erase them with their sessions' episodes, run"
                 " `cortex forget-many --type cortex.turn --all-projects`."
             )
         return PlanItem(topic="conversations", enabled=False, text=text)

@@ -13,6 +13,8 @@ if TYPE_CHECKING:
     from cortex.memory.erasure.forgotten_lines import ForgottenLines
     from cortex.memory.erasure.forgotten_quotes import ForgottenQuotes
 
+_HAS_KEY = "SELECT 1 FROM project AS p CROSS JOIN revision AS r ON r.project_id = p.id WHERE p.name = ? AND r.key = ?"
+
 
 class ForgottenNotes(ExitStack):
     """The forgotten lines of both databases, read on first use. `private` reads the private one, if there is one."""
@@ -40,14 +42,15 @@ class ForgottenNotes(ExitStack):
         text = self._lines.mask_quotes(self._databases, text, project)
         return text if self._quotes is None else str(self._quotes.remove_from(text))
 
-    def lacks_entry(self, key: str, project: str) -> bool:
-        """Check whether the fact with this fact key was forgotten, and has no copy."""
-        if self._lines is None or not self._lines.has_entry(key, project):
-            return False
-        query = (
-            "SELECT 1 FROM project AS p CROSS JOIN revision AS r ON r.project_id = p.id WHERE p.name = ? AND r.key = ?"
-        )
-        return not any(query_value(tx, query, (project, key)) for tx in self._databases)
+    def list_erasure_times(self, key: str, project: str) -> list[str]:
+        """Return when the facts with this fact key were forgotten. Return nothing if one has a copy."""
+        fact_ids = self._lines.find_entry(key, project) if self._lines else ()
+        if not fact_ids or any(query_value(tx, _HAS_KEY, (project, key)) for tx in self._databases):
+            return []
+        erased = "SELECT erased_at FROM fact WHERE id = ?"
+        known = (query_value(tx, erased, (fact_id,)) for fact_id in fact_ids for tx in self._databases)
+        # A client has no record of its server's erasures, other than their hashes.
+        return [str(at) for at in known if at] or [times.now()]
 
     @cached_property
     def _quotes(self) -> "ForgottenQuotes | None":

@@ -4,12 +4,17 @@ A turn's id derives from its prompt's key. A forgotten turn keeps its id, so no 
 turn is screened again from its stored text, so that what `forget` removed from it stays removed.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import closing
 from functools import cached_property, partial
 
+import apsw
+from msgspec import structs
+
 from cortex.base.user_projects import is_user_project
-from cortex.db.connect import Tx
-from cortex.importers.transcripts.model import ParsedSession, parse_seconds
+from cortex.db.connect import Tx, connect_reader
+from cortex.db.sqlite_errors import translate
+from cortex.importers.transcripts.model import ParsedSession, TranscriptTurn, parse_seconds
 from cortex.importers.transcripts.screen import SessionScreen
 from cortex.ingest.notes.forgotten import ForgottenNotes
 from cortex.ingest.sessions import spoken
@@ -18,6 +23,7 @@ from cortex.memory.erasure import forgotten_phrases
 from cortex.memory.gate.reader import SYSTEM_READER
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
+from cortex.memory.projects import private_record
 from cortex.memory.sessions import captured, conversations, kept_sessions, recent_sessions, turns
 from cortex.memory.sessions.recent_sessions import RecentSession
 from cortex.memory.sessions.turns import TurnText
@@ -25,7 +31,7 @@ from cortex.ops import kept_turns
 from cortex.ops.context import Context
 from cortex.ops.kept_turns import TurnChange
 from cortex.settings import Settings, off_switch, unkept
-from cortex.settings.settings import PAUSE_FILE
+from cortex.settings.unkept import Period, Subject
 
 _RETENTION_SECONDS = turns.RETENTION_DAYS * 86_400
 
@@ -47,24 +53,42 @@ async def keep_session(
     if is_user_project(ctx.caller.project):
         return 0  # erasing that user would miss the private database
     added = 0
-    entries: list[RecentSession | None] = []
-    # A `forget` that runs meanwhile changes the session's entry, and may have missed the turns of the first pass.
-    while (entry := _read_entry(settings, session)) not in entries:
-        entries = [entry]
+    while True:
+        entry = _read_entry(settings, session)
         plan = _SessionPlan(ctx, settings, session, client, entry)
         changes, undone = await ctx.database.read(partial(plan.compare, lists_all_turns=lists_all_turns))
         added += await kept_turns.commit_changes(ctx, changes)
         if undone or any(change.hides_text for change in changes):
             await _erase_turns(ctx, undone)
-    return added
+        # A `forget` that ran meanwhile has added phrases to the session's entry, and may have missed these turns.
+        current = _read_entry(settings, session)
+        if entry is None or current is None or current.forgotten == entry.forgotten:
+            return added
 
 
 def _read_entry(settings: Settings, session: ParsedSession) -> RecentSession | None:
-    """Return a session's entry among the recent ones, with only the fields that a `forget` changes."""
-    entry = recent_sessions.find_session(recent_sessions.read_sessions(settings.home), session.id)
-    return entry and RecentSession(
-        session="", host="", client="", began_at=0, since=entry.since, forgotten=entry.forgotten, salt=entry.salt
-    )
+    return recent_sessions.find_session(recent_sessions.read_sessions(settings.home), session.id)
+
+
+def hide_forgotten(settings: Settings, session: ParsedSession) -> ParsedSession:
+    """Return a session in which the forgotten turns count as undone, for its episode and for `learn`."""
+    if not private_record.has_content(settings.private_db):
+        return session
+    try:
+        with closing(connect_reader(settings.private_db, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
+            if not tx.table_exists("main", "turn_vector"):  # it is new or not migrated, so it has never had a turn
+                return session
+            return structs.replace(session, turns=list(_mark_forgotten(tx, session)))
+    except apsw.Error as error:
+        raise translate(error, str(settings.private_db)) from error
+
+
+def _mark_forgotten(tx: Tx, session: ParsedSession) -> Iterator[TranscriptTurn]:
+    is_forgotten = False
+    for turn in session.turns:
+        if turn.prompt is not None and spoken.begins_turn(turn.prompt):
+            is_forgotten = kept_turns.is_forgotten(tx, spoken.identify_turn(turn.prompt))
+        yield structs.replace(turn, is_undone=True) if is_forgotten else turn
 
 
 async def erase_outdated(ctx: Context) -> None:
@@ -93,8 +117,8 @@ class _SessionPlan:
 
     def compare(self, tx: Tx, *, lists_all_turns: bool) -> tuple[list[TurnChange], list[str]]:
         """Return the turns to store or replace, and the ids of those that were taken back."""
-        project = self._ctx.caller.project
-        thread = conversations.read_thread(tx, SYSTEM_READER, project, self._thread, TimeView(None))
+        # The session's earlier turns may be in another project.
+        thread = conversations.read_thread(tx, SYSTEM_READER, None, self._thread, TimeView(None))
         stored = {str((fact.meta or {}).get(turns.ORIGIN_KEY)): fact for fact in thread}
         listed = spoken.list_turns(self._session, attended=self._settings.attended)
         surviving = {turn.id: turn for turn in listed if not turn.is_undone}
@@ -102,24 +126,25 @@ class _SessionPlan:
         undone = [fact.id for key, fact in stored.items() if key in candidates and key not in surviving]
         new = [turn for turn in surviving.values() if not captured.is_used(tx, turn.id)]
         with ForgottenNotes(tx, self._settings) as forgotten:
-            # Such a session was forgotten before its conversation was first read.
-            is_first = len(new) == len(surviving)
-            if new and is_first and forgotten.lacks_entry(kept_sessions.make_session_key(self._session.id), project):
-                new = []
-            remove_forgotten = partial(forgotten.mask_quotes, project=project)
-            changes = [self._add_turn(turn, remove_forgotten) for turn in new if self._may_keep(turn)]
-            known = stored.keys() & surviving.keys()
-            changes += [self._update_turn(stored[key], surviving[key], remove_forgotten) for key in known]
+            unkept_periods = self._list_unkept_periods(forgotten) if surviving else []
+            wanted = {turn.id for turn in surviving.values() if not _overlaps(turn, unkept_periods)}
+            remove_forgotten = partial(forgotten.mask_quotes, project=self._ctx.caller.project)
+            changes = [self._add_turn(turn, remove_forgotten) for turn in new if turn.id in wanted]
+            for key in stored.keys() & surviving.keys():
+                turn = surviving[key] if key in wanted else None
+                changes.append(self._update_turn(stored[key], turn, remove_forgotten))
         return list(filter(None, changes)), undone
 
-    def _may_keep(self, turn: SpokenTurn) -> bool:
-        """Check that a turn is recent, was not made during a pause, and came after the session was forgotten."""
-        asked = parse_seconds(turn.at)
-        oldest = parse_seconds(self._ctx.now()) - _RETENTION_SECONDS
-        if asked <= max(oldest, (self._entry and self._entry.since) or 0):
-            return False
-        moments = (asked, parse_seconds(turn.answered_at))
-        return not any(began <= moment <= ended for began, ended in self._pauses for moment in moments)
+    def _list_unkept_periods(self, forgotten: ForgottenNotes) -> list[Period]:
+        """List the pauses, the time before the retention, and that before the session or its project was forgotten."""
+        home = self._settings.home
+        project = self._ctx.caller.project
+        session_ids = [self._session.id, *self._session.parents]
+        subjects: list[Subject] = [("project", project), *(("session", session_id) for session_id in session_ids)]
+        ends = [parse_seconds(self._ctx.now()) - _RETENTION_SECONDS]
+        for key in map(kept_sessions.make_session_key, session_ids):
+            ends += map(parse_seconds, forgotten.list_erasure_times(key, project))
+        return [*unkept.list_pauses(home), *unkept.list_erasures(home, subjects), (0, max(ends))]
 
     def _add_turn(self, turn: SpokenTurn, remove_forgotten: Callable[[str], str]) -> TurnChange | None:
         text = self._read_text(turn, remove_forgotten)
@@ -131,13 +156,15 @@ class _SessionPlan:
         )
         return TurnChange(new)
 
-    def _update_turn(self, old: Fact, turn: SpokenTurn, remove_forgotten: Callable[[str], str]) -> TurnChange | None:
+    def _update_turn(
+        self, old: Fact, turn: SpokenTurn | None, remove_forgotten: Callable[[str], str]
+    ) -> TurnChange | None:
+        """Screen a stored turn again. Give it the answer of `turn` if that is a later one."""
         before = turns.read_text(old)
         screened = self._remove_phrases(spoken.screen_again(self._screen, before))
         text = screened
         answered_at = ""
-        has_new_answer = turn.answered_at > (old.meta or {}).get(turns.ANSWERED_KEY, "")
-        if has_new_answer and self._may_keep(turn) and not self._screen.is_blind:
+        if turn and turn.answered_at > (old.meta or {})[turns.ANSWERED_KEY] and not self._screen.is_blind:
             text = TurnText(screened.prompt, self._read_text(turn, remove_forgotten).answer)
             answered_at = turn.answered_at
         if text == before:
@@ -156,6 +183,8 @@ class _SessionPlan:
     def _screen(self) -> SessionScreen:
         return SessionScreen([self._session])
 
-    @cached_property
-    def _pauses(self) -> list[tuple[float, float]]:
-        return unkept.list_pauses(self._settings.home, self._settings.home / PAUSE_FILE)
+
+def _overlaps(turn: SpokenTurn, periods: list[Period]) -> bool:
+    """Check whether a turn was asked or answered in one of these periods."""
+    moments = [parse_seconds(time) for time in (turn.at, turn.answered_at) if time]
+    return any(began <= moment <= ended for began, ended in periods for moment in moments)

@@ -53,10 +53,10 @@ def list_turns(session: ParsedSession, *, attended: str) -> list[SpokenTurn]:
     spoken: dict[str, SpokenTurn] = {}
     current = None
     for turn in session.turns:
-        if turn.prompt is not None and _begins_turn(turn.prompt):
+        if turn.prompt is not None and begins_turn(turn.prompt):
             at = _read_time(turn.prompt.time)
             is_kept = at and not turn.inherited_from and turn.prompt.sender in senders
-            turn_id = ids.uuid8(f"turn\n{turn.prompt.key or at}")
+            turn_id = identify_turn(turn.prompt)
             current = SpokenTurn(id=turn_id, prompt=turn.prompt, at=at, is_undone=turn.is_undone) if is_kept else None
             if current is not None and not (turn.is_undone and turn_id in spoken):
                 spoken[turn_id] = current
@@ -66,7 +66,12 @@ def list_turns(session: ParsedSession, *, attended: str) -> list[SpokenTurn]:
     return [turn for turn in spoken.values() if turn.answer or private_text.strip_client_text(turn.prompt.text)]
 
 
-def _begins_turn(prompt: Prompt) -> bool:
+def identify_turn(prompt: Prompt) -> str:
+    """Return the id of a prompt's turn. Forgotten turns keep their ids, so this must never change."""
+    return ids.uuid8(f"turn\n{prompt.key or _read_time(prompt.time)}")
+
+
+def begins_turn(prompt: Prompt) -> bool:
     is_summary = prompt.is_handover and prompt.text.startswith(_SUMMARY)
     return prompt.sender != "client" and not is_summary and bool(_read_typed(prompt.text))
 
@@ -94,7 +99,8 @@ def _read_time(time: str) -> str:
 def screen_turn(screen: SessionScreen, turn: SpokenTurn) -> TurnText:
     """Return a turn without secrets and private text, within the size limits."""
     typed = _read_typed(private_text.split_private(turn.prompt.text)[0])
-    text = TurnText(*(turns.cut_middle(part, _SCREENED_CHARS_MAX) for part in (typed, turn.answer)))
+    answer = private_text.split_private(turn.answer)[0]
+    text = TurnText(*(turns.cut_middle(part, _SCREENED_CHARS_MAX) for part in (typed, answer)))
     if screen.is_blind:
         # Earlier turns are missing, so any of the agent's words may quote private text.
         has_agents_words = turn.prompt.is_reply or turn.prompt.is_handover

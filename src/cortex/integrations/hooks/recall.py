@@ -347,15 +347,17 @@ def answer_prompt(event: Event, config: Settings) -> list[str]:
     room = config.recall_prompt_tokens - sum(map(token_count.count, notices))
     saved = [fact for fact in found.facts if _is_saved_session(fact)]
     found = structs.replace(found, facts=[fact for fact in found.facts if not _is_saved_session(fact)])
-    texts = notices
+    pointed = []
     may_point = bool(prompt) and not event.subagent and state.pointer_replies < POINTER_REPLIES_MAX
     if may_point and (saved or stat_or_none(config.private_db)) and room >= POINTER_TOKENS_MAX:
         from cortex.integrations.hooks import pointers  # the start hook does not need it
 
-        pointed = pointers.point_to_sessions(config, event, project, prompt, saved, is_opening=is_opening)
+        try:
+            pointed = pointers.point_to_sessions(config, event, project, prompt, saved, is_opening=is_opening)
+        except CortexError as error:  # the prompt still gets its facts
+            error_log.write_line(settings.home(), f"pointers to earlier sessions were left out: {error.message}")
         room -= sum(map(token_count.count, pointed))
-        texts = notices + pointed
-    return texts + _deliver_matches(config, event, query, found, room)
+    return notices + pointed + _deliver_matches(config, event, query, found, room)
 
 
 def _is_saved_session(fact: Fact) -> bool:

@@ -153,8 +153,8 @@ async def _save_entry(home: Path, entry: QueueEntry) -> Settings:
 
 async def _save_session(home: Path, config: Settings, session: QueuedSession) -> None:
     size = measure_file(reading.locate_transcript(Path(session.transcript)) or Path(session.transcript))
-    log = _read_session_log(home, session)
-    transcript = log.sessions[0]
+    transcript = _read_transcript(home, session)
+    log = _build_log(session, save_private.hide_forgotten(config, transcript))
     if off_switch.is_marked(home, [session.session, *transcript.parents]):
         off_switch.mark_session(home, session.session)
         tracking.drop_session(home, session.session)
@@ -286,8 +286,7 @@ def _build_environment(entry: QueueEntry) -> Mapping[str, str]:
     return {name: value for name, value in os.environ.items() if name not in omitted}
 
 
-def _read_session_log(home: Path, session: QueuedSession) -> SessionLog:
-    """Read the session's transcript. If the client keeps none, use the prompt and answer from the hook event."""
+def _read_transcript(home: Path, session: QueuedSession) -> ParsedSession:
     transcript = ParsedSession()
     if session.transcript:
         entry = recent_sessions.find_session(recent_sessions.read_sessions(home), session.session)
@@ -296,6 +295,11 @@ def _read_session_log(home: Path, session: QueuedSession) -> SessionLog:
         error_log.write_line(home, f"cannot read {session.transcript}: {reading.UNRECOGNIZED}")
     elif transcript.lacks_history:
         error_log.write_line(home, f"{session.transcript} is saved without its answers: earlier turns are missing")
+    return transcript
+
+
+def _build_log(session: QueuedSession, transcript: ParsedSession) -> SessionLog:
+    """Describe a transcript's work. If the client keeps none, use the prompt and answer from the hook event."""
     log = SessionLog()
     session_log.add_session(log, transcript)
     if session.prompt and not log.prompts:

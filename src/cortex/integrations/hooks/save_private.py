@@ -105,6 +105,15 @@ def remove_forgotten_quotes(config: Settings, summary: SessionSummary) -> Sessio
     return summary if quotes is None else convert(quotes.remove_from(to_builtins(summary)), SessionSummary)
 
 
+def hide_forgotten(config: Settings, session: ParsedSession) -> ParsedSession:
+    """Keep forgotten turns out of a session's episode. It is saved even if the private database is damaged."""
+    try:
+        return keeping.hide_forgotten(config, session)
+    except CortexError as error:
+        error_log.write_line(config.home, f"cannot check for forgotten turns: {error.message}")
+        return session
+
+
 def takes_episode(config: Settings, fact_id: str | None) -> bool:
     """Check whether the private database has this episode. Without an id, check whether it takes the new ones."""
     if not private_record.has_content(config.private_db):

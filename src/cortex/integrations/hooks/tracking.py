@@ -57,7 +57,6 @@ def track_start(home: Path, event: Event, flags: dict[str, str]) -> None:
 
 def _begin_turn(home: Path, event: Event, flags: dict[str, str], *, is_first: bool) -> None:
     if not event.keeps and event.session:
-        folders.make_folder(home)
         unkept.mark_session(home, event.session)
     if not (event.keeps and event.session and event.transcript):
         drop_session(home, event.session)

@@ -9,6 +9,7 @@ from cortex.errors import CortexError, Invalid, Unavailable
 from cortex.importers.transcripts.lines import READ_ERRORS
 from cortex.importers.transcripts.model import ParsedSession
 from cortex.importers.transcripts.secret_text import SessionSecrets
+from cortex.ingest.sessions import keeping
 from cortex.learning.model import Digests, SessionDigest, UserTurn
 from cortex.learning.transcripts.finding import TranscriptFile, TranscriptSearch, describe_failure
 from cortex.learning.transcripts.paste_records import read_paste_history
@@ -63,12 +64,17 @@ def read_digests(
     if search.unassigned:
         named = ", ".join(map(str, sorted(search.unassigned)[:_NAMED_FOLDERS]))
         notes.append(f"left out sessions in folders that may have held another project, such as {named}")
-    digests = _read_files(search, sorted(files), since, skip, dict(secrets or {}))
+    digests = _read_files(settings, search, sorted(files), since, skip, dict(secrets or {}))
     return Digests(sessions=digests.sessions, problems=search.problems + digests.problems, notes=notes + digests.notes)
 
 
 def _read_files(
-    search: TranscriptSearch, files: list[TranscriptFile], since: str, skip: Container[str], secrets: dict[str, str]
+    settings: Settings,
+    search: TranscriptSearch,
+    files: list[TranscriptFile],
+    since: str,
+    skip: Container[str],
+    secrets: dict[str, str],
 ) -> Digests:
     digests = Digests(sessions=[])
     sessions: dict[tuple[str, str], list[UserTurn]] = {}
@@ -85,7 +91,7 @@ def _read_files(
     pastes = _read_pastes(search, files, digests)
     for file in files:
         try:
-            session = read_session(file, search)
+            session = keeping.hide_forgotten(settings, read_session(file, search))
             if session.is_subagent or _is_turned_off(session, file, digests):
                 continue
             digester = TurnDigester(session, file, search, pastes.get(session.id, ()), is_wanted, secrets)

@@ -363,7 +363,11 @@ class ForgottenLines:
 
     def has_entry(self, name: str, project: str) -> bool:
         """Check whether a fact of this entry was forgotten."""
-        return bool(self._find(hash_words(self._secret, b"entry", [name]), project))
+        return bool(self.find_entry(name, project))
+
+    def find_entry(self, name: str, project: str) -> set[str]:
+        """Return the ids of an entry's forgotten facts."""
+        return self._find(hash_words(self._secret, b"entry", [name]), project)
 
     def has_opening(self, words: Words, project: str) -> bool:
         """Check whether a forgotten line began like these words."""

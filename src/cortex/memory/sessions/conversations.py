@@ -31,9 +31,10 @@ _SUBJECT_TURNS_AFTER = 2
 _LATER_LEAD_MIN = 0.15
 
 
-def read_thread(tx: Tx, reader: Reader, project: str, thread: str, view: TimeView) -> list[Fact]:
-    """Return the turns of a conversation, in order."""
-    filters = Filters(reader=reader, projects=(project,), types=(turns.TYPE,), thread=thread).admit_turns()
+def read_thread(tx: Tx, reader: Reader, project: str | None, thread: str, view: TimeView) -> list[Fact]:
+    """Return the turns of a conversation, in order. Without a project, they may be in any."""
+    names = None if project is None else (project,)
+    filters = Filters(reader=reader, projects=names, types=(turns.TYPE,), thread=thread).admit_turns()
     rows = "project AS p CROSS JOIN revision AS r INDEXED BY revision_thread ON r.project_id = p.id WHERE 1"
     return gated.select_facts(FactSource(tx, filters), view, rows, {}, "ORDER BY r.valid_from, r.id")
 

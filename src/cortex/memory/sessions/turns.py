@@ -74,7 +74,7 @@ def cut_middle(text: str, max_chars: int) -> str:
     return f"{start.rpartition(' ')[0] or start} {GAP} {end.partition(' ')[2] or end}"
 
 
-def has_turns(tx: Tx) -> bool:
+def has_kept_turns(tx: Tx) -> bool:
     return query_value(tx, "SELECT 1 FROM turn_fts_docsize LIMIT 1") is not None
 
 

@@ -1,11 +1,13 @@
 """Applies an erasure to the recent agent sessions, so that no hand-over repeats the text from a transcript."""
 
+from cortex.base.user_projects import is_user_project
 from cortex.errors import Unavailable
 from cortex.memory.erasure import forgotten_phrases
 from cortex.memory.facts.text_lines import split_words
 from cortex.memory.sessions import recent_sessions
 from cortex.memory.sessions.recent_sessions import RecentSession
 from cortex.ops.erasure.plan import Erasure
+from cortex.settings import unkept
 from cortex.settings.project_detection import USER
 
 
@@ -35,6 +37,7 @@ def clean_sessions(erasure: Erasure) -> None:
         return is_selected(entry) or (entry.uses_memory(settings) and not projects.isdisjoint((entry.project, USER)))
 
     try:
+        _record_unkept(erasure)
         if not any(map(is_affected, recent_sessions.read_sessions(settings.home, with_expired=True))):
             return
         with recent_sessions.change_sessions(settings.home, is_durable=True) as sessions:
@@ -46,3 +49,12 @@ def clean_sessions(erasure: Erasure) -> None:
     except (OSError, Unavailable):
         if erasure.stores.is_owner:
             outcome.files_left.append(recent_sessions.locate_list(settings.home))
+
+
+def _record_unkept(erasure: Erasure) -> None:
+    """Keep the turns so far out of later readings of the transcripts, also if no conversation is kept yet."""
+    home = erasure.stores.settings.home
+    for session_id in erasure.outcome.sessions:
+        unkept.record_erasure(home, ("session", session_id))
+    if erasure.emptied_project and not is_user_project(erasure.emptied_project):
+        unkept.record_erasure(home, ("project", erasure.emptied_project))

@@ -32,6 +32,8 @@ class Erasure(Struct):
     # True if the user named the statements. Deleting a project or a tag spares facts that were moved out of it.
     follows_moves: bool = True
     deleted_project: str | None = None
+    # The project that loses all its facts.
+    emptied_project: str | None = None
     # The text by which the facts were selected.
     containing: str | None = None
     # False if the shared database is left to a later sweep. The others have one user, and are scrubbed at once.
@@ -102,6 +104,7 @@ async def _plan_bulk(stores: Stores, request: BulkErasure) -> Erasure:
         outcome.workspaces = await asyncio.to_thread(list_workspace_names, ctx.settings, project)
     if (selector.whole_project or selector.containing) and stores.is_owner and not stores.is_postgres:
         erasure.containing = selector.containing
+        erasure.emptied_project = _name_project(stores, selector) if selector.whole_project else None
         outcome.sessions = await asyncio.to_thread(_select_sessions, stores, selector)
     hint = report.advise_on_empty_project(outcome)
     targets = await _split_request(stores, request)
@@ -136,14 +139,18 @@ async def _plan_bulk(stores: Stores, request: BulkErasure) -> Erasure:
     return erasure
 
 
+def _name_project(stores: Stores, selector: selection.FactSelector) -> str:
+    caller = stores.client.caller if stores.client else stores.local[0].ctx.caller
+    return selector.project or caller.project
+
+
 def _select_sessions(stores: Stores, selector: selection.FactSelector) -> list[str]:
     """Select the recent agent sessions too, because one that was just cut off has no episode to select."""
-    caller = stores.client.caller if stores.client else stores.local[0].ctx.caller
     return [
         entry.session
         for entry in recent_sessions.read_sessions(stores.settings.home)
         if entry.uses_memory(stores.settings)
-        and (selector.all_projects or entry.project == (selector.project or caller.project))
+        and (selector.all_projects or entry.project == _name_project(stores, selector))
         and not entry.is_withdrawn
         and (selector.whole_project or _mentions(entry, str(selector.containing)))
     ]

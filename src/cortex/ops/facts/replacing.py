@@ -27,6 +27,7 @@ from cortex.memory.model import (
     get_git_state,
     is_resolved_false,
 )
+from cortex.memory.sessions import turns
 from cortex.memory.versions import replacements
 from cortex.memory.versions.replacements import REPLACED_BY, REPLACES_SHARED
 from cortex.ops import fields
@@ -73,6 +74,7 @@ def choose_end(old: Fact, since: str, now: str) -> str:
 
 
 def check_replaceable(old: Fact, project: str) -> None:
+    turns.refuse_turn(old.type)
     fault = f"cannot replace fact {shorten_id(old.id)}"
     if old.retired_at is not None:
         raise Conflict(f"{fault}: it was retracted at {old.retired_at}", "leave it out of `replaces`")

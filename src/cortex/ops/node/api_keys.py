@@ -360,11 +360,11 @@ async def update(ctx: Context, request: UpdateKey) -> ApiKey:
     """Replace the projects that an API key may only read.
 
     The key keeps its secret. The change applies at once, also to the OAuth grants that came from the key.
+    Saved agent sessions that quote your prompts first move to the private database.
     """
     patterns = encode_patterns(_split_commas(request.read_projects))
-    await earlier_prompts.move_sessions(ctx)
 
-    def decide(tx: Tx) -> Proposal[ApiKey]:
+    def find_limited(tx: Tx) -> list[ApiKeyRecord]:
         named = [key for key in read_records(tx, request.id) if key.revoked_at is None]
         if not named or query_integer(tx, "SELECT count(*) FROM oauth_grant WHERE id = ?", (request.id,)):
             raise NotFound(f"unknown API key {request.id[:60]!r}", "`cortex key list` shows them")
@@ -373,6 +373,13 @@ async def update(ctx: Context, request: UpdateKey) -> ApiKey:
                 f"the API key {request.id!r} already reads all projects",
                 "to make some of them read-only, create a key with --projects '*' and --read-projects",
             )
+        return named
+
+    await ctx.database.read(find_limited)  # a refused update moves nothing
+    await earlier_prompts.move_sessions(ctx)
+
+    def decide(tx: Tx) -> Proposal[ApiKey]:
+        named = find_limited(tx)
         if request.read_projects:
             earlier_prompts.refuse_readable(tx, ProjectAccess(tuple(_split_commas(request.read_projects))))
         updated = tuple(

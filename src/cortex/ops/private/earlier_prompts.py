@@ -11,7 +11,7 @@ from typing import Any
 from cortex.base.ids import shorten_id
 from cortex.base.plurals import format_count
 from cortex.db.connect import Tx
-from cortex.errors import Conflict
+from cortex.errors import Conflict, CortexError
 from cortex.memory.gate import audience
 from cortex.memory.gate.project_access import EVERYWHERE, ProjectAccess
 from cortex.memory.sessions import kept_sessions, session_turns
@@ -63,7 +63,10 @@ async def move_sessions(ctx: Context, hub_heads: Mapping[str, str] | None = None
 
 async def prepare_server(ctx: Context) -> list[str]:
     """Move the sessions and return warnings. Those that cannot move do not stop a server that people depend on."""
-    warnings = await move_sessions(ctx)
+    try:
+        warnings = await move_sessions(ctx)
+    except CortexError as error:
+        warnings = [f"cannot move saved agent sessions to the private database: {error.message}"]
     if fact_ids := await ctx.database.read(find_sessions):
         warnings.append(f"this server's users can read {_describe_exposure(fact_ids)}; {_suggest_erasure(fact_ids)}")
     return warnings
@@ -80,7 +83,7 @@ def refuse_readable(tx: Tx, reach: ProjectAccess) -> None:
 
 def _describe_exposure(fact_ids: set[str]) -> str:
     sessions = format_count(len(fact_ids), "saved agent session")
-    return f"the prompts that are quoted in {sessions} that other machines have or sent"
+    return f"the prompts that are quoted in {sessions} that cannot become private"
 
 
 def _suggest_erasure(fact_ids: set[str]) -> str:

@@ -147,7 +147,7 @@ async def _may_find_turns(query: OpenQuery) -> bool:
     private = query.sources.contexts[-1]
     if not private.settings.is_private_file or (query.filters.types and turns.TYPE not in query.filters.types):
         return False
-    return await private.database.read(turns.has_turns)
+    return await private.database.read(turns.has_kept_turns)
 
 
 async def run_query(ctx: Context, request: SearchFacts, query: OpenQuery) -> SearchResult:
