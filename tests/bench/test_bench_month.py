@@ -76,10 +76,10 @@ def show(*facts: str) -> str:
     return "\n".join(["Recalled facts", *(f'- [{id_} 2d key="a]"] {json.dumps(text)}' for id_, text in shown)])
 
 
-def judge(at_start: str, at_prompt: str) -> JudgedQuestion:
+def judge(at_start: str, at_prompt: str, **opened: str) -> JudgedQuestion:
     story = msgspec.convert(build_story(), Story)
     labels = msgspec.convert(STORES, dict[str, StoryStore])
-    texts = HookTexts(at_start=at_start, at_prompt=at_prompt)
+    texts = HookTexts(at_start=at_start, at_prompt=at_prompt, opened=opened)
     return LineJudge(story, labels).judge_question(story.questions[0], texts)
 
 
@@ -102,6 +102,15 @@ def test_question_is_judged_by_labels_and_markers(
 
     assert result == judged.result
     assert alone == judged.outdated_alone
+
+
+@pytest.mark.parametrize(("opened", "is_pointed"), [(NEW, True), (OLD, False)])
+def test_pointer_is_judged_by_the_text_behind_it(opened: str, is_pointed: bool) -> None:
+    judged = judge("", '- [cafe0000 2025-09-21, summary] "Is Tuesday or Thursday better?"', cafe0000=opened)
+
+    assert judged.result == "nothing"
+    assert judged.is_pointed == is_pointed
+    assert [line.is_captured for line in judged.lines] == [True]
 
 
 def test_fact_abridged_before_its_answer_is_not_right() -> None:
@@ -245,6 +254,22 @@ def test_days_pass_for_every_process(tmp_path: Path, monkeypatch: pytest.MonkeyP
     assert {(kind, day) for kind in ("decision", "episode") for day in ("2025-09-01", "2025-09-21")} <= days
     assert " 29d" in question.at_start or " 30d" in question.at_start
     assert score == suite.ask_questions(tmp_path / "month")[0]
+
+
+def test_answer_in_an_older_session_counts_as_pointed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("CORTEX_EMBEDDER_KIND", "none")
+    story = build_story()
+    story["sessions"][1]["turns"][0]["answer"] = f"{NEW} The job deploy_billing does that."
+    footer = {"prompt": "Make the footer blue", "answer": "The footer is blue now.", "files": ["footer.css"]}
+    story["sessions"].append({"day": 30, "client": "claude-code", "turns": [footer]})
+    story["questions"][0]["prompt"] = "When does deploy_billing run?"
+
+    suite.play_story(PlayOrder(story=msgspec.convert(story, Story), agent="silent"), tmp_path / "month")
+    score, _ = suite.ask_questions(tmp_path / "month")
+
+    assert score.problems == []
+    assert score.right == 0
+    assert score.pointed == 1
 
 
 @pytest.mark.soak

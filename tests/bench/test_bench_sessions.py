@@ -1,16 +1,19 @@
 """The suite `sessions`: sources, the timeline, labels, and a short replay through the real hooks."""
 
 import json
+import re
 import subprocess
 from pathlib import Path
 from typing import Any
 
+import msgspec
 import pytest
 from probe_workers import WITHOUT_FRAMEWORKS, fork_workers
 from tests.cli.argv import drive
 
 from cortex.bench import suites
 from cortex.bench.sessions import sources
+from cortex.bench.sessions.suite import SessionsResult
 from cortex.bench.sessions.timeline import Timeline
 from cortex.bench.steps import Options
 from cortex.bench.table import lines
@@ -37,7 +40,7 @@ def test_replay_reports_lines_and_leaves_the_users_files_alone(tmp_path: Path, m
     for variable in ("CORTEX_HOME", "CLAUDE_CONFIG_DIR", "GIT_DIR"):
         monkeypatch.setenv(variable, str(tmp_path / "own"))
     other = build_transcript(2, ("user", "Tidy the imports"), ("assistant", EDIT), ("assistant", "They are sorted."))
-    asking = build_transcript(3, ("user", "Does round_total handle refunds? <private>for Initech</private>"))
+    asking = build_transcript(3, ("user", "Are invoices a cent short in round_total? <private>for Initech</private>"))
     for name, transcript in (("a", FIRST), ("b", other), ("c", asking), ("foreign", b"[1]\n\xff\n")):
         (tmp_path / f"{name}.jsonl").write_bytes(transcript)
     pairs = tmp_path / "pairs.txt"
@@ -48,8 +51,12 @@ def test_replay_reports_lines_and_leaves_the_users_files_alone(tmp_path: Path, m
 
     assert code == 0
     expected = {"sessions": 3, "skipped": 1, "prompts": 3, "prompts_with_lines": 1, "lines": 1, "own_lines": 0}
+    result = msgspec.json.decode(output, type=SessionsResult)
     assert expected.items() <= json.loads(output).items()
-    assert ANSWER in json.loads(pairs.read_bytes())["line"]
+    assert result.prompts_with_pointers == 1
+    assert result.pointer_tokens == result.prompt_tokens
+    assert any(re.fullmatch("prompts with pointers +1 +33%", line.strip()) for line in lines(result))
+    assert '1 turn] "Why are invoices a cent short?' in json.loads(pairs.read_bytes())["line"]
     assert b"Initech" not in pairs.read_bytes()
     assert not (tmp_path / "own").exists()
 

@@ -16,7 +16,8 @@ from cortex.cli import terminal
 _GAP = "  "
 _HEAD = ("", "median", "low to high", "n", "target", "")
 _MONTH_HEAD = (
-    "agent", "right", "only outdated", "outdated alone", "lines", "noise", "captured", "start tokens", "prompt tokens",
+    "agent", "right", "pointed", "only outdated", "outdated alone", "lines", "noise", "captured", "start tokens",
+    "prompt tokens",
 )  # fmt: skip
 
 
@@ -53,13 +54,17 @@ def _format_rate(rate: AnswerRate) -> tuple[str, ...]:
 
 
 def _format_sessions(result: SessionsResult) -> Iterator[str]:
+    pointed = result.prompts_with_pointers
+    pointer_tokens = result.pointer_tokens
     rows: list[tuple[str, ...]] = [
         ("sessions", f"{result.sessions:,}", ""),
         ("prompts", f"{result.prompts:,}", ""),
         ("prompts with lines", f"{result.prompts_with_lines:,}", f"{result.prompts_with_lines / result.prompts:.0%}"),
+        ("prompts with pointers", f"{pointed:,}", f"{pointed / result.prompts:.0%}"),
         ("lines", f"{result.lines:,}", ""),
         ("lines from the same session, before a compaction", f"{result.own_lines:,}", ""),
         ("tokens with prompts", f"{result.prompt_tokens:,}", f"{result.prompt_tokens / result.prompts:.0f} a prompt"),
+        ("of those, in pointers", f"{pointer_tokens:,}", f"{pointer_tokens / result.sessions:.0f} a session"),
         ("tokens in briefings", f"{result.briefing_tokens:,}", ""),
         ("prompt hook, median", f"{result.hook_ms_p50:.0f} ms", f"p95 {result.hook_ms_p95:.0f} ms"),
     ]
@@ -79,7 +84,7 @@ def format_month(runs: Sequence[MonthScore]) -> Iterator[str]:
     rows = [
         (
             run.agent,
-            *map(str, (run.right, run.only_outdated, run.outdated_alone, run.lines)),
+            *map(str, (run.right, run.pointed, run.only_outdated, run.outdated_alone, run.lines)),
             *(f"{count / run.lines:.0%}" if run.lines else "-" for count in (run.noise_lines, run.captured_lines)),
             *(f"{tokens:.0f}" for tokens in (run.start_tokens, run.prompt_tokens)),
         )

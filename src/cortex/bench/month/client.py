@@ -1,6 +1,7 @@
 """A stand-in for Claude Code and Codex: it runs the hooks and the MCP server that `cortex install` configured."""
 
 import json
+import re
 import tomllib
 import uuid
 from pathlib import Path
@@ -12,6 +13,9 @@ from cortex.bench.month.story import ClientName
 from cortex.bench.month.transcripts import ClaudeCodeTranscript, CodexTranscript
 from cortex.errors import Unavailable
 from cortex.integrations import hooks_entry
+
+# The prompt hook's pointers to earlier sessions, with the line that introduces them.
+_POINTERS = re.compile(r"^.*(?:\n- \[[0-9a-f]{8} \d{4}-\d\d-\d\d, (?:[\d,]+ turns?|summary)\].*)+", re.MULTILINE)
 
 
 class SimulatedClient:
@@ -99,6 +103,11 @@ def list_hook_commands(hooks: dict[str, Any], event: str) -> list[list[str]]:
     """Return the arguments of `cortex` for each hook that a client's configuration lists for an event."""
     commands = (hook["command"] for group in hooks.get(event, []) for hook in group["hooks"])
     return [hooks_entry.split_words(command.partition(" -m cortex ")[2]) for command in commands]
+
+
+def extract_pointers(shown: str) -> str:
+    """Return the part of a hook's text that points to earlier sessions, or an empty string."""
+    return "".join(_POINTERS.findall(shown))
 
 
 def extract_context(output: str) -> str:

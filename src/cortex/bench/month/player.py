@@ -17,7 +17,7 @@ from cortex import settings
 from cortex.base.system.git_runner import run_git
 from cortex.bench.figures import Figure
 from cortex.bench.month import processes, records
-from cortex.bench.month.client import SimulatedClient
+from cortex.bench.month.client import SimulatedClient, extract_pointers
 from cortex.bench.month.processes import SimulatedUser
 from cortex.bench.month.records import HookTexts, PlayRecord
 from cortex.bench.month.reviewer import SimulatedReviewer
@@ -111,9 +111,12 @@ class _Player:
         for number, question in enumerate(self._story.questions, start=1):
             client = SimulatedClient(self._user, "claude-code" if number % 3 else "codex", self._repository)
             at_prompt = client.submit_prompt(question.prompt)
+            pointed = _FACT_ID.findall(extract_pointers(at_prompt))
+            opened = {fact_id: client.call_tool("cortex_show", {"id": fact_id})[0] for fact_id in pointed}
             client.stop_server()
             client.transcript.path.unlink()  # otherwise it would be announced as unfinished
-            texts.append(HookTexts(at_start=client.briefing, at_prompt=at_prompt, problems=self._read_hook_errors()))
+            problems = self._read_hook_errors()
+            texts.append(HookTexts(at_start=client.briefing, at_prompt=at_prompt, opened=opened, problems=problems))
         return texts
 
     def review_month(self) -> tuple[int, int]:

@@ -35,10 +35,11 @@ class PlayRecord(Struct, frozen=True, kw_only=True):
 
 
 class HookTexts(Struct, frozen=True, kw_only=True):
-    """The hooks' output in the session for one question."""
+    """The hooks' output in the session for one question. `opened` has the text behind each pointer, by short id."""
 
     at_start: str
     at_prompt: str
+    opened: dict[str, str] = {}
     problems: list[str] = []
 
 

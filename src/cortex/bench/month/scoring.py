@@ -1,7 +1,7 @@
 """Scoring of the hooks' output for a question against the story's labels."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from typing import Annotated, Literal, NamedTuple, TypeAlias
 
 from msgspec import Meta, Struct
@@ -39,6 +39,7 @@ class JudgedQuestion(Struct, frozen=True, kw_only=True):
     prompt: str
     subject: str
     result: Literal["right", "only outdated", "nothing"]
+    is_pointed: Annotated[bool, Meta(description="No line has the answer, but a pointer leads to it.")]
     outdated_alone: Annotated[
         list[str], Meta(description="The subjects for which the prompt hook showed only an outdated version.")
     ]
@@ -68,8 +69,8 @@ class LineJudge:
 
     def judge_question(self, question: StoryQuestion, texts: HookTexts) -> JudgedQuestion:
         seen: set[_Statement | str] = set()
-        at_start = self._judge_output("start", texts.at_start, seen)
-        at_prompt = self._judge_output("prompt", texts.at_prompt, seen)
+        at_start = self._judge_output("start", texts.at_start, seen, pointers=())
+        at_prompt = self._judge_output("prompt", texts.at_prompt, seen, pointers=texts.opened)
         lines = at_start + at_prompt
         is_right = any(question.subject in line.current and has_marker(line.text, question.right) for line in lines)
         is_outdated = any(question.subject in line.outdated for line in lines)
@@ -78,6 +79,7 @@ class LineJudge:
             prompt=question.prompt,
             subject=question.subject,
             result="right" if is_right else "only outdated" if is_outdated else "nothing",
+            is_pointed=not is_right and any(has_marker(text, question.right) for text in texts.opened.values()),
             outdated_alone=sorted({subject for line in at_prompt for subject in line.outdated} - corrected),
             start_tokens=token_count.count(texts.at_start),
             prompt_tokens=token_count.count(texts.at_prompt),
@@ -86,13 +88,16 @@ class LineJudge:
             at_prompt=texts.at_prompt,
         )
 
-    def _judge_output(self, place: _Place, output: str, seen: set[_Statement | str]) -> list[ShownLine]:
+    def _judge_output(
+        self, place: _Place, output: str, seen: set[_Statement | str], *, pointers: Container[str]
+    ) -> list[ShownLine]:
         """Judge one hook's output. `seen` holds the statements and texts that the session has been shown."""
         facts = [
             (fact_id, _ESCAPE.sub(r"\1", quoted[1:-1]).replace("&lt;", "<"))
             for fact_id, quoted in _FACT.findall(output)
         ]
-        statements = [self._find_statements(fact_id, text) for fact_id, text in facts]
+        # A pointer's label names a subject, and states nothing about it.
+        statements = [[] if fact_id in pointers else self._find_statements(fact_id, text) for fact_id, text in facts]
         # An outdated fact needs its correction next to it, so showing the correction again does not count as a repeat.
         for subject, version in (statement for stated in statements for statement in stated):
             if version != self._latest[subject]:

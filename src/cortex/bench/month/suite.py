@@ -58,6 +58,7 @@ class MonthScore(Struct, frozen=True, kw_only=True):
     replaced: Annotated[int, Meta(description="Updates for which the agent ended the outdated fact.")]
     questions: int
     right: int
+    pointed: Annotated[int, Meta(description="Other questions, whose answer is behind a pointer.")]
     only_outdated: int
     outdated_alone: Annotated[int, Meta(description="Prompts that showed an outdated fact without its correction.")]
     lines: int
@@ -140,6 +141,7 @@ def ask_questions(folder: Path) -> tuple[MonthScore, list[JudgedQuestion]]:
         replaced=played.replaced,
         questions=len(questions),
         right=sum(question.result == "right" for question in questions),
+        pointed=sum(question.is_pointed for question in questions),
         only_outdated=sum(question.result == "only outdated" for question in questions),
         outdated_alone=sum(bool(question.outdated_alone) for question in questions),
         lines=len(lines),

@@ -10,7 +10,7 @@ TRANSCRIPTS = "transcripts"
 
 
 class ReplayedLine(Struct, frozen=True):
-    """A fact that the prompt hook added. `is_own` if it came from the same conversation before any compaction."""
+    """A fact or pointer that the prompt hook added. `is_own` if it is from the same, uncompacted conversation."""
 
     text: str
     is_own: bool
@@ -24,6 +24,7 @@ class ReplayedPrompt(Struct, frozen=True, kw_only=True):
     prompt: str
     lines: list[ReplayedLine]
     tokens: int
+    pointer_tokens: int
     hook_ms: float
 
 

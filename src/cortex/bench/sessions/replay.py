@@ -30,6 +30,7 @@ from cortex.retrieval.embed import choose
 RESIDENT_START_SECONDS = 120
 
 _POLL_SECONDS = 0.05
+_INSTALL = ("install", "--client", "claude-code", "--hooks", "--keep-conversations", "--yes")
 _FACT_LINE = re.compile(r"^ *- \[([0-9a-f]{8})\b.*", re.MULTILINE)
 
 
@@ -64,7 +65,7 @@ class _Replayer:
         self._user.home.mkdir()
         self._set_clock(calls[0].at - RESIDENT_START_SECONDS)
         run_git(self._user.home, "init", "-q", str(self._repository), env=self._user.env)
-        self._user.run(("install", "--client", "claude-code", "--hooks", "--yes"), self._repository, {})
+        self._user.run(_INSTALL, self._repository, {})
         hooks = json.loads((self._user.home / ".claude" / "settings.json").read_bytes())["hooks"]
         with self._run_resident():
             for call in calls:
@@ -158,6 +159,7 @@ class _Replayer:
                 ReplayedLine(line[0], self._origins.get(line[1]) in in_context) for line in _FACT_LINE.finditer(shown)
             ],
             tokens=token_count.count(shown),
+            pointer_tokens=token_count.count(client.extract_pointers(shown)),
             hook_ms=hook_ms,
         )
         self._prompts.append(prompt)

@@ -33,7 +33,7 @@ _LABEL_HINT = 'write the file with --results, then set "relevant" to true or fal
 
 
 class SessionsResult(Struct, frozen=True, kw_only=True):
-    """The totals of a replay. A line is one fact that was shown with a prompt."""
+    """The totals of a replay. A line is one fact or pointer that was shown with a prompt."""
 
     suite: str
     started_at: str
@@ -44,9 +44,11 @@ class SessionsResult(Struct, frozen=True, kw_only=True):
     skipped: Annotated[int, Meta(description="Transcripts without a prompt in Claude Code's format.")]
     prompts: int
     prompts_with_lines: int
+    prompts_with_pointers: int
     lines: int
     own_lines: Annotated[int, Meta(description="Lines from the session itself, before it was compacted.")]
     prompt_tokens: Annotated[int, Meta(description="The total for all prompts.")]
+    pointer_tokens: Annotated[int, Meta(description="The part of that total that points to earlier sessions.")]
     briefing_tokens: Annotated[int, Meta(description="The total for all briefings.")]
     hook_ms_p50: float
     hook_ms_p95: float
@@ -122,9 +124,11 @@ def _replay_sessions(options: Options, progress: Progress) -> SessionsResult:
         skipped=len(recorded) - replayed,
         prompts=len(record.prompts),
         prompts_with_lines=sum(bool(prompt.lines) for prompt in record.prompts),
+        prompts_with_pointers=sum(prompt.pointer_tokens > 0 for prompt in record.prompts),
         lines=len(lines),
         own_lines=sum(line.is_own for line in lines),
         prompt_tokens=sum(prompt.tokens for prompt in record.prompts),
+        pointer_tokens=sum(prompt.pointer_tokens for prompt in record.prompts),
         briefing_tokens=sum(record.briefing_tokens),
         hook_ms_p50=figures.percentile(hook_ms, 50),
         hook_ms_p95=figures.percentile(hook_ms, 95),
