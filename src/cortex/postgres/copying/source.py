@@ -56,6 +56,7 @@ _OPTIONAL_MIGRATIONS = (
     "0020_admission.sql",
     "0021_federation.sql",
     "0022_applications.sql",
+    "0023_conversations.sql",
 )
 
 
