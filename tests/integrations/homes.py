@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -18,6 +19,7 @@ from cortex.settings.connections import Connection, update_connections
 from hook_timeouts import PATIENT_CORTEX
 
 _TIMEOUT_SECONDS = 60
+_POINTER = re.compile(r"- \[([0-9a-f]{8}) \d{4}-\d\d-\d\d, (?:\d+ turns?|summary)\]")
 
 
 class Home:
@@ -105,6 +107,10 @@ class Home:
         ):
             return "".join(command._handle_event([host, event, *options]))
 
+    def open_pointers(self, reply: str) -> str:
+        """Return the output of `cortex show` for each pointer in a hook's reply."""
+        return "".join(self.run("show", fact_id) for fact_id in list_pointers(reply))
+
     def end_session(self, *lines: dict[str, Any], session: str = "1") -> None:
         """End and save a session of Claude Code with this transcript."""
         self.answer("claude-code", "SessionEnd", session_id=session, transcript_path=self.transcript(*lines))
@@ -128,6 +134,11 @@ class Home:
         path = self.folder / "transcript.jsonl"
         path.write_text("".join(json.dumps(line) + "\n" for line in lines))
         return str(path)
+
+
+def list_pointers(reply: str) -> list[str]:
+    """Return the short ids of the earlier sessions that a hook's reply points to."""
+    return _POINTER.findall(reply)
 
 
 def read_session_log(path: Path) -> session_log.SessionLog:

@@ -1,4 +1,4 @@
-"""Turns of earlier sessions: which are saved, and the few prompts that get one."""
+"""Turns of earlier sessions: which are saved, and the few prompts that get a pointer to one."""
 
 from pathlib import Path
 from typing import Any
@@ -38,7 +38,7 @@ def select(home: Home, prompt: str) -> str:
         return " ".join(memory.hook_facts(prompt).passages.values())
 
 
-def test_without_a_model_only_a_rare_identifier_brings_a_turn(home: Home) -> None:
+def test_without_a_model_only_a_rare_identifier_brings_a_pointer(home: Home) -> None:
     home.end_session(*WORK, *OTHER_WORK)
     home.end_session(*turn("Add types", "Now round_total takes a Decimal.", "Edit"), session="2")
 
@@ -50,24 +50,26 @@ def test_without_a_model_only_a_rare_identifier_brings_a_turn(home: Home) -> Non
 
 
 @pytest.mark.parametrize("host", ["claude-code", "codex", "gemini", "cursor"])
-def test_own_turn_is_shown_only_after_a_compaction(home: Home, host: str) -> None:
+def test_own_session_is_pointed_to_only_after_a_compaction(home: Home, host: str) -> None:
     home.end_session(*WORK)
     own = {"session_id": "1", "transcript_path": home.transcript(*WORK)}
 
     assert home.answer(host, "SessionStart", source="resume", **own) == ""
     assert ask(home, host=host, session_id="1") == ""
     home.answer(host, "PreCompact", "--no-keep", **own)
-    assert SHOWN in ask(home, host=host, **own)
+    assert SHOWN in home.open_pointers(ask(home, host=host, **own))
 
 
-def test_briefing_outlines_the_last_session_and_a_prompt_gets_its_turn(home: Home) -> None:
+def test_briefing_outlines_the_last_session_and_a_prompt_gets_a_pointer(home: Home) -> None:
     home.end_session(*WORK, *turn("Darken the sidebar", "The sidebar follows the dark theme. " * 9, "Edit"))
 
     briefing = home.answer("claude-code", "SessionStart", session_id="other")
+    reply = ask(home)
 
     assert "dark theme" in briefing
-    assert SHOWN not in briefing
-    assert SHOWN in ask(home)
+    assert SHOWN not in briefing + reply
+    assert "Why are invoices a cent short?" in reply
+    assert SHOWN in home.open_pointers(reply)
 
 
 def test_own_turn_since_the_compaction_is_not_shown(home: Home) -> None:
@@ -85,7 +87,7 @@ def test_fork_is_not_shown_what_it_inherited(home: Home, answer: str) -> None:
     home.end_session(*work)
 
     assert ask(home, session_id="fork", transcript_path=home.transcript(*work)) == ""
-    assert "round_total" in ask(home)
+    assert "round_total" in home.open_pointers(ask(home))
 
 
 @pytest.mark.parametrize("source", ["fork", "resume"])

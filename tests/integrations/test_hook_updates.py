@@ -24,14 +24,13 @@ def store_outcome(home: Home) -> None:
     home.store(OUTCOME, type="episode", key="session earlier", meta=asked, valid_from="2026-03-02T12:00:00")
 
 
-def test_an_outcome_is_offered_with_its_date_as_unconfirmed(home: Home) -> None:
+def test_a_saved_session_is_pointed_to_with_its_date_and_title(home: Home) -> None:
     store_outcome(home)
 
     [line] = ask(home, "why does write_rows in the ledger export put quotes around fields?")
 
-    assert " unconfirmed" in line
-    assert '"On 2026-03-02: Excel split the rows at each semicolon. Now write_rows quotes every field."' in line
-    assert "accounting" not in line
+    assert line.endswith(' 2026-03-02, summary] "Quote semicolons in the ledger export"')
+    assert "Excel split the rows at each semicolon. Now write_rows quotes every field." in home.open_pointers(line)
     assert ask(home, "write a haiku about autumn") == []
 
 
