@@ -42,7 +42,10 @@ def _unpack_sources(commit: str, target: Path) -> None:
 def return_to_schema_19(home: Path) -> None:
     """Undo the later migrations of the databases in a folder, so that the release 2f9b56ae can open them."""
     later = "\n".join(migration.sql for migration in migrate.load_migrations()[19:])
-    created = re.findall(r"^CREATE (?:UNIQUE )?(\w+) (\w+)", later, re.MULTILINE)
+    created = re.findall(r"^CREATE (?:UNIQUE |VIRTUAL )?(\w+) (\w+)", later, re.MULTILINE)
+    with closing(apsw.Connection(":memory:")) as older:
+        migrate.apply(older, migrate.load_migrations()[:19])
+        definitions = dict(older.execute("SELECT name, sql FROM sqlite_schema"))
     added = re.findall(r"^ALTER TABLE (\w+) ADD COLUMN (\w+)", later, re.MULTILINE)
     for path in (home / "cortex.db", home / "cortex.db.private"):
         if not path.exists():
@@ -54,6 +57,8 @@ def return_to_schema_19(home: Path) -> None:
             with connection:
                 for kind, name in reversed(created):
                     connection.execute(f"DROP {kind} IF EXISTS {name}")
+                    if name in definitions:  # a later migration replaced it
+                        connection.execute(definitions[name])
                 for table, column in added:
                     connection.execute(f"ALTER TABLE {table} DROP COLUMN {column}")
                 connection.execute("DELETE FROM migration WHERE number > 19; PRAGMA user_version = 19")

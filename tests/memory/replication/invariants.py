@@ -126,7 +126,7 @@ _DERIVED = (
 def check_derived(node: Replica) -> None:
     """Check that a rebuild does not change the derived data."""
     process_backlog(node)
-    for index in ("revision_fts", "window_fts"):
+    for index in ("revision_fts", "window_fts", "turn_fts"):
         node.rows(f"INSERT INTO {index} ({index}, rank) VALUES ('integrity-check', 1)")
     assert (
         node.rows(
