@@ -11,6 +11,7 @@ from typing import Any, Literal
 
 Json = dict[str, Any]
 # A tool's name and its arguments. Codex's patch tool takes a text instead.
+# A function derives the arguments from the client's first request.
 ToolCall = tuple[str, Any]
 
 TOOL_SEARCHES_MAX = 10
@@ -71,6 +72,10 @@ class ScriptedModel:
         """Return the text that comes before the next call."""
         return self.remark if len(self.results) == len(self.calls) - 1 else ""
 
+    def make_call(self, number: int) -> ToolCall:
+        name, arguments = self.calls[number]
+        return name, arguments(self.first_request) if callable(arguments) else arguments
+
     def next_call(self, tools: list[Json], results: list[Any]) -> ToolCall | None:
         """Return the next tool's name in the client and its arguments, or None if there is nothing to call."""
         ours = [tool for tool in tools if "cortex_" in tool.get("name", "")]
@@ -80,7 +85,7 @@ class ScriptedModel:
         if len(results) >= len(self.calls):
             self.is_done.set()
             return None
-        name, arguments = self.calls[len(results)]
+        name, arguments = self.make_call(len(results))
         return next(tool["name"] for tool in tools if tool["name"].endswith(name)), arguments
 
 
@@ -149,7 +154,7 @@ def code_mode_events(model: ScriptedModel, request: Json) -> list[Json]:
     model.results = [text_of(output) for output in outputs]
     item: Json = {"type": "message", "role": "assistant", "content": [{"type": "output_text", "text": model.answer}]}
     if model.declarations and len(outputs) < len(model.calls):
-        name, arguments = model.calls[len(outputs)]
+        name, arguments = model.make_call(len(outputs))
         tool = f"mcp__cortex__{name}" if name.startswith("cortex_") else name
         script = f"text(await tools.{tool}({json.dumps(arguments)}))"
         item = {"type": "custom_tool_call", "call_id": f"call_{len(outputs)}", "name": "exec", "input": script}
