@@ -34,6 +34,14 @@ def test_a_saved_session_is_pointed_to_with_its_date_and_title(home: Home) -> No
     assert ask(home, "write a haiku about autumn") == []
 
 
+def test_an_episode_that_no_hook_saved_is_shown_with_its_date(home: Home) -> None:
+    home.store("Now write_rows quotes every field of the ledger export.", type="episode", valid_from="2026-03-02T12:00")
+
+    [line] = ask(home, "why does write_rows in the ledger export put quotes around fields?")
+
+    assert line.endswith('"On 2026-03-02: Now write_rows quotes every field of the ledger export."')
+
+
 def test_a_fact_that_fits_takes_the_place_of_outcomes(home: Home) -> None:
     store_outcome(home)
     home.store("The ledger export quotes all fields")
