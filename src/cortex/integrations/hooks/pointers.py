@@ -11,7 +11,8 @@ from cortex.base.plurals import format_count
 from cortex.base.quoting import quote
 from cortex.base.system import invocation
 from cortex.db.connect import Tx
-from cortex.integrations.hooks import activity, sessions
+from cortex.errors import Corrupt, Invalid
+from cortex.integrations.hooks import activity, error_log, sessions
 from cortex.integrations.hooks.conversation import Conversation
 from cortex.integrations.hooks.events import Event
 from cortex.integrations.hooks.recall_from_file import TOLD, HookFiles
@@ -59,9 +60,13 @@ def point_to_sessions(
     config: Settings, event: Event, project: str, prompt: str, episodes: Sequence[Fact], *, is_opening: bool
 ) -> list[str]:
     """Return the reply with a prompt's pointers, if it has any. `episodes` are the saved sessions that match it."""
-    with closing(HookFiles(config)) as files, files.read_private() as tx:
-        pointers = _find_turns(config, tx, event, project, prompt, is_opening=is_opening) if tx else []
-        pointers += [_point_to_episode(episode) for episode in episodes[:1] if not (tx and _has_turns(tx, episode))]
+    try:
+        with closing(HookFiles(config)) as files, files.read_private() as tx:
+            pointers = _find_turns(config, tx, event, project, prompt, is_opening=is_opening) if tx else []
+            pointers += [_point_to_episode(episode) for episode in episodes[:1] if not (tx and _has_turns(tx, episode))]
+    except (Corrupt, Invalid) as error:  # The private database is damaged. The prompt still gets the shared facts.
+        error_log.write_line(settings.home(), error.message)
+        return []
     if not pointers:
         return []
     with sessions.open_session_state(settings.home(), event.context) as state:
