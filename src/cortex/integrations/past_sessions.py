@@ -2,13 +2,15 @@
 
 import asyncio
 from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
 
 from msgspec import Struct, structs
 
-from cortex.app import App, open_private_app
+from cortex.app import open_private_app
 from cortex.base import times
 from cortex.base.plurals import format_count
+from cortex.base.progress import Progress, ignore_progress
 from cortex.client.opening import open_routed_app
 from cortex.errors import CortexError, Unavailable
 from cortex.importers.transcripts.clients import ADAPTERS
@@ -20,12 +22,13 @@ from cortex.memory.activity.keeping import is_recording
 from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.projects.project_location import locate_project
 from cortex.memory.sessions import turns
+from cortex.ops.context import Context
 from cortex.ops.kept_turns import embed_turns
 from cortex.settings import Settings, off_switch, unkept
 from cortex.settings.project_detection import find_user_home
 
 # The newest turns are embedded for this long. Each later save of a session embeds some more.
-EMBED_SECONDS = 20
+EMBED_SECONDS = 120
 
 
 class PastSessions(Struct):
@@ -68,7 +71,9 @@ def find_past_sessions(settings: Settings, folder: Path) -> PastSessions:
     return past
 
 
-def keep_past_sessions(settings: Settings, folder: Path, past: PastSessions) -> KeptHistory:
+def keep_past_sessions(
+    settings: Settings, folder: Path, past: PastSessions, progress: Progress = ignore_progress
+) -> KeptHistory:
     """Keep the turns that are not kept yet. A transcript that cannot be read is one of the `problems`."""
     history = KeptHistory(list(past.problems), list(past.notes))
     if not past.files:
@@ -79,14 +84,16 @@ def keep_past_sessions(settings: Settings, folder: Path, past: PastSessions) -> 
     for client in sorted({file.client for file in past.files}):
         own = structs.replace(settings, agent=settings.agent or clients.get_agent_name(client))
         with closing(open_private_app(own, face="cli", cwd=folder)) as app:
-            asyncio.run(_keep_files(app, settings, [file for file in past.files if file.client == client], history))
+            files = [file for file in past.files if file.client == client]
+            asyncio.run(_keep_files(replace(app.context, progress=progress), settings, files, history))
     with closing(open_private_app(settings, face="cli", cwd=folder)) as app:
-        asyncio.run(_finish_history(app, history))
+        asyncio.run(_finish_history(replace(app.context, progress=progress), history))
     return history
 
 
-async def _keep_files(app: App, settings: Settings, files: list[TranscriptFile], history: KeptHistory) -> None:
-    for file in files:
+async def _keep_files(ctx: Context, settings: Settings, files: list[TranscriptFile], history: KeptHistory) -> None:
+    for done, file in enumerate(files):
+        ctx.progress(done, len(files), f"reading the sessions of {file.client}")
         try:
             session = spoken.read_transcript(file.path)
             session.id = session.id or file.path.stem
@@ -95,7 +102,7 @@ async def _keep_files(app: App, settings: Settings, files: list[TranscriptFile],
         except (*READ_ERRORS, CortexError) as error:
             history.problems.append(describe_failure(file.path, error))
             continue
-        added = await keeping.keep_session(app.context, settings, session, file.client)
+        added = await keeping.keep_session(ctx, settings, session, file.client)
         history.sessions += added > 0
         history.turns += added
         if session.damaged_lines or session.lacks_history:
@@ -104,13 +111,13 @@ async def _keep_files(app: App, settings: Settings, files: list[TranscriptFile],
             faults.append(f"left out part of {file.path}: some of the session is damaged or missing")
 
 
-async def _finish_history(app: App, history: KeptHistory) -> None:
-    await keeping.erase_outdated(app.context)
+async def _finish_history(ctx: Context, history: KeptHistory) -> None:
+    await keeping.erase_outdated(ctx)
     try:
-        waiting = await embed_turns(app.context, seconds=EMBED_SECONDS)
+        waiting = await embed_turns(ctx, seconds=EMBED_SECONDS)
     except CortexError as error:
         history.problems.append(f"the turns are found only by their words: {error.message}")
         return
     if waiting:
         older = format_count(waiting, "older turn")
-        history.notes.append(f"found only by their words for now: {older}; `cortex embed` finishes them at once")
+        history.notes.append(f"found only by their words for now: {older}; `cortex embed` finishes them")

@@ -146,7 +146,9 @@ async def embed_turns(ctx: Context, *, seconds: float) -> int:
         return 0
     until = time.monotonic() + seconds
     rows = await ctx.database.read(partial(turn_vectors.list_unembedded, embedder=model))
+    total = len(rows)
     while rows and time.monotonic() < until:
+        ctx.progress(total - len(rows), total, "embedding turns")
         read = partial(gated.read_rows, reader=SYSTEM_READER.admit_turns(), row_ids=rows[:_EMBEDDED_TOGETHER])
         batch = [fact for fact in (await ctx.database.read(read)).values() if fact.type == turns.TYPE]
         del rows[:_EMBEDDED_TOGETHER]

@@ -5,6 +5,7 @@ from cortex.base.system.invocation import get_current_folder
 from cortex.cli import terminal
 from cortex.cli.commands.install_plan import Plan
 from cortex.cli.commands.install_results import History
+from cortex.cli.progress import show_progress
 from cortex.errors import CortexError
 from cortex.integrations import past_sessions
 from cortex.integrations.hooks import events
@@ -26,7 +27,9 @@ def keep_history(plans: list[Plan]) -> History | None:
     history = History()
     for target in targets:
         try:
-            kept = past_sessions.keep_past_sessions(target, folder, past_sessions.find_past_sessions(target, folder))
+            past = past_sessions.find_past_sessions(target, folder)
+            with show_progress() as progress:
+                kept = past_sessions.keep_past_sessions(target, folder, past, progress)
         except CortexError as error:  # the clients are already connected, and the result must say so
             history.problems.append(f"cannot keep the existing sessions: {error}")
             continue

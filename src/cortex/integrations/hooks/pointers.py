@@ -11,8 +11,7 @@ from cortex.base.plurals import format_count
 from cortex.base.quoting import quote
 from cortex.base.system import invocation
 from cortex.db.connect import Tx
-from cortex.errors import Corrupt, Invalid
-from cortex.integrations.hooks import activity, error_log, sessions
+from cortex.integrations.hooks import activity, sessions
 from cortex.integrations.hooks.conversation import Conversation
 from cortex.integrations.hooks.events import Event
 from cortex.integrations.hooks.recall_from_file import TOLD, HookFiles
@@ -37,7 +36,7 @@ OPENING_WORDS_LEAD = 0.05
 LATER_LEAD = 0.45
 LATER_WORDS_MIN = 0.3
 # A prompt with fewer subject words, such as "yes, do that", is no label.
-_LABEL_WORDS_MIN = 3
+_LABEL_WORDS_MIN = 2
 _HEADING = "Cortex: the user may have settled this subject in an earlier session. If one of these concerns your task,"
 
 
@@ -60,13 +59,9 @@ def point_to_sessions(
     config: Settings, event: Event, project: str, prompt: str, episodes: Sequence[Fact], *, is_opening: bool
 ) -> list[str]:
     """Return the reply with a prompt's pointers, if it has any. `episodes` are the saved sessions that match it."""
-    try:
-        with closing(HookFiles(config)) as files, files.read_private() as tx:
-            pointers = _find_turns(config, tx, event, project, prompt, is_opening=is_opening) if tx else []
-            pointers += [_point_to_episode(episode) for episode in episodes[:1] if not (tx and _has_turns(tx, episode))]
-    except (Corrupt, Invalid) as error:  # The private database is damaged. The prompt still gets the shared facts.
-        error_log.write_line(settings.home(), error.message)
-        return []
+    with closing(HookFiles(config)) as files, files.read_private() as tx:
+        pointers = _find_turns(config, tx, event, project, prompt, is_opening=is_opening) if tx else []
+        pointers += [_point_to_episode(episode) for episode in episodes[:1] if not (tx and _has_turns(tx, episode))]
     if not pointers:
         return []
     with sessions.open_session_state(settings.home(), event.context) as state:
