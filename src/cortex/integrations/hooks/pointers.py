@@ -31,7 +31,7 @@ POINTERS_MAX = 2
 LABEL_CHARS = 90
 # The lead over the other sessions that the first prompt with a subject needs, with and without a vector. It states
 # the task. A later prompt mostly continues the session's own work, so it needs a far better match.
-OPENING_LEAD = 0.11
+OPENING_LEAD = 0.1
 OPENING_WORDS_LEAD = 0.05
 LATER_LEAD = 0.45
 LATER_WORDS_MIN = 0.3

@@ -13,8 +13,9 @@ from cortex.retrieval.index import small_projects
 if TYPE_CHECKING:
     from cortex.retrieval.embed.embedder import Vectors
 
-# The model reads about this much of the prompt and of the answer.
-_EMBEDDED_CHARS = 500
+# Only this much of a turn is embedded, which takes most of the time that it costs to keep one.
+_PROMPT_CHARS = 450
+_ANSWER_CHARS = 300
 
 
 class QueryVector(NamedTuple):
@@ -36,7 +37,7 @@ def list_unembedded(tx: Tx, embedder: str) -> list[int]:
 
 
 def format_for_embedding(text: turns.TurnText) -> str:
-    return f"{shorten_prompt(text.prompt, _EMBEDDED_CHARS)}\n{text.answer[:_EMBEDDED_CHARS]}"
+    return f"{shorten_prompt(text.prompt, _PROMPT_CHARS)}\n{text.answer[:_ANSWER_CHARS]}"
 
 
 def store_vectors(tx: Tx, embedder: str, fact_ids: Sequence[str], vectors: "Vectors") -> None:

@@ -27,8 +27,8 @@ _USUAL_TURNS_MAX = 5
 _SCORE_MIN = UNRELATED_COSINE + 0.05
 _CLOSE_SCORE_MIN = UNRELATED_COSINE + 0.12
 # The lead over a hit that a turn needs, with and without a vector.
-_LEAD_MIN = 0.03
-_WORDS_LEAD_MIN = 0.01
+_LEAD_MIN = 0.05
+_WORDS_LEAD_MIN = 0.02
 
 
 class TurnSearch(Struct, frozen=True, kw_only=True):
