@@ -17,7 +17,7 @@ from nodes import run_server
 KEEP = "--keep-conversations"
 INSTALL = ("install", "--client", "claude-code")
 DECISION = ("No invoices on Mondays, because the bank is shut.", "Understood: invoices skip Mondays.")
-FORGET = "cortex forget-many --type cortex.turn --all-projects"
+FORGET = "cortex forget --type cortex.turn --all-projects"
 
 
 def list_hooks(client="claude-code"):
@@ -297,3 +297,40 @@ def test_discovery_mentions_sessions_until_one_is_kept(options):
 
     install("claude-code", KEEP)
     assert KEEP not in discover()
+
+
+def answer_no(monkeypatch):
+    questions = []
+    monkeypatch.setattr(terminal, "is_interactive", lambda: True)
+    monkeypatch.setattr(terminal, "is_terminal", lambda stream: True)
+    monkeypatch.setattr(terminal, "confirm", questions.append)
+    return questions
+
+
+def test_question_to_forget_a_turn_names_its_episode(monkeypatch):
+    say(DECISION)
+    install("claude-code", KEEP)
+    (hit, *_) = json.loads(cortex("search", "invoices", "--json")[1])["hits"]
+    questions = answer_no(monkeypatch)
+
+    cortex("forget", hit["fact"]["id"])
+
+    assert questions == ["Permanently erase this turn, and any episode of its session? This cannot be undone."]
+    assert is_found()
+
+
+def test_mistyped_thread_gets_a_hint():
+    say(DECISION)
+    install("claude-code", KEEP)
+
+    assert "--thread must match exactly" in cortex("forget", "--thread", "session:1234", "--yes")[2]
+    assert is_found()
+
+
+def test_turning_it_off_is_explained_before_the_question(monkeypatch):
+    install("claude-code", KEEP)
+    answer_no(monkeypatch)
+
+    _, _, err = cortex("install", "--no-keep-conversations")
+
+    assert FORGET in " ".join(err.split())

@@ -323,3 +323,34 @@ def test_prompt_gets_its_facts_if_the_turns_are_damaged(home):
 
     assert "runs in Airflow" in reply
     assert "pointers to earlier sessions were left out" in home.read_error_log()
+
+
+def test_activity_has_the_pointer_until_its_turn_is_forgotten(home):
+    decide(home)
+    (pointer,) = list_pointers(begin_chat(home).ask(TASK))
+
+    received = home.run("activity", "last")
+    home.run("forget", pointer)
+
+    assert pointer in received
+    assert QUESTION[:40] in received
+    assert PROPOSAL not in received
+    assert QUESTION[:40] not in home.run("activity", "--full")
+
+
+def test_status_counts_the_turns(home):
+    decide(home)
+
+    assert "2 turns kept" in home.run("status")
+
+
+def test_opened_dialog_says_whose_words_are_which(home):
+    session = begin_chat(home)
+    session.ask("Export the orders")
+    session.ask_user("Which format?", "Parquet")
+    session.answer("Exported.")
+    decide(home)
+    first, *_, last = list_turns(home)
+
+    assert "the agent's question comes before" in home.run("show", first.id)
+    assert "the agent's question comes before" not in home.run("show", last.id)

@@ -113,7 +113,14 @@ OPERATION_ROWS = {
         Row("maintenance", (), for_each=by_id, admits_turns=True),
     ],
     "fact.history": [Row("maintenance", BOTH, for_each=by_id, admits_turns=True)],
-    "activity.facts": [Row("maintenance", BOTH, for_each=lambda fact: {"revisions": [{"id": fact.id, "revision": 1}]})],
+    "activity.facts": [
+        Row(
+            "maintenance",
+            BOTH,
+            for_each=lambda fact: {"revisions": [{"id": fact.id, "revision": 1}]},
+            admits_turns=True,
+        )
+    ],
     "transfer.export": [Row("maintenance", BOTH, {"output": "export.jsonl"}, is_remote=False, has_labels=False)],
     # These select a few facts for a person to judge.
     "review.list": [Row("maintenance", ())],

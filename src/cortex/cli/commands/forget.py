@@ -22,6 +22,7 @@ from cortex.cli.usage import unmark_dash_values
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.dispatch.invoke import decode
 from cortex.errors import Invalid, NotFound
+from cortex.memory.sessions import kept_sessions, turns
 from cortex.ops.erasure.requests import ForgetFacts
 from cortex.ops.facts.read import FactView, ShowFact
 from cortex.ops.facts.retract_many import RetractFacts
@@ -139,11 +140,11 @@ class RemoveCommand(OperationCommand):
         heading = f"{shorten_id(fact.id)}  {terminal.one_line(fact.project)}  {format_count(fact.revision, 'revision')}"
         terminal.say([heading, *terminal.format_block(text, "  | ")])
         terminal.say(f"other version {shorten_id(one.id)}  {terminal.one_line(one.content)}" for one in fact.versions)
-        selection = "this fact and its other versions" if fact.versions else "this fact"
-        if not _confirm(_choose_removal(self.operation), selection):
+        removal = _choose_removal(self.operation)
+        if not _confirm(removal, _describe_selection(fact, removal)):
             return exit_codes.REFUSED
         code = print_result(call_operation(settings, decode(self.operation, data | {"id": fact.id})), as_json=False)
-        if _choose_removal(self.operation) is _RETRACT:
+        if removal is _RETRACT:
             terminal.say([f"  to undo: `cortex retract {shorten_id(fact.id)} --undo`"])
         return code
 
@@ -178,6 +179,14 @@ class RemoveManyCommand(OperationCommand):
         return _remove_many(self.operation, self.read(ctx), read_globals(ctx))
 
 
+def _describe_selection(fact: FactView, removal: _Removal) -> str:
+    if removal is _ERASE and fact.type == turns.TYPE:
+        return "this turn, and any episode of its session"
+    if removal is _ERASE and kept_sessions.is_saved_session(fact.type, fact.key):
+        return "this episode, and any kept conversation of its session"
+    return "this fact and its other versions" if fact.versions else "this fact"
+
+
 def _show_fact(settings: Settings, name: str, *, includes_copies: bool) -> FactView:
     """Show a fact. If a connected server does not have it, show the local copy that remains to be erased."""
     try:
@@ -204,6 +213,8 @@ def _remove_many(operation: Operation, data: dict[str, object], options: Globals
     code = print_result(result, as_json=options.json)
     if data.get("source") and not (result.facts or options.json):
         terminal.note(["--source must match exactly; `cortex list --source TEXT --ids` lists the ids for part of one"])
+    if data.get("thread") and not (result.facts or options.json):
+        terminal.note(["--thread must match exactly; `cortex show ID` prints the thread of a turn"])
     if request.yes or not result.facts:
         return code
     removal = _choose_removal(operation)

@@ -69,10 +69,14 @@ _OFFERS = (
 
 def confirm_clients(plans: list[Plan], shown: set[PlanItem]) -> bool:
     """Ask whether to connect the detected clients. Confirming enables only the options on the command line."""
-    explained = {plan.host.name: [item for item in describe_plan(plan) if item.enabled] for plan in plans}
+    explained = {plan.host.name: [item for item in describe_plan(plan) if _is_news(plan, item)] for plan in plans}
     terminal.note(_explain_items(explained, shown))
     hooks = ", with hooks" if any(plan.hooks for plan in plans) else ""
     return terminal.confirm(f"Connect Cortex to {_list_titles(plans)}{hooks}?")
+
+
+def _is_news(plan: Plan, item: PlanItem) -> bool:
+    return item.enabled or (item.topic == "conversations" and plan.choices.keep_conversations is False)
 
 
 def ask_for_consent(plans: list[Plan], replan: Callable[[Plan, Choices], Plan], shown: set[PlanItem]) -> list[Plan]:

@@ -323,7 +323,7 @@ def _describe_conversations(plan: Plan) -> PlanItem:
         if plan.kept_conversations or plan.choices.keep_conversations is False:
             text += (
                 " Conversations that were already kept stay. To erase them with their sessions' episodes, run"
-                " `cortex forget-many --type cortex.turn --all-projects`."
+                " `cortex forget --type cortex.turn --all-projects`."
             )
         return PlanItem(topic="conversations", enabled=False, text=text)
     sentences = [

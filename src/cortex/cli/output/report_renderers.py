@@ -77,7 +77,7 @@ def _render_hook_facts(selected: HookFacts, screen: Screen) -> Iterator[str]:
     for fact in selected.facts:
         yield f"{shorten_id(fact.id)}  {one_line(selected.passages.get(fact.id, fact.content))}"
     if not selected.facts:
-        yield "a hook would add nothing"
+        yield "a hook would add no facts"
     for note in selected.notes:
         yield f"note: {one_line(note)}"
 

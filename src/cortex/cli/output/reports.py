@@ -19,7 +19,7 @@ if TYPE_CHECKING:  # `status` should not import these operations
     from cortex.ops.node.health import Health
 
 _LEFT_OUT_SHOWN = 3
-_PRIVATE = ("private_path", "private_facts", "current_private_facts")
+_PRIVATE = ("private_path", "private_facts", "current_private_facts", "kept_turns")
 _LEADING = ("clients", "facts", "current_facts", "last_activity_at", "review_waiting", "review_pending", "learning")
 
 
@@ -113,6 +113,8 @@ def _list_summary_rows(result: Status, screen: Screen, label: str) -> Iterator[t
         yield label, f"{result.facts:,} (current or not){private}"
     else:
         yield label, f"{result.current_facts:,}{private}"
+    if result.kept_turns:
+        yield "conversations", f"{format_count(result.kept_turns, 'turn')} kept in the private database"
     last = result.last_activity_at
     yield "last activity", "none yet" if last is None else f"{format_age(last, screen.now)} ago"
     pending = result.review_waiting if result.review_pending is None else result.review_pending

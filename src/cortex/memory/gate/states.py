@@ -31,8 +31,8 @@ Withheld: TypeAlias = Literal[
 
 # The states that follow from votes. They do not apply to a query of the past.
 BY_VOTES: frozenset[Withheld] = frozenset({"false", "disputed", "unbriefed copy", "source withheld"})
-# Turns never fill a briefing, a list, the review, the graph or an export. Only a pointer, a search, `show` and
-# `forget` ask for them, with `admit_turns`.
+# Turns never fill a briefing, a list, the review, the graph or an export. Only a pointer, a search, `show`, `forget`
+# and the record of what an agent received ask for them, with `admit_turns`.
 ALWAYS: frozenset[Withheld] = frozenset({"turn"})
 # The states that depend on who reads.
 BY_PERSON: frozenset[Withheld] = frozenset({"another's proposal", "another's preference"})

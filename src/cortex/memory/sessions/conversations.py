@@ -28,7 +28,7 @@ OPENED = Window(before=3, after=9, prompt_chars=4_000, answer_chars=2_800)
 LATER = Window(before=2, after=5, prompt_chars=2_400, answer_chars=800)
 # A turn and this many after it state the subject for which a later session is sought.
 _SUBJECT_TURNS_AFTER = 2
-_LATER_LEAD_MIN = 0.15
+_LATER_LEAD_MIN = 0.25
 
 
 def read_thread(tx: Tx, reader: Reader, project: str | None, thread: str, view: TimeView) -> list[Fact]:

@@ -49,11 +49,13 @@ class OpenedConversation(Result, frozen=True, kw_only=True):
         yield from _format_part(self.session)
         if self.later is not None:
             yield ""
-            yield "A later session may be about the same subject. If so, it overrules the earlier one."
+            yield "A later session resembles this one. It overrules it only where it decides the same question."
             yield from _format_part(self.later)
-        parts = filter(None, (self.session, self.later))
-        if any(GAP in turn.prompt + turn.answer for part in parts for turn in part.turns):
-            yield f"{GAP} marks a gap. To read one turn in full, show its id with `history`."
+        shown = [turn for part in (self.session, self.later) if part for turn in part.turns]
+        if any(" → " in turn.prompt for turn in shown):
+            yield "In a dialog, the agent's question comes before →, and the user's answer after it."
+        if any(GAP in turn.prompt + turn.answer for turn in shown):
+            yield f"{GAP} marks a gap. To read one turn in full, show its id with the `history` option."
 
 
 def _format_part(part: ConversationPart) -> Iterator[str]:

@@ -33,7 +33,7 @@ async def look_up_told_facts(ctx: Context, request: LookUpToldFacts) -> ToldFact
 
     Hooks record only fact ids, on the client's machine. A client that uses a server calls this to get the texts.
     """
-    reader = ctx.describe_reader("maintenance")
+    reader = ctx.describe_reader("maintenance").admit_turns()
     fact_ids = {revision.id for revision in request.revisions}
 
     def read(tx: Tx) -> ToldFacts:

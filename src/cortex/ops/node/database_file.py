@@ -177,6 +177,7 @@ class Status(Result, frozen=True, kw_only=True):
     private_path: Annotated[str | None, Meta(description="The private database; shown only to its owner.")] = None
     private_facts: int | None = None
     current_private_facts: int | None = None
+    kept_turns: Annotated[int | None, Meta(description="The kept conversations' turns, in all projects.")] = None
     learning: Annotated[LearningStatus | None, Meta(description="Shown only to the local owner.")] = None
     message_learning: MessageLearning | None = None
     clients: list[ClientActivity] = []

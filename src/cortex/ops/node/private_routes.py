@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 from msgspec import structs
 
 from cortex.memory.learned.status import read_learning_status
-from cortex.memory.sessions import captured
+from cortex.memory.sessions import captured, turns
 from cortex.ops.node.database_file import ReadStatus, Status, read_figures
 from cortex.ops.private.files import BothFiles
 
@@ -28,6 +28,7 @@ async def read_status(both: BothFiles, request: ReadStatus) -> Status:
         private_path=private.path,
         private_facts=facts,
         current_private_facts=private.current_facts,
+        kept_turns=await both.ctx.database.read(turns.count_turns),
         last_activity_at=last,
         review_waiting=waiting,
         review_pending=pending,
