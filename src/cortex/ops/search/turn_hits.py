@@ -1,6 +1,6 @@
 """Adds the turns of kept conversations to the hits of a search, without crowding out facts and notes.
 
-The hits keep their order. A turn goes before one only if it matches clearly better than that hit and all after it.
+The hits keep their order. A turn follows as many of them as match about as well as it does, or better.
 """
 
 from contextlib import suppress
@@ -26,9 +26,8 @@ _USUAL_TURNS_MAX = 5
 # The score that a turn needs to be a hit, and to count as a close one.
 _SCORE_MIN = UNRELATED_COSINE + 0.05
 _CLOSE_SCORE_MIN = UNRELATED_COSINE + 0.12
-# The lead over a hit that a turn needs, with and without a vector.
-_LEAD_MIN = 0.05
-_WORDS_LEAD_MIN = 0.02
+# The lead that a turn needs to count as better than a hit.
+_LEAD_MIN = 0.02
 
 
 class TurnSearch(Struct, frozen=True, kw_only=True):
@@ -55,11 +54,10 @@ async def add_turns(search: TurnSearch, hits: list[Hit]) -> tuple[list[Hit], boo
         ranker = TurnRanker(sources[-1], view, words)
         room = min(search.top_k, max(_USUAL_TURNS_MAX, search.top_k // 2, search.top_k - len(hits)))
         ranked = [turn for turn in ranker.rank_turns(vector)[:room] if turn.score >= _SCORE_MIN]
-        lead = _WORDS_LEAD_MIN if vector is None else _LEAD_MIN
-        bars = [_score_hit(ranker, hit, has_vector=vector is not None) + lead for hit in hits] if ranked else []
+        bars = [_score_hit(ranker, hit, has_vector=vector is not None) + _LEAD_MIN for hit in hits] if ranked else []
         merged = list(hits)
         for added, turn in enumerate(ranked):
-            place = added + max((place + 1 for place, bar in enumerate(bars) if bar > turn.score), default=0)
+            place = added + sum(bar > turn.score for bar in bars)
             # The scores of a response descend, so a turn takes that of its neighbour.
             score = merged[max(0, place - 1)].score if hits else round(turn.score, 6)
             if search.min_score is None or score >= search.min_score:
