@@ -11,6 +11,7 @@ from homes import Home
 import cortex
 from cortex.errors import Conflict
 from nodes import Node
+from suites import needs_program
 
 MOVED = "1 saved agent session moved to the private database"
 
@@ -145,6 +146,7 @@ def test_hub_gets_no_prompts_with_shared_episodes(home: Home, own_node: Node) ->
     assert "Quokka" not in read_as_colleague(own_node.url, own_node.key, home.folder)
 
 
+@needs_program("etcd")
 def test_new_cluster_gets_no_prompts(home: Home) -> None:
     save(home)
 
