@@ -3,7 +3,7 @@
 import msgspec
 
 from cortex.db.connect import Tx
-from cortex.memory.gate.states import OF_SOURCES, DatabaseTraits, build_conditions
+from cortex.memory.gate.states import ALWAYS, OF_SOURCES, DatabaseTraits, build_conditions
 
 # A derived pattern quotes its task inside its text. In a pattern that a user stored, the task is the entire text.
 # A pattern that has lost all its episodes still quotes the first one's task, and its `episode` is NULL.
@@ -32,7 +32,8 @@ _NAMED_PROJECTS = "json_each(:names) AS named CROSS JOIN project AS p ON p.name 
 
 def list_unsupported(tx: Tx, traits: DatabaseTraits, names: tuple[str, ...] | None, only: str | None) -> list[str]:
     """Return their ids in these projects, or in all. With `only`, check just that pattern."""
-    conditions = build_conditions(OF_SOURCES, traits, is_owner=True)
+    # No pattern cites a turn. Without that condition most databases have none, and need no query.
+    conditions = build_conditions(OF_SOURCES - ALWAYS, traits, is_owner=True)
     if not conditions:
         return []
     query = _UNSUPPORTED.format(projects="project AS p" if names is None else _NAMED_PROJECTS)
