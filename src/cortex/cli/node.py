@@ -227,7 +227,7 @@ async def prepare_api_keys(app: App, note: Callable[[str], None]) -> None:
         note(f"People sign in at {settings.serve_public_url}")
     has_key = await app.context.database.read(api_keys.has_valid_key)
     with suppress(OSError):  # A server also starts on a full disk, where hooks cannot save a session either.
-        settings.served_file.write_text("sign-in" if settings.oidc_issuer else "")
+        settings.served_file.write_text("sign-in" if settings.oidc_issuer else "", encoding="utf-8")
     if has_key or settings.oidc_issuer:
         disk_reserve.fill_reserve(settings.db)
         for warning in await earlier_prompts.prepare_server(app.context):
