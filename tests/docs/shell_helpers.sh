@@ -52,3 +52,16 @@ END
   git add .
   git commit -qm "Add billing"
 }
+
+# Leave an earlier conversation with Claude Code in this folder's history.
+write_earlier_conversation() {
+  local transcripts session fields
+  transcripts="$HOME/.claude/projects/${PWD//[^a-zA-Z0-9]/-}"
+  mkdir -p "$transcripts"
+  session=9e6397d4-0000-4000-8000-000000000001
+  fields="\"cwd\":\"$PWD\",\"sessionId\":\"$session\",\"timestamp\":\"$(date -u -d '6 days ago' +%FT%T.000Z)\""
+  cat >"$transcripts/$session.jsonl" <<END
+{"type":"user","uuid":"u1","parentUuid":null,$fields,"message":{"role":"user","content":"Round refunds up, in the customer's favour."}}
+{"type":"assistant","uuid":"a1","parentUuid":"u1",$fields,"message":{"role":"assistant","content":[{"type":"text","text":"Understood."}]}}
+END
+}
