@@ -212,6 +212,23 @@ def test_turns_made_during_a_pause_are_not_kept(home):
     assert [text.partition("\n")[0] for text in read_turns(home)] == [QUESTION, "Thanks, that is all"]
 
 
+@pytest.mark.parametrize("client", CLIENTS)
+def test_episode_omits_the_turns_made_during_a_pause(home, client):
+    session = begin_chat(home, client)
+    session.work(QUESTION, PROPOSAL, "invoices.py")
+    time.sleep(0.02)  # A file's time is coarser than a transcript's.
+    home.run("pause")
+    session.work(DECISION, "The wombat bank gets them on Wednesdays.", "invoices.py")
+    home.run("resume")
+
+    session.work("Now add the reminders for late payments", "The reminders go out after a week.", "reminders.py")
+    session.end()
+
+    (episode,) = search(home, "quokka invoices", "--type", "episode")
+    assert "The reminders go out after a week." in episode["content"]
+    assert list_holders(home, "wombat") == []
+
+
 def test_session_with_no_keep_stays_out(home):
     set_hook_options(home, "--no-keep")
     session = decide(home)

@@ -4,7 +4,7 @@ A turn's id derives from its prompt's key. A forgotten turn keeps its id, so no 
 turn is screened again from its stored text, so that what `forget` removed from it stays removed.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing
 from functools import cached_property, partial
 
@@ -14,7 +14,7 @@ from msgspec import structs
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, connect_reader
 from cortex.db.sqlite_errors import translate
-from cortex.importers.transcripts.model import ParsedSession, TranscriptTurn, parse_seconds
+from cortex.importers.transcripts.model import ParsedSession, TranscriptTurn, iter_steps, parse_seconds
 from cortex.importers.transcripts.screen import SessionScreen
 from cortex.ingest.notes.forgotten import ForgottenNotes
 from cortex.ingest.sessions import spoken
@@ -91,6 +91,18 @@ def _mark_forgotten(tx: Tx, session: ParsedSession) -> Iterator[TranscriptTurn]:
         yield structs.replace(turn, is_undone=True) if is_forgotten else turn
 
 
+def hide_paused(settings: Settings, session: ParsedSession) -> ParsedSession:
+    """Return a session in which the turns made during a pause count as undone, for its episode. Raises OSError."""
+    pauses = unkept.list_pauses(settings.home)
+    if not pauses:
+        return session
+    marked = []
+    for turn in session.turns:
+        is_paused = _overlaps((step.time for step in iter_steps([turn])), pauses)
+        marked.append(structs.replace(turn, is_undone=True) if is_paused else turn)
+    return structs.replace(session, turns=marked)
+
+
 async def erase_outdated(ctx: Context) -> None:
     """Erase the turns that are past the retention or their project's size limit."""
     if outdated := await ctx.database.read(partial(kept_turns.list_outdated, now=ctx.now())):
@@ -126,8 +138,8 @@ class _SessionPlan:
         undone = [fact.id for key, fact in stored.items() if key in candidates and key not in surviving]
         new = [turn for turn in surviving.values() if not captured.is_used(tx, turn.id)]
         with ForgottenNotes(tx, self._settings) as forgotten:
-            unkept_periods = self._list_unkept_periods(forgotten) if surviving else []
-            wanted = {turn.id for turn in surviving.values() if not _overlaps(turn, unkept_periods)}
+            periods = self._list_unkept_periods(forgotten) if surviving else []
+            wanted = {key for key, turn in surviving.items() if not _overlaps((turn.at, turn.answered_at), periods)}
             remove_forgotten = partial(forgotten.mask_quotes, project=self._ctx.caller.project)
             changes = [self._add_turn(turn, remove_forgotten) for turn in new if turn.id in wanted]
             for key in stored.keys() & surviving.keys():
@@ -184,7 +196,7 @@ class _SessionPlan:
         return SessionScreen([self._session])
 
 
-def _overlaps(turn: SpokenTurn, periods: list[Period]) -> bool:
-    """Check whether a turn was asked or answered in one of these periods."""
-    moments = [parse_seconds(time) for time in (turn.at, turn.answered_at) if time]
+def _overlaps(times: Iterable[str], periods: list[Period]) -> bool:
+    """Check whether any of a turn's times is in one of these periods."""
+    moments = [parse_seconds(time) for time in times if time]
     return any(began <= moment <= ended for began, ended in periods for moment in moments)

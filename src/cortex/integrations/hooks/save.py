@@ -19,6 +19,7 @@ from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound, T
 from cortex.importers.transcripts import reading, session_log
 from cortex.importers.transcripts.model import AgentAnswer, ParsedSession, Prompt, TranscriptTurn, iter_steps
 from cortex.importers.transcripts.session_log import SessionLog
+from cortex.ingest.sessions import keeping
 from cortex.ingest.sessions.screen import TextScreen
 from cortex.integrations import clients
 from cortex.integrations.hooks import (
@@ -154,7 +155,7 @@ async def _save_entry(home: Path, entry: QueueEntry) -> Settings:
 async def _save_session(home: Path, config: Settings, session: QueuedSession) -> None:
     size = measure_file(reading.locate_transcript(Path(session.transcript)) or Path(session.transcript))
     transcript = _read_transcript(home, session)
-    log = _build_log(session, save_private.hide_forgotten(config, transcript))
+    log = _build_log(session, keeping.hide_paused(config, save_private.hide_forgotten(config, transcript)))
     if off_switch.is_marked(home, [session.session, *transcript.parents]):
         off_switch.mark_session(home, session.session)
         tracking.drop_session(home, session.session)
@@ -302,12 +303,13 @@ def _build_log(session: QueuedSession, transcript: ParsedSession) -> SessionLog:
     """Describe a transcript's work. If the client keeps none, use the prompt and answer from the hook event."""
     log = SessionLog()
     session_log.add_session(log, transcript)
-    if session.prompt and not log.prompts:
+    # The user may have taken the event's turn back while it waited in the queue, or have begun it during a pause.
+    steps = iter_steps(transcript.undone_turns)
+    undone = {step.text.strip() for step in steps if isinstance(step, Prompt | AgentAnswer)}
+    if session.prompt and not log.prompts and session.prompt.strip() not in undone:
         prompt = Prompt(text=session.prompt)
         transcript.turns.append(TranscriptTurn(prompt=prompt, steps=[]))
         log.add_step(prompt)
-    # The user may have taken the event's answer back while it waited in the queue.
-    undone = (step.text.strip() for step in iter_steps(transcript.undone_turns) if isinstance(step, AgentAnswer))
     if session.answer and session.answer.strip() not in undone:
         log.add_answer(session.answer)
     return log
