@@ -69,12 +69,13 @@ def exchange(
 
 def test_a_batch_gets_one_list_of_answers(exchange: Exchange) -> None:
     pings = [message("ping", number) for number in range(10, 11 + MCP_BATCH_MESSAGES_MAX)]
-    bad = [7, message("ping", 1), message("initialize", 3, INITIALIZE)]
+    # The id 1 belongs to the handshake, and may still be in use just after its answer has arrived.
+    bad = [7, message("ping", 2), message("initialize", 4, INITIALIZE)]
 
-    answers = exchange([message("ping", 1), INITIALIZED, message("tools/call", 2, RECALL), *bad])
+    answers = exchange([message("ping", 2), INITIALIZED, message("tools/call", 3, RECALL), *bad])
 
-    assert sorted(answer["id"] for answer in answers if "result" in answer) == [1, 2]
-    assert [answer["id"] for answer in answers if "error" in answer] == [None, 1, 3]
+    assert sorted(answer["id"] for answer in answers if "result" in answer) == [2, 3]
+    assert [answer["id"] for answer in answers if "error" in answer] == [None, 2, 4]
     assert [answer["error"]["code"] for answer in exchange([7])] == [-32600]
     assert [exchange(sent)["error"]["code"] for sent in ([], pings)] == [-32600, -32600]
     assert len([answer["result"] for answer in exchange(pings[1:])]) == MCP_BATCH_MESSAGES_MAX
