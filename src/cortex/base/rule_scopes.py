@@ -53,8 +53,10 @@ _CLIENT_FOLDERS = (AGENT_FOLDERS - {".github"}) | {".agents", ".codex", ".copilo
 _AIDER_RULES = "CONVENTIONS.md"
 _RULE_SUFFIXES = (".mdc", ".instructions.md")
 # Clients load the files in these folders, and the entries of their own folder that begin like this.
-_LOADED_FOLDERS = frozenset({".clinerules", ".codeium", "Cline", "cline_docs", "memory-bank", "memory_bank"})
-_LOADED_PREFIXES = ("rules", "steering", "guidelines", "playbook", "copilot-instructions", "memories", "projects")
+_MEMORY_FOLDERS = frozenset({"cline_docs", "memory-bank", "memory_bank"})
+_MEMORY_PREFIXES = ("memories", "projects")
+_LOADED_FOLDERS = _MEMORY_FOLDERS | {".clinerules", ".codeium", "Cline"}
+_LOADED_PREFIXES = ("rules", "steering", "guidelines", "playbook", "copilot-instructions", *_MEMORY_PREFIXES)
 _COPILOT_RULES = ("instructions", "copilot-instructions.md")
 # These names do not identify a part of a repository.
 _GENERIC_FOLDERS = frozenset({"src", "lib", "main", "packages", "apps"})
@@ -235,6 +237,17 @@ def is_rule_document(document: str) -> bool:
     # A client's folder may also hold notes, such as `.claude/lessons.md`.
     start = _find_rule_start(parts)
     return start is not None and parts[start + 1].startswith(_LOADED_PREFIXES)
+
+
+@lru_cache(_CACHE_ENTRIES)
+def is_binding(document: str, *, is_imported: bool = False) -> bool:
+    """Check for a rule file of this repository or machine, or a file that one imports. A client's memory is neither."""
+    parts = document.split("/")
+    if ":" in document or not is_rule_document(document):
+        return is_imported and ":" not in document
+    start = _find_rule_start(parts) or 0
+    is_memory = not _MEMORY_FOLDERS.isdisjoint(parts) or "".join(parts[start + 1 :]).startswith(_MEMORY_PREFIXES)
+    return not is_memory or has_rule_name(parts)
 
 
 def has_rule_name(parts: list[str]) -> bool:

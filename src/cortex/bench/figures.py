@@ -120,6 +120,8 @@ def make_figure(name: str, unit: str, samples: Sequence[float], target: Target |
 def make_mean_figure(
     name: str, unit: str, samples: Sequence[float], target: Target | None = None, note: str = ""
 ) -> Figure:
+    if not samples:
+        return skip_figure(name, unit, "", target)
     return _build_figure(name, unit, statistics.fmean(samples), samples, target, note)
 
 

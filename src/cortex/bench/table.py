@@ -65,7 +65,7 @@ def _format_sessions(result: SessionsResult) -> Iterator[str]:
         ("lines from the same session, before a compaction", f"{result.own_lines:,}", ""),
         ("tokens with prompts", f"{result.prompt_tokens:,}", f"{result.prompt_tokens / result.prompts:.0f} a prompt"),
         ("of those, in pointers", f"{pointer_tokens:,}", f"{pointer_tokens / result.sessions:.0f} a session"),
-        ("tokens in briefings", f"{result.briefing_tokens:,}", ""),
+        ("tokens in briefings", f"{result.briefing_tokens:,}", f"median {result.briefing_tokens_p50:,.0f}"),
         ("prompt hook, median", f"{result.hook_ms_p50:.0f} ms", f"p95 {result.hook_ms_p95:.0f} ms"),
     ]
     yield ""

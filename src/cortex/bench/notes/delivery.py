@@ -2,7 +2,9 @@
 
 import json
 import os
+import re
 import uuid
+from collections.abc import Iterator
 from contextlib import nullcontext
 from pathlib import Path
 
@@ -32,14 +34,21 @@ QUESTIONS_QUICK = 4
 
 # Cortex's own token counter may change between releases, which would move the figures.
 _CHARS_PER_TOKEN = 4
+_POINTER = re.compile(r'^- \[[0-9a-f]{8} [^\]\n]*?(?<= )(?:([^\s"]+)|("[^"]+")):(\d+)\] "', re.MULTILINE)
+# An agent that opens a file at a line sees about this many lines around it.
+_NEAR_LINES = 40
 
 
 class _Delivery(Struct, frozen=True):
-    """The briefing of a question's session, and the text that the prompt hook added."""
+    """The briefing of a question's session, and the text that the prompt hook added.
+
+    `distances` has the number of lines between the answer and each pointer to a file that contains it.
+    """
 
     question: NoteQuestion
     briefing: str
     added: str
+    distances: list[int]
 
     @property
     def verdict(self) -> str:
@@ -47,7 +56,9 @@ class _Delivery(Struct, frozen=True):
             return "disturbed" if self.added.strip() else "silent"
         if self.question.is_answered_by(self.briefing):
             return "briefing"
-        return "hook" if self.question.is_answered_by(self.added) else "missed"
+        if self.question.is_answered_by(self.added):
+            return "hook"
+        return "pointer" if self.distances else "missed"
 
 
 def score_delivery(options: Options, folder: Path, progress: Progress) -> list[Figure]:
@@ -163,9 +174,16 @@ def _ask(shell: CortexShell, question: NoteQuestion) -> _Delivery:
         briefing = shell.run_hook("SessionStart", session, source="startup")
         added = shell.run_hook("UserPromptSubmit", session, prompt=question.prompt)
         if error_log.read_lines(home) == errors:  # hooks fail silently
-            return _Delivery(question, briefing, added)
+            return _Delivery(question, briefing, added, list(_measure_pointers(question, added, shell.folder)))
     reason = error_log.read_lines(home)[-1]
     raise Unavailable(f"a hook failed {HOOK_TRIES_MAX} times for {quoting.quote(question.prompt, 60)}: {reason}")
+
+
+def _measure_pointers(question: NoteQuestion, added: str, folder: Path) -> Iterator[int]:
+    for plain, quoted, line in _POINTER.findall(added):
+        text = (folder / (plain or quoting.read_quoted(quoted))).read_text(encoding="utf-8", errors="replace")
+        if numbers := question.locate_answers(text):
+            yield min(abs(number - int(line)) for number in numbers)
 
 
 def _encode_delivery(delivery: _Delivery) -> bytes:
@@ -176,19 +194,25 @@ def _encode_delivery(delivery: _Delivery) -> bytes:
 def _build_figures(deliveries: list[_Delivery]) -> list[Figure]:
     verdicts = [delivery.verdict for delivery in deliveries]
     answered = verdicts.count("briefing") + verdicts.count("hook")
-    needed = answered + verdicts.count("missed")
+    reached = answered + verdicts.count("pointer")
+    needed = reached + verdicts.count("missed")
+    near = sum(each.verdict == "pointer" and min(each.distances) <= _NEAR_LINES for each in deliveries)
+    tokens = [len(delivery.added) / _CHARS_PER_TOKEN for delivery in deliveries]
+    ordinary = [size for size, each in zip(tokens, deliveries, strict=True) if each.question.answer is None]
+    briefing_tokens = max(len(delivery.briefing) for delivery in deliveries) // _CHARS_PER_TOKEN
     named = [
         Path(delivery.question.file).as_posix() in delivery.added
         for delivery in deliveries
         if delivery.question.file and delivery.question.answer
     ]
-    tokens = [len(delivery.added) / _CHARS_PER_TOKEN for delivery in deliveries]
-    briefing_tokens = max(len(delivery.briefing) for delivery in deliveries) // _CHARS_PER_TOKEN
     return [
-        make_share("needed prompts: answered", answered, needed, at_least(40)),
+        make_share("needed prompts: answer or pointer", reached, needed, at_least(70)),
+        make_share(f"needed prompts: answer within {_NEAR_LINES} lines", answered + near, needed),
+        make_share("needed prompts: answered", answered, needed),
         make_share("answered prompts: by the briefing", verdicts.count("briefing"), answered),
         make_share("needed prompts: file named", sum(named), len(named)),
-        make_share("ordinary prompts: got anything", verdicts.count("disturbed"), len(verdicts) - needed, at_most(10)),
+        make_share("ordinary prompts: got anything", verdicts.count("disturbed"), len(ordinary)),
+        figures.make_mean_figure("added to an ordinary prompt: mean", "tokens", ordinary, at_most(25)),
         figures.make_mean_figure("added to a prompt: mean", "tokens", tokens),
         figures.make_figure("added to a prompt: largest", "tokens", [int(max(tokens))]),
         figures.make_figure("briefing: largest", "tokens", [briefing_tokens]),

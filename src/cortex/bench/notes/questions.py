@@ -14,6 +14,7 @@ from cortex.importers import decoding
 
 QUESTIONS_MAX = 1_000
 FILE_BYTES_MAX = 16 << 20
+_ANSWER_LINES_MAX = 5
 
 _FORMAT_HINT = 'write a JSON list or JSON Lines of objects such as {"prompt": "…", "file": "…", "answer": "…"}'
 
@@ -31,6 +32,16 @@ class NoteQuestion(Struct, frozen=True):
 
     def is_answered_by(self, text: str) -> bool:
         return any(_simplify(answer) in _simplify(text) for answer in self.list_answers())
+
+    def locate_answers(self, text: str) -> list[int]:
+        """Return the numbers of the lines on which an answer begins. It may go on over the next few."""
+        lines = text.split("\n")
+
+        def has_answer(start: int, end: int) -> bool:
+            return self.is_answered_by("\n".join(lines[start:end]))
+
+        ends = ((at, at + _ANSWER_LINES_MAX) for at in range(len(lines)))
+        return [at + 1 for at, end in ends if has_answer(at, end) and not has_answer(at + 1, end)]
 
 
 class QuestionFile(Struct, frozen=True):

@@ -50,6 +50,7 @@ class SessionsResult(Struct, frozen=True, kw_only=True):
     prompt_tokens: Annotated[int, Meta(description="The total for all prompts.")]
     pointer_tokens: Annotated[int, Meta(description="The part of that total that points to earlier sessions.")]
     briefing_tokens: Annotated[int, Meta(description="The total for all briefings.")]
+    briefing_tokens_p50: float
     hook_ms_p50: float
     hook_ms_p95: float
     problems: Annotated[list[str], Meta(description="Failed hooks.")]
@@ -130,6 +131,7 @@ def _replay_sessions(options: Options, progress: Progress) -> SessionsResult:
         prompt_tokens=sum(prompt.tokens for prompt in record.prompts),
         pointer_tokens=sum(prompt.pointer_tokens for prompt in record.prompts),
         briefing_tokens=sum(record.briefing_tokens),
+        briefing_tokens_p50=figures.percentile(record.briefing_tokens or [0], 50),
         hook_ms_p50=figures.percentile(hook_ms, 50),
         hook_ms_p95=figures.percentile(hook_ms, 95),
         problems=record.problems,

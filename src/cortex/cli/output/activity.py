@@ -24,7 +24,7 @@ from cortex.ops.activity.model import (
 
 INSTALL_HINT = "run `cortex install` to connect Claude Code, Codex, Cursor and others"
 
-_HEADINGS = ("session", "client", "project", "last", "briefed", "added", "tools", "stored", "tokens")
+_HEADINGS = ("session", "client", "project", "last", "briefed", "added", "pointers", "tools", "stored", "tokens")
 _DELIVERY_HEADINGS = ("time", "person", "agent", "session", "how", "seen", "revision")
 _TEXT_COLUMNS = 4
 _INDENT = " " * 4
@@ -50,7 +50,7 @@ def render_activity(activity: Activity, screen: Screen) -> Iterator[str]:
     else:
         yield from _render_table([_HEADINGS, *(_list_cells(one, screen) for one in activity.sessions)], _TEXT_COLUMNS)
         yield ""
-        yield "Columns count facts: briefed at the start, added by hooks, returned by tools, stored or changed."
+        yield "Columns count facts: briefed at the start, added by hooks, the pointers among those, from tools, stored."
         yield f"To show one session in full: cortex activity {activity.sessions[0].id}"
     if activity.more:
         yield "To see earlier sessions, raise --limit or filter with --client."
@@ -121,7 +121,8 @@ def _render_table(rows: Sequence[tuple[str, ...]], text_columns: int) -> Iterato
 
 
 def _list_cells(session: AgentSession, screen: Screen) -> tuple[str, ...]:
-    counts = [total.facts for total in (session.briefing, session.prompts, session.tools, session.changes)]
+    added = session.prompts
+    counts = [session.briefing.facts, added.facts, added.pointers, session.tools.facts, session.changes.facts]
     names = (session.id, session.client, session.project, format_age(session.last_at, screen.now))
     return (*map(one_line, names), *(f"{count:,}" for count in (*counts, session.tokens)))
 
@@ -148,7 +149,8 @@ def _render_session(session: AgentSession, screen: Screen) -> Iterator[str]:
 
 
 def _describe_total(total: ActivityTotal) -> str:
-    return f"{format_count(total.facts, 'fact')}, {format_count(total.tokens, 'token')}"
+    pointers = f" ({format_count(total.pointers, 'pointer')})" if total.pointers else ""
+    return f"{format_count(total.facts, 'fact')}{pointers}, {format_count(total.tokens, 'token')}"
 
 
 def _render_event(event: ActivityEvent, screen: Screen) -> Iterator[str]:

@@ -309,6 +309,9 @@ def render_fact_details(fact: "FactView", screen: Screen) -> Iterator[str]:
     yield from _format_replacement_chain(fact, fact, screen)
     yield from _format_later_facts(fact.later, screen)
     yield from _format_votes(fact, screen)
+    for section in fact.note:
+        yield format_fact_line(section, screen, content=[("in the same note", False)])
+        yield from format_block(section.content, _QUOTED)
     if fact.revisions:
         yield "revisions:"
         yield from _format_revisions(fact.revisions, screen)

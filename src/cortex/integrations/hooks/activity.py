@@ -46,7 +46,14 @@ def watch_facts(event: Event, project: str, facts: Sequence[Revised]) -> None:
 
 
 def record_reply(
-    config: Settings, event: Event, project: str, kind: EventKind, text: str, facts: Sequence[Revised] = ()
+    config: Settings,
+    event: Event,
+    project: str,
+    kind: EventKind,
+    text: str,
+    facts: Sequence[Revised] = (),
+    *,
+    are_pointers: bool = False,
 ) -> None:
     """Record the facts and the size of a reply to the model, unless the hook was installed with --no-keep."""
     invocation.require_client()
@@ -62,6 +69,7 @@ def record_reply(
             processes=list_ancestors(),
             tokens=token_count.count(text),
             shown=tuple(make_fact_ref(fact, text) for fact in facts),
+            are_pointers=are_pointers,
         )
         ActivityRecord.locate(config).append(reply)
 

@@ -44,6 +44,10 @@ class Conversation:
         origin = fact.key if ranks.is_episode(fact) else (fact.meta or {}).get(captured.SESSION_KEY)
         return origin == kept_sessions.make_session_key(self._event.session)
 
+    def was_shown(self, *checksums: int) -> bool:
+        """Check whether a hook has shown the text with one of these checksums."""
+        return any(checksum in self._state.told for checksum in checksums)
+
     def starts_with(self, fact: Fact) -> bool:
         """Check whether a resumed or forked session already has a fact of its briefing."""
         if self._has_captured(fact):
@@ -70,7 +74,8 @@ class Conversation:
         # Gemini CLI's transcript does not show which tool results are still in its model's context.
         if self._event.host == "gemini" and fact.actor != clients.get_agent_name("gemini"):
             return False
-        if not self._has_text(ids.shorten_id(fact.id)):
+        # An agent reads a section in its file, which has no ids.
+        if not (ranks.is_document_part(fact) or self._has_text(ids.shorten_id(fact.id))):
             return False
         # A revision may have changed a single word.
         return self._quotes(passage) if fact.revision == 1 else self._has_text(fact.content)

@@ -1,126 +1,64 @@
-"""Pointers to the earlier sessions that may have settled a prompt's subject. The agent opens those that matter."""
+"""Pointers: one line for each long text that may concern a prompt. The agent opens those that matter."""
 
 import zlib
-from collections.abc import Sequence
-from contextlib import closing
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from cortex import settings
-from cortex.base import ids, times
-from cortex.base.plurals import format_count
-from cortex.base.quoting import quote
-from cortex.base.system import invocation
-from cortex.db.connect import Tx
+from cortex.base import token_count
+from cortex.base.quoting import escape_tags
 from cortex.integrations.hooks import activity, sessions
 from cortex.integrations.hooks.conversation import Conversation
 from cortex.integrations.hooks.events import Event
-from cortex.integrations.hooks.recall_from_file import TOLD, HookFiles
-from cortex.memory.gate import gated
-from cortex.memory.gate.filters import Filters
-from cortex.memory.gate.sources import FactSource, build_sources
-from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
-from cortex.memory.prompts import terms
-from cortex.memory.sessions import conversations, kept_sessions, turn_ranking, turns
-from cortex.memory.sessions.turn_ranking import RankedTurn
-from cortex.memory.sessions.turn_vectors import QueryVector
 from cortex.settings import Settings
 
-# An agent opens most of what it is offered, so a prompt gets few pointers.
+# An agent opens most of what it is offered, so a prompt gets few pointers of each kind.
 POINTERS_MAX = 2
 LABEL_CHARS = 90
-# The lead over the other sessions that the first prompt with a subject needs, with and without a vector. It states
-# the task. A later prompt mostly continues the session's own work, so it needs a far better match.
-OPENING_LEAD = 0.1
-OPENING_WORDS_LEAD = 0.05
-LATER_LEAD = 0.45
-LATER_WORDS_MIN = 0.3
-# A prompt with fewer subject words, such as "yes, do that", is no label.
-_LABEL_WORDS_MIN = 2
-_HEADING = "Cortex: the user may have settled this subject in an earlier session. If one of these concerns your task,"
 
 
 class Pointer(NamedTuple):
-    """A kept turn or an episode, and what its line says about it."""
+    """A fact and its line. `targets` name the texts that an agent has after opening it."""
 
     fact: Fact
-    label: str
-    detail: str
+    line: str
+    targets: Sequence[str]
 
-    def compute_checksum(self) -> int:
-        return zlib.crc32(f"pointer {(self.fact.thread or self.fact.key or self.fact.id)[-8:]}".encode())
-
-    def format_line(self) -> str:
-        day = times.parse(self.fact.valid_from).astimezone().date()
-        return f"- [{ids.shorten_id(self.fact.id)} {day}, {self.detail}] {quote(self.label, LABEL_CHARS)}"
+    def compute_checksums(self) -> list[int]:
+        return [zlib.crc32(f"pointer {target}".encode()) for target in self.targets]
 
 
-def point_to_sessions(
-    config: Settings, event: Event, project: str, prompt: str, episodes: Sequence[Fact], *, is_opening: bool
+def describe_show(config: Settings) -> str:
+    has_tool = not {"memory", "all"}.isdisjoint(config.mcp_tools)
+    return "the tool cortex_show" if has_tool else "`cortex show ID`"
+
+
+def offer_pointers(
+    config: Settings,
+    event: Event,
+    project: str,
+    pointers: Sequence[Pointer],
+    *,
+    heading: str,
+    max_tokens: int,
+    is_known: Callable[[Conversation, Fact], bool],
 ) -> list[str]:
-    """Return the reply with a prompt's pointers, if it has any. `episodes` are the saved sessions that match it."""
-    with closing(HookFiles(config)) as files, files.read_private() as tx:
-        pointers = _find_turns(config, tx, event, project, prompt, is_opening=is_opening) if tx else []
-        pointers += [_point_to_episode(episode) for episode in episodes[:1] if not (tx and _has_turns(tx, episode))]
-    if not pointers:
-        return []
+    """Return a reply with the first pointers that fit, except those that the session was offered or does not need."""
+    text = heading
+    offered: list[Fact] = []
     with sessions.open_session_state(settings.home(), event.context) as state:
         conversation = Conversation(event, state)
-        unseen = [pointer for pointer in pointers if pointer.compute_checksum() not in state.told]
-        unseen = [pointer for pointer in unseen if not conversation.has_turn(pointer.fact)][:POINTERS_MAX]
-        if not unseen:
-            return []
-        sessions.mark_shown(state, [pointer.compute_checksum() for pointer in unseen])
-        state.pointer_replies += 1
-    has_tool = not {"memory", "all"}.isdisjoint(config.mcp_tools)
-    way = "the tool cortex_show" if has_tool else "`cortex show ID`"
-    text = "\n".join([f"{_HEADING} read it first with {way}:", *(pointer.format_line() for pointer in unseen)])
-    activity.record_reply(config, event, project, "prompt", text, [pointer.fact for pointer in unseen])
-    return [text]
-
-
-def _find_turns(
-    config: Settings, tx: Tx, event: Event, project: str, prompt: str, *, is_opening: bool
-) -> list[Pointer]:
-    (source,) = build_sources(None, tx, Filters(reader=TOLD, projects=(project,)))
-    view = TimeView(times.now())
-    ranker = turn_ranking.TurnRanker(source, view, prompt)
-    if not ranker.has_turns() or (not is_opening and ranker.find_words_max() < LATER_WORDS_MIN):
+        for pointer in pointers:
+            longer = f"{text}\n{pointer.line}"
+            if len(offered) == POINTERS_MAX or token_count.count(escape_tags(longer)) > max_tokens:
+                break
+            checksums = pointer.compute_checksums()
+            if checksums[0] not in state.told and not is_known(conversation, pointer.fact):
+                sessions.mark_shown(state, checksums)
+                offered.append(pointer.fact)
+                text = longer
+    if not offered:
         return []
-    vector = _embed_prompt(config, prompt)
-    ranked = [turn for turn in ranker.rank_turns(vector) if turn.thread != turns.name_thread(event.session)]
-    opening_lead = OPENING_WORDS_LEAD if vector is None else OPENING_LEAD
-    chosen = turn_ranking.choose_sessions(ranked, opening_lead if is_opening else LATER_LEAD)
-    return [_point_to_turn(source, view, turn) for turn in chosen[:POINTERS_MAX]]
-
-
-def _embed_prompt(config: Settings, prompt: str) -> QueryVector | None:
-    """Embed a prompt if this is the resident process. Any other process would take too long to load the model."""
-    if not (invocation.CURRENT.get().is_forwarded and config.embedder_kind == "local"):
-        return None
-    from cortex.retrieval.embed import choose, embedder  # the resident process has already imported both
-
-    if choose.explain_unavailable(config):
-        return None
-    model = choose.open_embedder(config)
-    return QueryVector(model.name, embedder.embed_texts(model, [terms.extract_request(prompt)])[0])
-
-
-def _point_to_turn(source: FactSource, view: TimeView, ranked: RankedTurn) -> Pointer:
-    """Label a turn with its prompt, or else with the last prompt before it that has a subject."""
-    tx, filters = source
-    turn = gated.read_row(tx, filters.reader.admit_turns(), ranked.row)
-    thread = conversations.read_thread(tx, filters.reader, turn.project, ranked.thread, view)
-    earlier = [fact for fact in thread if fact.valid_from <= turn.valid_from][-conversations.OPENED.before - 1 :]
-    prompts = (turns.read_text(fact).prompt[: 2 * LABEL_CHARS] for fact in reversed(earlier))
-    labels = (prompt for prompt in prompts if terms.count_subject_words(prompt) >= _LABEL_WORDS_MIN)
-    return Pointer(turn, next(labels, turn.content), format_count(len(thread), "turn"))
-
-
-def _point_to_episode(episode: Fact) -> Pointer:
-    return Pointer(episode, kept_sessions.read_title(episode.content), "summary")
-
-
-def _has_turns(tx: Tx, episode: Fact) -> bool:
-    """Check whether an episode's conversation is kept. Its turns then decide, because they have the user's words."""
-    return bool(turns.find_threads(tx, episode.project, episode.key or ""))
+    activity.record_reply(config, event, project, "prompt", text, offered, are_pointers=True)
+    return [text]

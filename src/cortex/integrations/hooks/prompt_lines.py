@@ -36,7 +36,7 @@ def write_lines(found: HookFacts, unseen: list[Fact], prompt: str, max_tokens: i
         facts,
         now=times.now(),
         passage=partial(_find_passage, found, prompt),
-        focused={fact.id for fact in found.facts if fact.id in found.passages and not ranks.is_document_part(fact)},
+        focused=found.passages.keys(),
         links=links,
     )
     briefing = write(max_tokens=max_tokens)
@@ -52,26 +52,21 @@ def _find_passage(found: HookFacts, prompt: str, fact: Fact) -> "FactPassage | N
     from cortex.memory.facts import shortening  # only long facts need it
 
     matched = found.passages.get(fact.id, fact.content[: limits.SNIPPET_CHARS_MAX])
-    is_section = ranks.is_document_part(fact)
-    words = terms.list_shared_words(prompt, fact.content if is_section else matched)
-    focus = shortening.find_focus(fact.content, matched, words)
-    return shortening.FactPassage(fact.content, structs.replace(focus, fills=is_section)) if focus else None
+    focus = shortening.find_focus(fact.content, matched, terms.list_shared_words(prompt, matched))
+    return shortening.FactPassage(fact.content, focus) if focus else None
 
 
 def _limit_matches(facts: list[Fact], found: HookFacts) -> list[Fact]:
-    """Return the first PROMPT_FACTS_MAX matches. A later fact or a note's further part does not count as one."""
-    parts = found.list_part_ids()
+    """Return the first PROMPT_FACTS_MAX matches. A later fact does not count as one."""
     attached: set[str] = set()
     kept: list[Fact] = []
     count = 0
     for fact in facts:
-        if fact.id in parts and fact.id not in attached:
-            continue  # The session already has the beginning of this note.
-        count += not (fact.id in attached or (kept and ranks.share_document(kept[-1], fact)))
+        count += fact.id not in attached
         if count > PROMPT_FACTS_MAX:
             break
         kept.append(fact)
-        attached.update(found.later.get(fact.id, ()), found.note_parts.get(fact.id, ()))
+        attached.update(found.later.get(fact.id, ()))
     return kept
 
 

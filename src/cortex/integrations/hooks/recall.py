@@ -27,9 +27,9 @@ from cortex.memory.anchors import stored
 from cortex.memory.model import Fact
 from cortex.memory.projects.project_location import ProjectLocation, locate_project, may_follow_files
 from cortex.memory.prompts.hook_query import NO_FACTS, Correction, HookFacts, HookQuery
-from cortex.memory.recall import arranging, briefings, fact_lines, line_writer, ranks
+from cortex.memory.recall import arranging, briefings, fact_lines, line_writer, ranks, rule_files
 from cortex.memory.recall.arranging import Arrangement
-from cortex.memory.sessions import captured, kept_sessions, recent_sessions, session_turns
+from cortex.memory.sessions import captured, recent_sessions, session_turns
 from cortex.parts import PartSlot
 from cortex.repository import is_checkable
 from cortex.settings import Settings, document_naming
@@ -88,7 +88,10 @@ def answer_start(
             conversation = Conversation(event, state)
         found = structs.replace(found, facts=[fact for fact in found.facts if not conversation.starts_with(fact)])
     complete = {fact.id: fact.content for fact in found.facts}
-    found = structs.replace(found, facts=list(map(_outline_fact, found.facts)))
+    found = rule_files.fit_rule_files(found, budget)
+    # Only the text that the briefing shows is checked.
+    outlines = [structs.replace(fact, content=line_writer.outline_fact(fact)) for fact in found.facts]
+    found = structs.replace(found, facts=outlines)
     outlined = {fact.id for fact in found.facts if fact.content != complete[fact.id]}
     anchored = read_anchored(config, event.folder)
     if outdated is not None:
@@ -199,11 +202,13 @@ def answer_subagent(event: Event, config: Settings) -> list[str]:
         for fact in found.facts
         if fact.pinned or ranks.is_repeated(fact) or (_is_rule(fact) and not loaded.contain(fact))
     ]
-    facts = [fact for fact in facts if fact.id not in found.unvouched]
-    found = _add_caveats(config, event, project, structs.replace(found, facts=arranging.insert_later(facts, found)))
-    by_id = {fact.id: fact for fact in found.facts}
+    facts = arranging.insert_later([fact for fact in facts if fact.id not in found.unvouched], found)
     budget = min(config.recall_tokens, SUBAGENT_TOKENS_MAX)
-    notes = found.notes if RUN.get().outage else []
+    found = structs.replace(found, facts=facts, notes=found.notes if RUN.get().outage else [])
+    found = rule_files.fit_rule_files(found, budget)
+    notes = found.notes
+    found = _add_caveats(config, event, project, found)
+    by_id = {fact.id: fact for fact in found.facts}
     with sessions.open_session_state(home, event.context) as state:
         facts = found.facts
         if event.host == "codex":  # It names the subagent's own transcript, which may begin with the parent's.
@@ -224,17 +229,7 @@ def _is_rule(fact: Fact) -> bool:
     if ranks.is_unconfirmed(fact):
         return False
     is_decision = fact.type == "decision" and ranks.find_document(fact) is None
-    return is_decision or fact.type == "preference" or captured.RULE_TAG in fact.tags
-
-
-def _outline_fact(fact: Fact) -> Fact:
-    """Reduce a fact to what the briefing shows, so that only that text is checked.
-
-    Of a saved session, that is where it ended. A prompt about one of its turns gets a pointer to it.
-    """
-    if fact.pinned or not kept_sessions.is_saved_session(fact.type, fact.key):
-        return structs.replace(fact, content=line_writer.outline_fact(fact))
-    return structs.replace(fact, content=kept_sessions.outline_session(fact.content))
+    return is_decision or fact.type == "preference" or captured.RULE_TAG in fact.tags or ranks.is_rule_section(fact)
 
 
 def _begin_session(home: Path, event: Event) -> bool:
@@ -350,14 +345,14 @@ def answer_prompt(event: Event, config: Settings) -> list[str]:
     pointed = []
     may_point = bool(prompt) and not event.subagent and state.pointer_replies < POINTER_REPLIES_MAX
     if may_point and (saved or stat_or_none(config.private_db)) and room >= POINTER_TOKENS_MAX:
-        from cortex.integrations.hooks import pointers  # the start hook does not need it
+        from cortex.integrations.hooks import session_pointers  # the start hook does not need it
 
         try:
-            pointed = pointers.point_to_sessions(config, event, project, prompt, saved, is_opening=is_opening)
+            pointed = session_pointers.point_to_sessions(config, event, project, prompt, saved, is_opening=is_opening)
         except CortexError as error:  # the prompt still gets its facts
             error_log.write_line(settings.home(), f"pointers to earlier sessions were left out: {error.message}")
         room -= sum(map(token_count.count, pointed))
-    return notices + pointed + _deliver_matches(config, event, query, found, room)
+    return notices + pointed + _deliver_matches(config, event, query, found, room, is_opening=is_opening)
 
 
 def _is_saved_session(fact: Fact) -> bool:
@@ -397,9 +392,49 @@ def _deliver_corrections(
     return [notice]
 
 
-def _deliver_matches(config: Settings, event: Event, query: HookQuery, found: HookFacts, max_tokens: int) -> list[str]:
-    if not found.facts or max_tokens <= 0:
+def _deliver_matches(
+    config: Settings, event: Event, query: HookQuery, found: HookFacts, max_tokens: int, *, is_opening: bool
+) -> list[str]:
+    """Return the new facts that match a prompt, and pointers to its notes in the room that those leave."""
+    found, notes = _split_notes(found, is_opening=is_opening)
+    if not (found.facts or notes.facts) or max_tokens <= 0:
         return []
+    from cortex.integrations.hooks import prompt_lines  # most prompts match nothing
+
+    room = prompt_lines.measure_room(event.prompt, max_tokens)
+    reply = _deliver_facts(config, event, query, found, room) if found.facts else []
+    if not notes.facts:
+        return reply
+    from cortex.integrations.hooks import note_pointers  # many memories have no notes
+
+    def is_known(conversation: Conversation, section: Fact) -> bool:
+        return _is_known(conversation, section, notes.passages.get(section.id))
+
+    notes = _add_caveats(config, event, query.project, notes)
+    room -= sum(map(token_count.count, reply))
+    return reply + note_pointers.point_to_notes(config, event, query.project, notes, room, is_known)
+
+
+def _split_notes(found: HookFacts, *, is_opening: bool) -> tuple[HookFacts, HookFacts]:
+    """Return the facts to quote, and the sections to point to. A later prompt mostly continues the session's work.
+
+    A section is quoted if it may update a stored fact or be updated by one, because no file shows that.
+    """
+    sections = {fact.id for fact in found.facts if ranks.is_document_part(fact)}
+    skipped = found.list_part_ids().union(() if is_opening else found.loose)
+    quoted: set[str] = set()
+    for older, later in found.later.items():
+        if older in skipped or sections.issuperset((older, *later)):
+            skipped.update(each for each in later if each not in found.note_parts)
+        else:
+            quoted.update((older, *later))
+    facts = [fact for fact in found.facts if fact.id in quoted or fact.id not in sections]
+    leads = [fact for fact in found.facts if fact.id in sections - quoted - skipped]
+    later_facts = {older: later for older, later in found.later.items() if older in quoted}
+    return structs.replace(found, facts=facts, later=later_facts), structs.replace(found, facts=leads)
+
+
+def _deliver_facts(config: Settings, event: Event, query: HookQuery, found: HookFacts, max_tokens: int) -> list[str]:
     from cortex.integrations.hooks import prompt_lines  # most prompts match nothing
 
     project = query.project
@@ -408,13 +443,9 @@ def _deliver_matches(config: Settings, event: Event, query: HookQuery, found: Ho
     with sessions.open_session_state(settings.home(), event.context) as state:
         if sessions.is_duplicate_event(state, f"prompt {sum(checksums.values())}"):
             return []
-        unseen = _list_unseen(found, Conversation(event, state), set(state.told))
-        budget = prompt_lines.measure_room(event.prompt, max_tokens)
-        briefing = prompt_lines.write_lines(found, unseen, query.prompt or "", budget)
-        # An abridged part of a note may still be shown with a prompt that matches it.
-        parts = found.list_part_ids().difference(found.passages)
-        shown = [fact for fact in briefing.facts if not (fact.abridged and fact.id in parts)]
-        sessions.mark_shown(state, [checksums[fact.id] for fact in shown])
+        unseen = _list_unseen(found, Conversation(event, state))
+        briefing = prompt_lines.write_lines(found, unseen, query.prompt or "", max_tokens)
+        sessions.mark_shown(state, [checksums[fact.id] for fact in briefing.facts])
     if not briefing.facts:
         return []
     by_id = {fact.id: fact for fact in found.facts}
@@ -432,19 +463,22 @@ def _add_caveats(config: Settings, event: Event, project: str, found: HookFacts)
     return _attach_anchors(config, event, found, [])
 
 
-def _list_unseen(found: HookFacts, conversation: Conversation, shown: set[int]) -> list[Fact]:
+def _list_unseen(found: HookFacts, conversation: Conversation) -> list[Fact]:
     """Return the facts that the model does not have yet, with at most one episode."""
     unseen = []
     has_episode = False
     for fact in found.facts:
         if has_episode and ranks.is_episode(fact):
             continue
-        passage = found.passages.get(fact.id)
-        is_new = shown.isdisjoint((_compute_checksum(fact, passage), _compute_checksum(fact)))
-        if is_new and not conversation.contains(fact, passage or fact.content):
+        if not _is_known(conversation, fact, found.passages.get(fact.id)):
             unseen.append(fact)
             has_episode = has_episode or ranks.is_episode(fact)
     return unseen
+
+
+def _is_known(conversation: Conversation, fact: Fact, passage: str | None) -> bool:
+    is_shown = conversation.was_shown(_compute_checksum(fact, passage), _compute_checksum(fact))
+    return is_shown or conversation.contains(fact, passage or fact.content)
 
 
 def record_code_note(config: Settings, event: Event, kind: EventKind, text: str, facts: Sequence[Fact] = ()) -> None:

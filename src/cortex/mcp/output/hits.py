@@ -136,7 +136,8 @@ def _fit_frames(hits: list[Hit], now: datetime, defaults: LineDefaults, room: in
         similar = " ".join(map(shorten_id, hit.similar_to[:_SIMILAR_SHOWN]))
         # The further hits of a file are indented below its first one, which names it.
         fact = structs.replace(hit.fact, key=None) if hit.fact.id in continuing else hit.fact
-        bracket = fact_lines.format_bracket(fact, now, defaults, similar and f"similar to {similar}", terse=terse)
+        remark = f"similar to {similar}" if similar and not terse else ""
+        bracket = fact_lines.format_bracket(fact, now, defaults, remark, terse=terse)
         return f"{'  ' * (hit.fact.id in continuing)}- {bracket}", fact_lines.format_objection(
             hit.fact.objection, terse=terse
         )

@@ -212,6 +212,8 @@ def _format_fact(fact: Fact, now: datetime) -> list[str]:
             *_format_chain(fact, fact),
             *_format_history(fact.revisions, fact.slot, now),
         ]
+        if fact.note:
+            lines += ["The rest of its note:", *(format_line(section, now) for section in fact.note)]
     return lines
 
 

@@ -99,6 +99,7 @@ class RecordedEvent(Struct, frozen=True, kw_only=True, omit_defaults=True):
     person: str | None = None
     person_name: str = ""
     is_shown: bool = True
+    are_pointers: bool = False
 
 
 class SentReply(Struct, eq=False):

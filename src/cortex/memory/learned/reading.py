@@ -162,6 +162,10 @@ class RecordReader:
     def list_learned_ids(self) -> list[str]:
         return list(map(self.find_latest_id, FACT_ORIGINS.read_all(self._private)))
 
+    def list_judged(self) -> list[str]:
+        """Return the ids of the facts that a model has judged. It has assessed those that are not worth keeping."""
+        return [fact_id for fact_id, judged in JUDGED_FACTS.read_all(self._private).items() if not judged.is_refused]
+
     def list_learned_after(self, time: str) -> list[Fact]:
         """Return the private learned facts that were recorded after a time, and that a briefing may show."""
         rows = self._private.execute(

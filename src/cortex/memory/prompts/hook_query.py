@@ -105,7 +105,8 @@ class HookFacts(Selection, frozen=True, kw_only=True):
     other facts that say the same. `passages` holds the part of a long fact that matches the prompt. `unvouched` lists
     the ids to set apart. `unread` is the number of further facts that did not fit. `scores` is set on request.
     For a briefing, `loaded` holds the sections of `without_documents`. The hook checks them, but does not show them.
-    `note_parts` maps the section that leads a note to the note's other sections, which are shown only after it.
+    `note_parts` maps the section that leads a note to the note's other sections. The hook points to the first.
+    `loose` are the leading sections that match only well enough for a session's first prompt.
     `aliases` are the project's former names, under which a client may still have private facts.
     For a briefing, `followed_stamp` is the stamp of the record of the project's followed documents, and
     `waiting_proposals` is the number of proposals that the caller, as a maintainer, has to decide.
@@ -114,6 +115,7 @@ class HookFacts(Selection, frozen=True, kw_only=True):
 
     passages: dict[str, str] = {}
     note_parts: dict[str, list[str]] = {}
+    loose: list[str] = []
     scores: PromptScores | None = None
     loaded: list[Fact] = []
     aliases: list[str] = []

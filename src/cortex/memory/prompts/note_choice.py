@@ -12,8 +12,8 @@ from cortex.memory.prompts.note_match import SectionMatch
 from cortex.memory.recall import arranging, fading
 
 NOTES_MAX = 3
-# A further note must exceed the threshold by this factor. On real prompts, few of those below it are useful.
-_FURTHER_NOTE_FACTOR = 1.18
+# A further note needs this share of the best one's score, or else a close match.
+_FURTHER_NOTE_SHARE = 0.85
 
 
 def choose_notes(
@@ -25,35 +25,42 @@ def choose_notes(
     viewpoint: Viewpoint,
     remote: HookFacts,
 ) -> HookFacts:
-    """Return the best notes in order. Each has its leading section first, and a decision record has its outcome."""
-    matches = [match for match in matches if match.score >= score_min]
+    """Return the best notes in order, each with its leading section first. Those below `score_min` are loose."""
     if not matches:
         return NO_FACTS
-    from cortex.memory.prompts.record_outcomes import find_outcome
-    from cortex.memory.recall import notes  # most prompts match no section
-
-    matches = sorted(matches, key=lambda match: (match.score, match.fact.recorded_at), reverse=True)
+    further_min = min(score_min, _FURTHER_NOTE_SHARE * max(match.score for match in matches))
+    matches = [match for match in matches if match.score >= further_min]
+    matches.sort(key=lambda match: (match.score, match.fact.recorded_at), reverse=True)
     by_words = {match.fact.id for match in matches if match.is_word_candidate}
     sections = scope_match.arrange_facts([match.fact for match in matches], by_words, viewpoint)
     sections = arranging.prepare_matches(sources, view, sections, remote)
-    passages = {match.fact.id: match.passage for match in matches}
     scores = {match.fact.id: match.score for match in matches}
-    weak = {fact_id for fact_id, score in scores.items() if score < _FURTHER_NOTE_FACTOR * score_min}
     chosen: dict[str, Fact] = {}
     note_parts: dict[str, list[str]] = {}
+    loose = []
     for section in fading.split_faded(sources, view, sections)[0]:
-        if section.id in chosen or len(note_parts) == NOTES_MAX or (chosen and section.id in weak):
+        if section.id in chosen or len(note_parts) == NOTES_MAX:
             continue
-        note = notes.read_note(sources, view, section, terms.extract_request(prompt), remote.facts, scores)
-        lead, *parts = note.sections
-        record = read_record_part(lead)
-        if record and record.part == "detail" and (found := find_outcome(sources, view, lead, remote.facts)):
-            outcome, outline = found
-            parts = [outcome, *(part for part in parts if part.id != outcome.id)]
-            passages.setdefault(outcome.id, outline)
-        if lead.id not in chosen:
-            parts = [part for part in parts if part.id not in chosen]
-            # A part that matches in its own right is shown even if the session already has the lead.
-            note_parts[lead.id] = [part.id for part in parts if part.id not in scores or part.id in note.stubs]
-            chosen |= {fact.id: fact for fact in (lead, *parts)}
-    return HookFacts(facts=list(chosen.values()), passages=passages, note_parts=note_parts)
+        lead, *parts = list_sections(sources, view, section, terms.extract_request(prompt), remote.facts)
+        if lead.id in chosen:
+            continue
+        note_parts[lead.id] = [part.id for part in parts if part.id not in chosen]
+        chosen |= {fact.id: fact for fact in (lead, *parts)}
+        if scores.get(section.id, 0) < score_min:
+            loose.append(lead.id)
+    passages = {match.fact.id: match.passage for match in matches}
+    return HookFacts(facts=list(chosen.values()), passages=passages, note_parts=note_parts, loose=loose)
+
+
+def list_sections(
+    sources: Sequence[FactSource], view: TimeView, section: Fact, query: str = "", offered: Sequence[Fact] = ()
+) -> list[Fact]:
+    """Return the sections of a note, with the leading one first. A decision record includes its outcome."""
+    from cortex.memory.prompts.record_outcomes import find_outcome
+    from cortex.memory.recall import notes  # many memories have no notes
+
+    lead, *parts = notes.read_note(sources, view, section, query, offered).sections
+    record = read_record_part(lead)
+    if record and record.part == "detail" and (outcome := find_outcome(sources, view, lead, offered)):
+        return [lead, outcome, *(part for part in parts if part.id != outcome.id)]
+    return [lead, *parts]

@@ -1,4 +1,4 @@
-"""Matching of a prompt against the sections of imported documents. One score ranks them, and decides whether to speak.
+"""Matching of a prompt against the sections of imported documents. One score ranks them, and chooses among them.
 
 A passage scores its cosine with the prompt, plus BM25 relative to the prompt's own weight. Without that division, any
 long prompt would match. Without a vector, the words count for more. docs/reference/accuracy.md has the results.
@@ -26,6 +26,8 @@ if TYPE_CHECKING:
     from cortex.memory.prompts.meaning_match import PromptSearches
 
 SCORE_MIN = 0.85
+# The first prompt of a session states its task, and needs only this share of the score.
+LOOSE_SHARE = 0.7
 # The weight of the words, with a cosine and without one.
 _WORDS_WEIGHT = 2.3
 _WORDS_ALONE_WEIGHT = 4.0

@@ -6,7 +6,7 @@ from operator import eq
 from typing import Any
 
 from cortex.ledger.fact_fields import RECORD_META_KEY
-from cortex.memory.facts import lookup, shortening
+from cortex.memory.facts import lookup
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact, read_record_part
@@ -19,10 +19,8 @@ _OUTCOMES = (
 )
 
 
-def find_outcome(
-    sources: Sequence[FactSource], view: TimeView, detail: Fact, remote: Sequence[Fact]
-) -> tuple[Fact, str] | None:
-    """Return the outcome that belongs to a record's section, and its outline. `remote` has a server's selection."""
+def find_outcome(sources: Sequence[FactSource], view: TimeView, detail: Fact, remote: Sequence[Fact]) -> Fact | None:
+    """Return the outcome that belongs to a record's section. `remote` has a server's selection."""
     document = ranks.find_document(detail)
     if document is None:
         return None
@@ -37,5 +35,4 @@ def find_outcome(
         # A log has several records in one file.
         nearest = sorted(rows, key=lambda row: -count_shared_headings(row[1]))
         facts += word_match.read_facts(FactSource(tx, filters), [row for row, _ in nearest], view)
-    outcome = max(facts, key=lambda fact: count_shared_headings(fact.key), default=None)
-    return None if outcome is None else (outcome, shortening.outline_record(outcome))
+    return max(facts, key=lambda fact: count_shared_headings(fact.key), default=None)

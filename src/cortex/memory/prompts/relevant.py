@@ -5,6 +5,8 @@ import re
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from msgspec import structs
+
 from cortex.base import times
 from cortex.base.rule_scopes import Viewpoint, extract_words
 from cortex.memory.gate.sources import FactSource
@@ -69,11 +71,14 @@ def find_relevant(
     passing += [match.fact for match in others]
     scorer = note_match.SectionMatcher(matcher, searches if meant else None)
     score_min = note_match.compute_score_min(counts.sections or 0) * (_OFFERED_SHARE if query.raw_scores else 1)
-    sections = list(scorer.match_sections(sources, view, meant.nearest_rows if meant else [], score_min))
-    sections += scorer.score_remote(remote)
+    # A handbook has something about every task, so it needs a close match.
+    loose_min = score_min if sources[0].filters.included else note_match.LOOSE_SHARE * score_min
+    sections = list(scorer.match_sections(sources, view, meant.nearest_rows if meant else [], loose_min))
+    sections += [match for match in scorer.score_remote(remote) if match.score >= loose_min]
     notes = note_choice.choose_notes(sources, view, sections, score_min, prompt, viewpoint, remote)
     best = _prefer_period([*lasting, *(match.fact for match in episodes)], prompt, now)[:PROMPT_CANDIDATES_MAX]
-    best = [*best, *notes.facts] or passing[:1]
+    has_close_note = len(notes.loose) < len(notes.note_parts)
+    best = [*(best if best or has_close_note else passing[:1]), *notes.facts]
     scores = None
     if query.raw_scores:
         spare, _ = fading.split_faded(sources, view, [match.fact for match in worded])
@@ -87,7 +92,7 @@ def find_relevant(
         scores = note_match.add_scores(scores, [match for match in sections if match.fact in best])
     passages = {match.fact.id: match.passage for match in (*worded, *others, *ordered, *episodes)} | notes.passages
     shortened = {fact.id: passages[fact.id] for fact in best if passages.get(fact.id, fact.content) != fact.content}
-    return HookFacts(facts=best, passages=remote.passages | shortened, note_parts=notes.note_parts, scores=scores)
+    return structs.replace(notes, facts=best, passages=remote.passages | shortened, scores=scores)
 
 
 def _score_remote(matcher: word_match.WordMatcher, remote: HookFacts) -> tuple[list[PromptMatch], list[PromptMatch]]:

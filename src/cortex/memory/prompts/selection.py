@@ -21,7 +21,6 @@ from cortex.memory.model import Fact
 from cortex.memory.projects import projects
 from cortex.memory.prompts.hook_query import NO_FACTS, HookFacts, HookQuery
 from cortex.memory.recall import arranging, ranks
-from cortex.memory.recall.arranging import Arrangement
 from cortex.settings import known_folders
 
 if TYPE_CHECKING:
@@ -93,31 +92,11 @@ def _select_together(
         arranged = arranging.attach_later(sources, view, selected.facts)
     else:
         arranged = arranging.arrange_facts(sources, view, selected.facts, frozenset(selected.unvouched))
-    if selected.note_parts:
-        arranged = _drop_unmatched_sections(arranged, selected)
     arranged = arranging.finish_arrangement(sources, view, arranged, remote)
     unread = arranging.count_unread(selected.unread, selected.facts, arranged)
     return structs.replace(
         selected, facts=arranged.facts, later=arranged.later, repeats=arranged.repeats, unread=unread
     )
-
-
-def _drop_unmatched_sections(arranged: Arrangement, selected: HookFacts) -> Arrangement:
-    """Remove the guesses that link two sections, unless both lead a matching note. They would take a note's room."""
-    sections = {fact.id for fact in arranged.facts if ranks.is_document_part(fact)}
-    later = {
-        older: ids
-        for older, ids in arranged.later.items()
-        if not sections.issuperset((older, *ids)) or selected.note_parts.keys() >= {older, *ids}
-    }
-    guessed = {each for ids in arranged.later.values() for each in ids}
-    facts = [fact for fact in arranged.facts if fact.id not in guessed]
-    # A guess that was selected in its own right returns to its place.
-    for place, fact in enumerate(selected.facts):
-        if fact.id in guessed:
-            facts.insert(place, fact)
-    links = Arrangement(facts=arranged.facts, later=later)
-    return structs.replace(arranged, facts=arranging.insert_later(facts, links), later=later)
 
 
 def _select_for_start(sources: Sequence[FactSource], query: HookQuery, view: TimeView, remote: HookFacts) -> HookFacts:

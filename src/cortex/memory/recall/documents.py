@@ -7,11 +7,13 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from cortex.base import rule_scopes, token_count
+from cortex.base import limits, rule_scopes, token_count
 from cortex.base.plurals import format_count
 from cortex.base.quoting import format_label
+from cortex.memory.gate import gated
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.time_view import TimeView
+from cortex.memory.model import Fact
 from cortex.memory.projects import projects
 from cortex.memory.recall import ranks
 from cortex.settings.project_detection import USER
@@ -46,18 +48,26 @@ BRIEFED_ROWS = (
 )
 # A file that a rule file imports has a stored scope. A section with votes may lack it, so a few are checked.
 _TRAITS = (
-    f"d.value = '' OR NOT {ranks.IS_DOCUMENT_PART}"
-    f" OR instr(ifnull(r.meta, ''), '{rule_scopes.META_KEY}') > 0 AS is_rule,"
-    " octet_length(r.content) AS bytes"
+    f"d.value = '' OR NOT {ranks.IS_DOCUMENT_PART} AS is_stored, octet_length(r.content) AS bytes,"
+    f" instr(ifnull(r.meta, ''), '{rule_scopes.META_KEY}') > 0 AS is_imported"
 )
 _SECTIONS_CHECKED = 3
+_NOTE, _STATEMENT, _IMPORTED = range(3)
 # A file with one short statement is a fact like any other. This is NULL if the reader may see none of a file.
-_IS_BRIEFED = "iif(count(*), max(is_rule) OR count(*) = 1 AND max(bytes) <= :statement_bytes, NULL)"
+_KIND = (
+    f"iif(count(*), iif(max(is_imported), {_IMPORTED}, iif(max(is_stored) OR count(*) = 1"
+    f" AND max(bytes) <= :statement_bytes, {_STATEMENT}, {_NOTE})), NULL)"
+)
+_RULE_SECTIONS_MAX = 500
 
 
 class Documents(NamedTuple):
-    """The names of a project's documents. `notes` has only those that the reader may see."""
+    """The names of a project's documents. `notes` has only those that the reader may see.
 
+    All sections of the `rules` are read. Those of the `briefed` documents compete with stored facts.
+    """
+
+    rules: list[str]
     briefed: list[str]
     notes: list[str]
 
@@ -66,10 +76,17 @@ def read_documents(source: FactSource, place: int, view: TimeView) -> Documents:
     """Sort the documents of the project with the id `place`."""
     rows: Any = source.tx.execute(_NAMES, (place,))
     names = [name for (name,) in rows]
-    if place == projects.find_number(source.tx, USER):
-        return Documents(names, [])  # A person's own files say how they want an agent to work.
-    documents = Documents(list(filter(rule_scopes.is_rule_document, names)), [])
-    others = sorted(set(names).difference(documents.briefed))[:_INSPECTED_MAX]
+    documents = Documents([], [], [])
+
+    def add_briefed(name: str, *, is_imported: bool = False) -> None:
+        # A handbook's rule files are not in this clone.
+        is_binding = rule_scopes.is_binding(name, is_imported=is_imported) and not source.filters.included
+        (documents.rules if is_binding else documents.briefed).append(name)
+
+    is_personal = place == projects.find_number(source.tx, USER)
+    for name in filter(rule_scopes.is_rule_document, names):
+        add_briefed(name)
+    others = sorted(set(names).difference(documents.rules, documents.briefed))[:_INSPECTED_MAX]
     if not others:
         return documents
     visible, bindings = source.filters.to_visible_sql(view)
@@ -77,14 +94,23 @@ def read_documents(source: FactSource, place: int, view: TimeView) -> Documents:
     # An included handbook's shortest pages are stubs, which every session of every project would get.
     bindings["statement_bytes"] = 0 if source.filters.included else _STATEMENT_BYTES_MAX
     rows = source.tx.execute(
-        f"SELECT d.value, (SELECT {_IS_BRIEFED} FROM ({sections} LIMIT {_SECTIONS_CHECKED}))"
-        " FROM json_each(:names) AS d",
+        f"SELECT d.value, (SELECT {_KIND} FROM ({sections} LIMIT {_SECTIONS_CHECKED})) FROM json_each(:names) AS d",
         bindings | {"place": place, "names": msgspec.json.encode(others).decode()},
     )
-    for name, is_briefed in rows:
-        if is_briefed is not None:
-            (documents.briefed if is_briefed else documents.notes).append(name)
+    for name, kind in rows:
+        if kind == _NOTE and not is_personal:  # A person's own files say how they want an agent to work.
+            documents.notes.append(name)
+        elif kind is not None:
+            add_briefed(name, is_imported=kind == _IMPORTED)
     return documents
+
+
+def read_rules(source: FactSource, place: int, view: TimeView, names: list[str]) -> list[Fact]:
+    """Read the sections of these documents that apply to the reader, in the order of their files."""
+    rows = f"revision AS r NOT INDEXED {gated.JOIN_PROJECT} AND r.id IN ({BRIEFED_ROWS}) AND {ranks.IS_DOCUMENT_PART}"
+    bindings = {"place": place, "briefed": msgspec.json.encode(names).decode()}
+    sections = gated.select_facts(source, view, rows, bindings, f"LIMIT {_RULE_SECTIONS_MAX}", limits.RECALL_FACT_CHARS)
+    return sorted(sections, key=lambda section: (ranks.find_document(section), ranks.read_line(section)))
 
 
 def describe_notes(names: Collection[str], tokens_max: int) -> list[str]:

@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 from msgspec import Struct, structs
 
-from cortex.base import limits, token_count
+from cortex.base import limits
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.ledger.fact_fields import RECORD_META_KEY
 from cortex.memory.anchors.briefing import BriefingAnchors
@@ -22,11 +22,12 @@ from cortex.memory.gate.sources import FactSource, keep_vouched, narrow_sources
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.learned.opening import open_records
 from cortex.memory.model import GIT_META_KEY, Fact
-from cortex.memory.recall import arranging, briefings, documents, fading, ranks, shares
+from cortex.memory.recall import arranging, briefings, documents, fading, ranks, rule_files, shares
 from cortex.memory.recall.arranging import NOTHING, Selection
 from cortex.memory.recall.briefings import Briefing
-from cortex.memory.recall.line_writer import CHARS_PER_TOKEN, RECALL_LINE_TOKENS, outline_fact
+from cortex.memory.recall.line_writer import CHARS_PER_TOKEN, RECALL_LINE_TOKENS
 from cortex.memory.sessions import kept_sessions
+from cortex.memory.sessions.captured import LESSON_TAG
 from cortex.memory.updates import reading
 
 # The last session is searched for among this many recent episodes.
@@ -36,9 +37,7 @@ _SURPLUS = 1.4
 _DOCUMENTS_MAX = 8
 # A briefing has this many of its reader's own waiting proposals.
 _PROPOSALS_MAX = 5
-_NOTES_SHARE_MIN = 0.1
-_NOTES_SHARE_MAX = 0.35
-_SHOWN_LINE_TOKENS = 30
+_NOTES_SHARE = 0.1
 # Each repeat makes a fact rank as if it were this many days newer.
 _REPEAT_DAYS = 10
 _REPEATS_COUNTED_MAX = 3
@@ -61,6 +60,11 @@ _RECORD_PART = f"""iif(instr(r.meta, '{RECORD_META_KEY}'), r.meta ->> '$."{RECOR
 _SHOWN_BYTES = f"iif({_RECORD_PART} = 'outcome', {_OUTLINE_BYTES}, octet_length(r.content))"
 _TASKS_LOOKED = 150
 _COUNTED_ROWS_MAX = 500
+# A captured lesson that no person has changed, and that `cortex learn` has not judged to be worth keeping.
+_IS_UNCONFIRMED = (
+    f"""(instr(ifnull(r.tags, ''), '"{LESSON_TAG}"') AND r.number = 1"""
+    " AND r.fact_id NOT IN (SELECT value FROM json_each(:judged)))"
+)
 _OLDEST_TASK = (
     f"SELECT r.valid_from FROM revision AS r WHERE r.project_id = ? AND r.type = 'task' AND {ranks.IS_SECTION} = 0"
     f" AND NOT {IS_PROPOSAL} ORDER BY r.valid_from DESC LIMIT 1 OFFSET {_TASKS_LOOKED}"
@@ -95,6 +99,8 @@ def brief_essentials(
     `select_included` returns the included facts, given the project's own.
     """
     candidates = select_essentials(sources, view, remote, max_tokens=max_tokens)
+    if not _is_filtered(sources[0].filters):
+        candidates = rule_files.fit_rule_files(candidates, max_tokens)
     apart = frozenset(candidates.unvouched)
     arranged = arranging.arrange_facts(sources, view, anchors.add_nearby(candidates.facts, apart), apart)
     arranged = arranging.finish_arrangement(sources, view, arranged, remote)
@@ -122,16 +128,17 @@ def select_essentials(
         hidden = [fact for fact, assessment in records.list_assessed() if assessment.hides]
         narrow = narrow_sources(narrow, without_ids=tuple(fact.id for fact in (*hidden, *stated)))
         remote = structs.replace(remote, facts=records.prepare_facts(remote.facts))
-    reader = _Reader(narrow, view, max_tokens)
+    open_reader = partial(_Reader, view=view, max_tokens=max_tokens, judged=records.list_judged() if records else [])
+    reader = open_reader(narrow)
     facts = reader.read_all_types()
     proposed = [fact for fact in facts if ranks.is_proposed(fact) and not ranks.is_standing(fact)]
     if len(proposed) > _PROPOSALS_MAX:
         narrow = _keep_newest_proposals(narrow, view, proposed)
-        reader = _Reader(narrow, view, max_tokens)
+        reader = open_reader(narrow)
         facts = reader.read_all_types()
     apart = briefings.find_unvouched(sources, facts)
     if apart:  # otherwise a prolific unvouched agent would crowd out the others
-        vouched = _Reader(keep_vouched(narrow), view, max_tokens).read_all_types()
+        vouched = open_reader(keep_vouched(narrow)).read_all_types()
         facts = [*vouched, *(fact for fact in facts if fact.id in apart)]
     if not has_types and (last := _find_last_session(sources, view)):
         facts = [last, *facts]
@@ -144,9 +151,7 @@ def select_essentials(
     facts = [*pinned, *fading.split_faded(sources, view, facts)[0], *stated[: limits.RECALL_FACTS_MAX]]
     apart = apart.union(briefings.find_unvouched(sources, pinned), remote.unvouched)
     facts = order_by_rank(facts, remote.facts, apart)
-    # A server has listed its own notes.
-    room = _measure_room_for_notes(facts, max_tokens) - token_count.count("".join(remote.notes))
-    notes = documents.describe_notes(reader.list_notes(), max(room, int(_NOTES_SHARE_MIN * max_tokens)))
+    notes = documents.describe_notes(reader.list_notes(), int(_NOTES_SHARE * max_tokens))
     return Selection(facts=facts, unvouched=sorted(apart), notes=notes, unread=unread + remote.unread)
 
 
@@ -162,13 +167,9 @@ def _keep_newest_proposals(sources: Sequence[FactSource], view: TimeView, own: l
     return narrowed
 
 
-def _measure_room_for_notes(facts: Sequence[Fact], max_tokens: int) -> int:
-    """Return the tokens that the facts leave to the list of notes, up to its largest share."""
-    return int(min(max_tokens - estimate_tokens(facts), _NOTES_SHARE_MAX * max_tokens))
-
-
-def estimate_tokens(facts: Sequence[Fact]) -> int:
-    return sum(_SHOWN_LINE_TOKENS + len(outline_fact(fact)) // CHARS_PER_TOKEN for fact in facts)
+def _is_filtered(filters: Filters) -> bool:
+    """Check whether the caller asked for certain facts, and so also gets notes, episodes and captured lessons."""
+    return bool(filters.types or filters.tags or filters.source or filters.key or filters.meta or filters.thread)
 
 
 def find_stated(sources: Sequence[FactSource], view: TimeView, remote: Selection) -> list[Fact]:
@@ -262,8 +263,9 @@ class _Row(Struct, frozen=True):
 class _Reader:
     """Reads the best facts of each type, up to the type's share of the budget."""
 
-    def __init__(self, sources: Sequence[FactSource], view: TimeView, max_tokens: int) -> None:
+    def __init__(self, sources: Sequence[FactSource], view: TimeView, max_tokens: int, judged: list[str]) -> None:
         self._sources = sources
+        self._judged = msgspec.json.encode(judged).decode()
         self._budget = max_tokens
         self._limit = briefings.estimate_capacity(max_tokens)
         self._view = view
@@ -279,28 +281,24 @@ class _Reader:
 
     def read_all_types(self) -> list[Fact]:
         kinds = self._projects
+        rules: list[Fact] = []
         for source in self._sources:
             tx, filters = source
-            is_filtered = filters.types or filters.tags or filters.source or filters.key or filters.meta
+            is_filtered = _is_filtered(filters)
             for project, kind in gated.list_types(*source):
-                if _is_only_proposed(source, project, kind):
+                if _is_only_proposed(source, project, kind) or (kind == kept_sessions.TYPE and not is_filtered):
                     continue
                 kinds.setdefault(kind, []).append((source, project))
                 if not is_filtered and (tx, project) not in self._documents:
                     vouched = FactSource(tx, filters.withhold("unvouched"))
                     self._documents[tx, project] = documents.read_documents(vouched, project, self._view)
+                    if names := self._documents[tx, project].rules:
+                        rules += documents.read_rules(source, project, self._view, names)
         by_rank = sorted(kinds, key=lambda kind: (ranks.RANKS.get(kind, ranks.RANK_OTHER), kind))[: self._limit]
         if len(by_rank) > 2:
             # half the budget still exceeds one type's share
             self._limit = briefings.estimate_capacity(self._budget // 2)
-        lists: dict[str, list[_Row]] = {}
-        for kind in by_rank:
-            # Episodes come last, and get only the room that facts leave.
-            if (
-                kind != kept_sessions.TYPE
-                or sum(row.tokens for rows in lists.values() for row in rows) < 2 * self._budget
-            ):
-                lists[kind] = list(self._list_rows(kind, kinds[kind]))
+        lists = {kind: list(self._list_rows(kind, kinds[kind])) for kind in by_rank}
         quotas = self._estimate_shares({kind: sum(row.tokens for row in rows) for kind, rows in lists.items()})
         chosen = [row for kind, rows in lists.items() for row in _take(rows, quotas[kind] * _SURPLUS)]
         self.unread = sum(map(len, lists.values())) - len(chosen)
@@ -311,7 +309,8 @@ class _Reader:
         for tx, filters in self._sources:
             if row_ids := [row.row_id for row in chosen if row.tx is tx]:
                 facts[tx] = gated.read_rows(tx, filters.reader, row_ids, limits.RECALL_FACT_CHARS)
-        return [facts[row.tx][row.row_id] for row in chosen]
+        others = [facts[row.tx][row.row_id] for row in chosen]
+        return list({fact.id: fact for fact in (*rules, *others)}.values())
 
     def list_notes(self) -> set[str]:
         return {name for each in self._documents.values() for name in each.notes}
@@ -340,6 +339,9 @@ class _Reader:
         if kind == kept_sessions.TYPE:
             within += f" AND NOT {ranks.IS_AGENT_TURN}"
         named: dict[str, Any] = {"place": place, "kind": kind}
+        if (tx, place) in self._documents:
+            within += f" AND NOT {_IS_UNCONFIRMED}"
+            named["judged"] = self._judged
         if not self._skips_notes(kind, tx, place, is_section=is_section):
             return lookup.FROM, within, named
         named["briefed"] = msgspec.json.encode(self._documents[tx, place].briefed).decode()
@@ -412,7 +414,7 @@ class _Reader:
         tie = self._tie
         order = f"r.valid_from DESC, {tie} DESC"
         if self._skips_notes(kind, tx, place, is_section=is_section):
-            # A rule file has its most important rules at the top.
+            # A file has its most important parts at the top.
             since = f"iif({_IS_DATED_BY_GIT}, r.recorded_at, r.valid_from)"
             tie = "-ifnull(r.meta ->> '$.line', 0)"
             order = "1 DESC, 2 DESC"

@@ -86,7 +86,7 @@ def format_line(fact: Fact, now: datetime, defaults: LineDefaults = NO_DEFAULTS)
 
 
 def format_bracket(fact: Fact, now: datetime, defaults: LineDefaults, remark: str = "", *, terse: bool = False) -> str:
-    """Format a fact's id and attributes. `terse` saves space by dropping the key and remark and shortening names."""
+    """Format a fact's id and attributes. `terse` saves space by dropping the key and shortening names."""
     chars = _TERSE_NAME_CHARS if terse else None
     parts = [shorten_id(fact.id)]
     if fact.type != (defaults.type or "knowledge"):
@@ -109,8 +109,7 @@ def format_bracket(fact: Fact, now: datetime, defaults: LineDefaults, remark: st
     if fact.verdict != "none":
         parts.append(f"{fact.verdict} (resolved)" if fact.resolved else fact.verdict)
     parts.append(summarize_anchors(fact.anchors, terse=terse))
-    if not terse:
-        parts += [_format_origin(fact), remark]
+    parts += ["" if terse else _format_origin(fact), remark]
     return f"[{' '.join(filter(None, parts))}]"
 
 

@@ -22,6 +22,7 @@ from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
 from cortex.memory.recall import arranging, briefings, essentials, ranks, shares
 from cortex.memory.recall.arranging import NOTHING, S, Selection
+from cortex.memory.recall.line_writer import estimate_tokens
 
 if TYPE_CHECKING:
     from cortex.memory.search.query import Hit
@@ -45,7 +46,7 @@ def select_essentials(
     own: Sequence[FactSource], sources: Sequence[FactSource], view: TimeView, chosen: Selection, max_tokens: int
 ) -> Selection:
     """Select as many included facts as a briefing without a query has room for. An older client shows all of them."""
-    used = essentials.estimate_tokens(chosen.facts) + token_count.count("".join(chosen.notes))
+    used = estimate_tokens(chosen.facts) + token_count.count("".join(chosen.notes))
     room = int(max(shares.INCLUDED_SHARE * max_tokens, max_tokens - used))
     candidates = essentials.select_essentials(sources, view, max_tokens=room)
     apart = frozenset(candidates.unvouched)

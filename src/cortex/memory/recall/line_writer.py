@@ -24,6 +24,8 @@ FindPassage: TypeAlias = "Callable[[Fact], FactPassage | None]"
 
 # The tokens of the shortest possible line.
 RECALL_LINE_TOKENS = 12
+# The usual tokens of a line, apart from its text.
+SHOWN_LINE_TOKENS = 30
 CHARS_PER_TOKEN = 3
 _ABRIDGED_TOKENS_MIN = 24
 # A later fact's label lists at most this many older facts.
@@ -266,10 +268,16 @@ def _reserve_ahead(ahead: list[Fact], room: int) -> int:
     return reserved if room - reserved >= _AHEAD_TOKENS else 0
 
 
+def estimate_tokens(facts: Sequence[Fact]) -> int:
+    return sum(SHOWN_LINE_TOKENS + len(outline_fact(fact)) // CHARS_PER_TOKEN for fact in facts)
+
+
 def outline_fact(fact: Fact) -> str:
     """Return a fact's text for a briefing without a query. Decision records and recorded work have a shorter one."""
     if fact.pinned or fact.content.endswith("…"):
         return fact.content
+    if ranks.is_session(fact):
+        return kept_sessions.outline_session(fact.content)
     if _is_record(fact):
         from cortex.memory.facts import shortening  # most projects have no decision records
 

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterable
 from typing import TypeVar
 
+from cortex.base import rule_scopes
 from cortex.memory.gate.labels import has_state
 from cortex.memory.learned.records import LEARNED_TAG
 from cortex.memory.model import Fact
@@ -13,7 +14,6 @@ _Item = TypeVar("_Item")
 
 RANKS = {"preference": 0, "decision": 1, "error": 2, "pattern": 3, "task": 4, "knowledge": 6, "episode": 8}
 RANK_OTHER = 5
-_RANK_LESSON = 7
 _RANK_REPEATED = -1
 
 # True if revision `r` is a section of an imported document. The index `revision_briefing` uses this expression.
@@ -52,6 +52,18 @@ def group_by_document(items: Iterable[_Item], get_fact: Callable[[_Item], Fact])
 def find_document(fact: Fact) -> str | None:
     name, is_section, _ = (fact.key or "").partition("#")
     return name if is_section and "#" in (fact.source or "") else None
+
+
+def read_line(section: Fact) -> int:
+    line = (section.meta or {}).get("line")
+    return line if isinstance(line, int) else 0
+
+
+def is_rule_section(fact: Fact) -> bool:
+    """Check whether a fact is a part of a rule file that binds the reader."""
+    if not is_document_part(fact) or is_included(fact):
+        return False
+    return rule_scopes.is_binding(str(find_document(fact)), is_imported=rule_scopes.META_KEY in (fact.meta or ()))
 
 
 def is_episode(fact: Fact) -> bool:
@@ -105,6 +117,4 @@ def rank_fact(fact: Fact) -> tuple[bool, int, int]:
         return True, rank, 2
     if fact.verdict == "verified":
         return not fact.pinned, rank, -1
-    if LESSON_TAG in fact.tags:
-        rank = max(rank, _RANK_LESSON)
     return not fact.pinned, rank, find_document(fact) is not None

@@ -71,13 +71,13 @@ def _divide_by_type(
     if last := next(filter(ranks.is_episode, trusted), None):
         plan.take([last], line_share=LAST_SESSION_SHARE)
     plan.take(list(filter(ranks.is_repeated, trusted)), line_share=DOCUMENT_SHARE)
+    plan.take(list(filter(ranks.is_rule_section, trusted)))  # only the files that fit are left
     lasting = [fact for fact in trusted if fact.type != kept_sessions.TYPE]
-    confirmed = [fact for fact in lasting if not ranks.is_unconfirmed(fact)]
-    first = [fact for fact in confirmed if not has_later_fact(fact, later)]
-    learned = list(filter(ranks.is_learned, confirmed))
+    first = [fact for fact in lasting if not has_later_fact(fact, later)]
+    learned = list(filter(ranks.is_learned, lasting))
     if learned:
         _take_learned(plan, learned, [fact for fact in first if not ranks.is_learned(fact)])
-    for group in (first, confirmed, lasting, trusted, facts):
+    for group in (first, lasting, trusted, facts):
         if not _fill_shares(plan, group):
             break
     plan.take(learned, line_share=DOCUMENT_SHARE)
@@ -177,7 +177,7 @@ class _Plan:
     def _grant(self, fact: Fact, size: int) -> None:
         self.allowed[fact.id] = self.allowed.get(fact.id, 0) + size
         self._room -= size
-        if not (fact.pinned or ranks.is_repeated(fact)):
+        if not (fact.pinned or ranks.is_repeated(fact) or ranks.is_rule_section(fact)):
             self._by_type[fact.type] += size
             if (document := ranks.find_document(fact)) is not None:
                 self._by_document[document] += size

@@ -36,7 +36,6 @@ FOUND = "Found"
 FORGOTTEN = "[forgotten]"
 # A truncated sentence with fewer words, such as "The root cause was…", reveals nothing.
 _QUOTED_WORDS_MIN = 5
-_OUTLINE_CHARS = 200
 _OLDER = re.compile("Session in [^.]+. Asked: ")
 
 CONDITIONS: dict[Sessions, tuple[str, ...]] = {
@@ -128,15 +127,9 @@ def drop_symbols(content: str) -> str:
 
 
 def outline_session(content: str) -> str:
-    """Reduce a long session's text to its title, files, commits, open steps and the beginning of its last turn."""
-    lines = content.split("\n")
-    turns = [line for line in lines if line.startswith((f"{OUTCOME}: “", f"{FOUND}: “"))]
-    reasons = [line for line in lines if line.startswith((f"{PROBLEM}: “", f"{PLAN}: “", f"{CAUSE}: “"))]
-    if sum(map(len, turns + reasons)) <= 2 * _OUTLINE_CHARS:
-        return content
-    last = [turn if len(turn) <= _OUTLINE_CHARS else f"{turn[:_OUTLINE_CHARS]}…”" for turn in turns[-1:]]
-    omitted = [f"Earlier turns not shown: {len(turns) - 1}"] if len(turns) > 1 else []
-    return "\n".join([*(line for line in lines if line not in turns + reasons), *last, *omitted])
+    """Reduce a session's text to its title, and its open steps if it has any."""
+    unfinished = [line for line in content.split("\n") if line.startswith(f"{UNFINISHED}: ")]
+    return "\n".join([read_title(content), *unfinished, "…"])
 
 
 def remove_sentences(text: str, sentences: Iterable[str], mark: str = FORGOTTEN) -> str:

@@ -13,6 +13,8 @@ _STATES = {"current": "", "false": "resolved as false", "unknown": "this revisio
 
 
 def describe_event(event: ActivityEvent | FactDelivery) -> str:
+    if isinstance(event, ActivityEvent) and event.are_pointers:
+        return "Pointers for a prompt"
     return _EVENTS.get(event.kind) or f"Tool {event.tool}"
 
 

@@ -43,7 +43,10 @@ class ToldFact(Result, frozen=True, kw_only=True):
 
 
 class ActivityEvent(Result, frozen=True, kw_only=True):
-    """One reply from a hook or tool, or one save by a hook. `tokens` is the size of the reply."""
+    """One reply from a hook or tool, or one save by a hook. `tokens` is the size of the reply.
+
+    `are_pointers` is true if the reply only pointed to the `shown` facts.
+    """
 
     at: str
     kind: EventKind
@@ -51,14 +54,19 @@ class ActivityEvent(Result, frozen=True, kw_only=True):
     tokens: int
     shown: list[ToldFact]
     changed: list[ToldFact]
+    are_pointers: bool = False
 
 
 class ActivityTotal(Result, frozen=True, kw_only=True):
-    """The number of events, distinct facts and tokens for one kind of event in a session."""
+    """The number of events, distinct facts and tokens for one kind of event in a session.
+
+    `pointers` is the number of those facts that the agent got a pointer to.
+    """
 
     events: int
     facts: int
     tokens: int
+    pointers: int = 0
 
 
 class AgentSession(Result, frozen=True, kw_only=True):

@@ -126,7 +126,9 @@ def _cut_events(session: AgentSession) -> AgentSession:
 def _sum_events(events: Sequence[ActivityEvent], *kinds: str) -> ActivityTotal:
     chosen = [event for event in events if event.kind in kinds]
     facts = {fact.id for event in chosen for fact in event.shown}
-    return ActivityTotal(events=len(chosen), facts=len(facts), tokens=sum(event.tokens for event in chosen))
+    pointers = {fact.id for event in chosen if event.are_pointers for fact in event.shown}
+    tokens = sum(event.tokens for event in chosen)
+    return ActivityTotal(events=len(chosen), facts=len(facts), tokens=tokens, pointers=len(pointers))
 
 
 def name_revision(ref: FactRef, event: RecordedEvent) -> ToldRevision:
@@ -151,7 +153,13 @@ def _describe_event(event: RecordedEvent, facts: dict[ToldRevision, ToldFact | N
     is_complete = len(shown) + len(changed) == len(event.shown) + len(event.changed)
     tokens = event.tokens if is_complete else sum(fact.tokens for fact in shown)
     return ActivityEvent(
-        at=event.at, kind=event.kind, tool=event.tool or None, tokens=tokens, shown=shown, changed=changed
+        at=event.at,
+        kind=event.kind,
+        tool=event.tool or None,
+        tokens=tokens,
+        shown=shown,
+        changed=changed,
+        are_pointers=event.are_pointers,
     )
 
 

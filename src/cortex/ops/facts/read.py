@@ -37,6 +37,7 @@ from cortex.memory.model import (
     UserRepeats,
     Versions,
 )
+from cortex.memory.recall import ranks
 from cortex.memory.search import near_duplicates
 from cortex.memory.sessions import turns
 from cortex.memory.sessions.opened import OpenedConversation
@@ -104,6 +105,7 @@ class FactView(Fact, frozen=True, kw_only=True):
     ] = None
     origin: Annotated[PublishedOrigin | None, Meta(description="In a subscribed project: its publisher.")] = None
     conversation: Annotated[OpenedConversation | None, Meta(description="For a kept turn: its conversation.")] = None
+    note: Annotated[list[Fact], Meta(description="For an imported section: the other sections of its note.")] = []
 
 
 class ShowFact(Request[FactView], frozen=True, kw_only=True):
@@ -149,6 +151,7 @@ async def show(ctx: Context, request: ShowFact) -> FactView:
         slot = slots.list_values(tx, reader, fact.project, key, request.known_at) if key else []
         now = compute_effective_now(tx, ctx.now())
         view = fields.view(None, request.known_at, now)
+        related = [Source(tx, later_facts.build_fact_scope(ctx, fact, request.known_at).adapt_to(tx))]
         return FactView(
             **structs.asdict(validity.add_caveat(tx, fact, view, ctx.reach)),
             entry=_read_entry(tx, fact),
@@ -165,9 +168,8 @@ async def show(ctx: Context, request: ShowFact) -> FactView:
             slot=slot,
             changes=list_changes(tx, fact.id) if request.history else [],
             **_read_chain(tx, ctx, fact, request.known_at),
-            later=later_facts.find_for_fact(
-                [Source(tx, later_facts.build_fact_scope(ctx, fact, request.known_at).adapt_to(tx))], view, fact
-            ),
+            later=later_facts.find_for_fact(related, view, fact),
+            note=[] if request.history else _read_note(related, view, fact),
         )
 
     await ctx.semantic_index.link_before_read(embeds=False)
@@ -184,6 +186,15 @@ def _open_conversation(tx: Tx, reader: Reader, fact: Fact, view: TimeView) -> Op
     from cortex.memory.sessions import conversations  # most facts are no turns
 
     return conversations.open_conversation(tx, reader, fact, view)
+
+
+def _read_note(sources: list[Source], view: TimeView, fact: Fact) -> list[Fact]:
+    if not ranks.is_document_part(fact):
+        return []
+    from cortex.memory.prompts.note_choice import list_sections  # most facts are no sections
+
+    others = [section for section in list_sections(sources, view, fact) if section.key != fact.key]
+    return sorted(others, key=ranks.read_line)
 
 
 def _read_chain(tx: Tx, ctx: Context, fact: Fact, known_at: str | None = None) -> dict[str, Any]:

@@ -16,6 +16,7 @@ from cortex.memory.gate.browsing import Sharing
 from cortex.memory.prompts.hook_query import HookFacts
 from cortex.memory.recall.arranging import Arrangement
 from cortex.memory.recall.briefings import Briefing, build_briefing
+from cortex.memory.recall.rule_files import fit_rule_files
 from cortex.ops.activity.model import Activity, ListActivity
 from cortex.ops.activity.usage import FactUse
 from cortex.ops.anchor_states import check_facts, load_code_jobs
@@ -170,7 +171,7 @@ async def preview_briefing(request: PageRequest, project: str) -> Briefing:
     ctx = request.context
     budget = min(ctx.settings.recall_tokens, limits.HOOK_RECALL_TOKENS)
     await ctx.semantic_index.link_before_read(embeds=False)
-    selected = await request.call(SelectHookFacts(project=project, max_tokens=budget))
+    selected = fit_rule_files(await request.call(SelectHookFacts(project=project, max_tokens=budget)), budget)
     anchored = HookFacts(facts=[])
     anchors = BriefingAnchors()
     if ctx.code.has_workspaces(ctx.settings):

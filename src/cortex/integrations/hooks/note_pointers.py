@@ -1,0 +1,100 @@
+"""Pointers to the notes that match a prompt: the file and line, or only the id if the text is not in this clone."""
+
+import os
+from collections.abc import Callable
+from pathlib import Path
+
+from cortex.base import times
+from cortex.base.excerpts import GAP
+from cortex.base.quoting import format_label, quote
+from cortex.integrations.hooks import pointers
+from cortex.integrations.hooks.conversation import Conversation
+from cortex.integrations.hooks.events import Event
+from cortex.integrations.hooks.instruction_files import read_file
+from cortex.integrations.hooks.pointers import LABEL_CHARS, Pointer
+from cortex.memory.facts import shortening
+from cortex.memory.model import Fact
+from cortex.memory.prompts.hook_query import HookFacts
+from cortex.memory.recall import fact_lines, ranks
+from cortex.settings import Settings
+from cortex.settings.project_detection import find_worktree, resolve_path
+
+_HEADING = "Cortex: if one of these notes concerns your task, read it first"
+# A section up to this length is its own label, which costs less than opening it.
+_WHOLE_CHARS = 200
+_FILE_BYTES_MAX = 1 << 20
+# A passage is looked for by its first few lines. A shorter line, such as a code fence, could be anywhere.
+_PROBES_MAX = 5
+_PROBE_CHARS_MIN = 12
+
+
+def point_to_notes(
+    config: Settings,
+    event: Event,
+    project: str,
+    notes: HookFacts,
+    max_tokens: int,
+    is_known: Callable[[Conversation, Fact], bool],
+) -> list[str]:
+    """Return the reply with a pointer to each of the first new notes. `notes` has the sections that lead them."""
+    lines = []
+    heading = f"{_HEADING}:"
+    for section in notes.facts:
+        title_chars = shortening.describe_source(section).title_chars
+        passage = notes.passages.get(section.id, section.content).removeprefix(section.content[:title_chars]).strip()
+        place = _locate_passage(event.folder, section, passage) if section.project == project else ""
+        if not place:
+            heading = f"{_HEADING}, with {pointers.describe_show(config)} if no file is named:"
+        targets = [section.id, *notes.note_parts.get(section.id, ())]
+        lines.append(Pointer(section, _format_line(section, passage, place), targets))
+    return pointers.offer_pointers(
+        config, event, project, lines, heading=heading, max_tokens=max_tokens, is_known=is_known
+    )
+
+
+def _format_line(section: Fact, passage: str, place: str) -> str:
+    """Format a pointer with the section's doubts and scope, which its file does not show."""
+    now = times.parse(times.now())
+    defaults = fact_lines.inherit_defaults(section, now, fact_lines.LineDefaults(type=section.type))
+    bracket = fact_lines.format_bracket(section, now, defaults, place, terse=True)
+    return f"- {bracket} {_quote_label(section, passage)}{fact_lines.format_objection(section.objection)}"
+
+
+def _quote_label(section: Fact, passage: str) -> str:
+    """Quote the inner headings that fit, and fill the label with the beginning of the passage."""
+    if len(section.content) <= _WHOLE_CHARS:
+        return quote(section.content)
+    headings = shortening.list_headings(section)
+    while len(headings) > 1 and len(" > ".join(headings)) > LABEL_CHARS:
+        del headings[0]
+    return quote(f"{' > '.join(headings)}: {passage}" if headings else passage, LABEL_CHARS)
+
+
+def _locate_passage(folder: Path, section: Fact, passage: str) -> str:
+    """Return `path:line` relative to the agent's folder, or "" if the worktree's file does not have the passage.
+
+    An import does not update the line of a section that has only moved, so the file is searched.
+    """
+    folder = resolve_path(folder)
+    root = find_worktree(folder)
+    document = str(ranks.find_document(section))
+    path = resolve_path(root / document)
+    # Anyone who may store a fact can give it the name of any file.
+    if not path.is_relative_to(root) or (path.suffix != ".md" and _is_secret(path)):
+        return ""
+    lines = read_file(path, _FILE_BYTES_MAX).decode(errors="replace").split("\n")
+    stored = (section.meta or {}).get("line")
+    start = stored if isinstance(stored, int) else 0
+    probes = [line.strip(f"{GAP} \t\r") for line in passage.split("\n")]
+    probes = [probe for probe in probes if len(probe) >= _PROBE_CHARS_MIN][:_PROBES_MAX]
+    for probe in probes or shortening.list_headings(section)[-1:] or [passage.rpartition(" > ")[2]]:
+        if numbers := [number for number, line in enumerate(lines, start=1) if probe in line]:
+            nearest = min(numbers, key=lambda number: abs(number - start))
+            return f"{format_label(Path(os.path.relpath(root / document, folder)).as_posix())}:{nearest}"
+    return ""
+
+
+def _is_secret(path: Path) -> bool:
+    from cortex.base.sensitive.secret_files import is_secret_file  # nearly all notes are Markdown
+
+    return is_secret_file(path.as_posix())
