@@ -136,6 +136,45 @@ def test_briefing_lists_twenty_records_by_title_status_and_outcome(home):
     assert "Considered" not in briefing
 
 
+CHOICE = "Keep sessions in Postgres"
+CLAUSE = ", with one row for each device and an index on the expiry date"
+OUTCOMES = {
+    "bullet": f"- {CHOICE}. {FILLER}\n- Expire them.",
+    "number": f"1. {CHOICE}. {FILLER}\n2. Expire them.",
+    "nested": f"- Storage:\n  - {CHOICE}. {FILLER}",
+    "child": f"- {CHOICE}\n  - {FILLER}",
+    "long sentence": f"- {CHOICE}{CLAUSE * 7}.",
+    "very long sentence": f"- {CHOICE}{CLAUSE * 12}.",
+    "paragraph": f"{CHOICE}{CLAUSE * 12}.",
+    "table": f"| Part | Choice |\n|---|---|\n| Sessions | {CHOICE}. {FILLER} |",
+    "code": f"```sh\n# {CHOICE}\n" + "migrate --table sessions\n" * 25 + "```",
+}
+
+
+@pytest.mark.parametrize("outcome", OUTCOMES)
+@pytest.mark.parametrize(
+    "lead_in", ["## Decision", "## Decision\n\nWe will:", "## Decision\n\nWe met twice. We will:", "Decision:"]
+)
+def test_outline_goes_beyond_the_lead_in(home, lead_in, outcome):
+    import_text(home, f"# Sessions\n\nStatus: Accepted\n\n{lead_in}\n\n{OUTCOMES[outcome]}\n")
+
+    outline = read_first_fact(ask(home))
+
+    assert CHOICE in outline.partition(lead_in.split()[-1])[2]
+    assert len(outline) < 550
+
+
+def test_outline_of_a_long_item_keeps_its_lead_in_and_verdict(home):
+    import_text(
+        home, f"# Sessions\n\n## Decision\n\nWe weighed these:\n\n- Run Redis. {FILLER}Rejected.\n- {CHOICE}.\n"
+    )
+
+    outline = read_first_fact(ask(home))
+
+    assert "We weighed these:\n- Run Redis." in outline
+    assert outline.endswith("… Rejected.\n…")
+
+
 def test_short_record_has_its_outcome_below_the_title(home):
     facts = import_text(home, "# No chown\n\nWe map user ids.\n\n## Considered options\n\n- Run chown at start\n")
 

@@ -26,7 +26,7 @@ _ENTRY_CHARS_MAX = 4_000
 _ENTRY_PARTS_MAX = 6
 # An excerpt that fills its room tries this many blocks outside the focus.
 _FILLING_BLOCKS_MAX = 10
-# The usual length of an outline after its title, and the limit for its first sentence.
+# The usual length of an outline after its title, and the length above which its first block is quoted in part.
 _OUTLINE_CHARS = 180
 _OUTLINE_CHARS_MAX = 440
 
@@ -97,20 +97,30 @@ def cut_opening(source: ExcerptSource, fits: Callable[[str], bool], chars_max: i
 
 
 def cut_outline(source: ExcerptSource) -> list[Span]:
-    """Return the title and a short first paragraph, or else the first sentences after it."""
-    start = source.title_chars
-    if source.outcome_at:
-        focus = Focus(source.outcome_at, source.outcome_at + 1)
-        return cut_passage(source, lambda part: len(part) <= start + _OUTLINE_CHARS_MAX, focus)
+    """Return the title and the beginning of the outcome. A lead-in always comes with something that it announces."""
+    start = source.outcome_at or source.title_chars
     # Most records begin with a plain paragraph, which needs no parsing.
     paragraph = source.text[start : start + _OUTLINE_CHARS_MAX].lstrip().partition("\n\n")[0]
-    if len(paragraph) <= _OUTLINE_CHARS and paragraph[:1].isalpha() and paragraph.endswith("."):
+    is_plain = len(paragraph) <= _OUTLINE_CHARS and paragraph[:1].isalpha() and paragraph.endswith(".")
+    if is_plain and not source.outcome_at:
         return [(0, source.text.index(paragraph, start) + len(paragraph))]
-    limit = start + _OUTLINE_CHARS_MAX
-    ends = [end for end in _list_opening_ends(source, limit)[1] if end < limit - PHRASE_CHARS]
-    if not ends:
+    limit = source.title_chars + _OUTLINE_CHARS_MAX
+    blocks = parse_blocks(source.text[: start + _LOOKAHEAD_CHARS], source.title_chars, source.headings)
+    ahead = [block for block in _list_content(blocks) if block.end > start]
+    # A hook outlines its facts before the briefing does, and a second cut would separate a row from its header.
+    if not ahead or (len(source.text) <= limit and f"\n{GAP}\n" in source.text):
         return cut_opening(source, bool, limit)
-    return [(0, max((end for end in ends if end <= start + _OUTLINE_CHARS), default=ends[0]))]
+    ends = [end for end in _list_opening_ends(source, limit)[1] if ahead[0].start < end < limit - PHRASE_CHARS]
+    if ends and not source.outcome_at:
+        return [(0, max((end for end in ends if end <= start + _OUTLINE_CHARS), default=ends[0]))]
+    # An item whose first child does not fit is quoted with a part of that child.
+    for block in ahead[:1] + [child for child in ahead[1:2] if child.parent is ahead[0]]:
+        focus = Focus(block.start, block.start + _OUTLINE_CHARS)
+        excerpt = _Excerpt(source.text, lambda part: len(part) <= limit, focus)
+        if excerpt.add_best(block, _list_ends(block, blocks)):
+            return excerpt.spans
+    # Exceed the limit, because half of a sentence could lose its condition.
+    return merge_spans([*excerpt.list_context(block), *BlockPieces(source.text, block).list_required()])
 
 
 def _list_opening_ends(source: ExcerptSource, chars: int) -> tuple[list[int], list[int]]:
@@ -148,9 +158,7 @@ def cut_passage(source: ExcerptSource, fits: Callable[[str], bool], focus: Focus
         blocks = parse_log(text[:parsed_chars])
     else:
         blocks = parse_blocks(text[:parsed_chars], source.title_chars, source.headings)
-    parents = {block.parent for block in blocks}
-    # A label is quoted only with something that it announces. After a gap, it would seem to announce other text.
-    content = [block for block in blocks if not _is_mere_label(block) or block not in parents]
+    content = _list_content(blocks)
     ahead = [block for block in content if block.end > focus.start]
     # The block after the focus may have its label inside it.
     near = ahead[: 1 + sum(block.start < focus.end for block in ahead)]
@@ -201,6 +209,12 @@ def _list_endings(text: str, content: Sequence[TextBlock]) -> list[TextBlock]:
                 first_by_label.setdefault(label, block)
     parts = list(dict.fromkeys(first_by_label.values()))
     return parts[:0:-1] if 1 < len(parts) <= _ENTRY_PARTS_MAX else prose[-1:]
+
+
+def _list_content(blocks: Sequence[TextBlock]) -> list[TextBlock]:
+    parents = {block.parent for block in blocks}
+    # A label is quoted only with something that it announces. After a gap, it would seem to announce other text.
+    return [block for block in blocks if not _is_mere_label(block) or block not in parents]
 
 
 def _is_mere_label(block: TextBlock) -> bool:
