@@ -37,7 +37,7 @@ async def _drop_undone(call: OperationCall, request: Recall, briefing: Briefing)
         return briefing
     from cortex.ingest.sessions import undone  # it parses transcripts, and most recalls do not
 
-    is_stale = await asyncio.to_thread(undone.make_stale_check, call.backend.settings, rewound)
+    is_stale = await asyncio.to_thread(undone.make_stale_check, rewound)
     facts = [briefings.restore_fact(fact) for fact in briefing.facts if not is_stale(fact)]
     return briefings.rebuild_briefing(briefing, facts, (), has_query=bool(request.query))
 

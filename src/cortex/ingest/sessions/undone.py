@@ -1,12 +1,12 @@
 """Corrects what the hooks took from turns which the user has since taken back."""
 
 import re
+from collections import defaultdict
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Protocol
 
-from cortex.errors import Unavailable
 from cortex.importers.transcripts import cues, rules, session_log
 from cortex.importers.transcripts.lines import READ_ERRORS
 from cortex.importers.transcripts.model import AgentAnswer, ParsedSession, TranscriptTurn, iter_steps, parse_seconds
@@ -14,12 +14,11 @@ from cortex.importers.transcripts.outcomes import extract_prose
 from cortex.importers.transcripts.private_text import split_private, strip_client_text
 from cortex.ingest.sessions import tasks
 from cortex.ingest.sessions.screen import TextScreen
-from cortex.memory.activity.events import digest_session
-from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.facts.text_lines import split_words
+from cortex.memory.model import Fact
 from cortex.memory.sessions import captured, kept_sessions
 from cortex.memory.sessions.recent_sessions import RecentSession
-from cortex.settings import Settings
+from cortex.memory.statements.identity import identify_statement
 
 
 class CapturedFact(Protocol):
@@ -37,15 +36,16 @@ class CapturedFact(Protocol):
     def valid_from(self) -> str: ...
     @property
     def pinned(self) -> bool: ...
+    @property
+    def revision(self) -> int: ...
 
 
 class UndoneTexts:
     """The rules and the lessons that only a session's undone turns state."""
 
-    def __init__(self, settings: Settings, session_id: str, session: ParsedSession) -> None:
-        self._record = ActivityRecord.locate(settings)
-        self._source = digest_session(session_id)
-        self._rules = _list_rules(session.undone_turns) - _list_rules(session.surviving_turns)
+    def __init__(self, session_id: str, session: ParsedSession) -> None:
+        self.key = kept_sessions.make_session_key(session_id)
+        self._rules = _map_rules(session.turns)
         self._undone_prose = _join_explanations(session.undone_turns)
         self._surviving_prose = _join_explanations(session.surviving_turns) if self._undone_prose else ""
 
@@ -54,33 +54,40 @@ class UndoneTexts:
             return False
         if captured.LESSON_TAG not in fact.tags:
             is_rule = captured.RULE_TAG in fact.tags or captured.CANDIDATE_TAG in fact.tags
-            return is_rule and fact.content in self._rules and not self._is_stated_elsewhere(fact.id)
+            return is_rule and {is_undone for _, is_undone in self._rules[identify_statement(fact.content)]} == {True}
         # A lesson may have been shortened, or have lost a secret.
         words = _join_words(max(re.split(r"\[[^\]]*\]|…", fact.content), key=len))
         return bool(words.strip()) and words in self._undone_prose and words not in self._surviving_prose
 
-    def _is_stated_elsewhere(self, fact_id: str) -> bool:
-        """Check whether another session stated a rule too. Only the activity record shows it."""
-        with suppress(OSError, Unavailable):
-            captures = (event for event in self._record.read_events() if event.kind == "capture")
-            others = (event for event in captures if event.source != self._source)
-            return any(fact.id == fact_id for event in others for fact in event.changed)
-        return False
+    def find_surviving(self, history: Sequence[Fact]) -> Fact | None:
+        """Return the revision with the latest statement of a rule that was not taken back."""
+        # A later date than the current one was taken back before, perhaps in another session.
+        kept = (fact for fact in history if fact.valid_from <= history[-1].valid_from and not self._is_undone(fact))
+        return max(kept, key=lambda fact: fact.valid_from, default=None)
+
+    def _is_undone(self, revision: Fact) -> bool:
+        """Check the prompt that is nearest to a revision's date. The hook and the client each read the clock."""
+        prompts = self._rules[identify_statement(revision.content)]
+        at = parse_seconds(revision.valid_from)
+        _, is_undone = min(prompts, key=lambda prompt: abs(prompt[0] - at), default=(at, False))
+        return is_undone and (revision.meta or {}).get(captured.STATED_IN_KEY) == self.key
 
 
-def make_stale_check(settings: Settings, entries: Sequence[RecentSession]) -> Callable[[CapturedFact], bool]:
+def make_stale_check(entries: Sequence[RecentSession]) -> Callable[[CapturedFact], bool]:
     """Return a check for the facts that the next save of these rewound sessions will retract or revise."""
     keys = {kept_sessions.make_session_key(entry.session) for entry in entries}
     undone = []
     for entry in entries:
         with suppress(*READ_ERRORS):  # the save reports it
             session = session_log.read_session(Path(entry.transcript))
-            undone.append((entry, UndoneTexts(settings, entry.session, session)))
+            undone.append((entry, UndoneTexts(entry.session, session)))
 
     def is_stale(fact: CapturedFact) -> bool:
         is_lesson = captured.LESSON_TAG in fact.tags
         return fact.key in keys or any(
-            texts.include(fact) and (is_lesson or parse_seconds(fact.valid_from) >= entry.began_at)
+            fact.revision == 1
+            and texts.include(fact)
+            and (is_lesson or parse_seconds(fact.valid_from) >= entry.began_at)
             for entry, texts in undone
         )
 
@@ -97,11 +104,15 @@ def read_surviving_title(entry: RecentSession, session: ParsedSession | None = N
     return next((task.title for task in stated if task), "")
 
 
-def _list_rules(turns: list[TranscriptTurn]) -> set[str]:
-    """Return the rules and candidates that the prompt hook finds in these turns."""
-    prompts = (turn.prompt.text for turn in turns if turn.prompt and cues.may_hint_at_rule(turn.prompt.text))
-    typed = (strip_client_text(split_private(prompt, rules.GAP)[0]) for prompt in prompts)
-    return {rule for text in typed for rule in (*rules.find_explicit(text), *rules.find_candidates(text))}
+def _map_rules(turns: list[TranscriptTurn]) -> dict[str, list[tuple[float, bool]]]:
+    """Map each rule and candidate of these turns to the times of its prompts, and whether each was taken back."""
+    stated: dict[str, list[tuple[float, bool]]] = defaultdict(list)
+    for turn in turns:
+        if turn.prompt and cues.may_hint_at_rule(turn.prompt.text):
+            typed = strip_client_text(split_private(turn.prompt.text, rules.GAP)[0])
+            for rule in (*rules.find_explicit(typed), *rules.find_candidates(typed)):
+                stated[identify_statement(rule)].append((parse_seconds(turn.prompt.time), turn.is_undone))
+    return stated
 
 
 def _join_explanations(turns: list[TranscriptTurn]) -> str:

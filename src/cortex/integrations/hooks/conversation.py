@@ -37,7 +37,7 @@ class Conversation:
 
     def _has_captured(self, fact: Fact) -> bool:
         """Check whether a fact was captured under this session's id, and no compaction can have dropped its text."""
-        if fact.id in self._state.stated and fact.revision == 1:
+        if fact.id in self._state.stated and (fact.revision == 1 or self._has_text(fact.content)):
             return True
         if self._state.is_compacted or not self._event.session:
             return False
@@ -62,7 +62,8 @@ class Conversation:
             return False  # The votes may be news.
         if self._has_captured(fact):
             return True
-        if ranks.is_unconfirmed(fact) or (captured.RULE_TAG in fact.tags and fact.revision == 1):
+        is_as_stated = captured.RULE_TAG in fact.tags and (fact.revision == 1 or self._has_text(fact.content))
+        if ranks.is_unconfirmed(fact) or is_as_stated:
             return self._quotes(passage)
         doubts = labels.read_states(fact) - labels.SCOPES - {"included"}
         if doubts or any(anchor.is_outdated for anchor in fact.anchors):

@@ -144,21 +144,21 @@ async def place_episodes(config: Settings) -> None:
 
 
 async def retract_undone(config: Settings, session_id: str, session: ParsedSession) -> None:
-    """Retract the lessons, rules and candidates of undone turns, unless the user has changed or pinned them since."""
+    """Take back what undone turns stated. A restated rule gets its former date, and a pinned or changed fact stays."""
     if not (session.undone_turns and private_record.has_content(config.private_db)):
         return
-
-    def list_undone(tx: Tx) -> tuple[str, ...]:
-        fact_ids = captured.list_unchanged_captures(tx, kept_sessions.make_session_key(session_id))
-        if not fact_ids:
-            return ()
-        texts = undone.UndoneTexts(config, session_id, session)
-        facts = (lookup.get_current(tx, fact_id) for fact_id in fact_ids)
-        return tuple(fact.id for fact in facts if texts.include(fact))
-
+    texts = undone.UndoneTexts(session_id, session)
+    retracted = []
     async with _open(config) as ctx:
-        if fact_ids := await ctx.database.read(list_undone):
-            await ctx.journal.commit(FactsRetracted(actor=ctx.caller.actor, at=ctx.now(), fact_ids=fact_ids))
+        for history, is_unchanged in await ctx.database.read(partial(captured.list_captures, session_key=texts.key)):
+            fact = history[-1]
+            kept = texts.find_surviving(history) if fact.revision > 1 else None
+            if kept is not None and kept.valid_from < fact.valid_from:
+                await capturing.redate_rule(ctx, fact, kept)
+            elif kept is None and is_unchanged and texts.include(fact):
+                retracted.append(fact.id)
+        if retracted:
+            await ctx.journal.commit(FactsRetracted(actor=ctx.caller.actor, at=ctx.now(), fact_ids=tuple(retracted)))
 
 
 def _name_origin(session_id: str) -> dict[str, Any] | None:
@@ -189,6 +189,10 @@ async def save_rule(config: Settings, rule: QueuedRule) -> None:
     )
     async with _open(config) as ctx:
         await capturing.store_once(ctx, rule.id, fact)
+        history = await ctx.database.read(partial(lookup.read_history, fact_id=rule.id))
+        is_restated = all(old.valid_from < rule.at for old in history)  # false if this entry is already saved
+        if is_restated and await ctx.database.read(partial(captured.is_in_force, fact_id=rule.id, text=rule.text)):
+            await capturing.redate_rule(ctx, history[-1], fact)
         candidate_id = await ctx.database.read(lambda tx: _choose_candidate_id(tx, ctx.caller.project, rule.text))
         # Erase the candidate instead of retracting it, so that forgetting the rule leaves no copy.
         if await ctx.database.read(partial(captured.is_waiting_candidate, fact_id=candidate_id)):

@@ -123,7 +123,7 @@ def enqueue_rules(home: Path, rules: list[QueuedRule]) -> None:
             f"a rule was not stored: {HOOK_WAITING_MAX} others are still waiting to be saved", "run `cortex doctor`"
         )
     for rule in rules:
-        _write(home, _RULE + ids.uuid8(ascii((rule.id, rule.flags.get("db"), rule.flags.get("url")))), rule)
+        _write(home, _RULE + ids.uuid8(ascii((rule.id, rule.at, rule.flags.get("db"), rule.flags.get("url")))), rule)
 
 
 def enqueue_candidate(home: Path, candidate: QueuedCandidate) -> None:

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 
 from cortex.base import ids, times
 from cortex.db.connect import Tx, query_value
+from cortex.memory.facts import lookup
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.model import Fact
 from cortex.memory.sessions.kept_sessions import KEY_PREFIX
@@ -24,7 +25,7 @@ FOLLOWED_CLIENTS = ("claude-code", "codex")
 ORIGIN_KEY = "memory_note"
 # For a lesson, this `meta` key holds the fact key of its session's episode.
 SESSION_KEY = "lesson_of"
-# For a rule or a candidate, this one holds that of the session that first stated it.
+# For a rule or a candidate, this one holds that of the session that stated it at its `valid_from`.
 STATED_IN_KEY = "stated_in"
 
 # An SQL condition on revision `r`. Requiring one second of validity excludes facts that a user tagged "candidate".
@@ -67,14 +68,15 @@ def list_session_lessons(tx: Tx, episode: Fact) -> list[CapturedLesson]:
     return [CapturedLesson(*row) for row in rows]
 
 
-def list_unchanged_captures(tx: Tx, session_key: str) -> list[str]:
-    """Return the ids of the lessons, rules and candidates that are still as they were captured from a session."""
+def list_captures(tx: Tx, session_key: str) -> list[tuple[list[Fact], bool]]:
+    """Return the revisions of each lesson, rule and candidate of a session, and whether only hooks have changed it."""
     rows: Any = tx.execute(
-        "SELECT fact_id FROM revision WHERE number = 1 AND retired_at IS NULL AND instr(meta, ?1)"
-        f" AND ?1 IN (meta ->> '$.{SESSION_KEY}', meta ->> '$.{STATED_IN_KEY}')",
+        "SELECT r.fact_id, (r.salt, r.valid_until) IS (o.salt, o.valid_until) FROM revision AS r"
+        " CROSS JOIN revision AS o ON o.fact_id = r.fact_id AND o.number = 1 WHERE r.retired_at IS NULL"
+        f" AND instr(r.meta, ?1) AND ?1 IN (r.meta ->> '$.{SESSION_KEY}', r.meta ->> '$.{STATED_IN_KEY}')",
         (session_key,),
     )
-    return [fact_id for (fact_id,) in rows]
+    return [(lookup.read_history(tx, fact_id), is_unchanged) for fact_id, is_unchanged in rows]
 
 
 def list_lessons(tx: Tx) -> list[CapturedLesson]:
@@ -172,15 +174,14 @@ def choose_rule_id(tx: Tx | None, project: str, text: str) -> str:
 
     `tx` is None if there is no private database yet.
     """
-    plain = _normalize(text)
+    fact_ids = (ids.uuid8(f"rule\n{project}\n{_normalize(text)}\n{number}") for number in itertools.count())
+    return next(one for one in fact_ids if tx is None or not is_used(tx, one) or is_in_force(tx, one, text))
 
-    def is_usable(fact_id: str) -> bool:
-        if tx is None or not is_used(tx, fact_id):
-            return True
-        current = query_value(tx, _CURRENT_TEXT, (fact_id, compute_effective_now(tx, times.now())))
-        return are_identical(str(current or ""), text)
 
-    return next(filter(is_usable, (ids.uuid8(f"rule\n{project}\n{plain}\n{number}") for number in itertools.count())))
+def is_in_force(tx: Tx, fact_id: str, text: str) -> bool:
+    """Check whether a fact has this text, and has not ended or been removed."""
+    current = query_value(tx, _CURRENT_TEXT, (fact_id, compute_effective_now(tx, times.now())))
+    return are_identical(str(current or ""), text)
 
 
 def _normalize(text: str) -> str:

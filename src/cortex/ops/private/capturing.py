@@ -7,12 +7,14 @@ from msgspec import structs
 
 from cortex.db.connect import Tx
 from cortex.ledger.chain import LogAppender
-from cortex.memory.model import StoredFact
+from cortex.memory.model import Fact, StoredFact
 from cortex.memory.sessions import captured
 from cortex.memory.versions import histories
 from cortex.ops.context import Context
-from cortex.ops.facts.commands import FactsStored
-from cortex.ops.facts.write import NewFact, decide
+from cortex.ops.facts.commands import FactRevised, FactsStored
+from cortex.ops.facts.replacing import read_salt
+from cortex.ops.facts.write import NewFact, ReviseFact, decide, decide_revision
+from cortex.ops.operation import Instant
 
 
 class FactCaptured(FactsStored, frozen=True, kw_only=True, tag="fact_captured"):
@@ -37,6 +39,14 @@ async def store_once(ctx: Context, fact_id: str, fact: NewFact, *, continues: st
     new = structs.replace(decide(ctx, fact, now), id=fact_id)
     await ctx.journal.commit(FactCaptured(actor=ctx.caller.actor, at=now, facts=(new,), continues=continues))
     return True
+
+
+async def redate_rule(ctx: Context, rule: Fact, statement: Fact | NewFact) -> None:
+    """Date a rule from another statement of it. Reusing the salt keeps its author and the decisions of the review."""
+    meta = {**(rule.meta or {}), captured.STATED_IN_KEY: (statement.meta or {}).get(captured.STATED_IN_KEY)}
+    new = decide_revision(ctx, ReviseFact(id=rule.id, valid_from=Instant(statement.valid_from), meta=meta), rule)
+    new = structs.replace(new, salt=await ctx.database.read(partial(read_salt, fact=rule)))
+    await ctx.journal.commit(FactRevised(actor=ctx.caller.actor, at=ctx.now(), new=new, if_revision=rule.revision))
 
 
 async def store_lessons(ctx: Context, lessons: Sequence[NewFact], limit: int) -> int:
