@@ -140,12 +140,21 @@ def test_upgrade_of_a_device_keeps_a_retraction_on_its_hub(team: Team, ana: Team
         assert ana.list_texts() == ["Build: Use Node 20."]
 
 
-@pytest.mark.parametrize("text", [THURSDAY, "We deploy to production with Ansible, from a laptop in the office."])
-def test_later_commit_of_another_file_must_read_as_an_update(ana: Teammate, text: str) -> None:
-    commit(ana, TUESDAY, OLD, "b.md")
-    commit(ana, text, NEW, "a.md")
+@pytest.mark.parametrize("text", [THURSDAY, "We now deploy to production with Ansible instead."])
+@pytest.mark.parametrize("origin", [OLD, NEW])
+def test_tracked_section_is_linked_only_to_an_edited_copy(ana: Teammate, text: str, origin: tuple[str, str]) -> None:
+    commit(ana, TUESDAY, OLD, "a.md")
+    commit(ana, text, origin, "b.md")
     ana.run("import", ".")
     assert bool(list_later(ana)) == (text == THURSDAY)
+
+
+def test_records_with_stated_dates_are_not_linked_by_their_subject(ana: Teammate) -> None:
+    record = "# {}\n\nDate: {}\n\n## Status\n\nAccepted\n\n## Decision\n\n{}\n"
+    commit(ana, record.format("Deploy day", "2020-05-06", TUESDAY), OLD, "adr/0001-day.md")
+    commit(ana, record.format("Deploy tool", "2021-05-06", "We deploy to production with Ansible."), NEW, "adr/0002.md")
+    ana.run("import", ".")
+    assert not list_later(ana)
 
 
 def test_changed_activation_reaches_unchanged_sections(ana: Teammate) -> None:

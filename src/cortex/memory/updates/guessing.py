@@ -107,19 +107,17 @@ def _may_update(new: DatedText, old: DatedText) -> bool:
     # One line cannot replace several statements, and a section is too long to show beside one line.
     if new.wording.is_section != old.wording.is_section:
         return False
-    return _is_written_after(new, old) or _reads_as_update(new, old)
+    return (
+        _is_written_after(new, old) or new.wording.mentions_change or wording.is_edited_copy(new.wording, old.wording)
+    )
 
 
 def fits_git_dates(new: DatedText, old: DatedText, *dates: str | None) -> bool:
     """Check whether two texts may be linked, given the `date` of each in GIT_META_KEY."""
     if any(date in UNKNOWN_DATES for date in dates):
         return False
-    # A repository's documents hold side by side, so a later commit alone does not suggest an update.
-    return not (all(dates) and "commit" in dates) or _reads_as_update(new, old)
-
-
-def _reads_as_update(new: DatedText, old: DatedText) -> bool:
-    return new.wording.mentions_change or wording.is_edited_copy(new.wording, old.wording)
+    # A repository's documents hold side by side. Neither a later date nor a "now" in a chapter suggests an update.
+    return not all(dates) or wording.is_edited_copy(new.wording, old.wording)
 
 
 def _is_written_after(new: DatedText, old: DatedText) -> bool:
