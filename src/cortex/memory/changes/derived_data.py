@@ -83,6 +83,7 @@ def retire_revision(tx: Tx, row_id: int, *, keeps_entities: bool = False) -> Non
         tables.remove(tx, row_id)
     vector_store.retire(tx, row_id)
     updates.retire_revision(tx, row_id)
+    updates.mark_headers(tx, row_id - 1, row_id)
     tx.execute("DELETE FROM pending WHERE task = ? AND revision_id = ?", (EXTRACT, row_id))
 
 

@@ -27,7 +27,7 @@ def describe_source(fact: Fact, text: str | None = None) -> ExcerptSource:
     text = fact.content if text is None else text
     record = read_record_part(fact)
     is_section = "#" in (fact.key or "") and "#" in (fact.source or "")
-    title_chars = _measure_title(text, is_section=is_section, path=(fact.meta or {}).get("path"))
+    title_chars = measure_title(text, is_section=is_section, path=(fact.meta or {}).get("path"))
     outcome_at = 0 if fact.type == "decision" else None
     if record is not None and record.label:
         outcome_at = text.find(f"\n{record.label}") + 1
@@ -60,7 +60,7 @@ def is_mere_title(section: Fact, excerpt: str) -> bool:
     return not excerpt[describe_source(section).title_chars :].strip(f"{GAP}\n ")
 
 
-def _measure_title(text: str, *, is_section: bool = False, path: object = None) -> int:
+def measure_title(text: str, *, is_section: bool = False, path: object = None) -> int:
     """Return the length of a title such as `Guide > Set-up:` at the start of a text, or 0."""
     line, _, rest = text[:_TITLE_CHARS_MAX].replace("\r\n", "\n").partition("\n")
     if rest:
@@ -89,7 +89,7 @@ def shorten_fact(fact: Fact, chars_max: int) -> str:
 
 
 def shorten_text(text: str, chars_max: int) -> str:
-    return text if len(text) <= chars_max else _shorten_source(ExcerptSource(text, _measure_title(text)), chars_max)
+    return text if len(text) <= chars_max else _shorten_source(ExcerptSource(text, measure_title(text)), chars_max)
 
 
 def _shorten_source(source: ExcerptSource, chars_max: int) -> str:

@@ -54,6 +54,6 @@ def choose_notes(
         if lead.id not in chosen:
             parts = [part for part in parts if part.id not in chosen]
             # A part that matches in its own right is shown even if the session already has the lead.
-            note_parts[lead.id] = [part.id for part in parts if part.id not in scores or part.id in note.stubs]
+            note_parts[lead.id] = [part.id for part in parts if part.id not in scores]
             chosen |= {fact.id: fact for fact in (lead, *parts)}
     return HookFacts(facts=list(chosen.values()), passages=passages, note_parts=note_parts)

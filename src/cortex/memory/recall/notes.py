@@ -15,6 +15,7 @@ from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact, read_record_part
 from cortex.memory.prompts.terms import SUBJECT_WORDS_MIN, TermCounter, TermReader
 from cortex.memory.recall import ranks
+from cortex.memory.updates import reading
 
 # The sections below one heading are a note if they have at most this many bytes, or if the query is about that heading.
 NOTE_BYTES_MAX = 4_000
@@ -30,10 +31,9 @@ _PROSE_WORD = re.compile(r"[^\W\d_]{1,8}")
 
 
 class NoteSections(NamedTuple):
-    """A note's sections in the order of delivery. `stubs` are the ids of those that state nothing, such as a date."""
+    """A note's sections in the order of delivery."""
 
     sections: list[Fact]
-    stubs: set[str]
 
 
 def read_note(
@@ -56,13 +56,15 @@ def read_note(
         return set(counter.count_terms(text))
 
     sections = _read_sections(sources, view, section, offered, find_asked)
-    if len(sections) < 2:
-        return NoteSections([section], set())
+    idle = find_idle_headers(sources, sections, query)
+    sections = [fact for fact in sections if fact.id not in idle]
+    if section.id in idle:
+        matches = (fact for fact in sections if find_asked(fact.content))
+        section = max(matches, key=lambda fact: (len(find_asked(fact.content)), len(fact.content)), default=section)
+    if len(sections) < 2 or section.id in idle:
+        return NoteSections([section])
     in_title = find_asked(_find_common_title(sections))
-    words = {
-        fact.id: _count_statement_words(fact, sections, lambda line: not find_asked(line) <= in_title)
-        for fact in sections
-    }
+    words = {fact.id: _count_statement_words(fact, lambda line: not find_asked(line) <= in_title) for fact in sections}
     fullest = max(sections, key=lambda fact: (_is_outcome(fact), words[fact.id]))
     # Every section begins with the title, so a query for the title matches the shortest one best.
     is_title_match = 2 * len(in_title) > len({term.key for term in asked}) and find_asked(section.content) <= in_title
@@ -76,7 +78,7 @@ def read_note(
     covered = find_asked(lead.content)
     urgent = {f.id for f in rest if f.id in matching and len(find_asked(f.content) - covered) >= SUBJECT_WORDS_MIN}
     rest.sort(key=lambda fact: (not _is_outcome(fact), not words[fact.id], fact.id not in urgent))
-    return NoteSections([lead, *rest][:PARTS_MAX], {fact_id for fact_id, count in words.items() if not count})
+    return NoteSections([lead, *rest][:PARTS_MAX])
 
 
 def _read_sections(
@@ -136,26 +138,29 @@ def _find_common_title(sections: Sequence[Fact]) -> str:
     return " > ".join(shortening.list_shared_headings(sections))
 
 
-def _count_statement_words(section: Fact, note: Sequence[Fact], is_wanted: Callable[[str], bool]) -> int:
-    """Count a section's words, except those of questions, lists of files, and the fields below a note's title.
+def find_idle_headers(sources: Sequence[FactSource], facts: Sequence[Fact], query: str) -> set[str]:
+    """Return the ids of the headers that match no term of the query beyond those that the other facts match."""
+    traits = reading.read_traits(sources, facts)
+    headers = [fact for fact in facts if traits.get(fact.id) == reading.HEADER and not fact.pinned]
+    if not headers:
+        return set()
+    reader = TermReader(query)
+    counter = TermCounter(reader, reader.read_fact(query))
+    answered = {term for fact in facts if fact not in headers for term in counter.count_terms(fact.content)}
+    return {fact.id for fact in headers if answered.issuperset(counter.count_terms(fact.content))}
 
-    A file or field counts if the query asks for it. Code counts as one word, so that it never outweighs an explanation.
+
+def _count_statement_words(section: Fact, is_wanted: Callable[[str], bool]) -> int:
+    """Count a section's words, except those of questions and lists of files.
+
+    A file counts if the query asks for it. Code counts as one word, so that it never outweighs an explanation.
     """
-    anchor = str(section.key)
-    is_introduction = any(_is_below(str(other.key), anchor) for other in note if other.key != anchor)
     body = section.content[shortening.describe_source(section).title_chars :][:_JUDGED_CHARS]
     words = 0
     has_code = False
     for line, is_code in fences.mark_code(body.split("\n")):
         has_code = has_code or is_code
         is_question = line.rstrip("\"'*_” ").endswith(("?", "\uff1f"))
-        is_detail = _REFERENCE.match(line) or (is_introduction and _is_field(line))
-        if not (is_code or is_question or (is_detail and not is_wanted(line))):
+        if not (is_code or is_question or (_REFERENCE.match(line) and not is_wanted(line))):
             words += len(_PROSE_WORD.findall(line))
     return words + has_code
-
-
-def _is_field(line: str) -> bool:
-    """Check for a line such as `**Date:** 2026-03-14` or `tags: api, retries, webhooks`."""
-    name, colon, value = line.partition(":")
-    return bool(colon) and len(name.split()) <= 3 and all(len(part.split()) <= 4 for part in value.split(","))

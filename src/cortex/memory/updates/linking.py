@@ -10,7 +10,7 @@ from cortex.memory.facts import change_versions
 from cortex.memory.updates import judging, tables
 from cortex.memory.updates.judging import Judgement
 from cortex.memory.updates.neighbours import FileReader, Neighbour
-from cortex.memory.updates.reading import BOILERPLATE, REPLACED_SCORE
+from cortex.memory.updates.reading import BOILERPLATE, HEADER, REPLACED_SCORE
 from cortex.memory.updates.tables import BACKLOG, FRESH
 from cortex.memory.updates.texts import ComparedText
 
@@ -153,7 +153,8 @@ def _is_current(tx: Tx, text: ComparedText) -> bool:
 def _write_trait(tx: Tx, text: ComparedText, trait: int | None) -> bool:
     stored = query_value(tx, "SELECT trait FROM revision_trait WHERE revision_id = ?", (text.row_id,))
     # Keep the boilerplate trait, which was set when later facts with the same template were judged.
-    if stored == trait or (trait is None and stored == BOILERPLATE):
+    # Only `tables` flags headers, since a section may have gained or lost its subsections after the snapshot.
+    if stored == trait or (trait is None and stored == BOILERPLATE) or HEADER in (stored, trait):
         return False
     tx.execute("DELETE FROM revision_trait WHERE revision_id = ?", (text.row_id,))
     if trait is not None:

@@ -9,7 +9,7 @@ from cortex.db.connect import Tx, query_value
 from cortex.memory.gate.project_access import EVERYWHERE
 from cortex.memory.projects import projects
 from cortex.memory.updates import by_words, status, texts, weights, wording
-from cortex.memory.updates.reading import MAYBE_STATUS, STATUS
+from cortex.memory.updates.reading import HEADER, MAYBE_STATUS, STATUS
 from cortex.memory.updates.tables import LINKABLE
 from cortex.memory.updates.texts import ComparedText
 from cortex.memory.updates.weights import WORDS
@@ -109,4 +109,4 @@ def _choose_trait(text: ComparedText) -> int | None:
         return STATUS
     if not text.is_lesson and status.may_be_status(text.content, text.type, text.key):
         return MAYBE_STATUS
-    return None
+    return HEADER if text.trait == HEADER else None

@@ -88,13 +88,13 @@ def needs_upgrade_step(tx: Tx) -> bool:
 
 
 def take_upgrade_step(tx: Tx) -> None:
-    """Flag the status reports in one batch of pre-upgrade facts, latest first. Once all are done, queue one batch."""
+    """Flag the traits of one batch of pre-upgrade facts, latest first. Once all are done, queue one batch."""
     name = "unread_up_to" if _read(tx, "unread_up_to") is not None else "unlinked_up_to"
     last = _read(tx, name) or 0
     first = (_read(tx, "unlinked_after") or 0) if name == "unlinked_up_to" else 0
     after = max(first, last - UPGRADE_ROWS)
     if name == "unread_up_to":
-        tables.mark_status(tx, after, last)
+        tables.mark_traits(tx, after, last)
         tx.execute("UPDATE project SET version = random(), altered = random()")
     else:
         tables.queue_again(tx, list(range(after + 1, last + 1)))

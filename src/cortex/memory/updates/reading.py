@@ -24,8 +24,9 @@ from cortex.settings.project_detection import USER
 STATUS = 1
 MAYBE_STATUS = 2
 BOILERPLATE = 3
+HEADER = 4
 
-# Conditions on a revision aliased `r`. LASTING excludes status, probable status and boilerplate.
+# Conditions on a revision aliased `r`. LASTING excludes status, probable status, boilerplate and headers.
 NOT_STATUS = f"NOT EXISTS (SELECT 1 FROM revision_trait AS t WHERE t.revision_id = r.id AND t.trait = {STATUS})"
 LASTING = "NOT EXISTS (SELECT 1 FROM revision_trait AS t WHERE t.revision_id = r.id)"
 
@@ -45,9 +46,9 @@ TOGETHER_SECONDS = 600
 # The score of a link that represents an explicit replacement.
 REPLACED_SCORE = 100.0
 
-# Increase the version when the same facts get different links or repeats. Existing ones are then rebuilt.
+# Increase the version when the same facts get different traits, links or repeats. Existing ones are then rebuilt.
 RULES_NAME = "link_rules"
-RULES_VERSION = 3
+RULES_VERSION = 4
 # Older rules made many false guesses and repeats. Hooks cannot rebuild them, so queries have this condition.
 HAS_CURRENT_RULES = f"EXISTS (SELECT 1 FROM link_progress WHERE name = '{RULES_NAME}' AND value >= {RULES_VERSION})"
 # The group of repeats that revision `r` belongs to, or NULL.

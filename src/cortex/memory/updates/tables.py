@@ -2,12 +2,15 @@
 
 from typing import Any
 
+import msgspec
+
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.memory.facts.application_data import TYPES as ADAPTER_TYPES
 from cortex.memory.gate.audience import IS_PROPOSAL
 from cortex.memory.model import GIT_META_KEY, UNKNOWN_DATES
+from cortex.memory.recall.ranks import IS_DOCUMENT_PART
 from cortex.memory.updates import status
-from cortex.memory.updates.reading import HAS_CURRENT_RULES, REPLACED_SCORE, RULES_NAME, RULES_VERSION, STATUS
+from cortex.memory.updates.reading import HAS_CURRENT_RULES, HEADER, REPLACED_SCORE, RULES_NAME, RULES_VERSION, STATUS
 
 # The tasks in `link_queue`. A search waits for FRESH rows. BACKLOG rows come from bulk loads and upgrades.
 FRESH = 4
@@ -16,6 +19,7 @@ BACKLOG = 5
 BULK_FACTS = 200
 # When a fact is forgotten, up to this many links on each side are reconnected.
 _BRIDGED_MAX = 4
+_HEADER_BYTES_MAX = 1_000
 
 # SQL that excludes dialogue turns and the adapters' items (`r`). Document sections also have a thread, but their key
 # keeps them in. A proposal is linked only once it is admitted, because a link can move another fact down.
@@ -27,7 +31,8 @@ LINKABLE = (
 GIT_DATE = f"""(r.meta ->> '$."{GIT_META_KEY}".date')"""
 
 HAS_OLD_LINKS = (
-    f"(NOT {HAS_CURRENT_RULES} AND (EXISTS (SELECT 1 FROM fact_link) OR EXISTS (SELECT 1 FROM fact_repeat)))"
+    f"(NOT {HAS_CURRENT_RULES} AND (EXISTS (SELECT 1 FROM fact_link) OR EXISTS (SELECT 1 FROM fact_repeat)"
+    f" OR EXISTS (SELECT 1 FROM link_progress WHERE name = '{RULES_NAME}')))"
 )
 
 _STATUS_FIELDS = f"substr(r.content, 1, {status.STATUS_CHARS_MAX + 1}), r.type, r.key, r.thread"
@@ -42,6 +47,17 @@ _IS_CONNECTED = (
     " OR EXISTS (SELECT 1 FROM fact_link WHERE earlier = ?1) OR EXISTS (SELECT 1 FROM fact_link WHERE later = ?1)"
 )
 _QUEUE = f"INSERT OR IGNORE INTO link_queue SELECT ?, r.id FROM revision AS r WHERE {LINKABLE} AND "
+# The keys below `a.md#title` begin with `a.md#title/`, and those below `a.md#` with `a.md#`.
+_BELOW = "r.key || iif(r.key GLOB '*#', '', '/')"
+_SHORT_SECTIONS = (
+    "SELECT r.id, r.fact_id, r.content, r.type, ifnull(r.meta -> '$.path', '[]'),"
+    " EXISTS (SELECT 1 FROM revision AS s INDEXED BY revision_slot WHERE s.project_id = r.project_id"
+    f" AND s.key > {_BELOW} AND s.key < {_BELOW} || char(0x10ffff) AND s.source <> r.source"
+    " AND s.retired_at IS NULL AND s.valid_until IS NULL),"
+    f" (SELECT trait FROM revision_trait WHERE revision_id = r.id) IS {HEADER}"
+    " FROM revision AS r INDEXED BY revision_slot WHERE r.project_id = ? AND r.key = ? AND r.retired_at IS NULL"
+    f" AND r.type <> 'task' AND octet_length(r.content) <= {_HEADER_BYTES_MAX} AND {IS_DOCUMENT_PART}"
+)
 
 
 def add_revision(tx: Tx, row_id: int) -> None:
@@ -50,6 +66,8 @@ def add_revision(tx: Tx, row_id: int) -> None:
     fact_id, is_linkable, previous, has_changed, *fields = row
     if status.is_status(*fields):
         tx.execute("INSERT OR REPLACE INTO revision_trait VALUES (?, ?)", (row_id, STATUS))
+    if "#" in (fields[2] or ""):
+        mark_headers(tx, row_id - 1, row_id)
     if previous is not None and has_changed and query_value(tx, _IS_CONNECTED, (fact_id,)):
         tx.execute(f"{_QUEUE} r.fact_id IN (SELECT later FROM fact_link WHERE earlier = ?)", (FRESH, fact_id))
         # Sync can deliver an older revision late. It is retired immediately, and the current one needs its links back.
@@ -60,18 +78,43 @@ def add_revision(tx: Tx, row_id: int) -> None:
 
 
 def add_revisions_after(tx: Tx, last_id: int) -> None:
-    count = mark_status(tx, last_id, query_integer(tx, "SELECT max(id) FROM revision"))
+    count = mark_traits(tx, last_id, query_integer(tx, "SELECT max(id) FROM revision"))
     tx.execute(f"{_QUEUE} r.id > ?", (BACKLOG if count >= BULK_FACTS else FRESH, last_id))
 
 
-def mark_status(tx: Tx, after: int, last: int) -> int:
-    """Flag the definite status reports in a range of rows. Return the number of rows in the range."""
+def mark_traits(tx: Tx, after: int, last: int) -> int:
+    """Flag the definite status reports and the headers in a range of rows. Return the number of rows in the range."""
     rows: list[Any] = tx.execute(
         f"SELECT r.id, {_STATUS_FIELDS} FROM revision AS r WHERE id > ? AND id <= ?", (after, last)
     ).fetchall()
     marked = [(row_id, STATUS) for row_id, *fields in rows if status.is_status(*fields)]
     tx.executemany("INSERT OR REPLACE INTO revision_trait VALUES (?, ?)", marked)
+    mark_headers(tx, after, last)
     return len(rows)
+
+
+def mark_headers(tx: Tx, after: int, last: int) -> None:
+    """Decide which sections in a range of rows are headers. Also decide it again for the sections above them."""
+    query = f"SELECT r.project_id, r.key FROM revision AS r WHERE id > ? AND id <= ? AND {IS_DOCUMENT_PART}"
+    sections: Any = tx.execute(query, (after, last))
+    for project, key in {(place, outer) for place, inner in sections for outer in _list_outer_keys(inner)}:
+        from cortex.memory.updates import headers  # many memories have no documents
+
+        rows: list[Any] = tx.execute(_SHORT_SECTIONS, (project, key)).fetchall()
+        for row_id, fact_id, text, kind, path, has_subsections, was_header in rows:
+            is_header = headers.is_header(text, kind, key, msgspec.json.decode(path), has_subsections=has_subsections)
+            if is_header and not was_header:
+                tx.execute("INSERT OR REPLACE INTO revision_trait VALUES (?, ?)", (row_id, HEADER))
+                _detach(tx, fact_id)
+            elif was_header and not is_header:
+                tx.execute("DELETE FROM revision_trait WHERE revision_id = ?", (row_id,))
+                queue_again(tx, [row_id])
+
+
+def _list_outer_keys(key: str) -> list[str]:
+    document, _, anchor = key.partition("#")
+    slugs = anchor.split("/")
+    return [f"{document}#{'/'.join(slugs[:depth])}" for depth in range(len(slugs) + 1)]
 
 
 def queue_again(tx: Tx, row_ids: list[int]) -> None:
@@ -160,16 +203,18 @@ def adopt_rules(tx: Tx) -> None:
         # Without its cursor, the private database is compared with the shared one again.
         tx.execute("DELETE FROM link_progress WHERE name = 'private'")
         tx.execute("UPDATE project SET version = random(), altered = random()")
-        queue_range(tx, 0, query_integer(tx, "SELECT ifnull(max(id), 0) FROM revision"))
+        last = query_integer(tx, "SELECT ifnull(max(id), 0) FROM revision")
+        tx.execute("INSERT OR REPLACE INTO link_progress SELECT 'unread_up_to', ?1 WHERE ?1", (last,))
+        queue_range(tx, 0, last)
     tx.execute("INSERT OR REPLACE INTO link_progress VALUES (?, ?)", (RULES_NAME, RULES_VERSION))
 
 
 def rebuild(tx: Tx) -> None:
-    """Delete all link data, flag definite status reports again, and queue all facts."""
+    """Delete all link data, flag definite status reports and headers again, and queue all facts."""
     for table in ("revision_trait", "fact_repeat", "fact_link", "link_progress", "outcome_vector"):
         tx.execute(f"DELETE FROM {table}")
     tx.execute("DELETE FROM link_queue")
     last = query_integer(tx, "SELECT ifnull(max(id), 0) FROM revision")
     for after in range(0, last, 10_000):
-        mark_status(tx, after, after + 10_000)
+        mark_traits(tx, after, after + 10_000)
     queue_range(tx, 0, last)

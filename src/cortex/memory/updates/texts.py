@@ -12,7 +12,7 @@ from cortex.ledger.fact_fields import RECORD_META_KEY
 from cortex.memory.facts import file_parts
 from cortex.memory.facts.team import TEAM_FOLDER
 from cortex.memory.sessions import captured
-from cortex.memory.updates.reading import FIRST_REV
+from cortex.memory.updates.reading import FIRST_REV, HEADER
 from cortex.memory.updates.tables import GIT_DATE, LINKABLE
 from cortex.memory.updates.wording import Wording
 from cortex.memory.versions import replacements
@@ -81,8 +81,8 @@ class ComparedText:
 
     @property
     def is_linked_at_all(self) -> bool:
-        """False for patterns and episodes. They record events, which cannot be updated."""
-        return self.type not in {"episode", "pattern"}
+        """False for patterns and episodes, which record events, and for headers, which state nothing."""
+        return self.type not in {"episode", "pattern"} and self.trait != HEADER
 
     @cached_property
     def wording(self) -> Wording:
