@@ -42,6 +42,7 @@ def test_bare_heading_is_found_but_not_briefed(home: Home, heading):
     [
         ("## Never commit secrets to git\n", "Never commit secrets"),
         ("## Use tabs\n", "Use tabs"),
+        ("# Shop\n\nRead https://example.org/2025-01-01 first.\n", "example.org"),
         ("## 不要把密钥提交到仓库\n", "不要把密钥"),
         ("## Database\n\nHost: db1\nPort: 5432\n", "5432"),
         ("## Freeze\n\nDate: 2025-01-01\n", "2025-01-01"),

@@ -12,7 +12,7 @@ _RULE_WORDS_MIN = 2
 _NAME_WORDS_MAX = 3
 _VALUE_WORDS_MAX = 4
 
-_FIELD = re.compile(r"([^:：]+)[:：](.*)")
+_FIELD = re.compile(r"([^:：]+)[:：](?!//)(.*)")
 # A year next to a day or a month, in either order.
 _DATE = re.compile(r"(?:19|20)\d\d[-/.年]\d|(?:\d[-/.]|[\w,] )(?:19|20)\d\d\b")
 
