@@ -82,7 +82,7 @@ async def read_known_facts(target: LearnTarget) -> SendableFacts:
         for fact in current.values()
         if fact.project == target.project and _needs_judging(fact, judged.get(fact.id))
     ]
-    unjudged.sort(key=lambda fact: captured.LESSON_TAG not in fact.tags)  # briefings wait for these
+    unjudged.sort(key=lambda fact: captured.LESSON_TAG not in fact.tags)  # briefings omit these until they are judged
     learned = [fact for fact in (*facts, *unsure) if records.LEARNED_TAG in fact.tags]
     return SendableFacts(current, waiting, unjudged, active, is_complete, learned, secrets, withheld)
 

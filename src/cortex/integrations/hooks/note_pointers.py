@@ -7,6 +7,7 @@ from pathlib import Path
 from cortex.base import times
 from cortex.base.excerpts import GAP
 from cortex.base.quoting import format_label, quote
+from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.integrations.hooks import pointers
 from cortex.integrations.hooks.conversation import Conversation
 from cortex.integrations.hooks.events import Event
@@ -80,7 +81,7 @@ def _locate_passage(folder: Path, section: Fact, passage: str) -> str:
     document = str(ranks.find_document(section))
     path = resolve_path(root / document)
     # Anyone who may store a fact can give it the name of any file.
-    if not path.is_relative_to(root) or (path.suffix != ".md" and _is_secret(path)):
+    if not path.is_relative_to(root) or is_secret_file(path.as_posix()):
         return ""
     lines = read_file(path, _FILE_BYTES_MAX).decode(errors="replace").split("\n")
     stored = (section.meta or {}).get("line")
@@ -92,9 +93,3 @@ def _locate_passage(folder: Path, section: Fact, passage: str) -> str:
             nearest = min(numbers, key=lambda number: abs(number - start))
             return f"{format_label(Path(os.path.relpath(root / document, folder)).as_posix())}:{nearest}"
     return ""
-
-
-def _is_secret(path: Path) -> bool:
-    from cortex.base.sensitive.secret_files import is_secret_file  # nearly all notes are Markdown
-
-    return is_secret_file(path.as_posix())

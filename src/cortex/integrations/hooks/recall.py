@@ -330,6 +330,7 @@ def answer_prompt(event: Event, config: Settings) -> list[str]:
         activity.note_use(config, event, project)
         checked = corrections.check_locally(files, state.received)
         included = files.list_included(project) if checked.corrections else ()
+        prompt = terms.drop_own_address(prompt, project)
         query = HookQuery(project=project, prompt=prompt, loosely=loosely)
         if state.older_server != config.url:
             asked = {now_id: state.received[fact_id].recorded_at for fact_id, now_id in checked.elsewhere.items()}

@@ -8,7 +8,6 @@ from typing import NamedTuple
 import msgspec
 from msgspec import structs
 
-from cortex.base import times
 from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx, query_value
 from cortex.memory.facts import lookup
@@ -36,7 +35,6 @@ from cortex.memory.updates.reading import widen_filters
 from cortex.memory.versions import histories, replacements, slots
 
 # Captured lessons wait for a model's judgement only in a project that had a run within this time.
-LEARNING_ACTIVE_SECONDS = 7 * 86_400
 
 
 class ActiveAssessment(NamedTuple):
@@ -212,8 +210,6 @@ class RecordReader:
 
     def find_shown(self, fact: Fact) -> Fact | None:
         """Return the fact itself, or the one to show in its place, or None."""
-        if self._awaits_judgement(fact):
-            return None
         while (assessment := self.find_assessment(fact)) and assessment.hides:
             if assessment.other is None:
                 return None
@@ -265,23 +261,6 @@ class RecordReader:
         if not hidden:
             return fact
         return structs.replace(fact, content=kept_sessions.remove_sentences(fact.content, hidden, "…"))
-
-    def _awaits_judgement(self, fact: Fact) -> bool:
-        """Check whether a fact is a captured lesson that nobody has confirmed, and that a run will judge soon."""
-        if captured.LESSON_TAG not in fact.tags or fact.revision > 1 or fact.project not in self._learning_projects:
-            return False
-        judged = JUDGED_FACTS.read(self._private, fact.id)
-        if (judged and not judged.is_refused) or ASSESSMENTS.read(self._private, fact.id):
-            return False
-        is_private = captured.is_used(self._private, fact.id)
-        return is_private and fact.id not in self.repeats and not find_protection(self._databases, fact)
-
-    @cached_property
-    def _learning_projects(self) -> set[str]:
-        since = times.add_seconds(self._view.as_of or times.now(), seconds=-LEARNING_ACTIVE_SECONDS)
-        runs = LEARN_RUNS.read_all(self._private).values()
-        names = {run.project for run in runs if run.started_at > since and not run.is_undone}
-        return {projects.follow_renames(self._private, name) for name in names}
 
     def _replace_hidden(self, facts: Iterable[Fact]) -> list[Fact]:
         return list({fact.id: fact for fact in map(self.find_shown, facts) if fact}.values())

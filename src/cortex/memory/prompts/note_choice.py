@@ -59,7 +59,7 @@ def list_sections(
     from cortex.memory.prompts.record_outcomes import find_outcome
     from cortex.memory.recall import notes  # many memories have no notes
 
-    lead, *parts = notes.read_note(sources, view, section, query, offered).sections
+    lead, *parts = notes.read_note(sources, view, section, query, offered)
     record = read_record_part(lead)
     if record and record.part == "detail" and (outcome := find_outcome(sources, view, lead, offered)):
         return [lead, outcome, *(part for part in parts if part.id != outcome.id)]

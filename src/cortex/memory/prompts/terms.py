@@ -155,6 +155,14 @@ def shorten_prompt(prompt: str, chars: int = PROMPT_CHARS_MAX) -> str:
     return prompt if len(prompt) <= chars else f"{prompt[: chars // 2 - 1]}\n{prompt[-(chars // 2) :]}"
 
 
+def drop_own_address(prompt: str, project: str) -> str:
+    """Cut the repository's address from each link into it. Its name is in many notes, and says nothing of the task."""
+    if "://" not in prompt:
+        return prompt
+    name = re.escape(project.rpartition("/")[2])
+    return re.sub(rf"(?i)https?://(?:[^/\s]+/){{2,6}}?{name}(?:\.git)?(?![\w-]|\.\w)", "", prompt)
+
+
 def extract_request(prompt: str) -> str:
     """Return a short prompt in full, or the beginning and end of a long one. Return "" if it has no subject."""
     if len(prompt) > REQUEST_CHARS:

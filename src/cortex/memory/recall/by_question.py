@@ -96,7 +96,7 @@ def _complete_best_note(
     from cortex.memory.recall import notes  # many memories have no documents
 
     place = facts.index(best)
-    note = notes.read_note(sources, view, best, query, remote.facts).sections
+    note = notes.read_note(sources, view, best, query, remote.facts)
     return list({fact.id: fact for fact in (*facts[:place], best, *note, *facts[place:])}.values())
 
 

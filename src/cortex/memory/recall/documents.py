@@ -1,15 +1,10 @@
-"""The imported documents of a briefing without a query. Rule files are quoted, and notes are only listed."""
+"""The imported documents of a briefing without a query. Rule files are quoted, and notes are left to pointers."""
 
-import posixpath
-from collections import defaultdict
-from collections.abc import Collection
 from typing import Any, NamedTuple
 
 import msgspec
 
-from cortex.base import limits, rule_scopes, token_count
-from cortex.base.plurals import format_count
-from cortex.base.quoting import format_label
+from cortex.base import limits, rule_scopes
 from cortex.memory.gate import gated
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.time_view import TimeView
@@ -24,7 +19,6 @@ BRIEFED_TYPES = ("preference", "decision")
 _NAMES_MAX = 50_000
 _INSPECTED_MAX = 2_000
 _STATEMENT_BYTES_MAX = 200
-_INTRODUCTION = "Notes, not shown here. When a task touches the subject of one, open it or ask cortex_recall:"
 
 # Each step skips to the next document in the index of fact keys.
 _NEXT_NAME = (
@@ -111,43 +105,3 @@ def read_rules(source: FactSource, place: int, view: TimeView, names: list[str])
     bindings = {"place": place, "briefed": msgspec.json.encode(names).decode()}
     sections = gated.select_facts(source, view, rows, bindings, f"LIMIT {_RULE_SECTIONS_MAX}", limits.RECALL_FACT_CHARS)
     return sorted(sections, key=lambda section: (ranks.find_document(section), ranks.read_line(section)))
-
-
-def describe_notes(names: Collection[str], tokens_max: int) -> list[str]:
-    """Return a line that lists the notes by folder, or nothing if there are none or no folder fits.
-
-    If the names do not fit, the largest folders get only a count. After that, the smallest are left out.
-    """
-    folders: dict[str, list[str]] = defaultdict(list)
-    for name in sorted(names):
-        folders[posixpath.dirname(name)].append(posixpath.basename(name))
-    entries = {folder: _name_files(folder, files) for folder, files in folders.items()}
-    room = tokens_max - token_count.count(f"{_INTRODUCTION} {_describe_rest(len(names))}")
-    room -= sum(map(_measure_entry, entries.values()))
-    largest_first = sorted(folders, key=lambda folder: len(folders[folder]), reverse=True)
-    for folder in largest_first:
-        if room < 0 and len(folders[folder]) > 1:
-            counted = f"{format_label((folder or '.') + '/')} ({len(folders[folder])} files)"
-            room += _measure_entry(entries[folder]) - _measure_entry(counted)
-            entries[folder] = counted
-    omitted = 0
-    for folder in reversed(largest_first):
-        if room < 0:
-            room += _measure_entry(entries.pop(folder))
-            omitted += len(folders[folder])
-    rest = [_describe_rest(omitted)] if omitted else []
-    return [f"{_INTRODUCTION} {'; '.join([*entries.values(), *rest])}"] if entries else []
-
-
-def _name_files(folder: str, files: list[str]) -> str:
-    if folder and len(files) > 1:
-        return f"in {format_label(f'{folder}/')} {', '.join(map(format_label, files))}"
-    return ", ".join(format_label(posixpath.join(folder, name)) for name in files)
-
-
-def _measure_entry(entry: str) -> int:
-    return token_count.count(f"{entry};")
-
-
-def _describe_rest(omitted: int) -> str:
-    return f"and {format_count(omitted, 'more file')}"

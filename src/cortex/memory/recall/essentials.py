@@ -37,7 +37,7 @@ _SURPLUS = 1.4
 _DOCUMENTS_MAX = 8
 # A briefing has this many of its reader's own waiting proposals.
 _PROPOSALS_MAX = 5
-_NOTES_SHARE = 0.1
+_HAS_NOTES = "Imported notes are not shown here. cortex_recall finds them by subject."
 # Each repeat makes a fact rank as if it were this many days newer.
 _REPEAT_DAYS = 10
 _REPEATS_COUNTED_MAX = 3
@@ -151,7 +151,7 @@ def select_essentials(
     facts = [*pinned, *fading.split_faded(sources, view, facts)[0], *stated[: limits.RECALL_FACTS_MAX]]
     apart = apart.union(briefings.find_unvouched(sources, pinned), remote.unvouched)
     facts = order_by_rank(facts, remote.facts, apart)
-    notes = documents.describe_notes(reader.list_notes(), int(_NOTES_SHARE * max_tokens))
+    notes = [_HAS_NOTES] if reader.has_notes() and _HAS_NOTES not in remote.notes else []
     return Selection(facts=facts, unvouched=sorted(apart), notes=notes, unread=unread + remote.unread)
 
 
@@ -312,8 +312,8 @@ class _Reader:
         others = [facts[row.tx][row.row_id] for row in chosen]
         return list({fact.id: fact for fact in (*rules, *others)}.values())
 
-    def list_notes(self) -> set[str]:
-        return {name for each in self._documents.values() for name in each.notes}
+    def has_notes(self) -> bool:
+        return any(each.notes for each in self._documents.values())
 
     def count_others(self, read: Sequence[Fact]) -> int:
         """Count the lasting facts that a briefing could show and that are not in `read`, up to _COUNTED_ROWS_MAX."""

@@ -4,8 +4,7 @@ A fact's key has the document and its headings (`lessons.md#title/entry/fix`), s
 """
 
 import re
-from collections.abc import Callable, Collection, Sequence
-from typing import NamedTuple
+from collections.abc import Callable, Sequence
 
 from cortex.base import fences, limits
 from cortex.memory.facts import shortening
@@ -30,24 +29,10 @@ _REFERENCE = re.compile(r"\s*[-*+] [`*]*(?:\[|[\w./@-]*(?:/|\w\.[a-z]{1,4}\b))")
 _PROSE_WORD = re.compile(r"[^\W\d_]{1,8}")
 
 
-class NoteSections(NamedTuple):
-    """A note's sections in the order of delivery."""
-
-    sections: list[Fact]
-
-
 def read_note(
-    sources: Sequence[FactSource],
-    view: TimeView,
-    section: Fact,
-    query: str,
-    offered: Sequence[Fact] = (),
-    matching: Collection[str] = (),
-) -> NoteSections:
-    """Return the note of a section that matches a query, with its substance first.
-
-    `offered` are a server's facts. `matching` are the ids of further matches.
-    """
+    sources: Sequence[FactSource], view: TimeView, section: Fact, query: str, offered: Sequence[Fact] = ()
+) -> list[Fact]:
+    """Return the note of a section that matches a query, with its substance first. `offered` are a server's facts."""
     reader = TermReader(query)
     asked = [term for term in reader.read_fact(query) if not term.everyday]
     counter = TermCounter(reader, asked)
@@ -62,7 +47,7 @@ def read_note(
         matches = (fact for fact in sections if find_asked(fact.content))
         section = max(matches, key=lambda fact: (len(find_asked(fact.content)), len(fact.content)), default=section)
     if len(sections) < 2 or section.id in idle:
-        return NoteSections([section])
+        return [section]
     in_title = find_asked(_find_common_title(sections))
     words = {fact.id: _count_statement_words(fact, lambda line: not find_asked(line) <= in_title) for fact in sections}
     fullest = max(sections, key=lambda fact: (_is_outcome(fact), words[fact.id]))
@@ -74,11 +59,8 @@ def read_note(
     # A fix follows its symptom, so reading goes on from the match.
     place = [fact.id for fact in sections].index(section.id)
     rest = [fact for fact in (*sections[place:], *sections[:place]) if fact.id != lead.id]
-    # Sections match by their shared title too. Only one that answers another part of the query skips the queue.
-    covered = find_asked(lead.content)
-    urgent = {f.id for f in rest if f.id in matching and len(find_asked(f.content) - covered) >= SUBJECT_WORDS_MIN}
-    rest.sort(key=lambda fact: (not _is_outcome(fact), not words[fact.id], fact.id not in urgent))
-    return NoteSections([lead, *rest][:PARTS_MAX])
+    rest.sort(key=lambda fact: (not _is_outcome(fact), not words[fact.id]))
+    return [lead, *rest][:PARTS_MAX]
 
 
 def _read_sections(
@@ -105,7 +87,7 @@ def _read_sections(
         if not (is_short or len(find_asked(_find_common_title(list(wider.values())))) >= SUBJECT_WORDS_MIN):
             break
         note = wider
-    return sorted(note.values(), key=_read_line)
+    return sorted(note.values(), key=ranks.read_line)
 
 
 def _is_below(key: str, heading: str) -> bool:
@@ -122,11 +104,6 @@ def _read_below(source: FactSource, view: TimeView, project: str, heading: str) 
     )
     bindings = {"of_project": project, "heading": heading, "below": below}
     return gated.select_facts(source, view, rows, bindings, f"LIMIT {NOTE_SECTIONS_MAX + 1}", limits.RECALL_FACT_CHARS)
-
-
-def _read_line(section: Fact) -> int:
-    line = (section.meta or {}).get("line")
-    return line if isinstance(line, int) else 0
 
 
 def _is_outcome(section: Fact) -> bool:

@@ -29,7 +29,7 @@ def put_substance_first(
         is_read = count < _NOTES_MAX or traits.get(hit.fact.id) == reading.HEADER
         if is_read and hit.fact.id not in covered and ranks.is_document_part(hit.fact):
             count += 1
-            note = notes.read_note(sources, view, hit.fact, wanted.words, offered).sections
+            note = notes.read_note(sources, view, hit.fact, wanted.words, offered)
             covered.update(section.id for section in note)
             lead = by_id.get(note[0].id)
             if lead is None:

@@ -58,7 +58,7 @@ async def select_hook_facts(ctx: Context, request: SelectHookFacts) -> HookFacts
             ActivityRecord.locate(ctx.settings).set_flag("remote", name)
     names = fields.search_projects(ctx, request.project, every=False)
     assert names, "a session has a project"
-    prompt = None if request.prompt is None else terms.shorten_prompt(request.prompt)
+    prompt = None if request.prompt is None else terms.drop_own_address(terms.shorten_prompt(request.prompt), names[0])
     query = msgspec.convert(structs.asdict(request) | {"project": names[0], "prompt": prompt}, HookQuery)
     query = structs.replace(query, folder=ctx.caller.find_subfolder())
     sources = await open_sources(ctx)
