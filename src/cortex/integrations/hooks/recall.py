@@ -88,7 +88,7 @@ def answer_start(
             conversation = Conversation(event, state)
         found = structs.replace(found, facts=[fact for fact in found.facts if not conversation.starts_with(fact)])
     complete = {fact.id: fact.content for fact in found.facts}
-    found = rule_files.fit_rule_files(found, budget)
+    found = _fit_rule_files(found, budget)
     # Only the text that the briefing shows is checked.
     outlines = [structs.replace(fact, content=line_writer.outline_fact(fact)) for fact in found.facts]
     found = structs.replace(found, facts=outlines)
@@ -125,6 +125,13 @@ def answer_start(
         has_news = bool(briefing.facts)
     sent = [structs.replace(fact, content=complete.get(fact.id, fact.content)) for fact in briefing.facts]
     return _deliver_briefing(config, event, location.name, structs.replace(briefing, facts=sent) if has_news else None)
+
+
+def _fit_rule_files(found: HookFacts, budget: int) -> HookFacts:
+    """Name the rule files that do not fit. The agent will read them, so they are checked like its client's own."""
+    fitted = rule_files.fit_rule_files(found, budget)
+    kept = {fact.id for fact in fitted.facts}
+    return structs.replace(fitted, loaded=[*found.loaded, *(fact for fact in found.facts if fact.id not in kept)])
 
 
 def _mention_proposals(event: Event, found: HookFacts, notices: list[str] | None) -> list[str]:

@@ -34,8 +34,6 @@ from cortex.memory.state_records import (
 from cortex.memory.updates.reading import widen_filters
 from cortex.memory.versions import histories, replacements, slots
 
-# Captured lessons wait for a model's judgement only in a project that had a run within this time.
-
 
 class ActiveAssessment(NamedTuple):
     """An assessment that has not lapsed. `other` is the fact that now stands for the record's `other`."""
