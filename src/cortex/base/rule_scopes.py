@@ -241,13 +241,14 @@ def is_rule_document(document: str) -> bool:
 
 @lru_cache(_CACHE_ENTRIES)
 def is_binding(document: str, *, is_imported: bool = False) -> bool:
-    """Check for a rule file of this repository or machine, or a file that one imports. A client's memory is neither."""
-    parts = document.split("/")
-    if ":" in document or not is_rule_document(document):
-        return is_imported and ":" not in document
-    start = _find_rule_start(parts) or 0
-    is_memory = not _MEMORY_FOLDERS.isdisjoint(parts) or "".join(parts[start + 1 :]).startswith(_MEMORY_PREFIXES)
-    return not is_memory or has_rule_name(parts)
+    """Check for a rule file, or a Markdown file that one imports. A client's memory is neither."""
+    parts = document.rpartition(":")[2].split("/")
+    if ".." in parts:  # Any writer can choose a document's name, and a briefing may ask agents to read that file.
+        return False
+    if not is_rule_document(document):
+        return is_imported and document.endswith(".md")
+    below_client = "/".join(parts[(_find_rule_start(parts) or 0) + 1 :])
+    return has_rule_name(parts) or (_MEMORY_FOLDERS.isdisjoint(parts) and not below_client.startswith(_MEMORY_PREFIXES))
 
 
 def has_rule_name(parts: list[str]) -> bool:

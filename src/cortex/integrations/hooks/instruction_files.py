@@ -10,6 +10,7 @@ from pathlib import Path
 from cortex.base import fences
 from cortex.base.sentences import split_sentences
 from cortex.base.system import client_folders
+from cortex.importers.document_names import find_path
 from cortex.memory.model import Fact
 from cortex.memory.statements.identity import identify_statement, list_fixed_parts
 from cortex.settings import document_naming, project_detection
@@ -167,6 +168,19 @@ def _find_imports(text: str, folder: Path, home: Path) -> Iterator[Path]:
         path = Path(os.path.normpath(home / name[2:] if name.startswith("~/") else folder / name))
         if os.access(path, os.R_OK):
             yield path
+
+
+def locate_document(place: NamingContext, document: str) -> str | None:
+    """Return a document's path from the agent's folder, if it is in the worktree. Any writer can choose such a name."""
+    from cortex.base.sensitive.secret_files import is_secret_file  # many replies name no file
+
+    path = find_path(document, place)
+    if path is None or place.root is None:
+        return None
+    target = project_detection.resolve_path(path)
+    if not target.is_relative_to(place.root) or is_secret_file(target.as_posix()):
+        return None
+    return Path(os.path.relpath(path, place.folder)).as_posix()
 
 
 def read_file(path: Path, max_bytes: int) -> bytes:

@@ -1,30 +1,28 @@
 """Pointers to the notes that match a prompt: the file and line, or only the id if the text is not in this clone."""
 
-import os
+import re
 from collections.abc import Callable
-from pathlib import Path
 
 from cortex.base import times
 from cortex.base.excerpts import GAP
 from cortex.base.quoting import format_label, quote
-from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.integrations.hooks import pointers
 from cortex.integrations.hooks.conversation import Conversation
 from cortex.integrations.hooks.events import Event
-from cortex.integrations.hooks.instruction_files import read_file
+from cortex.integrations.hooks.instruction_files import locate_document, read_file
 from cortex.integrations.hooks.pointers import LABEL_CHARS, Pointer
 from cortex.memory.facts import shortening
 from cortex.memory.model import Fact
 from cortex.memory.prompts.hook_query import HookFacts
 from cortex.memory.recall import fact_lines, ranks
 from cortex.settings import Settings
-from cortex.settings.project_detection import find_worktree, resolve_path
+from cortex.settings.document_naming import NamingContext, build_naming_context
 
 _HEADING = "Cortex: if one of these notes concerns your task, read it first"
 # A section up to this length is its own label, which costs less than opening it.
 _WHOLE_CHARS = 200
 _FILE_BYTES_MAX = 1 << 20
-# A passage is looked for by its first few lines. A shorter line, such as a code fence, could be anywhere.
+# A passage is looked for by the rarest of its first few lines. A shorter line, such as a code fence, is anywhere.
 _PROBES_MAX = 5
 _PROBE_CHARS_MIN = 12
 
@@ -38,16 +36,16 @@ def point_to_notes(
     is_known: Callable[[Conversation, Fact], bool],
 ) -> list[str]:
     """Return the reply with a pointer to each of the first new notes. `notes` has the sections that lead them."""
+    here = build_naming_context(event.folder, project, shared=config.url is not None)
     lines = []
     heading = f"{_HEADING}:"
     for section in notes.facts:
         title_chars = shortening.describe_source(section).title_chars
         passage = notes.passages.get(section.id, section.content).removeprefix(section.content[:title_chars]).strip()
-        place = _locate_passage(event.folder, section, passage) if section.project == project else ""
+        place = _locate_passage(here, section, passage) if section.project == project else ""
         if not place:
             heading = f"{_HEADING}, with {pointers.describe_show(config)} if no file is named:"
-        targets = [section.id, *notes.note_parts.get(section.id, ())]
-        lines.append(Pointer(section, _format_line(section, passage, place), targets))
+        lines.append(Pointer(section, _format_line(section, passage, place), section.id))
     return pointers.offer_pointers(
         config, event, project, lines, heading=heading, max_tokens=max_tokens, is_known=is_known
     )
@@ -71,25 +69,21 @@ def _quote_label(section: Fact, passage: str) -> str:
     return quote(f"{' > '.join(headings)}: {passage}" if headings else passage, LABEL_CHARS)
 
 
-def _locate_passage(folder: Path, section: Fact, passage: str) -> str:
+def _locate_passage(here: NamingContext, section: Fact, passage: str) -> str:
     """Return `path:line` relative to the agent's folder, or "" if the worktree's file does not have the passage.
 
     An import does not update the line of a section that has only moved, so the file is searched.
     """
-    folder = resolve_path(folder)
-    root = find_worktree(folder)
-    document = str(ranks.find_document(section))
-    path = resolve_path(root / document)
-    # Anyone who may store a fact can give it the name of any file.
-    if not path.is_relative_to(root) or is_secret_file(path.as_posix()):
+    path = locate_document(here, str(ranks.find_document(section)))
+    if path is None:
         return ""
-    lines = read_file(path, _FILE_BYTES_MAX).decode(errors="replace").split("\n")
-    stored = (section.meta or {}).get("line")
-    start = stored if isinstance(stored, int) else 0
-    probes = [line.strip(f"{GAP} \t\r") for line in passage.split("\n")]
-    probes = [probe for probe in probes if len(probe) >= _PROBE_CHARS_MIN][:_PROBES_MAX]
-    for probe in probes or shortening.list_headings(section)[-1:] or [passage.rpartition(" > ")[2]]:
-        if numbers := [number for number, line in enumerate(lines, start=1) if probe in line]:
-            nearest = min(numbers, key=lambda number: abs(number - start))
-            return f"{format_label(Path(os.path.relpath(root / document, folder)).as_posix())}:{nearest}"
-    return ""
+    lines = read_file(here.folder / path, _FILE_BYTES_MAX).decode(errors="replace").split("\n")
+    # An import rewrites front matter, so only its values are in the file.
+    parts = re.split(r"\n|[:,] " if str(section.key).endswith("#") else r"\n| > ", passage)
+    parts = [part.strip(f"{GAP} \t\r") for part in parts]
+    probes = [part for part in parts if len(part) >= _PROBE_CHARS_MIN][:_PROBES_MAX] or filter(None, parts[-1:])
+    places = [[number for number, line in enumerate(lines, start=1) if probe in line] for probe in probes]
+    numbers = min(filter(None, places), key=len, default=None)
+    if numbers is None:
+        return ""
+    return f"{format_label(path)}:{min(numbers, key=lambda number: abs(number - ranks.read_line(section)))}"

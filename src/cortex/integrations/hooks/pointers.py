@@ -19,14 +19,11 @@ LABEL_CHARS = 90
 
 
 class Pointer(NamedTuple):
-    """A fact and its line. `targets` name the texts that an agent has after opening it."""
+    """A fact and its line. `target` names the text that it leads to."""
 
     fact: Fact
     line: str
-    targets: Sequence[str]
-
-    def compute_checksums(self) -> list[int]:
-        return [zlib.crc32(f"pointer {target}".encode()) for target in self.targets]
+    target: str
 
 
 def describe_show(config: Settings) -> str:
@@ -53,9 +50,9 @@ def offer_pointers(
             longer = f"{text}\n{pointer.line}"
             if len(offered) == POINTERS_MAX or token_count.count(escape_tags(longer)) > max_tokens:
                 break
-            checksums = pointer.compute_checksums()
-            if checksums[0] not in state.told and not is_known(conversation, pointer.fact):
-                sessions.mark_shown(state, checksums)
+            checksum = zlib.crc32(f"pointer {pointer.target}".encode())
+            if checksum not in state.told and not is_known(conversation, pointer.fact):
+                sessions.mark_shown(state, [checksum])
                 offered.append(pointer.fact)
                 text = longer
     if not offered:

@@ -19,7 +19,7 @@ from cortex.errors import Corrupt, CortexError, Invalid
 from cortex.integrations.hooks import activity, error_log, late_briefing, save_queue, sessions
 from cortex.integrations.hooks.conversation import Conversation
 from cortex.integrations.hooks.events import RUN, Event
-from cortex.integrations.hooks.instruction_files import InstructionFiles
+from cortex.integrations.hooks.instruction_files import InstructionFiles, locate_document
 from cortex.integrations.hooks.recall_from_file import HookFiles
 from cortex.integrations.hooks.save_queue import QueuedFolders
 from cortex.memory.activity.events import EventKind
@@ -88,7 +88,7 @@ def answer_start(
             conversation = Conversation(event, state)
         found = structs.replace(found, facts=[fact for fact in found.facts if not conversation.starts_with(fact)])
     complete = {fact.id: fact.content for fact in found.facts}
-    found = _fit_rule_files(found, budget)
+    found = _fit_rule_files(config, event, location.name, structs.replace(found, notes=[*found.notes, *notes]), budget)
     # Only the text that the briefing shows is checked.
     outlines = [structs.replace(fact, content=line_writer.outline_fact(fact)) for fact in found.facts]
     found = structs.replace(found, facts=outlines)
@@ -102,7 +102,7 @@ def answer_start(
         facts=[*anchored.facts, *found.facts], later=anchored.later | found.later, repeats=found.repeats
     )
     found = _attach_anchors(
-        config, event, structs.replace(found, notes=[*found.notes, *anchored.notes, *notes]), anchored.facts
+        config, event, structs.replace(found, notes=[*found.notes, *anchored.notes]), anchored.facts
     )
     briefing = briefings.build_briefing(
         found.facts,
@@ -127,9 +127,14 @@ def answer_start(
     return _deliver_briefing(config, event, location.name, structs.replace(briefing, facts=sent) if has_news else None)
 
 
-def _fit_rule_files(found: HookFacts, budget: int) -> HookFacts:
+def _fit_rule_files(config: Settings, event: Event, project: str, found: HookFacts, budget: int) -> HookFacts:
     """Name the rule files that do not fit. The agent will read them, so they are checked like its client's own."""
-    fitted = rule_files.fit_rule_files(found, budget)
+
+    def name_file(document: str) -> str:
+        place = document_naming.build_naming_context(event.folder, project, shared=config.url is not None)
+        return locate_document(place, document) or document
+
+    fitted = rule_files.fit_rule_files(found, budget, name_file)
     kept = {fact.id for fact in fitted.facts}
     return structs.replace(fitted, loaded=[*found.loaded, *(fact for fact in found.facts if fact.id not in kept)])
 
@@ -212,7 +217,7 @@ def answer_subagent(event: Event, config: Settings) -> list[str]:
     facts = arranging.insert_later([fact for fact in facts if fact.id not in found.unvouched], found)
     budget = min(config.recall_tokens, SUBAGENT_TOKENS_MAX)
     found = structs.replace(found, facts=facts, notes=found.notes if RUN.get().outage else [])
-    found = rule_files.fit_rule_files(found, budget)
+    found = _fit_rule_files(config, event, project, found, budget)
     notes = found.notes
     found = _add_caveats(config, event, project, found)
     by_id = {fact.id: fact for fact in found.facts}

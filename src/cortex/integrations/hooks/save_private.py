@@ -150,7 +150,8 @@ async def retract_undone(config: Settings, session_id: str, session: ParsedSessi
     texts = undone.UndoneTexts(session_id, session)
     retracted = []
     async with _open(config) as ctx:
-        for history, is_unchanged in await ctx.database.read(partial(captured.list_captures, session_key=texts.key)):
+        for fact_id, is_unchanged in await ctx.database.read(partial(captured.list_captures, session_key=texts.key)):
+            history = await ctx.database.read(partial(lookup.read_history, fact_id=fact_id))
             fact = history[-1]
             kept = texts.find_surviving(history) if fact.revision > 1 else None
             if kept is not None and kept.valid_from < fact.valid_from:

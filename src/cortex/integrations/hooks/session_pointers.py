@@ -100,7 +100,7 @@ def _point_to_episode(episode: Fact) -> Pointer:
 def _build_pointer(fact: Fact, label: str, detail: str) -> Pointer:
     day = times.parse(fact.valid_from).astimezone().date()
     line = f"- [{ids.shorten_id(fact.id)} {day}, {detail}] {quote(label, LABEL_CHARS)}"
-    return Pointer(fact, line, [(fact.thread or fact.key or fact.id)[-8:]])
+    return Pointer(fact, line, (fact.thread or fact.key or fact.id)[-8:])
 
 
 def _has_turns(tx: Tx, episode: Fact) -> bool:

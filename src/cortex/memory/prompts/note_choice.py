@@ -9,11 +9,9 @@ from cortex.memory.model import Fact, read_record_part
 from cortex.memory.prompts import scope_match, terms
 from cortex.memory.prompts.hook_query import NO_FACTS, HookFacts
 from cortex.memory.prompts.note_match import SectionMatch
-from cortex.memory.recall import arranging, fading
+from cortex.memory.recall import arranging, fading, ranks
 
 NOTES_MAX = 3
-# A further note needs this share of the best one's score, or else a close match.
-_FURTHER_NOTE_SHARE = 0.85
 
 
 def choose_notes(
@@ -28,9 +26,7 @@ def choose_notes(
     """Return the best notes in order, each with its leading section first. Those below `score_min` are loose."""
     if not matches:
         return NO_FACTS
-    further_min = min(score_min, _FURTHER_NOTE_SHARE * max(match.score for match in matches))
-    matches = [match for match in matches if match.score >= further_min]
-    matches.sort(key=lambda match: (match.score, match.fact.recorded_at), reverse=True)
+    matches = sorted(matches, key=lambda match: (match.score, match.fact.recorded_at), reverse=True)
     by_words = {match.fact.id for match in matches if match.is_word_candidate}
     sections = scope_match.arrange_facts([match.fact for match in matches], by_words, viewpoint)
     sections = arranging.prepare_matches(sources, view, sections, remote)
@@ -38,7 +34,10 @@ def choose_notes(
     chosen: dict[str, Fact] = {}
     note_parts: dict[str, list[str]] = {}
     loose = []
-    for section in fading.split_faded(sources, view, sections)[0]:
+    # An agent that opens a file sees more than one section, so each file's best one comes first.
+    files = ranks.group_by_document(fading.split_faded(sources, view, sections)[0], lambda section: section)
+    further = [section for file in files for section in file[1:] if scores.get(section.id, 0) >= score_min]
+    for section in (*(file[0] for file in files), *further):
         if section.id in chosen or len(note_parts) == NOTES_MAX:
             continue
         lead, *parts = list_sections(sources, view, section, terms.extract_request(prompt), remote.facts)

@@ -44,7 +44,7 @@ _SECTIONS_POWER = 0.12
 _SECTIONS_MIN = 5
 # Work limits: the passages that are scored in one source, and the sections that are read in full.
 _PASSAGES_MAX = 30
-_SECTIONS_MAX = 6
+_SECTIONS_MAX = 10
 
 _TEXTS = (
     f"SELECT r.id, substr(r.content, 1, {limits.RECALL_FACT_CHARS}) FROM json_each(?) AS j"

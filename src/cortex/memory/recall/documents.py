@@ -52,7 +52,8 @@ _KIND = (
     f"iif(count(*), iif(max(is_imported), {_IMPORTED}, iif(max(is_stored) OR count(*) = 1"
     f" AND max(bytes) <= :statement_bytes, {_STATEMENT}, {_NOTE})), NULL)"
 )
-_RULE_SECTIONS_MAX = 500
+# No briefing has room for a file with this many sections.
+_RULE_SECTIONS_MAX = 1_000
 
 
 class Documents(NamedTuple):
@@ -99,9 +100,12 @@ def read_documents(source: FactSource, place: int, view: TimeView) -> Documents:
     return documents
 
 
-def read_rules(source: FactSource, place: int, view: TimeView, names: list[str]) -> list[Fact]:
-    """Read the sections of these documents that apply to the reader, in the order of their files."""
-    rows = f"revision AS r NOT INDEXED {gated.JOIN_PROJECT} AND r.id IN ({BRIEFED_ROWS}) AND {ranks.IS_DOCUMENT_PART}"
-    bindings = {"place": place, "briefed": msgspec.json.encode(names).decode()}
-    sections = gated.select_facts(source, view, rows, bindings, f"LIMIT {_RULE_SECTIONS_MAX}", limits.RECALL_FACT_CHARS)
-    return sorted(sections, key=lambda section: (ranks.find_document(section), ranks.read_line(section)))
+def read_rules(source: FactSource, place: int, view: TimeView, document: str) -> list[Fact]:
+    """Read the sections of a rule file that apply to the reader, in their order."""
+    rows = (
+        f"revision AS r INDEXED BY revision_slot {gated.JOIN_PROJECT} AND r.project_id = :place"
+        f" AND r.key >= :document || '#' AND r.key < :document || '$' AND {ranks.IS_DOCUMENT_PART}"
+    )
+    named = {"place": place, "document": document}
+    sections = gated.select_facts(source, view, rows, named, f"LIMIT {_RULE_SECTIONS_MAX}", limits.RECALL_FACT_CHARS)
+    return sorted(sections, key=ranks.read_line)

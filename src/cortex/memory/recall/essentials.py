@@ -292,8 +292,8 @@ class _Reader:
                 if not is_filtered and (tx, project) not in self._documents:
                     vouched = FactSource(tx, filters.withhold("unvouched"))
                     self._documents[tx, project] = documents.read_documents(vouched, project, self._view)
-                    if names := self._documents[tx, project].rules:
-                        rules += documents.read_rules(source, project, self._view, names)
+                    for name in self._documents[tx, project].rules:
+                        rules += documents.read_rules(source, project, self._view, name)
         by_rank = sorted(kinds, key=lambda kind: (ranks.RANKS.get(kind, ranks.RANK_OTHER), kind))[: self._limit]
         if len(by_rank) > 2:
             # half the budget still exceeds one type's share

@@ -9,7 +9,6 @@ from typing import Any, NamedTuple
 
 from cortex.base import ids, times
 from cortex.db.connect import Tx, query_value
-from cortex.memory.facts import lookup
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.model import Fact
 from cortex.memory.sessions.kept_sessions import KEY_PREFIX
@@ -68,15 +67,15 @@ def list_session_lessons(tx: Tx, episode: Fact) -> list[CapturedLesson]:
     return [CapturedLesson(*row) for row in rows]
 
 
-def list_captures(tx: Tx, session_key: str) -> list[tuple[list[Fact], bool]]:
-    """Return the revisions of each lesson, rule and candidate of a session, and whether only hooks have changed it."""
+def list_captures(tx: Tx, session_key: str) -> list[tuple[str, bool]]:
+    """Return the id of each lesson, rule and candidate of a session, and whether only hooks have changed it."""
     rows: Any = tx.execute(
         "SELECT r.fact_id, (r.salt, r.valid_until) IS (o.salt, o.valid_until) FROM revision AS r"
         " CROSS JOIN revision AS o ON o.fact_id = r.fact_id AND o.number = 1 WHERE r.retired_at IS NULL"
         f" AND instr(r.meta, ?1) AND ?1 IN (r.meta ->> '$.{SESSION_KEY}', r.meta ->> '$.{STATED_IN_KEY}')",
         (session_key,),
     )
-    return [(lookup.read_history(tx, fact_id), is_unchanged) for fact_id, is_unchanged in rows]
+    return list(rows)
 
 
 def list_lessons(tx: Tx) -> list[CapturedLesson]:
