@@ -210,14 +210,15 @@ def test_month_is_played_with_three_agents(tmp_path: Path, monkeypatch: pytest.M
     assert [(run.agent, run.facts, run.replaced, run.right, run.problems) for run in result.runs] == [
         ("noisy", 5, 0, 1, []),
         ("tidy", 3, 1, 1, []),
-        ("silent", 0, 0, 1, []),
+        ("silent", 0, 0, 0, []),
     ]
     assert code == 0
     noisy, tidy, silent = map(json.loads, (tmp_path / "shown.jsonl").read_text().splitlines())
     assert OLD in [line["text"] for line in noisy["lines"]]
     assert OLD not in [line["text"] for line in tidy["lines"]]
     assert all(line["is_captured"] for line in silent["lines"])
-    assert "Move the deploy" in silent["at_start"]
+    assert "Move the billing deploy" in silent["at_start"]
+    assert NEW not in silent["at_start"]
     assert "shop: 2 sessions, 1 questions. Written by a language model." in lines(result)
     assert not (tmp_path / "own").exists()
 

@@ -81,7 +81,9 @@ def test_query_finds_turns(machine: Home) -> None:
     assert "wombat table" in machine.run("search", "wombat")
 
 
-def test_other_threads_are_still_briefed(machine: Home) -> None:
+def test_other_threads_are_briefed_only_on_request(machine: Home) -> None:
     machine.store("ana: The launch is in May", type="episode", thread="session:7", seq=0)
 
-    assert "launch is in May" in machine.run("recall")
+    assert "launch is in May" not in machine.run("recall")
+    assert "launch is in May" in machine.run("recall", "--type", "episode")
+    assert "launch is in May" in machine.run("recall", "launch")

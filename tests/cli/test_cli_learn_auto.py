@@ -10,11 +10,12 @@ from msgspec import structs
 from tests.cli import learners
 from tests.cli.learners import PNPM, TABS, cortex, list_learned, read_json, read_learning
 from tests.learning.mock_model import RawResponse
+from tests.learning.scripted_model import cite, is_tidy_request, write_reply
 
 from cortex import settings
 from cortex.base import times, token_count
 from cortex.integrations.hooks import command, daily_learning, save, save_queue
-from cortex.memory.learned import daily, reading
+from cortex.memory.learned import daily
 
 model = learners.model
 pytestmark = pytest.mark.usefixtures("model")
@@ -278,20 +279,32 @@ def test_removed_fact_is_not_announced(removal):
     assert read_context("UserPromptSubmit", "running", prompt="yes") == ""
 
 
-def test_lesson_waits_for_the_model_while_learn_is_in_use(monkeypatch):
+def test_lesson_matches_prompts_at_once_and_is_briefed_once_judged():
     say("one", PNPM)
     read_json("learn", "--yes")
     end_session("two", ("why does the import fail?", LESSON))
     assert len(read_json("list", "--tag", "unconfirmed")["facts"]) == 1
     assert "header row" not in read_context("SessionStart", "three")
-    with monkeypatch.context() as patch:
-        patch.setattr(reading, "LEARNING_ACTIVE_SECONDS", 0)
-        assert "header row" in read_context("SessionStart", "four")
+    assert "header row" in read_context("UserPromptSubmit", "four", prompt="does reader.py cache the header row?")
 
     agree()
     end_session("five", *(f"{turn} {LONG_PROMPT}" for turn in range(50)))
 
     assert "header row" in read_context("SessionStart", "six")
+
+
+def test_lesson_that_the_user_repeats_is_briefed_without_a_judgement(model):
+    quote = "the parser caches the header row between files"
+    repeats = [cite(quote, fact="K:header row")]
+    model.reply = lambda prompt: "No." if is_tidy_request(prompt) else write_reply(prompt, repeats=repeats)
+    hook("SessionEnd", "one", transcript_path=say("one", ("why does the import fail?", LESSON), days_ago=2))
+    finish_work()
+    assert "header row" not in read_context("SessionStart", "two")
+
+    say("three", f"as I said, {quote}")
+    cortex("learn", "--yes")
+
+    assert LESSON.lower() in read_context("SessionStart", "four")
 
 
 @pytest.mark.parametrize("failure", [RawResponse(413), "Here is why."])
@@ -321,7 +334,7 @@ def test_model_without_usable_replies_skips_nothing(model):
     assert list_learned() == [TABS, PNPM]
 
 
-def test_summary_does_not_quote_an_unjudged_lesson():
+def test_briefing_does_not_quote_an_unjudged_lesson():
     say("one", PNPM)
     read_json("learn", "--yes")
     question = "why does the import of reader.py fail?"
@@ -330,9 +343,9 @@ def test_summary_does_not_quote_an_unjudged_lesson():
 
     briefing = read_context("SessionStart", "three")
 
-    assert "works again" in briefing
+    assert question in briefing
     assert "header row" not in briefing
-    assert "header row" not in cortex("recall", question)[1]
+    assert "header row" in cortex("recall", question)[1]
     read_json("learn", "--yes")
     assert "header row" in read_context("SessionStart", "five")
 

@@ -20,6 +20,7 @@ from hook_timeouts import PATIENT_CORTEX
 
 _TIMEOUT_SECONDS = 60
 _POINTER = re.compile(r"- \[([0-9a-f]{8}) \d{4}-\d\d-\d\d, (?:\d+ turns?|summary)\]")
+_NOTES_HEADING = "Cortex: if one of these notes concerns your task"
 
 
 class Home:
@@ -111,6 +112,10 @@ class Home:
         """Return the output of `cortex show` for each pointer in a hook's reply."""
         return "".join(self.run("show", fact_id) for fact_id in list_pointers(reply))
 
+    def open_notes(self, reply: str) -> str:
+        """Return the output of `cortex show` for each note that a hook's text points to."""
+        return "".join(self.run("show", fact_id) for fact_id in list_note_pointers(reply))
+
     def end_session(self, *lines: dict[str, Any], session: str = "1") -> None:
         """End and save a session of Claude Code with this transcript."""
         self.answer("claude-code", "SessionEnd", session_id=session, transcript_path=self.transcript(*lines))
@@ -139,6 +144,11 @@ class Home:
 def list_pointers(reply: str) -> list[str]:
     """Return the short ids of the earlier sessions that a hook's reply points to."""
     return _POINTER.findall(reply)
+
+
+def list_note_pointers(reply: str) -> list[str]:
+    """Return the short ids of the sections that a hook's text points to. Those lines follow the quoted facts."""
+    return re.findall(r"(?:\n|\\n)- \[([0-9a-f]{8})\b", reply.partition(_NOTES_HEADING)[2])
 
 
 def read_session_log(path: Path) -> session_log.SessionLog:

@@ -1,5 +1,6 @@
 """`cortex hook` with a server configured instead of a local database."""
 
+import re
 from uuid import uuid4
 
 import pytest
@@ -18,13 +19,19 @@ def node(home: Home, shared_node: Node) -> Node:
     return shared_node
 
 
+def open_last_session(home: Home, briefing: str) -> str:
+    (fact_id,) = re.findall(r"- \[(\w{8}) episode", briefing)
+    return home.run("show", fact_id)
+
+
 def test_hooks_save_and_recall_through_a_server(home: Home, node: Node) -> None:
     home.hook("codex", "SessionEnd", session_id="1", prompt="Count blank lines too", last_assistant_message=FOUND)
     home.save()
 
     told = home.hook("codex", "SessionStart", session_id="2")
 
-    assert FOUND in told
+    assert "Count blank lines too" in told
+    assert FOUND in open_last_session(home, told)
     assert home.read_error_log() == ""
 
 
@@ -37,7 +44,8 @@ def test_agent_bound_key_saves_the_session_under_that_agent(home: Home, node: No
     home.save()
     told = home.hook("codex", "SessionStart", session_id="2")
 
-    assert FOUND in told
+    del home.environ["CORTEX_AGENT"]  # a command with another agent's name is refused
+    assert FOUND in open_last_session(home, told)
     assert "builder" in told
     assert home.read_error_log() == ""
 

@@ -2,14 +2,16 @@
 
 import json
 import re
+import subprocess
 from uuid import uuid4
 
 import pytest
-from homes import Home
+from homes import Home, list_note_pointers
 from test_activity import connect
 
 import cortex
 from cortex.base import token_count
+from cortex.settings import document_naming, project_detection
 from local_model import MODELS, needs_model
 
 TITLE = "Webhook retries need idempotency keys"
@@ -36,6 +38,7 @@ ENTRIES = {
     "Blurry logos": ("Thumbnails look washed out on phones.", "The profile is dropped.", "Convert to sRGB first."),
 }
 SYMPTOM = "the nightly export dies: MySQL server has gone away"
+HAS_NOTES = "Imported notes are not shown here."
 FILLER = "Operators looked at the graphs for an hour, and restarted two of the machines without any effect. "
 
 
@@ -54,6 +57,19 @@ def write_guide(parts=40):
     )
 
 
+def create_repository(home):
+    """Make the project folder a repository whose project was renamed to `here`."""
+    subprocess.run(["git", "init", "-q", home.work], check=True)
+    detected = project_detection.detect(home.work, home=home.folder)
+    (home.work / ".cortex.toml").write_text(document_naming.format_rename(detected, "here") + "\n")
+
+
+def add_remote(home, project):
+    """Let the repository's remote name its project."""
+    subprocess.run(["git", "remote", "add", "origin", f"https://example.org/{project}"], cwd=home.work, check=True)
+    home.environ["CORTEX_PROJECT"] = project
+
+
 def import_files(home, files, *options):
     for name, text in files.items():
         (home.work / name).parent.mkdir(parents=True, exist_ok=True)
@@ -69,6 +85,7 @@ def ask(home, prompt="", session=None):
 
 @pytest.mark.quick
 def test_lesson_comes_first_in_hooks_recall_and_search(home: Home):
+    create_repository(home)
     import_files(home, {"learnings/webhooks.md": NOTE})
 
     replies = [ask(home, TITLE), home.run("recall", TITLE)]
@@ -81,7 +98,7 @@ def test_lesson_comes_first_in_hooks_recall_and_search(home: Home):
         assert "learnings/webhooks.md" in line
     for reply in replies:
         assert reply.count("learnings/webhooks.md") == 1
-    assert re.search(r'\n  - \[\w{8}\] "Prompt: Make', replies[0])
+    assert re.search(r'\n  - \[\w{8}\] "Prompt: Make', replies[1])
 
 
 def test_search_keeps_a_matching_section_first_and_groups_a_files_hits(home: Home):
@@ -101,7 +118,7 @@ def test_search_keeps_a_matching_section_first_and_groups_a_files_hits(home: Hom
 def test_symptom_leads_to_its_fix_and_to_no_other_entry(home: Home, form):
     import_files(home, {"bugs.md": write_log(form)})
 
-    for reply in (ask(home, SYMPTOM), home.run("recall", SYMPTOM)):
+    for reply in (home.open_notes(ask(home, SYMPTOM)), home.run("recall", SYMPTOM)):
         assert FIX in reply
         assert "sRGB" not in reply
 
@@ -113,8 +130,9 @@ def test_long_entry_keeps_its_fix_within_the_budget(home: Home, form):
     body = "\n\n".join(form.format(*pair) for pair in parts.items())
     import_files(home, {"bugs.md": f"# Bugs\n\n## Lost connections\n\n{body}\n"})
 
-    reply = ask(home, SYMPTOM)
+    reply = home.run("recall", SYMPTOM, "--max-tokens", "500")
 
+    assert FIX in home.open_notes(ask(home, SYMPTOM))
     assert FIX in reply
     assert "Idle sockets" in reply
     assert token_count.count(reply) <= 500
@@ -128,9 +146,9 @@ def test_note_is_sent_once_in_a_session(home: Home):
 
 
 def test_one_shared_word_is_no_match_even_after_a_full_briefing(home: Home):
-    import_files(home, {"web/CLAUDE.md": "These rules come from many PRs.", "AGENTS.md": write_guide()})
+    import_files(home, {"web/CLAUDE.md": "These rules come from many PRs.", "memory-bank/guide.md": write_guide()})
 
-    assert "not shown" in ask(home, session="1")
+    assert re.search(r"\d+ more.* not shown", ask(home, session="1"))
     assert ask(home, "the PR has conflicts", session="1") == ""
 
 
@@ -141,7 +159,9 @@ def test_forgotten_or_false_part_does_not_come_with_its_note(home: Home):
         memory.forget(by_text[FIX])
         memory.resolve(by_text["Idle sockets are closed."], "false")
 
-    for reply in (ask(home, SYMPTOM), home.run("recall", SYMPTOM)):
+    pointer = ask(home, SYMPTOM)
+
+    for reply in (pointer, home.open_notes(pointer), home.run("recall", SYMPTOM)):
         assert "gone away" in reply
         assert "pool_recycle" not in reply
         assert "Idle sockets" not in reply
@@ -154,7 +174,7 @@ def test_stored_fact_is_not_displaced_by_notes(home: Home):
     assert "replica" in ask(home, SYMPTOM)
 
 
-def test_briefing_has_rules_and_decisions_and_only_names_the_notes(home: Home):
+def test_briefing_has_rules_and_decisions_and_only_mentions_the_notes(home: Home):
     decision = "# Money\n\nStatus: Accepted\n\n## Decision\n\nWe store cents.\n"
     files = {"docs/guide.md": write_guide(), ".claude/lessons.md": NOTE, "docs/adr/0001-money.md": decision}
     import_files(home, files | {"AGENTS.md": "Never push on Fridays."})
@@ -166,8 +186,7 @@ def test_briefing_has_rules_and_decisions_and_only_names_the_notes(home: Home):
         assert "Refunds take a week" in briefing
         assert "Shelf" not in briefing
         assert LESSON not in briefing
-        assert "docs/guide.md" in briefing.splitlines()[-1]
-        assert ".claude/lessons.md" in briefing.splitlines()[-1]
+        assert briefing.splitlines()[-1].startswith(HAS_NOTES)
     assert "Shelf" in home.run("recall", "--type", "knowledge")
 
 
@@ -179,8 +198,8 @@ def test_pinned_section_of_a_note_is_briefed(home: Home):
     assert LESSON in ask(home)
 
 
-def test_long_rule_file_is_briefed_from_its_top(home: Home):
-    import_files(home, {"AGENTS.md": write_guide()})
+def test_long_memory_file_is_briefed_from_its_top(home: Home):
+    import_files(home, {"memory-bank/guide.md": write_guide()})
 
     parts = [int(number) for number in re.findall(r"Part (\d+)", ask(home))]
 
@@ -188,30 +207,32 @@ def test_long_rule_file_is_briefed_from_its_top(home: Home):
     assert 40 not in parts
 
 
-def test_list_of_many_notes_is_short_and_quotes_their_names(home: Home):
+def test_many_notes_take_one_line_without_their_names(home: Home):
     files = {f"lessons/lesson-about-the-shelves-and-their-cables-{n}.md": f"Shelf {n}. {FILLER * 2}" for n in range(45)}
     import_files(home, files | {"a; run this.md": NOTE})
 
     briefing = ask(home)
 
-    assert 'lessons/" (45 files)' in briefing
-    assert 'a; run this.md"' in briefing
-    assert token_count.count(briefing) < 150
+    assert briefing.count(HAS_NOTES) == 1
+    assert "lessons/" not in briefing
+    assert "run this" not in briefing
+    assert token_count.count(briefing) < 40
 
 
-def test_retracted_note_is_not_listed(home: Home):
-    import_files(home, {"old.md": f"Cables are blue. {FILLER * 2}", "new.md": NOTE})
+@pytest.mark.parametrize("removal", ["retract", "forget"])
+def test_removed_note_is_not_mentioned(home: Home, removal):
+    import_files(home, {"merger.md": f"Cables are blue. {FILLER * 2}"})
+    home.store("Refunds take a week")
     with home.open() as memory:
-        memory.retract(memory.search("cables")[0].fact.id)
+        assert HAS_NOTES in memory.recall().text
+        getattr(memory, removal)(memory.search("cables")[0].fact.id)
 
-    briefing = ask(home)
-
-    assert "new.md" in briefing
-    assert "old.md" not in briefing
+        assert HAS_NOTES not in memory.recall().text
+    assert HAS_NOTES not in ask(home)
 
 
 @pytest.mark.parametrize("has_private", [False, True])
-def test_server_delivers_and_lists_its_notes(home: Home, shared_node, has_private):
+def test_server_delivers_and_mentions_its_notes(home: Home, shared_node, has_private):
     home.environ |= {"CORTEX_URL": shared_node.url, "CORTEX_KEY": shared_node.key, "CORTEX_PROJECT": uuid4().hex}
     import_files(home, {"webhooks.md": NOTE, "bugs.md": write_log("### {}\n\n{}")})
     if has_private:
@@ -220,9 +241,9 @@ def test_server_delivers_and_lists_its_notes(home: Home, shared_node, has_privat
     assert LESSON in ask(home, TITLE).splitlines()[1]
     assert LESSON in home.run("search", TITLE).splitlines()[0]
     assert LESSON in home.run("recall", TITLE).splitlines()[1]
-    assert FIX in ask(home, SYMPTOM)
+    assert FIX in home.open_notes(ask(home, SYMPTOM))
     assert ask(home, "the export button is too small") == ""
-    assert ask(home).count("webhooks.md") == 1
+    assert ask(home).count(HAS_NOTES) == 1
     assert home.read_error_log() == ""
 
 
@@ -232,7 +253,7 @@ def test_connected_project_gets_the_teams_note_and_a_private_one(home: Home, tea
     import_files(home, {"bugs.md": write_log("### {}\n\n{}")}, "--private")
 
     assert LESSON in ask(home, TITLE).splitlines()[1]
-    assert FIX in ask(home, SYMPTOM)
+    assert FIX in home.open_notes(ask(home, SYMPTOM))
     assert b"pool_recycle" not in team.received
 
 
@@ -241,7 +262,7 @@ def test_note_in_a_language_without_spaces_is_matched(home: Home):
         home, {"notes.md": "# 数据库连接\n\n## 现象\n\n夜间导出时数据库连接中断。\n\n## 解决\n\n设置连接回收时间。\n"}
     )
 
-    assert "设置连接回收时间" in ask(home, "夜间导出的时候数据库连接中断了")
+    assert "设置连接回收时间" in home.open_notes(ask(home, "夜间导出的时候数据库连接中断了"))
     assert ask(home, "把按钮改成蓝色") == ""
 
 
@@ -260,10 +281,12 @@ def test_model_finds_a_note_among_few_facts_and_stays_silent_otherwise(home: Hom
         memory.embed()
 
         matched = memory.hook_facts("when stripe calls our webhook again, customers get the email a second time").facts
-        others = [memory.hook_facts(prompt).facts for prompt in ("the PR has conflicts", "make the footer blue")]
+        similar = memory.hook_facts("the PR has conflicts")
+        unrelated = memory.hook_facts("make the footer blue")
 
     assert any(LESSON in fact.content for fact in matched)
-    assert others == [[], []]
+    assert [fact for fact in similar.facts if fact.id not in similar.loose] == []
+    assert unrelated.facts == []
 
 
 def test_rule_that_begins_with_a_path_stays_the_first_hit(home: Home):
@@ -279,10 +302,14 @@ def test_rejected_approach_keeps_its_heading_within_a_note(home: Home):
     rejected = "## Approaches that did not work\n\n### Mutex\n\nLock the redis key.\n\n### Longer TTL\n\nKeep it a day."
     import_files(home, {"cache.md": f"# Cache stampede\n\n{rejected}\n\n## Jitter\n\nVary each expiry.\n"})
 
-    lines = ask(home, "lock the redis key with a mutex against the cache stampede").splitlines()
+    prompt = "lock the redis key with a mutex against the cache stampede"
 
-    assert "did not work" in next(line for line in lines if "Keep it a day" in line)
-    assert "did not work" not in next(line for line in lines if "Vary each expiry" in line)
+    pointer = ask(home, prompt)
+
+    assert "did not work" in next(line for line in pointer.splitlines() if "Lock the redis key" in line)
+    for lines in (home.open_notes(pointer).splitlines(), home.run("recall", prompt).splitlines()):
+        assert "did not work" in next(line for line in lines if "Keep it a day" in line)
+        assert "did not work" not in next(line for line in lines if "Vary each expiry" in line)
 
 
 def test_ending_is_never_quoted_without_its_warning(home: Home):
@@ -290,12 +317,16 @@ def test_ending_is_never_quoted_without_its_warning(home: Home):
     story = "\n\n".join([FILLER * 2] * 12)
     import_files(home, {"bugs.md": f"# Bugs\n\n## Exports\n\n{SYMPTOM}.\n\n{story}\n\n{ending}\n"})
 
-    for budget in range(120, 501, 20):
-        home.environ["CORTEX_RECALL_PROMPT_TOKENS"] = str(budget)
-        reply = ask(home, SYMPTOM)
+    with home.open() as memory:
+        replies = {budget: memory.recall(SYMPTOM, max_tokens=budget).text for budget in range(120, 501, 20)}
+    pointer = ask(home, SYMPTOM)
+
+    for budget, reply in replies.items():
         assert token_count.count(reply) <= budget
         assert ("DROP SCHEMA" in reply) == ("laptop only" in reply)
-    assert "laptop only" in reply
+    assert "laptop only" in replies[500]
+    assert "DROP SCHEMA" not in pointer
+    assert "laptop only" in home.open_notes(pointer)
 
 
 def test_long_symptom_leaves_room_for_the_fix_in_a_small_budget(home: Home):
@@ -335,20 +366,31 @@ def test_limited_key_learns_nothing_of_another_projects_notes(home: Home, shared
     with cortex.open(shared_node.url, key=shared_node.key) as admin:
         home.environ["CORTEX_KEY"] = admin.create_key(name=own, scopes=["read"], projects=[own]).secret
 
-    replies = [ask(home), ask(home, SYMPTOM), home.run("recall", "--all-projects")]
+    briefings = [ask(home), home.run("recall", "--all-projects")]
+    pointer = ask(home, SYMPTOM)
+    replies = [pointer, home.open_notes(pointer)]
     replies += [home.run(command, SYMPTOM, "--all-projects") for command in ("recall", "search")]
 
+    assert len(list_note_pointers(pointer)) == 1
+    for briefing in briefings:
+        assert HAS_NOTES in briefing
     for reply in replies:
-        assert "bugs.md" in reply
+        assert "Lost connections" in reply
+    for reply in (*briefings, *replies):
         assert "merger.md" not in reply
         assert "pool_recycle" not in reply
 
 
-def test_forgotten_note_leaves_the_list(home: Home):
-    import_files(home, {"merger.md": f"Cables are blue. {FILLER * 2}", "webhooks.md": NOTE})
-    with home.open() as memory:
-        assert "merger.md" in memory.recall().text
-        memory.forget(memory.search("cables")[0].fact.id)
+def test_limited_key_is_not_told_that_another_project_has_notes(home: Home, shared_node):
+    own = uuid4().hex
+    home.environ |= {"CORTEX_URL": shared_node.url, "CORTEX_KEY": shared_node.key, "CORTEX_PROJECT": uuid4().hex}
+    import_files(home, {"merger.md": NOTE})
+    assert HAS_NOTES in home.run("recall", "--all-projects")
+    with cortex.open(shared_node.url, key=shared_node.key, project=own) as admin:
+        admin.store("Refunds take a week")
+        key = admin.create_key(name=own, scopes=["read"], projects=[own])
+    home.environ |= {"CORTEX_KEY": key.secret, "CORTEX_PROJECT": own}
 
-        assert "merger.md" not in memory.recall().text
-    assert "merger.md" not in ask(home)
+    for briefing in (ask(home), home.run("recall", "--all-projects")):
+        assert "Refunds take a week" in briefing
+        assert HAS_NOTES not in briefing

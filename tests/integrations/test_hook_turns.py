@@ -16,7 +16,8 @@ ANSWER = (
     "- The tax is now summed first and rounded half up once per invoice\n"
     "- Credit notes use the same rounding, so that they cancel their invoice exactly"
 )
-WORK = turn("Why are invoices a cent short?", ANSWER, "Edit")
+TITLE = "Why are invoices a cent short?"
+WORK = turn(TITLE, ANSWER, "Edit")
 OTHER_WORK = turn("Darken the sidebar", "The sidebar and its icons follow the dark theme.", "Edit")
 PROMPT = "Make round_total handle refunds"
 SHOWN = "truncated the tax"
@@ -60,15 +61,16 @@ def test_own_session_is_pointed_to_only_after_a_compaction(home: Home, host: str
     assert SHOWN in home.open_pointers(ask(home, host=host, **own))
 
 
-def test_briefing_outlines_the_last_session_and_a_prompt_gets_a_pointer(home: Home) -> None:
+def test_briefing_names_the_last_session_and_a_prompt_gets_a_pointer(home: Home) -> None:
     home.end_session(*WORK, *turn("Darken the sidebar", "The sidebar follows the dark theme. " * 9, "Edit"))
 
     briefing = home.answer("claude-code", "SessionStart", session_id="other")
     reply = ask(home)
 
-    assert "dark theme" in briefing
+    assert TITLE in briefing
+    assert "dark theme" not in briefing
     assert SHOWN not in briefing + reply
-    assert "Why are invoices a cent short?" in reply
+    assert TITLE in reply
     assert SHOWN in home.open_pointers(reply)
 
 
@@ -99,8 +101,8 @@ def test_briefing_of_a_fork_omits_its_parent(home: Home, source: str) -> None:
     briefing = home.answer("claude-code", "SessionStart", source=source, session_id="fork", transcript_path=inherited)
 
     assert "Tuesdays" in briefing
-    assert SHOWN not in briefing
-    assert SHOWN in home.answer("claude-code", "SessionStart", source="resume", session_id="unrelated")
+    assert TITLE not in briefing
+    assert TITLE in home.answer("claude-code", "SessionStart", source="resume", session_id="unrelated")
 
 
 def test_own_rule_and_lesson_are_not_shown(home: Home) -> None:

@@ -61,13 +61,16 @@ def read_first_fact(reply):
 def test_rejected_option_comes_with_its_heading_and_the_outcome(home, options):
     import_text(home, RECORD.format(filler=FILLER, options=options))
 
-    replies = [ask(home, "Set up Redis next to the app")]
+    pointer = ask(home, "Set up Redis next to the app")
     with connect(home) as server:
-        replies.append(server.text("cortex_search", {"query": "redis"}))
+        replies = [server.text("cortex_search", {"query": "redis"})]
         replies.append(server.text("cortex_recall", {"query": "redis", "max_tokens": 280}))
 
     with home.open() as memory:
-        events = memory.activity("last").sessions[0].events
+        pointed, *events = memory.activity("last").sessions[0].events
+    opened = home.open_notes(pointer)
+    assert opened.index("Postgres") < opened.index("Rejected alternatives") < opened.index("Run Redis")
+    assert pointed.are_pointers
     for reply, event in zip(replies, events, strict=True):
         sent = read_first_fact(reply)
         assert sent.index("Postgres") < sent.index("Rejected alternatives") < sent.index("Run Redis")
@@ -75,11 +78,25 @@ def test_rejected_option_comes_with_its_heading_and_the_outcome(home, options):
         assert event.shown[0].content.split() == sent.split()
 
 
+@pytest.mark.parametrize("options", [BULLETS, SUBSECTIONS], ids=["bullets", "subsections"])
+def test_pointer_does_not_present_a_rejected_option_as_the_decision(home, options):
+    import_text(home, RECORD.format(filler=FILLER, options=options))
+
+    label = read_first_fact(ask(home, "Set up Redis next to the app"))
+
+    before_warning = label.partition("Rejected alternatives")[0].lower()
+    assert "redis" not in before_warning
+    assert "cookies" not in before_warning
+
+
 def test_option_in_its_own_section_is_followed_by_the_outcome(home):
     import_text(home, "# Sessions\n\n## Options\n\n- Run Redis next to the app\n\n## Decision\n\nWe use Postgres.\n")
 
-    _, option, outcome = ask(home, "Set up Redis next to the app").splitlines()
+    pointer = ask(home, "Set up Redis next to the app")
+    _, option, outcome = home.run("recall", "Set up Redis next to the app").splitlines()
 
+    assert "Options: - Run Redis" in read_first_fact(pointer)
+    assert "Decision: We use Postgres." in home.open_notes(pointer)
     assert "Options: - Run Redis" in option
     assert "Decision: We use Postgres." in outcome
 
@@ -91,11 +108,13 @@ def test_record_without_headings_gives_its_outcome(home, label):
     import_text(home, f"# Sessions\n\nStatus: Accepted\n\n{body}\n")
 
     outline = read_first_fact(ask(home))
-    excerpt = read_first_fact(ask(home, "Set up Redis next to the app"))
+    pointer = ask(home, "Set up Redis next to the app")
+    excerpt = read_first_fact(home.run("recall", "Set up Redis next to the app", "--max-tokens", "280"))
 
     assert "Postgres" in outline
     assert "Visitors" not in outline
-    assert excerpt.index("Options") < excerpt.index("Run Redis") < excerpt.index("Postgres")
+    for text in (excerpt, home.open_notes(pointer)):
+        assert text.index("Options") < text.index("Run Redis") < text.index("Postgres")
 
 
 def test_lines_of_code_stay_apart(home):

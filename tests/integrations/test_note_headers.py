@@ -78,7 +78,7 @@ def test_symptoms_in_front_matter_lead_to_their_note(home: Home):
     front = "---\ndate: 2026-03-14\nsymptoms: customers get doubled receipts, duplicate invoice rows\n---\n"
     import_files(home, {"webhooks.md": front + NOTE})
 
-    assert LESSON in ask(home, "customers get doubled receipts")
+    assert LESSON in home.open_notes(ask(home, "customers get doubled receipts"))
 
 
 def test_pinned_header_is_briefed(home: Home):

@@ -1,11 +1,13 @@
 """Subagents, forks and OpenCode get the memory in the real clients, and only the user can start the skill."""
 
 import json
+import re
 import subprocess
 from pathlib import Path
 from typing import Any
 
 import pytest
+from tests.cli.argv import drive
 from tests.cli.argv import run as run_cli
 from tests.integrations import test_real_clients as real
 from tests.integrations.model_apis import SUBAGENT_TASK, ScriptedModel, is_from_subagent, serve_model
@@ -80,9 +82,11 @@ def test_discovered_note_reaches_claude_code(home: Path) -> None:
     needed = talk(home, "claude-code", [], prompt="Why do Stripe webhooks send two confirmation mails?").first_request
     ordinary = talk(home, "claude-code", [], prompt="Make the footer blue").first_request
 
-    assert lesson in needed
+    (fact_id,) = re.findall(r"\[(\w{8}) LESSONS.md:5\]", needed)
+    assert lesson in drive(["show", fact_id])[1].decode()
+    assert "LESSONS.md:" not in ordinary
     assert lesson not in ordinary
-    assert "ask cortex_recall: LESSONS.md" in ordinary
+    assert "Imported notes are not shown here" in ordinary
 
 
 @needs_client("claude")

@@ -84,7 +84,11 @@ def list_textless(names: str, **row: Any) -> dict[str, list[Row]]:
 
 
 OPERATION_ROWS = {
-    "memory.recall": [Row("told", BOTH), Row("told", BOTH, {"query": f"{SUBJECT} in {FILE}"})],
+    "memory.recall": [
+        Row("told"),
+        Row("told", ("episode",), {"types": ["episode"]}),
+        Row("told", BOTH, {"query": f"{SUBJECT} in {FILE}"}),
+    ],
     "memory.hook_facts": [
         Row("told"),
         Row("told", arguments={"anchored": True}),
@@ -154,7 +158,7 @@ REQUIRED |= {"names": [FILE]}
 
 EDIT = {"tool_name": "Edit", "tool_input": {"file_path": FILE}}
 HOOK_ROWS = {
-    "SessionStart": Row("told", BOTH),
+    "SessionStart": Row("told"),
     "SubagentStart": Row("told", arguments={"agent_id": "helper"}),
     "UserPromptSubmit": Row(
         "told", for_each=lambda fact: {"prompt": f"Why does {SUBJECT} use {fact.name}?"}, admits_turns=True
