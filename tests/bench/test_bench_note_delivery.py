@@ -127,6 +127,39 @@ def test_command_scores_delivery(clone: Path, kind: str) -> None:
     assert sorted(clone.rglob("*")) == before
 
 
+def test_pointer_counts_if_its_file_has_the_answer(clone: Path) -> None:
+    symptom = "The nightly export dies with MySQL server has gone away, and the operators have to start it again. " * 3
+    history = "".join(f"- Shelf {number} was dusted.\n" for number in range(60))
+    name = "learnings/known bugs.md"
+    (clone / name).parent.mkdir()
+    (clone / name).write_text(
+        f"# Bugs\n\n## Export\n\n{symptom}\n\nSet pool_recycle.\n\n## Log\n\n{history}\nAsk Marisol.\n"
+    )
+    git = ["git", "-C", str(clone), "-c", "user.name=Ana", "-c", "user.email=ana@example.com"]
+    subprocess.run([*git, "add", "."], check=True)
+    subprocess.run([*git, "commit", "-qm", "Add a lesson"], check=True)
+    prompt = "the nightly export dies: MySQL server has gone away"
+    needed = [{"prompt": prompt, "answer": answer} for answer in ("pool_recycle", "Marisol", "8443")]
+
+    code, figures = run_suite(clone, [*needed, {"prompt": prompt}, ORDINARY], CORTEX_EMBEDDER_KIND="none")
+
+    assert code == 0
+    rows = [json.loads(line) for line in (clone.parent / "results.jsonl").read_bytes().splitlines()]
+    assert [row["verdict"] for row in rows] == ["pointer", "pointer", "missed", "disturbed", "silent"]
+    counts = {name: (figure["count"], figure["samples"]) for name, figure in figures.items()}
+    assert counts["needed prompts: answer or pointer"] == (2, 3)
+    assert counts["needed prompts: answer within 40 lines"] == (1, 3)
+    assert counts["needed prompts: answered"] == (0, 3)
+    assert figures["added to an ordinary prompt: mean"]["value"] == pytest.approx(len(rows[3]["added"]) / 8, abs=0.1)
+
+
+def test_answer_is_located_across_a_line_break() -> None:
+    question = NoteQuestion("How?", answer="half even")
+    text = "# Totals\n\nRound half\neven.\n\n# Taxes\n\nRound late.\n\nAlways **half even**."
+
+    assert question.locate_answers(text) == [3, 10]
+
+
 def test_missing_model_fails_the_run(clone: Path) -> None:
     code, figures = run_suite(clone, [NEEDED], CORTEX_EMBEDDER_KIND="local", CORTEX_EMBEDDER_FOLDER=str(clone / "none"))
     assert code == 1

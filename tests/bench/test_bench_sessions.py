@@ -56,6 +56,8 @@ def test_replay_reports_lines_and_leaves_the_users_files_alone(tmp_path: Path, m
     assert result.prompts_with_pointers == 1
     assert result.pointer_tokens == result.prompt_tokens
     assert any(re.fullmatch("prompts with pointers +1 +33%", line.strip()) for line in lines(result))
+    assert 0 < result.briefing_tokens_p50 < result.briefing_tokens
+    assert any(line.endswith(f"median {result.briefing_tokens_p50:.0f}") for line in lines(result))
     assert '1 turn] "Why are invoices a cent short?' in json.loads(pairs.read_bytes())["line"]
     assert b"Initech" not in pairs.read_bytes()
     assert not (tmp_path / "own").exists()

@@ -322,3 +322,24 @@ def test_a_client_of_a_node_sees_its_hooks_and_the_nodes_tool_calls(home: Home, 
 
     assert fact.id not in read_record(home)
     assert set() == list_shown(on_node, agent, [fact.id])
+
+
+def test_pointers_are_counted_apart_from_quoted_facts(home: Home) -> None:
+    section = "The quokka queue gives up when its broker restarts"
+    home.store(QUEUE)
+    home.store(section, key="queue.md#restarts", source="queue.md#restarts")
+    home.answer("claude-code", "UserPromptSubmit", prompt=PROMPT)
+
+    (session,) = json.loads(home.run("activity", "last", "--json"))["sessions"]
+    rows = [line.split() for line in home.run("activity").splitlines()]
+    headings, cells = (row for row in rows if row[:1] in (["session"], [session["id"]]))
+    details = home.run("activity", "last")
+
+    events = [(event["are_pointers"], [fact["content"] for fact in event["shown"]]) for event in session["events"]]
+    assert events == [(False, [QUEUE]), (True, [section])]
+    assert session["prompts"]["facts"] == 2
+    assert session["prompts"]["pointers"] == 1
+    assert list(zip(headings[-5:-3], cells[-5:-3], strict=True)) == [("added", "2"), ("pointers", "1")]
+    assert "2 facts (1 pointer)" in details
+    assert details.count("Pointers for a prompt") == 1
+    assert "broker" not in read_record(home)

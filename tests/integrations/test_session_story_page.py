@@ -155,3 +155,13 @@ def test_the_list_shows_the_outcome_and_the_episode_links_to_its_story(home: Hom
     assert 'class="chip failed">failed<' in listed
     assert "stored or changed" not in listed
     assert f'href="{address}">Read this session' in page
+
+
+def test_pointers_are_counted(home: Home) -> None:
+    home.store("The wallaby queue gives up when its broker restarts", key="queue.md#a", source="queue.md#a")
+    AgentSession(home, "session-2").ask("why does the wallaby queue give up?")
+
+    with open_local(home) as browser:
+        page = browser.get(find_story(browser)).text
+
+    assert "1 fact (1 pointer)" in Elements(page).text
