@@ -45,10 +45,17 @@ def point_to_notes(
         place = _locate_passage(here, section, passage) if section.project == project else ""
         if not place:
             heading = f"{_HEADING}, with {pointers.describe_show(config)} if no file is named:"
-        lines.append(Pointer(section, _format_line(section, passage, place), section.id))
+        lines.append(Pointer(section, _format_line(section, passage, place), _name_entry(section, notes)))
     return pointers.offer_pointers(
         config, event, project, lines, heading=heading, max_tokens=max_tokens, is_known=is_known
     )
+
+
+def _name_entry(section: Fact, notes: HookFacts) -> str:
+    """Name the entry that a section is part of. The sections right below a file's title may be unrelated entries."""
+    parent = str(section.key).rpartition("/")[0]
+    is_part = "/" in parent.partition("#")[2] and notes.note_parts.get(section.id)
+    return f"{section.project} {parent if is_part else section.key}"
 
 
 def _format_line(section: Fact, passage: str, place: str) -> str:
@@ -63,7 +70,7 @@ def _quote_label(section: Fact, passage: str) -> str:
     """Quote the inner headings that fit, and fill the label with the beginning of the passage."""
     if len(section.content) <= _WHOLE_CHARS:
         return quote(section.content)
-    headings = shortening.list_headings(section)
+    headings = shortening.list_headings(section) + shortening.list_lead_ins(section, passage.strip(GAP))
     while len(headings) > 1 and len(" > ".join(headings)) > LABEL_CHARS:
         del headings[0]
     return quote(f"{' > '.join(headings)}: {passage}" if headings else passage, LABEL_CHARS)

@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 from cortex.base import excerpts, limits, token_count
 from cortex.base.block_pieces import Span
+from cortex.base.blocks import parse_blocks
 from cortex.base.excerpts import GAP, ExcerptSource, Focus
 from cortex.base.quoting import quote_lines
 from cortex.memory.model import Fact, read_record_part
@@ -39,6 +40,16 @@ def list_headings(section: Fact) -> list[str]:
     """Return the headings that an import put before a section's text, the outermost first."""
     title = section.content[: describe_source(section).title_chars]
     return title.removesuffix(":").split(" > ") if title else []
+
+
+def list_lead_ins(fact: Fact, passage: str) -> list[str]:
+    """Return the inner headings and labels that govern a passage, such as "Rejected", the outermost first."""
+    source = describe_source(fact)
+    start = fact.content.find(passage.strip(), source.title_chars)
+    blocks = parse_blocks(fact.content[: start + len(passage)], source.title_chars, source.headings)
+    parents = next((list(block.list_parents()) for block in blocks if block.end > start >= 0), [])
+    inner = [parent for parent in reversed(parents) if parent.start >= source.title_chars]
+    return [fact.content[parent.start : parent.end].strip("#*: ") for parent in inner if parent.is_label]
 
 
 def list_shared_headings(sections: Iterable[Fact]) -> list[str]:
