@@ -87,7 +87,7 @@ def test_pointer_has_the_file_line_headings_and_opening(home: Home):
 
     heading, pointer = ask(home, SYMPTOM).splitlines()
 
-    assert heading == "Cortex: if one of these notes concerns your task, read it first:"
+    assert heading == "Cortex: read a note below only if your task clearly needs it:"
     assert re.fullmatch(rf'- \[\w{{8}} docs/bugs.md:5\] "Bugs > Exports: {PASSAGE}.{{0,20}}…"', pointer)
 
 

@@ -18,7 +18,7 @@ from cortex.memory.recall import fact_lines, ranks
 from cortex.settings import Settings
 from cortex.settings.document_naming import NamingContext, build_naming_context
 
-_HEADING = "Cortex: if one of these notes concerns your task, read it first"
+_HEADING = "Cortex: read a note below only if your task clearly needs it"
 # A section up to this length is its own label, which costs less than opening it.
 _WHOLE_CHARS = 200
 _FILE_BYTES_MAX = 1 << 20
