@@ -20,7 +20,7 @@ from hook_timeouts import PATIENT_CORTEX
 
 _TIMEOUT_SECONDS = 60
 _POINTER = re.compile(r"- \[([0-9a-f]{8}) \d{4}-\d\d-\d\d, (?:\d+ turns?|summary)\]")
-_NOTES_HEADING = "Cortex: if one of these notes concerns your task"
+_NOTES_HEADING = "Cortex: read a note below"
 
 
 class Home:

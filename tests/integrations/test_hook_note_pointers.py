@@ -314,6 +314,35 @@ def test_note_is_offered_once_in_a_session_whichever_section_matches(home: Home)
     assert read_line(home.work, ask(home, about_the_fix, session="2")) == FIX
 
 
+def test_other_entry_of_a_short_file_is_still_offered(home: Home):
+    entries = f"## Exports\n\n{PASSAGE}\n\n## Logos\n\nThumbnails look washed out on phones without sRGB.\n"
+    import_files(home, {"lessons.md": f"# Lessons\n\n{entries}"})
+
+    assert "lessons.md:5]" in ask(home, SYMPTOM, session="1")
+    assert "lessons.md:9]" in ask(home, "the thumbnails look washed out on phones", session="1")
+
+
+def test_second_pointer_goes_to_another_file(home: Home):
+    log = "".join(f"## Host {n}\n\n{SYMPTOM} on host {n}.\n\n" for n in range(3))
+    import_files(home, {"bugs.md": f"# Bugs\n\n{log}## History\n\n{FILLER * 45}", "story.md": STORY})
+
+    assert re.findall(r"(\w+\.md):\d+\]", ask(home, SYMPTOM)) == ["bugs.md", "story.md"]
+
+
+def test_pointer_names_the_matching_item_of_a_list(home: Home):
+    items = [f"- Shelf {n} holds cable {n}, which is blue." for n in range(9)]
+    import_files(home, {"bugs.md": "\n".join(["# Gotchas", "", *items, f"- {PASSAGE}", *items])})
+
+    assert f'bugs.md:12] "Gotchas: …- {PASSAGE}' in ask(home, SYMPTOM)
+
+
+def test_match_in_front_matter_has_its_line(home: Home):
+    front = f"---\nmodule: exports\nsymptoms:\n  - {PASSAGE}\n  - Nothing reaches the warehouse\n---\n"
+    import_files(home, {"bugs.md": f"{front}\n# Lost connections\n\n## Fix\n\n{FIX}\n"})
+
+    assert "bugs.md:4]" in ask(home, SYMPTOM)
+
+
 def test_note_is_offered_again_after_a_compaction(home: Home):
     import_files(home, {"bugs.md": LOG})
     session = AgentSession(home, "1")

@@ -99,6 +99,49 @@ def test_file_of_any_length_is_either_complete_or_named(home: Home):
     assert outcomes == {False, True}
 
 
+@pytest.mark.parametrize("reader", ["start", "subagent"])
+@pytest.mark.parametrize("count", [12, 45])
+def test_many_rule_files_leave_room_for_pins_and_none_is_shown_in_part(home: Home, reader, count):
+    names = [f".cursor/rules/{n:03}-guidelines-for-shelves.mdc" for n in range(count)]
+    front = "---\nalwaysApply: true\n---\n"
+    texts = [write_rules({f"Area {m}": f"File{n} wants cable {m}. {FILLER}" for m in range(4)}) for n in range(count)]
+    import_files(home, {name: front + text for name, text in zip(names, texts, strict=True)} | {"CLAUDE.md": LONG_FILE})
+    with home.open() as memory:
+        memory.pin(memory.store("Deploy from the release branch").id)
+
+    briefing = READERS[reader](home)
+
+    assert "Deploy from the release branch" in briefing
+    assert "missing: CLAUDE.md" in briefing
+    shown = [briefing.count(f"File{n} wants") for n in range(count)]
+    assert set(shown) <= {0, 4}
+    unnamed = int(next(iter(re.findall(r"and (\d+) more, such as", briefing)), 0))
+    named = briefing.partition(INSTRUCTION)[2].partition(" more, such as")[0].count(".mdc")
+    assert shown.count(4) + named + unnamed == count
+
+
+def test_complete_file_keeps_a_section_of_dated_fields(home: Home):
+    rules = "# Rules\n\n## Payments\n\nFrozen until: 2027-03-01\n\n### Refunds\n\nRefunds go through the ledger.\n"
+    import_files(home, {"CLAUDE.md": rules})
+
+    assert "Frozen until: 2027-03-01" in brief(home)
+
+
+@pytest.mark.parametrize("name", [".env", "../elsewhere/CLAUDE.md"])
+def test_stored_section_cannot_make_agents_read_a_secret_or_outside_file(home: Home, name):
+    with home.open() as memory:
+        memory.store(FILLER * 90, key=f"{name}#a", source=f"{name}#a", meta={"cortex.scope": [{}]})
+
+    assert INSTRUCTION not in brief(home)
+
+
+def test_path_of_a_named_file_starts_at_the_sessions_folder(home: Home):
+    import_files(home, {"CLAUDE.md": LONG_FILE})
+    (home.work / "web").mkdir()
+
+    check_named(brief(home, cwd=str(home.work / "web")), "../CLAUDE.md")
+
+
 def test_short_file_is_complete_next_to_a_long_one(home: Home):
     import_files(home, {"CLAUDE.md": LONG_FILE, ".cursorrules": "Use tabs in every file."})
 

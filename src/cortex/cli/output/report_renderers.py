@@ -31,6 +31,7 @@ from cortex.ingest.imports.documents import ImportedDocuments
 from cortex.ingest.imports.import_files import ImportReport
 from cortex.ledger.findings import Verification
 from cortex.memory.prompts.hook_query import HookFacts
+from cortex.memory.recall.ranks import find_document
 from cortex.ops.activity.model import Activity
 from cortex.ops.agents.admin_key import AdminChange, AdminStatus
 from cortex.ops.agents.agents import AgentList, AgentView
@@ -75,7 +76,8 @@ _SHARED_CHARS = 70
 
 def _render_hook_facts(selected: HookFacts, screen: Screen) -> Iterator[str]:
     for fact in selected.facts:
-        yield f"{shorten_id(fact.id)}  {one_line(selected.passages.get(fact.id, fact.content))}"
+        place = f"{one_line(document)}  " if (document := find_document(fact)) else ""
+        yield f"{shorten_id(fact.id)}  {place}{one_line(selected.passages.get(fact.id, fact.content))}"
     if not selected.facts:
         yield "a hook would add no facts"
     for note in selected.notes:

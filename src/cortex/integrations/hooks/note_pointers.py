@@ -13,7 +13,8 @@ from cortex.integrations.hooks.instruction_files import locate_document, read_fi
 from cortex.integrations.hooks.pointers import LABEL_CHARS, Pointer
 from cortex.memory.facts import shortening
 from cortex.memory.model import Fact
-from cortex.memory.prompts.hook_query import HookFacts
+from cortex.memory.prompts import terms
+from cortex.memory.prompts.hook_query import HookFacts, HookQuery
 from cortex.memory.recall import fact_lines, ranks
 from cortex.settings import Settings
 from cortex.settings.document_naming import NamingContext, build_naming_context
@@ -21,6 +22,7 @@ from cortex.settings.document_naming import NamingContext, build_naming_context
 _HEADING = "Cortex: read a note below only if your task clearly needs it"
 # A section up to this length is its own label, which costs less than opening it.
 _WHOLE_CHARS = 200
+_BLOCK_START = r"\n(?=[-*+] |\d+[.)] )|\n\n+"
 _FILE_BYTES_MAX = 1 << 20
 # A passage is looked for by the rarest of its first few lines. A shorter line, such as a code fence, is anywhere.
 _PROBES_MAX = 5
@@ -30,18 +32,18 @@ _PROBE_CHARS_MIN = 12
 def point_to_notes(
     config: Settings,
     event: Event,
-    project: str,
+    query: HookQuery,
     notes: HookFacts,
     max_tokens: int,
     is_known: Callable[[Conversation, Fact], bool],
 ) -> list[str]:
     """Return the reply with a pointer to each of the first new notes. `notes` has the sections that lead them."""
+    project = query.project
     here = build_naming_context(event.folder, project, shared=config.url is not None)
     lines = []
     heading = f"{_HEADING}:"
     for section in notes.facts:
-        title_chars = shortening.describe_source(section).title_chars
-        passage = notes.passages.get(section.id, section.content).removeprefix(section.content[:title_chars]).strip()
+        passage = _choose_passage(section, notes.passages.get(section.id, section.content), query.prompt or "")
         place = _locate_passage(here, section, passage) if section.project == project else ""
         if not place:
             heading = f"{_HEADING}, with {pointers.describe_show(config)} if no file is named:"
@@ -49,6 +51,15 @@ def point_to_notes(
     return pointers.offer_pointers(
         config, event, project, lines, heading=heading, max_tokens=max_tokens, is_known=is_known
     )
+
+
+def _choose_passage(section: Fact, matched: str, prompt: str) -> str:
+    """Return the matching text from the paragraph or list item that shares most words with the prompt."""
+    body = matched.removeprefix(section.content[: shortening.describe_source(section).title_chars]).strip()
+    words = terms.list_shared_words(prompt, body)
+    best = max(re.split(_BLOCK_START, body), key=lambda block: sum(word in block.lower() for word in words))
+    start = body.find(best)
+    return GAP * (start > 0) + body[start:]
 
 
 def _name_entry(section: Fact, notes: HookFacts) -> str:

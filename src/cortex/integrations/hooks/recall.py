@@ -425,7 +425,7 @@ def _deliver_matches(
 
     notes = _add_caveats(config, event, query.project, notes)
     room -= sum(map(token_count.count, reply))
-    return reply + note_pointers.point_to_notes(config, event, query.project, notes, room, is_known)
+    return reply + note_pointers.point_to_notes(config, event, query, notes, room, is_known)
 
 
 def _split_notes(found: HookFacts, *, is_opening: bool) -> tuple[HookFacts, HookFacts]:

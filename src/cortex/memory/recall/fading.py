@@ -35,8 +35,7 @@ def split_faded(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]
             continue
         trait = traits.get(fact.id)
         is_old_task = fact.type == "task" and fact.valid_from <= tasks_fade and not _has_chosen_key(fact)
-        is_kept = fact.pinned or ranks.is_learned(fact) or ranks.is_repeated(fact)
-        if is_kept or not (trait or is_old_task) or ranks.is_rule_section(fact):
+        if fact.pinned or ranks.is_learned(fact) or ranks.is_repeated(fact) or not (trait or is_old_task):
             lasting.append(fact)
         elif not is_old_task and (trait != reading.STATUS or fact.valid_from > status_fades):
             passing.append(fact)

@@ -28,6 +28,8 @@ def is_header(text: str, kind: str, key: str, path: object, *, has_subsections: 
     fields = [_FIELD.fullmatch(part) for part in re.split(r"\n| \| ", body) if _count_words(part)]
     if not (has_subsections and fields and all(field and _is_short(*field.groups()) for field in fields)):
         return False
+    if is_rule and headings[1:]:  # such as "Frozen until: 2027-03-01"
+        return False
     # In a rule file or below an inner heading, fields without a date are settings, such as "Language: Go".
     return any(field and _DATE.search(field[2].strip("*_ ")) for field in fields) or not (is_rule or headings[1:])
 
