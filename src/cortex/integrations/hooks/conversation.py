@@ -95,6 +95,8 @@ class Conversation:
 
     def _quotes(self, passage: str) -> bool:
         """Check whether the transcript has at least half of a passage, judging by a sample of its phrases."""
+        if not self._transcript:
+            return False
         phrases = _PHRASE().findall(passage)
         phrases = [phrase for phrase in phrases if len(phrase.encode()) >= PHRASE_BYTES_MIN] or [passage]
         sample = phrases[:: math.ceil(len(phrases) / PHRASES_MAX)]

@@ -172,14 +172,17 @@ def _find_imports(text: str, folder: Path, home: Path) -> Iterator[Path]:
 
 def locate_document(place: NamingContext, document: str) -> str | None:
     """Return a document's path from the agent's folder, if it is in the worktree. Any writer can choose such a name."""
-    from cortex.base.sensitive.secret_files import is_secret_file  # many replies name no file
-
     path = find_path(document, place)
     if path is None or place.root is None:
         return None
     target = project_detection.resolve_path(path)
-    if not target.is_relative_to(place.root) or is_secret_file(target.as_posix()):
+    if not target.is_relative_to(place.root):
         return None
+    if target.suffix != ".md" or target.name.startswith("."):
+        from cortex.base.sensitive.secret_files import is_secret_file  # its patterns are slow to compile
+
+        if is_secret_file(target.as_posix()):
+            return None
     return Path(os.path.relpath(path, place.folder)).as_posix()
 
 

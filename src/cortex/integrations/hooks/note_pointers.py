@@ -19,7 +19,7 @@ from cortex.memory.recall import fact_lines, ranks
 from cortex.settings import Settings
 from cortex.settings.document_naming import NamingContext, build_naming_context
 
-_HEADING = "Cortex: read a note below only if your task clearly needs it"
+_HEADING = "Cortex: read a note below only if your task clearly needs it:"
 # A section up to this length is its own label, which costs less than opening it.
 _WHOLE_CHARS = 200
 _BLOCK_START = r"\n(?=[-*+] |\d+[.)] )|\n\n+"
@@ -40,16 +40,16 @@ def point_to_notes(
     """Return the reply with a pointer to each of the first new notes. `notes` has the sections that lead them."""
     project = query.project
     here = build_naming_context(event.folder, project, shared=config.url is not None)
-    lines = []
-    heading = f"{_HEADING}:"
-    for section in notes.facts:
+
+    def point_to_section(section: Fact) -> Pointer:
         passage = _choose_passage(section, notes.passages.get(section.id, section.content), query.prompt or "")
         place = _locate_passage(here, section, passage) if section.project == project else ""
-        if not place:
-            heading = f"{_HEADING}, with {pointers.describe_show(config)} if no file is named:"
-        lines.append(Pointer(section, _format_line(section, passage, place), _name_entry(section, notes)))
+        line = _format_line(section, passage, place or f"open with {pointers.describe_show(config)}")
+        return Pointer(section, line, _name_entry(section, notes))
+
+    lines = map(point_to_section, notes.facts)
     return pointers.offer_pointers(
-        config, event, project, lines, heading=heading, max_tokens=max_tokens, is_known=is_known
+        config, event, project, lines, heading=_HEADING, max_tokens=max_tokens, is_known=is_known
     )
 
 

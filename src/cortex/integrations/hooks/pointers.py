@@ -1,7 +1,7 @@
 """Pointers: one line for each long text that may concern a prompt. The agent opens those that matter."""
 
 import zlib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
 from cortex import settings
@@ -35,7 +35,7 @@ def offer_pointers(
     config: Settings,
     event: Event,
     project: str,
-    pointers: Sequence[Pointer],
+    pointers: Iterable[Pointer],
     *,
     heading: str,
     max_tokens: int,
@@ -48,13 +48,15 @@ def offer_pointers(
         conversation = Conversation(event, state)
         for pointer in pointers:
             longer = f"{text}\n{pointer.line}"
-            if len(offered) == POINTERS_MAX or token_count.count(escape_tags(longer)) > max_tokens:
+            if token_count.count(escape_tags(longer)) > max_tokens:
                 break
             checksum = zlib.crc32(f"pointer {pointer.target}".encode())
             if checksum not in state.told and not is_known(conversation, pointer.fact):
                 sessions.mark_shown(state, [checksum])
                 offered.append(pointer.fact)
                 text = longer
+            if len(offered) == POINTERS_MAX:
+                break
     if not offered:
         return []
     activity.record_reply(config, event, project, "prompt", text, offered, are_pointers=True)
