@@ -19,6 +19,7 @@ _NOTE_SHARE = 0.2
 _NOTE_TOKENS_MIN = 60
 # For the briefing's heading, and the notes that are added later.
 _FRAME_TOKENS = 150
+_HEADINGS_MAX = 60
 _HEADING_CHARS_MAX = 60
 _INSTRUCTION = (
     "These rule files are too long to show. Unless you already have their text, read them before you start, or ask"
@@ -76,7 +77,7 @@ def _describe_files(files: dict[str, list[Fact]], max_tokens: int) -> str:
     entries = []
     for name in names[:count]:
         headings = _list_main_headings(files[name])
-        shown = [quote(heading, _HEADING_CHARS_MAX) for heading in headings]
+        shown = [quote(heading, _HEADING_CHARS_MAX) for heading in headings[:_HEADINGS_MAX]]
         while shown and token_count.count(f"({', '.join(shown)}, …)") > room:
             shown.pop()
         rest = ", …" if len(shown) < len(headings) else ""
