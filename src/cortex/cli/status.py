@@ -12,10 +12,10 @@ import apsw
 import click
 from msgspec import Struct, structs
 
-from cortex.base import resident, times
+from cortex.base import limits, resident, times
 from cortex.base.plurals import format_count
 from cortex.base.system.invocation import get_current_folder, require_own_process
-from cortex.cli import exit_codes, terminal
+from cortex.cli import background_embedding, exit_codes, terminal
 from cortex.cli.click_classes import Globals, read_globals
 from cortex.cli.forwarding import admit_operation
 from cortex.cli.load_settings import load
@@ -106,7 +106,7 @@ class StatusCommand(OperationCommand):
         if options.json:
             _print_json(status, sharing)
         else:
-            _print_text(status, sharing, full=options.full)
+            _print_text(settings, status, sharing, full=options.full)
             terminal.note(map(terminal.one_line, _list_notes(settings)))
         resident.start_if_wanted(settings)
         # Scripts use `status --url` to check a server.
@@ -226,7 +226,9 @@ def _print_json(status: Status | CortexError | None, sharing: ProjectSharing) ->
     terminal.say_json(encode_json(body | {"sharing": sharing}, pretty=terminal.detect_screen().width is not None))
 
 
-def _print_text(status: Status | CortexError | None, sharing: ProjectSharing, *, full: bool) -> None:
+def _print_text(
+    settings: Settings, status: Status | CortexError | None, sharing: ProjectSharing, *, full: bool
+) -> None:
     rows = list(_list_rows(sharing))
     if isinstance(status, Status) and status.postgres is not None:
         terminal.say(reports.render_postgres_status(status, terminal.detect_screen()))
@@ -234,11 +236,25 @@ def _print_text(status: Status | CortexError | None, sharing: ProjectSharing, *,
     if isinstance(status, Status):
         label = "local facts" if sharing.connections else "facts"
         screen = replace(terminal.detect_screen(), full=full)
-        terminal.say(reports.render_status(status, screen, rows, label))
+        terminal.say(reports.render_status(status, screen, [*_describe_embedding(settings, status), *rows], label))
         return
     terminal.say(plain.format_pairs(rows))
     if status is not None:
         exit_codes.print_error(exit_codes.describe_error(status), as_json=False)
+
+
+def _describe_embedding(settings: Settings, status: Status) -> Iterator[tuple[str, str]]:
+    """Yield the progress of a backlog. The next search embeds a few pending facts by itself."""
+    waiting = status.private_pending or 0
+    total = (status.private_facts or 0) + (status.kept_turns or 0)
+    if settings.url is None:
+        waiting += status.pending
+        total += status.facts
+    progress = f"{max(total - waiting, 0):,} of {max(total, waiting):,} facts and turns"
+    if waiting and background_embedding.is_running(settings.home):
+        yield "embedding", f"{progress} so far, in the background"
+    elif waiting > limits.EMBED_BATCH and settings.embedder_kind != "none":
+        yield "embedding", f"{progress}; the others are found only by their words until you run `cortex embed`"
 
 
 def _list_rows(sharing: ProjectSharing) -> Iterator[tuple[str, str]]:

@@ -67,9 +67,29 @@ def is_interactive() -> bool:
 
 def confirm(question: str) -> bool:
     """Ask a yes-or-no question on standard error. Anything but yes, including end of input, means no."""
+    return (ask(f"{question} [y/N]") or "").lower() in ("y", "yes")
+
+
+def choose(question: str, *, default: bool, other: str = "") -> str:
+    """Ask until the answer is `yes`, `no`, or the first word of `other`, and return it. End of input means no."""
+    words = ["yes", "no", *other.split()[:1]]
+    keys = "Y/n" if default else "y/N"
+    if other:
+        keys += f", or {other[0]} to {other}"
+    while (answer := ask(f"{question} [{keys}]")) is not None:
+        answer = answer.lower() or ("yes" if default else "no")
+        for word in words:
+            if answer in (word, word[0]):
+                return word
+    return "no"
+
+
+def ask(prompt: str) -> str | None:
+    """Read a line after a prompt on standard error. Return None at the end of input."""
     invocation.require_own_process()
-    _write(sys.stderr, f"{question} [y/N] ", "standard error")
-    return sys.stdin.buffer.readline().strip().lower() in (b"y", b"yes")
+    _write(sys.stderr, f"{prompt} ", "standard error")
+    line = sys.stdin.buffer.readline()
+    return os.fsdecode(line).strip() if line else None
 
 
 def _supports_color() -> bool:

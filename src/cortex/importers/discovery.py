@@ -84,7 +84,7 @@ NOTES_KIND = "Claude Code's memory"
 _NOTES = (NOTES_KIND, "claude", "projects/*/memory/*.md")
 REPOSITORY_NOTE = "note"
 # The files of these kinds instruct no agent, so what they refer to does not count.
-_PASSIVE_KINDS = frozenset({"decision", _README, NOTES_KIND, REPOSITORY_NOTE})
+PASSIVE_KINDS = frozenset({"decision", _README, NOTES_KIND, REPOSITORY_NOTE})
 
 UNTRACKED = "git does not track it"
 TEST_DATA = "it belongs to a test, an example or a template"
@@ -174,7 +174,7 @@ class _NoteSearch:
         own = {name: kind for name, kind in kinds.items() if self._paths.is_own(name) and not _is_dummy(kind, name)}
         found += self._select(own, found)
         found = _add_referenced_files(found, self._here, self._mark_shared, self._skipped)
-        rules = {self._name(each.path): each.path for each in found if each.kind not in _PASSIVE_KINDS}
+        rules = {self._name(each.path): each.path for each in found if each.kind not in PASSIVE_KINDS}
         texts = {name: rule_imports.read_rules(path) for name, path in rules.items() if name}
         return found + self._select(dict.fromkeys(self._paths.select_notes(texts), REPOSITORY_NOTE), found)
 
@@ -306,7 +306,7 @@ def _assign_scopes(
     read_own = cache(lambda path: read_own_scope(path, by_path[path].project, root))
     inherited = inherit_scopes(counted, standalone, read_own)
     # A stored scope also shows that a file is a rule, if its name does not.
-    rules = {each.target for each in counted if by_path[each.origin].kind not in _PASSIVE_KINDS}
+    rules = {each.target for each in counted if by_path[each.origin].kind not in PASSIVE_KINDS}
     unnamed = {path for path in rules if classify_path(path.as_posix()) in {None, "decision", "memory bank"}}
     stored = {path: scopes for path, scopes in inherited.items() if path in unnamed or scopes != (read_own(path),)}
     return [structs.replace(each, scopes=stored.get(each.path, ())) for each in by_path.values()]
@@ -323,7 +323,7 @@ def _is_project_link(file: Discovered) -> bool:
 def _list_references(file: Discovered, here: NamingContext) -> list[FileReference]:
     if _is_project_link(file):
         return [FileReference(file.path, project_detection.resolve_path(file.path), is_alias=True)]
-    if file.kind in _PASSIVE_KINDS:
+    if file.kind in PASSIVE_KINDS:
         return []
     targets = rule_imports.list_imports(file.path, here.home)
     is_alias = False

@@ -52,6 +52,11 @@ def list_changed_project_files(home: Path) -> set[Path]:
     return {Path(record.path) for record in records if record is not None and not record.private}
 
 
+def list_changed_user_files(home: Path, client: str) -> set[Path]:
+    records = [_read(record) for record in (home / _FOLDER).glob("*.json")]
+    return {Path(record.path) for record in records if record and record.private and client in record.clients}
+
+
 def load(home: Path, target: Path) -> FileBackup | None:
     record = _load_record(home, target)
     if record is None:

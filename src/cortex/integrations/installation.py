@@ -8,6 +8,7 @@ from typing import Literal, NamedTuple, Protocol, TypeAlias
 
 from msgspec import structs
 
+from cortex.base.system import client_folders
 from cortex.errors import CortexError, Forbidden, Invalid
 from cortex.integrations import (
     clients,
@@ -182,11 +183,12 @@ def list_uninstall_edits(
 ) -> list[FileEdit]:
     """List the edits that remove Cortex, in reverse order so that folders are empty when they are removed.
 
-    Without a scope, this covers the user's files and every project that Cortex changed. Project files that link outside
-    the project are skipped, since Cortex never wrote them. Parts that the clients in `staying` need are kept.
+    Without a scope, this covers every profile and project that Cortex changed. Project files that link outside the
+    project are skipped, since Cortex never wrote them. Parts that the clients in `staying` need are kept.
     """
     if scope is None:
         edits = list_uninstall_edits(host, "user", machine, home, launch)
+        edits += _list_profile_edits(host, machine, home, launch, edits)
         changed_files = file_backup.list_changed_project_files(home)
         for folder in dict.fromkeys(folder for path in changed_files for folder in path.parents):
             project_edits = list_uninstall_edits(
@@ -207,6 +209,28 @@ def list_uninstall_edits(
         parts = [edit for edit in parts if _is_inside(edit.path, machine.project)]
     paths = dict.fromkeys(edit.path for edit in reversed(parts))
     return [_combine_edits([(edit, "keep") for edit in parts if edit.path == path]) for path in paths]
+
+
+def _list_profile_edits(
+    host: ClientProgram, machine: MachinePaths, home: Path, launch: LaunchCommand, known: list[FileEdit]
+) -> list[FileEdit]:
+    """List the edits for the user's files that were installed with another CLAUDE_CONFIG_DIR, or a similar variable.
+
+    A record has only the file's path, so each folder above it is tried as the variable's value.
+    """
+    changed = file_backup.list_changed_user_files(home, host.name)
+    changed -= {project_detection.resolve_path(edit.path) for edit in known}
+    if not changed:
+        return []
+    folders = sorted({folder for path in changed for folder in path.parents}, reverse=True)
+    profiles = [{}, *(dict.fromkeys(client_folders.PROFILE_VARIABLES, str(folder)) for folder in folders)]
+    if variable := host.servers.files.variable:
+        profiles += [{variable: str(path)} for path in sorted(changed)]
+    edits = []
+    for environ in profiles:
+        candidates = list_uninstall_edits(host, "user", machine._replace(environ=environ), home, launch)
+        edits += [edit for edit in candidates if project_detection.resolve_path(edit.path) in changed]
+    return edits
 
 
 def _has_lost_records(host: ClientProgram, scope: Scope, machine: MachinePaths, home: Path) -> bool:

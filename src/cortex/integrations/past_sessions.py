@@ -72,7 +72,7 @@ def find_past_sessions(settings: Settings, folder: Path) -> PastSessions:
 
 
 def keep_past_sessions(
-    settings: Settings, folder: Path, past: PastSessions, progress: Progress = ignore_progress
+    settings: Settings, folder: Path, past: PastSessions, progress: Progress = ignore_progress, *, embeds: bool = True
 ) -> KeptHistory:
     """Keep the turns that are not kept yet. A transcript that cannot be read is one of the `problems`."""
     history = KeptHistory(list(past.problems), list(past.notes))
@@ -87,7 +87,7 @@ def keep_past_sessions(
             files = [file for file in past.files if file.client == client]
             asyncio.run(_keep_files(replace(app.context, progress=progress), settings, files, history))
     with closing(open_private_app(settings, face="cli", cwd=folder)) as app:
-        asyncio.run(_finish_history(replace(app.context, progress=progress), history))
+        asyncio.run(_finish_history(replace(app.context, progress=progress), history, embeds=embeds))
     return history
 
 
@@ -111,8 +111,10 @@ async def _keep_files(ctx: Context, settings: Settings, files: list[TranscriptFi
             faults.append(f"left out part of {file.path}: some of the session is damaged or missing")
 
 
-async def _finish_history(ctx: Context, history: KeptHistory) -> None:
+async def _finish_history(ctx: Context, history: KeptHistory, *, embeds: bool) -> None:
     await keeping.erase_outdated(ctx)
+    if not embeds:
+        return
     try:
         waiting = await embed_turns(ctx, seconds=EMBED_SECONDS)
     except CortexError as error:

@@ -139,6 +139,11 @@ def find_local_model(ctx: Context) -> str | None:
     return name if is_local and embedder.name == name else None
 
 
+async def count_unembedded_turns(ctx: Context) -> int:
+    model = find_local_model(ctx)
+    return len(await ctx.database.read(partial(turn_vectors.list_unembedded, embedder=model))) if model else 0
+
+
 async def embed_turns(ctx: Context, *, seconds: float) -> int:
     """Embed the newest turns that lack a vector, and return the number that still do. Raises a CortexError."""
     model = find_local_model(ctx)

@@ -57,6 +57,11 @@ def name_document(path: Path, context: NamingContext) -> str:
     return list_folder_prefixes(path.parent, context)[0] + escape_name(path.name)
 
 
+def list_places(name: str) -> set[str]:
+    """Return a document's name, and the names of the folders above it."""
+    return {name, *(name[:end] for end, character in enumerate(name) if character == "/")}
+
+
 def list_folder_prefixes(folder: Path, context: NamingContext) -> list[str]:
     """Return the name prefix for the files in a resolved folder, then the prefixes that older Cortex versions used.
 

@@ -17,6 +17,11 @@ from cortex.base.system.invocation import ENVIRON
 # Claude Code truncates longer folder names to this length, and appends a hash of the path.
 _SLUG_CHARS_MAX = 200
 _SETTINGS_BYTES_MAX = 16 << 20
+# The variables that move a client's files, and so choose one of its profiles.
+PROFILE_VARIABLES = (
+    "APPDATA", "CLAUDE_CONFIG_DIR", "CLINE_DATA_DIR", "CLINE_DIR", "CODEX_HOME", "COPILOT_HOME", "GEMINI_CLI_HOME",
+    "FLATPAK_XDG_CONFIG_HOME", "GOOSE_PATH_ROOT", "KIRO_HOME", "OPENCODE_CONFIG_DIR", "XDG_CONFIG_HOME",
+)  # fmt: skip
 
 
 def locate_client_folders(

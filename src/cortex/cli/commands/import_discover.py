@@ -2,10 +2,11 @@
 
 import asyncio
 import itertools
+import os
+import shlex
 import tempfile
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import closing, contextmanager
-from functools import partial
 from pathlib import Path
 
 import apsw
@@ -14,9 +15,9 @@ from msgspec import Struct, structs
 from cortex.base import limits
 from cortex.base.plurals import format_count
 from cortex.base.system.invocation import get_current_folder
-from cortex.cli import terminal
+from cortex.cli import background_embedding, terminal
 from cortex.cli.click_classes import Globals
-from cortex.cli.commands import import_leftovers, watch_files
+from cortex.cli.commands import file_groups, import_leftovers, watch_files
 from cortex.cli.commands.import_following import DiscoveredSources
 from cortex.cli.commands.import_leftovers import OtherMarkdown, shorten_path
 from cortex.cli.load_settings import load
@@ -24,14 +25,16 @@ from cortex.cli.output import imports
 from cortex.cli.run import call_operation, follow_project, note_team_memory, print_result
 from cortex.cli.terminal import one_line
 from cortex.db.connect import connect_reader
-from cortex.errors import CortexError, Forbidden
+from cortex.errors import CortexError, Forbidden, Invalid
 from cortex.importers import discovery
 from cortex.importers.discovery import Discovered
 from cortex.importers.sources.folders import SkippedFile
 from cortex.ingest import privacy
 from cortex.ingest.following.source_run import SourceRun
 from cortex.ingest.imports.documents import EndDocuments, ImportedDocument, ListDocuments
+from cortex.ingest.imports.import_files import postpone_embedding
 from cortex.ingest.imports.import_request import FileImported, ImportFiles, ImportReport, report_unread
+from cortex.ingest.imports.import_sources import sum_reports
 from cortex.ingest.imports.renamed_folders import build_folder_naming
 from cortex.integrations import past_sessions
 from cortex.memory.projects import private_record
@@ -39,10 +42,11 @@ from cortex.memory.projects.project_location import LOCATION_BUSY_MS
 from cortex.memory.sessions import turns
 from cortex.ops.consistency import suspend_following
 from cortex.settings import Settings, known_folders, project_detection
-from cortex.settings.document_naming import NamingContext, escape_name
+from cortex.settings.document_naming import NamingContext, escape_name, list_places, name_document
 
-# The plan shows this many facts of each file.
-DISCOVER_FACTS_SHOWN = 40
+# Files are merged into folders until their lines fit into this number.
+PREVIEW_LINES_MAX = 20
+_REMARKS_SHOWN = 8
 _WITHOUT_GIT = "notes are found only among the files that git tracks: add yours with `cortex import --follow PATH`"
 
 
@@ -75,70 +79,177 @@ class Discovery(Struct, frozen=True, kw_only=True):
     @property
     def exit_code(self) -> int:
         """1 if pending changes were not imported or some content could not be read, otherwise 0."""
-        lost = any(each.file.failed for each in self.files) or any(each.unread for each in self.passed_over)
-        return 1 if (self.changes and not self.imported) or lost else 0
+        return 1 if (self.changes and not self.imported) or self.list_problems() else 0
+
+    def list_problems(self) -> list[str]:
+        """Describe each file whose content is not all imported."""
+        problems = [f"{shorten_path(each.path)}: {each.reason}" for each in self.passed_over if each.unread]
+        for file in (each.file for each in self.files if each.file.failed):
+            causes = [file.error, *(skip.reason for skip in file.skips if skip.loss)]
+            reason = "; ".join([next(filter(None, causes), "it cannot be read"), *file.notices])
+            part = "" if file.error else f"{format_count(file.lost, 'section')} of "
+            problems.append(f"skipped {part}{shorten_path(file.path)}: {reason}")
+        return problems
 
 
-def discover(options: Globals, *, yes: bool | None, watch: bool, allow_secret: bool, replace: bool) -> int:
+class NoteSearch:
+    """The files that discovery finds for the current folder, except those that the user leaves out."""
+
+    def __init__(self, settings: Settings, *, allow_secret: bool = False, replace: bool = False) -> None:
+        self._settings = settings
+        self._allow_secret = allow_secret
+        project = follow_project(settings)
+        self.naming = build_folder_naming(settings, get_current_folder(), project, shared=settings.url is not None)
+        self.followed = DiscoveredSources(settings, self.naming, allow_secret=allow_secret, replaces=replace)
+        git_files = privacy.list_git_files(self.naming.root)
+        self.lacks_git = self.naming.root is not None and git_files is None
+        self._found, self._skipped = privacy.discover_files(self.naming, git_files)
+
+    @property
+    def discovered(self) -> list[Discovered]:
+        return [each for each in self._found if not self._is_left_out(each.path)]
+
+    def discover_again(self) -> list[Discovered]:
+        self._found, self._skipped = privacy.discover_files(self.naming, privacy.list_git_files(self.naming.root))
+        return self.discovered
+
+    def list_names(self) -> dict[str, bool]:
+        """Return the short paths of the files with something to import, each with whether it is a rule file."""
+        useful = filter(_may_have_facts, self.discovered)
+        return {shorten_path(str(each.path)): each.kind not in discovery.PASSIVE_KINDS for each in useful}
+
+    def leave_out(self, argument: str) -> None:
+        """Leave out a folder or file, also when it is followed later. Raises Invalid if that would have no effect."""
+        path = project_detection.resolve_path(get_current_folder() / Path(argument).expanduser())
+        root = self.naming.root
+        if root not in path.parents or self.naming.project == project_detection.USER or not os.path.lexists(path):
+            raise Invalid(f"cannot leave out {argument!r}: this project has no such folder or file", "check the path")
+        name = name_document(path, self.naming)
+        if any(name in list_places(document) for document in self.followed.list_documents()):
+            command = shlex.join(["cortex", "document", "end", argument])
+            raise Invalid(f"cannot leave out {argument!r}: it is already imported", f"run `{command}`")
+        self.followed.leave_out(name)
+
+    def _is_left_out(self, path: Path) -> bool:
+        left_out = self.followed.left_out
+        return bool(left_out) and not list_places(name_document(path, self.naming)).isdisjoint(left_out)
+
+    def run(self, files: Sequence[Discovered], *, dry_run: bool) -> Discovery:
+        """Import some of the files, or only preview that."""
+        skipped = [each for each in self._skipped if not self._is_left_out(Path(each.path))]
+        return _import_discovered(
+            self._settings,
+            files,
+            skipped,
+            naming=self.naming,
+            followed=self.followed,
+            dry_run=dry_run,
+            allow_secret=self._allow_secret,
+        )
+
+    def import_and_follow(self, *, embeds: bool) -> Discovery:
+        with postpone_embedding(not embeds):
+            result = self.run(self.discovered, dry_run=False)
+            self.follow(result, is_confirmed=True)
+        return result
+
+    def follow(self, result: Discovery, *, is_confirmed: bool) -> list[str]:
+        imported = {each.file.path for each in result.files}
+        taken = [each for each in self.discovered if escape_name(str(each.path)) in imported]
+        notes = self.followed.follow(taken, is_confirmed=is_confirmed) if is_confirmed or taken else []
+        return notes + (self.followed.update_hooked_notes(self.discovered) if is_confirmed else [])
+
+    def list_warnings(self) -> list[str]:
+        return [*self.followed.notes, *self.followed.warnings]
+
+    def list_other_markdown(self) -> list[OtherMarkdown]:
+        others = import_leftovers.list_other_markdown(self._settings, self.naming, self._found, self._skipped)
+        return [each for each in others if not self._is_left_out(Path(each.path))]
+
+
+def _may_have_facts(file: Discovered) -> bool:
+    """Read only the files that often have none: a README without decisions, and the rules that Cortex wrote."""
+    is_doubtful = file.format == "decisions" or file.project == project_detection.USER
+    return not is_doubtful or bool(discovery.preview_facts(file))
+
+
+def ask_to_leave_out(searches: Sequence[NoteSearch]) -> None:
+    while answer := terminal.ask("Folder or file to leave out (or Enter to go on):"):
+        try:
+            for search in searches:
+                search.leave_out(answer)
+        except Invalid as error:
+            terminal.note([one_line(str(error))])
+
+
+def discover(
+    options: Globals, *, yes: bool | None, watch: bool, allow_secret: bool, replace: bool, excluded: Sequence[str] = ()
+) -> int:
     """Preview the discovered files, import them after a confirmation, and optionally watch them for changes.
 
     `yes` skips the confirmation. If it is None, only print the preview.
     """
     settings = load(options).settings
-    naming = build_folder_naming(
-        settings, get_current_folder(), follow_project(settings), shared=settings.url is not None
-    )
+    search = NoteSearch(settings, allow_secret=allow_secret, replace=replace)
     terminal.note([] if options.json else note_team_memory(settings))
-    git_files = privacy.list_git_files(naming.root)
-    if naming.root and git_files is None:
-        terminal.note([] if options.json else [_WITHOUT_GIT])
-    discovered, skipped = privacy.discover_files(naming, git_files)
-    stamps = watch_files.read_stamps(each.path for each in discovered)
-    followed = DiscoveredSources(settings, naming, allow_secret=allow_secret, replaces=replace)
-    run = partial(_import_discovered, settings, naming=naming, followed=followed, allow_secret=allow_secret)
-    others = import_leftovers.list_other_markdown(settings, naming, discovered, skipped)
-    result = structs.replace(run(discovered, skipped, dry_run=True), other_markdown=others)
-    terminal.note([] if options.json else map(one_line, followed.notes))
-    session_notes = [] if options.json else _describe_past_sessions(settings, naming.project)
+    terminal.note([_WITHOUT_GIT] if search.lacks_git and not options.json else [])
+    for argument in excluded:
+        search.leave_out(argument)
+    stamps = watch_files.read_stamps(each.path for each in search.discovered)
+    others = search.list_other_markdown()
+    result = structs.replace(search.run(search.discovered, dry_run=True), other_markdown=others)
+    terminal.note([] if options.json else map(one_line, search.followed.notes))
+    session_notes = [] if options.json else _describe_past_sessions(settings, search.naming.project)
     if yes is None:
         _print_discovery(result, as_json=options.json)
         terminal.note(session_notes)
         return 0
-    if result.changes and not yes:
+    was_previewed = bool(result.changes and not yes)
+    if was_previewed:
         _print_discovery(result, as_json=options.json)
-        if options.json or not (terminal.is_interactive() and terminal.confirm("Import these files?")):
+        if options.json or not _confirm_import(search):
             terminal.note(["nothing was imported: run `cortex import --discover --yes` to import these files"])
             terminal.note(session_notes)
             return result.exit_code
-    was_previewed = result.changes and not yes
-    if result.changes or (yes and followed.is_published):
-        result = structs.replace(run(discovered, skipped, dry_run=False), other_markdown=others)
-    unseen = structs.replace(result, passed_over=[], other_markdown=[]) if was_previewed else result
-    _print_discovery(unseen, as_json=options.json)
-    imported = {each.file.path for each in result.files}
-    taken = [each for each in discovered if escape_name(str(each.path)) in imported]
-    notes = followed.follow(taken, is_confirmed=bool(yes)) if yes or taken else []
-    if yes or was_previewed:
-        notes += followed.update_hooked_notes(discovered)
-    notes += [*_describe_losses(result), *session_notes]
+    # A program that reads the JSON may search at once.
+    embeds_later = bool(result.changes) and not options.json and background_embedding.is_possible(settings)
+    if result.changes or (yes and search.followed.is_published):
+        with postpone_embedding(embeds_later):
+            result = structs.replace(search.run(search.discovered, dry_run=False), other_markdown=others)
+    if was_previewed:
+        terminal.say([_format_total(result), *map(one_line, result.list_problems()[:_REMARKS_SHOWN])])
+    else:
+        _print_discovery(result, as_json=options.json)
+    with postpone_embedding(embeds_later):
+        notes = search.follow(result, is_confirmed=bool(yes or was_previewed or excluded))
+    notes += [*search.followed.warnings, *_describe_losses(result), *session_notes]
+    if embeds_later:
+        notes.append(background_embedding.start(settings))
     terminal.note([] if options.json else map(one_line, notes))
     if not watch:
         return result.exit_code
 
-    def discover_again() -> tuple[list[Discovered], list[SkippedFile]]:
-        return privacy.discover_files(naming, privacy.list_git_files(naming.root))
-
     def import_changed(paths: Collection[Path]) -> None:
-        discovered, skipped = discover_again()
+        discovered = search.discover_again()
         # A decision record can supersede the others in its folder.
         folders = {each.path.parent for each in discovered if each.path in paths and each.kind == "decision"}
         changed = [each for each in discovered if each.path in paths or each.path.parent in folders]
-        result = run(changed, skipped, dry_run=False)
+        result = search.run(changed, dry_run=False)
         if result.files:
             _print_discovery(structs.replace(result, passed_over=[]), as_json=options.json)
 
-    watch_files.watch(stamps, lambda: [each.path for each in discover_again()[0]], import_changed)
+    watch_files.watch(stamps, lambda: [each.path for each in search.discover_again()], import_changed)
     return 0
+
+
+def _confirm_import(search: NoteSearch) -> bool:
+    if not terminal.is_interactive():
+        return False
+    answer = terminal.choose("Import these files?", default=False, other="leave some out")
+    if answer == "leave":
+        ask_to_leave_out([search])
+        answer = terminal.choose("Import the other files?", default=False)
+    return answer == "yes"
 
 
 def _describe_past_sessions(settings: Settings, project: str) -> list[str]:
@@ -348,27 +459,47 @@ def _format_discovery(result: Discovery) -> Iterator[str]:
     dry_run = not result.imported
     for (project, is_private), group in itertools.groupby(result.files, key=lambda each: (each.project, each.private)):
         yield f"into {one_line(project)}:{' (private, stays on this machine)' if is_private else ''}"
-        for each in group:
-            kind = "now skipped" if each.kind == "passed over now" else each.kind
-            counts = imports.format_counts(each.file, dry_run=dry_run)
-            yield f"  {one_line(shorten_path(each.file.path))}  {one_line(kind)}  {counts}"
-            yield from (f"    - {one_line(fact)}" for fact in each.facts[:DISCOVER_FACTS_SHOWN])
-            if len(each.facts) > DISCOVER_FACTS_SHOWN:
-                yield f"    and {len(each.facts) - DISCOVER_FACTS_SHOWN} more, which --json lists"
-            yield from (f"  {line}" for line in imports.format_remarks(each.file))
+        yield from _format_files(list(group), dry_run=dry_run)
+    yield from _format_remarks(result.files)
     yield from import_leftovers.format_skipped(result.passed_over)
     yield from import_leftovers.format_other_markdown(result.other_markdown)
-    if dry_run and not result.changes and not result.exit_code:
-        yield (
-            "nothing to import: all discovered files are already imported"
-            if result.files
-            else "no files found to import"
-        )
-        return
+    if result.imported or result.changes or result.exit_code:
+        yield _format_total(result)
+    elif result.files:
+        yield "nothing to import: all discovered files are already imported"
+    else:
+        yield "no files found to import"
+
+
+def _format_files(files: list[DiscoveredImport], *, dry_run: bool) -> Iterator[str]:
+    """Yield a line for each file, or for its folder."""
+    by_name: dict[str, list[DiscoveredImport]] = {}
+    for each in files:
+        by_name.setdefault(shorten_path(each.file.path), []).append(each)
+    for label, names in file_groups.group_by_folder(by_name, PREVIEW_LINES_MAX).items():
+        members = [each for name in names for each in by_name[name]]
+        kinds = dict.fromkeys("now skipped" if each.kind == "passed over now" else each.kind for each in members)
+        total = sum_reports("", [each.file for each in members], [], dry_run=dry_run)
+        counts = imports.format_counts(total, dry_run=dry_run)
+        yield f"  {one_line(file_groups.name_group(label, names))}  {one_line(', '.join(kinds))}  {counts}"
+
+
+def _format_remarks(files: list[DiscoveredImport]) -> Iterator[str]:
+    """Yield the first files' notices and skipped sections, with the files that lost content first."""
+    lines = []
+    for each in sorted(files, key=lambda each: not each.file.failed):
+        name = one_line(shorten_path(each.file.path))
+        lines += [f"{name}: {remark.lstrip()}" for remark in imports.format_remarks(each.file)]
+    yield from lines[:_REMARKS_SHOWN]
+    if len(lines) > _REMARKS_SHOWN:
+        yield f"and {format_count(len(lines) - _REMARKS_SHOWN, 'more remark')}, which --json lists"
+
+
+def _format_total(result: Discovery) -> str:
     ended = sum(each.file.ended for each in result.files)
     stored = sum(each.file.stored + each.file.revised for each in result.files)
-    total = f"{format_count(stored, 'fact')} {'to import' if dry_run else 'imported'}"
-    ended_note = (
-        f", {ended} {'to end' if dry_run else 'ended'} because their source is gone or skipped" if ended else ""
-    )
-    yield f"{total} from {format_count(len(result.files), 'file')}{ended_note}"
+    text = f"{format_count(stored, 'fact')} {'imported' if result.imported else 'to import'}"
+    text += f" from {format_count(len(result.files), 'file')}"
+    if ended:
+        text += f", {ended} {'ended' if result.imported else 'to end'} because their source is gone or skipped"
+    return text

@@ -20,6 +20,7 @@ _OPTIONS = {
     "--yes": "Import a large folder or the discovered files without asking.",
     "--watch": "Keep running: import files when they change, and end the facts of deleted files.",
 }
+_EXCLUDE_HELP = "With --discover, leave out a folder or file, now and later. May be repeated."
 
 
 class ImportCommand(OperationCommand):
@@ -29,6 +30,7 @@ class ImportCommand(OperationCommand):
         return [
             *super()._build_options(),
             *(_make_flag(name, about) for name, about in _OPTIONS.items()),
+            click.Option(["--exclude"], multiple=True, metavar="PATH", help=_EXCLUDE_HELP),
             make_passphrase_option(),
         ]
 
@@ -36,6 +38,9 @@ class ImportCommand(OperationCommand):
         ctx = click.get_current_context()
         passphrase_file = ctx.params.pop("passphrase_file")
         flags: frozenset[str] = frozenset(ctx.meta.get(_FLAGS_META_KEY, ()))
+        excluded = ctx.params.pop("exclude")
+        if excluded and "--discover" not in flags:
+            raise Invalid("--exclude needs --discover", "to end an imported folder, run `cortex document end PATH`")
         if "--refresh" in flags:
             if flags - {"--refresh", "--yes"} or any(value for name, value in ctx.params.items() if name != "replace"):
                 raise Invalid("cannot combine --refresh with paths or other options", "pass at most --replace")
@@ -71,6 +76,7 @@ class ImportCommand(OperationCommand):
             watch="--watch" in flags,
             allow_secret="allow_secret" in options,
             replace="replace" in options,
+            excluded=excluded,
         )
 
 

@@ -27,6 +27,8 @@ from cortex.settings.connections import bind_settings
 from cortex.settings.document_naming import NamingContext
 from cortex.settings.project_detection import USER
 
+_FOLLOWED = "these files are followed, and so are rule files and notes that appear later; see `cortex document list`"
+
 
 class DiscoveredSources:
     """The sources that one discovery leads to: the project's rules, a client's notes on it, and the user's rules."""
@@ -42,7 +44,17 @@ class DiscoveredSources:
         self._wrong_checkout = self._own and starting.explain_wrong_checkout(self._own)
         self._is_imported = False
         self.notes: list[str] = []
+        self.warnings: list[str] = []
         self._followed = self._own and sources.find_source(self._settings, starting.locate_in_main(self._own))
+        self.left_out: tuple[str, ...] = ()
+        for name in self._followed.left_out if self._followed else ():
+            self.leave_out(name)
+
+    def leave_out(self, name: str) -> None:
+        """Leave out a folder or file of the repository, which is named as a document is."""
+        assert self._own is not None
+        self.left_out = tuple(sorted({*self.left_out, name}))
+        self._own = structs.replace(self._own, left_out=self.left_out)
 
     def list_documents(self) -> set[str]:
         """Return the names of the repository's documents that discovery follows."""
@@ -112,12 +124,9 @@ class DiscoveredSources:
                 wanted += [source for source in [self._describe(each.path.parent)] if source not in wanted]
         if asyncio.run(self._follow_all(wanted)) == 0:
             return []
-        notes = [
-            "these files are followed, and so are rule files and notes that appear later; see `cortex document list`"
-        ]
         if self._wrong_checkout and not (self._followed or self.is_published):
-            notes.append(starting.describe_replacement(self._wrong_checkout))
-        return notes
+            self.warnings.append(starting.describe_replacement(self._wrong_checkout))
+        return [_FOLLOWED]
 
     def update_hooked_notes(self, discovered: Sequence[Discovered]) -> list[str]:
         """Update the notes that hooks have captured, because the hooks may be off by now. Return notes to print.

@@ -2,6 +2,7 @@
 
 import asyncio
 import sys
+from collections.abc import Collection
 from contextlib import closing
 from pathlib import Path
 
@@ -12,20 +13,21 @@ from cortex import settings
 from cortex.app import App
 from cortex.base.system.invocation import get_current_folder
 from cortex.base.version import DISTRIBUTION
-from cortex.cli import exit_codes, sandbox, terminal, url_setup
+from cortex.cli import sandbox, terminal, url_setup
 from cortex.cli.click_classes import CommandLine, read_globals
-from cortex.cli.commands.install_consent import ask_for_consent, confirm_clients
-from cortex.cli.commands.install_history import keep_history, print_history
-from cortex.cli.commands.install_learning import end_daily_learning, offer_learning
+from cortex.cli.commands import install_parts
+from cortex.cli.commands.install_consent import Consent
+from cortex.cli.commands.install_ending import finish_install
+from cortex.cli.commands.install_findings import Findings
+from cortex.cli.commands.install_learning import end_daily_learning
 from cortex.cli.commands.install_plan import Choices, Plan, can_keep_conversations, describe_plan, make_plan
 from cortex.cli.commands.install_print import print_entries
 from cortex.cli.commands.install_results import (
     GIT,
     ChangedFile,
     InstallResult,
-    PlanItem,
     UninstallResult,
-    print_installed,
+    print_details,
     print_uninstalled,
 )
 from cortex.cli.commands.stop import stop_background
@@ -92,13 +94,16 @@ _DRY_RUN = click.option("--dry-run", is_flag=True, help="Show the changes withou
     default=None,
     help="Keep prompts and final answers on this machine, also from this project's existing sessions. Implies --hooks.",
 )
+@click.option(
+    "--notes/--no-notes", default=None, help="Import and follow rule files and notes, as `import --discover` does."
+)
 @click.option("--skill", is_flag=True, help="Install a skill that tells the model when to use Cortex.")
 @click.option("--code", is_flag=True, help="Add code memory: its tools, a code map, and notes after edits.")
 @click.option("--git-merge", is_flag=True, help="Install the syntax-aware git merge driver. Alone, it skips clients.")
 @click.option(
     "--yes",
     is_flag=True,
-    help="Connect without asking. Does not imply --allow-tools, --follow-memory, --keep-conversations or learning.",
+    help="Connect without asking. Enables only the parts that other options name, and no learning.",
 )
 @_DRY_RUN
 @click.option("--print", "print_only", is_flag=True, help="Print the server's entry, for --client or any other client.")
@@ -113,6 +118,7 @@ def install(
     allow_tools: bool | None,
     follow_memory: bool | None,
     keep_conversations: bool | None,
+    notes: bool | None,
     skill: bool,
     code: bool,
     git_merge: bool,
@@ -120,15 +126,15 @@ def install(
     dry_run: bool,
     print_only: bool,
 ) -> int:
-    """Connect Cortex to your AI tools.
+    """Set up Cortex: connect your AI tools, and import this project's notes and past sessions.
 
-    Adds Cortex to each tool's configuration and changes nothing else. `cortex uninstall` restores the files. Without
-    --client, Cortex detects the tools on this machine. At a terminal, it asks before it adds hooks, keeps
-    conversations, allows tools or follows memory folders, and it offers `cortex learn`. Installing again preserves your
-    earlier choices.
+    Run it in a repository. At a terminal, it shows what it found and asks once. A part that would send text off this
+    machine, such as `cortex learn`, has its own question. Without --client, Cortex detects the tools on this machine.
+    Installing again preserves your earlier choices, and `cortex uninstall` restores the tools' files.
     """
     options = read_globals(ctx)
-    choices = Choices(hooks, no_keep, skill, code, allow_tools, follow_memory, keep_conversations)
+    history = keep_conversations or None
+    choices = Choices(hooks, no_keep, skill, code, allow_tools, follow_memory, keep_conversations, history, notes)
     loaded = load(options)
     home = loaded.settings.home
     _check_choices(choices, loaded.settings)
@@ -137,46 +143,41 @@ def install(
         return print_entries(client, scope, loaded.settings, _collect_overrides(loaded), choices, as_json=options.json)
     git_config = installation.MERGE_DRIVER.require("install the merge driver").plan_driver(scope) if git_merge else None
     if git_merge and not client and choices == _NO_CHOICES:
-        return print_installed(_install_only_driver(git_config, loaded, dry_run=dry_run), options)
+        return print_details(_install_only_driver(git_config, loaded, dry_run=dry_run), options)
     hosts = [clients.BY_NAME[name] for name in dict.fromkeys(client)] or _find_hosts(scope)
     overrides = _collect_overrides(loaded)
     # An unsupported option is an error if the user named a single client. Otherwise it is ignored for clients that lack
     # it.
     adapt_choices = _apply_no_keep_to_server if len(client) == 1 else _drop_unsupported_choices
     plans = [make_plan(host, scope, home, overrides, adapt_choices(host, choices)) for host in hosts]
+    findings = Findings(plans)
+    consent = Consent(home, findings, lambda plan, answers: make_plan(plan.host, scope, home, overrides, answers))
+    may_ask = not (yes or options.json) and terminal.is_interactive()
     if dry_run:
-        return print_installed(
-            [*_install_driver(git_config, loaded, dry_run=True), *map(_preview_plan, plans)], options
-        )
+        plans = consent.propose(plans, are_named=bool(client)) if may_ask else plans
+        return print_details([*_install_driver(git_config, loaded, dry_run=True), *map(_preview_plan, plans)], options)
     sandbox.check_event_loop()
-    shown: set[PlanItem] = set()
-    if not (yes or options.json) and terminal.is_interactive():
-        if not (client or confirm_clients(plans, shown)):
+    if may_ask:
+        plans = consent.ask(plans, are_named=bool(client))
+        if not plans:
             terminal.note(["nothing was written"])
             return 0
-        plans = ask_for_consent(
-            plans, lambda plan, answers: make_plan(plan.host, scope, home, overrides, answers), shown
-        )
     elif not (yes or client):
         titles = ", ".join(host.title for host in hosts)
-        hint = "pass --yes to connect them, or choose with --client"
+        hint = (
+            "pass --yes to connect them, or choose with --client;"
+            " the whole set-up is `--yes --keep-conversations --notes --allow-tools --follow-memory`"
+        )
         raise Invalid(f"cannot ask for confirmation without a terminal (found {titles})", hint)
+    consent.record(plans)
     _copy_cached_program(home)
     remote = next((plan.settings for plan in plans if plan.settings.url is not None), None)
     is_new_client = remote is not None and not url_setup.has_ai_tools(remote)
-    results = [
-        structs.replace(result, plan=[item for item in result.plan if item not in shown])
-        for result in _apply_plans(plans, scope, home, choices)
-    ]
+    results = _apply_plans(plans, scope, home, choices)
     if remote is not None:
         url_setup.set_up_client(remote, is_new_person=is_new_client)
     results = [*_install_driver(git_config, loaded, dry_run=False), *results]
-    if options.json:
-        return print_installed(results, options, history=keep_history(plans))
-    print_installed(results, options)  # first, because reading many sessions takes a while
-    history = keep_history(plans)
-    exit_code = print_history(history) if history else exit_codes.DONE
-    return offer_learning(loaded.settings, plans, may_ask=not yes and terminal.is_interactive()) or exit_code
+    return finish_install(plans, results, findings, options, was_asked=consent.was_asked, may_ask=may_ask)
 
 
 def _check_choices(choices: Choices, current: Settings) -> None:
@@ -328,7 +329,7 @@ def _set_recording(plan: Plan, choices: Choices) -> None:
 @click.option(
     "--client", multiple=True, type=_CLIENTS, help="The AI tool to remove Cortex from. May be repeated.  [default: all]"
 )
-@click.option("--scope", type=_SCOPES, help="Remove only the user-wide or the project install.  [default: both]")
+@click.option("--scope", type=_SCOPES, help="Remove only this profile's or this project's install.  [default: all]")
 @click.option("--git-merge", is_flag=True, help="Remove the git merge driver. Alone, it skips clients.")
 @_DRY_RUN
 @click.pass_context
@@ -362,7 +363,7 @@ def uninstall(
             files.append(ChangedFile(path=str(change.path), done=f"to be {done}" if dry_run else done))
     _release_files(home, staying, dry_run=dry_run)
     if not (dry_run or scope):
-        recent_sessions.remove_sessions(home, lambda entry: entry.host in hosts)
+        _forget_clients(home, hosts, is_everything=not (client or git_merge))
     for config in git_driver.uninstall_driver(scope, home, dry_run=dry_run) if git_driver else ():
         hosts[GIT] = None
         files.append(ChangedFile(path=str(config), done="to be taken out of" if dry_run else "taken out of"))
@@ -382,6 +383,12 @@ def uninstall(
     if not (client or scope or git_merge or options.json):
         terminal.note(map(terminal.printable, _describe_remains(settings)))
     return 0
+
+
+def _forget_clients(home: Path, names: Collection[str], *, is_everything: bool) -> None:
+    recent_sessions.remove_sessions(home, lambda entry: entry.host in names)
+    if is_everything:
+        install_parts.forget_decisions(home)
 
 
 def _describe_remains(current: Settings) -> list[str]:

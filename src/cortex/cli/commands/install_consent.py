@@ -1,105 +1,182 @@
-"""The questions that `cortex install` asks at a terminal. Each one explains its effect and defaults to no."""
+"""The screen of `cortex install` at a terminal, and its question. A part that sends text elsewhere has its own."""
 
-from collections.abc import Callable
-from typing import NamedTuple
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
 
 from cortex.base.plurals import format_count
 from cortex.cli import terminal
-from cortex.cli.commands.install_history import count_past_sessions
-from cortex.cli.commands.install_plan import Choices, Plan, can_allow_tools, can_keep_conversations, describe_plan
-from cortex.cli.commands.install_results import PlanItem, format_plan
+from cortex.cli.commands import file_groups, install_parts
+from cortex.cli.commands.import_discover import PREVIEW_LINES_MAX, ask_to_leave_out
+from cortex.cli.commands.import_leftovers import shorten_path
+from cortex.cli.commands.install_findings import Findings
+from cortex.cli.commands.install_parts import PARTS, Part
+from cortex.cli.commands.install_plan import Choices, Plan, describe_destinations
+from cortex.cli.commands.install_results import wrap_text
+
+_NAMES_SHOWN = 4
+_CLIENT = "client"
 
 
-class _Offer(NamedTuple):
-    """A question about an optional feature.
+class Consent:
+    """The decisions about the parts that the options leave open. `replan` applies other choices to a plan."""
 
-    `is_open` checks whether a plan still needs the answer, `accept` applies a yes, and `topics` selects the plan items
-    that explain the feature. `describe_extra` returns the part of the question that depends on the accepted plans.
-    """
+    def __init__(self, home: Path, findings: Findings, replan: Callable[[Plan, Choices], Plan]) -> None:
+        self._home = home
+        self._findings = findings
+        self._replan = replan
+        self._decisions: dict[tuple[str, str], bool] = {}
+        self.was_asked = False
 
-    question: str
-    is_open: Callable[[Plan], bool]
-    accept: Callable[[Choices], Choices]
-    topics: tuple[str, ...]
-    describe_extra: Callable[[list[Plan]], str] = lambda _plans: ""
+    def propose(self, plans: list[Plan], *, are_named: bool) -> list[Plan]:
+        """Return the plans with every part that the user has not declined before."""
+        if not are_named:
+            plans = [plan for plan in plans if not self._is_declined(_CLIENT, plan.host.name)] or plans
+        for part in PARTS:
+            wanted = [plan for plan in self._list_open(part, plans) if not self._was_declined(part, plan)]
+            plans = self._turn_on(part, plans, wanted)
+        return plans
 
+    def ask(self, plans: list[Plan], *, are_named: bool) -> list[Plan]:
+        """Show the screen and ask. Return the plans with the answers applied, or none if the user declines."""
+        if are_named and not any(self._list_open(part, plans) for part in PARTS):
+            return plans
+        self.was_asked = True
+        proposed = self.propose(plans, are_named=are_named)
+        terminal.note(self._format_screen(plans, proposed))
+        is_local = not any(any(install_parts.list_fact_recipients(plan.settings)) for plan in plans)
+        answer = terminal.choose("Set up Cortex?", default=is_local, other="choose parts")
+        if answer == "no":
+            return []
+        is_choosing = answer == "choose"
+        if is_choosing and not are_named and len(plans) > 1:
+            plans = [plan for plan in plans if self._ask_for_client(plan)]
+        else:
+            plans = [plan for plan in plans if plan.host in [each.host for each in proposed]]
+        for part in PARTS:
+            plans = self._ask_for_part(part, plans, is_choosing=is_choosing)
+        return plans
 
-def _describe_history(plans: list[Plan]) -> str:
-    count = count_past_sessions(plans)
-    return f", and read this project's {format_count(count, 'existing session')}" if count else ""
+    def record(self, plans: list[Plan]) -> None:
+        """Remember the answers, and the options that turn a part on or off."""
+        for plan in plans:
+            self._decisions[_CLIENT, plan.host.name] = True
+            for part in PARTS:
+                if (choice := getattr(plan.choices, part.name)) is not None:
+                    self._decisions[part.name, part.name_subject(plan)] = choice
+        for (name, subject), is_accepted in self._decisions.items():
+            install_parts.record_decision(self._home, name, subject, is_accepted=is_accepted)
 
+    def _ask_for_client(self, plan: Plan) -> bool:
+        default = not self._is_declined(_CLIENT, plan.host.name)
+        is_accepted = terminal.choose(f"Connect {plan.host.title}?", default=default) == "yes"
+        self._decisions[_CLIENT, plan.host.name] = is_accepted
+        return is_accepted
 
-_OFFERS = (
-    _Offer(
-        "Add these hooks to {}?",
-        lambda plan: plan.choices.hooks is None and plan.host.hooks is not None and not plan.hooks,
-        lambda choices: choices._replace(hooks=True),
-        ("hooks", "sessions", "rules", "nudge", "privacy"),
-    ),
-    _Offer(
-        "Keep conversations in {}{extra}?",
-        lambda plan: (
-            plan.choices.keep_conversations is None
-            and can_keep_conversations(plan.host)
-            and plan.launch.keep
-            and not plan.launch.keep_conversations
-        ),
-        lambda choices: choices._replace(keep_conversations=True),
-        ("conversations",),
-        _describe_history,
-    ),
-    _Offer(
-        "Allow these tools without a prompt in {}?",
-        lambda plan: (
-            plan.choices.allow_tools is None
-            and can_allow_tools(plan.host, plan.scope)
-            and bool(plan.access.list_tools(None))
-        ),
-        lambda choices: choices._replace(allow_tools=True),
-        ("tools allowed",),
-    ),
-    _Offer(
-        "Follow these memory folders in {}?",
-        lambda plan: plan.choices.follow_memory is None and plan.launch.keep and not plan.launch.follow_memory,
-        lambda choices: choices._replace(follow_memory=True),
-        ("memory folders",),
-    ),
-)
+    def _ask_for_part(self, part: Part, plans: list[Plan], *, is_choosing: bool) -> list[Plan]:
+        offered = self._list_open(part, plans)
+        wanted = [plan for plan in offered if not self._was_declined(part, plan)]
+        recipients = _name_recipients(part, offered)
+        if not (offered and is_choosing) and not (wanted and recipients):
+            return self._turn_on(part, plans, wanted)
+        asked = offered if is_choosing else wanted
+        question = f"{part.action[0].upper()}{part.action[1:]}?"
+        if recipients:
+            question += f" This sends {part.sent_text} to {recipients}."
+        is_accepted = terminal.choose(question, default=bool(wanted) and not recipients) == "yes"
+        self._decisions |= {(part.name, part.name_subject(plan)): is_accepted for plan in asked}
+        if is_accepted and is_choosing and part.name == "notes":
+            terminal.note(f"  {name}" for name in _list_groups(list(self._findings.note_names)))
+            ask_to_leave_out(self._findings.notes)
+        return self._turn_on(part, plans, asked if is_accepted else [])
 
+    def _list_open(self, part: Part, plans: list[Plan]) -> list[Plan]:
+        offered = [plan for plan in plans if part.is_open(plan)]
+        if offered and part.name == "history" and not self._findings.session_count:
+            return []
+        if offered and part.name == "notes" and not self._findings.note_names:
+            return []
+        return offered
 
-def confirm_clients(plans: list[Plan], shown: set[PlanItem]) -> bool:
-    """Ask whether to connect the detected clients. Confirming enables only the options on the command line."""
-    explained = {plan.host.name: [item for item in describe_plan(plan) if _is_news(plan, item)] for plan in plans}
-    terminal.note(_explain_items(explained, shown))
-    hooks = ", with hooks" if any(plan.hooks for plan in plans) else ""
-    return terminal.confirm(f"Connect Cortex to {_list_titles(plans)}{hooks}?")
+    def _turn_on(self, part: Part, plans: list[Plan], accepted: Sequence[Plan]) -> list[Plan]:
+        changed = {plan.host.name: self._replan(plan, plan.choices._replace(**{part.name: True})) for plan in accepted}
+        return [changed.get(plan.host.name, plan) for plan in plans]
 
+    def _was_declined(self, part: Part, plan: Plan) -> bool:
+        return self._is_declined(part.name, part.name_subject(plan))
 
-def _is_news(plan: Plan, item: PlanItem) -> bool:
-    return item.enabled or (item.topic == "conversations" and plan.choices.keep_conversations is False)
+    def _is_declined(self, name: str, subject: str) -> bool:
+        return install_parts.is_declined(self._home, name, subject)
 
+    def _format_screen(self, plans: list[Plan], proposed: list[Plan]) -> Iterator[str]:
+        yield from self._format_findings(plans)
+        where = "in all your projects" if plans[0].scope == "user" else "in this project"
+        yield ""
+        yield "Cortex will:"
+        yield from wrap_text(f"give {_list_titles(proposed)} tools to search and store facts, {where}", "  - ")
+        for part in PARTS:
+            if enabled := [plan for plan in proposed if part.is_on(plan)]:
+                yield from wrap_text(_describe_part(part, enabled), "  - ")
+        declined = [plan.host.title for plan in plans if plan.host not in [each.host for each in proposed]]
+        declined += [part.title for part in PARTS if self._list_open(part, proposed)]
+        if any(part.is_open(plan) and any(part.list_recipients(plan.settings)) for part in PARTS for plan in plans):
+            yield "A part that sends text off this machine has its own question."
+        if declined:
+            yield from wrap_text(f"Left out, as you chose before: {', '.join(declined)}.")
+        yield ""
+        yield from wrap_text(describe_storage(proposed))
+        yield from wrap_text("`cortex uninstall` restores your clients' files. `--dry-run` shows the details.")
+        yield ""
 
-def ask_for_consent(plans: list[Plan], replan: Callable[[Plan, Choices], Plan], shown: set[PlanItem]) -> list[Plan]:
-    """Ask each unanswered question once for all clients. Return the plans with the answers applied."""
-    for offer in _OFFERS:
-        accepted = {plan.host.name: replan(plan, offer.accept(plan.choices)) for plan in plans if offer.is_open(plan)}
-        if not accepted:
-            continue
-        explained = {
-            name: [item for item in describe_plan(plan) if item.topic in offer.topics]
-            for name, plan in accepted.items()
+    def _format_findings(self, plans: list[Plan]) -> Iterator[str]:
+        names = self._findings.note_names
+        rows = {
+            "clients": _list_titles(plans),
+            "rule files": _join_groups([name for name, is_rule in names.items() if is_rule]),
+            "notes": _join_groups([name for name, is_rule in names.items() if not is_rule]),
+            "past sessions": str(self._findings.session_count or "none"),
         }
-        terminal.note(["", "If you agree:", *_explain_items(explained, shown)])
-        offered = list(accepted.values())
-        if terminal.confirm(offer.question.format(_list_titles(offered), extra=offer.describe_extra(offered))):
-            plans = [accepted.get(plan.host.name, plan) for plan in plans]
-    return plans
+        yield terminal.one_line(f"Found for {self._findings.project}:")
+        for label, text in rows.items():
+            yield from wrap_text(text, f"  {label:<15}")
 
 
-def _explain_items(items: dict[str, list[PlanItem]], shown: set[PlanItem]) -> list[str]:
-    """Format the items, and add them to `shown` so that the report need not repeat them."""
-    shown.update(*items.values())
-    return format_plan(items)
+def describe_storage(plans: list[Plan]) -> str:
+    """Say where the facts and conversations go."""
+    plan = plans[0]
+    if plan.settings.url or plan.connections or any(install_parts.list_fact_recipients(plan.settings)):
+        sentences = list(describe_destinations(plan))
+    else:
+        folder = shorten_path(str(plan.settings.db.parent))
+        sentences = [f"Everything stays on this machine, in {folder}, and in the backups that you make."]
+    return " ".join([*sentences, "An agent shows what it reads from Cortex to its own provider."])
+
+
+def _describe_part(part: Part, enabled: list[Plan]) -> str:
+    text = part.action
+    if part.name == "hooks" and not any(plan.launch.keep for plan in enabled):
+        text = "add hooks that brief each session, and save nothing"
+    if recipients := _name_recipients(part, enabled):
+        text += f" (this sends {part.sent_text} to {recipients})"
+    return text
+
+
+def _name_recipients(part: Part, plans: list[Plan]) -> str:
+    names = dict.fromkeys(name for plan in plans for name in part.list_recipients(plan.settings))
+    return terminal.one_line(" and ".join(names))
+
+
+def _join_groups(names: list[str]) -> str:
+    groups = file_groups.group_by_folder(names, _NAMES_SHOWN)
+    largest = sorted(groups, key=lambda label: -len(groups[label]))
+    text = ", ".join(file_groups.name_group(label, groups[label]) for label in largest[:_NAMES_SHOWN])
+    if hidden := sum(len(groups[label]) for label in largest[_NAMES_SHOWN:]):
+        text += f" and {format_count(hidden, 'more file')}"
+    return text or "none"
+
+
+def _list_groups(names: list[str]) -> list[str]:
+    groups = file_groups.group_by_folder(names, PREVIEW_LINES_MAX)
+    return [terminal.one_line(file_groups.name_group(label, members)) for label, members in groups.items()]
 
 
 def _list_titles(plans: list[Plan]) -> str:

@@ -1,46 +1,62 @@
 """The offer of `cortex learn` after `install`, and the end of background runs at `uninstall`."""
 
+import shutil
 from collections.abc import Collection
 from contextlib import suppress
 
 from cortex.base.system.invocation import get_current_folder
-from cortex.cli import exit_codes, terminal
-from cortex.cli.commands.install_plan import Plan
+from cortex.cli import terminal
+from cortex.cli.commands import install_parts
+from cortex.cli.commands.install_plan import Plan, can_keep_conversations
+from cortex.cli.commands.install_results import wrap_text
 from cortex.errors import Invalid
 from cortex.memory.learned import daily
 from cortex.memory.projects.project_location import locate_project
-from cortex.settings import Settings, known_folders
+from cortex.settings import Settings
+
+_PART = "learning"
+_OFFER = (
+    "Cortex can also learn your rules and decisions from the past sessions. That sends their text off this machine,"
+    " to your client's model."
+)
 
 
-def offer_learning(settings: Settings, plans: list[Plan], *, may_ask: bool) -> int:
-    """Offer a first run and a run after each session, each with its own question. Return the exit code."""
-    # Imported late, so that `uninstall` and the help start fast.
+def offer_learning(settings: Settings, plans: list[Plan], project: str) -> int | None:
+    """Offer a first run, and then a run after each session. Return the exit code, or None if nothing was learned."""
+    plans = [plan for plan in plans if can_keep_conversations(plan.host) and (plan.launch.keep or not plan.hooks)]
+    has_model = any(shutil.which(command) for plan in plans for command in plan.host.commands)
+    if not has_model or install_parts.is_declined(settings.home, _PART, project):
+        return None
+    if daily.find_consent(settings, project) is not None:
+        return None
+    terminal.note([""])
+    terminal.note(wrap_text(_OFFER))
+    if terminal.choose("See what it would send?", default=False) != "yes":
+        install_parts.record_decision(settings.home, _PART, project, is_accepted=False)
+        return None
+    return _learn(settings, plans)
+
+
+def _learn(settings: Settings, plans: list[Plan]) -> int | None:
+    # Imported late, because they are slow to import and most users decline at first.
     from cortex.cli.commands.learn import Declined, LearnOptions, enable_background_runs, run_once
     from cortex.learning import consent
     from cortex.learning.transcripts.digests import CLIENTS
 
-    folder = get_current_folder()
-    plans = [plan for plan in plans if plan.host.name in CLIENTS and (plan.launch.keep or not plan.hooks)]
-    if not plans:
-        return exit_codes.DONE
-    clients: tuple[str, ...] = ()
-    if may_ask and known_folders.find_checkout(folder) and not consent.list_calling_clients():
-        try:
-            clients = tuple(consent.choose_models(settings, folder, [plan.host.name for plan in plans], None).models)
-        except Invalid as error:
-            terminal.note([f"note: cannot offer learning: {terminal.one_line(str(error))}"])
-    if not clients:
-        terminal.say(
-            ["To learn from your past sessions, run `cortex learn` in a project. It asks before it sends them."]
-        )
-        return exit_codes.DONE
-    terminal.note(["", "Cortex can learn your rules and decisions from this project's past sessions."])
-    options = LearnOptions(clients=clients)
-    code = exit_codes.DONE
+    names = [plan.host.name for plan in plans if plan.host.name in CLIENTS]
+    try:
+        choice = consent.choose_models(settings, get_current_folder(), names, None)
+    except Invalid as error:
+        terminal.note([f"note: cannot learn: {terminal.one_line(str(error))}"])
+        return None
+    if consent.list_calling_clients() or not choice.models:
+        terminal.note(f"note: cannot learn: {terminal.one_line(str(error))}" for error in choice.errors.values())
+        return None
+    options = LearnOptions(clients=tuple(choice.models))
+    code = None
     with suppress(Declined):
         code = run_once(settings, options)
-    has_hooks = any(plan.hooks for plan in plans)
-    if has_hooks and daily.find_consent(settings, locate_project(settings, folder).name) is None:
+    if any(plan.hooks for plan in plans):
         terminal.note([""])
         with suppress(Declined):
             enable_background_runs(settings, options, is_auto=True)

@@ -37,6 +37,10 @@ from cortex.settings import Settings, known_folders
 from cortex.settings.connections import Connection, list_connections
 
 _OFF_VALUES: dict[type, str] = {bool: "false", list: "[]", dict: "{}"}
+_KEPT_CONVERSATIONS = (
+    "Conversations that were already kept stay. To erase them with their sessions' episodes, run"
+    " `cortex forget --type cortex.turn --all-projects`."
+)
 
 
 class Choices(NamedTuple):
@@ -49,6 +53,9 @@ class Choices(NamedTuple):
     allow_tools: bool | None = None
     follow_memory: bool | None = None
     keep_conversations: bool | None = None
+    # These two concern the current project: its existing sessions, and its rule files and notes.
+    history: bool | None = None
+    notes: bool | None = None
 
 
 class Plan(NamedTuple):
@@ -75,7 +82,8 @@ class Plan(NamedTuple):
     @property
     def reads_history(self) -> bool:
         """Whether to read the project's existing sessions. A preserved choice is no consent to that."""
-        return bool(self.choices.keep_conversations and known_folders.find_checkout(get_current_folder()))
+        is_wanted = self.choices.history and self.launch.keep_conversations
+        return bool(is_wanted and known_folders.find_checkout(get_current_folder()))
 
     @property
     def allowed_tools(self) -> list[str]:
@@ -199,7 +207,28 @@ def _predict_access(
 
 def describe_plan(plan: Plan) -> list[PlanItem]:
     """Describe everything that Cortex will do in the client, and how to turn each part on or off."""
-    return [_describe_visibility(plan), _describe_permissions(plan), *_describe_hooks(plan), _describe_privacy(plan)]
+    items = [_describe_visibility(plan), _describe_permissions(plan), *_describe_hooks(plan)]
+    if plan.choices.notes:
+        text = "The rule files and notes that `cortex import --discover --dry-run` lists are imported and followed."
+        items.append(PlanItem(topic="notes", enabled=True, text=f"{text} Turn off: --no-notes."))
+    return [*items, _describe_privacy(plan)]
+
+
+def list_warnings(plan: Plan) -> Iterator[str]:
+    """Describe what differs from the user's likely expectation. A report without the details still shows this."""
+    yield from _list_server_faults(plan)
+    if plan.choices.allow_tools:
+        yield from _describe_project_grant(plan)
+        yield from (f"Not changed: {clause}." for clause in plan.access.describe_restrictions())
+    if plan.kept_conversations and not plan.launch.keep_conversations:
+        yield _KEPT_CONVERSATIONS
+
+
+def _list_server_faults(plan: Plan) -> Iterator[str]:
+    if plan.access.is_off:
+        yield f"The server is turned off in {plan.host.title}, so turn it on there."
+    for name in plan.access.other_names:
+        yield f"Your entry {name!r} also starts Cortex and was not changed. Remove it, or each tool appears twice."
 
 
 def _describe_visibility(plan: Plan) -> PlanItem:
@@ -219,10 +248,7 @@ def _describe_visibility(plan: Plan) -> PlanItem:
     if key := host.servers.wait_key:
         seconds = mcp_entry.STARTUP_WAIT_MS // 1_000
         text += f" {host.title} waits up to {seconds} seconds for MCP servers, unless you set `{key}`."
-    if plan.access.is_off:
-        text += f" The server is turned off in {host.title}, so turn it on there."
-    for name in plan.access.other_names:
-        text += f" Your entry {name!r} also starts Cortex and was not changed. Remove it, or each tool appears twice."
+    text = " ".join([text, *_list_server_faults(plan)])
     return PlanItem(topic="tools visible", enabled=visibility == "visible", text=text)
 
 
@@ -321,10 +347,7 @@ def _describe_conversations(plan: Plan) -> PlanItem:
         option = "--keep-conversations" if plan.launch.keep else "--hooks --keep-conversations"
         text = f"Hooks do not keep the full text of your prompts and the answers. Turn on: {option}."
         if plan.kept_conversations or plan.choices.keep_conversations is False:
-            text += (
-                " Conversations that were already kept stay. To erase them with their sessions' episodes, run"
-                " `cortex forget --type cortex.turn --all-projects`."
-            )
+            text += f" {_KEPT_CONVERSATIONS}"
         return PlanItem(topic="conversations", enabled=False, text=text)
     sentences = [
         "Hooks keep each prompt and final answer, without tool output, in the private database on this machine.",
@@ -361,13 +384,13 @@ _CAPTURE = {
 
 
 def _describe_privacy(plan: Plan) -> PlanItem:
-    sentences = list(_describe_destinations(plan))
+    sentences = list(describe_destinations(plan))
     if plan.hooks and (plan.settings.url or plan.connections):
         where = "Hooks" if plan.settings.url else "In a connected project, hooks"
         sentences.append(f"{where} send each prompt to the server as a search query, which it does not store.")
     if plan.launch.keep:
         sentences.append("Rules, lessons and notes from memory folders are private until you share them.")
-        if _keeps_outcomes_private(plan.settings):
+        if keeps_outcomes_private(plan.settings):
             sentences.append("Session outcomes are private too.")
         else:
             sentences.append("Session outcomes go where the model's facts go, and may quote a lesson.")
@@ -377,7 +400,7 @@ def _describe_privacy(plan: Plan) -> PlanItem:
     return PlanItem(topic="privacy", enabled=True, text=" ".join(sentences))
 
 
-def _describe_destinations(plan: Plan) -> Iterator[str]:
+def describe_destinations(plan: Plan) -> Iterator[str]:
     facts = "Facts that the model stores"
     if plan.settings.url:
         yield f"{facts} go to the server at {plan.settings.url}, in all projects."
@@ -393,7 +416,7 @@ def _describe_destinations(plan: Plan) -> Iterator[str]:
         yield "They are shared only if you connect a project, or serve or sync that file."
 
 
-def _keeps_outcomes_private(client_settings: Settings) -> bool:
+def keeps_outcomes_private(client_settings: Settings) -> bool:
     """Predict the choice of `save_private.place_episodes`."""
     record = private_record.read_record(client_settings)
     if record is not None and record.keeps_episodes is not None:

@@ -24,6 +24,7 @@ _COMMAND_LINE = re.compile(
 )
 _ROLES = {
     "cortex.cli.resident": ("resident process", "`cortex stop`"),
+    "cortex.cli.background_embedding": ("embedding", "`cortex stop`"),
     "cortex mcp": ("MCP server", "its client"),
     "cortex serve": ("server", "Ctrl-C or `kill`"),
     "cortex ui": ("dashboard", "Ctrl-C or `kill`"),

@@ -10,7 +10,7 @@ import msgspec
 from msgspec import Struct
 
 from cortex.base import channel, resident
-from cortex.cli import terminal
+from cortex.cli import background_embedding, terminal
 from cortex.cli.click_classes import CommandLine, read_globals
 from cortex.cli.load_settings import load
 from cortex.errors import TimedOut, Unavailable
@@ -19,14 +19,18 @@ from cortex.settings import Settings
 
 
 class StoppedProcesses(Struct, frozen=True, kw_only=True):
-    """The ids of the stopped processes."""
+    """The ids of the stopped processes, and whether an import was still being embedded."""
 
     resident: list[int]
     code_worker: list[int]
+    embedding: bool = False
 
     def describe(self) -> list[str]:
         processes = (("resident process", self.resident), ("code worker", self.code_worker))
-        return [f"stopped the {name} (process {pid})" for name, pids in processes for pid in pids]
+        lines = [f"stopped the {name} (process {pid})" for name, pids in processes for pid in pids]
+        if self.embedding:
+            lines.append("stopped embedding the imported facts; `cortex embed` finishes that")
+        return lines
 
 
 @click.command(cls=CommandLine)
@@ -35,8 +39,8 @@ class StoppedProcesses(Struct, frozen=True, kw_only=True):
 def stop(ctx: click.Context, *, list_only: bool) -> int:
     """Stop Cortex's background processes.
 
-    These are the resident process and the code worker. No data is lost, and the next command or hook that needs one of
-    them starts it again.
+    These are the resident process, the code worker, and the embedding after an import. No data is lost, and the next
+    command or hook that needs one of the first two starts it again.
     """
     options = read_globals(ctx)
     if list_only:
@@ -52,8 +56,9 @@ def stop(ctx: click.Context, *, list_only: bool) -> int:
 
 
 def stop_background(settings: Settings) -> StoppedProcesses:
-    """Stop both processes and wait for them to exit. Raise Unavailable if one cannot be reached."""
+    """Stop the processes and wait for them to exit. Raise Unavailable if one cannot be reached."""
     try:
+        embedding = background_embedding.stop(settings.home)
         # Stop the resident process first, because a command running in it could restart the worker.
         resident.await_start(settings.home)
         try:
@@ -61,7 +66,7 @@ def stop_background(settings: Settings) -> StoppedProcesses:
         finally:
             stop_workers = STOP_WORKERS.find()
             workers = stop_workers(settings.code_folder) if stop_workers else []
-        return StoppedProcesses(resident=residents, code_worker=workers)
+        return StoppedProcesses(resident=residents, code_worker=workers, embedding=embedding)
     except OSError as error:
         reason = f"cannot reach the background processes: {error.strerror}"
         raise Unavailable(reason, "run `cortex stop` outside the sandbox") from None

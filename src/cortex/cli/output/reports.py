@@ -19,7 +19,7 @@ if TYPE_CHECKING:  # `status` should not import these operations
     from cortex.ops.node.health import Health
 
 _LEFT_OUT_SHOWN = 3
-_PRIVATE = ("private_path", "private_facts", "current_private_facts", "kept_turns")
+_PRIVATE = ("private_path", "private_facts", "current_private_facts", "kept_turns", "private_pending")
 _LEADING = ("clients", "facts", "current_facts", "last_activity_at", "review_waiting", "review_pending", "learning")
 
 

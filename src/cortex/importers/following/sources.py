@@ -60,6 +60,8 @@ class FollowedSource(Struct, frozen=True, kw_only=True, omit_defaults=True):
     moved_from: str = ""
     # The documents that the user stopped following.
     excluded: tuple[str, ...] = ()
+    # The folders and files that the user left out, named as documents are. They also cover files that appear later.
+    left_out: tuple[str, ...] = ()
     # The personal documents that an earlier release imported as shared. `doctor` reports them until they are erased.
     exposed: tuple[str, ...] = ()
     # The paths of those with sections that did not become private, because they seem to be forgotten on the server.

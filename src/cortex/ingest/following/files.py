@@ -273,7 +273,9 @@ class ChangedFilesTarget:
         return await self._target.end_document(name) if self._request.private or await self._claim() else 0
 
     def _is_excluded(self, name: str) -> bool:
-        return name in self._source.excluded or (not self._request.private and self._run.is_stopped(name))
+        if name in self._source.excluded or document_naming.list_places(name).intersection(self._source.left_out):
+            return True
+        return not self._request.private and self._run.is_stopped(name)
 
     async def _claim(self) -> bool:
         return self._publication is None or await self._publication.claim()

@@ -46,7 +46,8 @@ def follow_move(run: SourceRun, commit: str) -> Fate:
         if each.id != source.id:
             return each
         excluded = tuple(_rename_document(name, old, new) for name in each.excluded)
-        return structs.replace(each, path=str(root / new), moved_from=start, excluded=excluded)
+        left_out = tuple(_rename_document(name, old, new) for name in each.left_out)
+        return structs.replace(each, path=str(root / new), moved_from=start, excluded=excluded, left_out=left_out)
 
     for name in source.excluded:
         run.state.files.pop(name, None)

@@ -24,7 +24,7 @@ from cortex.ingest.following import moves, project_record
 from cortex.ingest.following.file_views import AdoptedView, is_adoptable
 from cortex.ingest.following.files import ChangedFilesTarget
 from cortex.ingest.following.import_counts import FollowedRecord
-from cortex.ingest.following.project_record import FOUND, NAMED, NOTES, RULES, find_start, find_stop
+from cortex.ingest.following.project_record import FOUND, NAMED, NOTES, RULES, find_exclusion, find_start, find_stop
 from cortex.ingest.following.publication import Publication
 from cortex.ingest.following.source_run import RETRY_SECONDS, SourceRun, build_naming
 from cortex.ingest.imports.documents import FollowedEntry
@@ -143,7 +143,8 @@ class _ProjectDocuments:
             if origin := self._find_origin(within):
                 self._selected[within] = origin
         followed = {self._name(within) for within in self._selected}
-        stopped = {name for name in run.state.files.keys() - followed if find_stop(run.state, name)}
+        others = run.state.files.keys() - followed
+        stopped = {name for name in others if find_stop(run.state, name) or find_exclusion(run.state, name)}
         dropped = stopped | self._left | {self._name(within) for within in self._known if not self._may_read(within)}
         run.state.files = {name: file for name, file in run.state.files.items() if name not in dropped}
         readable = {self._name(within) for within in self._selected if self._may_read(within)}
@@ -269,9 +270,12 @@ class _ProjectDocuments:
         stop = find_stop(self._run.state, name)
         if self._start(within):
             return "file", within
+        exclusion = find_exclusion(self._run.state, name)
         for folder in map(str, PurePosixPath(within).parents):
-            if self._start(f"{folder}/") > stop:
+            if self._start(f"{folder}/") > max(stop, exclusion):
                 return "folder", folder
+        if exclusion:
+            return None
         if self._start(RULES) > stop and within in self._discovered:
             return "rules", "."
         if stop or within not in self._known:

@@ -12,7 +12,7 @@ from cortex.ingest.following.import_counts import FollowedRecord, ReadFollowed, 
 from cortex.ingest.following.source_run import SourceRun, build_naming
 from cortex.ingest.imports.documents import FollowedEntry
 from cortex.ingest.imports.memory_access import MemoryAccess
-from cortex.settings.document_naming import escape_name, get_project_prefix
+from cortex.settings.document_naming import escape_name, get_project_prefix, list_places
 from cortex.settings.uploads import HandedSource, ServerUploads, read_uploads
 
 # The entries for discovery. No document's path begins with a slash.
@@ -21,6 +21,8 @@ NOTES = "/notes"
 # The entries that say where a document came from: discovery found it, or `--name` gave its name to a path.
 FOUND = "/found/{name}"
 NAMED = "/named/{name}//{path}"
+# The entry for a folder or file that the user left out.
+LEFT_OUT = "/left-out/{name}"
 # The times of what a source brought along, from an earlier release or the local database. Any other decision wins.
 _FOLLOWED_EARLIER = 1
 _STOPPED_EARLIER = 2
@@ -53,6 +55,11 @@ def find_stop(state: SourceState, name: str) -> int:
     return 0 if is_followed else micros
 
 
+def find_exclusion(state: SourceState, name: str) -> int:
+    """Return when a document or a folder above it was left out, or 0. A later discovery does not overrule that."""
+    return max(find_start(state, LEFT_OUT.format(name=place)) for place in list_places(name))
+
+
 async def read_record(run: SourceRun, detail: Literal["entries", "documents"]) -> FollowedRecord | None:
     """Merge the record into the run's state, and bring back what a restore has lost. An older server has none."""
     try:
@@ -79,14 +86,20 @@ async def write_entries(run: SourceRun, entries: Sequence[FollowedEntry]) -> Non
 async def apply_stops(run: SourceRun) -> FollowedRecord | None:
     """Make the run of a user's own source leave out what the project has stopped following since."""
     record = await read_record(run, "entries")
+    state = run.state
+    is_discovery = run.source.kind == "rules"
+    if is_discovery:
+        run.is_stopped = lambda name: find_exclusion(state, name) > 0
     if record is None or _is_new_decision(run):
         return record
-    state = run.state
     own = list_entry_names(run.source)[0]
     is_stopped = find_stop(state, own) > 0
     start = find_start(state, own)
-    run.is_stopped = lambda name: is_stopped or find_stop(state, name) > start
-    run.has_ended = is_stopped and run.source.kind != "rules"  # discovery still has private files
+    included_at = 0 if is_discovery else start
+    run.is_stopped = lambda name: (
+        is_stopped or find_stop(state, name) > start or find_exclusion(state, name) > included_at
+    )
+    run.has_ended = is_stopped and not is_discovery  # discovery still has private files
     state.files = {name: file for name, file in state.files.items() if file.is_private or not run.is_stopped(name)}
     return record
 
@@ -105,6 +118,7 @@ async def register_source(run: SourceRun, *, is_held: bool) -> None:
     if source.options.keys() - {"notes", "allow_secret"}:
         return
     names = list_entry_names(source)
+    await declare_origins(run, (LEFT_OUT.format(name=name) for name in source.left_out))
     if _is_new_decision(run):
         await write_entries(run, [FollowedEntry(id=ids.uuid8(name), is_followed=True) for name in names])
     elif not (is_held or _has_withheld(run)):
@@ -119,9 +133,11 @@ async def declare_origins(run: SourceRun, names: Iterable[str]) -> None:
     await write_entries(run, [FollowedEntry(id=key, is_followed=True) for key in new])
 
 
-async def stop_following(access: MemoryAccess, project: str, names: Sequence[str]) -> None:
+async def stop_following(access: MemoryAccess, project: str, names: Sequence[str], folders: Iterable[str]) -> None:
+    entries = [FollowedEntry(id=ids.uuid8(name), is_followed=False) for name in names]
+    entries += [FollowedEntry(id=ids.uuid8(LEFT_OUT.format(name=name)), is_followed=True) for name in folders]
     try:
-        await _send_entries(access, project, [FollowedEntry(id=ids.uuid8(name), is_followed=False) for name in names])
+        await _send_entries(access, project, entries)
     except Unavailable as error:
         if error.reason != "unsupported_operation":  # with an older server, only this machine follows
             raise

@@ -105,7 +105,8 @@ async def follow_source(access: MemoryAccess, source: FollowedSource, *, replace
     settings = access.settings
     main = locate_in_main(source)
     if replaces and (before := sources.find_source(settings, main)):
-        main = structs.replace(main, options=before.options | main.options, excluded=before.excluded)
+        left_out = main.left_out or before.left_out
+        main = structs.replace(main, options=before.options | main.options, excluded=before.excluded, left_out=left_out)
     is_published = await sharing.is_published(access, main)
     reason = None if is_published else explain_wrong_checkout(source)
     if source.kind == "file" and not reason:

@@ -1,20 +1,22 @@
 """Stopping to follow files, with or without ending their facts."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterator
+import os
+from collections.abc import Awaitable, Callable, Collection, Iterator
 from pathlib import Path
 
 from msgspec import structs
 
 from cortex.base import limits
-from cortex.errors import Forbidden, Invalid
+from cortex.errors import Forbidden, Invalid, NotFound
 from cortex.importers.following import check, sources
 from cortex.importers.following.sources import FollowedFile, FollowedSource, SourceState
 from cortex.ingest.following import project_record
-from cortex.ingest.imports.documents import EndDocuments, ImportedDocuments, make_unfollowed_error
+from cortex.ingest.imports.documents import EndDocuments, ImportedDocuments, list_all, make_unfollowed_error
 from cortex.ingest.imports.memory_access import MemoryAccess
+from cortex.ops.consistency import suspend_following
 from cortex.settings import Settings
-from cortex.settings.document_naming import escape_name
+from cortex.settings.document_naming import build_naming_context, escape_name, list_places, name_document
 from cortex.settings.project_detection import resolve_path
 
 
@@ -25,62 +27,103 @@ async def end_followed(
     folder: Path | None,
     end: Callable[[EndDocuments], Awaitable[ImportedDocuments]],
 ) -> ImportedDocuments:
-    """Stop following the named documents and paths, then end their facts unless the request keeps them.
+    """Stop following the named documents and folders, then end their facts unless the request keeps them.
 
-    Only a caller with a `folder` on this machine can name a path, which stands for all its documents.
-    Published files are no longer followed by any clone.
+    Only a caller with a `folder` on this machine can name a path. Published files are no longer followed by any clone.
     """
     settings = access.settings
-    changes, names, unfollowed, stops = await asyncio.to_thread(_plan_changes, settings, request.names, project, folder)
-    if request.keep_facts and (others := [name for name in request.names if name not in unfollowed]):
+    with suspend_following():
+        stored = {document.name for document in await list_all(access.call, project)}
+    plan = await asyncio.to_thread(_StopPlan, settings, request.names, project, folder, stored)
+    if request.keep_facts and (others := [name for name in request.names if name not in plan.followed]):
         raise make_unfollowed_error(others[0])
-    notes = []
+    unknown = [name for name, documents in plan.documents.items() if not documents and name not in plan.followed]
+    notes = [f"the project {project!r} has no document or folder of documents named {name!r}" for name in unknown]
+    # A server only notes it, because its clients repeat requests, and send the names of files that have no facts.
+    if unknown and folder is not None:
+        raise NotFound(notes[0], "`cortex document list` shows their names")
     if not request.dry_run:
         try:
-            await project_record.stop_following(access, project, stops)
+            await project_record.stop_following(access, project, plan.stops, plan.shared_folders)
         except Forbidden:
-            if not any(changes):  # the user has no source of their own to stop
+            if not any(plan.changes):  # the user has no source of their own to stop
                 raise
             notes.append("other clones keep following these files, because you may not publish them")
-        await asyncio.to_thread(sources.change_sources, settings, lambda each: changes.get(each.id, each))
-    result = ImportedDocuments(
-        project=project, documents=[], unfollowed=[] if request.dry_run else unfollowed, notes=notes
-    )
+        await asyncio.to_thread(sources.change_sources, settings, lambda each: plan.changes.get(each.id, each))
+    unfollowed = [] if request.dry_run else [name for name in plan.documents if name in plan.followed]
+    result = ImportedDocuments(project=project, documents=[], unfollowed=unfollowed, notes=notes)
+    names = list(dict.fromkeys([*(name for found in plan.documents.values() for name in found), *unknown]))
     for start in range(0, 0 if request.keep_facts else len(names), limits.IMPORT_FILES_MAX):
         part = await end(structs.replace(request, names=names[start : start + limits.IMPORT_FILES_MAX]))
         result = structs.replace(result, documents=[*result.documents, *part.documents], ended=part.ended)
     return result
 
 
-def _plan_changes(
-    settings: Settings, arguments: list[str], project: str, folder: Path | None
-) -> tuple[dict[str, FollowedSource | None], list[str], list[str], list[str]]:
-    """Return the changed sources by id, the documents to end, the followed arguments, and the project's stops."""
-    stops: list[str] = []
-    changes: dict[str, FollowedSource | None] = {}
-    documents = {argument: [argument] for argument in arguments}
-    followed: set[str] = set()
-    paths = {} if folder is None else {escape_name(str(resolve_path(folder / each))): each for each in arguments}
-    for source, state in _list_sources(settings, project):
+class _StopPlan:
+    """What the arguments of `document end` mean for the sources. `stored` has the names of the project's documents."""
+
+    def __init__(
+        self, settings: Settings, arguments: list[str], project: str, folder: Path | None, stored: Collection[str]
+    ) -> None:
+        self._paths = {escape_name(str(resolve_path(folder / each))): each for each in arguments if folder}
+        self._places = {
+            place: each for each in arguments for place in _name_places(settings, each, project, folder, stored)
+        }
+        self.documents: dict[str, list[str]] = {argument: [] for argument in arguments}
+        for name in sorted(stored):
+            for place in self._places.keys() & list_places(name):
+                self.documents[self._places[place]].append(name)
+        # The arguments that name something followed, and the changed sources by id. None removes a source.
+        self.followed: set[str] = set()
+        self.changes: dict[str, FollowedSource | None] = {}
+        # The entries that the project stops following, and the folders that it leaves out.
+        self.stops: list[str] = []
+        self.shared_folders: set[str] = set()
+        for source, state in _list_sources(settings, project):
+            self._plan_source(source, state)
+
+    def _plan_source(self, source: FollowedSource, state: SourceState) -> None:
         shared = {name for name, file in state.files.items() if state.remote and not file.is_private}
-        if (argument := paths.get(escape_name(source.path))) is not None:
+        if (argument := self._paths.get(escape_name(source.path))) is not None:
             if source.kind == "notes":
                 raise Invalid(f"{argument!r} is followed by the hooks", "run `cortex install --no-follow-memory`")
-            documents[argument] = [*(documents[argument] if argument in followed else ()), *state.files]
-            followed.add(argument)
-            changes[source.id] = None
+            self.documents[argument] += state.files
+            self.followed.add(argument)
+            self.changes[source.id] = None
             if state.remote and check.locate_repository(source):
-                stops += [*shared, project_record.list_entry_names(source)[0]]
-            continue
-        named = {name: name if name in documents else paths.get(file.path) for name, file in state.files.items()}
-        if excluded := {name: argument for name, argument in named.items() if argument is not None}:
-            documents |= {argument: [name] for name, argument in excluded.items()}
-            followed.update(excluded.values())
-            stops += shared & excluded.keys()
-            remaining = structs.replace(source, excluded=tuple(dict.fromkeys((*source.excluded, *excluded))))
-            changes[source.id] = None if source.kind == "file" else remaining
-    names = dict.fromkeys(name for each in documents.values() for name in each)
-    return changes, list(names), [argument for argument in documents if argument in followed], stops
+                self.stops += [*shared, project_record.list_entry_names(source)[0]]
+            return
+        excluded = []
+        folders: set[str] = set()
+        for name, file in state.files.items():
+            places = self._places.keys() & list_places(name)
+            for argument in filter(None, {self._paths.get(file.path), *map(self._places.get, places)}):
+                excluded.append(name)
+                self.documents[argument].append(name)
+                self.followed.add(argument)
+            folders |= places - {name}
+            if name in shared:
+                self.shared_folders |= places - {name}
+        if not excluded:
+            return
+        self.stops += shared.intersection(excluded)
+        remaining = structs.replace(
+            source,
+            excluded=tuple(dict.fromkeys((*source.excluded, *excluded))),
+            left_out=tuple(sorted(folders.union(source.left_out))),
+        )
+        self.changes[source.id] = None if source.kind == "file" else remaining
+
+
+def _name_places(
+    settings: Settings, argument: str, project: str, folder: Path | None, stored: Collection[str]
+) -> set[str]:
+    """Return the names that an argument may have: its own, or those of the path that it means in `folder`."""
+    if folder is None or argument in stored or not os.access(folder / argument, os.F_OK):
+        return {argument.rstrip("/") or argument}
+    # Outside repositories, a server's documents have their owner's prefix, and private ones do not.
+    namings = (build_naming_context(folder, project, shared=shared) for shared in {False, settings.url is not None})
+    return {name_document(folder / argument, naming) for naming in namings}
 
 
 def _list_sources(settings: Settings, project: str) -> Iterator[tuple[FollowedSource, SourceState]]:

@@ -140,7 +140,7 @@ class EndDocuments(Request[ImportedDocuments], frozen=True, kw_only=True):
     names: Annotated[
         list[fields.Key],
         Meta(
-            description="Document names or followed paths, as shown by `cortex document list`.",
+            description="Documents as `cortex document list` names them, their folders, or followed paths.",
             min_length=1,
             max_length=limits.IMPORT_FILES_MAX,
         ),

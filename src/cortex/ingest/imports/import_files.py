@@ -1,7 +1,9 @@
 """The operation that imports files: exports of other memories, documents, conversations and Cortex 4 databases."""
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from contextvars import ContextVar
 from dataclasses import replace
 from functools import partial
 from typing import cast
@@ -34,6 +36,8 @@ _IS_KNOWN = (
     "SELECT EXISTS (SELECT 1 FROM revision WHERE project_id = ?1 AND key >= ?2 || '#' AND key < ?2 || '$')"
     " OR EXISTS (SELECT 1 FROM revision WHERE project_id = ?1 AND thread = ?2)"
 )
+
+_IS_POSTPONED = ContextVar("is_embedding_postponed", default=False)
 
 
 @operation(
@@ -95,17 +99,28 @@ async def _read_locally(ctx: Context, request: Request[R]) -> R:
     return cast("R", await reader.run(ctx, request))
 
 
+@contextmanager
+def postpone_embedding(is_postponed: bool) -> Iterator[None]:
+    """Leave the facts that are imported in this block pending, because the caller has them embedded later."""
+    token = _IS_POSTPONED.set(is_postponed)
+    try:
+        yield
+    finally:
+        _IS_POSTPONED.reset(token)
+
+
 async def embed_imported(report: ImportReport, *contexts: Context) -> ImportReport:
     """Embed the imported facts, unless a background thread will. If that fails, they stay imported, with a notice."""
     pending = 0
     cause = None
     for ctx in contexts:
         index = ctx.semantic_index
-        if ctx.caller.alone:
+        embeds_now = ctx.caller.alone and not _IS_POSTPONED.get()
+        if embeds_now:
             await index.try_embed_pending(ctx.progress)
         left = await ctx.database.read(partial(index.count_pending, reach=ctx.reach))
         pending += left
-        if left and ctx.caller.alone and not index.embedder.unwanted:
+        if left and embeds_now and not index.embedder.unwanted:
             cause = index.embedder.explain_unavailable() or index.trouble or "run `cortex embed`"
     return note_pending(report, pending, cause)
 

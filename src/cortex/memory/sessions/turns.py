@@ -95,6 +95,15 @@ def count_kept(tx: Tx, project: str) -> tuple[int, int]:
     return sessions, turns
 
 
+def list_recent_prompts(tx: Tx, project: str, limit: int) -> list[str]:
+    rows: Any = tx.execute(
+        "SELECT substr(r.content, 1, r.meta ->> ?) FROM project AS p CROSS JOIN revision AS r ON r.project_id = p.id"
+        " WHERE p.name = ? AND r.type = ? ORDER BY r.valid_from DESC LIMIT ?",
+        (f'$."{PROMPT_LENGTH_KEY}"', project, TYPE, limit),
+    )
+    return [prompt for (prompt,) in rows if prompt]
+
+
 def refuse_turn(fact_type: object) -> None:
     """Raise Invalid if a caller would write, change or copy a turn."""
     if fact_type == TYPE:

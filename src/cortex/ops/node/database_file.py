@@ -178,6 +178,7 @@ class Status(Result, frozen=True, kw_only=True):
     private_facts: int | None = None
     current_private_facts: int | None = None
     kept_turns: Annotated[int | None, Meta(description="The kept conversations' turns, in all projects.")] = None
+    private_pending: Annotated[int | None, Meta(description="The private facts and turns without a vector.")] = None
     learning: Annotated[LearningStatus | None, Meta(description="Shown only to the local owner.")] = None
     message_learning: MessageLearning | None = None
     clients: list[ClientActivity] = []

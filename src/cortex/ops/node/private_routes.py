@@ -6,6 +6,7 @@ from msgspec import structs
 
 from cortex.memory.learned.status import read_learning_status
 from cortex.memory.sessions import captured, turns
+from cortex.ops.kept_turns import count_unembedded_turns
 from cortex.ops.node.database_file import ReadStatus, Status, read_figures
 from cortex.ops.private.files import BothFiles
 
@@ -29,6 +30,7 @@ async def read_status(both: BothFiles, request: ReadStatus) -> Status:
         private_facts=facts,
         current_private_facts=private.current_facts,
         kept_turns=await both.ctx.database.read(turns.count_turns),
+        private_pending=private.pending + await count_unembedded_turns(both.ctx),
         last_activity_at=last,
         review_waiting=waiting,
         review_pending=pending,
