@@ -90,12 +90,12 @@ def answer_questions(monkeypatch, **answers):
     """Answer each question by its first word, and with no by default. Return the first words that were asked."""
     asked = []
 
-    def confirm(question):
+    def ask(question):
         asked.append(question.split()[0])
-        return answers.get(asked[-1], False)
+        return "y" if answers.get(asked[-1]) else "n"
 
     monkeypatch.setattr(terminal, "is_interactive", lambda: True)
-    monkeypatch.setattr(terminal, "confirm", confirm)
+    monkeypatch.setattr(terminal, "ask", ask)
     return asked
 
 

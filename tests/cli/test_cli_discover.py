@@ -116,7 +116,7 @@ def test_discovery_previews_without_creating_anything(documented_repo: Path, hom
         ] == [reason]
     assert code == 1
     assert "  AGENTS.md  AGENTS.md  2 new, 0 already stored, 0 skipped" in out.decode().splitlines()
-    assert "    - Rules > Style: Use tabs." in out.decode().splitlines()
+    assert "Use tabs." not in out.decode()
     assert ["Rules: Be kind.", "Rules > Style: Use tabs."] in [each["facts"] for each in plan.body["files"]]
     assert b"14 facts to import from 13 files" in out
     assert b"nothing was imported: run `cortex import --discover --yes` to import these files" in err
@@ -141,7 +141,6 @@ def test_dry_run_does_not_prompt(documented_repo: Path) -> None:
 
     assert code == 0
     assert err == WITHOUT_GIT
-    assert "    - Rules > Style: Use tabs." in out.decode().splitlines()
     assert b"14 facts to import from 13 files" in out
 
 

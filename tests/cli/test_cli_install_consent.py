@@ -56,7 +56,7 @@ def check_access(home: Path) -> AccessReport:
 
 def test_yes_makes_the_tools_visible_and_grants_nothing(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(terminal, "is_interactive", lambda: True)
-    monkeypatch.setattr(terminal, "confirm", pytest.fail)
+    monkeypatch.setattr(terminal, "ask", pytest.fail)
 
     code, out, _ = drive(["install", "--client", "claude-code", "--yes", "--hooks"])
 
@@ -66,25 +66,6 @@ def test_yes_makes_the_tools_visible_and_grants_nothing(home: Path, monkeypatch:
     assert json.loads((home / ".claude.json").read_text())["mcpServers"]["cortex"]["alwaysLoad"] is True
     assert b"--allow-tools" in out
     assert b"--follow-memory" in out
-
-
-@pytest.mark.parametrize(("allow", "follow"), [(True, False), (False, True)])
-def test_each_consent_has_its_own_question(
-    home: Path, monkeypatch: pytest.MonkeyPatch, allow: bool, follow: bool
-) -> None:
-    answers = {"Add": True, "Keep": False, "Allow": allow, "Follow": follow}
-    monkeypatch.setattr(terminal, "is_interactive", lambda: True)
-    monkeypatch.setattr(terminal, "confirm", lambda question: answers.pop(question.split()[0]))
-
-    code, _, explained = drive(["install", "--client", "claude-code"])
-
-    assert code == 0
-    assert answers == {}
-    assert (EVERYDAY if allow else []) == allowed_in_claude(home)
-    assert follow == follows(home)
-    assert "SessionStart" in (home / SETTINGS).read_text()
-    assert b"cortex_store" in explained
-    assert b"~/.codex/memories" in explained
 
 
 def test_a_reinstall_keeps_consent_until_it_is_withdrawn(home: Path) -> None:

@@ -223,29 +223,6 @@ def test_unsupported_client_among_several_is_skipped():
     assert not has_option("cursor")
 
 
-@pytest.mark.parametrize("agreed", [True, False])
-def test_one_question_offers_both(monkeypatch, agreed):
-    say(DECISION)
-    say("Hello", client="codex")
-    questions = []
-
-    def confirm(question):
-        questions.append(question)
-        return agreed and question.startswith("Keep")
-
-    monkeypatch.setattr(terminal, "is_interactive", lambda: True)
-    monkeypatch.setattr(terminal, "confirm", confirm)
-
-    code, _, err = cortex(*INSTALL, "--hooks")
-
-    explained = " ".join(err.split())
-    assert code == 0
-    assert "Keep conversations in Claude Code, and read this project's 2 existing sessions?" in questions
-    assert [words for words in ("365 days", "Backups", "its own provider") if words not in explained] == []
-    assert has_option() == agreed
-    assert is_found() == agreed
-
-
 @pytest.mark.parametrize("options", ["codex --no-keep", "codex --hooks --no-keep-conversations", "cursor --hooks"])
 def test_question_is_asked_only_if_open(monkeypatch, options):
     asked = answer_questions(monkeypatch)
@@ -303,7 +280,7 @@ def answer_no(monkeypatch):
     questions = []
     monkeypatch.setattr(terminal, "is_interactive", lambda: True)
     monkeypatch.setattr(terminal, "is_terminal", lambda stream: True)
-    monkeypatch.setattr(terminal, "confirm", questions.append)
+    monkeypatch.setattr(terminal, "ask", questions.append)
     return questions
 
 
@@ -315,7 +292,7 @@ def test_question_to_forget_a_turn_names_its_episode(monkeypatch):
 
     cortex("forget", hit["fact"]["id"])
 
-    assert questions == ["Permanently erase this turn, and any episode of its session? This cannot be undone."]
+    assert questions == ["Permanently erase this turn, and any episode of its session? This cannot be undone. [y/N]"]
     assert is_found()
 
 

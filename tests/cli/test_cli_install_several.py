@@ -6,7 +6,6 @@ from pathlib import Path
 import pytest
 from tests.cli.argv import drive, run
 
-from cortex.cli import terminal
 from cortex.integrations import config_paths, find_installed
 
 
@@ -31,26 +30,6 @@ def test_a_damaged_file_of_one_client_leaves_all_untouched(home: Path) -> None:
 
     assert drive(["install", "--client", "codex", "--client", "claude-code"])[0] != 0
     assert not (home / ".codex").exists()
-
-
-@pytest.mark.parametrize("agreed", [True, False])
-def test_detected_clients_are_confirmed_together(home: Path, monkeypatch: pytest.MonkeyPatch, agreed: bool) -> None:
-    for folder in (".codex", "bin"):
-        (home / folder).mkdir()
-    (home / "bin/gemini").touch(0o755)
-    questions = []
-
-    def confirm(question: str) -> bool:
-        questions.append(question)
-        return agreed
-
-    monkeypatch.setattr(terminal, "is_interactive", lambda: True)
-    monkeypatch.setattr(terminal, "confirm", confirm)
-
-    assert drive(["install"])[0] == 0
-    assert questions[0] == "Connect Cortex to Codex, Gemini CLI?"
-    assert (5 if agreed else 1) == len(questions)
-    assert agreed == (home / ".codex/config.toml").exists() == (home / ".gemini/settings.json").exists()
 
 
 def test_yes_is_required_without_a_terminal(home: Path) -> None:

@@ -205,7 +205,7 @@ def test_ending_consent_stops_an_active_run(model):
 @pytest.mark.parametrize("is_first", [True, False])
 def test_install_asks_for_each_run(model, monkeypatch, is_first):
     say(PNPM)
-    asked = answer_questions(monkeypatch, Send=is_first, Learn=not is_first)
+    asked = answer_questions(monkeypatch, Set=True, See=True, Send=is_first, Learn=not is_first)
 
     code, _, err = cortex(*INSTALL)
 
@@ -230,7 +230,8 @@ def test_install_implies_no_consent(model, monkeypatch, option):
 def test_install_succeeds_with_incomplete_model_settings(model, monkeypatch):
     learners.configure_model(None)
     monkeypatch.setenv("CORTEX_LEARN_URL", model.url)
-    answer_questions(monkeypatch)
+    say(PNPM)
+    answer_questions(monkeypatch, Set=True, See=True)
 
     code, _, err = cortex(*INSTALL)
 

@@ -139,6 +139,29 @@ def test_clone_that_only_connected_imports_edits_new_rules_and_deletions(company
     assert company.list_texts() == ["Use tabs."]
 
 
+@pytest.mark.parametrize("is_later", [True, False])
+def test_folder_that_was_left_out_stays_out_for_every_clone(company: Company, is_later: bool) -> None:
+    ana = company.join("ana")
+    publish(ana, NEW)
+    publish(ana, "Use Perl.\n", "lessons/perl.md")
+    if is_later:
+        ana.run(*DISCOVER)
+        ana.run("document", "end", "lessons")
+    else:
+        ana.run(*DISCOVER, "--exclude", "lessons")
+    ben = company.join("ben")
+    publish(ben, "Use Tcl.\n", "lessons/tcl.md")
+
+    read(ben)
+    ben.run(*DISCOVER)
+    ana.git("pull")
+    read(ana)
+    assert company.list_texts() == NEW_TEXTS
+
+    ben.run("import", "--follow", "lessons")
+    assert "Use Tcl." in company.list_texts()
+
+
 def test_first_briefing_has_the_merged_text(ben: Teammate) -> None:
     publish(ben, NEW)
     briefing = brief(ben, "first")

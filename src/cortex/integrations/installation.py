@@ -216,14 +216,14 @@ def _list_profile_edits(
 ) -> list[FileEdit]:
     """List the edits for the user's files that were installed with another CLAUDE_CONFIG_DIR, or a similar variable.
 
-    A record has only the file's path, so each folder above it is tried as the variable's value.
+    A record has only the file's path, so each folder above it is tried as each variable's value.
     """
     changed = file_backup.list_changed_user_files(home, host.name)
     changed -= {project_detection.resolve_path(edit.path) for edit in known}
     if not changed:
         return []
     folders = sorted({folder for path in changed for folder in path.parents}, reverse=True)
-    profiles = [{}, *(dict.fromkeys(client_folders.PROFILE_VARIABLES, str(folder)) for folder in folders)]
+    profiles = [{}, *({name: str(folder)} for folder in folders for name in client_folders.PROFILE_VARIABLES)]
     if variable := host.servers.files.variable:
         profiles += [{variable: str(path)} for path in sorted(changed)]
     edits = []

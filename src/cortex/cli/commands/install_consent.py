@@ -10,7 +10,7 @@ from cortex.cli.commands.import_discover import PREVIEW_LINES_MAX, ask_to_leave_
 from cortex.cli.commands.import_leftovers import shorten_path
 from cortex.cli.commands.install_findings import Findings
 from cortex.cli.commands.install_parts import PARTS, Part
-from cortex.cli.commands.install_plan import Choices, Plan, describe_destinations
+from cortex.cli.commands.install_plan import Choices, Plan, describe_destinations, list_warnings
 from cortex.cli.commands.install_results import wrap_text
 
 _NAMES_SHOWN = 4
@@ -112,7 +112,7 @@ class Consent:
         where = "in all your projects" if plans[0].scope == "user" else "in this project"
         yield ""
         yield "Cortex will:"
-        yield from wrap_text(f"give {_list_titles(proposed)} tools to search and store facts, {where}", "  - ")
+        yield from wrap_text(f"connect {_list_titles(proposed)} {where}, with tools to search and store facts", "  - ")
         for part in PARTS:
             if enabled := [plan for plan in proposed if part.is_on(plan)]:
                 yield from wrap_text(_describe_part(part, enabled), "  - ")
@@ -123,7 +123,7 @@ class Consent:
         if declined:
             yield from wrap_text(f"Left out, as you chose before: {', '.join(declined)}.")
         yield ""
-        yield from wrap_text(describe_storage(proposed))
+        yield from format_consequences(proposed)
         yield from wrap_text("`cortex uninstall` restores your clients' files. `--dry-run` shows the details.")
         yield ""
 
@@ -140,15 +140,17 @@ class Consent:
             yield from wrap_text(text, f"  {label:<15}")
 
 
-def describe_storage(plans: list[Plan]) -> str:
-    """Say where the facts and conversations go."""
+def format_consequences(plans: list[Plan]) -> Iterator[str]:
+    """Yield the warnings, and say where the facts and conversations go."""
+    for warning in dict.fromkeys(warning for plan in plans for warning in list_warnings(plan)):
+        yield from wrap_text(warning)
     plan = plans[0]
     if plan.settings.url or plan.connections or any(install_parts.list_fact_recipients(plan.settings)):
         sentences = list(describe_destinations(plan))
     else:
         folder = shorten_path(str(plan.settings.db.parent))
         sentences = [f"Everything stays on this machine, in {folder}, and in the backups that you make."]
-    return " ".join([*sentences, "An agent shows what it reads from Cortex to its own provider."])
+    yield from wrap_text(" ".join([*sentences, "An agent shows what it reads from Cortex to its own provider."]))
 
 
 def _describe_part(part: Part, enabled: list[Plan]) -> str:

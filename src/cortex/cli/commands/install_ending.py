@@ -3,11 +3,11 @@
 from cortex.cli import terminal
 from cortex.cli.click_classes import Globals
 from cortex.cli.commands import install_results
-from cortex.cli.commands.install_consent import describe_storage
+from cortex.cli.commands.install_consent import format_consequences
 from cortex.cli.commands.install_findings import Findings
 from cortex.cli.commands.install_learning import offer_learning
 from cortex.cli.commands.install_parts import PARTS
-from cortex.cli.commands.install_plan import Plan, list_warnings
+from cortex.cli.commands.install_plan import Plan
 from cortex.cli.commands.install_results import InstallResult, InstallResults, wrap_text
 from cortex.cli.run import print_result
 from cortex.retrieval.embed import choose
@@ -26,8 +26,6 @@ def finish_install(
     if options.json:  # a program may search at once, so the embedding is not left for later
         return print_result(_import_project(plans, results, findings, embeds=True), as_json=True)
     install_results.print_connected(results)  # first, because reading many sessions takes a while
-    for warning in dict.fromkeys(warning for plan in plans for warning in list_warnings(plan)):
-        terminal.say(wrap_text(warning))
     embeds_later = findings.can_embed_later()
     result = _import_project(plans, results, findings, embeds=not embeds_later)
     install_results.print_imported(result)
@@ -41,7 +39,7 @@ def finish_install(
     if result.exit_code:
         terminal.say(["Everything else is set up and ready to use."])
     if not was_asked:
-        terminal.say(wrap_text(describe_storage(plans)))
+        terminal.say(format_consequences(plans))
         terminal.say(wrap_text(_describe_unused_parts(plans)))
     learning_code = None
     if may_ask and findings.session_count:

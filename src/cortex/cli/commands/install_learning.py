@@ -16,16 +16,16 @@ from cortex.settings import Settings
 
 _PART = "learning"
 _OFFER = (
-    "Cortex can also learn your rules and decisions from the past sessions. That sends their text off this machine,"
-    " to your client's model."
+    "Cortex can also learn your rules and decisions from the past sessions. That sends their text to a language"
+    " model, usually your client's."
 )
 
 
 def offer_learning(settings: Settings, plans: list[Plan], project: str) -> int | None:
     """Offer a first run, and then a run after each session. Return the exit code, or None if nothing was learned."""
     plans = [plan for plan in plans if can_keep_conversations(plan.host) and (plan.launch.keep or not plan.hooks)]
-    has_model = any(shutil.which(command) for plan in plans for command in plan.host.commands)
-    if not has_model or install_parts.is_declined(settings.home, _PART, project):
+    has_model = settings.learn_url or any(shutil.which(command) for plan in plans for command in plan.host.commands)
+    if not (plans and has_model) or install_parts.is_declined(settings.home, _PART, project):
         return None
     if daily.find_consent(settings, project) is not None:
         return None
@@ -49,7 +49,10 @@ def _learn(settings: Settings, plans: list[Plan]) -> int | None:
     except Invalid as error:
         terminal.note([f"note: cannot learn: {terminal.one_line(str(error))}"])
         return None
-    if consent.list_calling_clients() or not choice.models:
+    if consent.list_calling_clients():
+        terminal.note(["note: cannot learn inside an agent's session: run `cortex learn` in your own terminal"])
+        return None
+    if not choice.models:
         terminal.note(f"note: cannot learn: {terminal.one_line(str(error))}" for error in choice.errors.values())
         return None
     options = LearnOptions(clients=tuple(choice.models))

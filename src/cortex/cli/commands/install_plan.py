@@ -37,6 +37,7 @@ from cortex.settings import Settings, known_folders
 from cortex.settings.connections import Connection, list_connections
 
 _OFF_VALUES: dict[type, str] = {bool: "false", list: "[]", dict: "{}"}
+_OTHER_PROJECTS = "To keep a project's existing sessions too, run this command again in that project."
 _KEPT_CONVERSATIONS = (
     "Conversations that were already kept stay. To erase them with their sessions' episodes, run"
     " `cortex forget --type cortex.turn --all-projects`."
@@ -220,6 +221,8 @@ def list_warnings(plan: Plan) -> Iterator[str]:
     if plan.choices.allow_tools:
         yield from _describe_project_grant(plan)
         yield from (f"Not changed: {clause}." for clause in plan.access.describe_restrictions())
+    if plan.choices.history and plan.launch.keep_conversations and not plan.reads_history:
+        yield _OTHER_PROJECTS
     if plan.kept_conversations and not plan.launch.keep_conversations:
         yield _KEPT_CONVERSATIONS
 
@@ -358,7 +361,7 @@ def _describe_conversations(plan: Plan) -> PlanItem:
     if plan.reads_history:
         sentences.append("This project's existing sessions are kept too, from every client that Cortex can read.")
     elif plan.choices.keep_conversations:
-        sentences.append("To keep a project's existing sessions too, run this command again in that project.")
+        sentences.append(_OTHER_PROJECTS)
     sentences.append("Turn off: --no-keep-conversations.")
     return PlanItem(topic="conversations", enabled=True, text=" ".join(sentences))
 

@@ -167,7 +167,7 @@ class EndDocuments(Request[ImportedDocuments], frozen=True, kw_only=True):
             raise Invalid("`keep_facts` and `missing` cannot be combined", "pass only one of them")
 
     def needs_following(self) -> bool:
-        return self.forget_shared
+        return not self.missing
 
 
 def make_unfollowed_error(name: str) -> NotFound:
