@@ -407,7 +407,6 @@ def _describe_remains(current: Settings) -> list[str]:
     return [
         *lines,
         "Backups, exports, team files in repositories and facts on a server stay where they are.",
-        "If you used `--scope project` in other repositories, first run `cortex uninstall` in each.",
         f"To remove the program, run `pip uninstall {DISTRIBUTION}`, or the same with `uv tool` or `pipx`.",
     ]
 
