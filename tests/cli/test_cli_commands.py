@@ -121,10 +121,22 @@ def test_mistyped_command_suggests_the_closest() -> None:
     [
         ("delete x", "`cortex retract` or `cortex forget`"),
         ("key delete x", "`cortex key revoke`"),
+        ("continue", "`cortex recall continue`"),
+        ("handover", "`cortex recall continue`"),
+        ("why is this so", "`cortex search why did we drop Redis`"),
+        ("impact", "`cortex code impact`"),
+        ("secrets", "`cortex audit`"),
+        ("unfinished", "`cortex recall`"),
+        ("sessions", "`cortex activity` or `cortex help sessions`"),
     ],
 )
 def test_command_synonym_suggests_the_command(words: str, meant: str) -> None:
     assert f"  did you mean {meant}?".encode() in drive(words.split())[2]
+
+
+def test_help_mentions_the_hand_over() -> None:
+    assert b"hand-over" in drive(["--help"])[1]
+    assert b"cortex recall continue" in drive(["recall", "--help"])[1]
 
 
 def test_every_synonym_maps_to_an_existing_command() -> None:

@@ -1,6 +1,7 @@
 """The command tree, built from the operation catalog and the standalone commands, and `cortex help`, which lists it."""
 
 import importlib
+import re
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import cache
@@ -60,7 +61,10 @@ USAGES = {
         "resume": "enable hooks on",
         "install --hooks": "enable hooks",
         "hub sync": "pull push",
-        "activity": "logs",
+        "activity": "conversations logs sessions transcripts",
+        "help sessions": "sessions",
+        "recall continue": "handoff handover",
+        "connect URL": "login",
         "list --changes": "timeline",
         "history ID": "diff timeline",
         "vfs diff PATH": "diff",
@@ -100,6 +104,8 @@ _COMMAND_CLASSES = {
 }
 # A mistyped command gets a suggestion only if the two names are at least this similar.
 _SIMILARITY_MIN = 0.7
+# An unknown command gets up to this many suggestions from the help.
+_SUGGESTIONS_MAX = 3
 
 
 @dataclass(frozen=True)
@@ -193,13 +199,9 @@ class Group(click.Group):
         """Return the named subcommand. Raise Invalid with a suggestion if it does not exist."""
         command = self.get_command(ctx, word)
         if command is None:
-            import difflib  # only a mistyped command needs it
+            from cortex.cli import help_texts  # only an unknown command needs it
 
-            from cortex.cli import help_texts
-
-            suggestions = self._find_synonyms(word, SYNONYMS) or difflib.get_close_matches(
-                word, self.list_commands(ctx), 1, _SIMILARITY_MIN
-            )
+            suggestions = self._suggest_commands(ctx, word)
             choices = " or ".join(f"`{ctx.command_path} {name}`" for name in suggestions)
             hint = f"did you mean {choices}?" if suggestions else f"see `{ctx.command_path} --help`"
             if suggestions == ["retract", "forget"]:
@@ -214,6 +216,16 @@ class Group(click.Group):
                 raise Invalid(f"the argument of `{word}` is not a fact's id", hint)
             raise Invalid(f"no such command: {word[:60]!r}", hint)
         return command
+
+    def _suggest_commands(self, ctx: click.Context, word: str) -> list[str]:
+        import difflib  # only an unknown command needs it
+
+        if synonyms := self._find_synonyms(word, SYNONYMS):
+            return synonyms
+        similar = difflib.get_close_matches(word, self.list_commands(ctx), 1, _SIMILARITY_MIN)
+        if self._prefix:
+            return similar
+        return (_find_named_commands(word) or similar or _find_described_commands(word))[:_SUGGESTIONS_MAX]
 
     def _find_synonyms(self, word: str, table: dict[str, tuple[str, ...]]) -> list[str]:
         specs = _filter_by_prefix(self._prefix, list_command_specs())
@@ -313,6 +325,28 @@ def _format_areas(areas: "dict[str, Area]") -> str:
     formatter.write_paragraph()
     formatter.write_text("Run `cortex help COMMAND` for options and examples.")
     return formatter.getvalue().rstrip("\n")
+
+
+def _find_named_commands(word: str) -> list[str]:
+    """Return the subcommands with this name, or else the everyday examples whose arguments start with it."""
+    from cortex.cli.help_texts import EVERYDAY, EXAMPLES  # only the help needs it
+
+    if named := [" ".join(spec.words) for spec in list_visible_commands(()) if spec.words[-1] == word]:
+        return named
+    examples = (f"{command} {arguments}" for command in EVERYDAY for arguments in EXAMPLES.get(command, ()))
+    return [example for example in examples if example.split()[1:2] == [word]]
+
+
+def _find_described_commands(word: str) -> list[str]:
+    """Return the everyday commands whose help has a word, or else the other commands whose summary has it."""
+    from cortex.cli.help_texts import EVERYDAY, NOTES  # only the help needs it
+
+    def has_word(text: str) -> bool:
+        return not {word, f"{word}s", word.removesuffix("s")}.isdisjoint(re.findall(r"[\w-]{2,}", text.lower()))
+
+    if everyday := [name for name, summary in EVERYDAY.items() if has_word(f"{summary} {NOTES.get(name, '')}")]:
+        return everyday
+    return [" ".join(spec.words) for spec in list_visible_commands(()) if has_word(spec.about())]
 
 
 def _find_usages(group: tuple[str, ...], word: str) -> str:

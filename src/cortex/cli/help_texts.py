@@ -14,10 +14,7 @@ class Area(NamedTuple):
 
 
 TAGLINE = "Shared, verifiable memory for AI agents, in one SQLite file."
-FOOTER = (
-    "Run `cortex help COMMAND` for options and examples, `cortex help AREA` for the commands of an area, or"
-    " `cortex help --all` for the complete list."
-)
+FOOTER = "For more: `cortex help COMMAND`, `cortex help AREA` or `cortex help --all`."
 
 # `cortex --help` shows one line per everyday command and per area. It must fit in 40 lines.
 EVERYDAY = {
@@ -25,9 +22,10 @@ EVERYDAY = {
     "install": "Connect Cortex to your AI tools",
     "learn": "Learn rules and decisions from your past agent sessions",
     "status": "Show connected clients, stored facts and recent activity",
+    "activity": "List agent sessions, and the facts that they received",
     "store": "Store a fact",
     "search": "Search the facts",
-    "recall": "Print a briefing for a task, within a token budget",
+    "recall": "Print a briefing, or with `continue` a session's hand-over",
     "list": "List facts, most recently changed first",
     "show": "Show one fact in full",
     "revise": "Correct or update a fact",
@@ -107,8 +105,12 @@ HIDDEN = {
 NOTES = {
     "store": "Without CONTENT, piped text is stored. A replacement, or a new value of a key, inherits the old fact's"
     " type and tags unless you pass them.",
-    "list": "At a terminal, up to 1,000 facts are shown, one per line, through $PAGER. `cortex tags` is short for"
-    " --count-by tag, and `cortex log` for --changes.",
+    "search": "It also covers saved agent sessions and kept conversations, so you can ask why something was done.",
+    "recall": "`cortex recall continue` prints the hand-over of an unfinished agent session. To give it to an agent,"
+    ' start a new session with the prompt "continue".',
+    "list": "At a terminal, up to 1,000 facts are shown, one per line, through $PAGER, or 50 without a pager."
+    " `cortex tags` is short for --count-by tag, and `cortex log` for --changes.",
+    "help": "At a terminal, a result that fills two screens opens in $PAGER, unless you pass --no-pager.",
     "revise": "With only an ID, the text opens in $VISUAL or $EDITOR. --tag replaces all tags.",
     "retract": "To retract several facts, pass several ids or a filter such as --tag."
     " For scripts, `cortex retract-many` also takes --if-digest, which fails if the selection changed after a preview.",
@@ -128,8 +130,8 @@ EXAMPLES = {
         '"We deploy on Tuesdays" --type decision --key deploy-day',
         '"Invoices are sent on the 3rd" --project billing --tag dates',
     ),
-    "search": ("when do we deploy --limit 3", '"invoices" --all-projects --since 7d'),
-    "recall": ('"fix the invoice export" --max-tokens 500',),
+    "search": ("when do we deploy --limit 3", "why did we drop Redis", '"invoices" --all-projects --since 7d'),
+    "recall": ('"fix the invoice export" --max-tokens 500', "continue"),
     "list": ("--type decision --since 7d", "--source README.md --full", "--all-projects --json"),
     "show": ("7f3a9c2e",),
     "revise": ('7f3a9c2e "We deploy on Thursdays"', "7f3a9c2e", "7f3a9c2e --project billing", "7f3a9c2e --undo"),
@@ -138,6 +140,7 @@ EXAMPLES = {
     "forget": ("7f3a9c2e", "--tag scratch --yes", '--containing "Ana Ruiz" --all-projects'),
     "import": ("notes.md docs/", "--discover"),
     "export": ("--all-projects --output memory.jsonl", "--format markdown --output notes/"),
+    "activity": ("", "last"),
     "review": ("", "--all-projects"),
     "share": ("7f3a9c2e", "--follow"),
     "project rename": ("biling billing --join",),

@@ -56,7 +56,8 @@ def format_list(listing: results.SessionList) -> Iterator[str]:
     if listing.done:
         yield "Sessions that are done were merged elsewhere. `cortex session clean` ends them."
     if not listing.total:
-        yield "No matching sessions. `cortex session start` starts one."
+        yield "No matching work sessions. `cortex session start` starts one."
+        yield "To list your agents' conversations, run `cortex activity`."
     yield from _format_omitted(listing.total - len(listing.sessions))
 
 
