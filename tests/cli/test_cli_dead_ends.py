@@ -125,19 +125,43 @@ def test_terminal_names_the_file(monkeypatch):
     assert re.search(r"recorded +\S+ \S+ [+-]\d{4}", type_command(f"show {line[:8]}"))
 
 
-@pytest.mark.skipif(sys.platform == "win32", reason="needs a pseudo-terminal")
-def test_long_list_goes_to_the_pager(process):
+def run_at_terminal(process, line, rows, term="xterm"):
+    """Return the lines that a command printed itself. Its pager writes to the file `paged`."""
     import termios
 
-    type_command("store 'Deploys run on Monday'")
-    type_command("store 'Tests need Docker'")
     leader, follower = os.openpty()
-    termios.tcsetwinsize(follower, (2, 80))
-    process("ls", stdin=follower, stdout=follower, env=os.environ | {"PAGER": "cat > paged", "TERM": "xterm"})
+    termios.tcsetwinsize(follower, (rows, 50))
+    process(*line.split(), stdin=follower, stdout=follower, env=os.environ | {"PAGER": "cat > paged", "TERM": term})
+    os.write(follower, b"end\n")
+    printed = b""
+    while not printed.endswith(b"end\r\n"):
+        printed += os.read(leader, 65536)
     os.close(follower)
     os.close(leader)
+    return printed.decode().splitlines()[:-1]
 
-    assert len(Path("paged").read_text().splitlines()) == 2
+
+@pytest.mark.skipif(sys.platform == "win32", reason="needs a pseudo-terminal")
+@pytest.mark.parametrize("line", ["ls", "search deploys", "activity --unused"])
+def test_long_output_goes_to_the_pager(process, line):
+    type_command("store 'Deploys run on Monday'")
+    type_command("store 'Deploys need Docker'")
+
+    assert run_at_terminal(process, line, rows=24)
+    assert run_at_terminal(process, f"{line} --no-pager", rows=1)
+    assert not Path("paged").exists()
+    assert run_at_terminal(process, line, rows=1) == []
+    assert "Deploys" in Path("paged").read_text()
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="needs a pseudo-terminal")
+def test_list_is_one_page_without_a_pager(process):
+    drive(["store-batch", json.dumps([{"content": f"Table {number} is archived"} for number in range(60)])])
+
+    *facts, more = run_at_terminal(process, "list", rows=24, term="dumb")
+
+    assert len(facts) == 50
+    assert more.startswith("more: ")
 
 
 def test_paused_hooks_are_silent_and_reported(process):

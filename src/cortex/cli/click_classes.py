@@ -46,7 +46,7 @@ class Globals:
     has_user: bool = False
     # Set by the commands that have --ids.
     ids_only: bool = False
-    # Set by `list`. They apply only at a terminal.
+    # These apply only at a terminal. `list` sets `full`.
     paged: bool = False
     full: bool = False
 
@@ -58,7 +58,8 @@ def read_globals(ctx: click.Context) -> Globals:
     has_user = not values.keys().isdisjoint(_USER_OPTIONS) and not ctx.resilient_parsing
     if has_user:
         flags["project"] = _read_user_project(values)
-    return Globals(project=values.get("project"), json=bool(values.get("json")), flags=flags, has_user=has_user)
+    paged = not values.get("no_pager")
+    return Globals(values.get("project"), json=bool(values.get("json")), flags=flags, has_user=has_user, paged=paged)
 
 
 def _read_user_project(values: Mapping[str, str]) -> str:
@@ -197,6 +198,8 @@ class CommandLine(click.Command):
             if isinstance(parameter, click.Option)
             for name in (*parameter.opts, *parameter.secondary_opts)
         }
+        # Every command accepts this option, although only `list` declares it.
+        ctx.meta.setdefault(_GLOBALS_META_KEY, {})["no_pager"] = "--no-pager" in args
         args = self._prepare_args(args, takes_value)
         warn_of_repeated_options(self, ctx, args)
         return super().parse_args(ctx, args)

@@ -29,7 +29,7 @@ _SPELLINGS = {
     "--dry-run": "-n --preview",
     "--yes": "-y",
 }
-# These ask for behaviour that is the default.
+# `--oneline` asks for the default, and `--no-pager` is read before the options are parsed.
 _IGNORED = ("--no-pager", "--oneline")
 
 

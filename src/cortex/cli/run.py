@@ -85,6 +85,7 @@ def run_operation(operation: Operation, data: dict[str, object], options: Global
     else:
         with reading:
             result = reading.mark(request, _dispatch(settings, operation, request, stream, project))
+    options = replace(options, paged=options.paged and operation.effect == "read")
     code = _print_as_requested(result, options, to_stderr=stream.used)
     if not options.json:
         terminal.note(

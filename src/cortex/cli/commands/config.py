@@ -54,7 +54,7 @@ def show(ctx: click.Context, name: str) -> int:
     shown = ShownSettings(settings=[_describe_setting(setting, loaded) for setting in chosen])
     if options.json:
         return print_result(shown, as_json=True)
-    terminal.say(_format_table(shown.settings))
+    terminal.say(_format_table(shown.settings), paged=options.paged)
     return 0
 
 

@@ -19,6 +19,7 @@ from cortex.cli import terminal, values
 from cortex.cli.click_classes import Globals, read_globals
 from cortex.cli.load_settings import load
 from cortex.cli.operation_command import OperationCommand
+from cortex.cli.pager import find_pager
 from cortex.cli.run import call_operation, follow_project, is_database_missing
 from cortex.dispatch.invoke import decode
 from cortex.errors import Invalid, NotFound
@@ -98,7 +99,8 @@ class ListCommand(FactsCommand):
 
     def send(self, data: dict[str, object], options: Globals) -> int:
         if terminal.is_terminal(invocation.get_stream("stdout")) and not (options.json or options.ids_only):
-            data = {"limit": limits.PAGE_MAX, **data}
+            has_room = not options.paged or find_pager(invocation.ENVIRON)
+            data = {"limit": limits.PAGE_MAX if has_room else limits.PAGE_DEFAULT, **data}
         return super().send(data, options)
 
 
