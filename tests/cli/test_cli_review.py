@@ -159,6 +159,41 @@ def test_bulk_key_affects_only_visible_items() -> None:
     assert 0 < len(list_current()) == 8 - page.count(" passed")
 
 
+def test_piped_review_is_short_and_starts_with_pending_items() -> None:
+    reports = [f"{number} tests passed" for number in range(100, 160)]
+    fill(OLD, NEW)
+    run("store-batch", json.dumps([{"content": text} for text in reports]))
+    assert list_items()[0]["optional"]
+
+    lines = run("review").splitlines()
+
+    assert sum(len(line) // 100 + 1 for line in lines) <= 50
+    assert lines[0] == "Junk and old tasks (--kind junk): 60 pending, 0 optional"
+    assert "Possibly related (--kind update): 0 pending, 1 optional" in lines
+    assert not [line for line in lines if "(optional)" in line]
+    assert "--limit N or --json" in lines[-2]
+    assert run("review", "--limit", "200").count("tests passed") == 60
+    assert len(list_items()) == 50
+
+
+def test_review_names_the_file_and_gives_each_file_room(
+    repository: Repository, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    log = "".join(f"# Day {day}\n\nEdited `tools/old.sh` for item {day}. {'Then more. ' * 99}\n\n" for day in range(20))
+    rules = "# Style\n\nIndent with four spaces.\n\n# Deploys\n\nDeploy with `tools/old.sh` from a clean tree.\n"
+    monkeypatch.chdir(repository.write({"tools/old.sh": "", "rules.md": rules, "log.md": log}).commit().root)
+    run("import", "rules.md")
+    run("import", "log.md")
+    repository.git("rm", "tools/old.sh")
+    repository.commit()
+
+    summary = run("review")
+
+    assert "rules.md:5" in summary
+    assert "That file has at least 19 more items" in summary
+    assert len(summary.split()) < 250
+
+
 def test_script_lists_decides_and_undoes() -> None:
     fill(OLD, NEW, *JUNK)
     update = list_items("--kind", "update")[0]

@@ -32,7 +32,7 @@ _KINDS = "disputed, update, stale, changed, unconfirmed, duplicates, junk, new o
 @click.option("--text", help="The new text for `--decide edit`.")
 @click.option("--yes", is_flag=True, help="Skip the confirmation for --decide with --kind.")
 @click.option("--undo", is_flag=True, help="Undo your latest decision, or those whose `undo` values you pass.")
-@click.option("--limit", type=int, metavar="N", help="List at most N items instead of asking.  [default: 50]")
+@click.option("--limit", type=int, metavar="N", help="List up to N items in full.  [default with --json: 50]")
 @click.option("--offset", type=int, metavar="N", help="Skip the first N items of the list.")
 @click.option("--before", metavar="CURSOR", help="Review older facts, from the cursor that a list printed.")
 @click.pass_context
@@ -50,7 +50,7 @@ def review(
     """Review related facts, duplicates, stale facts and junk, with one key for each decision.
 
     The most harmful items come first. Every decision can be undone, and keeping a fact is your vote for it. Without a
-    terminal, or with --json, the command lists the items, and a script decides them:
+    terminal, the command prints a summary. With --json or --limit, it lists the items in full, for a script to decide:
 
     \b
       cortex review --json
@@ -79,11 +79,28 @@ def review(
     if action is not None:
         outcome = _decide_kinds(settings, request, action, yes=yes)
         return print_result(outcome, as_json=options.json)
-    if options.json or "limit" in selection or not (terminal.is_interactive() and terminal.is_terminal(sys.stdout)):
+    has_terminal = terminal.is_interactive() and terminal.is_terminal(sys.stdout)
+    if options.json or "limit" in selection or (request.offset and not has_terminal):
         return print_result(call_operation(settings, request), as_json=options.json)
+    if not has_terminal:
+        return _print_summary(settings, request)
     from cortex.cli.review.sitting import review_at_terminal
 
     return review_at_terminal(settings, request)
+
+
+def _print_summary(settings: "Settings", request: "ListReview") -> int:
+    """Print the start of the queue, with the items that need a decision first."""
+    from cortex.cli.output.review import format_summary
+    from cortex.cli.run import call_operation
+
+    queue = call_operation(settings, request)
+    pending = [item for item in queue.items if not item.optional]
+    if len(queue.items) == request.limit and (narrowed := request.narrow_to_pending(queue)):
+        pending = [item for item in call_operation(settings, narrowed).items if not item.optional]
+    optional = [item for item in queue.items if item.optional]
+    terminal.say(format_summary(queue, [*pending, *optional], terminal.detect_screen()))
+    return queue.exit_code
 
 
 def _check_options(

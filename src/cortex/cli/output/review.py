@@ -1,22 +1,39 @@
 """Text output of review items, each with its facts and its evidence."""
 
 import shlex
+from collections import Counter
 from collections.abc import Iterator
 from itertools import zip_longest
 
+from msgspec import structs
+
 from cortex.base.ids import shorten_id
+from cortex.base.plurals import format_count
+from cortex.base.quoting import abridge
 from cortex.cli import terminal
 from cortex.cli.output.facts import format_evidence
 from cortex.cli.terminal import Screen
 from cortex.memory.gate import labels, scopes
+from cortex.memory.gate.browsing import find_file, locate_in_file
 from cortex.memory.recall.fact_lines import format_age
-from cortex.ops.review.model import NO_ITEMS_BUT_INCOMPLETE, ReviewFact, ReviewItem, ReviewOutcome, ReviewQueue
+from cortex.ops.review.model import (
+    NO_ITEMS_BUT_INCOMPLETE,
+    ReviewFact,
+    ReviewItem,
+    ReviewOutcome,
+    ReviewQueue,
+)
 
 # Limits for the compact layout, which shows several items per page.
 FACT_LINES_MAX = 5
 DIFF_LINES_MAX = 12
 # At this width or more, an older and a newer fact are shown side by side.
 COLUMNS_WIDTH_MIN = 76
+# Without a terminal or --limit, the review lists items in up to this many lines.
+SUMMARY_LINES_MAX = 32
+_SUMMARY_WIDTH = 96
+_SUMMARY_CHARS = 170
+_SUMMARY_FACTS = 3
 _PIPE_WIDTH = 1 << 20
 _GAP = " │ "
 
@@ -49,8 +66,9 @@ def _format_fact(shown: ReviewFact, screen: Screen, width: int, in_full: bool) -
     text = terminal.wrap(label + terminal.one_line(fact.content), width)
     flags = {"private": shown.private, "pinned": fact.pinned, fact.verdict: fact.verdict != "none"}
     flags |= dict.fromkeys(labels.list_doubts(fact), True)
-    key = [] if fact.key is None else [f"key {fact.key}"]
-    details = [shorten_id(fact.id), fact.project, *key, fact.actor, format_age(fact.valid_from, screen.now)]
+    place = locate_in_file(fact) or (fact.key and f"key {fact.key}")
+    details = [shorten_id(fact.id), fact.project, *filter(None, [place]), fact.actor]
+    details.append(format_age(fact.valid_from, screen.now))
     details += filter(None, [scopes.describe_scope(fact)])
     about = terminal.one_line(", ".join([*details, *(name for name, is_set in flags.items() if is_set)]))
     lines = text if in_full else _truncate_lines(text, FACT_LINES_MAX)
@@ -84,15 +102,60 @@ def format_queue(queue: ReviewQueue, screen: Screen) -> Iterator[str]:
     for item in queue.items:
         if item.kind in titles:
             yield titles.pop(item.kind)
-        yield f"  {item.id}  {' | '.join(action.name for action in item.actions)}{'  (optional)' * item.optional}"
+        yield _format_actions(item)
         yield from (
             f"    {line}" for line in format_item(item, screen, (screen.width or _PIPE_WIDTH) - 4, in_full=True)
         )
+    yield from _format_footer(queue, len(queue.items))
+
+
+def _format_actions(item: ReviewItem) -> str:
+    return f"  {item.id}  {' | '.join(action.name for action in item.actions)}{'  (optional)' * item.optional}"
+
+
+def format_summary(queue: ReviewQueue, items: list[ReviewItem], screen: Screen) -> Iterator[str]:
+    """Yield the size of each kind, and the first items in brief. A file gets one item, to leave room for others."""
+    for group in sorted(queue.groups, key=lambda group: not group.count_pending()):
+        pending = group.count_pending()
+        yield f"{group.title} (--kind {group.kind}): {pending:,} pending, {group.count - pending:,} optional"
+    subjects = [(item.kind, item.optional, find_file(item.facts[0].fact) or item.id) for item in items]
+    counts = Counter(subjects)
+    room = SUMMARY_LINES_MAX
+    listed = 0
+    for subject, count in counts.items():
+        lines = ["", *_format_brief_item(items[subjects.index(subject)], screen)]
+        if count > 1:
+            lines.append(f"    That file has at least {format_count(count - 1, 'more item')} of this kind.")
+        room -= len(lines)
+        if room < 0 and listed:
+            break
+        listed += 1
+        yield from lines
+    if items:
+        yield ""
+        yield "To list items in full, add --limit N or --json. --kind and --offset select among them."
+    if any(kind == "stale" and count > 1 for (kind, _, _), count in counts.items()):
+        yield "If a file is only a record of the past, `cortex document end FILE` ends its facts."
+    yield from _format_footer(queue, listed)
+
+
+def _format_brief_item(item: ReviewItem, screen: Screen) -> Iterator[str]:
+    yield _format_actions(item)
+    facts = []
+    for shown in item.facts[:_SUMMARY_FACTS]:
+        fact = structs.replace(shown.fact, content=abridge(shown.fact.content, _SUMMARY_CHARS), anchors=[])
+        facts.append(structs.replace(shown, fact=fact))
+    yield from (f"    {line}" for line in format_item(structs.replace(item, facts=facts), screen, _SUMMARY_WIDTH))
+    if more := len(item.facts) - len(facts):
+        yield f"    … and {format_count(more, 'more fact')}"
+
+
+def _format_footer(queue: ReviewQueue, listed: int) -> Iterator[str]:
     if not queue.waiting:
         yield NO_ITEMS_BUT_INCOMPLETE if queue.incomplete else "Nothing to review."
     else:
         yield (
-            f"{queue.describe_counts()}; {len(queue.items)} listed. To decide, run `cortex review ITEM "
+            f"{queue.describe_counts()}; {listed} listed. To decide, run `cortex review ITEM "
             "--decide ACTION`, or `cortex review` at a terminal."
         )
     if queue.older is not None:

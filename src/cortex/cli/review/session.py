@@ -79,12 +79,10 @@ class ReviewSession:
 
     def _list_pending(self) -> list[ReviewItem]:
         """List the items that need a decision, so that the user can stop before the optional ones."""
-        wanted = self.request.kinds
-        kinds = [group.kind for group in self.queue.groups if group.pending and (not wanted or group.kind in wanted)]
-        if not kinds or self.request.offset:
+        request = self.request.narrow_to_pending(self.queue)
+        if request is None:
             return []
-        queue = self.call(structs.replace(self.request, kinds=kinds, limit=REVIEW_ITEMS_MAX))
-        return [item for item in queue.items if not item.optional and item.id not in self._passed]
+        return [item for item in self.call(request).items if not item.optional and item.id not in self._passed]
 
     def press(self, key: str) -> None:
         """Handle one key. A capital letter applies to all undecided items on the page."""

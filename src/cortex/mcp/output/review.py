@@ -4,6 +4,7 @@ from cortex.base.ids import shorten_id
 from cortex.base.quoting import format_caveats, format_label, quote
 from cortex.memory.facts.shortening import quote_within_chars
 from cortex.memory.gate import labels, scopes
+from cortex.memory.gate.browsing import locate_in_file
 from cortex.memory.model import Fact
 from cortex.ops.review.model import NO_ITEMS_BUT_INCOMPLETE, WHY_NOT_IN_BULK, ReviewItem, ReviewOutcome, ReviewQueue
 
@@ -31,7 +32,9 @@ def _format_queue(queue: ReviewQueue) -> list[str]:
 
 def _name_fact(fact: Fact) -> str:
     scope = scopes.describe_scope(fact)
-    return shorten_id(fact.id) + format_caveats([*filter(None, [scope]), *labels.list_doubts(fact)])
+    place = locate_in_file(fact)
+    name = f"{shorten_id(fact.id)} in {quote(place)}" if place else shorten_id(fact.id)
+    return name + format_caveats([*filter(None, [scope]), *labels.list_doubts(fact)])
 
 
 def _format_item(item: ReviewItem) -> list[str]:

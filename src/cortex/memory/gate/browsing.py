@@ -9,7 +9,7 @@ from typing import Any, Literal, NamedTuple
 
 import msgspec
 
-from cortex.base import rule_scopes
+from cortex.base import rule_scopes, times
 from cortex.base.letter_case import fold_case
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.ledger.mark_entries import TEAM_LINK, select_marked_sql
@@ -76,6 +76,8 @@ _IS_EDITED = (
     f"NOT {kept_sessions.IS_SAVED_SESSION} AND r.content <>"
     " (SELECT content FROM revision WHERE fact_id = r.fact_id AND number = r.number - 1)"
 )
+# The time at which the fact of revision `r` was first recorded.
+_ADDED_AT = "iif(r.number = 1, r.recorded_at, (SELECT min(recorded_at) FROM revision WHERE fact_id = r.fact_id))"
 _IN_ROW_ORDER = "FROM revision AS r NOT INDEXED CROSS JOIN project AS p ON p.id = r.project_id"
 _LAST_ROW = "SELECT ifnull(max(id), 0) FROM revision"
 _ID_ENDING = re.compile("[0-9a-f-]{8,36}")
@@ -213,6 +215,13 @@ def find_file(fact: Fact) -> str | None:
     return next(iter(file_parts.list_files(fact.meta)), None)
 
 
+def locate_in_file(fact: Fact) -> str | None:
+    """Return a fact's file, followed by the line on which its text began when it was imported, if that is known."""
+    name = find_file(fact)
+    line = (fact.meta or {}).get("line")
+    return f"{name}:{line}" if name and isinstance(line, int) else name
+
+
 def match_imported(selection: FactSelection) -> FactSelection:
     """Keep the facts of all files. Other facts then do not count towards COUNTED_REVISIONS_MAX."""
     may_have_file = f"instr(r.key, '#') OR instr(r.meta, '{file_parts.META_KEY}')"
@@ -248,6 +257,10 @@ def match_unused(selection: FactSelection, received: Iterable[str]) -> FactSelec
 
 def match_changed_since(selection: FactSelection, since: str) -> FactSelection:
     return selection.narrow("ifnull(r.retired_at, r.recorded_at) >= :changed_since", changed_since=since)
+
+
+def match_added(selection: FactSelection, since: str, until: str = times.LAST) -> FactSelection:
+    return selection.narrow(f"{_ADDED_AT} BETWEEN :added_since AND :added_until", added_since=since, added_until=until)
 
 
 def match_sharing(selection: FactSelection, sharing: Sharing) -> FactSelection:
@@ -446,9 +459,9 @@ def _merge_spellings(counts: Counter[str]) -> Counter[str]:
 
 
 def count_by_day(selection: FactSelection) -> Counter[tuple[str, FactOrigin]]:
-    """Count facts by their origin and the day, in UTC, on which they became valid."""
+    """Count facts by their origin and the day, in UTC, on which they were first recorded."""
     rows: Any = selection.tx.execute(
-        f"SELECT substr(r.valid_from, 1, 10), {_ORIGIN} {_IN_ROW_ORDER} WHERE {selection.condition}",
+        f"SELECT substr({_ADDED_AT}, 1, 10), {_ORIGIN} {_IN_ROW_ORDER} WHERE {selection.condition}",
         selection.bindings,
     )
     return Counter(rows)
