@@ -495,7 +495,12 @@ class Methods:
         return await self.call(ReadCandidates(**_drop_unset(locals())))
 
     async def days(
-        self, *, project: str | None = None, all_projects: bool | None = None, limit: int | None = None
+        self,
+        *,
+        project: str | None = None,
+        all_projects: bool | None = None,
+        limit: int | None = None,
+        added: bool | None = None,
     ) -> DayCounts:
         """Count facts by the day on which they became valid.
 
@@ -1066,9 +1071,9 @@ class Methods:
     ) -> Activity:
         """Show which facts your agents received.
 
-        Lists recent agent sessions with their fact and token counts. For a single session, shows the briefing, the
-        facts that hooks and tools added, and the facts that the agent stored or changed. It can also list who received
-        one fact, or the facts that nobody received. On a server, only admins see other people's agents.
+        Lists recent agent sessions with their titles and fact and token counts. For a single session, shows the
+        briefing, the facts that hooks and tools added, and the facts that the agent stored or changed. It can also list
+        who received one fact, or the facts that nobody received. On a server, only admins see other people's agents.
         """
         return await self.call(ListActivity(**_drop_unset(locals())))
 

@@ -44,7 +44,7 @@ def test_session_page_shows_the_conversation_as_text(home: Home) -> None:
     with open_local(home) as browser:
         page = browser.get(find_link(browser, "/activity", "activity")).text
 
-    text = read_text(page)
+    text = read_text(page.partition('id="conversation"')[2])
     assert text.index(QUESTION) < text.index(PROPOSAL) < text.index(DECISION) < text.index("Wednesdays")
     assert "<img src=x" not in page
     assert "<script>alert" not in page
@@ -66,6 +66,16 @@ def test_turn_can_only_be_forgotten(home: Home) -> None:
     assert "Erased" in erased.text
     assert QUESTION in after
     assert "Wombat" not in after
+
+
+def test_forgotten_turn_leaves_the_title(home: Home) -> None:
+    with open_local(home) as browser:
+        turn = list_turn_links(browser.get(find_link(browser, "/activity", "activity")).text)[1]
+    assert DECISION in home.run("activity")
+
+    home.run("forget", turn.removeprefix("/facts/").partition("?")[0], "--yes")
+
+    assert "Wombat" not in home.run("activity")
 
 
 def test_search_leads_to_a_session_without_activity(home: Home) -> None:
@@ -102,7 +112,7 @@ def test_long_conversation_has_pages(home: Home) -> None:
 
 def test_turns_are_in_no_list_or_count(home: Home) -> None:
     addresses = ["/", "/facts", "/facts?q=wombat", "/facts?type=cortex.turn", "/facts.jsonl", "/facts.csv", "/search"]
-    addresses += ["/facts?state=all", "/review", "/graph", "/activity", "/ledger"]
+    addresses += ["/facts?state=all", "/review", "/graph", "/ledger"]
 
     with open_local(home) as browser:
         pages = {address: browser.get(address) for address in addresses}
@@ -126,3 +136,21 @@ def test_api_key_gets_no_conversation(home: Home) -> None:
 
     assert [page.status_code for page in pages] == [200, 404, 200]
     assert not re.search("Quokka|Wombat", "".join(page.text for page in pages))
+
+
+def test_answers_keep_their_paragraphs_lists_and_code(home: Home) -> None:
+    session = AgentSession(home, "session-2", "--keep-conversations")
+    session.start()
+    session.ask("Round the invoice totals once")
+    session.edit("pay.py")
+    session.answer("Totals are rounded once in `pay.py`.\n\n- Tax comes <b>first</b>\n\n```py\nround(total)\n```")
+    session.end()
+
+    with open_local(home) as browser:
+        page = browser.get(find_link(browser, "/activity", "activity")).text
+
+    story, _, conversation = page.partition('id="conversation"')
+    for part in (story, conversation):
+        assert "<p>Totals are rounded once in <code>pay.py</code>.</p>" in part
+        assert "<li> Tax comes &lt;b&gt;first&lt;/b&gt;" in part
+        assert "<code>round(total)" in part

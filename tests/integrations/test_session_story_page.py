@@ -165,3 +165,65 @@ def test_pointers_are_counted(home: Home) -> None:
         page = browser.get(find_story(browser)).text
 
     assert "1 fact (1 pointer)" in Elements(page).text
+
+
+def test_activity_command_shows_titles(home: Home) -> None:
+    session = AgentSession(home, "session-2")
+    session.start()
+    session.ask("Stream the ledger export in small batches")
+
+    _, unsaved, saved, *_ = home.run("activity").splitlines()
+
+    assert unsaved.endswith("Stream the ledger export in small batches")
+    assert "Fix the quokka rounding" in saved
+
+
+def test_sessions_can_be_searched(home: Home) -> None:
+    AgentSession(home, "session-2").ask("How long do parcels to Malta take by air?")
+
+    with open_local(home) as browser:
+        by_file = browser.get("/activity?q=REFUNDS.py+quokka").text
+        by_title = browser.get("/activity?q=by+air").text
+        nothing = browser.get("/activity?q=platypus").text
+
+    assert "Fix the quokka" in by_file
+    assert "Malta" not in by_file
+    assert "Malta" in by_title
+    assert "quokka" not in by_title
+    assert "None of the latest 2 sessions matches" in nothing
+
+
+def test_a_server_does_not_search_prompts(home: Home) -> None:
+    AgentSession(home, "session-2").ask("How long do parcels to Malta take by airship?")
+    with home.open() as memory:
+        key = memory.create_key(name="lead", scopes=["admin"]).secret
+
+    with open_server(home, key) as browser:
+        pages = [browser.get(f"/activity?q={word}").text for word in ("quokka", "airship")]
+        listed = browser.get("/v1/activity", headers={"authorization": f"Bearer {key}"}).text
+
+    assert ["None of the latest" in page for page in pages] == [True, True]
+    assert "airship" not in listed
+
+
+@pytest.mark.parametrize("is_saved", [True, False])
+def test_a_session_shows_that_it_was_cut_off(tmp_path: Path, is_saved: bool) -> None:
+    home = Home(tmp_path)
+    home.store("Deploys wait for Monday", type="decision")
+    session = AgentSession(home, "session-1")
+    session.start()
+    session.ask(FIRST)
+    session.plan(Round="in_progress")
+    session.edit("pay.py")
+    if is_saved:
+        session.end()
+    else:
+        session.let_pass(600)
+
+    with open_local(home) as browser:
+        pages = [browser.get(address).text for address in ("/activity", find_story(browser))]
+
+    for page in pages:
+        assert ">cut off<" in page
+        assert "quokka" in page
+        assert "unknown" not in page

@@ -45,6 +45,7 @@ async def merge_activity(settings: Settings, call: Run, send: Run, request: List
     wide = ListActivity(client=request.client, limit=SESSIONS_MAX if is_named else request.limit, full=True)
     on_node = await send(wide)
     merged = _merge_sessions(await sessions.describe_sessions(joined, wide, call), on_node.sessions)
+    merged = await asyncio.to_thread(sessions.add_recent_titles, merged, settings)
     clients = _merge_clients(await asyncio.to_thread(list_clients, settings), on_node.clients)
     if is_named:
         merged = [session for session in merged if session.id == request.session]

@@ -253,13 +253,30 @@ def test_switcher_keeps_filters_and_reports_its_limit(visitor: Visitor, monkeypa
 
 def test_trend_compares_two_weeks_of_the_selected_project(memory: Memory) -> None:
     memory.store("Ash")
-    today = memory.clock.advance(days=7)
-    memory.store("Birch", private=True, valid_from=today)
+    memory.clock.advance(days=7)
+    memory.store("Birch")
     memory.store("Cedar", project="home")
     owner = sign_in_owner(memory)
 
     assert "2 in the last 7 days, 1 in the 7 days before" in owner.get("/").text
     assert "1 in the last 7 days, 0 in the 7 days before" in owner.get("/?project=home").text
+
+
+def test_new_facts_count_from_when_they_were_recorded(memory: Memory) -> None:
+    old = memory.store("Ash")
+    memory.clock.advance(days=8)
+    memory.call(r.ReviseFact(id=old.id, content="Ash tree"))
+    imported = memory.store("Birch", valid_from="2020-01-01")
+    owner = sign_in_owner(memory)
+
+    page = owner.get("/").text
+    tile = re.findall(r'href="([^"]+)"><span class="figure">1</span> new fact', page)
+    bars = re.findall(r'href="([^"]+added_until[^"]+)"', page)
+
+    assert "1 in the last 7 days, 1 in the 7 days before" in page
+    assert list_ids(owner.get(html.unescape(tile[0])).text) == [imported.id]
+    assert [list_ids(owner.get(html.unescape(bar)).text) for bar in bars] == [[old.id], [imported.id]]
+    assert [day.facts for day in memory.call(r.CountDays(added=True)).days] == [1, 1]
 
 
 def test_overview_and_list_have_the_same_total(memory: Memory) -> None:

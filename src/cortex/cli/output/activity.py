@@ -48,7 +48,7 @@ def render_activity(activity: Activity, screen: Screen) -> Iterator[str]:
             yield from [""] if number else []
             yield from _render_session(session, screen)
     else:
-        yield from _render_table([_HEADINGS, *(_list_cells(one, screen) for one in activity.sessions)], _TEXT_COLUMNS)
+        yield from _render_sessions(activity.sessions, screen)
         yield ""
         yield "Columns count facts: briefed at the start, added by hooks, the pointers among those, from tools, stored."
         yield f"To show one session in full: cortex activity {activity.sessions[0].id}"
@@ -120,6 +120,18 @@ def _render_table(rows: Sequence[tuple[str, ...]], text_columns: int) -> Iterato
         yield "  ".join(cell + pad if at < text_columns else pad + cell for at, (cell, pad) in enumerate(padded))
 
 
+def _render_sessions(sessions: list[AgentSession], screen: Screen) -> Iterator[str]:
+    """Yield a table with each session's title below its row. In a pipe, the title ends the row."""
+    heading, *rows = _render_table([_HEADINGS, *(_list_cells(one, screen) for one in sessions)], _TEXT_COLUMNS)
+    yield heading
+    for session, row in zip(sessions, rows, strict=True):
+        title = one_line(session.title)
+        if title and screen.width is not None:
+            yield from (row, screen.line([(_INDENT + title, True)]))
+        else:
+            yield f"{row}  {title}".rstrip()
+
+
 def _list_cells(session: AgentSession, screen: Screen) -> tuple[str, ...]:
     added = session.prompts
     counts = [session.briefing.facts, added.facts, added.pointers, session.tools.facts, session.changes.facts]
@@ -131,6 +143,7 @@ def _render_session(session: AgentSession, screen: Screen) -> Iterator[str]:
     yield from format_pairs(
         [
             ("session", session.id),
+            *([("title", session.title)] if session.title else []),
             ("agent", session.agent),
             ("project", session.project),
             ("time", f"{_format_time(session.started_at)} to {_format_time(session.last_at)}"),

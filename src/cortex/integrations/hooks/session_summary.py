@@ -194,7 +194,7 @@ def _format_unfinished(log: SessionLog, screen: TextScreen, is_cut_off: bool) ->
     steps = filter(None, (screen.read_text(step.text) for step in log.progress.list_open_steps()))
     if text := shorten("; ".join(steps), UNFINISHED_CHARS):
         return [f"{UNFINISHED}: “{text}”"]
-    return [f"{UNFINISHED}: the last turn was cut off"] if is_cut_off else []
+    return [f"{UNFINISHED}: {kept_sessions.CUT_OFF}"] if is_cut_off else []
 
 
 def _list_commits(log: SessionLog, screen: TextScreen) -> list[str]:

@@ -26,6 +26,7 @@ PROBLEM = "Problem"
 PLAN = "Plan"
 CAUSE = "Cause"
 UNFINISHED = "Unfinished"
+CUT_OFF = "the last turn was cut off"
 FILES = "Files written"
 COMMITS = "Commits"
 TOUCHED = "Touched"
@@ -74,6 +75,11 @@ def find_client_line(key: str | None, content: str) -> str:
 
 def read_quotes(content: str, label: str) -> list[str]:
     return re.findall(rf"(?m)^{label}: “(.*)”$", content)
+
+
+def read_unfinished(content: str) -> str:
+    """Return a saved session's open steps, or CUT_OFF, or an empty string if it finished."""
+    return content.partition(f"\n{UNFINISHED}: ")[2].partition("\n")[0]
 
 
 def remove_prompt_text(content: str) -> str:

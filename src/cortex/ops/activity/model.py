@@ -73,7 +73,7 @@ class AgentSession(Result, frozen=True, kw_only=True):
     """One conversation of an agent. `tokens` is the total that Cortex added to its context.
 
     `prompts` includes the notes shown after edits, and `briefing` includes the code map. `changes` counts the tokens of
-    the facts that were stored or changed.
+    the facts that were stored or changed. `title` names its task, and is empty if that is unknown.
     """
 
     id: str
@@ -89,6 +89,7 @@ class AgentSession(Result, frozen=True, kw_only=True):
     changes: ActivityTotal
     events: list[ActivityEvent] = []
     omitted_events: int = 0
+    title: str = ""
 
 
 class ClientActivity(Result, frozen=True, kw_only=True):

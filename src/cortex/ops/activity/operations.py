@@ -28,9 +28,9 @@ from cortex.ops.operation import Access, Cli, Operation, Remote, Terminal, opera
 async def list_activity(ctx: Context, request: ListActivity) -> Activity:
     """Show which facts your agents received.
 
-    Lists recent agent sessions with their fact and token counts. For a single session, shows the briefing, the facts
-    that hooks and tools added, and the facts that the agent stored or changed. It can also list who received one
-    fact, or the facts that nobody received. On a server, only admins see other people's agents.
+    Lists recent agent sessions with their titles and fact and token counts. For a single session, shows the briefing,
+    the facts that hooks and tools added, and the facts that the agent stored or changed. It can also list who received
+    one fact, or the facts that nobody received. On a server, only admins see other people's agents.
     """
     joined = await read_visible_sessions(ctx)
     if request.fact or request.unused:
@@ -42,6 +42,8 @@ async def describe_activity(ctx: Context, request: ListActivity, joined: list[Jo
     # Use `ctx.call`, so that the owner's lookups include the private database.
     described = await sessions.describe_sessions(joined, request, partial(ctx.call, decoded=True))
     grant = ctx.caller.grant
+    if grant.key is None:
+        described = await asyncio.to_thread(sessions.add_recent_titles, described, ctx.settings)
     if grant.has_all_projects and grant.sign_in is None and grant.allows("admin"):
         clients = await asyncio.to_thread(list_clients, ctx.settings)
     else:

@@ -2,15 +2,17 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
+from contextlib import suppress
 from typing import TypeAlias
 
 from msgspec import structs
 
 from cortex.errors import NotFound, Unavailable
-from cortex.memory.activity.events import FactRef, RecordedEvent
+from cortex.memory.activity.events import FactRef, RecordedEvent, name_hook_session
 from cortex.memory.activity.joining import JoinedSession, join_sessions
 from cortex.memory.activity.record import KEEP_DAYS, ActivityRecord
 from cortex.memory.gate.project_access import ProjectAccess
+from cortex.memory.sessions import kept_sessions, recent_sessions
 from cortex.ops.activity.model import (
     EVENTS_MAX,
     LOOKUPS_MAX,
@@ -27,6 +29,7 @@ from cortex.ops.activity.model import (
     ToldRevision,
 )
 from cortex.ops.agent_names import find_holder_name
+from cortex.settings import Settings
 
 LAST = "last"
 
@@ -83,8 +86,10 @@ def summarize_session(name: str, client: str, agent: str, project: str, events: 
     """Build a session with the totals of its events, which must be in time order."""
     changed = {fact.id: fact.tokens for event in events for fact in event.changed}
     changes = sum(bool(event.changed) for event in events)
+    episode = find_saved_episode(events)
     return AgentSession(
         id=name,
+        title=kept_sessions.read_title(episode.content) if episode else "",
         client=client,
         agent=agent,
         project=project,
@@ -97,6 +102,24 @@ def summarize_session(name: str, client: str, agent: str, project: str, events: 
         changes=ActivityTotal(events=changes, facts=len(changed), tokens=sum(changed.values())),
         events=events,
     )
+
+
+def saves_episode(event: ActivityEvent) -> bool:
+    return event.kind == "capture" and all(fact.type == kept_sessions.TYPE for fact in event.changed)
+
+
+def find_saved_episode(events: list[ActivityEvent]) -> ToldFact | None:
+    saved = [fact for event in events if saves_episode(event) for fact in event.changed]
+    return next((fact for fact in reversed(saved) if fact.state != "retracted"), None)
+
+
+def add_recent_titles(sessions: list[AgentSession], settings: Settings) -> list[AgentSession]:
+    """Name the sessions that have no episode yet. These titles quote prompts, so they are only for the owner."""
+    titles = {}
+    with suppress(OSError):  # The sessions are still worth listing.
+        entries = (entry for entry in recent_sessions.read_sessions(settings.home) if entry.uses_memory(settings))
+        titles = {name_hook_session(entry.session, entry.host, entry.project): entry.title for entry in entries}
+    return [structs.replace(session, title=session.title or titles.get(session.id, "")) for session in sessions]
 
 
 def build_activity(sessions: list[AgentSession], clients: list[ClientActivity], request: ListActivity) -> Activity:

@@ -13,7 +13,8 @@ from typing import Annotated, Any, Literal, TypeVar, get_type_hints
 
 from msgspec import Meta, Struct, structs
 
-from cortex.base import limits
+from cortex.base import limits, times
+from cortex.base.request_base import LastInstant
 from cortex.memory.gate import browsing, validity
 from cortex.memory.gate.browsing import FacetCounts, FactSelection, Position, Sharing, Sort, SortedRow
 from cortex.memory.gate.sources import FactSource, hide_user
@@ -48,6 +49,8 @@ class BrowseFacts(ListFacts, frozen=True, kw_only=True):
     imported: bool = False
     edited: bool = False
     changed_since: Instant | None = None
+    added_since: Instant | None = None
+    added_until: LastInstant | None = None
     use: Literal["received", "never"] | None = None
     received: list[str] = []
     counts_facets: bool = True
@@ -170,6 +173,8 @@ def _apply_filters(selection: FactSelection, request: BrowseFacts) -> FactSelect
         selection = browsing.match_edited(selection)
     if request.changed_since:
         selection = browsing.match_changed_since(selection, str(request.changed_since))
+    if request.added_since or request.added_until:
+        selection = browsing.match_added(selection, request.added_since or "", request.added_until or times.LAST)
     if request.use == "received":
         selection = browsing.match_ids(selection, request.received)
     elif request.use == "never":

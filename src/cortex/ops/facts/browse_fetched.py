@@ -4,6 +4,7 @@ from collections import Counter
 
 from msgspec import structs
 
+from cortex.base import times
 from cortex.base.ids import shorten_id
 from cortex.base.letter_case import fold_case
 from cortex.base.request_base import Run
@@ -33,6 +34,7 @@ async def browse_fetched(ctx: Context, call: Run, request: BrowseFacts) -> Brows
         and request.file in (None, find_file(fact))
         and (request.author is None or fold_case(request.author) == fold_case(_name_author(fact)))
         and (fact.retired_at or fact.recorded_at) >= str(request.changed_since or "")
+        and (request.added_since or "") <= fact.recorded_at <= (request.added_until or times.LAST)
         and _has_words(fact, words)
     ]
     counts = FacetCounts(

@@ -35,6 +35,7 @@ class CountDays(Request[DayCounts], frozen=True, kw_only=True):
     limit: Annotated[int, Meta(description="Maximum number of days. The latest are returned.", ge=1, le=DAYS_MAX)] = (
         DAYS_MAX
     )
+    added: Annotated[bool, Meta(description="Count by the day on which a fact was first recorded instead.")] = False
 
 
 @operation(
@@ -55,14 +56,15 @@ async def count_days(ctx: Context, request: CountDays) -> DayCounts:
     within, bindings = ctx.reach.to_sql("name")
     parameters = {**bindings, "name": names and names[0], "days": request.limit}
     scope = f"project_id IN (SELECT id FROM project WHERE (:name IS NULL OR name = :name) AND {within})"
+    column = "iif(number = 1, recorded_at, NULL)" if request.added else "valid_from"
 
     def run(tx: Tx) -> DayCounts:
         # The index covers project and id, so only every `step`th row has to be read from the table.
         total = query_integer(tx, f"SELECT count(*) FROM revision WHERE {scope}", parameters)
         step = max(1, total // DAYS_FACTS_MAX)
         rows = tx.execute(
-            f"SELECT substr(valid_from, 1, 10) AS day, count(*) * :step FROM revision WHERE {scope} AND id % :step = 0"
-            " GROUP BY day ORDER BY day DESC LIMIT :days",
+            f"SELECT substr({column}, 1, 10) AS day, count(*) * :step FROM revision WHERE {scope} AND id % :step = 0"
+            " AND day IS NOT NULL GROUP BY day ORDER BY day DESC LIMIT :days",
             {**parameters, "step": step},
         ).fetchall()
         return DayCounts(days=[DayCount(day=str(day), facts=int(count)) for day, count in reversed(rows)])

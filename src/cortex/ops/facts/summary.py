@@ -59,7 +59,7 @@ async def count_projects(ctx: Context, request: BrowseFacts) -> Projects:
 
 @browse.declare_listing
 async def count_changes(ctx: Context, request: BrowseFacts) -> RecentChanges:
-    """Count the facts that became valid after `since`, and those edited or retracted after `changed_since`."""
+    """Count the facts that were added after `since`, and those edited or retracted after `changed_since`."""
     since = str(request.since)
     changed_since = str(request.changed_since)
     everything = structs.replace(request, since=None, changed_since=None)
@@ -69,7 +69,7 @@ async def count_changes(ctx: Context, request: BrowseFacts) -> RecentChanges:
         edited = 0
         windows = [browsing.choose_counted_rows(selection, CHARTED_REVISIONS_MAX) for selection in selections]
         for selection, _, _ in windows:
-            days += browsing.count_by_day(selection.narrow("r.valid_from >= :since", since=since))
+            days += browsing.count_by_day(browsing.match_added(selection, since))
             changed = browsing.match_changed_since(selection, changed_since)
             edited += len(browsing.list_ids(browsing.match_edited(changed)))
         return RecentChanges(days, edited, is_partial=any((window.cut_at or "") >= since for window in windows))

@@ -37,7 +37,7 @@ _SWITCHES = {
 }
 _USES = {"received": "received by agents", "never": "never received"}
 _NAMES = ("q", "project", "project_prefix", "agent", "author", "type", "sharing", "file", "use", "meta", "sort")
-_SINGLE = (*_NAMES, "since", "until", "changed_since", *_SWITCHES)
+_SINGLE = (*_NAMES, "since", "until", "changed_since", "added_since", "added_until", *_SWITCHES)
 _DATE = re.compile(r"\d{4}-\d\d-\d\d", re.ASCII)
 
 
@@ -118,9 +118,6 @@ class FactFilters:
 
     def to_list_fields(self) -> dict[str, Any]:
         """Return the fields of a ListFacts request. Pages show times in UTC, so a date is a day in UTC."""
-        until = self.values.get("until")
-        if until and _DATE.fullmatch(until):
-            until += "T23:59:59.999999Z"
         return {
             "project": self.values.get("project"),
             "all_projects": "project" not in self.values,
@@ -130,7 +127,7 @@ class FactFilters:
             "types": forms.split_words(self.values.get("type")),
             "tags": self.tags,
             "since": self._read_start("since"),
-            "until": LastInstant(until) if until else None,
+            "until": self._read_end("until"),
             **{name: name in self.values for name in _SWITCHES if name != "edited"},
         }
 
@@ -139,6 +136,12 @@ class FactFilters:
         if start is None:
             return None
         return Instant(f"{start}T00:00:00Z" if _DATE.fullmatch(start) else start)
+
+    def _read_end(self, name: str) -> LastInstant | None:
+        end = self.values.get(name)
+        if end is None:
+            return None
+        return LastInstant(f"{end}T23:59:59.999999Z" if _DATE.fullmatch(end) else end)
 
     def to_browse_fields(self) -> dict[str, Any]:
         fields = self.to_list_fields()
@@ -152,6 +155,8 @@ class FactFilters:
             "use": self.values.get("use"),
             "edited": "edited" in self.values,
             "changed_since": self._read_start("changed_since"),
+            "added_since": self._read_start("added_since"),
+            "added_until": self._read_end("added_until"),
             "sort": self.sort,
         }
 

@@ -149,7 +149,7 @@ async def _read_page(request: PageRequest, filters: FactFilters, use: FactUse | 
         return listed
     # A saved link may have a cursor of `fact.list`.
     own_filters = (query.words, query.author, query.sharing, query.file, query.use, query.edited, query.changed_since)
-    if any(own_filters) or query.sort != "newest":
+    if any(own_filters) or query.added_since or query.added_until or query.sort != "newest":
         raise Invalid("`cursor` cannot be combined with these filters or this order", "go to the first page")
     page = await request.call_for_display(ListFacts(**filters.to_list_fields(), cursor=cursor, limit=FACTS_PER_PAGE))
     return structs.replace(listed, facts=page.facts, next=page.next, next_position=None, is_scan_cut=False)

@@ -10,6 +10,7 @@ from starlette.responses import Response
 
 from cortex.base import limits, times
 from cortex.base.quoting import escape_tags
+from cortex.errors import Invalid
 from cortex.memory.anchors import stored
 from cortex.memory.anchors.briefing import BriefingAnchors, choose_nearby
 from cortex.memory.gate.browsing import Sharing
@@ -20,9 +21,10 @@ from cortex.memory.recall.rule_files import fit_rule_files
 from cortex.ops.activity.model import Activity, ListActivity
 from cortex.ops.activity.usage import FactUse
 from cortex.ops.anchor_states import check_facts, load_code_jobs
+from cortex.ops.client import older_errors
 from cortex.ops.facts import summary
 from cortex.ops.facts.browse import BrowseFacts
-from cortex.ops.facts.day_counts import CountDays
+from cortex.ops.facts.day_counts import CountDays, DayCounts
 from cortex.ops.facts.projects import ListProjects, ProjectSummary
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.summary import RecentChanges, UseExtremes
@@ -120,9 +122,9 @@ async def _count_cached(request: PageRequest, operation: Operation, query: Brows
 
 
 async def _count_changes(request: PageRequest, project: str | None, days: list[str], version: object) -> RecentChanges:
-    """Count the current facts that became valid on each day, and this week's other changes."""
+    """Count the current facts that were added on each day, and this week's other changes."""
     if request.connection is not None:
-        listed = await request.call_cached(CountDays(project=project, all_projects=project is None))
+        listed = await _count_days(request, CountDays(project=project, all_projects=project is None))
         return RecentChanges(Counter({(count.day, "stored"): count.facts for count in listed.days}))
     query = BrowseFacts(
         project=project,
@@ -132,6 +134,15 @@ async def _count_changes(request: PageRequest, project: str | None, days: list[s
     )
     changes: RecentChanges = await _count_cached(request, summary.count_changes, query, version)
     return changes
+
+
+async def _count_days(request: PageRequest, query: CountDays) -> DayCounts:
+    try:
+        return await request.call_cached(structs.replace(query, added=True))
+    except Invalid as error:
+        if not older_errors.rejects_any_field(error):
+            raise
+        return await request.call_cached(query)  # An older server counts only by the facts' dates.
 
 
 async def _read_usage(request: PageRequest, project: str | None, week_start: str) -> UsePanel:

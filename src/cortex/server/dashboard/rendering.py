@@ -17,7 +17,7 @@ from cortex.base import ids, times
 from cortex.base.plurals import format_count
 from cortex.errors import CortexError
 from cortex.memory.anchors.stored import summarize_records
-from cortex.memory.gate.browsing import find_file
+from cortex.memory.gate.browsing import find_file, locate_in_file
 from cortex.ops.agent_names import find_holder_name
 from cortex.server.dashboard import fact_display, markdown
 from cortex.server.dashboard.invisible import list_unseen, reveal_invisible
@@ -130,6 +130,7 @@ def create_environment() -> Environment:
         "headings": markdown.format_headings,
         "author": fact_display.name_author,
         "file": find_file,
+        "place": locate_in_file,
         "scope": fact_display.describe_scope,
         "markdown": markdown.render_markdown,
         "preview": markdown.render_preview,

@@ -9,8 +9,10 @@ from cortex.memory.episodes.evidence import list_stems
 from cortex.memory.episodes.model import Episode
 from cortex.memory.model import Fact
 from cortex.memory.sessions import kept_sessions, session_turns
+from cortex.memory.sessions.opened import ShownTurn
 from cortex.memory.sessions.session_turns import SavedTurn
-from cortex.ops.activity.model import ActivityEvent, AgentSession, ToldFact
+from cortex.ops.activity.model import ActivityEvent, AgentSession
+from cortex.ops.activity.sessions import saves_episode
 
 
 @dataclass
@@ -40,26 +42,17 @@ class SessionStory:
     unfinished: str = ""
 
 
-def find_saved_episode(session: AgentSession) -> ToldFact | None:
-    saved = [fact for event in session.events if _saves_episode(event) for fact in event.changed]
-    return next((fact for fact in reversed(saved) if fact.state != "retracted"), None)
-
-
 def discount_episode(session: AgentSession) -> AgentSession:
     """Leave the session's own episode out of its total of changes, since the story does not list it as one."""
-    saved = {fact.id: fact.tokens for event in session.events if _saves_episode(event) for fact in event.changed}
+    saved = {fact.id: fact.tokens for event in session.events if saves_episode(event) for fact in event.changed}
     total = session.changes
     rest = structs.replace(total, facts=total.facts - len(saved), tokens=total.tokens - sum(saved.values()))
     return structs.replace(session, changes=rest)
 
 
-def _saves_episode(event: ActivityEvent) -> bool:
-    return event.kind == "capture" and all(fact.type == kept_sessions.TYPE for fact in event.changed)
-
-
 def build_story(session: AgentSession, revisions: list[Fact]) -> SessionStory:
     """Build the story from the revisions of the session's episode, oldest first. There may be none."""
-    events = [event for event in session.events if not _saves_episode(event)]
+    events = [event for event in session.events if not saves_episode(event)]
     start = next((place for place, event in enumerate(events) if event.kind not in {"briefing", "map"}), len(events))
     opening = events[:start]
     if not revisions:
@@ -81,8 +74,20 @@ def build_story(session: AgentSession, revisions: list[Fact]) -> SessionStory:
         other_prompts=[prompt for prompt in prompts if not prompt.startswith(told)],
         files=list(dict.fromkeys(files)),
         commits=model.read_commits(fact.content),
-        unfinished=fact.content.partition(f"\n{kept_sessions.UNFINISHED}: ")[2].partition("\n")[0],
+        unfinished=kept_sessions.read_unfinished(fact.content),
     )
+
+
+def find_full_answer(excerpt: SavedTurn, conversation: list[ShownTurn]) -> str | None:
+    """Return the kept answer that an episode's excerpt is from, if only one turn has all its words."""
+    answer_words = list_stems(excerpt.answer.rpartition(" ")[0])  # The last word may be cut.
+    prompt_words = list_stems(excerpt.prompt.rpartition(" ")[0])
+    answers = [
+        turn.answer
+        for turn in conversation
+        if answer_words and answer_words <= list_stems(turn.answer) and prompt_words <= list_stems(turn.prompt)
+    ]
+    return answers[0] if len(answers) == 1 else None
 
 
 def _list_turns(fact: Fact) -> list[SavedTurn]:
