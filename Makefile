@@ -2,8 +2,11 @@
 .PHONY: test test-all durations test-lowest coverage check audit soak format methods lists lock
 .PHONY: programs environment test-environment model large-models browser redis etcd clients peers
 
-PYTHON ?= $(shell for p in python3 python3.13 python3.12 python3.11; do \
-	$$p -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null && { echo $$p; break; }; done)
+# The tests need onnxruntime, which has no wheel for Python 3.15.
+IS_SUPPORTED := -c 'import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 15))' 2>/dev/null
+NEEDS_PYTHON := the tests need Python 3.11 to 3.14
+PYTHON ?= $(shell for p in python3 python3.14 python3.13 python3.12 python3.11; do \
+	$$p $(IS_SUPPORTED) && { echo $$p; break; }; done)
 BIN := .venv/bin
 MADE := src/cortex/methods.py src/cortex/requests.py src/cortex/mcp/reading_tools.py
 TYPE_CHECKS := mypy-linux mypy-win32 mypy-darwin
@@ -163,7 +166,10 @@ $(BIN)/uv: | .venv/created
 	$(INSTALL) uv
 
 .venv/created:
-	@test -n "$(PYTHON)" || { echo "Python 3.11 or newer is needed" >&2; exit 1; }
+	@test ! -x $(BIN)/pip || $(BIN)/python $(IS_SUPPORTED) || \
+		{ echo "$(NEEDS_PYTHON), but .venv has another version: delete .venv, or use a new clone" >&2; exit 1; }
+	@test -x $(BIN)/pip || $(or $(PYTHON),false) $(IS_SUPPORTED) || \
+		{ echo "$(NEEDS_PYTHON): install one, or pass its path as PYTHON=" >&2; exit 1; }
 	@test -x $(BIN)/pip || $(PYTHON) -m venv .venv || \
 		{ echo "cannot create .venv: on Debian and Ubuntu, install python3-venv" >&2; exit 1; }
 	$(INSTALL) "pip>=25.1"

@@ -13,7 +13,7 @@ actionlint: environment
 	ln -sf ../actionlint/bin/actionlint $(BIN)/actionlint
 
 pythons: environment
-	@for version in 3.11 3.12 3.13 3.14; do $(MAKE) --silent .venv/pythons/$$version/bin/python || \
+	@for version in 3.11 3.12 3.13 3.14 3.15; do $(MAKE) --silent .venv/pythons/$$version/bin/python || \
 		echo "warning: continuing without Python $$version: install micromamba to test the package on it" >&2; done
 
 .venv/pythons/%/bin/python:

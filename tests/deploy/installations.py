@@ -21,7 +21,7 @@ ROOT = Path(__file__).parents[2]
 TOOLS = ROOT / ".venv"
 WORKFLOW = ROOT / ".github" / "workflows" / "release.yml"
 LOCKED = ("--constraints", ROOT / "constraints.txt")
-VERSIONS = ("3.11", "3.12", "3.13", "3.14")
+VERSIONS = ("3.11", "3.12", "3.13", "3.14", "3.15")
 PATH = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
 HAS_MODEL = model_files.is_installed(local_model.FOLDER, model_files.ENGLISH)
 ALL_PARTS_WORK = "ok memory\nok backup\nok mcp\nok node\nok code\nok merge\n"
@@ -115,9 +115,9 @@ def install_wheel() -> Path:
     return folder
 
 
-def check_install(programs: Path) -> str:
+def check_install(programs: Path, *, can_embed: bool = True) -> str:
     """Run the workflow's check on the `cortex` in this folder, and return its report."""
     assert (programs / "cortex").exists()
-    models = local_model.MODELS if HAS_MODEL else ""
+    models = local_model.MODELS if HAS_MODEL and can_embed else ""
     path = f"{programs}{os.pathsep}{PATH}"
     return run(*read_step("test-wheel", "check"), cwd=ROOT, PATH=path, CORTEX_EMBEDDER_FOLDER=models)

@@ -5,6 +5,7 @@ import shutil
 import sys
 import tarfile
 import tempfile
+import tomllib
 import zipfile
 from collections.abc import Iterator
 from functools import cache
@@ -28,14 +29,14 @@ from installations import (
     scratch_folder,
 )
 
-import local_model
 from cortex.base.version import __version__
 
 pytestmark = SHARES_THE_BUILD
 
+PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 INSTALLERS = ("pip", "uv", "pipx")
 SOURCES = ("wheel", "sdist", "git")
-# Twelve of the 36 combinations, in which every pair of version, installer and source occurs.
+# Fifteen of the 45 combinations, in which every pair of version, installer and source occurs.
 MATRIX = [
     (version, installer, SOURCES[(row + column) % len(SOURCES)])
     for row, version in enumerate(VERSIONS)
@@ -55,6 +56,10 @@ PLATFORMS = {
 def home() -> Iterator[Path]:
     with tempfile.TemporaryDirectory(dir=scratch_folder()) as folder:
         yield Path(folder)
+
+
+def has_onnxruntime(version: str, platform: str = "") -> bool:
+    return version != "3.15" and (platform, version) != ("x86_64-apple-darwin", "3.14")
 
 
 @cache
@@ -151,35 +156,30 @@ def test_it_installs_and_works(home: Path, version: str, installer: str, source:
     run_installer(*command, find_source(source), **confine_installers(home))
     run(home / "bin" / "cortex", "install", "--client", "cursor", HOME=home)
 
-    assert check_install(home / "bin") == ALL_PARTS_WORK
+    assert check_install(home / "bin", can_embed=has_onnxruntime(version)) == ALL_PARTS_WORK
     assert run(read_client_command(home)[0], "--version").startswith(f"Python {version}.")
     assert not (home / ".cortex" / "program").exists(), "a permanent installation needs no copy"
 
 
-@pytest.mark.soak
 @pytest.mark.parametrize(
     ("platform", "version"), [(name, version) for name, versions in PLATFORMS.items() for version in versions]
 )
-def test_every_dependency_has_a_wheel(platform: str, version: str) -> None:
+def test_every_version_that_an_installer_chooses_has_a_wheel(platform: str, version: str) -> None:
     target = ["--python", sys.executable, "--python-platform", platform, "--python-version", version]
-    wanted = [ROOT / "pyproject.toml", "--extra", "edge", "--extra", "cluster", "--only-binary", ":all:"]
+    # No `--only-binary`: it would go back to an older version, while pip and uv compile the newest one.
+    command = ["uv", "pip", "compile", *target, "--format", "pylock.toml", ROOT / "pyproject.toml"]
 
-    resolved = run_installer("uv", "pip", "compile", *target, *wanted, MACOSX_DEPLOYMENT_TARGET="14.0")
+    # docs/getting-started/install.md lists the exceptions.
+    is_excluded = {"peers": True, "scale": version == "3.15", "postgres": platform == "aarch64-pc-windows-msvc"}
+    extras = [f"--extra={name}" for name in PROJECT["optional-dependencies"] if not is_excluded.get(name)]
 
-    assert ((platform, version) != ("x86_64-apple-darwin", "3.14")) == ("onnxruntime==" in resolved)
+    for options in ([], extras):
+        packages = tomllib.loads(run_installer(*command, *options, MACOSX_DEPLOYMENT_TARGET="14.0"))["packages"]
+
+        # The lock lists only the wheels that suit the target.
+        assert [(package["name"], package["version"]) for package in packages if not package.get("wheels")] == []
+        assert any(package["name"] == "onnxruntime" for package in packages) == has_onnxruntime(version, platform)
 
 
-@pytest.mark.soak
-@local_model.needs_model
-def test_search_falls_back_to_full_text_without_onnxruntime(home: Path) -> None:
-    run("uv", "venv", "--python", sys.executable, home)
-    run_installer("uv", "pip", "install", "--python", home, find_source("wheel"))
-    run("uv", "pip", "uninstall", "--python", home, "onnxruntime")
-
-    def run_cortex(*arguments: str) -> str:
-        return run(home / "bin" / "cortex", *arguments, HOME=home, CORTEX_EMBEDDER_FOLDER=local_model.MODELS)
-
-    run_cortex("store", "Invoices go out on the 3rd")
-
-    assert "on the 3rd" in run_cortex("search", "invoices")
-    assert "onnxruntime" in run_cortex("quickstart")
+def test_the_tested_pythons_are_those_that_the_package_claims() -> None:
+    assert tuple(line.split()[-1] for line in PROJECT["classifiers"] if "Python :: 3." in line) == VERSIONS
