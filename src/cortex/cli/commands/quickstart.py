@@ -221,7 +221,7 @@ class _Story:
     async def _prepare_model(self) -> str | None:
         """Download the local model if it is needed. Return the embedder's name, or None if there is no embedder."""
         try:
-            if self._settings.embedder_kind == "local":
+            if self._settings.embedder_kind == "local" and choose.explain_missing_runtime() is None:
                 if choose.explain_unavailable(self._settings) is not None:
                     self._print("Downloading the model for semantic search. This takes at most a minute.")
                 with show_progress() as progress:

@@ -114,7 +114,7 @@ def check_embeddings(embedder: EmbedderHandle) -> HealthCheck:
     if embedder.unwanted:
         return _build_check("embeddings", "ok", "turned off: full-text search only")
     if embedder.absent:
-        return _build_check("embeddings", "degraded", "no model is installed: full-text search only")
+        return _build_check("embeddings", "degraded", "no usable model is installed: full-text search only")
     if embedder.explain_unavailable() is not None:
         return _build_check("embeddings", "degraded", "the embedder is not responding: full-text search only")
     return _build_check("embeddings", "ok", "semantic and full-text search are available")

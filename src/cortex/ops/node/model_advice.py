@@ -14,6 +14,8 @@ def suggest_multilingual(tx: Tx, ctx: Context) -> str | None:
     """Suggest the multilingual model if many facts are not English, the English model is in use, and memory allows."""
     if ctx.semantic_index.embedder.name != ENGLISH.version or choose.explain_too_big(ctx.settings, MULTILINGUAL):
         return None
+    if choose.explain_missing_runtime():
+        return None
     if backlog.find_stored_embedder(tx) == MULTILINGUAL.version:
         return (
             "the multilingual model computed the stored vectors: set embedder.local_model to multilingual to use them"

@@ -81,6 +81,8 @@ async def pull(ctx: Context, request: PullModel) -> PulledModel:
 
 
 def _describe_next_step(settings: Settings, model: LocalModel) -> str:
+    if (reason := choose.explain_missing_runtime()) is not None:
+        return f"this installation cannot run the model: {reason}"
     if (reason := choose.explain_too_big(settings, model)) is not None:
         return f"raise max_memory_mb to use it: {reason}"
     if model.reads_pairs:

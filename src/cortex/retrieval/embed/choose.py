@@ -3,6 +3,7 @@
 import zlib
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -63,11 +64,21 @@ def explain_unavailable(settings: Settings) -> str | None:
 
 def explain_unusable(settings: Settings, model: LocalModel) -> str | None:
     """Return the reason that a local model cannot be loaded (too large or missing), or None. This is a quick check."""
-    if (why := explain_too_big(settings, model)) is not None:
+    if (why := explain_missing_runtime() or explain_too_big(settings, model)) is not None:
         return why
     if not model_files.is_installed(model_files.locate_model(settings, model), model):
         return f"the model {model.name} is missing or incomplete: {model.pull_hint}"
     return None
+
+
+def explain_missing_runtime() -> str | None:
+    """Return why this Python cannot run any local model, or None. Some Pythons get Cortex without onnxruntime."""
+    if find_spec("onnxruntime") is not None:
+        return None
+    return (
+        "onnxruntime is not installed, so semantic search needs another Python (3.11 to 3.14, or 3.13 at most on an "
+        "Intel Mac) or an HTTP embedder: see docs/getting-started/install.md"
+    )
 
 
 def open_embedder(settings: Settings) -> "Embedder":
@@ -116,6 +127,8 @@ def explain_too_big(settings: Settings, model: LocalModel) -> str | None:
 
 def _open_local(settings: Settings) -> "Embedder":
     model = model_files.get_configured_model(settings)
+    if (why := explain_missing_runtime()) is not None:
+        raise Unavailable(why)
     if (why := explain_too_big(settings, model)) is not None:
         raise Unavailable(why, "see docs/guides/deploy.md")
     return _open_model(settings, model_files.locate_model(settings), model)

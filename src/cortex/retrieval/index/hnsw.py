@@ -366,7 +366,8 @@ def _create_empty_index(dimension: int) -> Any:
     """Create an index with the dimension rounded up to 64-bit words. Raises Unavailable if usearch is broken."""
     try:
         # Load onnxruntime first. Both bundle parts of the C++ runtime, and the opposite order crashes the process.
-        import cortex.retrieval.embed.local  # noqa: F401
+        if importlib.util.find_spec("onnxruntime") is not None:
+            import cortex.retrieval.embed.local  # noqa: F401
 
         library = importlib.import_module("usearch.index")
     except (ImportError, OSError) as error:

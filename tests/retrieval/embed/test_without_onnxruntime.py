@@ -1,0 +1,103 @@
+"""Cortex in an environment that has the model and every dependency but onnxruntime, as on the newest Python."""
+
+import json
+import os
+import subprocess
+import sys
+import sysconfig
+from pathlib import Path
+
+import msgspec
+import pytest
+
+import cortex
+import local_model
+from suites import needs_package
+
+pytestmark = local_model.needs_model
+
+INSTALLED = Path(msgspec.__file__).parents[1]
+NOTICE = "semantic search needs another Python"
+FACT = "Invoices go out on the 3rd"
+
+
+class Environment:
+    """A virtual environment of links to the installed packages, and a home folder."""
+
+    def __init__(self, home: Path) -> None:
+        self._home = home
+        subprocess.run([sys._base_executable, "-m", "venv", "--without-pip", home / "venv"], check=True)
+        self.packages = Path(sysconfig.get_path("purelib", "venv", {"base": str(home / "venv")}))
+        (self.packages / "sources.pth").write_text(str(Path(cortex.__file__).parents[1]))
+        for path in INSTALLED.iterdir():
+            if not path.name.startswith("onnxruntime") and path.suffix != ".pth":
+                (self.packages / path.name).symlink_to(path)
+
+    def run_python(self, *words: str, stdin: str = "", models: Path = local_model.MODELS) -> str:
+        environ = {
+            "PATH": os.environ["PATH"],
+            "HOME": str(self._home),
+            "CORTEX_RESIDENT": "off",
+            "CORTEX_EMBEDDER_FOLDER": str(models),
+            "CORTEX_EMBEDDER_TIMEOUT_MS": "60000",
+            "HF_HUB_OFFLINE": "1",
+        }
+        command = [self._home / "venv/bin/python", *words]
+        done = subprocess.run(
+            command, input=stdin, cwd=self._home, env=environ, capture_output=True, text=True, check=False
+        )
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout + done.stderr
+
+    def run(self, *words: str, stdin: str = "") -> str:
+        return self.run_python("-m", "cortex", *words, stdin=stdin)
+
+
+@pytest.fixture
+def environment(tmp_path: Path) -> Environment:
+    return Environment(tmp_path)
+
+
+def test_only_the_first_search_explains_it(environment: Environment) -> None:
+    prompt = json.dumps({"session_id": "1", "prompt": "when do the invoices go out?"})
+
+    outputs = [
+        environment.run("store", FACT),
+        environment.run("hook", "claude-code", "UserPromptSubmit", stdin=prompt),
+        environment.run("search", "invoices"),
+        environment.run("search", "when invoices"),
+        environment.run("recall", "invoices"),
+        environment.run("store", "Refunds take a week"),
+    ]
+
+    assert [number for number, output in enumerate(outputs) if "onnxruntime" in output] == [2]
+    assert NOTICE in outputs[2]
+    assert FACT in outputs[3]
+
+
+@pytest.mark.parametrize("command", ["doctor", "model status", "model pull"])
+def test_commands_about_the_model_explain_it(environment: Environment, command: str) -> None:
+    environment.run("store", FACT)
+
+    assert NOTICE in environment.run(*command.split())
+
+
+def test_quickstart_downloads_no_model(environment: Environment, tmp_path: Path) -> None:
+    output = environment.run_python("-m", "cortex", "quickstart", models=tmp_path / "models")
+
+    assert NOTICE in output
+    assert not (tmp_path / "models").exists()
+
+
+def test_installing_onnxruntime_later_turns_on_semantic_search(environment: Environment) -> None:
+    environment.run("store", FACT)
+    environment.run("search", "when do we bill customers")
+
+    (environment.packages / "onnxruntime").symlink_to(INSTALLED / "onnxruntime")
+
+    assert FACT in environment.run("search", "when do we bill customers")
+
+
+@needs_package("usearch")
+def test_the_graph_index_needs_no_onnxruntime(environment: Environment) -> None:
+    environment.run_python("-c", "from cortex.retrieval.index import hnsw; hnsw._create_empty_index(384)")
