@@ -6,7 +6,7 @@ from dataclasses import dataclass
 import click
 import msgspec
 
-from cortex.cli import terminal
+from cortex.cli import sandbox, terminal
 from cortex.cli.usage import MARK
 from cortex.errors import CortexError, by_kind
 
@@ -69,7 +69,8 @@ class ErrorText:
 
 
 def describe_error(error: CortexError) -> ErrorText:
-    return ErrorText(error.kind, error.message, error.hint, by_kind(EXIT_CODES, type(error)), error.retry_after_ms)
+    hint = sandbox.advise_failed_write(error) or error.hint
+    return ErrorText(error.kind, error.message, hint, by_kind(EXIT_CODES, type(error)), error.retry_after_ms)
 
 
 def describe_usage_error(error: click.ClickException) -> ErrorText:

@@ -1,7 +1,10 @@
 """Translation of SQLite errors into Cortex errors."""
 
+from pathlib import Path
+
 import apsw
 
+from cortex.base.system.client_sandbox import advise_blocked_folder
 from cortex.errors import Conflict, Corrupt, CortexError, Internal, Invalid, TooLarge, Unavailable
 
 
@@ -52,7 +55,8 @@ def _make_io_error(error: apsw.Error, path: str) -> CortexError:
 
 
 def _make_read_only_error(_: apsw.Error, path: str) -> CortexError:
-    return Unavailable(f"{path} is read-only", "make the file and its folder writable, or pass another --db")
+    hint = advise_blocked_folder(Path(path).parent)
+    return Unavailable(f"{path} is read-only", hint or "make the file and its folder writable, or pass another --db")
 
 
 def _make_corrupt_error(error: apsw.Error, path: str) -> CortexError:
@@ -68,7 +72,8 @@ def _make_not_sqlite_error(_: apsw.Error, path: str) -> CortexError:
 
 
 def _make_open_error(error: apsw.Error, path: str) -> CortexError:
-    return Unavailable(f"cannot open {path} ({error})", "check that its folder exists and is readable and writable")
+    hint = advise_blocked_folder(Path(path).parent) or "check that its folder exists and is readable and writable"
+    return Unavailable(f"cannot open {path} ({error})", hint)
 
 
 def _make_interrupted_error(_: apsw.Error, path: str) -> CortexError:
