@@ -7,7 +7,9 @@
 `cortex.open(...)` is the synchronous equivalent. Names are imported on first use, so importing the package is fast.
 """
 
-from cortex.base import PART_LOADERS, aliases
+import sys
+
+from cortex.base import PART_LOADERS, aliases, module_path
 
 TYPE_CHECKING = False  # Importing this from `typing` would add half of Python's start-up time.
 if TYPE_CHECKING:
@@ -67,6 +69,9 @@ def _load_bench() -> object:
 
 PART_LOADERS.update(code=_load_code, bench=_load_bench)
 aliases.install_finder()
+# Python is about to run one of Cortex's background processes. An application's module path is never changed.
+if sys.argv[:1] == ["-m"] and sys.orig_argv[-len(sys.argv)].startswith("cortex."):
+    module_path.prefer_installed_packages()
 
 
 def __getattr__(name: str) -> "Any":

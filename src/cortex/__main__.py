@@ -5,6 +5,8 @@ import io
 import os
 import sys
 
+from cortex.base import module_path
+
 TYPE_CHECKING = False  # until the command is known, import only modules that Python has already loaded
 if TYPE_CHECKING:
     from typing import NoReturn
@@ -24,6 +26,7 @@ UNUSED_BY_HOOKS = ("ipaddress", "msgspec.inspect", "textwrap")
 
 
 def main() -> int:
+    module_path.prefer_installed_packages()
     try:
         _use_utf8_in_pipes()
         if sys.argv[1:] == ["--version"]:

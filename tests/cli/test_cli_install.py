@@ -141,7 +141,7 @@ def test_reinstall_preserves_user_settings_of_the_server(home: Path) -> None:
     entry = json.loads(file.read_bytes())["mcpServers"]["cortex"]
 
     assert sys.executable == entry["command"]
-    assert entry["args"] == ["-P", "-m", "cortex", "mcp", "start", "--tools", "all"]
+    assert entry["args"] == ["-I", "-m", "cortex", "mcp", "start", "--tools", "all"]
     assert entry["env"]["A"] == "b"
     assert entry["timeout"] == 9
     assert entry["env"]["CORTEX_AGENT"].startswith("cursor@")

@@ -18,7 +18,7 @@ VALUES = ("x = 1\n", "x = 2\n", "x = 3\n")
 FAR_APART = ("a = 1\n\nb = 1\n", "a = 2\n\nb = 1\n", "a = 1\n\nb = 2\n")
 RESOLVED = b"Cortex resolved a conflict that git could not; no check has run on the result, so review and test it\n"
 OLDER_DRIVER = (
-    f"{shlex.quote(sys.executable)} -P -m cortex merge-file --driver --path=%P --marker-size=%L -L %X -L %S -L %Y "
+    f"{shlex.quote(sys.executable)} -I -m cortex merge-file --driver --path=%P --marker-size=%L -L %X -L %S -L %Y "
     "%A %O %B; case $? in 0) exit 0;; 100) exit 1;; 101) ;; *) echo 'Cortex failed, so git merges' %P >&2;; esac; "
     "git merge-file --marker-size=%L -L ours -L base -L theirs %A %O %B || exit 1"
 )

@@ -348,9 +348,8 @@ def test_work_that_a_shell_command_destroys_is_restored(
     home: Path, monkeypatch: pytest.MonkeyPatch, client: str, run: Callable[..., None], tool: str
 ) -> None:
     monkeypatch.setenv("CORTEX_CODE_WORKER", "off")
-    # A busy machine must not reach the hook's time limit.
-    (home / "sitecustomize.py").write_text("import cortex.base.limits\ncortex.base.limits.HOOK_SECONDS = 9\n")
-    variables = {"CORTEX_CODE_WORKER": "off", "PYTHONPATH": str(home), "NO_PROXY": "127.0.0.1"}
+    use_patient_hooks(home, monkeypatch)
+    variables = {"CORTEX_CODE_WORKER": "off", "NO_PROXY": "127.0.0.1"}
     with CodeHome(home / "git") as git_home:
         shop = Repository(home / "shop", git_home).write({"pay.py": "old"}).commit().write({"pay.py": "edited"})
 

@@ -128,7 +128,7 @@ def install_broken_hooks(client: str, scope: str) -> None:
     installed = run_cli(["install", "--client", client, "--scope", scope, "--hooks", "--code", "--json"]).body
     for file in installed["files"]:
         path = Path(file["path"])
-        path.write_text(path.read_text().replace(" -P -m cortex hook", "-deleted -P -m cortex hook"))
+        path.write_text(path.read_text().replace(" -I -m cortex hook", "-deleted -I -m cortex hook"))
 
 
 @needs_client("copilot")

@@ -6,6 +6,7 @@ import json
 import os
 import shutil
 import subprocess
+import sys
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from pathlib import Path
@@ -23,6 +24,7 @@ from cortex import settings
 from cortex.base import token_count
 from cortex.base.providers.causes import ProviderError
 from cortex.errors import CortexError
+from cortex.integrations import launcher
 from cortex.learning.models.choosing import choose_model
 from cortex.memory.learned.daily import ModelRoute
 
@@ -102,7 +104,11 @@ def propose_rule(prompt: str) -> str:
 
 
 @pytest.mark.parametrize("client", CLIENTS)
-def test_learn_offers_no_tool_fires_no_hook_and_saves_no_session(home: Path, api: MockModel, client: str) -> None:
+def test_learn_offers_no_tool_fires_no_hook_and_saves_no_session(
+    home: Path, api: MockModel, client: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # The installed commands must read PYTHONPATH, which has the spy below.
+    monkeypatch.setattr(launcher, "find_command", lambda _home: (sys.executable, "-P", "-m", "cortex"))
     install_plugin(home, client)
     real.cortex("install", "--client", client, "--hooks", "--allow-tools", "--yes")
     # A user trusts Codex's hooks under `/hooks`, which needs a terminal.

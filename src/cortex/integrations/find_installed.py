@@ -8,6 +8,7 @@ from pathlib import Path, PurePosixPath
 from typing import Literal, NamedTuple, TypeAlias
 
 from cortex import settings
+from cortex.base.system.python_command import ISOLATION_FLAGS
 from cortex.errors import Conflict, CortexError, NotFound
 from cortex.integrations import (
     config_paths,
@@ -336,5 +337,5 @@ def _extract_program(words: list[str]) -> list[str]:
         return []
     if _CORTEX.fullmatch(name):
         return words[:1]
-    count = next((n for n in (3, 4) if words[n - 2 : n] == ["-m", "cortex"] and words[1 : n - 2] in ([], ["-P"])), 0)
-    return words[:count] if _PYTHON.fullmatch(name) else []
+    count = 4 if words[1:] and words[1] in ISOLATION_FLAGS else 3
+    return words[:count] if _PYTHON.fullmatch(name) and words[count - 2 : count] == ["-m", "cortex"] else []

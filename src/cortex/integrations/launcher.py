@@ -16,6 +16,7 @@ import venv
 from importlib import metadata
 from pathlib import Path
 
+from cortex.base import module_path
 from cortex.base.system import file_lock
 from cortex.base.system.python_command import build_python_command
 from cortex.base.version import DISTRIBUTION
@@ -34,7 +35,25 @@ def find_command(home: Path) -> tuple[str, ...]:
     If Cortex runs from a cache, the command works only after `copy_if_cached`.
     """
     interpreter = str(_locate_python(home / COPY_FOLDER)) if _is_run_from_cache() else None
-    return tuple(build_python_command("-m", "cortex", interpreter=interpreter))
+    return tuple(build_python_command("-m", "cortex", interpreter=interpreter, flag=_choose_isolation()))
+
+
+def _choose_isolation() -> str:
+    """Return the strictest flag that still finds this installation. Clients may pass on any project's variables."""
+    has_home = os.environ.get("PYTHONHOME") and not sys.flags.ignore_environment
+    if has_home or _may_need(module_path.list_python_path()):
+        return "-P"
+    return "-EP" if _may_need(module_path.list_user_site()) else "-I"
+
+
+def _may_need(folders: list[str]) -> bool:
+    """Check whether the folders hold Cortex, or a distribution that is installed nowhere else."""
+    others = [folder for folder in sys.path if folder not in folders]
+    return module_path.holds_cortex(folders) or not _list_distributions(folders) <= _list_distributions(others)
+
+
+def _list_distributions(folders: list[str]) -> set[str]:
+    return {path.name.partition("-")[0].lower() for folder in folders for path in Path(folder).glob("*.dist-info")}
 
 
 def copy_if_cached(home: Path) -> Path | None:

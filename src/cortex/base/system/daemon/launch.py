@@ -1,7 +1,6 @@
 """Starting a background process, waiting for its greeting, and stopping it."""
 
 import os
-import sys
 import threading
 import time
 from collections.abc import Callable, Sequence
@@ -11,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from cortex.base import channel
+from cortex.base import channel, module_path
 from cortex.base.system.daemon.files import DaemonFiles
 from cortex.base.system.daemon.handshake import STOP_ORDER, Greeting
 from cortex.errors import TimedOut
@@ -113,8 +112,8 @@ def _make_environment() -> dict[str, str]:
 
     environ = {name: value for name, value in read_neutral_environment().items() if not name.startswith("CORTEX_")}
     environ["PATH"] = os.pathsep.join(list_program_folders())
-    # The module path often includes a project's sources. Keep only installed packages and Cortex itself.
-    folders = [Path(folder).resolve() for folder in sys.path if folder]
+    # PYTHONPATH often includes a project's sources. Keep only installed packages and Cortex itself.
+    folders = [Path(folder).resolve() for folder in module_path.list_python_path()]
     own = Path(channel.PACKAGE).parent
     if "PYTHONPATH" in environ:
         installed = [folder for folder in folders if folder == own or folder.name == "site-packages"]
