@@ -170,8 +170,12 @@ def test_every_version_that_an_installer_chooses_has_a_wheel(platform: str, vers
     command = ["uv", "pip", "compile", *target, "--format", "pylock.toml", ROOT / "pyproject.toml"]
 
     # docs/getting-started/install.md lists the exceptions.
-    is_excluded = {"peers": True, "scale": version == "3.15", "postgres": platform == "aarch64-pc-windows-msvc"}
-    extras = [f"--extra={name}" for name in PROJECT["optional-dependencies"] if not is_excluded.get(name)]
+    excluded = {"peers"}
+    if version == "3.15":
+        excluded |= {"scale"}
+    if platform == "aarch64-pc-windows-msvc":
+        excluded |= {"http2", "postgres", "surreal", "timestamps"}
+    extras = [f"--extra={name}" for name in PROJECT["optional-dependencies"] if name not in excluded]
 
     for options in ([], extras):
         packages = tomllib.loads(run_installer(*command, *options, MACOSX_DEPLOYMENT_TARGET="14.0"))["packages"]
