@@ -143,7 +143,7 @@ def test_precomputed_help_matches_click(
 
     assert main(arguments) == 0
     assert capsys.readouterr().out == printed
-    assert columns in {"60", "79"} or imported <= {*PACKAGE_MODULES, "cortex.__main__", "gc"}
+    assert columns in {"60", "79"} or imported <= {*PACKAGE_MODULES, "cortex.__main__", "cortex.base.module_path", "gc"}
 
 
 @pytest.mark.skipif(os.name == "nt", reason="needs a pseudo-terminal")

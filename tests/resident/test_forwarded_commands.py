@@ -238,6 +238,7 @@ def test_the_thin_client_imports_few_of_our_modules_and_nothing_slow(resident_ma
         "cortex.base",
         "cortex.base.aliases",
         "cortex.base.channel",
+        "cortex.base.module_path",
     }
 
     for outcome in (
