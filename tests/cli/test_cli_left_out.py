@@ -62,8 +62,8 @@ def test_folder_stays_out(way, monkeypatch):
     assert "old-notes/" not in cortex(*DISCOVER, "--yes")[1]
     assert list_documents() == [*KEPT, "old-notes-2/new.md"]
 
-    cortex("import", "--follow", "old-notes")
-    assert "old-notes/new.md" in list_documents()
+    cortex("import", "--follow", "old-notes", "--restore-forgotten")
+    assert {"old-notes/a.md", "old-notes/new.md"} <= set(list_documents())
 
 
 @pytest.mark.parametrize("path", ["old-nots", "..", "."])
@@ -102,11 +102,13 @@ def test_folder_that_is_not_followed_ends(is_deleted):
     assert list_documents() == ["old-notes-2/a.md"]
 
 
-def test_mistyped_name_fails_before_anything_ends():
-    cortex(*DISCOVER, "--yes")
+@pytest.mark.parametrize("words", [(*DISCOVER, "--yes"), ("import", ".")])
+def test_mistyped_name_fails(words):
+    cortex(*words)
 
-    code, _, err = cortex("document", "end", "AGENTS.md", "old-note")
+    code, out, _ = cortex("document", "end", "AGENTS.md", "old-note")
 
-    assert code != 0
-    assert "no document or folder of documents named 'old-note'" in err
-    assert len(list_documents()) == 4
+    assert code == 1
+    assert "no document or folder is named 'old-note'" in out
+    assert "0 facts ended" not in out
+    assert len(list_documents()) == 3

@@ -350,7 +350,7 @@ def test_withheld_edit_does_not_revive_the_sent_version(ana: Teammate, node: Nod
 def test_preview_creates_no_private_database(ana: Teammate) -> None:
     ana.store("The office is in Graz")
     write(ana.clone / LOCAL, "Wipe freely.")
-    assert "Wipe freely" in ana.run("import", "--discover", "--dry-run")
+    assert "CLAUDE.local.md  Claude Code  1 new" in ana.run("import", "--discover", "--dry-run")
     assert not list(ana.home.glob(".cortex/cortex.db.priva*"))
 
 

@@ -71,7 +71,7 @@ def test_concurrent_commands_share_one_process_until_stop(machine: Machine) -> N
     assert starts == 1
     assert machine.run("status", "--json").read_json()["resident_pid"] == pid
     assert f"resident process  {pid};".encode() in machine.run("status").out
-    assert machine.run("stop", "--json").read_json() == {"resident": [pid], "code_worker": []}
+    assert machine.run("stop", "--json").read_json() == {"resident": [pid], "code_worker": [], "embedding": False}
     wait_until(lambda: is_gone(pid))
     assert machine.run("stop").out == b"no background process was running\n"
 

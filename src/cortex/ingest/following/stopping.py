@@ -8,7 +8,7 @@ from pathlib import Path
 from msgspec import structs
 
 from cortex.base import limits
-from cortex.errors import Forbidden, Invalid, NotFound
+from cortex.errors import Forbidden, Invalid
 from cortex.importers.following import check, sources
 from cortex.importers.following.sources import FollowedFile, FollowedSource, SourceState
 from cortex.ingest.following import project_record
@@ -38,10 +38,7 @@ async def end_followed(
     if request.keep_facts and (others := [name for name in request.names if name not in plan.followed]):
         raise make_unfollowed_error(others[0])
     unknown = [name for name, documents in plan.documents.items() if not documents and name not in plan.followed]
-    notes = [f"the project {project!r} has no document or folder of documents named {name!r}" for name in unknown]
-    # A server only notes it, because its clients repeat requests, and send the names of files that have no facts.
-    if unknown and folder is not None:
-        raise NotFound(notes[0], "`cortex document list` shows their names")
+    notes = []
     if not request.dry_run:
         try:
             await project_record.stop_following(access, project, plan.stops, plan.shared_folders)
@@ -51,7 +48,7 @@ async def end_followed(
             notes.append("other clones keep following these files, because you may not publish them")
         await asyncio.to_thread(sources.change_sources, settings, lambda each: plan.changes.get(each.id, each))
     unfollowed = [] if request.dry_run else [name for name in plan.documents if name in plan.followed]
-    result = ImportedDocuments(project=project, documents=[], unfollowed=unfollowed, notes=notes)
+    result = ImportedDocuments(project=project, documents=[], unfollowed=unfollowed, unknown=unknown, notes=notes)
     names = list(dict.fromkeys([*(name for found in plan.documents.values() for name in found), *unknown]))
     for start in range(0, 0 if request.keep_facts else len(names), limits.IMPORT_FILES_MAX):
         part = await end(structs.replace(request, names=names[start : start + limits.IMPORT_FILES_MAX]))
@@ -87,7 +84,9 @@ class _StopPlan:
         if (argument := self._paths.get(escape_name(source.path))) is not None:
             if source.kind == "notes":
                 raise Invalid(f"{argument!r} is followed by the hooks", "run `cortex install --no-follow-memory`")
-            self.documents[argument] += state.files
+            # The path of a source stands for its own documents. Others there may have been kept with `keep_facts`.
+            earlier = self.documents[argument] if argument in self.followed else []
+            self.documents[argument] = [*earlier, *state.files]
             self.followed.add(argument)
             self.changes[source.id] = None
             if state.remote and check.locate_repository(source):

@@ -85,6 +85,11 @@ class ImportedDocuments(Result, frozen=True, kw_only=True):
     followed: list[FollowedPath] = []
     unfollowed: Annotated[list[str], Meta(description="The names and paths that are no longer followed.")] = []
     notes: list[str] = []
+    unknown: Annotated[list[str], Meta(description="The names that match no document and no folder of them.")] = []
+
+    @property
+    def exit_code(self) -> int:
+        return 1 if self.unknown else 0
 
 
 class ListDocuments(Request[ImportedDocuments], frozen=True, kw_only=True):
