@@ -173,7 +173,7 @@ def test_import_skips_secrets_and_reports_their_location(memory: Memory, tmp_pat
     assert report.skipped == 1
     assert report.personal == 1
     assert skip.where == "line 2"
-    assert "password at character 28" in skip.reason
+    assert "password at line 2, character 41" in skip.reason
     assert SECRET not in skip.reason
     assert memory.call(ImportFiles(paths=[str(lines)], allow_secret=True)).stored == 1
 
@@ -245,3 +245,33 @@ def test_a_password_in_a_sentence_is_refused_in_a_fact_and_in_a_reason(memory: M
     for request in (StoreFact(content=sentence), CastVote(id=fact.id, vote=-1, reason=sentence)):
         with pytest.raises(Sensitive, match="password at character"):
             memory.call(request)
+
+
+# Each file has the same secret in two entries, on the lines with a label.
+_FILES_WITH_SECRETS = {
+    "a.md": "---\ntitle: T\n---\n# A\n<!--\nx\n-->\nText\n\n{0}\n## B\n\n\nMore\n{0}\n",
+    "a.rst": "Alpha\n=====\n\nText\n\n\n{0}\n\nBeta\n====\n\nMore\n\n{0}\n",
+    "a.org": "#+title: T\n* A\nText\n\n\n{0}\n* B\nMore\n{0}\n",
+    "a.adoc": "= T\n\n== A\n// x\nText\n\n{0}\n\n== B\n\nMore\n{0}\n",
+    "a.html": "<html><body>\n<h1>A</h1>\n<p>Text</p>\n\n<p>{0}</p>\n<h1>B</h1>\n\n\n<p>{0}</p></body></html>\n",
+    "a.txt": "Intro\n\nText\n{0}\n\nMore\nand more\n{0}\n",
+    "a.csv": 'content,tags\nfine,a\n"Text\n{0}",b\n"More\n\n{0}",c\n',
+    "a.jsonl": '{{"content": "fine"}}\n{{"content": "Text\\n\\n\\n{0}"}}\n{{"content": "More\\n{0}"}}\n',
+    "a.json": '[\n{{"type": "error",\n"content": "Text\\n{0}"}},\n{{"type": "error",\n"content": "More {0}"}}\n]\n',
+    "a.yaml": "- type: error\n  content: |\n    Text\n    {0}\n- type: error\n  content: More {0}\n",
+}
+
+
+@pytest.mark.parametrize(("encoding", "newline"), [("utf-8", "\n"), ("utf-16", "\r\n")])
+@pytest.mark.parametrize("name", _FILES_WITH_SECRETS)
+def test_import_names_the_line_of_the_file(
+    memory: Memory, tmp_path: Path, name: str, encoding: str, newline: str
+) -> None:
+    text = _FILES_WITH_SECRETS[name].format(TOLD)
+    (tmp_path / name).write_text(text, encoding=encoding, newline=newline)
+
+    report = memory.call(ImportFiles(paths=[str(tmp_path / name)]))
+
+    lines = enumerate(text.split("\n"), 1)
+    places = [f"line {number}, character {line.index(SECRET) + 1}" for number, line in lines if SECRET in line]
+    assert [skip.reason.partition(" at ")[2] for skip in report.files[0].skips if skip.loss] == places

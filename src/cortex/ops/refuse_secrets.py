@@ -10,7 +10,7 @@ from msgspec import Meta, Struct, json, structs
 
 from cortex.base import limits
 from cortex.base.sensitive import credentials, personal
-from cortex.base.sensitive.match import Match, describe_place
+from cortex.base.sensitive.match import Locate, Match, describe_place
 from cortex.errors import Sensitive
 from cortex.memory.model import Fact, RevisionContent
 from cortex.ops.context import Context
@@ -47,7 +47,12 @@ def texts(fact: "RevisionContent | Fact | Item") -> Iterator[tuple[str, str]]:
 
 
 def check_secrets(
-    ctx: Context, new: RevisionContent, *, allow_secret: bool, names: Collection[str] = _TEXTS
+    ctx: Context,
+    new: RevisionContent,
+    *,
+    allow_secret: bool,
+    names: Collection[str] = _TEXTS,
+    locate: Locate = describe_place,
 ) -> RevisionContent:
     """Scan the fields listed in `names`, and return the fact annotated with the personal data found.
 
@@ -59,7 +64,7 @@ def check_secrets(
         if text is None or text in _DEFAULT_TEXTS or name not in names:
             continue
         if not allow_secret and _find_secrets(text):
-            _check_field(new, name, text)
+            _check_field(new, name, text, locate)
         if matches := personal.find(text):
             findings += [f"{name}: {_describe_match(text, one)}" for one in matches]
     if not allow_secret:
@@ -73,11 +78,12 @@ def check_secrets(
     return structs.replace(new, personal=tuple(findings)) if findings else new
 
 
-def _check_field(new: RevisionContent, name: str, text: str) -> None:
+def _check_field(new: RevisionContent, name: str, text: str, locate: Locate) -> None:
     from cortex.memory.facts import fact_secrets  # imported late: few texts have anything that looks like a secret
 
     in_application = fact_secrets.is_application_data(new.project, new.type, new.thread)
-    _refuse_matches(name, text, fact_secrets.find_secrets(name, text, in_application=in_application), _SECRET_HINT)
+    secrets = fact_secrets.find_secrets(name, text, in_application=in_application)
+    _refuse_matches(name, text, secrets, _SECRET_HINT, locate)
 
 
 def check_reason(reason: str | None, *, allow_secret: bool) -> None:
@@ -115,9 +121,11 @@ def refuse_secret(name: str, text: str, hint: str) -> None:
     _refuse_matches(name, text, _find_secrets(text), hint)
 
 
-def _refuse_matches(name: str, text: str, secrets: tuple[Match, ...], hint: str) -> None:
+def _refuse_matches(
+    name: str, text: str, secrets: tuple[Match, ...], hint: str, locate: Locate = describe_place
+) -> None:
     if secrets:
-        location = f"{_describe_match(text, secrets[0])}{_format_more(len(secrets))}"
+        location = f"{secrets[0].kind} at {locate(text, secrets[0])}{_format_more(len(secrets))}"
         raise Sensitive(f"the {name} appears to contain a secret: {location}", hint)
 
 

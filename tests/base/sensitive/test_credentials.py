@@ -152,3 +152,56 @@ def test_redacted_text_contains_no_credentials(service: str) -> None:
     texts = [redact(text, credentials.find(text)) for text in leaks(service)]
 
     assert [text for text in texts if credentials.find(text)] == []
+
+
+WALLET = "0x74E20Bd2A1fE0cdbe45b9A1d89cb7e0a45b36376"
+
+
+@pytest.mark.parametrize("address", [WALLET, WALLET.lower()])
+@pytest.mark.parametrize(
+    "form",
+    [
+        "Send the fee to {}.",
+        "account: '{}',",
+        "token: '{}',",
+        "feeToken: '{}', tokenOut: '{}'",
+        'TOKEN_ADDRESS="{}"',
+        "the token is {}",
+        "GET /v1/wallets/{}/balance",
+    ],
+)
+def test_wallet_address_is_public(form: str, address: str) -> None:
+    assert credentials.find(form.replace("{}", address)) == ()
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        *(
+            form.format(WALLET)
+            for form in (
+                "password = '{}'",
+                "the password is {}",
+                "privateKey: '{}'",
+                "SIGNER_KEY={}",
+                "the key for staging is {}",
+                "the staging key {} still works",
+                "client_secret: {}",
+                "SERVICE_TOKEN={}",
+                "accessToken: '{}'",
+                "the API token is {}",
+                "the access token of the shop is {}",
+                "Authorization: Bearer {}",
+                "postgres://app:{}@db.internal/shop",
+                "sk_{}",
+                "{}a",
+                "{}/aK3x9Lm2Qz7Rt5Vb8Nw1Yc4Hd",
+            )
+        ),
+        f"api_token={WALLET.lower()}",
+        f"privateKey: '0x{made.draw_chars(HEX, 64)}'",
+        f"sign with {WALLET}{WALLET[2:26]}",
+    ],
+)
+def test_address_shaped_credential_is_found(text: str) -> None:
+    assert credentials.find(text)

@@ -47,6 +47,16 @@ _PUBLIC_LABEL = compile_lazily(
     re.IGNORECASE,
 )
 _LABEL_CHARS_MAX = 20
+# The public address of an Ethereum wallet or contract, alone or in a path. A private key has 64 digits.
+_WALLET = compile_lazily(r"(?<![^/])0x[0-9A-Fa-f]{40}(?![^/])")
+# Labels after which even such a value is a secret. A plain "token" is a currency there, and has an address.
+_CREDENTIAL_LABEL = compile_lazily(
+    r"(?:key|secret|pass(?:word|phrase)?|bearer|basic|(?-i:_TOKEN)"
+    r"|(?:api|access|auth|authorization|bearer|refresh|session|secret|private|admin|bot)\W{0,3}_?token)"
+    r"s?(?:[_-]?[0-9]{1,3})?(?: (?:for|of)(?: [\w-]{1,16}){1,3})?(?: is| was)?\W{1,8}\Z",
+    re.IGNORECASE,
+)
+_CREDENTIAL_LABEL_CHARS_MAX = 80
 
 _PRIVATE = compile_lazily(r"-----BEGIN (?:[A-Z0-9]{1,12} ){0,3}PRIVATE KEY(?: BLOCK)?-----")
 _BODY = compile_lazily(r"[A-Za-z0-9+/]{24}")
@@ -176,7 +186,8 @@ def _find_in_word(text: str, start: int, end: int) -> Iterator[Match]:
     for candidate in _RUN().finditer(text, start, end):
         run = candidate["run"]
         if run and len(run) <= _RANDOM_CHARS_MAX and _is_random(run) and not _has_public_label(text, candidate.start()):
-            yield Match("random string", *candidate.span())
+            if not _is_wallet_address(text, candidate.start(), run):
+                yield Match("random string", *candidate.span())
 
 
 def _is_random(run: str) -> bool:
@@ -193,6 +204,14 @@ def _is_random(run: str) -> bool:
 
 def _has_public_label(text: str, start: int) -> bool:
     return _PUBLIC_LABEL().search(text[max(0, start - _LABEL_CHARS_MAX) : start]) is not None
+
+
+def _is_wallet_address(text: str, start: int, value: str) -> bool:
+    """Check whether a value's only random part is a wallet address, and its label does not call it a credential."""
+    rest = _WALLET().sub("", value)
+    if rest == value or _is_random(rest):
+        return False
+    return _CREDENTIAL_LABEL().search(text, max(0, start - _CREDENTIAL_LABEL_CHARS_MAX), start) is None
 
 
 def _find_private_keys(text: str) -> Iterator[Match]:
@@ -228,10 +247,12 @@ def _find_named_values(text: str, lowered: str, *, skips_ids: bool) -> Iterator[
             continue
         if _is_page_token(name, value) or (skips_ids and _is_id_label(name, text)):
             continue
+        start = assignment.start("value")
+        if name[0] == "token" and "/" not in value and _is_wallet_address(text, start, value):
+            continue
         if secret_values.is_password(value) and (
             (kind == "password" and assignment["bare"] is None) or secret_values.is_key(value)
         ):
-            start = assignment.start("value")
             yield Match(kind, start, start + len(value))
 
 

@@ -1,5 +1,6 @@
 """The kind and position of sensitive data in a text. A match never contains the data itself."""
 
+from collections.abc import Callable
 from typing import NamedTuple
 
 
@@ -9,6 +10,10 @@ class Match(NamedTuple):
     kind: str
     start: int
     end: int
+
+
+# A function that says where a match in a text is.
+Locate = Callable[[str, Match], str]
 
 
 def remove_overlaps(matches: list[Match]) -> tuple[Match, ...]:

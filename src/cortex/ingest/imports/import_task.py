@@ -3,6 +3,8 @@
 import hashlib
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 from msgspec import structs
@@ -14,6 +16,7 @@ from cortex.errors import CortexError, Invalid, Sensitive, Unavailable
 from cortex.importers import readers
 from cortex.importers.items import Entry, Item, Notice, Passage, Skip
 from cortex.importers.notes.exported import ExportedItem
+from cortex.importers.secret_places import SecretPlaces
 from cortex.importers.sources.collect import LineOrigin, SourceFile
 from cortex.ingest.imports import renamed_projects
 from cortex.ingest.imports.document_facts import OPEN_ENDED, DocumentIndex
@@ -85,6 +88,7 @@ class ImportTask:
         self.trust: VotesImport | None = None
         self.skipped_by_loss: Counter[bool] = Counter()
         self.notices: dict[str, None] = {}
+        self._places = SecretPlaces(self.path, request.encoding)
 
     def read_entries(self) -> Iterator[Entry]:
         return readers.read(self.path, self.format, name=self.name, options=self.request.read_options())
@@ -232,15 +236,15 @@ class ImportTask:
         values.update(tags=list(item.tags), project=project)
         fact = NewFact(**values)
         fact.check()
-        try:
+        with suppress(Sensitive):
             return decide(self.ctx, fact, now, allow_secret=self.request.allow_secret)
-        except Sensitive:
-            if {match.kind for match in credentials.find(self.name)} != {"random string"}:
-                raise
-        # The path of a download or a temporary folder can look like a secret. Check again without the path.
-        new = decide(self.ctx, fact, now, allow_secret=True)
-        unnamed = {name: (values[name] or "").removeprefix(self.name) for name in ("key", "source", "thread")}
-        refuse_secrets.check_secrets(self.ctx, structs.replace(new, **unnamed), allow_secret=False)
+        # Check again, to report the place in the file.
+        new = checked = decide(self.ctx, fact, now, allow_secret=True)
+        # The path of a download or a temporary folder can look like a secret, so leave it out.
+        if {match.kind for match in credentials.find(self.name)} == {"random string"}:
+            unnamed = {name: (values[name] or "").removeprefix(self.name) for name in ("key", "source", "thread")}
+            checked = structs.replace(new, **unnamed)
+        refuse_secrets.check_secrets(self.ctx, checked, allow_secret=False, locate=partial(self._places.locate, item))
         return new
 
     def new_run(self, variant: str) -> ImportRun:

@@ -107,6 +107,7 @@ def make_audited_text(
     stored_project: str | None = None,
     standing: float = 1.0,
     vector: StoredVector | None = None,
+    locate: match.Locate = match.describe_place,
 ) -> AuditedText:
     """Summarise one fact for the audit. `texts` holds all its text fields, by name.
 
@@ -114,7 +115,7 @@ def make_audited_text(
     the project that an entry of a file names, whereas its `project` is a label.
     """
     digest = compute_digest(texts["content"])  # before redaction, which makes different secrets look the same
-    secret = next(_find_secrets(stored_project or project, texts), None)
+    secret = next(_find_secrets(stored_project or project, texts, locate), None)
     if secret is not None:
         texts = {name: match.redact(text, credentials.find(text)) for name, text in texts.items()}
     content = texts["content"]
@@ -149,11 +150,11 @@ def make_audited_text(
     )
 
 
-def _find_secrets(project: str, texts: Mapping[str, str]) -> Iterator[str]:
+def _find_secrets(project: str, texts: Mapping[str, str], locate: match.Locate) -> Iterator[str]:
     in_application = fact_secrets.is_application_data(project, texts["type"], texts.get("thread"))
     for name, text in texts.items():
         for credential in fact_secrets.find_secrets(name, text, in_application=in_application):
-            place = match.describe_place(text, credential)
+            place = locate(text, credential)
             yield f"the {name} holds what looks like a credential: {credential.kind} at {place}"
 
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from functools import partial
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +15,7 @@ from cortex.db.connect import Tx
 from cortex.importers import document_names, readers
 from cortex.importers.detect import detect
 from cortex.importers.items import Item
+from cortex.importers.secret_places import SecretPlaces
 from cortex.memory.anchors import stored
 from cortex.memory.checks import audit_rules
 from cortex.memory.checks.audit_rules import AuditedText, Kind
@@ -201,10 +203,11 @@ def read_file_sample(paths: list[str], file_format: str | None, now: str) -> Aud
     statements: list[AuditedText] = []
     total = 0
     for path in map(Path, paths):
+        places = SecretPlaces(path)
         for item in _read_items(path, file_format):
             total += 1
             if total <= AUDIT_FACTS_MAX:
-                statements.append(_convert_item(item, path.name, now))
+                statements.append(_convert_item(item, path.name, now, places))
     return AuditSample(statements=_keep_latest_values(statements[::-1]), now=now, total=total)
 
 
@@ -213,7 +216,7 @@ def _read_items(path: Path, file_format: str | None) -> Iterator[Item]:
     return (entry for entry in entries if isinstance(entry, Item))
 
 
-def _convert_item(item: Item, file: str, now: str) -> AuditedText:
+def _convert_item(item: Item, file: str, now: str, places: SecretPlaces) -> AuditedText:
     since = item.valid_from or now
     return audit_rules.make_audited_text(
         id=item.where,
@@ -226,4 +229,5 @@ def _convert_item(item: Item, file: str, now: str) -> AuditedText:
         until=item.valid_until,
         recorded_at=min(since, now),
         holds=since <= now and (item.valid_until is None or item.valid_until > now),
+        locate=partial(places.locate, item),
     )
