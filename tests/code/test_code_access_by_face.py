@@ -99,8 +99,8 @@ def test_mcp_client_queries_its_current_folder(repository: Repository, tmp_path:
     with spawn_server(tmp_path / "home", **INLINE, **variables) as client:
         instructions = client.initialize()["result"]["instructions"]
         listed = {tool["name"] for tool in client.ask("tools/list")["result"]["tools"]}
-        here = client.text("cortex_code_list_units", {"path": "a.py"})
-        there = client.text("cortex_code_list_units", {"path": "a.py", "tree": str(other.root)})
+        here = client.text("cortex_code_show", {"path": "a.py"})
+        there = client.text("cortex_code_show", {"path": "a.py", "tree": str(other.root)})
 
     assert instructions[: tools.MCP_TEXT_CHARS_MAX] == f"{initialize.INSTRUCTIONS}\n{initialize.CODE_INSTRUCTIONS}"
     assert listed & {"cortex_store", "cortex_code_callers", "cortex_votes"} == {"cortex_store", "cortex_code_callers"}
@@ -123,9 +123,9 @@ def test_legacy_tools_work_unlisted_in_a_new_workspace(repository: Repository, t
 
 def call_over_http(url: str, key: str, tool: str, **arguments: str) -> str:
     headers = {"authorization": f"Bearer {key}", "accept": "application/json, text/event-stream"}
-    with httpx2.Client(headers=headers, params={"tools": "code"}, trust_env=False, timeout=120) as http:
+    with httpx2.Client(headers=headers, params={"tools": "all"}, trust_env=False, timeout=120) as http:
         hello = http.post(f"{url}/mcp", json={"jsonrpc": "2.0", "id": 1, "method": "initialize", "params": INITIALIZE})
-        assert json.dumps(initialize.CODE_INSTRUCTIONS) in hello.text
+        assert json.dumps(initialize.CODE_INSTRUCTIONS)[1:] in hello.text
         call = {"jsonrpc": "2.0", "id": 2, "method": "tools/call", "params": {"name": tool, "arguments": arguments}}
         return http.post(f"{url}/mcp", json=call, headers={"mcp-session-id": hello.headers["mcp-session-id"]}).text
 

@@ -193,6 +193,7 @@ def test_settings_can_be_set_in_the_config_file(person: Path, repo: Path) -> Non
         personal = "refuse"
         [mcp]
         tools = ["trust", "memory", "trust"]
+        strict = "on"
         tool_names = "dotted"
         result_tokens = 777
         structured = "on"
@@ -330,7 +331,7 @@ def test_settings_can_be_set_in_the_config_file(person: Path, repo: Path) -> Non
     serve = (*serve, *oauth, *oidc, 10)
     rest = ("on", "on", 0, 8, "redis://:word@127.0.0.1:6379/0", 9, "json", "error")
     node = ("https://node.example", "ctx_1", home / "ca.pem", "https://team.example", *serve, *rest)
-    figures = (1, 2, 0, 4, 5, 66, 0, "refuse", ("trust", "memory"), "dotted", 777, "on")
+    figures = (1, 2, 0, 4, 5, 66, 0, "refuse", ("trust", "memory"), "on", "dotted", 777, "on")
     member = (None, "127.0.0.1", ("a.example", "b=[::1]:9"), "a", None, home / "secret")
     hub = ("https://hub.example", "ctx_2", home / "hub.pem")
     cluster = (*member, home / "etcd", ("http://host:2379",), home / "ca", home / "cert", home / "key", *hub, 11)
@@ -359,6 +360,7 @@ def test_every_setting_has_an_environment_variable(person: Path, repo: Path) -> 
         "agent": "a",
         "node_key": "~/k",
         "mcp_tools": "trust, all",
+        "mcp_strict": "on",
         "mcp_tool_names": "dotted",
         "embedder_kind": "none",
         "embedder_url": "https://host/v1",

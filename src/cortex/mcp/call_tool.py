@@ -61,10 +61,12 @@ async def call(
 ) -> dict[str, Any]:
     """Run the tool that `params` names. An unknown tool is a protocol error, and other failures are error results."""
     tool_name = tools.normalize_tool_name(params.name)
-    operation = offered.get(tool_name) or tools.find_unlisted(tool_name)
+    operation = offered.get(tool_name) or tools.find_unlisted(tool_name, session.settings)
     if operation is None:
         names = ", ".join(lists.format_tool_name(name, session.settings) for name in offered)
-        raise MCPError(code=INVALID_PARAMS, message=f"Unknown tool: {params.name[:100]!r}. Available tools: {names}")
+        advice = tools.explain_missing_set(tool_name, session.settings)
+        message = f"Unknown tool: {params.name[:100]!r}. {advice}Available tools: {names}"
+        raise MCPError(code=INVALID_PARAMS, message=message)
     name = lists.format_tool_name(operation.tool_name, session.settings)
     try:
         if session.overload is not None:

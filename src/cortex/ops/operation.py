@@ -101,7 +101,7 @@ class Tool(Struct, frozen=True):
     destructive: bool = False
     idempotent: bool = False
     hidden: tuple[str, ...] = ()
-    # True if it can be called even if it is not listed. Clients written for the earlier design list no tools first.
+    # True if it can be called without being listed, unless `mcp.strict` is on. CORTEX 4's clients list no tools first.
     is_always_callable: bool = False
     # True if a model may also pass `limit`, although the request has only a token budget.
     takes_limit: bool = False

@@ -97,6 +97,8 @@ def resolve(
         resolved |= {
             name: (value, "edge.mode") for name, value in _EDGE_DEFAULTS.items() if resolved[name][1] == "default"
         }
+    if resolved["mcp_tools"][1] != "default" and resolved["mcp_strict"][0] == "off":
+        resolved["mcp_strict"] = "on", "mcp.tools"
     resolved["home"] = home, home_origin
     values: dict[str, Any] = {name: value for name, (value, _) in resolved.items()}
     values |= _locate_database(resolved, accepts_postgres=accepts_postgres)

@@ -55,6 +55,7 @@ class Settings(Struct, frozen=True, kw_only=True):
     recall_prompt_tokens: int = limits.PROMPT_TOKENS_MAX
     store_personal: Literal["flag", "refuse"]
     mcp_tools: tuple[str, ...]
+    mcp_strict: Literal["on", "off"] = "off"
     mcp_tool_names: str
     mcp_result_tokens: int
     mcp_structured: Literal["auto", "on", "off"] = "auto"
@@ -276,6 +277,8 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("store.personal", "config", value_types.PERSONAL, "flag",
             "Whether a fact with personal data is stored with a warning, or refused."),
     Setting("mcp.tools", "config", value_types.PRESETS, ("memory",), "The tool sets that the MCP server offers."),
+    Setting("mcp.strict", "config", value_types.SWITCH, "off",
+            "Whether the MCP server refuses every tool outside its sets. Setting `mcp.tools` always turns it on."),
     Setting("mcp.tool_names", "repository", value_types.STYLE, "underscore",
             "Whether tools are named like `cortex_search` or `cortex.search`."),
     Setting("mcp.result_tokens", "repository", value_types.RESULT_TOKENS, 4_000,

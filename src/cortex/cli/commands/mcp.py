@@ -20,7 +20,7 @@ _ENDPOINTS = {"http": ("http", "/mcp"), "sse": ("http", "/sse"), "websocket": ("
 )
 @click.option("--port", metavar="N", help="The port to listen on. Not used with stdio.  [default: 9999]")
 @click.option("--host", metavar="ADDRESS", help="The address to listen on.  [default: 127.0.0.1]")
-@click.option("--tools", metavar="LIST", help="Comma-separated tool sets to offer: memory, trust, code or all.")
+@click.option("--tools", metavar="LIST", help="Offer only these comma-separated tool sets: memory, trust, code or all.")
 @click.option("--edge-mode", is_flag=True, help="Limit memory use for a small device.")
 @click.option("--plugin", type=click.Choice(["claude-code", "codex"]), hidden=True)
 @click.pass_context
@@ -44,6 +44,7 @@ def start(
     """
     options = {
         "mcp_tools": ("--tools", tools),
+        "mcp_strict": ("--plugin", "on" if plugin else None),
         "mcp_port": ("--port", port),
         "serve_host": ("--host", host),
         "edge_mode": ("--edge-mode", "on" if edge_mode else None),

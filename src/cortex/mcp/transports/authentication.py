@@ -15,9 +15,10 @@ from starlette.types import Scope
 
 from cortex.app import App
 from cortex.base import metrics
-from cortex.errors import CortexError, Invalid, Unauthenticated, Unavailable
+from cortex.errors import CortexError, Forbidden, Invalid, Unauthenticated, Unavailable
 from cortex.mcp.connection import CONNECTION_HEADER, KEEP_HEADER, identify_remote
 from cortex.mcp.initialize import STATELESS_VERSION
+from cortex.mcp.lists import list_offered_presets
 from cortex.mcp.project import Calling, ProjectResolver
 from cortex.mcp.session import ClientSession, Identify, get_client_name
 from cortex.ops.context import Caller
@@ -40,7 +41,7 @@ INCOMING = "cortex.incoming"
 _URL_SETTINGS = {
     setting.key.removeprefix("mcp."): setting
     for setting in SETTINGS
-    if setting.key in {"mcp.tools", "mcp.tool_names", "mcp.result_tokens", "mcp.structured"}
+    if setting.key in {"mcp.tools", "mcp.strict", "mcp.tool_names", "mcp.result_tokens", "mcp.structured"}
 }
 
 
@@ -114,7 +115,11 @@ class ApiKeyAuthenticator:
         """Return a request's incoming message. Raises Unauthenticated, RateLimited, Forbidden or Invalid."""
         headers = decode_headers(scope["headers"])
         admitted = self._authenticator.admit(headers)
-        settings = _apply_url_settings(self._app.context.settings, scope["query_string"])
+        server_settings = self._app.context.settings
+        settings = _apply_url_settings(server_settings, scope["query_string"], is_proxy=CONNECTION_HEADER in headers)
+        # The owner's clients choose for themselves, as they do if no server is running.
+        if server_settings.mcp_strict == "on" and not admitted.grant.is_owner:
+            settings = _limit_tool_sets(settings, server_settings)
         sign_in = admitted.grant.sign_in
         url_project = _read_url_project(scope["query_string"]) or (sign_in.project if sign_in else None)
 
@@ -201,7 +206,7 @@ def _read_url_project(query: bytes) -> str | None:
     return None if name is None else check_name(name)
 
 
-def _apply_url_settings(settings: Settings, query: bytes) -> Settings:
+def _apply_url_settings(settings: Settings, query: bytes, *, is_proxy: bool) -> Settings:
     if not query:
         return settings
     overrides: dict[str, Any] = {}
@@ -211,7 +216,22 @@ def _apply_url_settings(settings: Settings, query: bytes) -> Settings:
             if parsed is None:
                 raise Invalid(f"invalid {name} in the URL: {value[:60]!r}", f"use {setting.kind.accepts}")
             overrides[setting.name] = parsed
+    # A proxy names its sets even if nobody chose them, and passes `strict` if somebody did.
+    if "mcp_tools" in overrides and not is_proxy:
+        overrides["mcp_strict"] = "on"
     return structs.replace(settings, **overrides)
+
+
+def _limit_tool_sets(client: Settings, server: Settings) -> Settings:
+    """Keep only the tool sets that the server offers too. Raises Forbidden if none remains."""
+    allowed = list_offered_presets(server)
+    tool_sets = tuple(name for name in list_offered_presets(client) if name in allowed)
+    if not tool_sets:
+        raise Forbidden(
+            f"this server does not offer the tool set {','.join(client.mcp_tools)}",
+            f"use {','.join(server.mcp_tools)}, or ask its operator to change `mcp.tools`",
+        )
+    return structs.replace(client, mcp_tools=tool_sets, mcp_strict="on")
 
 
 class OpenConnections:

@@ -222,6 +222,7 @@ def connect_to_node(
     """Connect to a server for a local client. Return None if it does not respond."""
     query = {
         "tools": ",".join(settings.mcp_tools),
+        "strict": settings.mcp_strict,
         "tool_names": settings.mcp_tool_names,
         "result_tokens": str(settings.mcp_result_tokens),
         "structured": settings.mcp_structured,
