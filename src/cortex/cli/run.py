@@ -38,6 +38,7 @@ from cortex.settings.value_types import Secret
 
 if TYPE_CHECKING:
     from cortex.ingest.imports.import_files import ImportFiles, ImportReport
+    from cortex.memory.recall.briefings import Briefing
     from cortex.ops.facts.read import FactPage
     from cortex.ops.sync.hub import SetHub
 
@@ -92,6 +93,7 @@ def run_operation(operation: Operation, data: dict[str, object], options: Global
                 *_note_searched_project(settings, operation, request, result),
                 *_note_new_project(options, request, result),
                 *note_shared_user_fact(settings, result),
+                *(_note_known_facts(settings, cast("Briefing", result), project) if step == "recall" else ()),
             ]
         )
     if operation.serving.changes_access and settings.has_connections:
@@ -298,6 +300,15 @@ def _find_unasked_server(settings: Settings, project: str) -> str | None:
     if any(each.name.lower() == project.lower() for each in local.projects):
         return None  # connecting it would upload its facts
     return connection.url
+
+
+def _note_known_facts(settings: Settings, briefing: "Briefing", project: str | None) -> list[str]:
+    """Say which facts a client has without a hook. Without a `project`, they are not those of the current folder."""
+    if project is None:
+        return []
+    from cortex.cli.recall_notes import describe_known_facts  # no other command needs it
+
+    return describe_known_facts(settings, briefing, project)
 
 
 def _note_new_project(options: Globals, request: Request[Any], result: Struct) -> list[str]:

@@ -204,8 +204,8 @@ class Remote(Struct, frozen=True, kw_only=True):
 class Terminal(Struct, frozen=True, kw_only=True):
     """An operation's behaviour on the command line. `cli/run` reads it, and so need not import other operations."""
 
-    # The step of `cli/run` that runs before or instead of sending the request.
-    step: Literal["activity", "hub", "import", "merge", "verify"] | None = None
+    # The step of `cli/run` that runs before, after or instead of sending the request.
+    step: Literal["activity", "hub", "import", "merge", "recall", "verify"] | None = None
     # True if its command also runs on PostgreSQL.
     accepts_postgres: bool = False
     # True if its command has the option --user, with which it also runs on PostgreSQL.

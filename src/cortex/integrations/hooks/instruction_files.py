@@ -10,7 +10,6 @@ from pathlib import Path
 from cortex.base import fences
 from cortex.base.sentences import split_sentences
 from cortex.base.system import client_folders
-from cortex.importers.document_names import find_path
 from cortex.memory.model import Fact
 from cortex.memory.statements.identity import identify_statement, list_fixed_parts
 from cortex.settings import document_naming, project_detection
@@ -172,6 +171,8 @@ def _find_imports(text: str, folder: Path, home: Path) -> Iterator[Path]:
 
 def locate_document(place: NamingContext, document: str) -> str | None:
     """Return a document's path from the agent's folder, if it is in the worktree. Any writer can choose such a name."""
+    from cortex.importers.document_names import find_path  # `cortex recall` starts without the importers
+
     path = find_path(document, place)
     if path is None or place.root is None:
         return None
