@@ -1,6 +1,7 @@
 """The place of an entry's secret in its file. Readers rearrange text, so the file is searched for the secret."""
 
 import html
+import itertools
 import json
 import re
 from functools import cached_property
@@ -29,8 +30,9 @@ class SecretPlaces:
         secret = text[match.start : match.end].partition("\n")[0]
         context = text[max(0, match.start - _CONTEXT_CHARS) : match.start].rpartition("\n")[2]
         spellings = (secret, json.dumps(secret)[1:-1], html.escape(secret, quote=False))
-        start = self._find_entry(item)
-        for before, spelling in ((context, secret), *(("", each) for each in spellings)):
+        searches = [(context, secret), *(("", each) for each in spellings)]
+        # A fact may also have text from above its first line, such as a title or a property.
+        for start, (before, spelling) in itertools.product((self._find_entry(item), 0), searches):
             if (at := self._text.find(before + spelling, start)) >= 0:
                 return describe_place(self._text, match._replace(start=at + len(before)))
         return f"{describe_place(text, match)} of the entry"

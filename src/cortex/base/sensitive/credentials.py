@@ -185,9 +185,10 @@ def _find_in_word(text: str, start: int, end: int) -> Iterator[Match]:
             yield Match(identify_token(text, token.start()), *token.span())
     for candidate in _RUN().finditer(text, start, end):
         run = candidate["run"]
-        if run and len(run) <= _RANDOM_CHARS_MAX and _is_random(run) and not _has_public_label(text, candidate.start()):
-            if not _is_wallet_address(text, candidate.start(), run):
-                yield Match("random string", *candidate.span())
+        if not run or len(run) > _RANDOM_CHARS_MAX or not _is_random(run):
+            continue
+        if not (_has_public_label(text, candidate.start()) or _is_wallet_address(text, candidate.start(), run)):
+            yield Match("random string", *candidate.span())
 
 
 def _is_random(run: str) -> bool:

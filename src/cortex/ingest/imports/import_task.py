@@ -88,7 +88,9 @@ class ImportTask:
         self.trust: VotesImport | None = None
         self.skipped_by_loss: Counter[bool] = Counter()
         self.notices: dict[str, None] = {}
-        self._places = SecretPlaces(self.path, request.encoding)
+        # A Notion page is read from a copy, which has further lines for the cells of its row.
+        written = source.original if self.format == "notion" else ""
+        self._places = SecretPlaces(Path(written or source.path), request.encoding)
 
     def read_entries(self) -> Iterator[Entry]:
         return readers.read(self.path, self.format, name=self.name, options=self.request.read_options())
