@@ -6,6 +6,7 @@ from pathlib import Path
 
 from cortex.importers.items import ReadOptions
 from cortex.importers.markup.expansion import ExpansionBudget
+from cortex.importers.notes import spaces
 from cortex.importers.notes.outline import NoteOutline, read_lines
 
 # A longer value is not substituted, so that attributes that refer to each other cannot multiply the text.
@@ -39,7 +40,8 @@ _BUILT_IN = {"nbsp": " ", "sp": " ", "empty": "", "plus": "+", "vbar": "|", "amp
 
 def read_outline(path: Path, name: str, options: ReadOptions) -> NoteOutline:
     del name
-    return _Parser([line.rstrip() for line in read_lines(path, options)]).parse()
+    lines = read_lines(path, options)
+    return _Parser([spaces.normalize(line.rstrip(), spaces.HEADING_MARKS) for line in lines]).parse()
 
 
 class _Parser:

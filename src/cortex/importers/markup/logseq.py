@@ -9,7 +9,7 @@ from cortex.base import fences
 from cortex.importers.items import Notice, ReadOptions
 from cortex.importers.markup import org
 from cortex.importers.markup.expansion import ExpansionBudget
-from cortex.importers.notes import front_matter, hidden_text, sections
+from cortex.importers.notes import front_matter, hidden_text, sections, spaces
 from cortex.importers.notes.outline import NoteOutline, read_lines
 
 # A referenced block may itself refer to another block.
@@ -37,7 +37,7 @@ _UNRESOLVED = "(a block of another page)"
 
 
 def read_outline(path: Path, name: str, options: ReadOptions) -> NoteOutline:
-    written = read_lines(path, options)
+    written = [spaces.normalize(line, spaces.LINE_START) for line in read_lines(path, options)]
     lines = resolve_references(written, find_blocks(written), fallback=_UNRESOLVED)
     is_org = path.suffix.lower() == ".org"
     outline = org.parse(lines, all_keywords=True) if is_org else _parse_markdown(lines)

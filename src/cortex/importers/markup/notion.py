@@ -16,6 +16,7 @@ from cortex.importers.items import ReadOptions
 from cortex.importers.markup import html_pages
 from cortex.importers.notes import link_secrets
 from cortex.importers.notes.outline import NoteOutline, parse_markdown, read_lines
+from cortex.importers.records import csv_notes
 
 UNTITLED = "Untitled"
 
@@ -97,7 +98,7 @@ def _read_cells(path: Path, options: ReadOptions) -> Iterator[tuple[int, int, li
         text = link_secrets.mask_links(text)
     csv.field_size_limit(max(csv.field_size_limit(), limits.IMPORT_LINE_BYTES_MAX))
     # Notion writes commas, but a spreadsheet may have saved the file again.
-    separator = max(",;\t", key=text.lstrip().partition("\n")[0].count)
+    separator, text = csv_notes.take_separator(text)
     reader = csv.reader((line.rstrip(" ") + "\n" for line in text.split("\n")), delimiter=separator, strict=True)
     first = 1
     try:

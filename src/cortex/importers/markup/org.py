@@ -5,6 +5,7 @@ import textwrap
 from pathlib import Path
 
 from cortex.importers.items import ReadOptions
+from cortex.importers.notes import spaces
 from cortex.importers.notes.front_matter import Property
 from cortex.importers.notes.outline import NoteOutline, read_lines
 from cortex.importers.notes.sections import SectionDetails
@@ -40,6 +41,7 @@ def read_outline(path: Path, name: str, options: ReadOptions) -> NoteOutline:
 
 def parse(lines: list[str], *, all_keywords: bool = False) -> NoteOutline:
     """Parse an Org file. With `all_keywords`, every `#+name: value` before the first headline is a property."""
+    lines = [spaces.normalize(line, spaces.ORG_STARS) for line in lines]
     return _Parser(lines, all_keywords=all_keywords).parse()
 
 

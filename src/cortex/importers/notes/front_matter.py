@@ -14,6 +14,7 @@ from typing import Any, NamedTuple, TypeAlias
 
 from cortex.base import fences
 from cortex.importers.items import Notice, Skip
+from cortex.importers.notes import spaces
 
 IMPORT_FRONT_LINES_MAX = 1_000
 _DEPTH_MAX = 12
@@ -64,7 +65,7 @@ def extract(lines: list[str], *, after_comments: bool = False) -> FrontMatter:
     end = next((number for number in below if lines[number].rstrip() in closing), None)
     if opening is None or end is None:
         return FrontMatter([], [])
-    block = lines[start + 1 : end]
+    block = [spaces.normalize(line, spaces.LINE_START) for line in lines[start + 1 : end]]
     if start > first and not (opening[1] == "---" and _is_yaml(block)):
         return FrontMatter([], [])
     if table := _parse_table("\n".join(block), braces=opening[1] in {"{", ";;;"}):
@@ -77,7 +78,10 @@ def extract(lines: list[str], *, after_comments: bool = False) -> FrontMatter:
     lines[start] = lines[end] = ""  # otherwise the closing --- would turn the text above it into a heading
     if opening[1] != "---":
         return FrontMatter([], [Notice("the front matter is not valid, and was read as text")])
-    return _take_yaml(lines, start + 1, end) if _is_yaml(block) else FrontMatter([], [])
+    if not _is_yaml(block):
+        return FrontMatter([], [])
+    lines[start + 1 : end] = block
+    return _take_yaml(lines, start + 1, end)
 
 
 def _skip_comments(lines: list[str], first: int) -> int:

@@ -6,11 +6,11 @@ from pathlib import Path
 
 from msgspec import structs
 
-from cortex.base import limits
+from cortex.base import fences, limits
 from cortex.errors import TooLarge
 from cortex.importers import conflict_markers, files
 from cortex.importers.items import Entry, ReadOptions, Skip
-from cortex.importers.notes import front_matter, hidden_text, link_secrets, sections
+from cortex.importers.notes import front_matter, hidden_text, link_secrets, sections, spaces
 from cortex.importers.notes.front_matter import Property
 from cortex.importers.notes.sections import NoteSection, SectionDetails
 
@@ -136,6 +136,9 @@ def parse_markdown(lines: list[str], *, vault: bool = False, keep_hidden: bool =
     outline.properties = front.properties
     outline.remarks += [*front.remarks, *hidden_text.remove_cortex_blocks(lines)]
     outline.remarks += hidden_text.remove_embedded_files(lines, range(1, len(lines) + 1))
+    if not keep_hidden:
+        marked = fences.mark_code(lines)
+        lines = [line if is_code else spaces.normalize(line, spaces.HEADING_MARKS) for line, is_code in marked]
     outline.sections, outline.code = sections.find_sections(lines)
     if keep_hidden:
         outline.lines, outline.numbers = lines, list(range(1, len(lines) + 1))

@@ -31,6 +31,13 @@ def parse_separator(option: str) -> str:
     return separator
 
 
+def take_separator(text: str) -> tuple[str, str]:
+    """Return the separator of a table with a header, and its text. Excel's `sep=;` line is left empty."""
+    if declared := _SEP_LINE.match(text):
+        return declared[1], text[len(declared[0].rstrip("\n")) :]
+    return max(",;\t", key=text.lstrip().partition("\n")[0].count), text
+
+
 def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
     separator = _find_separator(files.read_text_head(path, options.encoding), options)
 
