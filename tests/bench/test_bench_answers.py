@@ -159,9 +159,28 @@ def test_existing_results_and_missing_gold_answers_are_refused(data: Path, tmp_p
         f"{TABLE},,\r\n".encode("utf-8-sig"),
         TABLE.replace(",", ";").replace("a; b", "Café\r\nau lait").encode("cp1252"),
         TABLE.replace("id,", "ID ,", 1).replace("correct", "Correct ", 1).encode(),
+        f"sep=;\r\n{TABLE.replace(',', ';')}".encode("utf-8-sig"),
+        f"sep=|\n{TABLE.replace(',', '|')}".encode(),
+        TABLE.replace("\r\n", ",,\r\n").encode(),
+        LINES.replace('"answer"', '"question": "Why?", "reason": "It is", "answer"').encode(),
         f"```json\n{LINES}\n```\n".encode(),
     ],
-    ids=["lines", "utf-16", "joined", "lax values", "array", "two arrays", "csv", "european csv", "header", "fence"],
+    ids=[
+        "lines",
+        "utf-16",
+        "joined",
+        "lax values",
+        "array",
+        "two arrays",
+        "csv",
+        "european csv",
+        "header",
+        "sep",
+        "pipe",
+        "columns",
+        "reason",
+        "fence",
+    ],
 )
 def test_files_are_read_as_people_save_them(tmp_path: Path, content: bytes) -> None:
     assert score(tmp_path, content).rates == [
@@ -179,7 +198,7 @@ def test_files_are_read_as_people_save_them(tmp_path: Path, content: bytes) -> N
         (LINES.replace("q9", "q99"), r"1 missing \('q9'\); 1 unknown \('q99'\)$"),
         (LINES.replace("false", "null"), "invalid row 9 .*correct"),
         (LINES.replace("false", '"partly"'), "invalid row 9 .*correct"),
-        (LINES.replace('"answer"', '"other"'), "invalid row 1 .*`answer`"),
+        (LINES.replace('"answer"', '"other"'), "invalid row 1 .*it takes id, answer"),
         (TABLE.replace("FALSE", ""), "invalid row 9 .*correct"),
         (LINES[:-5], "cannot read .*line 10"),
         ("\n", "has no rows"),
@@ -196,3 +215,17 @@ def test_incomplete_verdicts_get_no_rate(tmp_path: Path, text: str, message: str
 def test_missing_file_is_named(tmp_path: Path) -> None:
     with pytest.raises(NotFound, match=r"gold\.jsonl"):
         run_suite(questions=tmp_path / "gold.jsonl", labels=tmp_path / "judged.jsonl")
+
+
+@pytest.mark.parametrize("content", [LINES, TABLE], ids=["json", "csv"])
+def test_misspelt_field_of_a_verdict_is_named(tmp_path: Path, content: str) -> None:
+    with pytest.raises(Invalid, match="has no field 'corect'; did you mean correct"):
+        score(tmp_path, content.replace("correct", "corect").encode())
+
+
+@pytest.mark.parametrize(("field", "misspelt"), [("evidence", "evidences"), ("speaker", "Speaker"), ("qa", "qas")])
+def test_misspelt_field_of_a_dataset_is_named(data: Path, field: str, misspelt: str) -> None:
+    data.write_text(data.read_text().replace(f'"{field}"', f'"{misspelt}"'))
+
+    with pytest.raises(Invalid, match=f"unknown field '{misspelt}'; did you mean {field}"):
+        datasets.read(data)

@@ -60,9 +60,9 @@ def run_suite(clone: Path, questions: object, **env: str) -> tuple[int, dict[str
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 def test_all_file_formats_are_read(tmp_path: Path, encoding: str) -> None:
-    items = [NEEDED | {"comment": "unknown fields are ignored"}, ORDINARY]
+    items = [NEEDED | {"comment": None}, ORDINARY]
     lines = "\r\n\r\n".join(json.dumps(item, ensure_ascii=False) for item in items)
-    for text in (json.dumps({"questions": items, "author": "Ana"}, indent=1), json.dumps(items), lines):
+    for text in (json.dumps({"questions": items, "commit": "HEAD"}, indent=1), json.dumps(items), lines):
         (tmp_path / "questions").write_bytes(text.encode(encoding))
         assert read_questions(tmp_path / "questions").questions == [NoteQuestion(**NEEDED), NoteQuestion(**ORDINARY)]
 
@@ -72,12 +72,15 @@ def test_all_file_formats_are_read(tmp_path: Path, encoding: str) -> None:
     [
         (b" \n", "has no questions"),
         (b'{"prompt": "a"}\n{"prompt": }', "line 2"),
-        (b'[{"question": "a"}]', "missing required field `prompt`"),
+        (b'[{"question": "a"}]', "has no field 'question'"),
+        (b'{"prompt": "a", "answers": "b"}', "has no field 'answers'; did you mean answer"),
+        (b'{"questions": [{"prompt": "a"}], "comit": "b"}', "has no field 'comit'; did you mean commit"),
+        (b'{"question": [{"prompt": "a"}]}', "has no field 'question'; did you mean questions"),
         (b'{"prompt": "a", "answer": 7}', "answer"),
         (b'{"prompt": "caf\xe9"}', "invalid questions"),
         (b'{"prompt": "a"}\n' * (QUESTIONS_MAX + 1), "more than 1,000 questions"),
     ],
-    ids=["empty", "syntax", "field", "type", "encoding", "limit"],
+    ids=["empty", "syntax", "field", "optional", "outer", "list", "type", "encoding", "limit"],
 )
 def test_malformed_file_is_refused(tmp_path: Path, content: bytes, fault: str) -> None:
     (tmp_path / "questions").write_bytes(content)

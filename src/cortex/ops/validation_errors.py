@@ -70,13 +70,17 @@ def explain(operation: Operation, data: object, error: msgspec.ValidationError, 
     return explain_request(operation.request, data, error, caller)
 
 
+def is_unknown_field(error: msgspec.ValidationError) -> bool:
+    return str(error).startswith(_UNKNOWN)
+
+
 def explain_request(kind: type, data: object, error: msgspec.ValidationError, caller: str) -> CortexError:
     message = str(error)
     matched = _PLACE.search(message)
     place = root = _Place(caller, "", data, _unwrap_type(inspect.type_info(kind)))
     for attribute, index in _STEP.findall(matched[2] if matched else ""):
         place = _enter_field(place, attribute) if attribute else _enter_item(place, index)
-    if not place.types or (message.startswith(_UNKNOWN) and not place.unknown_fields):
+    if not place.types or (is_unknown_field(error) and not place.unknown_fields):
         place = root  # An unknown field's name may look like a path.
     if matched and matched[1]:
         place = _Place(caller, f"a key of {place}", _UNSEEN, ())

@@ -14,9 +14,11 @@ import msgspec
 from msgspec import Struct
 
 from cortex.base import limits
+from cortex.bench import input_fields
 from cortex.bench.retrieval.collection import quote_name
 from cortex.errors import Invalid
 from cortex.importers import files
+from cortex.importers.records import csv_notes
 
 _HINT = "docs/reference/accuracy.md describes the files under 'Score your own reader'"
 _Z_95 = 1.96
@@ -29,7 +31,7 @@ _FENCED = re.compile(r"```\w*\s(.*)```", re.DOTALL)
 T = TypeVar("T")
 
 
-class GoldAnswer(Struct, frozen=True):
+class GoldAnswer(Struct, frozen=True, forbid_unknown_fields=True):
     """A question with the data set's answer."""
 
     id: str
@@ -38,10 +40,16 @@ class GoldAnswer(Struct, frozen=True):
     category: int | str | None
 
 
-class _JudgedAnswer(Struct, frozen=True):
+class _JudgedAnswer(Struct, frozen=True, forbid_unknown_fields=True):
     id: str
     answer: str | float
     correct: bool
+    # The judge's reason, and the fields of the files that a verdict may have been added to. They are not scored.
+    reason: object = None
+    question: object = None
+    context: object = None
+    gold: object = None
+    category: object = None
 
 
 class AnswerRate(Struct, frozen=True):
@@ -113,7 +121,7 @@ def _read_rows(path: Path, row_type: type[T]) -> list[T]:
     rows = []
     for number, value in enumerate(values, 1):
         try:
-            rows.append(msgspec.convert(value, row_type, strict=False))
+            rows.append(input_fields.convert(value, row_type, "it", strict=False))
         except (msgspec.ValidationError, UnicodeError) as error:
             raise Invalid(f"invalid row {number} in {path}: {error}", _HINT) from None
     if not rows:
@@ -129,7 +137,9 @@ def _parse_json(text: str) -> Iterator[object]:
 
 
 def _parse_table(text: str) -> Iterator[object]:
-    delimiter = max(",;\t", key=text.partition("\n")[0].count)
-    rows = csv.DictReader(io.StringIO(text), delimiter=delimiter, restkey="", skipinitialspace=True, strict=True)
+    delimiter, text = csv_notes.take_separator(text)
+    lines = io.StringIO(text.lstrip("\n"))
+    rows = csv.DictReader(lines, delimiter=delimiter, restkey="", skipinitialspace=True, strict=True)
     rows.fieldnames = [name.strip().lower() for name in rows.fieldnames or ()]
-    return (row for row in rows if any(row.values()))  # a spreadsheet may save empty rows
+    # A spreadsheet may save empty rows and columns.
+    return ({name: cell for name, cell in row.items() if name or any(cell or "")} for row in rows if any(row.values()))

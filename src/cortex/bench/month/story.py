@@ -9,6 +9,7 @@ from msgspec import Meta, Struct
 
 from cortex.base.quoting import flatten
 from cortex.base.system.files import read_up_to
+from cortex.bench import input_fields
 from cortex.errors import Invalid, describe_invalid
 
 STORY_BYTES_MAX = 16 << 20
@@ -58,7 +59,7 @@ class StoryQuestion(Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     outdated: list[_Text] = []
 
 
-class Story(Struct, frozen=True, kw_only=True):
+class Story(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A month of sessions and its questions. `origin` names who wrote and labelled it, and appears in the results."""
 
     name: Annotated[str, Meta(pattern=r"^[A-Za-z0-9][A-Za-z0-9._-]{0,59}\Z")]
@@ -84,7 +85,7 @@ def read_story(path: Path) -> Story:
     if len(data) > STORY_BYTES_MAX:
         raise Invalid(f"story too large: {path} has more than {STORY_BYTES_MAX >> 20} MiB", "shorten it")
     try:
-        story = msgspec.json.decode(data, type=Story)
+        story = input_fields.convert(msgspec.json.decode(data), Story, "the story")
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
         raise Invalid(f"invalid story {path}: {describe_invalid(error)}", _HINT) from None
     for fault, place in (*_check_sessions(story), *_check_questions(story)):

@@ -9,6 +9,7 @@ from msgspec import Struct
 
 from cortex.base import quoting, surrogates
 from cortex.base.system import files
+from cortex.bench import input_fields
 from cortex.errors import Invalid
 from cortex.importers import decoding
 
@@ -19,13 +20,14 @@ _ANSWER_LINES_MAX = 5
 _FORMAT_HINT = 'write a JSON list or JSON Lines of objects such as {"prompt": "…", "file": "…", "answer": "…"}'
 
 
-class NoteQuestion(Struct, frozen=True):
+class NoteQuestion(Struct, frozen=True, forbid_unknown_fields=True):
     """A prompt sent from `folder`. It needs a note if it has an answer, and any one of several answers counts."""
 
     prompt: str
     folder: str | None = None
     file: str | None = None
     answer: str | list[str] | None = None
+    comment: object = None
 
     def list_answers(self) -> list[str]:
         return [self.answer] if isinstance(self.answer, str) else self.answer or []
@@ -44,7 +46,7 @@ class NoteQuestion(Struct, frozen=True):
         return [at + 1 for at, end in ends if has_answer(at, end) and not has_answer(at + 1, end)]
 
 
-class QuestionFile(Struct, frozen=True):
+class QuestionFile(Struct, frozen=True, forbid_unknown_fields=True):
     """The questions, and the commit whose notes they ask about."""
 
     questions: list[NoteQuestion]
@@ -55,10 +57,10 @@ def read_questions(path: Path) -> QuestionFile:
     """Read an object with `questions`, a list, or JSON Lines. Raises Invalid if the file is none of these."""
     try:
         match _parse_json_values(_read_text(path)):
-            case [{"questions": _} as document]:
-                parsed = msgspec.convert(document, QuestionFile)
+            case [dict(document)] if "questions" in document or input_fields.find_misspelling(document, ["questions"]):
+                parsed = input_fields.convert(document, QuestionFile, "the file")
             case [list(items)] | items:
-                parsed = QuestionFile(msgspec.convert(items, list[NoteQuestion]))
+                parsed = input_fields.convert({"questions": items}, QuestionFile, "the file")
     except (ValueError, RecursionError, msgspec.ValidationError) as error:
         raise Invalid(f"invalid questions in {path}: {error}", _FORMAT_HINT) from error
     if not parsed.questions:

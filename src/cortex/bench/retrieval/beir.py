@@ -65,7 +65,9 @@ def parse_object(intake: Intake, where: str, line: bytes) -> dict[str, Any]:
 
 def _read_objects(intake: Intake, path: Path) -> Iterator[tuple[str, dict[str, Any]]]:
     for where, line in read_lines(intake, path):
-        yield where, parse_object(intake, where, line)
+        value = parse_object(intake, where, line)
+        intake.check_spelling(where, value, "_id", "title", "text")
+        yield where, value
 
 
 def _read_id(intake: Intake, where: str, value: dict[str, Any]) -> str:

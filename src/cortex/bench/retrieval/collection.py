@@ -7,6 +7,7 @@ import msgspec
 from msgspec import Struct
 
 from cortex.base import limits
+from cortex.bench import input_fields
 from cortex.errors import Invalid
 
 BENCH_QUESTIONS_MAX = 100_000
@@ -92,6 +93,10 @@ class Intake:
 
     def make_error(self, where: str, what: str) -> Invalid:
         return Invalid(f"{self.source}: {where}: {what}", "docs/reference/accuracy.md describes the supported formats")
+
+    def check_spelling(self, where: str, value: object, *known: str) -> None:
+        if fault := input_fields.find_misspelling(value, known):
+            raise self.make_error(where, fault)
 
     def build_collection(self, form: str) -> Collection:
         """Return the collected data. Raises Invalid if it has no usable question."""

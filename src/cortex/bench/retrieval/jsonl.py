@@ -2,7 +2,7 @@
 
 `relevant` is a string or a list of strings. If the file has `text` lines, they are the documents, and `relevant` gives
 their ids or their exact text. Otherwise the documents are all the `relevant` strings in the file. `content` is accepted
-for `text`, so that a Cortex export works as input. Other keys are ignored.
+for `text`, so that a Cortex export works as input. Other keys are ignored, unless they look misspelt.
 """
 
 from collections.abc import Iterable
@@ -19,6 +19,7 @@ def read(source: str, objects: Iterable[tuple[str, Any]]) -> Collection:
     questions: list[tuple[str, str, list[str]]] = []
     ids: dict[str, str] = {}
     for where, value in objects:
+        intake.check_spelling(where, value, "query", "relevant", "id", "text")
         if isinstance(value, dict) and "query" in value:
             questions.append((where, *_parse_question(intake, where, value)))
         elif isinstance(value, dict) and ("text" in value or "content" in value):

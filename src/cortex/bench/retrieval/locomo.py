@@ -54,6 +54,7 @@ def _add_turns(intake: Intake, where: str, part: str, conversation: dict[str, An
             place = f"{where}, {name}, turn {seq + 1}"
             if not isinstance(turn, dict):
                 raise intake.make_error(place, "expected an object")
+            intake.check_spelling(place, turn, "speaker", "dia_id", "text", "blip_caption")
             text = _format_turn(turn)
             if text is None:
                 intake.leave_out("documents without text")
@@ -96,11 +97,13 @@ def _format_turn(turn: dict[str, Any]) -> str | None:
 
 
 def _add_questions(intake: Intake, where: str, part: str, sample: dict[str, Any]) -> None:
+    intake.check_spelling(where, sample, "qa")
     entries = sample.get("qa", [])
     if not isinstance(entries, list):
         raise intake.make_error(f"{where}, qa", "expected a list of questions")
     for number, entry in enumerate(entries, 1):
         place = f"{where}, question {number}"
+        intake.check_spelling(place, entry, "question", "answer", "evidence", "category")
         text = to_text(entry.get("question")) if isinstance(entry, dict) else None
         if text is None:
             raise intake.make_error(place, "expected an object with `question`")

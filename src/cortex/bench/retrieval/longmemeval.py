@@ -96,6 +96,7 @@ def pool_answer_sessions(path: Path) -> Collection:
 
 
 def _add_instance(intake: Intake, where: str, value: Any) -> None:
+    intake.check_spelling(where, value, *_Instance.__struct_fields__)
     try:
         # Re-encoding detects text that was not valid UTF-8 in the file.
         instance = msgspec.json.decode(msgspec.json.encode(value), type=_Instance)

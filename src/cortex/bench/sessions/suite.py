@@ -13,7 +13,7 @@ from cortex.base import times
 from cortex.base.progress import Progress
 from cortex.base.system import files
 from cortex.base.system.git_program import find_git
-from cortex.bench import figures, machine
+from cortex.bench import figures, input_fields, machine
 from cortex.bench.figures import Machine
 from cortex.bench.probe_process import measure
 from cortex.bench.sessions import records, sources
@@ -65,7 +65,7 @@ class LabelScore(Struct, frozen=True, kw_only=True):
     relevant: int
 
 
-class _Pair(Struct, frozen=True, kw_only=True):
+class _Pair(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A prompt and one line that was added to it. The user fills in `relevant`."""
 
     relevant: bool | None
@@ -179,8 +179,8 @@ def _score_labels(path: Path) -> LabelScore:
     for number, row in enumerate(rows, 1):
         try:
             if row.strip():
-                labels.append(msgspec.json.decode(row, type=_Pair).relevant)
-        except (msgspec.DecodeError, UnicodeDecodeError) as error:
+                labels.append(input_fields.convert(msgspec.json.decode(row), _Pair, "it").relevant)
+        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
             raise Invalid(f"invalid pair in line {number} of {path}: {error}", _LABEL_HINT) from error
     labelled = len(labels) - labels.count(None)
     if not labelled:

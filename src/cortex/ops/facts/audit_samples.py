@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator, Sequence
 from functools import partial
-from functools import partial
 from pathlib import Path
 from typing import Any
 
