@@ -142,7 +142,7 @@ def test_number_does_not_match_inside_a_longer_number() -> None:
         ("sessions.0.day", 31, r"<= 30 - at `\$\.sessions\[0\]\.day`"),
         ("sessions.0.day", 22, "day 21 follows day 22"),
         ("sessions.0.client", "vim", "Invalid enum value 'vim'"),
-        ("sessions.0.turns.0.store", [], "unknown field `store`"),
+        ("sessions.0.turns.0.store", [], "no field .store.; did you mean stores"),
         ("sessions.0.turns.0.files", ["../x"], "not a relative path"),
         ("sessions.0.turns.0.files", ["/x"], "not a relative path"),
         ("sessions.0.turns.0.files", [".git/config"], "not a relative path"),

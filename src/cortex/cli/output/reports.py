@@ -224,7 +224,7 @@ def render_diagnosis(result: "Diagnosis", screen: Screen) -> Iterator[str]:
     if failed:
         yield f"{failed} of {len(result.checks)} checks failed"
     elif warnings:
-        yield f"no check failed, but a problem could not be ruled out: {', '.join(warnings)}"
+        yield f"no check failed, but a problem could not be ruled out: {', '.join(dict.fromkeys(warnings))}"
     elif not screen.full and any(check.is_routine for check in result.checks):
         yield "all checks passed; `cortex doctor --full` lists them"
     else:
