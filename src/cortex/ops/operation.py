@@ -101,7 +101,7 @@ class Tool(Struct, frozen=True):
     destructive: bool = False
     idempotent: bool = False
     hidden: tuple[str, ...] = ()
-    # True if it can be called even if it is not listed. Clients written for the earlier design list no tools first.
+    # True if it can be called without being listed, unless `mcp.strict` is on. CORTEX 4's clients list no tools first.
     is_always_callable: bool = False
     # True if a model may also pass `limit`, although the request has only a token budget.
     takes_limit: bool = False
@@ -204,8 +204,8 @@ class Remote(Struct, frozen=True, kw_only=True):
 class Terminal(Struct, frozen=True, kw_only=True):
     """An operation's behaviour on the command line. `cli/run` reads it, and so need not import other operations."""
 
-    # The step of `cli/run` that runs before or instead of sending the request.
-    step: Literal["activity", "hub", "import", "merge", "verify"] | None = None
+    # The step of `cli/run` that runs before, after or instead of sending the request.
+    step: Literal["activity", "hub", "import", "merge", "recall", "verify"] | None = None
     # True if its command also runs on PostgreSQL.
     accepts_postgres: bool = False
     # True if its command has the option --user, with which it also runs on PostgreSQL.
