@@ -234,6 +234,14 @@ def test_restored_or_new_database_gets_the_current_text(notes: Path, home: Path)
     assert search() == ["Use Node 22."]
 
 
+def test_skipped_section_that_outdates_nothing_is_only_a_warning(notes: Path) -> None:
+    write(notes / "b.md", "# API\n\nIt has pages.\n\n# Example\n\nThe password is hunter2.\n")
+
+    assert "hunter2" not in str(search())
+    assert len(list_problems()) == 1
+    assert [ok for ok, _ in list_checks("followed files")] == [True]
+
+
 def test_failing_file_keeps_its_facts_and_is_reported(notes: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("cortex.importers.following.stamps._TICK_NS", 0)
     write(notes / "a.md", "Use Node 22 with ghp_" + "aB3dE5gH7jK9mN1pQ3sT5vW7yZ9bC1dF3hJ5" + ".\n")

@@ -105,6 +105,8 @@ class SourceState(Struct):
 
     files: dict[str, FollowedFile] = {}
     problems: dict[str, str] = {}
+    # Those of the problems that only skipped single parts of a file, such as one with a secret, and outdate no fact.
+    skips: dict[str, str] = {}
     # The documents or team files whose facts may be outdated because of these problems, or the ids of such facts.
     outdated: list[str] = []
     # The commit that the files were read from, unless they came from the working tree.

@@ -322,6 +322,7 @@ class ChangedFilesTarget:
             skipped += [SkippedFile(path=path, reason=reason, unread=True) for path, reason in state.problems.items()]
         state.problems |= {each.path: each.reason for each in skipped if each.unread}
         state.problems |= {report.path: show(_describe_failure(report)) for report in reports if report.failed}
+        state.skips |= {each.path: state.problems[each.path] for each in reports if each.lost and each.outdated == []}
         await self._end_gone(lambda _path: True)
         for name, file in state.files.items():
             if self._run.postpones_blame and file.read_with != check.STAMPS_VERSION:

@@ -77,23 +77,32 @@ def diagnose_followed(settings: Settings) -> list[Check]:
     name = "followed files"
     try:
         paths, _ = list_followed(settings, None)
+        states = [sources.read_state(settings, source) for source in sources.list_sources(settings)]
     except CortexError as error:
         return [Check(name=name, ok=False, found=error.message, hint=error.hint)]
     paths = [each for each in paths if each.kind != "notes"]  # the hooks' log has their problems
-    problems = [f"{path}: {problem}" for each in paths for path, problem in each.problems.items()]
-    if len(problems) > _PROBLEMS_SHOWN:
-        problems[_PROBLEMS_SHOWN:] = [f"{len(problems) - _PROBLEMS_SHOWN} more files cannot be imported"]
-    hint = (
-        "its earlier facts stay until you fix the file; see `cortex document list`."
-        " If a secret is only an example, run `cortex import --follow FILE --allow-secret`"
-    )
-    checks = [Check(name=name, ok=False, found=problem, hint=hint) for problem in problems]
+    problems = [problem for each in paths for problem in each.problems.items()]
+    skips = {skip for state in states for skip in state.skips.items()}
+    advice = "If a secret is only an example, run `cortex import --follow FILE --allow-secret`"
+    hint = f"its earlier facts stay until you fix the file; see `cortex document list`. {advice}"
+    failures = _describe_problems([each for each in problems if each not in skips], "cannot be imported")
+    checks = [Check(name=name, ok=False, found=failure, hint=hint) for failure in failures]
+    hint = f"that part is not stored, and the rest of the file is up to date. {advice}"
+    warnings = _describe_problems([each for each in problems if each in skips], "have skipped parts")
+    checks += [Check(name=name, ok=True, found=warning, hint=hint, warning=True) for warning in warnings]
     checks += [
         Check(name=name, ok=False, found=f"{each.path} is paused: {each.paused}", hint=_PAUSE_HINT)
         for each in paths
         if each.paused
     ][:_PROBLEMS_SHOWN]
     return checks or [Check(name=name, ok=True, found=format_count(len(paths), "path"), hint="")] * bool(paths)
+
+
+def _describe_problems(problems: list[tuple[str, str]], fault: str) -> list[str]:
+    lines = [f"{path}: {problem}" for path, problem in problems]
+    if len(lines) > _PROBLEMS_SHOWN:
+        lines[_PROBLEMS_SHOWN:] = [f"{len(lines) - _PROBLEMS_SHOWN} more files {fault}"]
+    return lines
 
 
 def list_followed_files(settings: Settings, project: str) -> set[str]:

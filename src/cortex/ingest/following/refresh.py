@@ -142,7 +142,7 @@ def begin_run(
     settings = access.settings
     if access.local is not None:
         access = build_local_access(access.local, source)
-    state = structs.replace(sources.read_state(settings, source), problems={}, outdated=[], notes=[])
+    state = structs.replace(sources.read_state(settings, source), problems={}, skips={}, outdated=[], notes=[])
     run = SourceRun(access, source, state, Stamps(only_rules=source.kind == "rules"), deadline)
     run.postpones_blame = is_for_hook
     seen = _describe_shared(state)
