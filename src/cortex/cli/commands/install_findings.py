@@ -6,7 +6,6 @@ from contextlib import closing, suppress
 from functools import cached_property
 
 import apsw
-from msgspec import structs
 
 from cortex.base.system.invocation import get_current_folder
 from cortex.cli import background_embedding, terminal
@@ -21,6 +20,7 @@ from cortex.integrations import past_sessions
 from cortex.integrations.hooks import events
 from cortex.memory.projects.project_location import locate_project
 from cortex.memory.sessions import turns
+from cortex.ops.consistency import suspend_following
 from cortex.ops.facts.read import ListFacts
 from cortex.settings import Settings, known_folders
 
@@ -122,7 +122,9 @@ class Findings:
 
     def _list_headings(self, settings: Settings) -> Iterator[str]:
         request = ListFacts(project=self.project, limit=_EXAMPLE_CANDIDATES)
-        for fact in call_operation(structs.replace(settings, embedder_kind="none"), request).facts:
+        with suspend_following():  # the files were imported a moment ago
+            page = call_operation(settings, request)
+        for fact in page.facts:
             if isinstance(path := (fact.meta or {}).get("path"), list) and path:
                 yield str(path[-1])
 
