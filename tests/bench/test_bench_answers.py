@@ -219,8 +219,8 @@ def test_missing_file_is_named(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("content", [LINES, TABLE], ids=["json", "csv"])
 def test_misspelt_field_of_a_verdict_is_named(tmp_path: Path, content: str) -> None:
-    with pytest.raises(Invalid, match="has no field 'corect'; did you mean correct"):
-        score(tmp_path, content.replace("correct", "corect").encode())
+    with pytest.raises(Invalid, match="has no field 'corrects'; did you mean correct"):
+        score(tmp_path, content.replace("correct", "corrects").encode())
 
 
 @pytest.mark.parametrize(("field", "misspelt"), [("evidence", "evidences"), ("speaker", "Speaker"), ("qa", "qas")])

@@ -74,7 +74,7 @@ def test_all_file_formats_are_read(tmp_path: Path, encoding: str) -> None:
         (b'{"prompt": "a"}\n{"prompt": }', "line 2"),
         (b'[{"question": "a"}]', "has no field 'question'"),
         (b'{"prompt": "a", "answers": "b"}', "has no field 'answers'; did you mean answer"),
-        (b'{"questions": [{"prompt": "a"}], "comit": "b"}', "has no field 'comit'; did you mean commit"),
+        (b'{"questions": [{"prompt": "a"}], "commits": "b"}', "has no field 'commits'; did you mean commit"),
         (b'{"question": [{"prompt": "a"}]}', "has no field 'question'; did you mean questions"),
         (b'{"prompt": "a", "answer": 7}', "answer"),
         (b'{"prompt": "caf\xe9"}', "invalid questions"),

@@ -1,7 +1,6 @@
 """The notes and past sessions that `cortex install` finds for the current project, and their import."""
 
 import re
-from collections.abc import Iterator
 from contextlib import closing, suppress
 from functools import cached_property
 
@@ -16,6 +15,7 @@ from cortex.cli.progress import show_progress
 from cortex.cli.run import call_operation
 from cortex.db.connect import connect_reader
 from cortex.errors import CortexError
+from cortex.importers import discovery
 from cortex.integrations import past_sessions
 from cortex.integrations.hooks import events
 from cortex.memory.projects.project_location import locate_project
@@ -27,6 +27,7 @@ from cortex.settings import Settings, known_folders
 # The example query is chosen among this many facts or prompts, and has a number of words in this range.
 _EXAMPLE_CANDIDATES = 100
 _EXAMPLE_WORDS = range(3, 11)
+_CLAUSE_END = re.compile(r"[.?!;]\s|\s\(|\n")
 _WORD = re.compile(r"\w+(?:[-.']\w+)*")
 
 
@@ -111,26 +112,34 @@ class Findings:
         return {background_embedding.start(target) for target in self._targets}
 
     def choose_query(self) -> str | None:
-        """Return a search that finds something of the user's: the fullest heading of a note, or else a prompt."""
+        """Return a search that finds something of the user's. A rule file comes last, since its client has it."""
         with suppress(CortexError, apsw.Error):  # the example is optional, and `cortex doctor` reports the fault
-            for list_texts in (self._list_headings, self._list_prompts):
-                phrases = (_WORD.findall(text) for text in list_texts(self._targets[0]))
+            notes, rules = self._list_headings(self._targets[0])
+            for texts in (notes, self._list_prompts(self._targets[0]), rules):
+                phrases = (_WORD.findall(_CLAUSE_END.split(text.strip(), 1)[0]) for text in texts)
                 if fitting := [words for words in phrases if len(words) in _EXAMPLE_WORDS]:
                     fullest = max(fitting, key=len)
                     return " ".join(fullest)
         return None
 
-    def _list_headings(self, settings: Settings) -> Iterator[str]:
+    def _list_headings(self, settings: Settings) -> tuple[list[str], list[str]]:
+        """Return some headings of notes, and some of rule files."""
+        notes: list[str] = []
+        rules: list[str] = []
         request = ListFacts(project=self.project, limit=_EXAMPLE_CANDIDATES)
         with suspend_following():  # the files were imported a moment ago
             page = call_operation(settings, request)
         for fact in page.facts:
             if isinstance(path := (fact.meta or {}).get("path"), list) and path:
-                yield str(path[-1])
+                kind = discovery.classify_path((fact.source or "").rpartition("#")[0])
+                (notes if kind in {None, *discovery.PASSIVE_KINDS} else rules).append(str(path[-1]))
+        return notes, rules
 
     def _list_prompts(self, settings: Settings) -> list[str]:
+        if not settings.private_db.exists():
+            return []
         with closing(connect_reader(settings.private_db, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
-            return turns.list_recent_prompts(tx, self.project, _EXAMPLE_CANDIDATES)
+            return turns.list_opening_prompts(tx, self.project, _EXAMPLE_CANDIDATES)
 
 
 def _identify_memory(plan: Plan) -> tuple[object, ...]:

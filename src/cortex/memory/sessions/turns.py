@@ -95,13 +95,15 @@ def count_kept(tx: Tx, project: str) -> tuple[int, int]:
     return sessions, turns
 
 
-def list_recent_prompts(tx: Tx, project: str, limit: int) -> list[str]:
+def list_opening_prompts(tx: Tx, project: str, limit: int) -> list[str]:
+    """Return the first prompt of each of the latest conversations."""
     rows: Any = tx.execute(
-        "SELECT substr(r.content, 1, r.meta ->> ?) FROM project AS p CROSS JOIN revision AS r ON r.project_id = p.id"
-        " WHERE p.name = ? AND r.type = ? ORDER BY r.valid_from DESC LIMIT ?",
+        "SELECT substr(r.content, 1, r.meta ->> ?), min(r.valid_from) AS began FROM project AS p"
+        " CROSS JOIN revision AS r ON r.project_id = p.id WHERE p.name = ? AND r.type = ?"
+        " GROUP BY r.thread ORDER BY began DESC LIMIT ?",
         (f'$."{PROMPT_LENGTH_KEY}"', project, TYPE, limit),
     )
-    return [prompt for (prompt,) in rows if prompt]
+    return [prompt for prompt, _ in rows if prompt]
 
 
 def refuse_turn(fact_type: object) -> None:
