@@ -62,7 +62,8 @@ def test_folder_stays_out(way, monkeypatch):
     assert "old-notes/" not in cortex(*DISCOVER, "--yes")[1]
     assert list_documents() == [*KEPT, "old-notes-2/new.md"]
 
-    cortex("import", "--follow", "old-notes", "--restore-forgotten")
+    cortex("import", "old-notes", "--restore-forgotten")
+    cortex("import", "--follow", "old-notes")
     assert {"old-notes/a.md", "old-notes/new.md"} <= set(list_documents())
 
 
