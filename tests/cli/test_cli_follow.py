@@ -234,7 +234,7 @@ def test_restored_or_new_database_gets_the_current_text(notes: Path, home: Path)
     assert search() == ["Use Node 22."]
 
 
-def test_skipped_section_that_outdates_nothing_is_only_a_warning(notes: Path) -> None:
+def test_skipped_section_that_outdates_nothing_is_no_failure(notes: Path) -> None:
     write(notes / "b.md", "# API\n\nIt has pages.\n\n# Example\n\nThe password is hunter2.\n")
 
     assert "hunter2" not in str(search())

@@ -33,6 +33,7 @@ def project(home, monkeypatch):
     say(DECISION)
     subprocess.run(["git", "init", "-q"], check=True)
     add_file("AGENTS.md", "# Rules\n\nUse tabs.\n")
+    add_file("TODO.md", "Write the manual.\n")
     add_file("lessons/export.md", "# Why the nightly export loses rows\n\nThe cursor times out.\n")
     for number in range(8):
         add_file(f"old-notes/{number}.md", f"# Draft\n\nIdea number {number} is frozen.\n")
@@ -57,6 +58,7 @@ def test_enter_sets_up_everything(home):
     screen = err.partition(QUESTION)[0]
     words = " ".join(screen.split())
     found = ["Claude Code, Codex", "AGENTS.md", "old-notes/ (8 files), lessons/export.md", "past sessions 1"]
+    found.append("not imported 1 other Markdown file")
     assert code == 0
     assert len(screen.splitlines()) <= 30
     assert [text for text in (*found, "365 days", "~/.cortex", "its own provider") if text not in words] == []

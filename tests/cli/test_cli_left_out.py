@@ -110,6 +110,6 @@ def test_mistyped_name_fails(words):
     code, out, _ = cortex("document", "end", "AGENTS.md", "old-note")
 
     assert code == 1
-    assert "no document or folder is named 'old-note'" in out
+    assert "no imported document or folder is named 'old-note'" in out
     assert "0 facts ended" not in out
     assert len(list_documents()) == 3

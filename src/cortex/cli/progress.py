@@ -74,6 +74,7 @@ class _ProgressBars:
         from rich.progress import Progress as Bars
 
         label = TextColumn("{task.description}", markup=False)
-        self._bars = Bars(label, BarColumn(), MofNCompleteColumn(), TimeElapsedColumn(), console=Console(stderr=True))
+        columns = label, BarColumn(), MofNCompleteColumn(), TimeElapsedColumn()
+        self._bars = Bars(*columns, console=Console(stderr=True), transient=True)
         self._bars.start()
         return self._bars

@@ -135,6 +135,8 @@ class Consent:
             "notes": _join_groups([name for name, is_rule in names.items() if not is_rule]),
             "past sessions": str(self._findings.session_count or "none"),
         }
+        if others := self._findings.count_other_markdown():
+            rows["not imported"] = f"{format_count(others, 'other Markdown file')}; see `cortex import --discover`"
         yield terminal.one_line(f"Found for {self._findings.project}:")
         for label, text in rows.items():
             yield from wrap_text(text, f"  {label:<15}")

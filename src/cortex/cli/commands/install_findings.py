@@ -57,6 +57,9 @@ class Findings:
             terminal.note([f"note: cannot look for notes: {terminal.one_line(str(error))}"])
             return {}
 
+    def count_other_markdown(self) -> int:
+        return sum(each.files for each in self.notes[0].list_other_markdown()) if self.note_names else 0
+
     @cached_property
     def session_count(self) -> int:
         if known_folders.find_checkout(self._folder) is None:

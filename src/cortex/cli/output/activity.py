@@ -41,7 +41,7 @@ def render_activity(activity: Activity, screen: Screen) -> Iterator[str]:
     if activity.other_clients:
         yield f"That client has no sessions. Clients with sessions: {one_line(', '.join(activity.other_clients))}."
     elif not activity.sessions:
-        yield "No agent sessions are recorded."
+        yield "No agent sessions are recorded since the install. `cortex search` finds earlier ones, if they are kept."
         yield from format_pairs(list_client_rows(activity.clients, screen))
     elif activity.sessions[0].events:
         for number, session in enumerate(activity.sessions):

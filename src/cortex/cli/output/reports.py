@@ -237,7 +237,8 @@ def render_health(result: "Health", screen: Screen) -> Iterator[str]:
 
 def render_documents(result: "ImportedDocuments", screen: Screen) -> Iterator[str]:
     documents = [document for document in result.documents if document.name not in result.unknown]
-    yield f"{one_line(result.project)}: {format_count(len(documents), 'document')}"
+    if documents or not result.unknown:
+        yield f"{one_line(result.project)}: {format_count(len(documents), 'document')}"
     for document in documents:
         state = " ended" if result.ended else ", followed" if document.followed else ""
         if result.erased:
@@ -256,6 +257,8 @@ def render_documents(result: "ImportedDocuments", screen: Screen) -> Iterator[st
         yield from (f"  failed: {one_line(path)}: {one_line(problem)}" for path, problem in each.problems.items())
     yield from (f"no longer following {one_line(name)}" for name in result.unfollowed)
     for name in result.unknown:
-        yield f"not found: no document or folder is named {one_line(repr(name))}; see `cortex document list`"
+        yield f"not found: no imported document or folder is named {one_line(repr(name))}; see `cortex document list`"
+    if result.unknown:
+        yield "To keep a path out before it is imported, run `cortex import --discover --exclude PATH`."
     if result.next is not None:
         yield f"more: --cursor {shlex.quote(one_line(result.next))}"

@@ -88,8 +88,8 @@ def diagnose_followed(settings: Settings) -> list[Check]:
     failures = _describe_problems([each for each in problems if each not in skips], "cannot be imported")
     checks = [Check(name=name, ok=False, found=failure, hint=hint) for failure in failures]
     hint = f"that part is not stored, and the rest of the file is up to date. {advice}"
-    warnings = _describe_problems([each for each in problems if each in skips], "have skipped parts")
-    checks += [Check(name=name, ok=True, found=warning, hint=hint, warning=True) for warning in warnings]
+    remarks = _describe_problems([each for each in problems if each in skips], "have skipped parts")
+    checks += [Check(name=name, ok=True, found=remark, hint=hint) for remark in remarks]
     checks += [
         Check(name=name, ok=False, found=f"{each.path} is paused: {each.paused}", hint=_PAUSE_HINT)
         for each in paths
