@@ -11,6 +11,7 @@ from tests.cli.test_cli_install import tree
 from tests.cli.test_cli_install_consent import EVERYDAY, allowed_in_claude, follows, write
 from tests.cli.test_cli_install_conversations import DECISION, has_option, is_found, list_hooks
 
+from cortex.base.system import client_folders
 from cortex.cli import terminal
 from cortex.cli.commands import install_findings
 from cortex.integrations import reversible_edit
@@ -100,23 +101,62 @@ def test_chosen_parts_survive_a_second_install(home):
     _, out, err = install("")
 
     assert (tree(home), read_json("status")["entries"]) == chosen
-    assert "Left out, as you chose before: Codex, conversations, tools without a prompt." in err
+    assert "Only if you choose them: Codex, conversations, tools without a prompt." in err
     assert "Claude Code: already set up." in out
     assert list_hooks("codex") == []
     assert not has_option()
     assert allowed_in_claude(home) == []
     assert follows(home)
     assert list_documents() == ["AGENTS.md", "lessons/export.md"]
-    assert "conversations" not in [check["name"] for check in read_json("doctor")["checks"]]
 
 
-def test_option_that_turned_a_part_off_is_remembered_until_another_turns_it_on():
-    install(options=["--yes", "--hooks", "--no-keep-conversations"])
+@pytest.mark.parametrize("earlier", ["--no-hooks", "--hooks", "--no-keep"])
+@pytest.mark.parametrize("scope", ["user", "project"])
+def test_enter_leaves_a_connected_client_as_it_is(home, earlier, scope):
+    install(options=["--yes", earlier])
+    hooks = list_hooks()
+
+    _, _, err = install("", options=["--scope", scope])
+
+    assert "Only if you choose them:" in err
+    assert list_hooks() == hooks
+    assert not Path(".claude/settings.local.json").exists()
+    assert not is_found()
+    assert len(list_documents()) == 10
+
+
+def test_part_can_be_chosen_later():
+    install(options=["--yes", "--hooks", "--no-notes"])
+
+    install("c", "y", "y", "", "", "")
+
+    assert is_found()
+    assert list_documents() == []
+
+
+def test_enter_does_not_bring_back_what_was_removed():
     install("")
-    assert not has_option()
+    cortex("uninstall", "--client", "codex")
+    cortex("document", "end", "lessons/export.md", "--keep-facts")
+    add_file("lessons/export.md", "# Export\n\nThis text is new.\n")
 
-    install(options=["--yes", "--keep-conversations"])
-    assert "Left out" not in install("")[2]
+    install("")
+    assert list_hooks("codex") == []
+    assert "This text is new" not in cortex("list")[1]
+    assert "still followed" in install(options=["--yes", "--client", "claude-code", "--no-notes"])[1]
+
+    cortex("document", "end", ".")
+    add_file("lessons/later.md", "Later.\n")
+    install("")
+    assert "lessons/later.md" not in list_documents()
+
+
+def test_clients_own_notes_are_not_among_the_notes(home):
+    write(client_folders.locate_claude_notes(home / ".claude", Path.cwd()) / "mine.md", "The quokka is mine.\n")
+
+    install("", options=["--no-follow-memory"])
+
+    assert "quokka" not in cortex("list")[1]
 
 
 def test_yes_alone_imports_nothing():
@@ -139,7 +179,7 @@ def test_dry_run_has_the_details_of_what_enter_would_do(home):
     _, out, _ = install(options=["--dry-run"])
 
     assert "Turn off: --no-keep-conversations." in " ".join(out.split())
-    assert "Turn off: --no-notes." in " ".join(out.split())
+    assert "are imported and followed." in " ".join(out.split())
     assert tree(home) == before
 
 

@@ -53,6 +53,15 @@ def test_discovery_embeds_in_the_background(machine):
     wait_until(lambda: count_pending(machine) == 0)
 
 
+def test_conversations_alone_start_nothing_for_an_http_embedder(machine):
+    write_transcript(machine.folder, machine.work, [("No invoices on Mondays.", "Understood.")])
+    embedder = {"KIND": "http", "MODEL": "unused", "URL": "http://127.0.0.1:9/v1"}
+    machine.environ |= {f"CORTEX_EMBEDDER_{name}": value for name, value in embedder.items()}
+
+    assert machine.run("install", "--client", "claude-code", "--keep-conversations").code == 0
+    assert not (machine.home / "embedding.lock").exists()
+
+
 def test_stop_ends_it_and_status_says_how_to_finish(machine):
     machine.environ |= {"CORTEX_EMBEDDER_KIND": "http", "CORTEX_EMBEDDER_MODEL": "silent"}
     with socket.create_server(("127.0.0.1", 0)) as silent:

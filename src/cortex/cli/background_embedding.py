@@ -57,12 +57,14 @@ def stop(home: Path) -> bool:
     """Stop the process and wait for it. Return whether it was running. Raises OSError or Unavailable."""
     path = _locate_lock(home)
     was_running = is_running(home)
-    with suppress(FileNotFoundError):
-        if path.stat().st_size or was_running:
-            with path.open("r+b") as file:
-                file.truncate(0)
-                with file_lock.hold_lock(file.fileno(), path):
-                    pass
+    try:
+        with path.open("r+b") as file:
+            file.truncate(0)
+            with file_lock.hold_lock(file.fileno(), path):
+                pass
+    except OSError:  # the file is missing, or the home folder is read-only
+        if was_running:
+            raise
     return was_running
 
 

@@ -152,6 +152,14 @@ def read_installed_state(host: ClientProgram, scope: Scope, machine: MachinePath
     )
 
 
+def has_server_entry(host: ClientProgram, scope: Scope, machine: MachinePaths, home: Path) -> bool:
+    for _, text in _read_trusted_files(host, host.servers.files, scope, machine, home):
+        with suppress(Invalid):  # a damaged file is reported when it is about to be written
+            if mcp_entry.read_entry(host, text):
+                return True
+    return False
+
+
 def _read_trusted_files(
     host: ClientProgram, files: Files, scope: Scope, machine: MachinePaths, home: Path
 ) -> Iterator[tuple[Path, str]]:

@@ -51,8 +51,9 @@ _LABEL_CHARS_MAX = 20
 _WALLET = compile_lazily(r"(?<![^/])0x[0-9A-Fa-f]{40}(?![^/])")
 # Labels after which even such a value is a secret. A plain "token" is a currency there, and has an address.
 _CREDENTIAL_LABEL = compile_lazily(
-    r"(?:key|secret|pass(?:word|phrase)?|bearer|basic|(?-i:_TOKEN)"
-    r"|(?:api|access|auth|authorization|bearer|refresh|session|secret|private|admin|bot)\W{0,3}_?token)"
+    r"(?:key|secret|pass(?:word|phrase)?|bearer|basic|auth|session|private|(?-i:TOKEN)|[_?&-]token"
+    r"|(?:api|access|auth|authorization|bearer|refresh|session|secret|private|admin|bot|github|gitlab|slack|vault)"
+    r"\W{0,3}token)"
     r"s?(?:[_-]?[0-9]{1,3})?(?: (?:for|of)(?: [\w-]{1,16}){1,3})?(?: is| was)?\W{1,8}\Z",
     re.IGNORECASE,
 )

@@ -16,7 +16,6 @@ from cortex.base.system.invocation import get_current_folder
 from cortex.base.version import DISTRIBUTION, FORMER_DISTRIBUTION
 from cortex.cli import sandbox, url_setup
 from cortex.cli.click_classes import Globals, read_globals
-from cortex.cli.commands import install_parts
 from cortex.cli.load_settings import load
 from cortex.cli.operation_command import OperationCommand
 from cortex.cli.run import call_operation, is_new_memory, print_result
@@ -321,8 +320,7 @@ def _check_conversations(settings: Settings, entries: list[find_installed.Instal
     by_scope = {"user": [clients.BY_NAME[name] for name in list_enabled_plugins() if name not in installed]}
     for entry in hooks:
         state = read_installed_state(entry.host, entry.scope, config_paths.read_machine_paths(), settings.home)
-        is_declined = install_parts.is_declined(settings.home, "keep_conversations", entry.host.name)
-        if state.hooked and state.keeps and not (state.keeps_conversations or is_declined):
+        if state.hooked and state.keeps and not state.keeps_conversations:
             by_scope.setdefault(entry.scope, []).append(entry.host)
     titles = dict.fromkeys(host.title for hosts in by_scope.values() for host in hosts)
     if not titles:

@@ -95,7 +95,10 @@ class Discovery(Struct, frozen=True, kw_only=True):
 class NoteSearch:
     """The files that discovery finds for the current folder, except those that the user leaves out."""
 
-    def __init__(self, settings: Settings, *, allow_secret: bool = False, replace: bool = False) -> None:
+    def __init__(
+        self, settings: Settings, *, allow_secret: bool = False, replace: bool = False, with_client_notes: bool = True
+    ) -> None:
+        self._with_client_notes = with_client_notes
         self._settings = settings
         self._allow_secret = allow_secret
         project = follow_project(settings)
@@ -107,7 +110,8 @@ class NoteSearch:
 
     @property
     def discovered(self) -> list[Discovered]:
-        return [each for each in self._found if not self._is_left_out(each.path)]
+        wanted = (each for each in self._found if self._with_client_notes or each.kind != discovery.NOTES_KIND)
+        return [each for each in wanted if not self._is_left_out(each.path)]
 
     def discover_again(self) -> list[Discovered]:
         self._found, self._skipped = privacy.discover_files(self.naming, privacy.list_git_files(self.naming.root))

@@ -50,6 +50,10 @@ class DiscoveredSources:
         for name in self._followed.left_out if self._followed else ():
             self.leave_out(name)
 
+    @property
+    def is_followed(self) -> bool:
+        return self._followed is not None
+
     def leave_out(self, name: str) -> None:
         """Leave out a folder or file of the repository, which is named as a document is."""
         assert self._own is not None

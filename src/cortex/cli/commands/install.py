@@ -95,7 +95,7 @@ _DRY_RUN = click.option("--dry-run", is_flag=True, help="Show the changes withou
     help="Keep prompts and final answers on this machine, also from this project's existing sessions. Implies --hooks.",
 )
 @click.option(
-    "--notes/--no-notes", default=None, help="Import and follow rule files and notes, as `import --discover` does."
+    "--notes/--no-notes", default=None, help="Import your rule files and this project's notes, and follow them."
 )
 @click.option("--skill", is_flag=True, help="Install a skill that tells the model when to use Cortex.")
 @click.option("--code", is_flag=True, help="Add code memory: its tools, a code map, and notes after edits.")
@@ -169,7 +169,6 @@ def install(
             " the whole set-up is `--yes --keep-conversations --notes --allow-tools --follow-memory`"
         )
         raise Invalid(f"cannot ask for confirmation without a terminal (found {titles})", hint)
-    consent.record(plans)
     _copy_cached_program(home)
     remote = next((plan.settings for plan in plans if plan.settings.url is not None), None)
     is_new_client = remote is not None and not url_setup.has_ai_tools(remote)
@@ -177,7 +176,9 @@ def install(
     if remote is not None:
         url_setup.set_up_client(remote, is_new_person=is_new_client)
     results = [*_install_driver(git_config, loaded, dry_run=False), *results]
-    return finish_install(plans, results, findings, options, was_asked=consent.was_asked, may_ask=may_ask)
+    exit_code = finish_install(plans, results, findings, options, was_asked=consent.was_asked, may_ask=may_ask)
+    consent.record(plans)
+    return exit_code
 
 
 def _check_choices(choices: Choices, current: Settings) -> None:
@@ -289,10 +290,11 @@ def _apply_plans(plans: list[Plan], scope: config_paths.Scope, home: Path, choic
         # Two clients may share a file through a link, so read it again after an earlier client's write.
         changes = [reversible_edit.add_part(home, edit) for edit in plan.edits] if results else first_read
         _set_recording(plan, choices)
-        files = []
-        for edit, change in zip(plan.edits, changes, strict=True):
+        files: list[ChangedFile] = []
+        # The server's entry is written last, so that an interrupted install does not count as the user's choice.
+        for edit, change in reversed(list(zip(plan.edits, changes, strict=True))):
             users = shared_files.list_users(home, edit.path, machine)
-            files.append(_write_change(home, change, scope))
+            files.insert(0, _write_change(home, change, scope))
             shared_files.set_users(home, edit.path, [*users, plan.host.name])
         for path in plan.released:
             shared_files.set_users(home, path, set(shared_files.list_users(home, path, machine)) - {plan.host.name})
@@ -363,7 +365,7 @@ def uninstall(
             files.append(ChangedFile(path=str(change.path), done=f"to be {done}" if dry_run else done))
     _release_files(home, staying, dry_run=dry_run)
     if not (dry_run or scope):
-        _forget_clients(home, hosts, is_everything=not (client or git_merge))
+        _forget_clients(home, hosts, client, is_everything=not (client or git_merge))
     for config in git_driver.uninstall_driver(scope, home, dry_run=dry_run) if git_driver else ():
         hosts[GIT] = None
         files.append(ChangedFile(path=str(config), done="to be taken out of" if dry_run else "taken out of"))
@@ -385,8 +387,10 @@ def uninstall(
     return 0
 
 
-def _forget_clients(home: Path, names: Collection[str], *, is_everything: bool) -> None:
-    recent_sessions.remove_sessions(home, lambda entry: entry.host in names)
+def _forget_clients(home: Path, removed: Collection[str], named: Collection[str], *, is_everything: bool) -> None:
+    recent_sessions.remove_sessions(home, lambda entry: entry.host in removed)
+    for name in set(named).intersection(removed):
+        install_parts.record_decision(home, install_parts.CLIENT, name)
     if is_everything:
         install_parts.forget_decisions(home)
 

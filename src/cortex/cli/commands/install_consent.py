@@ -12,27 +12,32 @@ from cortex.cli.commands.install_findings import Findings
 from cortex.cli.commands.install_parts import PARTS, Part
 from cortex.cli.commands.install_plan import Choices, Plan, describe_destinations, list_warnings
 from cortex.cli.commands.install_results import wrap_text
+from cortex.integrations import config_paths
+from cortex.integrations.installation import has_server_entry
 
 _NAMES_SHOWN = 4
-_CLIENT = "client"
 
 
 class Consent:
-    """The decisions about the parts that the options leave open. `replan` applies other choices to a plan."""
+    """The decisions about the parts that the options leave open. `replan` applies other choices to a plan.
+
+    Enter turns on only what is new: every part of a client that is not connected yet, and the parts of a project that
+    the user has not decided about.
+    """
 
     def __init__(self, home: Path, findings: Findings, replan: Callable[[Plan, Choices], Plan]) -> None:
         self._home = home
         self._findings = findings
         self._replan = replan
-        self._decisions: dict[tuple[str, str], bool] = {}
+        self._decided: set[tuple[str, str]] = set()
         self.was_asked = False
 
     def propose(self, plans: list[Plan], *, are_named: bool) -> list[Plan]:
-        """Return the plans with every part that the user has not declined before."""
+        """Return the plans that Enter would lead to."""
         if not are_named:
-            plans = [plan for plan in plans if not self._is_declined(_CLIENT, plan.host.name)] or plans
+            plans = [plan for plan in plans if not self._was_left_out(plan)] or plans
         for part in PARTS:
-            wanted = [plan for plan in self._list_open(part, plans) if not self._was_declined(part, plan)]
+            wanted = [plan for plan in self._list_open(part, plans) if self._is_new(part, plan)]
             plans = self._turn_on(part, plans, wanted)
         return plans
 
@@ -49,7 +54,7 @@ class Consent:
             return []
         is_choosing = answer == "choose"
         if is_choosing and not are_named and len(plans) > 1:
-            plans = [plan for plan in plans if self._ask_for_client(plan)]
+            plans = [plan for plan in plans if self._is_connected(plan) or self._ask_for_client(plan)]
         else:
             plans = [plan for plan in plans if plan.host in [each.host for each in proposed]]
         for part in PARTS:
@@ -57,43 +62,42 @@ class Consent:
         return plans
 
     def record(self, plans: list[Plan]) -> None:
-        """Remember the answers, and the options that turn a part on or off."""
-        for plan in plans:
-            self._decisions[_CLIENT, plan.host.name] = True
-            for part in PARTS:
-                if (choice := getattr(plan.choices, part.name)) is not None:
-                    self._decisions[part.name, part.name_subject(plan)] = choice
-        for (name, subject), is_accepted in self._decisions.items():
-            install_parts.record_decision(self._home, name, subject, is_accepted=is_accepted)
+        """Remember what the answers and options decided. An interrupted install does not get this far."""
+        if any(plan.choices.notes is not None for plan in plans):  # accepted notes may be ended later
+            self._decided.add(("notes", self._findings.project))
+        for name, subject in self._decided:
+            install_parts.record_decision(self._home, name, subject)
 
     def _ask_for_client(self, plan: Plan) -> bool:
-        default = not self._is_declined(_CLIENT, plan.host.name)
-        is_accepted = terminal.choose(f"Connect {plan.host.title}?", default=default) == "yes"
-        self._decisions[_CLIENT, plan.host.name] = is_accepted
-        return is_accepted
+        if terminal.choose(f"Connect {plan.host.title}?", default=not self._was_left_out(plan)) == "yes":
+            return True
+        self._decided.add((install_parts.CLIENT, plan.host.name))
+        return False
 
     def _ask_for_part(self, part: Part, plans: list[Plan], *, is_choosing: bool) -> list[Plan]:
         offered = self._list_open(part, plans)
-        wanted = [plan for plan in offered if not self._was_declined(part, plan)]
+        wanted = [plan for plan in offered if self._is_new(part, plan)]
         recipients = _name_recipients(part, offered)
         if not (offered and is_choosing) and not (wanted and recipients):
             return self._turn_on(part, plans, wanted)
-        asked = offered if is_choosing else wanted
+        asked = wanted or offered
         question = f"{part.action[0].upper()}{part.action[1:]}?"
         if recipients:
             question += f" This sends {part.sent_text} to {recipients}."
-        is_accepted = terminal.choose(question, default=bool(wanted) and not recipients) == "yes"
-        self._decisions |= {(part.name, part.name_subject(plan)): is_accepted for plan in asked}
-        if is_accepted and is_choosing and part.name == "notes":
+        if terminal.choose(question, default=bool(wanted) and not recipients) != "yes":
+            if part.is_per_project:
+                self._decided.add((part.name, self._findings.project))
+            return plans
+        if is_choosing and part.name == "notes":
             terminal.note(f"  {name}" for name in _list_groups(list(self._findings.note_names)))
             ask_to_leave_out(self._findings.notes)
-        return self._turn_on(part, plans, asked if is_accepted else [])
+        return self._turn_on(part, plans, asked)
 
     def _list_open(self, part: Part, plans: list[Plan]) -> list[Plan]:
         offered = [plan for plan in plans if part.is_open(plan)]
         if offered and part.name == "history" and not self._findings.session_count:
             return []
-        if offered and part.name == "notes" and not self._findings.note_names:
+        if offered and part.name == "notes" and (not self._findings.note_names or self._findings.follows_notes()):
             return []
         return offered
 
@@ -101,11 +105,18 @@ class Consent:
         changed = {plan.host.name: self._replan(plan, plan.choices._replace(**{part.name: True})) for plan in accepted}
         return [changed.get(plan.host.name, plan) for plan in plans]
 
-    def _was_declined(self, part: Part, plan: Plan) -> bool:
-        return self._is_declined(part.name, part.name_subject(plan))
+    def _is_new(self, part: Part, plan: Plan) -> bool:
+        if part.is_per_project:
+            return not install_parts.was_decided(self._home, part.name, self._findings.project)
+        return not self._is_connected(plan)
 
-    def _is_declined(self, name: str, subject: str) -> bool:
-        return install_parts.is_declined(self._home, name, subject)
+    def _was_left_out(self, plan: Plan) -> bool:
+        is_decided = install_parts.was_decided(self._home, install_parts.CLIENT, plan.host.name)
+        return is_decided and not self._is_connected(plan)
+
+    def _is_connected(self, plan: Plan) -> bool:
+        machine = config_paths.read_machine_paths()
+        return any(has_server_entry(plan.host, scope, machine, self._home) for scope in (plan.scope, "user"))
 
     def _format_screen(self, plans: list[Plan], proposed: list[Plan]) -> Iterator[str]:
         yield from self._format_findings(plans)
@@ -115,13 +126,14 @@ class Consent:
         yield from wrap_text(f"connect {_list_titles(proposed)} {where}, with tools to search and store facts", "  - ")
         for part in PARTS:
             if enabled := [plan for plan in proposed if part.is_on(plan)]:
-                yield from wrap_text(_describe_part(part, enabled), "  - ")
-        declined = [plan.host.title for plan in plans if plan.host not in [each.host for each in proposed]]
-        declined += [part.title for part in PARTS if self._list_open(part, proposed)]
+                yield from wrap_text(_describe_part(part, enabled, self._list_open(part, proposed)), "  - ")
         if any(part.is_open(plan) and any(part.list_recipients(plan.settings)) for part in PARTS for plan in plans):
             yield "A part that sends text off this machine has its own question."
-        if declined:
-            yield from wrap_text(f"Left out, as you chose before: {', '.join(declined)}.")
+        others = [plan.host.title for plan in plans if plan.host not in [each.host for each in proposed]]
+        unused = (part for part in PARTS if not any(map(part.is_on, proposed)))
+        others += [part.title for part in unused if self._list_open(part, proposed)]
+        if others:
+            yield from wrap_text(f"Only if you choose them: {', '.join(others)}.")
         yield ""
         yield from format_consequences(proposed)
         yield from wrap_text("`cortex uninstall` restores your clients' files. `--dry-run` shows the details.")
@@ -135,6 +147,8 @@ class Consent:
             "notes": _join_groups([name for name, is_rule in names.items() if not is_rule]),
             "past sessions": str(self._findings.session_count or "none"),
         }
+        if self._findings.follows_notes():
+            rows["notes"] += "; Cortex already follows the files"
         if others := self._findings.count_other_markdown():
             rows["not imported"] = f"{format_count(others, 'other Markdown file')}; see `cortex import --discover`"
         yield terminal.one_line(f"Found for {self._findings.project}:")
@@ -151,14 +165,16 @@ def format_consequences(plans: list[Plan]) -> Iterator[str]:
         sentences = list(describe_destinations(plan))
     else:
         folder = shorten_path(str(plan.settings.db.parent))
-        sentences = [f"Everything stays on this machine, in {folder}, and in the backups that you make."]
+        sentences = [f"All of this stays on this machine, in {folder}, and in the backups that you make."]
     yield from wrap_text(" ".join([*sentences, "An agent shows what it reads from Cortex to its own provider."]))
 
 
-def _describe_part(part: Part, enabled: list[Plan]) -> str:
+def _describe_part(part: Part, enabled: list[Plan], lacking: list[Plan]) -> str:
     text = part.action
     if part.name == "hooks" and not any(plan.launch.keep for plan in enabled):
         text = "add hooks that brief each session, and save nothing"
+    if lacking:
+        text += f", but not in {_list_titles(lacking)}"
     if recipients := _name_recipients(part, enabled):
         text += f" (this sends {part.sent_text} to {recipients})"
     return text

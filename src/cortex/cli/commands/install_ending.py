@@ -1,6 +1,6 @@
 """The end of `cortex install`: the import of notes and sessions, the report, and something to try."""
 
-from cortex.cli import terminal
+from cortex.cli import background_embedding, terminal
 from cortex.cli.click_classes import Globals
 from cortex.cli.commands import install_results
 from cortex.cli.commands.install_consent import format_consequences
@@ -30,10 +30,15 @@ def finish_install(
     result = _import_project(plans, results, findings, embeds=not embeds_later)
     install_results.print_imported(result)
     is_new = (result.imported and result.imported.facts) or (result.history and result.history.turns)
-    if embeds_later and (result.imported or result.history):  # an interrupted install may have left facts pending
+    settings = plans[0].settings
+    # Only the question about the notes allows an HTTP embedder to get any text. An interrupted install may have left
+    # facts pending, so nothing needs to be new.
+    has_work = result.imported or (result.history and settings.embedder_kind == "local")
+    if embeds_later and has_work and (is_new or not background_embedding.is_running(settings.home)):
         message = findings.embed_later()
         terminal.say(message if is_new else [])
-    settings = plans[0].settings
+    if plans[0].choices.notes is False and findings.follows_notes():
+        terminal.say(wrap_text("The notes are still followed. To end that, run `cortex document end .` at the root."))
     if is_new and settings.embedder_kind != "none" and (reason := choose.explain_unavailable(settings)):
         terminal.say(wrap_text(f"Search matches only words for now, because {reason}."))
     if result.exit_code:

@@ -9,6 +9,7 @@ import apsw
 from cortex.base.system.invocation import get_current_folder
 from cortex.cli import background_embedding, terminal
 from cortex.cli.commands.import_discover import NoteSearch
+from cortex.cli.commands.import_leftovers import shorten_path
 from cortex.cli.commands.install_plan import Plan
 from cortex.cli.commands.install_results import History, ImportedNotes
 from cortex.cli.progress import show_progress
@@ -22,7 +23,7 @@ from cortex.memory.projects.project_location import locate_project
 from cortex.memory.sessions import turns
 from cortex.ops.consistency import suspend_following
 from cortex.ops.facts.read import ListFacts
-from cortex.settings import Settings, known_folders
+from cortex.settings import Settings, known_folders, off_switch
 
 # The example query is chosen among this many facts or prompts, and has a number of words in this range.
 _EXAMPLE_CANDIDATES = 100
@@ -46,7 +47,7 @@ class Findings:
 
     @cached_property
     def notes(self) -> list[NoteSearch]:
-        return [NoteSearch(target) for target in self._targets]
+        return [NoteSearch(target, with_client_notes=False) for target in self._targets]
 
     @cached_property
     def note_names(self) -> dict[str, bool]:
@@ -57,12 +58,15 @@ class Findings:
             terminal.note([f"note: cannot look for notes: {terminal.one_line(str(error))}"])
             return {}
 
+    def follows_notes(self) -> bool:
+        return bool(self.note_names) and all(search.followed.is_followed for search in self.notes)
+
     def count_other_markdown(self) -> int:
         return sum(each.files for each in self.notes[0].list_other_markdown()) if self.note_names else 0
 
     @cached_property
     def session_count(self) -> int:
-        if known_folders.find_checkout(self._folder) is None:
+        if known_folders.find_checkout(self._folder) is None or off_switch.find_origin(self._folder):
             return 0
         return len({file.path for target in self._targets for file in self._find_sessions(target).files})
 
@@ -83,6 +87,8 @@ class Findings:
                 imported.facts += sum(each.file.stored + each.file.revised for each in result.files)
                 imported.problems += result.list_problems()
                 imported.notes += search.list_warnings()
+                if not result.files:
+                    imported.notes += [f"{shorten_path(each.path)}: {each.reason}" for each in result.passed_over[:1]]
         except CortexError as error:
             imported.problems.append(f"cannot import the notes: {error}")
         return imported

@@ -25,14 +25,14 @@ def offer_learning(settings: Settings, plans: list[Plan], project: str) -> int |
     """Offer a first run, and then a run after each session. Return the exit code, or None if nothing was learned."""
     plans = [plan for plan in plans if can_keep_conversations(plan.host) and (plan.launch.keep or not plan.hooks)]
     has_model = settings.learn_url or any(shutil.which(command) for plan in plans for command in plan.host.commands)
-    if not (plans and has_model) or install_parts.is_declined(settings.home, _PART, project):
+    if not (plans and has_model) or install_parts.was_decided(settings.home, _PART, project):
         return None
     if daily.find_consent(settings, project) is not None:
         return None
     terminal.note([""])
     terminal.note(wrap_text(_OFFER))
     if terminal.choose("See what it would send?", default=False) != "yes":
-        install_parts.record_decision(settings.home, _PART, project, is_accepted=False)
+        install_parts.record_decision(settings.home, _PART, project)
         return None
     return _learn(settings, plans)
 

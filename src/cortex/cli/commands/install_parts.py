@@ -1,4 +1,4 @@
-"""The optional parts of `cortex install`, and the record of those that the user declined."""
+"""The optional parts of `cortex install`, and the record of what the user has decided."""
 
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -12,8 +12,11 @@ from cortex.integrations import file_backup
 from cortex.memory.activity.installed import INSTALL_RECORDS_FOLDER
 from cortex.memory.projects.project_location import locate_project
 from cortex.memory.sessions import turns
-from cortex.settings import Settings, known_folders
+from cortex.settings import Settings
 from cortex.settings.connections import bind_settings
+
+# The name under which a decision about a whole client is recorded.
+CLIENT = "client"
 
 
 class Part(NamedTuple):
@@ -35,13 +38,6 @@ class Part(NamedTuple):
         """Check whether the part could be turned on, and no option has decided about it."""
         return getattr(plan.choices, self.name) is None and not self.is_on(plan) and self.is_possible(plan)
 
-    def name_subject(self, plan: Plan) -> str:
-        """Return what a decision about the part applies to."""
-        if not self.is_per_project:
-            return plan.host.name
-        checkout = known_folders.find_checkout(get_current_folder())
-        return str(checkout.root) if checkout else ""
-
 
 def _list_embedder(settings: Settings) -> Iterator[str]:
     if settings.embedder_kind == "http" and settings.embedder_url and not is_loopback_url(settings.embedder_url):
@@ -52,7 +48,7 @@ def list_fact_recipients(settings: Settings) -> Iterator[str]:
     """Name the other machines that get the text of the current project's facts."""
     if url := bind_settings(settings, locate_project(settings, get_current_folder()).name).url:
         yield f"the server at {url}"
-    elif settings.has_hub_file or settings.hub_url:
+    if settings.has_hub_file or settings.hub_url:
         yield "your hub"
     yield from _list_embedder(settings)
 
@@ -119,29 +115,25 @@ PARTS = (
 )
 
 
-def is_declined(home: Path, part: str, subject: str) -> bool:
+def was_decided(home: Path, part: str, subject: str) -> bool:
     return _locate_mark(home, part, subject).exists()
 
 
-def record_decision(home: Path, part: str, subject: str, *, is_accepted: bool) -> None:
-    """Remember a declined part, so that pressing Enter in a later install does not turn it on."""
+def record_decision(home: Path, part: str, subject: str) -> None:
+    """Remember that the user decided about a client or a project's part, so that a later Enter does not turn it on."""
     mark = _locate_mark(home, part, subject)
     try:
-        if is_accepted:
-            mark.unlink(missing_ok=True)
-        else:
-            for folder in (home, mark.parent):  # the mode applies only to the last folder of each call
-                folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-            mark.touch()
+        mark.parent.mkdir(mode=0o700, exist_ok=True)
+        mark.touch()
     except OSError as error:
         raise Unavailable(f"cannot write to {home} ({error.strerror})", "check its permissions") from None
 
 
 def forget_decisions(home: Path) -> None:
-    for mark in (home / INSTALL_RECORDS_FOLDER).glob("*.declined"):
+    for mark in (home / INSTALL_RECORDS_FOLDER).glob("*.decided"):
         mark.unlink(missing_ok=True)
 
 
 def _locate_mark(home: Path, part: str, subject: str) -> Path:
     digest = file_backup.compute_digest(subject.encode(errors="replace"))
-    return home / INSTALL_RECORDS_FOLDER / f"{part}-{digest[:12]}.declined"
+    return home / INSTALL_RECORDS_FOLDER / f"{part}-{digest[:12]}.decided"

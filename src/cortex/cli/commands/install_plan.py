@@ -211,7 +211,7 @@ def describe_plan(plan: Plan) -> list[PlanItem]:
     items = [_describe_visibility(plan), _describe_permissions(plan), *_describe_hooks(plan)]
     if plan.choices.notes:
         text = "The rule files and notes that `cortex import --discover --dry-run` lists are imported and followed."
-        items.append(PlanItem(topic="notes", enabled=True, text=f"{text} Turn off: --no-notes."))
+        items.append(PlanItem(topic="notes", enabled=True, text=text))
     return [*items, _describe_privacy(plan)]
 
 
