@@ -769,7 +769,7 @@ def test_clones_come_to_rest_although_a_section_keeps_failing(company: Company, 
     ben.pull()
     for mate in (ana, ben) * 3:
         read(mate)
-    assert "secret" in ben.run("doctor", code=1)
+    assert "secret" in ben.run("doctor")
     company.server.paths.clear()
     for mate in (ana, ben):
         read(mate)

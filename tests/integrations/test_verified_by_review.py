@@ -27,8 +27,8 @@ def test_independent_store_and_keep_verify_a_fact_but_an_echo_does_not(tmp_path:
             [sys.executable, "-m", "cortex", *words], cwd=work, env=user.env, stdin=subprocess.DEVNULL, text=True
         )
 
-    installed = run("install", "--client", "claude-code", "--client", "codex", "--hooks", "--yes")
-    assert installed.count("(trust level: standard)") == 2
+    installed = run("install", "--client", "claude-code", "--client", "codex", "--hooks", "--json")
+    assert [client["trust"] for client in json.loads(installed)["installed"]] == ["standard", "standard"]
 
     claude = SimulatedClient(user, "claude-code", work)
     try:

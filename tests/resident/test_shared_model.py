@@ -52,8 +52,8 @@ def search(client: Client, query: str) -> list[str]:
 
 
 def has_model(client: Client) -> bool:
-    """Whether the server has imported the runtime. Its first argument names the record of its imports."""
-    return "onnxruntime" in Path(client.process.args[4]).read_text().split()
+    """Whether the server has imported the runtime, and not only looked for it. An argument names the record."""
+    return "onnxruntime.capi" in Path(client.process.args[4]).read_text().split()
 
 
 def test_prompt_hook_calls_an_http_embedder_from_its_own_process(machine: Machine) -> None:
