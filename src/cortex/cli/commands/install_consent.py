@@ -129,6 +129,7 @@ class Consent:
                 yield from wrap_text(_describe_part(part, enabled, self._list_open(part, proposed)), "  - ")
         if any(part.is_open(plan) and any(part.list_recipients(plan.settings)) for part in PARTS for plan in plans):
             yield "A part that sends text off this machine has its own question."
+            yield "Conversations and the clients' own notes are kept only if you accept the hooks."
         others = [plan.host.title for plan in plans if plan.host not in [each.host for each in proposed]]
         unused = (part for part in PARTS if not any(map(part.is_on, proposed)))
         others += [part.title for part in unused if self._list_open(part, proposed)]

@@ -33,7 +33,7 @@ _WORD = re.compile(r"\w+(?:[-.']\w+)*")
 
 
 class Findings:
-    """What the project offers to import. Each search runs when it is first needed."""
+    """The project's notes and past sessions. Each search runs when it is first needed."""
 
     def __init__(self, plans: list[Plan]) -> None:
         # Clients may differ in their database or project.

@@ -57,7 +57,7 @@ async def end_followed(
 
 
 class _StopPlan:
-    """What the arguments of `document end` mean for the sources. `stored` has the names of the project's documents."""
+    """The changes that `document end` makes to the sources. `stored` has the names of the project's documents."""
 
     def __init__(
         self, settings: Settings, arguments: list[str], project: str, folder: Path | None, stored: Collection[str]

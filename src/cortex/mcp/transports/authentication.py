@@ -216,7 +216,7 @@ def _apply_url_settings(settings: Settings, query: bytes, *, is_proxy: bool) -> 
             if parsed is None:
                 raise Invalid(f"invalid {name} in the URL: {value[:60]!r}", f"use {setting.kind.accepts}")
             overrides[setting.name] = parsed
-    # A proxy names its sets even if nobody chose them, and passes `strict` if somebody did.
+    # A proxy always names its sets, even the default ones. It passes `strict` if the user chose them.
     if "mcp_tools" in overrides and not is_proxy:
         overrides["mcp_strict"] = "on"
     return structs.replace(settings, **overrides)
