@@ -4,6 +4,7 @@ import re
 import shlex
 import subprocess
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from tests.cli.learners import cortex, model, read_json, say
@@ -14,6 +15,7 @@ from tests.cli.test_cli_install_conversations import DECISION, has_option, is_fo
 from cortex.base.system import client_folders
 from cortex.cli import terminal
 from cortex.cli.commands import install_findings
+from cortex.errors import Unavailable
 from cortex.integrations import reversible_edit
 from nodes import run_server
 
@@ -218,6 +220,27 @@ def test_interrupted_install_can_be_repeated(home, monkeypatch, calls):
     assert len(list_documents()) == 10
     cortex("uninstall")
     assert tree(home) == before
+
+
+def test_declined_parts_survive_an_interruption(monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr(install_findings.Findings, "keep_history", Mock(side_effect=KeyboardInterrupt))
+        assert install("c", "y", "n", "y", "y", "y", "n", "y", "y")[0] != 0
+
+    install("")
+
+    assert is_found()
+    assert list_hooks("codex") == []
+    assert list_documents() == []
+
+
+def test_failed_import_is_offered_again(monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr(install_findings.NoteSearch, "run", Mock(side_effect=Unavailable("the disk is full")))
+        assert install("")[0] == 1
+
+    assert install("")[0] == 0
+    assert len(list_documents()) == 10
 
 
 def test_text_goes_to_a_server_only_after_its_own_question(home, tmp_path_factory):

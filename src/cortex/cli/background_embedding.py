@@ -37,7 +37,8 @@ def start(settings: Settings) -> str:
     if settings.url is None:
         environ["CORTEX_DB"] = str(settings.db)
     try:
-        _locate_lock(settings.home).write_text("wanted", encoding="ascii")
+        with _locate_lock(settings.home).open("ab") as file:
+            file.truncate(1)  # rewriting the file would empty it for a moment, and stop a running process
         command = build_python_command("-m", __name__, str(get_current_folder()))
         start_process(command, cwd=settings.home, env=environ)
     except OSError as error:

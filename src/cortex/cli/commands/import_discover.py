@@ -158,10 +158,12 @@ class NoteSearch:
         return result
 
     def follow(self, result: Discovery, *, is_confirmed: bool) -> list[str]:
+        """Follow the files, and return notes to print. `is_confirmed` also covers files that no preview has shown."""
         imported = {each.file.path for each in result.files}
         taken = [each for each in self.discovered if escape_name(str(each.path)) in imported]
-        notes = self.followed.follow(taken, is_confirmed=is_confirmed) if is_confirmed or taken else []
-        return notes + (self.followed.update_hooked_notes(self.discovered) if is_confirmed else [])
+        if not (is_confirmed or taken or self.followed.left_out):
+            return []
+        return self.followed.follow(taken, is_confirmed=is_confirmed)
 
     def list_warnings(self) -> list[str]:
         return [*self.followed.notes, *self.followed.warnings]
@@ -225,7 +227,9 @@ def discover(
     else:
         _print_discovery(result, as_json=options.json)
     with postpone_embedding(embeds_later):
-        notes = search.follow(result, is_confirmed=bool(yes or was_previewed or excluded))
+        notes = search.follow(result, is_confirmed=bool(yes))
+    if yes or was_previewed:
+        notes += search.followed.update_hooked_notes(search.discovered)
     notes += [*search.followed.warnings, *_describe_losses(result), *session_notes]
     if embeds_later:
         notes.append(background_embedding.start(settings))

@@ -176,9 +176,8 @@ def install(
     if remote is not None:
         url_setup.set_up_client(remote, is_new_person=is_new_client)
     results = [*_install_driver(git_config, loaded, dry_run=False), *results]
-    exit_code = finish_install(plans, results, findings, options, was_asked=consent.was_asked, may_ask=may_ask)
     consent.record(plans)
-    return exit_code
+    return finish_install(plans, results, findings, options, was_asked=consent.was_asked, may_ask=may_ask)
 
 
 def _check_choices(choices: Choices, current: Settings) -> None:

@@ -62,8 +62,8 @@ class Consent:
         return plans
 
     def record(self, plans: list[Plan]) -> None:
-        """Remember what the answers and options decided. An interrupted install does not get this far."""
-        if any(plan.choices.notes is not None for plan in plans):  # accepted notes may be ended later
+        """Remember the clients and the project's parts that the answers and options declined."""
+        if any(plan.choices.notes is False for plan in plans):
             self._decided.add(("notes", self._findings.project))
         for name, subject in self._decided:
             install_parts.record_decision(self._home, name, subject)

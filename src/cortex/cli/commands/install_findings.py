@@ -8,6 +8,7 @@ import apsw
 
 from cortex.base.system.invocation import get_current_folder
 from cortex.cli import background_embedding, terminal
+from cortex.cli.commands import install_parts
 from cortex.cli.commands.import_discover import NoteSearch
 from cortex.cli.commands.import_leftovers import shorten_path
 from cortex.cli.commands.install_plan import Plan
@@ -89,6 +90,8 @@ class Findings:
                 imported.notes += search.list_warnings()
                 if not result.files:
                     imported.notes += [f"{shorten_path(each.path)}: {each.reason}" for each in result.passed_over[:1]]
+            # Recorded last, so that a failed import is offered again, but notes that the user ends later are not.
+            install_parts.record_decision(self._targets[0].home, "notes", self.project)
         except CortexError as error:
             imported.problems.append(f"cannot import the notes: {error}")
         return imported
