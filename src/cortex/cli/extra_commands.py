@@ -48,6 +48,7 @@ EXTRAS: tuple[ExtraCommand, ...] = (
     ExtraCommand("connect", "cortex.cli.commands.connect:connect", runs_on="project", names_target=False),
     ExtraCommand("disconnect", "cortex.cli.commands.connect:disconnect", runs_on="machine", names_target=False),
     ExtraCommand("learn", "cortex.cli.commands.learn:learn", runs_on="project"),
+    ExtraCommand("check", "cortex.cli.commands.check:check", runs_on="project"),
     ExtraCommand("ui", "cortex.cli.commands.ui:ui", runs_on="project", names_target=False),
     ExtraCommand("review", "cortex.cli.commands.review:review", runs_on="project"),
     ExtraCommand("share", "cortex.cli.commands.share:share", runs_on="project"),

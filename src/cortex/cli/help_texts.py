@@ -21,6 +21,7 @@ EVERYDAY = {
     "quickstart": "See how Cortex works, on a throwaway database",
     "install": "Connect Cortex to your AI tools",
     "learn": "Learn rules and decisions from your past agent sessions",
+    "check": "Check facts and rule files against the repository",
     "status": "Show connected clients, stored facts and recent activity",
     "activity": "List agent sessions, and the facts that they received",
     "store": "Store a fact",
@@ -39,7 +40,7 @@ AREAS = {
     "facts": Area(
         "Retract, erase, pin, share and export facts; manage projects",
         "store search recall list show revise history retract forget pin unpin review audit activity hook-facts ui"
-        " store-batch learn import export share document projects project retract-many forget-many forget-tagged",
+        " store-batch learn check import export share document projects project retract-many forget-many forget-tagged",
     ),
     "knowledge": Area(
         "Explore entities, relations and lessons from earlier work", "entities graph path relate episode pattern"
@@ -123,6 +124,7 @@ NOTES = {
 EXAMPLES = {
     "quickstart": ("", "trust", "cluster", "edge", "README.md"),
     "install": ("", "--client claude-code --hooks", "--client codex --dry-run"),
+    "check": ("", "--yes --json", "4f3a9c2e", "--print"),
     "learn": ("", "--since 7d --client codex", "--print", "--auto", "--undo"),
     "connect": ("https://cortex.example.org", "https://cortex.example.org --projects 'acme/*' --no-upload"),
     "uninstall": ("--client cursor",),

@@ -53,12 +53,12 @@ class SendableFacts:
 
 async def read_known_facts(target: LearnTarget) -> SendableFacts:
     """List the facts without a query, since a query would reveal the user's prompts to a server."""
-    facts = await _list_facts(target, ListFacts(project=target.project))
+    facts = await list_all_facts(target, ListFacts(project=target.project))
     is_complete = len(facts) < KNOWN_FACTS_MAX
-    stored = await _list_facts(target, ListFacts(project=target.project, retracted=True))
+    stored = await list_all_facts(target, ListFacts(project=target.project, retracted=True))
     with suppress(Forbidden):  # the API key is limited to other projects
-        facts += await _list_facts(target, ListFacts(project=USER))
-        stored += await _list_facts(target, ListFacts(project=USER, retracted=True))
+        facts += await list_all_facts(target, ListFacts(project=USER))
+        stored += await list_all_facts(target, ListFacts(project=USER, retracted=True))
     stored += facts
     secrets = await read_secrets(target)
     unvouched = await _find_unvouched(target, stored)
@@ -107,10 +107,10 @@ async def read_secrets(target: LearnTarget) -> dict[str, str]:
     facts: list[Fact] = []
     for project in (target.project, USER):
         with suppress(Forbidden):  # the API key is limited to other projects
-            listed = await _list_facts(target, ListFacts(project=project, every=True))
+            listed = await list_all_facts(target, ListFacts(project=project, every=True))
             if len(listed) >= KNOWN_FACTS_MAX:  # replaced facts must not crowd out current ones
-                listed += await _list_facts(target, ListFacts(project=project))
-            facts += listed + await _list_facts(target, ListFacts(project=project, retracted=True))
+                listed += await list_all_facts(target, ListFacts(project=project))
+            facts += listed + await list_all_facts(target, ListFacts(project=project, retracted=True))
     for fact in facts:
         target.secrets.scan_fact(fact.type, fact.key, fact.content, fact.source, json.encode(fact.meta).decode())
     return target.secrets.kinds
@@ -153,7 +153,7 @@ def _needs_judging(fact: Fact, judged: JudgedFact | None) -> bool:
     return ranks.find_document(fact) is None and (judged is None or judged.recorded_at != fact.recorded_at)
 
 
-async def _list_facts(target: LearnTarget, request: ListFacts) -> list[Fact]:
+async def list_all_facts(target: LearnTarget, request: ListFacts) -> list[Fact]:
     facts: list[Fact] = []
     cursor = None
     while len(facts) < KNOWN_FACTS_MAX:

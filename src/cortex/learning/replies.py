@@ -15,7 +15,7 @@ from cortex.learning.model import UnusableReply
 
 REPLY_CHARS_MAX = 200_000
 REPLY_ITEMS_MAX = 500
-_REPLY_START = re.compile(r'\{\s*"(?:request|facts|repeats|passing|outdated)"\s*:')
+_REPLY_START = re.compile(r'\{\s*"(?:request|facts|repeats|passing|outdated|searches|verdicts)"\s*:')
 _THINKING_END = re.compile(r"</(?:think|thinking|thought)>|\[/THINK\]")
 _STRING_OR_TRAILING_COMMA = re.compile(r'("(?:[^"\\]|\\.)*"?)|,(?=\s*[\]}])', re.DOTALL)
 _FENCE = re.compile(r"```(?:json)?", re.IGNORECASE)

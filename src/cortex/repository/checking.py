@@ -58,11 +58,17 @@ class Clone:
                 by_fact[fact.id] = unconfirmed
         return by_fact, undated
 
+    def find_removed(self, fact: Fact) -> Iterator[tuple[NameMention, list[NameHistory]]]:
+        return find_removed(self.removals, self._make_relative(fact.content), self.find_document(fact))
+
+    def _make_relative(self, text: str) -> str:
+        return text.replace(f"{self.root.as_posix()}/", "./")
+
     def _check_fact(self, table: Removals, fact: Fact) -> tuple[list[str], bool]:
         """Return a fact's gone names, and False if they depend on a document that is not dated yet."""
         document = self.find_document(fact)
         key = removals.hash_document(document)
-        removed = list(find_removed(table, fact.content.replace(f"{self.root.as_posix()}/", "./"), document))
+        removed = list(find_removed(table, self._make_relative(fact.content), document))
         periods = _list_writing_times(fact, is_tracked=key in table.documents)
         names = []
         for mention, matches in removed:

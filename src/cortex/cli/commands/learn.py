@@ -134,7 +134,7 @@ def learn(
     if print_only:
         return asyncio.run(_print_request(settings, options))
     if apply is not None:
-        return asyncio.run(_apply_reply(settings, _read_reply(apply), options))
+        return asyncio.run(_apply_reply(settings, read_reply(apply), options))
     if undo is not None:
         return asyncio.run(_undo(settings, undo, options))
     return run_once(settings, options)
@@ -256,10 +256,10 @@ async def _print_request(settings: Settings, options: LearnOptions) -> int:
         terminal.say(terminal.format_block(request.text, ""))
     else:
         terminal.say([request.text])
-    return _print_problems(request.problems, request.notes)
+    return print_problems(request.problems, request.notes)
 
 
-def _read_reply(name: str) -> str:
+def read_reply(name: str) -> str:
     try:
         with click.open_file(name, "rb") as file:
             content: bytes = file.read(REPLY_FILE_BYTES_MAX + 1)
@@ -303,10 +303,10 @@ def _print_summary(report: LearnReport, options: LearnOptions, *, is_printed: bo
         print_result(report, as_json=True)
     else:
         terminal.say(output.render_summary(report, is_printed=is_printed))
-    return _print_problems(report.problems, report.notes)
+    return print_problems(report.problems, report.notes)
 
 
-def _print_problems(problems: list[str], notes: list[str]) -> int:
+def print_problems(problems: list[str], notes: list[str]) -> int:
     terminal.note(f"note: {terminal.one_line(note)}" for note in dict.fromkeys(notes))
     terminal.note(f"error: {terminal.one_line(problem)}" for problem in problems)
     return exit_codes.REFUSED if problems else exit_codes.DONE

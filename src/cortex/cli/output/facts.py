@@ -445,7 +445,8 @@ def render_projects(result: "Projects", screen: Screen) -> Iterator[str]:
 
 def format_rule(rule: "AdmissionRule") -> str:
     publishers = f", published by {', '.join(rule.publishers)}" if rule.publishers else ""
-    return one_line(f"{rule.pattern} is {rule.admit}{publishers}")
+    checker = f", checked by {rule.checker}" if rule.checker else ""
+    return one_line(f"{rule.pattern} is {rule.admit}{publishers}{checker}")
 
 
 def format_include(rule: "IncludeRule") -> str:

@@ -16,12 +16,13 @@ from cortex.votes import events
 from cortex.votes.events import AgentRegistered, Ballot, LogRestored, Signed
 
 FORMAT_VERSION: Literal[1] = 1
-# The version of the commands that this node can apply. Version 2 adds the policy of reviewed projects, and version 3
-# included projects and the read-only projects of API keys.
-COMMANDS_VERSION = 3
+# The version of the commands that this node can apply. Version 2 adds the policy of reviewed projects, version 3
+# included projects and the read-only projects of API keys, and version 4 a project's checker.
+COMMANDS_VERSION = 4
 POLICY_VERSION = 2
 INCLUDES_VERSION = 3
 READ_PROJECTS_VERSION = 3
+CHECKER_VERSION = 4
 BATCH_COMMANDS_MAX = 256
 BATCH_BYTES_MAX = 1 << 20
 

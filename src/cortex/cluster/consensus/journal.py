@@ -199,6 +199,9 @@ class ClusterJournal:
         if isinstance(command, PolicyChanged) and command.includes:
             action = "change what a project includes"
             needed = batches.INCLUDES_VERSION
+        elif isinstance(command, PolicyChanged) and any(rule.checker for rule in command.rules):
+            action = "name a checker"
+            needed = batches.CHECKER_VERSION
         elif isinstance(command, PolicyChanged):
             action = "change the policy"
             needed = batches.POLICY_VERSION

@@ -8,11 +8,19 @@ from typing import Literal
 BY_VOTES = "server:votes"
 
 
-def name_admitter(role: Literal["maintainer", "publisher"], person_id: str | None, key_name: str | None) -> str:
+def name_admitter(
+    role: Literal["maintainer", "publisher", "checker"], person_id: str | None, key_name: str | None
+) -> str:
     """Name the caller who admits facts. Both ids are None for the database's owner."""
     if person_id is not None:
         return f"{role}:person:{key_name}:{person_id[:8]}"
     return f"{role}:owner" if key_name is None else f"{role}:key:{key_name}"
+
+
+def find_checker(actor: str) -> str | None:
+    """Return the name of the API key, if the actor of an admission mark is a checker."""
+    role, _, name = actor.partition(":key:")
+    return name if role == "checker" else None
 
 
 def describe_admitter(actor: str) -> str:

@@ -5,7 +5,7 @@ from typing import Any
 from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx
 from cortex.ledger.mark_entries import ADMITTED
-from cortex.memory.admission import actors, disputes, proposals
+from cortex.memory.admission import actors, checker, disputes, proposals
 from cortex.memory.gate import audience
 from cortex.memory.model import HOW_TO_VOTE, Fact
 
@@ -18,7 +18,7 @@ def describe_admission(tx: Tx, fact: Fact, now: str) -> str | None:
     record = proposals.read_proposed(fact.meta)
     if record is None:
         mark: Any = tx.execute(_LATEST_MARK, (ADMITTED + fact.id[8:],)).fetchone()
-        return f"Admitted by {actors.describe_admitter(mark[0])} on {mark[1][:10]}." if mark and mark[2] else None
+        return _describe_mark(tx, fact, mark[0], mark[1]) if mark and mark[2] else None
     author = f"Proposed by {audience.describe_person(tx, record.by)}."
     if fact.retired_at is not None or (fact.valid_until or "~") <= now:
         return f"{author} It was not admitted."
@@ -26,9 +26,19 @@ def describe_admission(tx: Tx, fact: Fact, now: str) -> str | None:
         return f"{author} Only a maintainer can admit it, because it needs a pin."
     if not proposals.needs_decision(fact.type, fact.project):
         return f"{author} It is personal, so only that person's agents get it."
+    if checker.has_verdict(tx, fact, "confirmed") and (reason := checker.explain_obstacle(tx, fact, record, now)):
+        return f"{author} The checker has confirmed it, but cannot admit it, because {reason}."
     if reason := explain_need_of_maintainer(tx, fact, now):
         return f"{author} Only a maintainer can admit it, because {reason}."
     return f"{author} {HOW_TO_VOTE}"
+
+
+def _describe_mark(tx: Tx, fact: Fact, actor: str, at: str) -> str:
+    """Later votes begin a new tally, so this sentence keeps the evidence on which a checker admitted the fact."""
+    sentence = f"Admitted by {actors.describe_admitter(actor)} on {at[:10]}."
+    if result := checker.read_result(tx, fact, actors.find_checker(actor), until=at):
+        return f"{sentence} Evidence at commit {result.commit}: {'; '.join(each.cite() for each in result.evidence)}"
+    return sentence
 
 
 def explain_need_of_maintainer(tx: Tx, proposal: Fact, now: str) -> str | None:

@@ -22,7 +22,8 @@ from cortex.memory.versions.replacements import REPLACED_BY
 
 # A suggestion for the review changes no fact, and the other mark only precedes an erasure.
 _HARMLESS_MARKS = (PROPOSAL, FOLLOWS_MOVES)
-_STATES = {"maintainer": 1, "publisher": 2, "server": 3}
+# A check is a vote, so its admissions need no value of their own.
+_STATES = {"maintainer": 1, "publisher": 2, "server": 3, "checker": 3}
 _WRITTEN = (
     f"SELECT {audience.IS_PROPOSAL}, r.salt = old.salt, {audience.IS_PROPOSAL.replace('r.meta', 'old.meta')}"
     " FROM revision AS r LEFT JOIN revision AS old ON old.rev = r.parent WHERE r.rev = ?"

@@ -21,13 +21,17 @@ _LATEST_RULE = "FROM admission_policy AS rule WHERE {} GLOB rule.glob ORDER BY r
 
 
 class AdmissionRule(Result, frozen=True, kw_only=True):
-    """The policy for the projects that match a pattern. `publishers` are the API keys that may publish files."""
+    """The policy for the projects that match a pattern.
+
+    `publishers` are the API keys that may publish files, and `checker` is the one whose checks admit proposals.
+    """
 
     pattern: str
     admit: Admit
     publishers: list[str] = []
     set_at: str
     set_by: str
+    checker: str | None = None
 
 
 class PolicyChanged(Struct, frozen=True):
@@ -79,12 +83,27 @@ def list_publishers(tx: Tx, project: str) -> list[str]:
     return [] if names is None else msgspec.json.decode(str(names), type=list[str])
 
 
+def find_checker(tx: Tx, project: str) -> str | None:
+    if not _has_checker_column(tx):
+        return None
+    name = query_value(tx, f"SELECT rule.checker {_LATEST_RULE.format('?')}", (project,))
+    return None if name is None else str(name)
+
+
+def _has_checker_column(tx: Tx) -> bool:
+    """Hooks, restores and a cluster's snapshots read databases without migrating them."""
+    return bool(query_value(tx, "SELECT 1 FROM pragma_table_info('admission_policy') WHERE name = 'checker'"))
+
+
 def list_rules(tx: Tx) -> list[AdmissionRule]:
     """List the rules, oldest first."""
-    rows: Any = tx.execute("SELECT pattern, admit, publishers, set_at, set_by FROM admission_policy ORDER BY set_at")
+    columns = f"pattern, admit, publishers, set_at, set_by, {'checker' if _has_checker_column(tx) else 'NULL'}"
+    rows: Any = tx.execute(f"SELECT {columns} FROM admission_policy ORDER BY set_at")
     return [
-        AdmissionRule(pattern=pattern, admit=admit, publishers=msgspec.json.decode(names), set_at=at, set_by=actor)
-        for pattern, admit, names, at, actor in rows
+        AdmissionRule(
+            pattern=pattern, admit=admit, publishers=msgspec.json.decode(names), set_at=at, set_by=actor, checker=key
+        )
+        for pattern, admit, names, at, actor, key in rows
     ]
 
 
@@ -104,7 +123,7 @@ def save_rule(tx: Tx, rule: AdmissionRule) -> None:
     glob = to_glob(rule.pattern)
     tx.execute("DELETE FROM admission_policy WHERE pattern GLOB ? AND set_at < ?", (glob, rule.set_at))
     publishers = msgspec.json.encode(rule.publishers).decode()
-    row = (rule.pattern, glob, rule.admit, publishers, rule.set_at, rule.set_by)
-    tx.execute("INSERT INTO admission_policy VALUES (?, ?, ?, ?, ?, ?)", row)
+    row = (rule.pattern, glob, rule.admit, publishers, rule.set_at, rule.set_by, rule.checker)
+    tx.execute("INSERT INTO admission_policy VALUES (?, ?, ?, ?, ?, ?, ?)", row)
     # Cached results may depend on the policy.
     tx.execute("UPDATE project SET version = random(), altered = random() WHERE name GLOB ? OR name = ?", (glob, USER))

@@ -17,8 +17,8 @@ class ProjectWriter(NamedTuple):
     is_maintainer: bool
     # True if the running operation imports files.
     is_publishing: bool = False
-    # True while the server admits verified proposals on its own authority.
-    is_counting_votes: bool = False
+    # Set while the server admits a proposal on its own authority, for votes or for a checker.
+    admitter: str | None = None
 
     @property
     def person(self) -> str:
@@ -39,8 +39,8 @@ class ProjectWriter(NamedTuple):
 
     def name_admitter(self, tx: Tx, project: str) -> str | None:
         """Return the name under which the caller's changes to a reviewed project are admitted, or None."""
-        if self.is_counting_votes:
-            return actors.BY_VOTES
+        if self.admitter is not None:
+            return self.admitter
         if self.is_maintainer:
             return actors.name_admitter("maintainer", self.person_id, self.key_name)
         if self.is_publishing and self.may_publish(tx, project):

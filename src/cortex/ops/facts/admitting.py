@@ -1,4 +1,4 @@
-"""The admission of a proposal, by a maintainer or by votes."""
+"""The admission of a proposal, by a maintainer, by votes or by the project's checker."""
 
 from contextlib import suppress
 from typing import Any, ClassVar
@@ -9,7 +9,7 @@ from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, NotFound
 from cortex.ledger.chain import LogAppender
-from cortex.memory.admission import actors, people, proposals
+from cortex.memory.admission import actors, checker, people, policy, proposals
 from cortex.memory.admission.describing import explain_need_of_maintainer
 from cortex.memory.facts import lookup, pins
 from cortex.memory.gate.project_access import EVERYWHERE
@@ -68,19 +68,23 @@ class ProposalAdmitted(Command[Fact], frozen=True, kw_only=True, tag="proposal_a
 
 
 async def admit_verified(ctx: Context) -> list[str]:
-    """Admit the proposals that votes have verified, and return their ids."""
+    """Admit the proposals that votes have verified or a checker has confirmed, and return their ids."""
     commands = await ctx.database.read(lambda tx: _plan_admissions(tx, compute_effective_now(tx, ctx.now())))
     admitted = []
-    acting = ACTING_WRITER.set(lambda: ctx.caller.describe_writer()._replace(is_counting_votes=True))
+    for command in commands:
+        with suppress(Conflict, NotFound):  # another request has changed it first
+            admitted.append((await _commit_as_server(ctx, command)).id)
+    return admitted
+
+
+async def _commit_as_server(ctx: Context, command: ProposalAdmitted) -> Fact:
+    acting = ACTING_WRITER.set(lambda: ctx.caller.describe_writer()._replace(admitter=command.actor))
     grant = ACTING_GRANT.set(EVERYTHING)  # a vote in one project can change the weights in another
     try:
-        for command in commands:
-            with suppress(Conflict, NotFound):  # another request has changed it first
-                admitted.append((await ctx.journal.commit(command)).id)
+        return await ctx.journal.commit(command)
     finally:
         ACTING_GRANT.reset(grant)
         ACTING_WRITER.reset(acting)
-    return admitted
 
 
 def report_admissions(response: Struct, admitted: list[str]) -> Struct:
@@ -94,17 +98,24 @@ def report_admissions(response: Struct, admitted: list[str]) -> Struct:
 
 def _plan_admissions(tx: Tx, now: str) -> list[ProposalAdmitted]:
     commands = []
-    for fact_id in proposals.list_undecided(tx, now, _HAS_VERIFIED_REVISION, {}):
+    for fact_id in proposals.list_undecided(tx, now, f"({_HAS_VERIFIED_REVISION} OR {checker.MAY_BE_CONFIRMED})", {}):
         fact = lookup.get_current(tx, fact_id)
-        record = proposals.read_proposed(fact.meta)
-        digest: Any = tx.execute(_VERIFIED_DIGEST, (fact_id,)).get
-        if record is None or digest is None or explain_need_of_maintainer(tx, fact, now):
-            continue
-        if people.count_people(tx, fact_id, digest, 1, besides=record.by) >= people.PEOPLE_MIN:
+        if admitter := _find_admitter(tx, fact, now):
             olds = frozenset((old.id, old.revision) for old in proposals.list_displaced(tx, fact, now))
             commands.append(
-                ProposalAdmitted(
-                    actor=actors.BY_VOTES, at=now, fact_id=fact_id, if_revision=fact.revision, displaced=olds
-                )
+                ProposalAdmitted(actor=admitter, at=now, fact_id=fact_id, if_revision=fact.revision, displaced=olds)
             )
     return commands
+
+
+def _find_admitter(tx: Tx, fact: Fact, now: str) -> str | None:
+    record = proposals.read_proposed(fact.meta)
+    if record is None:
+        return None
+    digest: Any = tx.execute(_VERIFIED_DIGEST, (fact.id,)).get
+    is_verified = digest is not None and not explain_need_of_maintainer(tx, fact, now)
+    if is_verified and people.count_people(tx, fact.id, digest, 1, besides=record.by) >= people.PEOPLE_MIN:
+        return actors.BY_VOTES
+    if checker.has_verdict(tx, fact, "confirmed") and not checker.explain_obstacle(tx, fact, record, now):
+        return actors.name_admitter("checker", None, policy.find_checker(tx, fact.project))
+    return None

@@ -79,6 +79,17 @@ class SetProject(Request[ProjectPolicy], frozen=True, kw_only=True):
             max_length=PUBLISHERS_MAX,
         ),
     ] = []
+    checker: (
+        Annotated[
+            str,
+            Meta(
+                description="The name of a write key whose `cortex check` admits the proposals that it confirms.",
+                min_length=1,
+                max_length=limits.NAME_CHARS_MAX,
+            ),
+        ]
+        | None
+    ) = None
     yes: Annotated[bool, Meta(description="Make the change. Without it, only show a preview.")] = False
 
     def check(self) -> None:
@@ -90,6 +101,13 @@ class SetProject(Request[ProjectPolicy], frozen=True, kw_only=True):
             raise Invalid("cannot set the policy of a user's project: only that user reads it", "name another project")
         if self.publishers and self.admit == "open":
             raise Invalid("an open project has no publishers: every write key may publish", "leave them out")
+        if self.checker and self.admit == "open":
+            raise Invalid("an open project has no checker: its facts need no admission", "leave it out")
+        if self.checker in self.publishers:
+            raise Invalid(
+                f"{self.checker!r} cannot be both checker and publisher: it could then admit its own facts",
+                "create a second API key",
+            )
 
     def list_targets(self, default_project: str) -> list[str]:
         return [self.project]
@@ -149,7 +167,10 @@ async def set_project(ctx: Context, request: SetProject) -> ProjectPolicy:
 
     def plan(tx: Tx) -> ProjectPolicy:
         _check_publishers(tx, request.publishers, ctx.now())
-        return _describe_rule(tx, ctx, build_rule(tx, ctx, pattern, request.admit, request.publishers))
+        if request.checker is not None:
+            _check_checker(tx, request.checker, ctx.now())
+        rule = build_rule(tx, ctx, pattern, request.admit, request.publishers)
+        return _describe_rule(tx, ctx, structs.replace(rule, checker=request.checker))
 
     def decide(tx: Tx) -> Proposal[ProjectPolicy]:
         planned = plan(tx)
@@ -173,6 +194,7 @@ async def prepare_rename(ctx: Context, old: str, new: str, *, join: bool) -> int
         projects.check_rename(tx, old, new, join=join)
         reviewed, other = (new, old) if policy.is_reviewed(tx, new) else (old, new)
         rule = build_rule(tx, ctx, other, "reviewed", policy.list_publishers(tx, reviewed))
+        rule = structs.replace(rule, checker=policy.find_checker(tx, reviewed))
         rules = _extend_to_former_names(tx, rule, [old, new])
         admitted = None
         if not policy.is_reviewed(tx, other):
@@ -198,11 +220,12 @@ def _extend_to_former_names(tx: Tx, rule: AdmissionRule, names: list[str]) -> li
     """Copy a rule for the former names of projects. Clones still use them, so none may become an open project."""
     renames = projects.list_renames(tx)
     former = {rename.old for rename in renames if rename.new in names and not rename.is_reused} - set(names)
-    wanted = (rule.admit == "reviewed", rule.publishers)
-    differing = (
-        name for name in sorted(former) if (policy.is_reviewed(tx, name), policy.list_publishers(tx, name)) != wanted
-    )
-    return [structs.replace(rule, pattern=name) for name in differing if "*" not in name]
+
+    def differs(name: str) -> bool:
+        current = policy.is_reviewed(tx, name), policy.list_publishers(tx, name), policy.find_checker(tx, name)
+        return current != (rule.admit == "reviewed", rule.publishers, rule.checker)
+
+    return [structs.replace(rule, pattern=name) for name in sorted(former) if "*" not in name and differs(name)]
 
 
 def require_maintainer(ctx: Context, action: str) -> None:
@@ -240,6 +263,15 @@ def _check_publishers(tx: Tx, names: list[str], now: str) -> None:
             raise NotFound(f"no valid API key named {name[:60]!r} may write", "`cortex key list` shows the keys")
 
 
+def _check_checker(tx: Tx, name: str, now: str) -> None:
+    _check_publishers(tx, [name], now)
+    if query_value(tx, f"SELECT 1 FROM api_key WHERE name = ? AND scope = 'admin' AND {VALID}", (name, now)):
+        raise Invalid(
+            f"the admin key {name!r} cannot be the checker: it can admit its own facts",
+            "name a key with the scope write",
+        )
+
+
 def _list_covered(tx: Tx, rule: AdmissionRule) -> list[str]:
     """List the existing projects whose policy a rule can change."""
     query = f"SELECT name FROM project AS p WHERE (name GLOB ? OR name = '{USER}') AND {IN_USE} ORDER BY name"
@@ -264,6 +296,8 @@ def _describe_rule(tx: Tx, ctx: Context, rule: AdmissionRule) -> ProjectPolicy:
         if dropped := {key for name in covered for key in policy.list_publishers(tx, name)} - set(rule.publishers):
             names = ", ".join(sorted(dropped))
             notes.append(f"these API keys no longer publish, unless `--publisher` names them: {names}")
+        for key in sorted(filter(None, {policy.find_checker(tx, name) for name in covered} - {rule.checker})):
+            notes.append(f"the API key {key} no longer admits proposals, unless `--checker` names it")
     else:
         notes.append("waiting proposals are not admitted: they stay in `cortex review`")
         if will_have_reviewed:

@@ -1,12 +1,23 @@
 """The lists of operations on votes and on the vote ledger."""
 
 from cortex.ops.operation import Operation
-from cortex.ops.votes import ballots, exports, fact_votes, history_and_proofs, log, policies, resolve, resubmit
+from cortex.ops.votes import (
+    ballots,
+    check_history,
+    exports,
+    fact_votes,
+    history_and_proofs,
+    log,
+    policies,
+    resolve,
+    resubmit,
+)
 
 VOTING: tuple[Operation, ...] = (
     ballots.cast,
     ballots.cast_batch,
     fact_votes.read,
+    check_history.read,
     resolve.resolve,
 )
 

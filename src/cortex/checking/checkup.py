@@ -1,0 +1,124 @@
+"""One use of `cortex check`: the facts, the repository and the report that its steps share."""
+
+import asyncio
+from collections.abc import Collection
+from pathlib import Path
+
+from msgspec import structs
+
+from cortex.base import times
+from cortex.base.ids import shorten_id
+from cortex.checking import findings, selection
+from cortex.checking.model import CheckedFact, CheckReport, Contradiction
+from cortex.checking.selection import DueFact
+from cortex.checking.session_errors import find_recurring_errors
+from cortex.checking.source import BranchFiles
+from cortex.errors import Conflict, Invalid, NotFound
+from cortex.learning.known_facts import KNOWN_FACTS_MAX, list_all_facts, read_secrets
+from cortex.learning.planning import DEFAULT_DAYS
+from cortex.learning.target import LearnTarget
+from cortex.memory.checks.check_results import VOTES, CheckResult, format_reason
+from cortex.memory.model import Fact
+from cortex.memory.recall import ranks
+from cortex.ops.facts.read import ListFacts, ShowFact
+from cortex.ops.votes.ballots import CastVote
+from cortex.ops.votes.check_history import CheckHistory, ReadCheckHistory
+from cortex.repository.checking import Clone, find_clone
+
+_NAMED_FILES_MAX = 3
+
+
+class Checkup:
+    """The state of a check. It holds no database, so it outlives the event loop that ends before consent is asked."""
+
+    def __init__(self, clone: Clone, files: BranchFiles, facts: list[Fact], report: CheckReport) -> None:
+        self.clone = clone
+        self.files = files
+        self.facts = facts
+        self.report = report
+        self.due: list[DueFact] = []
+        self.history: CheckHistory | None = None
+
+    async def find_without_model(self, target: LearnTarget, folder: Path, since: str | None) -> None:
+        start = times.read_span(since or f"{DEFAULT_DAYS}d", target.private.now())[0]
+        await asyncio.to_thread(findings.add_gone_names, self.clone, self.facts, start, self.report)
+        self.report.sessions = await find_recurring_errors(target, folder, since)
+        self.report.problems += self.report.sessions.problems
+        self.report.notes += self.report.sessions.notes
+        imported = {selection.find_own_file(self.clone, fact) for fact in self.facts}
+        missing = [
+            path for path in self.files.rule_files if not any(self.files.are_copies(path, each) for each in imported)
+        ]
+        if missing:
+            names = ", ".join(missing[:_NAMED_FILES_MAX]) + (", …" if missing[_NAMED_FILES_MAX:] else "")
+            self.report.notes.append(
+                f"Not checked, because the memory lacks it: {names}. Run `cortex import --discover`."
+            )
+
+    async def select_facts(self, target: LearnTarget, names: Collection[str] = ()) -> None:
+        """Choose the facts for a model: the named ones, or else all that are due."""
+        self.history = await target.call(ReadCheckHistory(project=target.project))
+        checkable = await selection.select_checkable(target, self.facts, self.report.notes)
+        if names:
+            facts = await selection.select_named(target, checkable, names)
+        else:
+            facts = await selection.select_due(self.files, checkable, self.history)
+        self.due = [DueFact(fact, selection.find_own_file(self.clone, fact)) for fact in facts]
+        self.report.facts_left = len(self.due)
+
+    async def record_result(self, target: LearnTarget, item: DueFact, result: CheckResult) -> None:
+        """Cast the vote for a verified result. An unclear one is a vote of 0, which also withdraws an earlier one."""
+        assert self.history is not None, "the facts were selected"
+        fact = item.fact
+        vote = CastVote(
+            id=fact.id,
+            revision=fact.revision,
+            vote=VOTES[result.verdict],
+            reason=format_reason(result),
+            agent=self.history.agent,
+        )
+        try:
+            await target.call(vote)
+        except (Conflict, Invalid, NotFound) as error:
+            self.report.problems.append(f"cannot record the result for {shorten_id(fact.id)}: {error.message}")
+            return
+        is_proposal = ranks.is_proposed(fact)
+        is_admitted = is_proposal and not ranks.is_proposed(await target.call(ShowFact(id=fact.id)))
+        self.report.checked.append(
+            CheckedFact(
+                id=fact.id,
+                verdict=result.verdict,
+                evidence=result.evidence,
+                is_proposal=is_proposal,
+                is_admitted=is_admitted,
+            )
+        )
+        self.report.facts_left = len(self.due) - len(self.report.checked)
+        self._update_contradictions(fact, result)
+
+    def _update_contradictions(self, fact: Fact, result: CheckResult) -> None:
+        """A model may copy more or less of a statement than last time, so any overlap makes it a known one."""
+        known = [each.statement for each in self.report.contradictions if each.fact == fact.id]
+        self.report.contradictions = [each for each in self.report.contradictions if each.fact != fact.id]
+        for evidence in result.evidence:
+            if evidence.statement:
+                is_new = not any(evidence.statement in old or old in evidence.statement for old in known)
+                self.report.contradictions.append(
+                    Contradiction(**structs.asdict(evidence), fact=fact.id, is_new=is_new)
+                )
+
+
+async def open_checkup(target: LearnTarget, folder: Path) -> Checkup:
+    """Read the project's facts and its repository. The caller closes `files`."""
+    clone = find_clone(target.settings, target.project, folder, target.project)
+    if clone is None:
+        raise NotFound(f"cannot find the git repository of {target.project}", "run `cortex check` in its folder")
+    facts = await list_all_facts(target, ListFacts(project=target.project))
+    facts = [fact for fact in facts if fact.project == target.project]
+    report = CheckReport(project=target.project, contradictions=await findings.list_contradictions(target, facts))
+    if len(facts) >= KNOWN_FACTS_MAX:
+        report.problems.append(f"only the newest {KNOWN_FACTS_MAX:,} facts were checked")
+    secrets = await read_secrets(target)
+    files = await asyncio.to_thread(BranchFiles, clone.git_dir, secrets, is_shared=target.shared is None)
+    report.commit = files.commit
+    return Checkup(clone, files, facts, report)

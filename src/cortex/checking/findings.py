@@ -1,0 +1,67 @@
+"""The findings that need no model: names that are gone, and the contradictions of earlier checks."""
+
+from collections import defaultdict
+from collections.abc import Sequence
+
+from msgspec import structs
+
+from cortex.base import times
+from cortex.checking.model import CheckReport, Contradiction, GoneName
+from cortex.checking.selection import find_own_file
+from cortex.learning.target import LearnTarget
+from cortex.memory.checks.check_results import parse_reason
+from cortex.memory.model import Fact, is_resolved_false
+from cortex.ops.facts.read import ShowFact
+from cortex.repository import is_checkable
+from cortex.repository.checking import Clone
+from cortex.repository.refresh import refresh_removals
+
+HISTORY_SECONDS = 120
+
+
+def add_gone_names(clone: Clone, facts: Sequence[Fact], since: str, report: CheckReport) -> None:
+    """List the paths and scripts that facts name in vain, the latest removal first. Those after `since` are new."""
+    facts = [fact for fact in facts if is_checkable(fact) and not is_resolved_false(fact)]
+    clone.removals = refresh_removals(clone.removals, clone.git_dir, clone.cache, (), HISTORY_SECONDS)
+    names, undated = clone.check_facts(facts)
+    if undated and not clone.removals.problem:
+        clone.removals = refresh_removals(clone.removals, clone.git_dir, clone.cache, undated, HISTORY_SECONDS)
+        names, _ = clone.check_facts(facts)
+    if clone.removals.problem:
+        report.problems.append(f"paths and scripts were not checked: {clone.removals.problem}")
+    by_name = defaultdict(list)
+    for fact in facts:
+        for name in names.get(fact.id, ()):
+            by_name[name].append(fact)
+    for name, naming in by_name.items():
+        removed_at = _find_removal_time(clone, naming[0], name)
+        files = sorted({find_own_file(clone, fact) for fact in naming} - {""})
+        ids = [fact.id for fact in naming]
+        report.gone.append(
+            GoneName(name=name, removed_at=removed_at, facts=ids, files=files, is_new=removed_at >= since)
+        )
+    report.gone.sort(key=lambda gone: gone.removed_at, reverse=True)
+
+
+def _find_removal_time(clone: Clone, fact: Fact, name: str) -> str:
+    ends = [
+        match.lifetimes[-1][1]
+        for mention, matches in clone.find_removed(fact)
+        for match in matches
+        if mention.text == name
+    ]
+    return times.from_micros(int(max(ends) * 1_000_000))
+
+
+async def list_contradictions(target: LearnTarget, facts: Sequence[Fact]) -> list[Contradiction]:
+    """List what anyone's checks have contradicted, unless a person has overruled it or the fact has changed."""
+    contradictions = {}
+    for fact in facts:
+        if fact.objection is None or is_resolved_false(fact):
+            continue
+        for vote in (await target.call(ShowFact(id=fact.id))).votes:
+            result = parse_reason(vote.reason) if vote.vote < 0 else None
+            for evidence in result.evidence if result else ():
+                contradiction = Contradiction(**structs.asdict(evidence), fact=fact.id, is_new=False)
+                contradictions[fact.id, evidence.statement, evidence.cite()] = contradiction
+    return list(contradictions.values())

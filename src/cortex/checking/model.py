@@ -1,0 +1,55 @@
+"""The results of `cortex check`."""
+
+from cortex.base.result import Result
+from cortex.checking.session_errors import SessionErrors
+from cortex.memory.checks.check_results import CheckVerdict, Evidence
+
+
+class GoneName(Result, frozen=True, kw_only=True):
+    """A path or script that left the default branch, with the facts that name it and the files that they are from."""
+
+    name: str
+    removed_at: str
+    facts: list[str]
+    files: list[str]
+    is_new: bool
+
+
+class Contradiction(Evidence, frozen=True, kw_only=True):
+    """A false statement of the fact with the id `fact`. It is new unless an earlier check has reported it."""
+
+    fact: str
+    is_new: bool
+
+
+class CheckedFact(Result, frozen=True, kw_only=True):
+    """A verdict that this run has recorded. `is_admitted` is true if the fact was a proposal until then."""
+
+    id: str
+    verdict: CheckVerdict
+    evidence: list[Evidence]
+    is_proposal: bool
+    is_admitted: bool
+
+
+class CheckReport(Result, frozen=False, kw_only=True):  # type: ignore[misc]
+    """The findings of a run. `new` counts those that are new, and `tokens` estimates what was sent to a model.
+
+    `facts_left` counts the facts that still wait for a model, and is null if that was not determined. `problems` lists
+    everything that failed or was rejected. `notes` are not failures.
+    """
+
+    project: str
+    commit: str | None = None
+    new: int = 0
+    gone: list[GoneName] = []
+    sessions: SessionErrors | None = None
+    contradictions: list[Contradiction] = []
+    checked: list[CheckedFact] = []
+    facts_left: int | None = None
+    tokens: int = 0
+    problems: list[str] = []
+    notes: list[str] = []
+
+    def count_new(self) -> int:
+        return sum(name.is_new for name in self.gone) + sum(each.is_new for each in self.contradictions)

@@ -1,0 +1,87 @@
+"""Text output of `cortex check`."""
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+
+from cortex.base import times
+from cortex.base.ids import shorten_id
+from cortex.base.plurals import format_count
+from cortex.checking.checkup import Checkup
+from cortex.checking.model import CheckedFact, CheckReport, Contradiction, GoneName
+from cortex.cli.terminal import Screen, one_line, wrap
+from cortex.learning.model import ConfiguredModel
+from cortex.memory.recall import ranks
+
+# `--json` has all of them.
+_GONE_SHOWN = 10
+_PLACES_SHOWN = 3
+_KNOWN_CONTRADICTIONS_SHOWN = 10
+
+
+def describe_plan(checkup: Checkup, model: ConfiguredModel, max_tokens: int) -> Iterator[str]:
+    proposals = sum(ranks.is_proposed(item.fact) for item in checkup.due)
+    among = f", {format_count(proposals, 'proposal')} among them" if proposals else ""
+    files = checkup.files
+    yield f"To check {format_count(len(checkup.due), 'fact')}{among}, Cortex will send up to {max_tokens:,} tokens"
+    yield f"  to {one_line(model.describe())}"
+    yield f"The requests contain these facts, file names and source code of {one_line(files.branch)} at {files.commit[:8]}."
+    yield "Secrets files and detected secrets are left out. Failed requests are retried."
+
+
+def render_gone(names: Sequence[GoneName], screen: Screen) -> Iterator[str]:
+    if not names:
+        yield "No fact names a path or script that is gone."
+        return
+    yield f"Gone from the repository, but still named ({len(names):,}):"
+    for gone in names[:_GONE_SHOWN]:
+        places = gone.files or list(map(shorten_id, gone.facts))
+        shown = ", ".join(places[:_PLACES_SHOWN]) + (", …" if places[_PLACES_SHOWN:] else "")
+        date = times.format_local(gone.removed_at, "%Y-%m-%d")
+        yield from _indent(
+            f"{gone.name}: removed on {date}, named by {format_count(len(gone.facts), 'fact')} ({shown})", 2, screen
+        )
+    more = f"{len(names) - _GONE_SHOWN:,} more. " if names[_GONE_SHOWN:] else ""
+    yield f"  {more}To decide them, run `cortex review --kind stale`."
+
+
+def render_contradictions(contradictions: Sequence[Contradiction], screen: Screen, *, is_new: bool) -> Iterator[str]:
+    selected = [each for each in contradictions if each.is_new == is_new]
+    shown = selected if is_new else selected[:_KNOWN_CONTRADICTIONS_SHOWN]
+    if selected:
+        yield "Contradicted by the repository:" if is_new else f"Contradicted in earlier checks ({len(selected):,}):"
+    previous = None
+    for each in shown:
+        if previous != (each.fact, each.statement):
+            yield from _indent(f"{shorten_id(each.fact)}  {each.fix or 'It'} says: {each.statement}", 2, screen)
+        previous = each.fact, each.statement
+        yield from _indent(each.cite(), 12, screen)
+        if each.why and is_new:
+            yield from _indent(each.why, 12, screen)
+    if len(selected) > len(shown):
+        yield f"  {len(selected) - len(shown):,} more are in `cortex review --kind disputed`."
+
+
+def render_summary(report: CheckReport) -> Iterator[str]:
+    verdicts = Counter(fact.verdict for fact in report.checked)
+    counts = (
+        f"{verdicts['confirmed']} confirmed, {verdicts['contradicted']} contradicted, {verdicts['unclear']} cannot tell"
+    )
+    tokens = f", with about {report.tokens:,} tokens" if report.tokens else ""
+    yield f"Checked {format_count(len(report.checked), 'fact')}{tokens}: {counts}."
+    yield from _describe_proposals([fact for fact in report.checked if fact.is_proposal])
+    if verdicts["contradicted"]:
+        yield "Agents now get the objections with those facts. Fix the files, or decide in `cortex review`."
+    if report.facts_left:
+        yield f"Left for the next run: {format_count(report.facts_left, 'fact')}."
+
+
+def _describe_proposals(proposals: list[CheckedFact]) -> Iterator[str]:
+    if admitted := [shorten_id(fact.id) for fact in proposals if fact.is_admitted]:
+        yield f"Admitted: {' '.join(admitted)}"
+    if waiting := [shorten_id(fact.id) for fact in proposals if fact.verdict == "confirmed" and not fact.is_admitted]:
+        yield f"Confirmed, but not admitted (`cortex show ID` says why): {' '.join(waiting)}"
+
+
+def _indent(text: str, cells: int, screen: Screen) -> list[str]:
+    line = " " * cells + one_line(text)
+    return [line] if screen.width is None else wrap(line, screen.width, " " * 12)
