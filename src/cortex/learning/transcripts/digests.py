@@ -45,12 +45,21 @@ def read_digests(
     Turns before `since`, and those whose ids are in `skip`, are left out. A turn with several copies appears once.
     `secrets` has the kind of each stored secret.
     """
+    since = times.to_stored(since)
+    search, files, notes = find_transcripts(settings, folder, since, clients)
+    digests = _read_files(settings, search, files, since, skip, dict(secrets or {}))
+    return Digests(sessions=digests.sessions, problems=search.problems + digests.problems, notes=notes + digests.notes)
+
+
+def find_transcripts(
+    settings: Settings, folder: Path, since: str, clients: Collection[str] = ()
+) -> tuple[TranscriptSearch, list[TranscriptFile], list[str]]:
+    """Return the search, the transcripts that may be read, oldest first, and notes about the others."""
     if unknown := sorted(set(clients) - set(CLIENTS)):
         raise Invalid(f"cannot read the transcripts of {unknown[0]!r}", f"choose from {', '.join(CLIENTS)}")
     home = find_user_home()
     if home is None:
         raise Unavailable("cannot find transcripts: the home folder is unknown", "set HOME")
-    since = times.to_stored(since)
     search = TranscriptSearch(settings, folder, home, since)
     record = ActivityRecord.locate(settings)
     projects = {get_default_project(settings, folder), *search.project.names}
@@ -64,8 +73,7 @@ def read_digests(
     if search.unassigned:
         named = ", ".join(map(str, sorted(search.unassigned)[:_NAMED_FOLDERS]))
         notes.append(f"left out sessions in folders that may have held another project, such as {named}")
-    digests = _read_files(settings, search, sorted(files), since, skip, dict(secrets or {}))
-    return Digests(sessions=digests.sessions, problems=search.problems + digests.problems, notes=notes + digests.notes)
+    return search, sorted(files), notes
 
 
 def _read_files(
@@ -92,7 +100,7 @@ def _read_files(
     for file in files:
         try:
             session = keeping.hide_forgotten(settings, read_session(file, search))
-            if session.is_subagent or _is_turned_off(session, file, digests):
+            if session.is_subagent or is_turned_off(session, file, digests.notes):
                 continue
             digester = TurnDigester(session, file, search, pastes.get(session.id, ()), is_wanted, secrets)
             room = DIGEST_TURNS_MAX - len(seen)
@@ -137,10 +145,10 @@ def _read_pastes(
     return {}
 
 
-def _is_turned_off(session: ParsedSession, file: TranscriptFile, digests: Digests) -> bool:
+def is_turned_off(session: ParsedSession, file: TranscriptFile, notes: list[str]) -> bool:
     is_off = off_switch.excludes_session(session.id, session.parents, str(file.folder))
-    if is_off and _OFF_NOTE not in digests.notes:
-        digests.notes.append(_OFF_NOTE)
+    if is_off and _OFF_NOTE not in notes:
+        notes.append(_OFF_NOTE)
     return is_off
 
 

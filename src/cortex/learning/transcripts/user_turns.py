@@ -40,9 +40,11 @@ SESSION_PRIVATE_CHARS_MAX = 100_000
 _HISTORY_LAG_MS = 2_000
 
 
-def read_session(file: TranscriptFile, search: TranscriptSearch) -> ParsedSession:
-    """Read a session without its tools' input and output. Raises one of READ_ERRORS."""
-    reader = reading.SessionReader(_reduce_step, max_chars=SESSION_TEXT_CHARS_MAX)
+def read_session(
+    file: TranscriptFile, search: TranscriptSearch, keep: reading.StepFilter | None = None
+) -> ParsedSession:
+    """Read a session, by default without its tools' input and output. Raises one of READ_ERRORS."""
+    reader = reading.SessionReader(keep or _reduce_step, max_chars=SESSION_TEXT_CHARS_MAX)
     reader.add_files(reading.list_files(file.path, search.list_folder))
     reader.add_ancestors(file.path, search.list_folder)
     session = reader.finish()

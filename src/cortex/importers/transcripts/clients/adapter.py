@@ -11,7 +11,7 @@ from msgspec import DecodeError, Struct, json
 from cortex.base import times
 from cortex.errors import Invalid
 from cortex.importers.transcripts.fields import Line, get_text, has_image, join_text, list_objects
-from cortex.importers.transcripts.model import ParsedSession, Prompt, ToolCall, TurnStep, WrittenFiles
+from cortex.importers.transcripts.model import ParsedSession, Prompt, ToolCall, ToolResult, TurnStep, WrittenFiles
 
 # The starts of messages that clients write without marking them in any field.
 CLIENT_MESSAGES = (
@@ -83,6 +83,11 @@ class Adapter:
 
     def finish(self) -> None:
         """Mark the branches that only the complete session shows to be undone."""
+
+    @staticmethod
+    def read_command_output(result: ToolResult) -> str | None:
+        """Return what a shell command printed. Return None if it was refused, or has not ended."""
+        return None
 
     @staticmethod
     def list_transcripts(client_folders: Mapping[str, Path], list_folder: ListFolder) -> Iterable[TranscriptGroup]:

@@ -37,6 +37,8 @@ _FEEDBACK = "To tell you how to proceed, the user said:"
 _AFTER_FEEDBACK = "Note: The user's next message may contain"
 # It puts this text of its own there if the user wants to discuss a question.
 _CLARIFICATION = "The user wants to clarify these questions."
+# The result of a failed command starts with this line. One that a hook or a permission rule stopped has none.
+_EXIT_CODE = "Exit code "
 _PLAN_FEEDBACK = "\nUser feedback on this plan: "
 # The entry points of `claude -p` and of the Agent SDK start with this.
 _SCRIPTED = "sdk-"
@@ -108,6 +110,13 @@ class ClaudeCode(Adapter):
         for request in self._requests:
             if id(request) not in surviving:
                 request.is_undone = request.was_sent or (request.parent is not None and request.parent.is_undone)
+
+    @staticmethod
+    def read_command_output(result: ToolResult) -> str | None:
+        text = join_text(result.output)
+        if not result.has_failed:
+            return text
+        return text.partition("\n")[2] if text.startswith(_EXIT_CODE) else None
 
     def _add_line_id(self, line_id: str) -> None:
         if line_id:

@@ -83,6 +83,16 @@ class Codex(Adapter):
             step.branch = self._branches[-1]
         return steps
 
+    @staticmethod
+    def read_command_output(result: ToolResult) -> str | None:
+        text = join_text(result.output)
+        if not result.call:  # Codex's own record of a command has only the output
+            return text
+        if text.startswith("{"):
+            return get_text(decode_object(text), "output")
+        header, _, output = text.partition("\nOutput:\n")
+        return output if "exited with code" in header or "Exit code:" in header else None
+
     def _read_header(self, header: Line) -> None:
         session = self.session
         self._header_id = get_text(header, "id")

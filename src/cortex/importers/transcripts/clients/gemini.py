@@ -30,6 +30,7 @@ _OWN_FIELDS = frozenset({"$set", "$patch", "$rewindTo", "projectHash", "sessionI
 _QUESTION_TOOL = "ask_user"
 # Gemini CLI calls every command a success, and names the exit code after the output.
 _FAILURE = compile_lazily(r"(?m)^Exit Code: -?[1-9]\d*\n(?:Signal|Background PIDs|Process Group PGID): ")
+_OUTPUT = compile_lazily(r"(?ms)^Output: (.*?)\n(?:Exit Code|Signal|Background PIDs|Process Group PGID): ")
 # It records every notice that it shows, including those of its own commands. Only the text tells them apart.
 _ERROR = "[API Error"
 _INTERRUPTIONS = ("Request cancelled.", "User cancelled the request.")
@@ -134,6 +135,11 @@ class Gemini(Adapter):
             open_questions = [get_text(one, "question") for one in questions if one.get("type") != "yesno"]
             own_words = [remove_options(answers[question], questions) for question in open_questions]
             yield from self.make_reply(self.make_key(call.id), answers, own_words)
+
+    @staticmethod
+    def read_command_output(result: ToolResult) -> str | None:
+        output = _OUTPUT().search(join_text(result.output))
+        return output[1] if output else None
 
     @staticmethod
     def list_transcripts(client_folders: Mapping[str, Path], list_folder: ListFolder) -> Iterator[TranscriptGroup]:

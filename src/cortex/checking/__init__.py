@@ -1,0 +1,1 @@
+"""`cortex check`, which tests facts against the repository and past sessions."""
