@@ -294,3 +294,37 @@ def test_client_of_a_node_reviews_its_private_facts_too(home: Path, monkeypatch:
 @pytest.mark.parametrize(("wanted", "keys"), [("rrrr", "R"), ("bbrb", "3rB"), ("rbbb", "rB"), ("rb", "rb")])
 def test_benchmark_plans_the_fewest_keys(wanted: str, keys: str) -> None:
     assert "".join(plan_keys(list(wanted))) == keys
+
+
+def propose_with_votes() -> str:
+    """Store a sound proposal and a refuted one, and return the short id of the latter."""
+    run("init")
+    run("project", "set", "*", "--admit", "reviewed", "--yes")
+    with cortex.open(agent="codex@laptop") as memory:
+        sound = memory.store("Refunds need the approval of a second person")
+        refuted = memory.store("Old invoices are deleted after a year")
+    run("vote", sound.id, "+1", "--agent", "cy")
+    run("vote", refuted.id, "+1", "--agent", "cy")
+    run("vote", refuted.id, "-1", "--agent", "dee", "--reason", "archive.py only compresses them")
+    return refuted.id[-8:]
+
+
+def test_accepting_all_leaves_a_refuted_proposal() -> None:
+    refuted = propose_with_votes()
+    assert "Votes: 1 for, 0 against" in run("review")
+
+    for _ in range(2):  # the second time, it is the only item
+        output = run("review", "--kind", "unconfirmed", "--decide", "accept", "--yes", code=1)
+
+        assert f"Left {refuted} to decide on its own: there is a vote against it." in output
+        assert [item["facts"][0]["fact"]["id"][-8:] for item in list_items("--kind", "unconfirmed")] == [refuted]
+
+
+def test_capital_letter_leaves_a_refuted_proposal() -> None:
+    refuted = propose_with_votes()
+    with start_review(lines=40) as sitting:
+        assert "Votes: 1 for, 1 against" in sitting.press("")
+
+        assert f"Left {refuted} to decide on its own" in sitting.press("A")
+
+    assert len(list_items("--kind", "unconfirmed")) == 1

@@ -354,3 +354,30 @@ def test_pinning_ones_proposed_preference_makes_it_wait(team, key):
     assert list_briefed(team.cy) == {RULE}
     team.ben.unpin(stored.id)
     assert team.ana.review().count_pending() == 0
+
+
+@pytest.mark.parametrize("action", ["accept", "pin"])
+def test_proposal_with_a_vote_against_it_is_accepted_only_on_its_own(team, action):
+    refuted = team.ben.store(WRONG)
+    team.ben.store(NEW)
+    items = team.list_proposals()
+    assert team.cy.vote(refuted.id, -1).weight == 0
+
+    outcome = team.ana.review_decide([item.id for item in items], action)
+
+    assert not outcome.ok
+    assert "vote against it" in outcome.outcomes[0].summary
+    assert list_briefed(team.dee) == {RULE, NEW}
+    team.decide(refuted.id, action)
+    assert WRONG in list_briefed(team.dee)
+
+
+def test_withdrawn_vote_no_longer_holds_a_proposal_back(team):
+    stored = team.ben.store(NEW)
+    team.cy.vote(stored.id, -1)
+    assert not team.list_proposals()[0].allows_bulk("accept")
+    assert team.list_proposals()[0].allows_bulk("discard")
+
+    team.cy.vote(stored.id, 0)
+
+    assert team.list_proposals()[0].allows_bulk("accept")

@@ -67,6 +67,19 @@ def test_vote_against_a_proposal_adds_to_the_missing_votes(memory: Memory, visit
     assert "about 4 more votes for it" in visitor.read(PROPOSALS)
 
 
+def test_bulk_accept_leaves_out_a_refuted_proposal(memory: Memory, visitor: Visitor, rule: str) -> None:
+    refuted = act_as(memory, "ben", r.StoreFact(content="Refunds need no approval"))
+    sound = act_as(memory, "dee", r.StoreFact(content="Parcels need a label"))
+    act_as(memory, "cy", r.CastVote(id=refuted, vote=-1))
+
+    page = visitor.get(PROPOSALS).text
+
+    [form] = re.findall(r'<form.*value="accept" aria-keyshortcuts="Shift.*', page)
+    assert sound[-12:] in form
+    assert refuted[-12:] not in form
+    assert "Accept it on its own: there is a vote against it." in read_text(page)
+
+
 def test_change_shows_its_difference(memory: Memory, visitor: Visitor, rule: str) -> None:
     act_as(memory, "ben", r.ReviseFact(id=rule, content="Old invoices are deleted after a year"))
 

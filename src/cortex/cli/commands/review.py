@@ -163,7 +163,7 @@ def _decide_kinds(settings: "Settings", request: "ListReview", action: str, *, y
     notes += [f"Older facts were not examined: add --before={shlex.quote(queue.older)}"] if queue.older else []
     if queue.incomplete:
         notes += queue.notes
-    if left := len(listed) - len(taken):
-        notes.append(describe_left_items(left, action))
+    left = [item for item in listed if not item.allows_bulk(action)]
+    notes += describe_left_items(left, action)
     ok = outcome.ok and not left and not queue.incomplete
     return structs.replace(outcome, ok=ok, notes=list(dict.fromkeys((*outcome.notes, *notes))))

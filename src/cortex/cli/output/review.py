@@ -86,6 +86,8 @@ def _list_remarks(item: ReviewItem) -> Iterator[str]:
         yield item.why
     if item.wording is not None:
         yield f"Proposed wording: “{item.wording}”"
+    if item.admission is not None and (item.admission.votes_for or item.admission.votes_against):
+        yield f"Votes: {item.admission.votes_for} for, {item.admission.votes_against} against"
     if (objection := item.facts[0].fact.objection) is not None:
         yield f"{objection.name_voters(objection.agent)}: “{objection.reason}”"
     if item.proposal is not None:

@@ -13,7 +13,7 @@ _WIDTH_MIN = 20
 
 HELP = (
     "A letter decides the selected item. A capital letter decides the whole page.",
-    "A possibly related pair is replaced only one at a time.",
+    "It replaces no possibly related pair, and accepts no proposal with a vote against it.",
     "",
     "1-9, 0, arrows  select another item",
     "Enter           accept the agent's proposal",

@@ -144,10 +144,10 @@ class ReviewSession:
     def _decide_page(self, targets: list[int], action: ActionName) -> None:
         """Decide the items that allow a bulk decision. The others stay open."""
         taken = [position for position in targets if self.page[position].allows_bulk(action)]
+        left = [self.page[position] for position in targets if position not in taken]
         if taken:
             self._decide(taken, action)
-        if left := len(targets) - len(taken):
-            self.messages.append(describe_left_items(left, action))
+        self.messages += describe_left_items(left, action)
 
     def _decide(self, targets: list[int], action: ActionName, text: str | None = None) -> None:
         positions = {self.page[position].id: position for position in targets}

@@ -40,6 +40,9 @@ class ReviewCase(NamedTuple):
     displaced: tuple[FactRow, ...] = ()
     is_overtaken: bool = False
     wants_pin: bool = False
+    # The current votes on a proposal, of any weight.
+    votes_for: int = 0
+    votes_against: int = 0
 
     @property
     def is_proposal(self) -> bool:

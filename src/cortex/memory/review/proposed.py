@@ -1,18 +1,24 @@
 """The review cases of a reviewed project's proposals. They have a kind that older clients can decode and decide."""
 
 from collections.abc import Iterable, Iterator
+from typing import Any
 
 from cortex.base.plurals import format_count
 from cortex.memory.admission import proposals
 from cortex.memory.anchors.stored import read_records
 from cortex.memory.facts import lookup
 from cortex.memory.gate import audience
+from cortex.memory.gate.tally_sql import select_tally
 from cortex.memory.model import KNOWN_TYPES
 from cortex.memory.review.cases import ReviewCase, make_case
 from cortex.memory.review.rows import FactRow, RowReader
 
 # The queue has the oldest proposals, up to this number. Deciding them brings up the next ones.
 PROPOSALS_MAX = 1_000
+_VOTES = (
+    f"SELECT ifnull({select_tally('v.counted_pro', '0')}, 0), ifnull({select_tally('v.counted_con', '0')}, 0)"
+    " FROM revision AS r WHERE r.id = ?"
+)
 
 
 def read_waiting(reader: RowReader) -> list[FactRow]:
@@ -63,4 +69,12 @@ def _make_case(reader: RowReader, row: FactRow) -> ReviewCase:
         sentences.append(f"It is valid until {row.valid_until[:10]}.")
     case = make_case("unconfirmed", row, " ".join(sentences))
     version = (case.version, [(old.id, old.salt) for old in displaced], record.wants_pin)
-    return case._replace(version=version, displaced=displaced, is_overtaken=is_overtaken, wants_pin=record.wants_pin)
+    votes: Any = tx.execute(_VOTES, (row.row_id,)).fetchone()
+    return case._replace(
+        version=version,
+        displaced=displaced,
+        is_overtaken=is_overtaken,
+        wants_pin=record.wants_pin,
+        votes_for=votes[0],
+        votes_against=votes[1],
+    )

@@ -79,6 +79,6 @@ def allows_bulk(case: ReviewCase, action: ActionName) -> bool:
 
     On real notes no score separates updates from facts that are both true, so a guess ends a fact only one by one.
     """
-    if case.is_overtaken and action != "discard":
+    if (case.is_overtaken or case.votes_against) and action != "discard":
         return False
     return action not in ("edit", "share") and not (action in ("replace", "merge", "trim") and case.is_guess)

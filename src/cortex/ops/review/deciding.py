@@ -18,7 +18,6 @@ from cortex.ops.review.changes import REVISING, CaseChanges, list_endorsed
 from cortex.ops.review.commands import NewMark, ReviewRecorded, refuse_unvouched
 from cortex.ops.review.files import ReviewFiles, open_files
 from cortex.ops.review.model import (
-    WHY_ADMITTED_SINGLY,
     WHY_NOT_IN_BULK,
     WHY_SHARED_SINGLY,
     ActionName,
@@ -26,6 +25,7 @@ from cortex.ops.review.model import (
     ItemOutcome,
     ProposeReview,
     ReviewOutcome,
+    explain_single_admission,
 )
 from cortex.ops.votes.person import cast_person_votes, check_passphrase, is_person
 
@@ -51,7 +51,7 @@ async def decide(ctx: Context, request: DecideReview) -> ReviewOutcome:
 
     Keeping or confirming a fact also casts your vote for it. This needs the database's owner or an API key with the
     scope `admin`. For other callers, the action is only a proposal. `replace` takes a possibly related pair only if
-    it is the only item.
+    it is the only item, and so does `accept` with a proposal that has a vote against it.
     """
     if not is_person(ctx):
         return await _propose(ctx, request)
@@ -73,14 +73,8 @@ async def _decide(ctx: Context, request: DecideReview) -> ReviewOutcome:
     await ctx.database.read(partial(refuse_unvouched, actor=ctx.caller.actor))
     cases, outcomes = await _select_cases(files, request)
     if len(set(request.items)) > 1:
-        left = Invalid(f"left undecided: {WHY_NOT_IN_BULK}", f"{request.action} such pairs one at a time")
-        if request.action == "share":
-            left = Invalid(f"left undecided: {WHY_SHARED_SINGLY}", "share one fact at a time")
-        elif request.action in ("accept", "pin"):
-            left = Invalid(f"left undecided: {WHY_ADMITTED_SINGLY}", "decide it on its own")
         for item_id in [one for one, case in cases.items() if not allows_bulk(case, request.action)]:
-            del cases[item_id]
-            outcomes[item_id] = describe_failure(item_id, left)
+            outcomes[item_id] = describe_failure(item_id, _explain_left(cases.pop(item_id), request.action))
     name = await _name_decision(files)
     # In a chain of updates, handle the oldest fact first, while its successor is still current.
     ordered = sorted(cases, key=lambda item_id: cases[item_id].rows[-1].order)
@@ -103,6 +97,14 @@ async def _decide(ctx: Context, request: DecideReview) -> ReviewOutcome:
     listed = [outcomes[item_id] for item_id in dict.fromkeys(request.items)]
     ok = has_voted and not any(outcome.error for outcome in listed)
     return ReviewOutcome(ok=ok, outcomes=listed, notes=list(dict.fromkeys(notes)))
+
+
+def _explain_left(case: ReviewCase, action: ActionName) -> Invalid:
+    if case.is_proposal:
+        return Invalid(f"left undecided: {explain_single_admission(case.votes_against)}", "decide it on its own")
+    if action == "share":
+        return Invalid(f"left undecided: {WHY_SHARED_SINGLY}", "share one fact at a time")
+    return Invalid(f"left undecided: {WHY_NOT_IN_BULK}", f"{action} such pairs one at a time")
 
 
 @operation(

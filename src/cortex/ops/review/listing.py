@@ -5,6 +5,8 @@ from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 
+from msgspec import structs
+
 from cortex.base.anchors import Anchor
 from cortex.base.plurals import format_count
 from cortex.errors import Invalid, NotFound
@@ -257,16 +259,19 @@ def _read_admission(files: ReviewFiles, reader: RowReader, case: ReviewCase, fac
     record = proposals.read_proposed(fact.meta)
     assert record is not None, "the case is a proposal"
     author = audience.describe_person(tx, record.by)
-    if explain_need_of_maintainer(tx, fact, reader.now):
-        return AdmissionProgress(author=author, needs_maintainer=True, missing=[])
+    needs_maintainer = bool(explain_need_of_maintainer(tx, fact, reader.now))
+    progress = AdmissionProgress(author=author, needs_maintainer=needs_maintainer, missing=[])
     if files.ctx.settings.has_hub_file:  # a device has no vote ledger
-        return AdmissionProgress(author=author, needs_maintainer=False, missing=[])
+        return progress
+    progress = structs.replace(progress, votes_for=case.votes_for, votes_against=case.votes_against)
+    if needs_maintainer:
+        return progress
     digest = vote_target.find_target(tx, fact.id, EVERYWHERE).digest
     missing = []
     if (lacking := people.PEOPLE_MIN - people.count_people(tx, fact.id, digest, 1, besides=record.by)) > 0:
         missing.append(f"the support of {format_count(lacking, 'more person', 'more people')} besides its author")
     missing += standing.read_missing_support(tx, get_log(tx), fact.id, digest)
-    return AdmissionProgress(author=author, needs_maintainer=False, missing=missing)
+    return structs.replace(progress, missing=missing)
 
 
 def _read_proposal(reader: RowReader, case: ReviewCase) -> ReviewProposal | None:

@@ -5,6 +5,7 @@ from typing import Annotated, Literal
 
 from msgspec import Meta, structs
 
+from cortex.base.ids import shorten_id
 from cortex.base.plurals import format_count
 from cortex.base.result import Result
 from cortex.errors import Invalid
@@ -23,7 +24,6 @@ GONE_FACTS_MAX = 1_000
 # Why a request for several items leaves a pair undecided.
 WHY_NOT_IN_BULK = "the facts are only possibly related, and both may be true"
 WHY_SHARED_SINGLY = "sharing cannot be undone"
-WHY_ADMITTED_SINGLY = "it would replace a text that is newer than the proposal"
 NO_ITEMS_BUT_INCOMPLETE = "No items were found, but the check was incomplete."
 
 ActionName = Literal[
@@ -38,6 +38,7 @@ ItemId = Annotated[
 PendingCount = Annotated[
     int | None, Meta(description="The number of items that need a decision. Null from an older server.")
 ]
+VoteCount = Annotated[int | None, Meta(description="Votes of any weight. Null from a device or an older server.")]
 GoneNames = Annotated[
     dict[str, Annotated[list[Annotated[str, Meta(max_length=300)]], Meta(max_length=GONE_NAMES_MAX)]],
     Meta(
@@ -82,6 +83,8 @@ class AdmissionProgress(Result, frozen=True, kw_only=True):
     author: str
     needs_maintainer: Annotated[bool, Meta(description="True if votes cannot admit it.")]
     missing: Annotated[list[str], Meta(description="What is still needed for votes to admit it.")]
+    votes_for: VoteCount = None
+    votes_against: VoteCount = None
 
 
 class ReviewItem(Result, frozen=True, kw_only=True):
@@ -104,6 +107,9 @@ class ReviewItem(Result, frozen=True, kw_only=True):
             return False
         # An older server does not say, and its pairs are guesses too.
         return action != "replace" if offered.in_bulk is None else offered.in_bulk
+
+    def explain_single_admission(self) -> str:
+        return explain_single_admission(self.admission.votes_against if self.admission else None)
 
 
 class ReviewGroup(Result, frozen=True, kw_only=True):
@@ -247,12 +253,22 @@ class UndoReview(Request[ReviewOutcome], frozen=True, kw_only=True):
         return True
 
 
-def describe_left_items(count: int, action: str) -> str:
+def explain_single_admission(votes_against: int | None) -> str:
+    """Say why a request for several items leaves a proposal undecided."""
+    return "there is a vote against it" if votes_against else "it would replace a text that is newer than the proposal"
+
+
+def describe_left_items(items: list[ReviewItem], action: str) -> list[str]:
+    if not items:
+        return []
     if action in ("accept", "pin"):
-        return f"Left {format_count(count, 'proposal')} to decide one at a time: {WHY_ADMITTED_SINGLY}."
+        return [
+            f"Left {shorten_id(item.facts[0].fact.id)} to decide on its own: {item.explain_single_admission()}."
+            for item in items
+        ]
     if action == "share":
-        return f"Left {format_count(count, 'fact')} to share one at a time: {WHY_SHARED_SINGLY}."
-    return f"Left {format_count(count, 'pair')} to decide one at a time: {WHY_NOT_IN_BULK}."
+        return [f"Left {format_count(len(items), 'fact')} to share one at a time: {WHY_SHARED_SINGLY}."]
+    return [f"Left {format_count(len(items), 'pair')} to decide one at a time: {WHY_NOT_IN_BULK}."]
 
 
 def join_outcomes(results: list[ReviewOutcome]) -> ReviewOutcome:

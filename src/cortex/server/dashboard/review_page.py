@@ -48,9 +48,11 @@ class QueuePage:
 
     @property
     def bulk_actions(self) -> list[ReviewAction]:
-        """The actions that every writable item of the page allows in bulk."""
+        """The actions that every writable item of the page allows in bulk. A proposal that does not is left out."""
         actions = {one.name: one for item in self.writable for one in item.actions if not one.needs_text}
-        return [one for name, one in actions.items() if all(item.allows_bulk(name) for item in self.writable)]
+        others = [item for item in self.writable if item.admission is None]
+        offered = [one for name, one in actions.items() if all(item.allows_bulk(name) for item in others)]
+        return [one for one in offered if self.list_ids(one.name)]
 
     @property
     def has_guesses(self) -> bool:
@@ -62,7 +64,7 @@ class QueuePage:
         return names.pop() if len(names) == 1 else None
 
     def list_ids(self, action: str) -> list[str]:
-        return [item.id for item in self.writable if any(one.name == action for one in item.actions)]
+        return [item.id for item in self.writable if item.allows_bulk(action)]
 
 
 async def show(request: PageRequest, fault: CortexError | None = None) -> Response:

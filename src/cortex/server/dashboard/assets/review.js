@@ -36,7 +36,7 @@ function report(lines, isError = false) {
   statusLine.replaceChildren(...lines.map(makeParagraph));
 }
 
-const listInReach = (action) => listOpen().filter((item) => seen.has(item) && findControl(item, action)?.matches("button"));
+const listInReach = (action) => listOpen().filter((item) => seen.has(item) && findControl(item, action)?.matches("button:not([data-single])"));
 
 /** Note the items that are on the screen, and show on each bulk button how many it would decide. */
 function trackSeen() {
@@ -182,7 +182,8 @@ async function decideItem(item, action) {
 async function decideAll(action) {
   const items = listInReach(action);
   if (items.length === 0) {
-    report(["You have decided all the items that you have seen. Scroll to the others first."]);
+    const hasSingle = listOpen().some((item) => seen.has(item) && findControl(item, action)?.matches("[data-single]"));
+    report([hasSingle ? "Decide these proposals one at a time. Their notes say why." : "You have decided all the items that you have seen. Scroll to the others first."]);
     return;
   }
   await decide(items, action);
