@@ -14,6 +14,7 @@ from hypothesis import settings
 
 import forked
 from cortex import verify
+from cortex.base.system.agent_shell import CLIENT_BY_VARIABLE
 from cortex.votes import events
 from database_template import database_template, use_database_template  # noqa: F401 - fixtures
 from memory_harness import Clock, Memory
@@ -60,6 +61,8 @@ def _home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         for name in [name for name in os.environ if name.startswith(("CORTEX_", "GIT_AUTHOR_", "GIT_COMMITTER_"))]:
             patch.delenv(name)
+        for name in CLIENT_BY_VARIABLE:  # an agent may be running the tests
+            patch.delenv(name, raising=False)
         patch.setenv("CORTEX_RESIDENT", "off")  # otherwise each test's home would start a resident process
         patch.setenv("HOME", home)
         patch.setenv("USERPROFILE", home)

@@ -510,3 +510,17 @@ def test_without_the_code_worker_hooks_run_once_in_their_own_process(resident_ma
     outcome = resident_machine.hook_in_time("SessionStart", env={"CORTEX_CODE_WORKER": "off"})
 
     assert not outcome.was_forwarded
+
+
+def test_forwarded_command_is_an_agents_only_in_its_shell(resident_machine: Machine) -> None:
+    database = ("--db", str(resident_machine.home / "reviewed.db"))
+    assert resident_machine.run_alone(*database, "init").code == 0
+    assert resident_machine.run_alone(*database, "project", "set", "work", "--admit", "reviewed", "--yes").code == 0
+
+    by_agent = resident_machine.run(*database, "store", "Parcels need a label", env={"CODEX_THREAD_ID": "1"})
+    by_person = resident_machine.run(*database, "store", "Refunds need a second person")
+
+    assert by_agent.was_forwarded
+    assert b"This is a proposal" in by_agent.out + by_agent.err
+    assert by_person.was_forwarded
+    assert b"This is a proposal" not in by_person.out + by_person.err

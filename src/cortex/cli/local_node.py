@@ -6,9 +6,11 @@ from typing import TYPE_CHECKING, Any, cast
 from msgspec import structs
 
 from cortex.app import get_default_actor
+from cortex.base.system.agent_shell import list_calling_clients
 from cortex.db.connect import connect_reader
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.errors import CortexError
+from cortex.memory.admission.policy import has_reviewed
 from cortex.memory.background import backlog
 from cortex.memory.projects import private_record
 from cortex.ops.operation import Operation, Request
@@ -29,6 +31,10 @@ def find_node_settings(settings: Settings) -> Settings | None:
         return None
     if structs.replace(settings, follows_connections=True).has_connections:
         return None  # It would follow them despite --db, and save a team's responses in this database for retries.
+    if list_calling_clients():
+        with closing(connect_reader(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
+            if has_reviewed(tx):
+                return None  # It would take an agent's command for the maintainer's.
     return structs.replace(settings, url=node.url, key=Secret(node.secret), agent=get_default_actor(settings))
 
 

@@ -14,6 +14,7 @@ from msgspec import Struct, structs
 
 from cortex.app import create_context_without_database
 from cortex.base import resident
+from cortex.base.system.agent_shell import find_shell_agent
 from cortex.base.system.invocation import get_current_folder, require_own_process
 from cortex.base.user_projects import is_user_project
 from cortex.cli import exit_codes, local_node, sandbox, terminal
@@ -26,6 +27,7 @@ from cortex.client.opening import open_routed_app
 from cortex.dispatch.catalog import BY_REQUEST, find_output
 from cortex.dispatch.invoke import PartialRead, decode, invoke
 from cortex.errors import CortexError, Locked, TooLarge, Unauthenticated, Unavailable
+from cortex.memory.admission.policy import has_reviewed
 from cortex.memory.model import KNOWN_TYPES, PRIVATE_NOTE, StoredFact
 from cortex.memory.projects.project_location import ProjectLocation, locate_project
 from cortex.ops.context import Context
@@ -339,7 +341,10 @@ def _run_on_database(
     if request.opens(operation.file) != "unused":  # the database works in threads
         sandbox.check_event_loop()
     with _open_context(request.opens(operation.file), settings, project) as opened:
-        caller = replace(opened.caller, at_terminal=terminal.is_interactive())
+        caller = replace(opened.caller, at_terminal=terminal.is_interactive(), shell_agent=find_shell_agent())
+        # Without reviewed projects, an agent may tidy its user's own memory as that user.
+        if caller.shell_agent and opened.database is not None and opened.database.read_blocking(has_reviewed):
+            caller = replace(caller, actor=settings.agent or caller.shell_agent, for_model=True)
         context = replace(opened, emit=stream.emit, caller=caller)
         try:
             return _run(context, operation, request)
@@ -363,8 +368,10 @@ def _run_on_server(
     require_own_process()
     from cortex.client.client import Client
 
+    agent = None if same_machine else find_shell_agent()  # see `local_node.find_node_settings`
+
     async def call() -> Struct:
-        async with Client(settings, same_machine=same_machine, face="cli") as node:
+        async with Client(settings, same_machine=same_machine, face="cli", shell_agent=agent) as node:
             if node.warning is not None and not same_machine:
                 terminal.note([f"warning: {node.warning}"])
             return cast("Struct", await node.call(request, progress=progress, emit=stream.emit))

@@ -86,9 +86,12 @@ class Client:
         same_machine: bool = False,
         face: str = "python",
         project: str | None = None,
+        shell_agent: str | None = None,
     ) -> None:
         assert settings.url is not None, "the client needs a server URL"
         self._settings = settings
+        # The server gets the name of a shell's agent. On this machine, the caller is still the user.
+        self.sending_settings = structs.replace(settings, agent=settings.agent or shell_agent)
         self._cwd = cwd
         self._face = face
         self._project = project or get_default_project(settings, cwd)
@@ -123,7 +126,9 @@ class Client:
         self._http = open_client(
             load_ssl_context(settings.url_ca) if secure else None,
             use_proxy=not is_local,
-            headers=headers.build_headers(settings, self._project, for_model=face == "mcp")
+            headers=headers.build_headers(
+                self.sending_settings, self._project, for_model=face == "mcp" or bool(shell_agent)
+            )
             | headers.build_subfolder_header(self._caller.find_subfolder())
             | (headers.build_folder_header(cwd) if same_machine else {}),
             timeout=httpx2.Timeout(CLIENT_WAIT_SECONDS, connect=CLIENT_CONNECT_SECONDS),

@@ -216,7 +216,7 @@ async def _review(
 async def _sign(backend: ServerBackend, request: Request[R]) -> R:
     from cortex.client.signing import sign_and_send
 
-    response = await sign_and_send(backend.settings, backend.client.send_request, request)
+    response = await sign_and_send(backend.client.sending_settings, backend.client.send_request, request)
     if response is None:
         return await backend.send_unchanged(request)
     return cast("R", response)

@@ -10,6 +10,7 @@ from pathlib import Path
 from msgspec import structs
 
 from cortex.base.plurals import format_count
+from cortex.base.system.agent_shell import list_calling_clients
 from cortex.base.system.folder_identity import identify_folder
 from cortex.base.system.invocation import ENVIRON
 from cortex.errors import CortexError, Forbidden, Invalid, Unavailable
@@ -25,17 +26,6 @@ from cortex.memory.learned.daily import DailyConsent, name_memory
 from cortex.settings import Settings, known_folders
 
 DAILY_TOKENS = 20_000
-
-# The variables that clients set for the commands of their agents.
-_CLIENT_BY_VARIABLE = {
-    "CLAUDECODE": "claude-code",
-    "CODEX_THREAD_ID": "codex",
-    "CODEX_SANDBOX": "codex",
-    "GEMINI_CLI": "gemini",
-    "CURSOR_AGENT": "cursor",
-    "COPILOT_CLI": "copilot",
-    "OPENCODE": "opencode",
-}
 
 
 @dataclass(frozen=True)
@@ -133,11 +123,6 @@ def covers_route(consent: DailyConsent, model: ConfiguredModel) -> bool:
         return model.route == consent.routes.get(model.recipient)
     # An earlier release showed only a URL or a client's name. That name implies no gateway, API key or other model.
     return model.recipient not in DEFAULT_ROUTES or model.route == DEFAULT_ROUTES[model.recipient]
-
-
-def list_calling_clients() -> list[str]:
-    """List the clients inside which this command runs. There are several if one client started another."""
-    return sorted({client for name, client in _CLIENT_BY_VARIABLE.items() if ENVIRON.get(name)})
 
 
 def restrict_to_caller(clients: Collection[str]) -> Collection[str]:

@@ -63,8 +63,10 @@ class Caller:
     folder: Path | None = None
     # True if a person typed the command and sees its output.
     at_terminal: bool = False
-    # True if an MCP server forwarded the request over REST.
+    # True if an MCP server forwarded the request over REST, or an agent's command acts as that agent.
     for_model: bool = False
+    # The agent whose shell runs the command. It acts as that agent on a server, and where a project is reviewed.
+    shell_agent: str | None = None
     # The caller's folder within its repository, if the caller sent it.
     subfolder: str | None = None
     # The former name of `project`, if the caller asked for it by that name.

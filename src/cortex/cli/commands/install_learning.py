@@ -4,6 +4,7 @@ import shutil
 from collections.abc import Collection
 from contextlib import suppress
 
+from cortex.base.system.agent_shell import list_calling_clients
 from cortex.base.system.invocation import get_current_folder
 from cortex.cli import terminal
 from cortex.cli.commands import install_parts
@@ -49,7 +50,7 @@ def _learn(settings: Settings, plans: list[Plan]) -> int | None:
     except Invalid as error:
         terminal.note([f"note: cannot learn: {terminal.one_line(str(error))}"])
         return None
-    if consent.list_calling_clients():
+    if list_calling_clients():
         terminal.note(["note: cannot learn inside an agent's session: run `cortex learn` in your own terminal"])
         return None
     if not choice.models:

@@ -39,7 +39,8 @@ class ConnectedClient(Client):
         if caller.actor != get_default_actor(settings) and not caller.claimed:
             settings = structs.replace(settings, agent=caller.actor)
         folder = caller.folder or settings.home
-        super().__init__(apply_connection(settings, connection), folder, face=caller.face, project=caller.project)
+        settings = apply_connection(settings, connection)
+        super().__init__(settings, folder, face=caller.face, project=caller.project, shell_agent=caller.shell_agent)
         if caller.claimed and connection.agent is None:
             # As the setting `agent`, a name that the caller chose would unlock that agent's signing key.
             self._headers[AGENT] = quote(caller.actor, safe="")
