@@ -130,6 +130,7 @@ from cortex.ops.transfer.export import ExportFacts, ExportReport
 from cortex.ops.users.listing import ListUsers, UserPage
 from cortex.ops.verification.run import VotesReport
 from cortex.ops.votes.ballots import CastVote, CastVotes, CountedVote, CountedVotes
+from cortex.ops.votes.check_history import CheckHistory, ReadCheckHistory
 from cortex.ops.votes.exports import ExportedVotes, ExportVotes, ListVoteExports, VoteExports
 from cortex.ops.votes.fact_votes import FactVotes, ReadVotes
 from cortex.ops.votes.history_and_proofs import ProofOfVote, ProveVote, ReadVoteHistory, VoteHistory
@@ -906,6 +907,7 @@ class Methods:
         *,
         admit: Literal["open", "reviewed"],
         publishers: list[str] | None = None,
+        checker: str | None = None,
         yes: bool | None = None,
     ) -> ProjectPolicy:
         """Require review for a project's new facts, or stop requiring it.
@@ -1021,7 +1023,7 @@ class Methods:
 
         Keeping or confirming a fact also casts your vote for it. This needs the database's owner or an API key with the
         scope `admin`. For other callers, the action is only a proposal. `replace` takes a possibly related pair only if
-        it is the only item.
+        it is the only item, and so does `accept` with a proposal that has a vote against it.
         """
         return await self.call(DecideReview(**_drop_unset(locals())))
 
@@ -1121,6 +1123,13 @@ class Methods:
         Includes the weight of each vote, and what is still needed for a verdict.
         """
         return await self.call(ReadVotes(**_drop_unset(locals())))
+
+    async def check_history(self, *, project: str | None = None) -> CheckHistory:
+        """Show the caller's earlier checks, and the most delivered facts.
+
+        `cortex check` chooses the facts to check from this.
+        """
+        return await self.call(ReadCheckHistory(**_drop_unset(locals())))
 
     async def resolve(
         self,
@@ -2734,6 +2743,7 @@ class SyncMethods:
     vote = make_blocking(Methods.vote)
     vote_batch = make_blocking(Methods.vote_batch)
     votes = make_blocking(Methods.votes)
+    check_history = make_blocking(Methods.check_history)
     resolve = make_blocking(Methods.resolve)
     add_agent = make_blocking(Methods.add_agent)
     list_agents = make_blocking(Methods.list_agents)

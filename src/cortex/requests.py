@@ -95,6 +95,7 @@ from cortex.ops.users.requests import (
     StoreUserFact,
 )
 from cortex.ops.votes.ballots import CastVote, CastVotes
+from cortex.ops.votes.check_history import ReadCheckHistory
 from cortex.ops.votes.exports import ExportVotes, ListVoteExports
 from cortex.ops.votes.fact_votes import ReadVotes
 from cortex.ops.votes.history_and_proofs import ProveVote, ReadVoteHistory
@@ -329,6 +330,7 @@ __all__ = [
     "PullModel",
     "ReadAgentHistory",
     "ReadCandidates",
+    "ReadCheckHistory",
     "ReadClusterStatus",
     "ReadEdgeHealth",
     "ReadEdgeMetrics",

@@ -30,8 +30,8 @@ from that. Give evidence for each statement.
 preference, a request to its reader, or a claim about people, production or other things outside the repository.
 
 Reply with only this JSON object. Lists may be empty.
-{{"searches":[{{"text":"...","path":null}},{{"path":"...","line":1}}],"verdicts":[{{"fact":"ID","verdict":"contradicted",\
-"evidence":[{{"statement":"...","path":"...","quote":"...","why":"..."}}],"watch":[]}}]}}
+{{"searches":[{{"text":"...","path":null}},{{"path":"...","line":1}}],"verdicts":[{{"fact":"ID",\
+"verdict":"contradicted","evidence":[{{"statement":"...","path":"...","quote":"...","why":"..."}}],"watch":[]}}]}}
 searches: at most {SEARCHES_MAX}, for the facts that have no verdict yet. "text" finds the lines with that literal text, \
 in any letter case, below "path" if you give one. "path" alone shows a file from "line" on, or lists a folder.
 statement, why: only if contradicted. The shortest unbroken passage of the fact that is false, copied exactly, and one \

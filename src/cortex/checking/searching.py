@@ -24,7 +24,7 @@ _CUT = "(cut: search more narrowly, or read on from a later line)"
 
 
 class Search(Struct, frozen=True, kw_only=True):
-    """A search for `text` below `path`. Without a text, it reads the file at `path` from `line`, or lists the folder."""
+    """A search for `text` below `path`. Without a text, it reads that file from `line`, or lists that folder."""
 
     text: Annotated[str, Meta(max_length=QUOTE_CHARS_MAX)] | None = None
     path: Annotated[str, Meta(max_length=1_000)] | None = None

@@ -42,10 +42,14 @@ Finally, list what was learned. Tell the user that `cortex review` shows the uns
 
 def compose_learn_text(client: str, program: Sequence[str], settings: Mapping[str, str]) -> str:
     """Return the instructions for a client. `settings` may name the `home`, `db` and `project` that it uses."""
-    options = [word for name in ("db", "project") if name in settings for word in (f"--{name}", settings[name])]
-    prefix = f"CORTEX_HOME={shlex.quote(settings['home'])} " if "home" in settings else ""
     return _TEXT.format(
         title=CLIENT_TITLES[client],
-        print_command=prefix + shlex.join([*program, "learn", "--print", "--client", client, *options]),
-        apply_command=prefix + shlex.join([*program, "learn", "--apply", "-", *options]),
+        print_command=format_command([*program, "learn", "--print", "--client", client], settings),
+        apply_command=format_command([*program, "learn", "--apply", "-"], settings),
     )
+
+
+def format_command(words: Sequence[str], settings: Mapping[str, str]) -> str:
+    options = [word for name in ("db", "project") if name in settings for word in (f"--{name}", settings[name])]
+    prefix = f"CORTEX_HOME={shlex.quote(settings['home'])} " if "home" in settings else ""
+    return prefix + shlex.join([*words, *options])

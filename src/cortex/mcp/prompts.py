@@ -1,4 +1,4 @@
-"""The prompts that a user can pick in a client: a briefing for a task, a review of disputed facts, and learning."""
+"""The prompts that a user can pick in a client: a briefing, a review of disputed facts, learning and checking."""
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
@@ -20,7 +20,7 @@ from mcp.types import (
 from cortex.base.system.python_command import build_python_command
 from cortex.dispatch.invoke import decode
 from cortex.errors import CortexError, Invalid
-from cortex.mcp import call_tool, learn_text
+from cortex.mcp import call_tool, check_text, learn_text
 from cortex.mcp.project import Calling
 from cortex.mcp.session import ClientSession, get_client_name, to_protocol_error
 from cortex.memory.activity.client_names import identify_client
@@ -98,11 +98,21 @@ async def _write_learn(session: ClientSession, calling: Calling, _arguments: dic
         raise Invalid(
             f"cannot read the sessions of {client}", f"run `cortex learn` in a terminal for those of {titles}"
         )
+    settings = await _locate_memory(session, calling)
+    return learn_text.compose_learn_text(client, build_python_command("-m", "cortex"), settings)
+
+
+async def _write_check(session: ClientSession, calling: Calling, _arguments: dict[str, str]) -> str:
+    return check_text.compose_check_text(build_python_command("-m", "cortex"), await _locate_memory(session, calling))
+
+
+async def _locate_memory(session: ClientSession, calling: Calling) -> dict[str, str]:
+    """Return the settings with which a command uses this session's memory."""
     caller = await session.identify_caller(calling)
     settings = {"home": str(session.settings.home), "project": caller.project}
     if session.settings.url is None:
         settings["db"] = str(session.settings.db)
-    return learn_text.compose_learn_text(client, build_python_command("-m", "cortex"), settings)
+    return settings
 
 
 def _make_argument(name: str, about: str) -> PromptArgument:
@@ -144,6 +154,17 @@ _PROMPTS = {
             ),
             {},
             _write_learn,
+            is_local_only=True,
+        ),
+        _PromptSpec(
+            Prompt(
+                name="check",
+                title="Check facts",
+                description=f"{check_text.DESCRIPTION} Not offered over a network.",
+                arguments=[],
+            ),
+            {},
+            _write_check,
             is_local_only=True,
         ),
     )

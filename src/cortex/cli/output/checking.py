@@ -21,10 +21,10 @@ _KNOWN_CONTRADICTIONS_SHOWN = 10
 def describe_plan(checkup: Checkup, model: ConfiguredModel, max_tokens: int) -> Iterator[str]:
     proposals = sum(ranks.is_proposed(item.fact) for item in checkup.due)
     among = f", {format_count(proposals, 'proposal')} among them" if proposals else ""
-    files = checkup.files
+    branch = f"{one_line(checkup.files.branch)} at {checkup.files.commit[:8]}"
     yield f"To check {format_count(len(checkup.due), 'fact')}{among}, Cortex will send up to {max_tokens:,} tokens"
     yield f"  to {one_line(model.describe())}"
-    yield f"The requests contain these facts, file names and source code of {one_line(files.branch)} at {files.commit[:8]}."
+    yield f"The requests contain these facts, file names and source code of {branch}."
     yield "Secrets files and detected secrets are left out. Failed requests are retried."
 
 

@@ -89,7 +89,8 @@ def _list_remarks(item: ReviewItem) -> Iterator[str]:
     if item.admission is not None and (item.admission.votes_for or item.admission.votes_against):
         yield f"Votes: {item.admission.votes_for} for, {item.admission.votes_against} against"
     if (objection := item.facts[0].fact.objection) is not None:
-        yield f"{objection.name_voters(objection.agent)}: “{objection.reason}”"
+        reasons = [evidence.describe() for evidence in item.contradictions] or [f"“{objection.reason}”"]
+        yield from (f"{objection.name_voters(objection.agent)}: {reason}" for reason in reasons)
     if item.proposal is not None:
         label = next(action.label for action in item.actions if action.name == item.proposal.action)
         yield f"{item.proposal.agent} proposes: {label}"

@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING, Any
 from cortex.base import plurals
 from cortex.base.ids import shorten_id
 from cortex.cli.output.plain import format_pairs
-from cortex.cli.terminal import Screen, count_cells, one_line
+from cortex.cli.terminal import Screen, count_cells, one_line, wrap
+from cortex.memory.checks.check_results import parse_reason
 from cortex.memory.recall.fact_lines import format_age
 from cortex.ops.votes import lines
 from cortex.ops.votes.last_resolution import WORDS, AdminResolution
@@ -83,7 +84,11 @@ def format_votes(votes: "list[ShownVote]", screen: Screen) -> Iterator[str]:
         voter = f"{name}{' ' * (width - count_cells(name))}  {vote.level:<{level}}"
         entry_note = f"entry {vote.entry}, {format_age(vote.at, screen.now)}" + lines.describe_custody(vote.custody)
         yield f"  {_SIGNS[vote.vote]}  {voter}  {one_line(lines.describe_weight(vote))}  ({entry_note})"
-        if vote.reason is not None:
+        # A check's reason has a line for each piece of evidence, and Cortex has limited their length.
+        if parse_reason(vote.reason) is not None:
+            for line in (f"      {one_line(line)}" for line in str(vote.reason).splitlines()):
+                yield from [line] if screen.width is None else wrap(line, screen.width, " " * 8)
+        elif vote.reason is not None:
             yield screen.line([(f"      {one_line(vote.reason)}", False)])
 
 

@@ -573,6 +573,8 @@ def _select(config: Settings, event: Event, query: HookQuery, files: HookFiles |
     # The query leaves out only private notes, and an older local server ignores the tag.
     found = structs.replace(found, facts=[fact for fact in found.facts if own_tag not in fact.tags])
     facts = [fact for fact in found.facts if not loaded.contain(fact)]
+    if objected := [section for section in found.loaded if section.objection and loaded.contain(section)]:
+        found = structs.replace(found, notes=[*found.notes, *rule_files.describe_objections(objected)])
     return structs.replace(found, facts=_drop_undone(config, event, arranging.insert_later(facts, found)))
 
 

@@ -44,7 +44,8 @@ def _format_item(item: ReviewItem) -> list[str]:
     if item.kind == "update" and not item.allows_bulk("replace"):
         lines.append(f"  {WHY_NOT_IN_BULK}")
     if (objection := item.facts[0].fact.objection) is not None:
-        lines.append(f"  objection by {format_label(objection.agent)}: {quote(objection.reason)}")
+        reasons = [evidence.describe() for evidence in item.contradictions] or [objection.reason]
+        lines += [f"  objection by {format_label(objection.agent)}: {quote(reason)}" for reason in reasons]
     if item.proposal is not None:
         lines.append(f"  {format_label(item.proposal.agent)} proposed {item.proposal.action}")
     return lines

@@ -9,6 +9,8 @@ from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx, query_value
 from cortex.memory.admission import people, policy, proposals
 from cortex.memory.checks.check_results import VOTES, CheckResult, parse_reason
+from cortex.memory.facts import lookup
+from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.tally_sql import SAME_STATEMENT
 from cortex.memory.model import Fact
 
@@ -36,6 +38,7 @@ _HAS_OPPONENT = (
     f"SELECT 1 FROM revision AS r CROSS JOIN {VOTES_ON_STATEMENT}"
     " WHERE r.fact_id = ? AND r.number = ? AND c.vote < 0 AND c.counted LIMIT 1"
 )
+_OPPOSED = "SELECT fact FROM vote_tally WHERE counted_con > 0"
 _WAS_ADMITTED = "SELECT 1 FROM revision AS r WHERE fact_id = ? AND content = ? AND NOT instr(ifnull(meta, ''), ?)"
 _WAS_STORED = (
     "SELECT fact_id FROM revision WHERE project_id = (SELECT id FROM project WHERE name = ?)"
@@ -57,6 +60,16 @@ def has_verdict(tx: Tx, fact: Fact, verdict: str) -> bool:
     """Check whether the checker of the fact's project has reached this verdict."""
     result = read_result(tx, fact, policy.find_checker(tx, fact.project))
     return result is not None and result.verdict == verdict
+
+
+def count_waiting(tx: Tx, filters: Filters, now: str) -> int:
+    """Count the proposals that wait for a maintainer. One that the checker has contradicted waits for its author."""
+    waiting = proposals.list_waiting(tx, filters, now)
+    opposed = {fact_id for (fact_id,) in tx.execute(_OPPOSED)} if waiting else set()
+    refuted = [
+        each for each in waiting if each in opposed and has_verdict(tx, lookup.get_current(tx, each), "contradicted")
+    ]
+    return len(waiting) - len(refuted)
 
 
 def explain_obstacle(tx: Tx, proposal: Fact, record: proposals.Proposed, now: str) -> str | None:

@@ -39,6 +39,11 @@ class Evidence(Result, frozen=True, kw_only=True):
     def cite(self) -> str:
         return f"{self.path}:{self.line}: {self.quote}"
 
+    def describe(self) -> str:
+        """Describe a contradiction in full."""
+        fix = f"Fix {self.fix}." if self.fix else ""
+        return f"It says “{self.statement}”, but {self.path}:{self.line} has “{self.quote}”. {self.why} {fix}".strip()
+
 
 class CheckResult(Result, frozen=True, kw_only=True):
     """A verdict at a commit. An unclear fact is checked again once a commit touches one of the `watched` texts."""

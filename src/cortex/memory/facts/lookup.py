@@ -185,6 +185,13 @@ def _redact_secrets(reason: str) -> str:
     return match.redact(reason, credentials.find(reason))
 
 
+def read_objection(tx: Tx, row_id: int) -> str | None:
+    """Return the complete reason of a revision's objection."""
+    query = f"SELECT {select_tally(OBJECTION, 'v.objection')} ->> 1 FROM revision AS r WHERE r.id = ?"
+    reason = query_value(tx, query, (row_id,))
+    return None if reason is None else _redact_secrets(str(reason))
+
+
 def shorten_nearby(content: str) -> str:
     if len(content) <= NEARBY_CHARS_MAX:
         return content

@@ -101,7 +101,7 @@ def _select_together(
 
 def _select_for_start(sources: Sequence[FactSource], query: HookQuery, view: TimeView, remote: HookFacts) -> HookFacts:
     """Select the facts for a briefing. A note lists the folder's former projects that still have facts."""
-    from cortex.memory.admission import proposals
+    from cortex.memory.admission import checker
     from cortex.memory.recall import essentials  # only the start hook needs these
 
     candidates = essentials.select_essentials(sources, view, remote, max_tokens=query.max_tokens)
@@ -114,7 +114,7 @@ def _select_for_start(sources: Sequence[FactSource], query: HookQuery, view: Tim
         notes=[notice, *candidates.notes] if notice else candidates.notes,
         unread=candidates.unread,
         loaded=[*remote.loaded, *_list_loaded(sources, query, view)],
-        waiting_proposals=remote.waiting_proposals + len(proposals.list_waiting(*sources[0], str(view.as_of))),
+        waiting_proposals=remote.waiting_proposals + checker.count_waiting(*sources[0], str(view.as_of)),
     )
 
 

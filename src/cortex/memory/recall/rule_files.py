@@ -7,10 +7,12 @@ from itertools import accumulate
 from msgspec import structs
 
 from cortex.base import token_count
+from cortex.base.ids import shorten_id
 from cortex.base.quoting import format_label, quote, quote_lines
 from cortex.memory.model import Fact
 from cortex.memory.recall import ranks
 from cortex.memory.recall.arranging import S
+from cortex.memory.recall.fact_lines import format_objection
 from cortex.memory.recall.line_writer import SHOWN_LINE_TOKENS, estimate_tokens
 
 # Rule files may always take this share of the budget, and otherwise what the other facts leave.
@@ -21,6 +23,7 @@ _NOTE_TOKENS_MIN = 60
 _FRAME_TOKENS = 150
 _HEADINGS_MAX = 60
 _HEADING_CHARS_MAX = 60
+_OBJECTIONS_MAX = 3
 _INSTRUCTION = (
     "These rule files are too long to show. Unless you already have their text, read them before you start, or ask"
     " cortex_recall about a heading if a file is missing:"
@@ -46,6 +49,19 @@ def fit_rule_files(selection: S, max_tokens: int, name_file: Callable[[str], str
     facts = [fact for fact in selection.facts if fact.id not in dropped]
     note = _describe_files({name_file(str(ranks.find_document(file[0]))): file for file in too_long}, note_tokens)
     return structs.replace(selection, facts=facts, notes=[note, *selection.notes])
+
+
+def describe_objections(sections: Sequence[Fact]) -> list[str]:
+    """Return notes on the objections to sections that the client has loaded itself, without that warning."""
+    notes = [
+        f"{format_label(str(ranks.find_document(section)))} may be wrong in its section {shorten_id(section.id)}:"
+        + format_objection(section.objection)
+        for section in sections[:_OBJECTIONS_MAX]
+    ]
+    if rest := sections[_OBJECTIONS_MAX:]:
+        ids = ", ".join(shorten_id(section.id) for section in rest[:_HEADINGS_MAX])
+        notes.append(f"These sections of your rule files have objections too, which cortex_show has: {ids}")
+    return notes
 
 
 def _list_too_long(files: Sequence[list[Fact]], room: float) -> list[list[Fact]]:

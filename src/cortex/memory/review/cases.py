@@ -43,6 +43,8 @@ class ReviewCase(NamedTuple):
     # The current votes on a proposal, of any weight.
     votes_for: int = 0
     votes_against: int = 0
+    # Whether the project's checker has contradicted a proposal.
+    is_refuted: bool = False
 
     @property
     def is_proposal(self) -> bool:
@@ -66,7 +68,7 @@ class ReviewCase(NamedTuple):
     def is_optional(self) -> bool:
         """Whether nothing waits for a decision: the fact or assessment is already in use, or the pair is a guess."""
         if self.is_proposal:
-            return not (self.wants_pin or needs_decision(self.rows[0].type, self.rows[0].project))
+            return self.is_refuted or not (self.wants_pin or needs_decision(self.rows[0].type, self.rows[0].project))
         if self.kind == "unshared":
             return not self.rows[0].awaits_sharing
         is_in_use = self.kind in ("new", "unconfirmed") and not self.rows[0].is_candidate

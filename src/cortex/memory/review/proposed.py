@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from cortex.base.plurals import format_count
-from cortex.memory.admission import proposals
+from cortex.memory.admission import checker, proposals
 from cortex.memory.anchors.stored import read_records
 from cortex.memory.facts import lookup
 from cortex.memory.gate import audience
@@ -77,4 +77,5 @@ def _make_case(reader: RowReader, row: FactRow) -> ReviewCase:
         wants_pin=record.wants_pin,
         votes_for=votes[0],
         votes_against=votes[1],
+        is_refuted=checker.has_verdict(tx, fact, "contradicted"),
     )

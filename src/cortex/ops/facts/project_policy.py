@@ -296,8 +296,8 @@ def _describe_rule(tx: Tx, ctx: Context, rule: AdmissionRule) -> ProjectPolicy:
         if dropped := {key for name in covered for key in policy.list_publishers(tx, name)} - set(rule.publishers):
             names = ", ".join(sorted(dropped))
             notes.append(f"these API keys no longer publish, unless `--publisher` names them: {names}")
-        for key in sorted(filter(None, {policy.find_checker(tx, name) for name in covered} - {rule.checker})):
-            notes.append(f"the API key {key} no longer admits proposals, unless `--checker` names it")
+        former = sorted(filter(None, {policy.find_checker(tx, name) for name in covered} - {rule.checker}))
+        notes += [f"the API key {key} no longer admits proposals, unless `--checker` names it" for key in former]
     else:
         notes.append("waiting proposals are not admitted: they stay in `cortex review`")
         if will_have_reviewed:

@@ -14,6 +14,7 @@ from cortex.ledger.mark_entries import PROPOSAL
 from cortex.memory.admission import people, policy, proposals
 from cortex.memory.admission.describing import explain_need_of_maintainer
 from cortex.memory.anchors import gone, stored
+from cortex.memory.checks.check_results import Evidence, parse_reason
 from cortex.memory.facts import lookup, vote_target
 from cortex.memory.gate import audience
 from cortex.memory.gate.project_access import EVERYWHERE
@@ -242,7 +243,13 @@ def _make_item(files: ReviewFiles, reader: RowReader, case: ReviewCase, states: 
         wording=case.wording,
         read_only=any(_is_read_only(files, reader, row) for row in case.rows),
         admission=_read_admission(files, reader, case, facts[0].fact) if case.is_proposal else None,
+        contradictions=_read_contradictions(reader, first) if facts[0].fact.objection else [],
     )
+
+
+def _read_contradictions(reader: RowReader, row: FactRow) -> list[Evidence]:
+    result = None if row.is_on_server else parse_reason(lookup.read_objection(reader.sources[row.file].tx, row.row_id))
+    return result.evidence if result and result.verdict == "contradicted" else []
 
 
 def _is_read_only(files: ReviewFiles, reader: RowReader, row: FactRow) -> bool:

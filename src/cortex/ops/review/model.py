@@ -10,6 +10,7 @@ from cortex.base.plurals import format_count
 from cortex.base.result import Result
 from cortex.errors import Invalid
 from cortex.memory.anchors.gone import GONE_NAMES_MAX
+from cortex.memory.checks.check_results import Evidence
 from cortex.memory.learned.records import Quote
 from cortex.memory.model import Fact, UserRepeats
 from cortex.memory.review.cases import KINDS
@@ -100,6 +101,7 @@ class ReviewItem(Result, frozen=True, kw_only=True):
     optional: Annotated[bool, Meta(description="True if the item needs no decision.")] = False
     read_only: Annotated[bool, Meta(description="True if the caller may only read the item's project.")] = False
     admission: AdmissionProgress | None = None
+    contradictions: Annotated[list[Evidence], Meta(description="The evidence, if the objection is from a check.")] = []
 
     def allows_bulk(self, action: str) -> bool:
         offered = next((one for one in self.actions if one.name == action), None)

@@ -119,11 +119,11 @@ async def brief(ctx: Context, request: Recall) -> briefings.Briefing:
 
 async def _mention_proposals(ctx: Context, query: OpenQuery, briefing: briefings.Briefing) -> briefings.Briefing:
     """Tell a maintainer of waiting proposals. A client without hooks begins its session with this briefing."""
-    from cortex.memory.admission import proposals  # most databases have only open projects
+    from cortex.memory.admission import checker, proposals  # most databases have only open projects
 
     def count(tx: Tx) -> int:
         may_review = ctx.caller.describe_writer().may_review(tx, ctx.caller.project)
-        return len(proposals.list_waiting(tx, query.filters.without_included(), ctx.now())) if may_review else 0
+        return checker.count_waiting(tx, query.filters.without_included(), ctx.now()) if may_review else 0
 
     if not (waiting := await ctx.database.read(count)):
         return briefing

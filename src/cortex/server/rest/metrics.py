@@ -21,7 +21,7 @@ from cortex.base.version import __version__
 from cortex.db.connect import Tx
 from cortex.errors import CortexError, Forbidden, NotFound
 from cortex.ledger import chain
-from cortex.memory.admission import proposals
+from cortex.memory.admission import checker
 from cortex.memory.background import backlog
 from cortex.memory.gate.filters import build_system_filters
 from cortex.ops.node.api_key_cache import ApiKeyAccess
@@ -130,8 +130,8 @@ def _read_statistics(tx: Tx) -> tuple[dict[str, int], dict[str, float], int, int
     cast = votes.read_state(tx)
     entries = {"transactions": facts.size if facts else 0, "votes": cast.size if cast else 0}
     verified = {run.log: times.to_micros(run.at) / 1e6 for run in run_history.list_last_runs(tx) if run.damaged is None}
-    waiting = proposals.list_waiting(tx, build_system_filters(None), times.now())
-    return entries, verified, backlog.count_pending(tx), len(waiting)
+    waiting = checker.count_waiting(tx, build_system_filters(None), times.now())
+    return entries, verified, backlog.count_pending(tx), waiting
 
 
 class _MetricsCollector(Collector):
