@@ -82,19 +82,20 @@ class Checkup:
         except (Conflict, Invalid, NotFound) as error:
             self.report.problems.append(f"cannot record the result for {shorten_id(fact.id)}: {error.message}")
             return
-        is_proposal = ranks.is_proposed(fact)
-        is_admitted = is_proposal and not ranks.is_proposed(await target.call(ShowFact(id=fact.id)))
         self.report.checked.append(
             CheckedFact(
-                id=fact.id,
-                verdict=result.verdict,
-                evidence=result.evidence,
-                is_proposal=is_proposal,
-                is_admitted=is_admitted,
+                id=fact.id, verdict=result.verdict, evidence=result.evidence, is_proposal=ranks.is_proposed(fact)
             )
         )
         self.report.facts_left = len(self.due) - len(self.report.checked)
         self._update_contradictions(fact, result)
+
+    async def read_admissions(self, target: LearnTarget) -> None:
+        """Report the admitted proposals. A correction is admitted only with the vote on the fact that it replaces."""
+        for fact in self.report.checked:
+            is_candidate = fact.is_proposal and fact.verdict == "confirmed"
+            if is_candidate and not ranks.is_proposed(await target.call(ShowFact(id=fact.id))):
+                self.report.admitted.append(fact.id)
 
     def _update_contradictions(self, fact: Fact, result: CheckResult) -> None:
         """A model may copy more or less of a statement than last time, so any overlap makes it a known one."""

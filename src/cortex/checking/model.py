@@ -23,13 +23,12 @@ class Contradiction(Evidence, frozen=True, kw_only=True):
 
 
 class CheckedFact(Result, frozen=True, kw_only=True):
-    """A verdict that this run has recorded. `is_admitted` is true if the fact was a proposal until then."""
+    """A verdict that this run has recorded."""
 
     id: str
     verdict: CheckVerdict
     evidence: list[Evidence]
     is_proposal: bool
-    is_admitted: bool
 
 
 class CheckReport(Result, frozen=False, kw_only=True):  # type: ignore[misc]
@@ -46,6 +45,7 @@ class CheckReport(Result, frozen=False, kw_only=True):  # type: ignore[misc]
     sessions: SessionErrors | None = None
     contradictions: list[Contradiction] = []
     checked: list[CheckedFact] = []
+    admitted: list[str] = []
     facts_left: int | None = None
     tokens: int = 0
     problems: list[str] = []

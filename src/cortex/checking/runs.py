@@ -35,6 +35,7 @@ async def run_model(
         await _ModelRun(checkup, target, model, max_tokens).check_all(on_batch)
     except CortexError as error:
         checkup.report.problems.append(str(error))
+    await checkup.read_admissions(target)
 
 
 class _ModelRun:
@@ -125,5 +126,6 @@ async def apply_reply(checkup: Checkup, target: LearnTarget, text: str) -> str:
     """Record the verdicts in the reply to a printed request, and return the results of its searches."""
     reply = await asyncio.to_thread(verify_reply, checkup.files, checkup.due, text)
     await _record_results(checkup, target, checkup.due, reply)
+    await checkup.read_admissions(target)
     checkup.report.problems += reply.rejections
     return await asyncio.to_thread(searching.run_searches, checkup.files, reply.searches, PRINTED_RESULT_TOKENS)

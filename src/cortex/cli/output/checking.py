@@ -7,7 +7,7 @@ from cortex.base import times
 from cortex.base.ids import shorten_id
 from cortex.base.plurals import format_count
 from cortex.checking.checkup import Checkup
-from cortex.checking.model import CheckedFact, CheckReport, Contradiction, GoneName
+from cortex.checking.model import CheckReport, Contradiction, GoneName
 from cortex.cli.terminal import Screen, one_line, wrap
 from cortex.learning.model import ConfiguredModel
 from cortex.memory.recall import ranks
@@ -26,6 +26,8 @@ def describe_plan(checkup: Checkup, model: ConfiguredModel, max_tokens: int) -> 
     yield f"  to {one_line(model.describe())}"
     yield f"The requests contain these facts, file names and source code of {branch}."
     yield "Secrets files and detected secrets are left out. Failed requests are retried."
+    if proposals and checkup.history is not None and not checkup.history.may_admit:
+        yield "You are not the project's checker, so a confirmation is only a vote for a proposal."
 
 
 def render_gone(names: Sequence[GoneName], screen: Screen) -> Iterator[str]:
@@ -68,17 +70,18 @@ def render_summary(report: CheckReport) -> Iterator[str]:
     )
     tokens = f", with about {report.tokens:,} tokens" if report.tokens else ""
     yield f"Checked {format_count(len(report.checked), 'fact')}{tokens}: {counts}."
-    yield from _describe_proposals([fact for fact in report.checked if fact.is_proposal])
+    yield from _describe_proposals(report)
     if verdicts["contradicted"]:
         yield "Agents now get the objections with those facts. Fix the files, or decide in `cortex review`."
     if report.facts_left:
         yield f"Left for the next run: {format_count(report.facts_left, 'fact')}."
 
 
-def _describe_proposals(proposals: list[CheckedFact]) -> Iterator[str]:
-    if admitted := [shorten_id(fact.id) for fact in proposals if fact.is_admitted]:
-        yield f"Admitted: {' '.join(admitted)}"
-    if waiting := [shorten_id(fact.id) for fact in proposals if fact.verdict == "confirmed" and not fact.is_admitted]:
+def _describe_proposals(report: CheckReport) -> Iterator[str]:
+    if report.admitted:
+        yield f"Admitted: {' '.join(map(shorten_id, report.admitted))}"
+    confirmed = [fact.id for fact in report.checked if fact.is_proposal and fact.verdict == "confirmed"]
+    if waiting := [shorten_id(fact_id) for fact_id in confirmed if fact_id not in report.admitted]:
         yield f"Confirmed, but not admitted (`cortex show ID` says why): {' '.join(waiting)}"
 
 
