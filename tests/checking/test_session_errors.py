@@ -19,6 +19,8 @@ from cortex.checking.session_errors import SessionErrors, find_recurring_errors
 from cortex.cli.output.session_errors import render_session_errors
 from cortex.cli.terminal import Screen
 from cortex.client.learning import open_target
+from cortex.importers.transcripts.reading import SessionReader, list_files
+from cortex.ingest.sessions.keeping import keep_session
 from cortex.settings import unkept
 
 COMMAND = "./app db:migrate"
@@ -311,6 +313,22 @@ def test_paused_turns_are_left_out() -> None:
     write(shell())
     unkept.record_pause(settings.load().home, days_ago(18.5).timestamp())
 
+    assert list_errors() == []
+
+
+def test_forgotten_turns_are_left_out() -> None:
+    path, *_ = write(shell(), prompt="add a column for the due date of invoices")
+    reader = SessionReader()
+    reader.add_files(list_files(path))
+
+    async def keep() -> int:
+        async with open_target(settings.load(), Path.cwd()) as target:
+            return await keep_session(target.private, target.settings, reader.finish(), "claude-code")
+
+    assert asyncio.run(keep()) == 1
+    assert list_errors() == [ERROR]
+
+    run(["forget", "--type", "cortex.turn", "--yes"])
     assert list_errors() == []
 
 

@@ -29,7 +29,7 @@ def read_rule_commands(folder: Path, project: str, problems: list[str]) -> Itera
     files, skipped = discovery.discover(here, reads_home=False)
     problems += [f"cannot read {file.path}: {file.reason}" for file in skipped if file.unread]
     for file in files:
-        if file.kind in discovery.PASSIVE_KINDS or here.root not in file.path.parents:
+        if file.kind in discovery.PASSIVE_KINDS or here.root is None or here.root not in file.path.parents:
             continue
         text = rule_imports.read_rules(file.path)
         public = set(split_private(text)[0].split("\n"))
