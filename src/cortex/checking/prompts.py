@@ -32,15 +32,15 @@ preference, a request to its reader, or a claim about people, production or othe
 Reply with only this JSON object. Lists may be empty.
 {{"searches":[{{"text":"...","path":null}},{{"path":"...","line":1}}],"verdicts":[{{"fact":"ID",\
 "verdict":"contradicted","evidence":[{{"statement":"...","path":"...","quote":"...","why":"..."}}],"watch":[]}}]}}
-searches: at most {SEARCHES_MAX}, for the facts that have no verdict yet. "text" finds the lines with that literal text, \
-in any letter case, below "path" if you give one. "path" alone shows a file from "line" on, or lists a folder.
+searches: at most {SEARCHES_MAX}, for the facts that have no verdict yet. "text" finds the lines with that literal \
+text, in any letter case, below "path" if you give one. "path" alone shows a file from "line" on, or lists a folder.
 statement, why: only if contradicted. The shortest unbroken passage of the fact that is false, copied exactly, and one \
 short sentence on what is true instead.
 path, quote: a file, and one complete line copied exactly from it, without its number. A fact's own file is no evidence.
 watch: only if unclear. Up to five names or paths whose change in the repository would call for a new check."""
 
-MAY_SEARCH = "Give the verdicts that you have evidence for, and searches for the other facts."
-MUST_JUDGE = "No more searches will be run. Give a verdict for every fact above."
+_MAY_SEARCH = "Give the verdicts that you have evidence for, and searches for the other facts. Rounds of searches left:"
+_MUST_JUDGE = "No more searches will be run. Give a verdict for every fact above."
 
 
 def take_batch(due: Sequence[DueFact]) -> list[DueFact]:
@@ -55,11 +55,12 @@ def take_batch(due: Sequence[DueFact]) -> list[DueFact]:
     return batch
 
 
-def build_request(batch: Sequence[DueFact], listing: Sequence[str], results: Sequence[str], ending: str) -> str:
+def build_request(batch: Sequence[DueFact], listing: Sequence[str], results: Sequence[str], rounds_left: int) -> str:
     """The facts come last, so that a provider can cache the beginning while their list shrinks."""
     parts = [_INSTRUCTIONS, "Files:\n" + "\n".join(listing)]
     if results:
         parts.append("Results of your searches so far:\n" + "\n".join(results))
+    ending = f"{_MAY_SEARCH} {rounds_left}." if rounds_left else _MUST_JUDGE
     parts += ["Facts:\n" + "\n".join(map(_format_fact, batch)), ending]
     return "\n\n".join(parts)
 

@@ -82,7 +82,7 @@ class _ModelRun:
 
     def _plan_result_tokens(self, batch: list[DueFact]) -> int:
         """Return the room for one round's results, so that all rounds fit. A hurried verdict would stay for good."""
-        fixed = token_count.count(prompts.build_request(batch, self._listing, [], prompts.MAY_SEARCH))
+        fixed = token_count.count(prompts.build_request(batch, self._listing, [], ROUNDS - 1))
         room = self._max_tokens - self._report.tokens - ROUNDS * fixed
         return min(RESULT_TOKENS_MAX, room // sum(range(ROUNDS)) - _FEEDBACK_TOKENS - 20)
 
@@ -90,8 +90,7 @@ class _ModelRun:
         files = self._checkup.files
         results: list[str] = []
         for number in range(1, ROUNDS + 1):
-            ending = prompts.MUST_JUDGE if number == ROUNDS else prompts.MAY_SEARCH
-            request = prompts.build_request(batch, self._listing, results, ending)
+            request = prompts.build_request(batch, self._listing, results, ROUNDS - number)
             self._report.tokens += token_count.count(request)
             reply = await asyncio.to_thread(verify_reply, files, batch, await self._model.ask(request))
             await _record_results(self._checkup, self._target, batch, reply)
@@ -119,7 +118,7 @@ def print_request(checkup: Checkup) -> str | None:
     if not checkup.due:
         return None
     listing = searching.list_folders(checkup.files.paths)
-    return prompts.build_request(prompts.take_batch(checkup.due), listing, [], prompts.MAY_SEARCH)
+    return prompts.build_request(prompts.take_batch(checkup.due), listing, [], ROUNDS - 1)
 
 
 async def apply_reply(checkup: Checkup, target: LearnTarget, text: str) -> str:

@@ -26,7 +26,7 @@ your sandbox forbids either, ask for approval to run them outside it.
 3. Pass your reply on standard input to `{apply_command}`.
    Use a quoted here-document, so that the shell expands nothing. Leave no reply file in the working tree.
    It records your verdicts, and prints the results of your searches. Search only in this way, because the working tree
-   is no evidence. Reply again until each fact has a verdict, with at most three rounds of searches.
+   is no evidence. Reply again until each fact has a verdict, within the rounds that the request allows.
 
 If a command fails, read its message and try once more. Stop and report the message if it fails again, or if the same
 request comes back a third time. Change no option, and edit no file.

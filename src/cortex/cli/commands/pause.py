@@ -22,8 +22,8 @@ def pause(ctx: click.Context, *, undo: bool) -> None:
     """Pause the hooks until you run `cortex resume`.
 
     Paused hooks add nothing to prompts, and save no rules, agent sessions or files. Agents can still call Cortex's
-    tools. The turns made during a pause stay out of episodes and kept conversations, but `cortex learn` and a
-    hand-over still read them. To keep one run or one repository out of the memory, use the setting `hooks`.
+    tools. The turns made during a pause stay out of episodes, kept conversations and `cortex check`, but `cortex learn`
+    and a hand-over still read them. To keep one run or one repository out of the memory, use the setting `hooks`.
     """
     options = read_globals(ctx)
     if options.flags:

@@ -12,7 +12,7 @@ from cortex.memory.checks.check_results import VOTES, CheckResult, parse_reason
 from cortex.memory.facts import lookup
 from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.tally_sql import SAME_STATEMENT
-from cortex.memory.model import Fact
+from cortex.memory.model import PROPOSAL_KEY, Fact
 
 # The types of facts that describe something. A custom type is text that no check has seen.
 _ADMITTED_TYPES = ("knowledge", "error")
@@ -92,7 +92,7 @@ def explain_obstacle(tx: Tx, proposal: Fact, record: proposals.Proposed, now: st
         if old.type not in _ADMITTED_TYPES or old.resolved or not has_verdict(tx, old, "contradicted"):
             return f"it replaces {shorten_id(old.id)}, which only a person can end"
     # A maintainer who has taken a text out must not have to do so again.
-    if query_value(tx, _WAS_ADMITTED, (proposal.id, proposal.content, f'"{proposals.PROPOSAL_KEY}"')):
+    if query_value(tx, _WAS_ADMITTED, (proposal.id, proposal.content, f'"{PROPOSAL_KEY}"')):
         return "its admission was undone"
     if earlier := query_value(tx, _WAS_STORED, (proposal.project, proposal.content, proposal.id, proposal.revision)):
         return f"{shorten_id(str(earlier))} already had this text"
