@@ -16,6 +16,7 @@ from cortex.memory.recall import ranks
 _GONE_SHOWN = 10
 _PLACES_SHOWN = 3
 _KNOWN_CONTRADICTIONS_SHOWN = 10
+_DETAIL_INDENT = 11
 
 
 def describe_plan(checkup: Checkup, model: ConfiguredModel, max_tokens: int) -> Iterator[str]:
@@ -54,11 +55,11 @@ def render_contradictions(contradictions: Sequence[Contradiction], screen: Scree
     previous = None
     for each in shown:
         if previous != (each.fact, each.statement):
-            yield from _indent(f"{shorten_id(each.fact)}  {each.fix or 'It'} says: {each.statement}", 2, screen)
+            yield from _indent(f"{shorten_id(each.fact)} {each.fix or 'It'} says: {each.statement}", 2, screen)
         previous = each.fact, each.statement
-        yield from _indent(each.cite(), 12, screen)
+        yield from _indent(each.cite(), _DETAIL_INDENT, screen)
         if each.why and is_new:
-            yield from _indent(each.why, 12, screen)
+            yield from _indent(each.why, _DETAIL_INDENT, screen)
     if len(selected) > len(shown):
         yield f"  {len(selected) - len(shown):,} more are in `cortex review --kind disputed`."
 
@@ -87,4 +88,4 @@ def _describe_proposals(report: CheckReport) -> Iterator[str]:
 
 def _indent(text: str, cells: int, screen: Screen) -> list[str]:
     line = " " * cells + one_line(text)
-    return [line] if screen.width is None else wrap(line, screen.width, " " * 12)
+    return [line] if screen.width is None else wrap(line, screen.width, " " * _DETAIL_INDENT)
