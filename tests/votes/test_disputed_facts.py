@@ -48,13 +48,49 @@ def dispute_alone(team, fact_id):
     return [team.vote("ben", tool, fact_id, -1, reason=REASON) for tool in TOOLS][-1]
 
 
+def dispute_together(team, fact_id):
+    for person in ("ben", "cy"):
+        team.vouch(person)
+    for person, tool in (("ben", TOOLS[0]), ("ben", TOOLS[1]), ("cy", TOOLS[0])):
+        team.vote(person, tool, fact_id, -1, reason=REASON)
+
+
+@pytest.mark.parametrize("is_pinned", [False, True])
+@pytest.mark.parametrize("vouched_for", ["person", "each agent"])
+def test_open_project_needs_two_people(team, fact, is_pinned, vouched_for):
+    if is_pinned:
+        team.site.call(PinFact(id=fact))
+
+    if vouched_for == "person":
+        vote = dispute_alone(team, fact)
+    else:
+        vote = [team.vote_vouched("ben", tool, fact, -1) for tool in TOOLS][-1]
+
+    assert vote["verdict"] == "disputed"
+    assert "until a second vouched person votes against it" in vote["notes"][-1]
+    assert is_briefed(team, fact)
+    team.vote_vouched("cy", "codex@desktop", fact, -1)
+    assert not is_briefed(team, fact)
+
+
+def test_device_keeps_a_fact_that_one_person_disputes(team, fact, tmp_path):
+    device = Site(tmp_path / "laptop").join(team.site)
+    dispute_alone(team, fact)
+
+    device.sync()
+    briefing = device.call(Recall()).text
+    device.close()
+
+    assert TEXT in briefing
+
+
 @pytest.mark.parametrize("is_pinned", [False, True])
 def test_disputed_fact_leaves_until_a_vote_is_withdrawn(team, fact, is_pinned):
     if is_pinned:
         team.site.call(PinFact(id=fact))
     assert is_briefed(team, fact)
 
-    dispute_alone(team, fact)
+    dispute_together(team, fact)
 
     assert not is_briefed(team, fact)
     assert team.site.call(Recall()).facts == []
@@ -66,7 +102,7 @@ def test_disputed_fact_leaves_until_a_vote_is_withdrawn(team, fact, is_pinned):
 def test_pin_says_that_a_disputed_fact_is_not_briefed(team, fact):
     assert team.site.call(PinFact(id=fact)).notes == []
 
-    dispute_alone(team, fact)
+    dispute_together(team, fact)
 
     assert team.site.call(PinFact(id=fact)).notes == ["It is not in briefings: it is disputed."]
 
@@ -105,7 +141,7 @@ def test_reviewed_project_needs_two_people(team, fact):
 @pytest.mark.parametrize("truth", [True, False])
 def test_resolution_overrules_the_votes(team, fact, truth):
     team.review("open" if truth else "reviewed")
-    dispute_alone(team, fact)
+    (dispute_together if truth else dispute_alone)(team, fact)
 
     team.site.call(ResolveFact(id=fact, truth=truth))
 
@@ -151,7 +187,8 @@ def test_registering_the_name_of_an_author_is_refused(team, fact, tmp_path):
 
 def test_device_follows_its_hub(team, fact, tmp_path):
     device = Site(tmp_path / "laptop").join(team.site)
-    dispute_alone(team, fact)
+    for name in ("one", "two", "three"):  # these count as people only in an open project
+        team.vote_vouched("ben", name, fact, -1, reason=REASON)
     device.sync()
     in_open = device.call(Recall()).text
 

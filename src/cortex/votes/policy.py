@@ -40,7 +40,7 @@ class Policy(Struct, frozen=True, forbid_unknown_fields=True):
     judge_e6: _Sum = 2_197_224
     prior: Prior = Prior()
     quorum: _Count = 3
-    resolve: _Count = 3
+    resolve: _Count = 1
     rule: Rule = "weighted"
     settle_s: Annotated[int, Meta(ge=0, le=366 * 86_400)] = 86_400
     threshold_e6: _Sum = 2_944_439

@@ -1,4 +1,4 @@
-"""Votes against a fact in a reviewed project. One person can neither hide the fact nor add text to a briefing."""
+"""Votes against a fact. One person cannot hide it, and in a reviewed project cannot add text to a briefing either."""
 
 from collections.abc import Sequence
 
@@ -14,14 +14,24 @@ from cortex.memory.model import Fact
 WITHHELD_AGENT = "someone"
 WITHHELD_REASON = "see the votes on this fact"
 
-# True if too few people voted against tally `v`.
-_HAS_FEW_OPPONENTS = f"{people.build_count_sql('v.fact', 'v.digest', '-1')} < {people.PEOPLE_MIN}"
 
-# True if revision `r` is left out of briefings.
-IS_DISPUTED = select_tally(
-    f"iif(v.resolved, v.resolved < 0, {DISPUTED} AND NOT ({IN_REVIEWED} AND {_HAS_FEW_OPPONENTS}))",
-    f"iif(v.resolved, v.resolved < 0, {DISPUTED_AT_HUB})",
-)
+def _build_few_opponents_sql(*, may_be_reviewed: bool) -> str:
+    """Return SQL that is true if too few people voted against tally `v`."""
+    unknown = f"iif({IN_REVIEWED}, NULL, {people.MACHINE_OR_AGENT})" if may_be_reviewed else people.MACHINE_OR_AGENT
+    return f"{people.build_count_sql('v.fact', 'v.digest', '-1', unknown=unknown)} < {people.PEOPLE_MIN}"
+
+
+def _build_disputed_sql(*, may_be_reviewed: bool) -> str:
+    has_few_opponents = _build_few_opponents_sql(may_be_reviewed=may_be_reviewed)
+    return select_tally(
+        f"iif(v.resolved, v.resolved < 0, iif({DISPUTED}, NOT {has_few_opponents}, 0))",
+        f"iif(v.resolved, v.resolved < 0, {DISPUTED_AT_HUB})",
+    )
+
+
+# True if revision `r` is left out of briefings. The second form is for a database without reviewed projects.
+IS_DISPUTED = _build_disputed_sql(may_be_reviewed=True)
+IS_DISPUTED_IF_OPEN = _build_disputed_sql(may_be_reviewed=False)
 
 
 def is_disputed(tx: Tx, fact: Fact) -> bool:
@@ -32,7 +42,8 @@ def is_disputed(tx: Tx, fact: Fact) -> bool:
 
 def build_device_columns(objection: str) -> tuple[str, str, str]:
     """Apply these rules to the verdict, vouched sum and objection that a hub sends. A device cannot count people."""
-    verdict = f"iif(v.verdict = 'disputed' AND {IN_REVIEWED} AND {_HAS_FEW_OPPONENTS}, 'contested', v.verdict)"
+    has_few_opponents = _build_few_opponents_sql(may_be_reviewed=True)
+    verdict = f"iif(v.verdict = 'disputed' AND {has_few_opponents}, 'contested', v.verdict)"
     vouched_sum = f"iif({verdict} <> 'disputed' AND {KEEPS_SUPPORT}, max(v.vouched_sum, 1), v.vouched_sum)"
     withheld = f"json_replace({objection}, '$[0]', '{WITHHELD_AGENT}', '$[1]', '{WITHHELD_REASON}')"
     return verdict, vouched_sum, f"iif({IN_REVIEWED}, {withheld}, {objection})"

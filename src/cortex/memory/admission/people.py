@@ -11,6 +11,10 @@ from cortex.memory.gate.audience import FIRST_KEY, HOLDER_ID_CHARS, OWNER
 # The number of people whose votes admit a proposal, or hide a fact in a reviewed project.
 PEOPLE_MIN = 2
 
+# In an open project, an agent without a person still counts. On a server, the agents of one machine, such as
+# `codex@laptop`, count once. Without API keys there is only one person, so each agent counts.
+MACHINE_OR_AGENT = "'agent:' || substr(voter.agent, iif(EXISTS (SELECT 1 FROM api_key), instr(voter.agent, '@'), 0))"
+
 _KEY_HOLDER = f"iif(held.name = '{FIRST_KEY}', '{OWNER}', held.name)"
 _QUALIFIED = "?*@?*@" + "[0-9a-f]" * HOLDER_ID_CHARS
 
@@ -31,9 +35,9 @@ def build_holder_sql(agent: str, at: str) -> str:
     return f"iif({is_qualified}, ifnull(({named}), '@' || {ending}), ({bound}))"
 
 
-def build_count_sql(fact_id: str, digest: str, vote: str, *, besides: str = "NULL") -> str:
-    """Return `count_people` as SQL. The arguments are SQL expressions."""
-    holder = build_holder_sql("voter.agent", "ballot.timestamp")
+def build_count_sql(fact_id: str, digest: str, vote: str, *, besides: str = "NULL", unknown: str = "NULL") -> str:
+    """Return `count_people` as SQL. The arguments are SQL expressions. `unknown` stands in for a missing person."""
+    holder = f"ifnull({build_holder_sql('voter.agent', 'ballot.timestamp')}, {unknown})"
     return (
         f"(SELECT count(DISTINCT holder) FROM (SELECT {holder} AS holder FROM vote_current AS voter"
         " CROSS JOIN vote_ledger AS ballot ON ballot.id = voter.leaf + 1"

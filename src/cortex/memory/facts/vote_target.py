@@ -32,11 +32,11 @@ _NEWEST = (
     " WHERE f.id = ? ORDER BY r.number DESC LIMIT 1"
 )
 _PROPOSAL_DIGESTS = (
-    f"SELECT DISTINCT v.digest FROM revision AS r CROSS JOIN revision AS same ON {SAME_STATEMENT}"
+    f"SELECT v.digest FROM revision AS r CROSS JOIN revision AS same ON {SAME_STATEMENT}"
     " CROSS JOIN transactions AS t ON t.log = same.log AND t.idx = same.idx"
     " CROSS JOIN vote_tally AS v ON v.fact = r.fact_id AND v.digest = t.digest"
     " WHERE r.fact_id = ? AND r.number = ? AND v.digest <> ? AND same.valid_until IS r.valid_until"
-    f""" AND instr(same.meta, '"{PROPOSAL_KEY}"') ORDER BY v.digest"""
+    f""" AND instr(same.meta, '"{PROPOSAL_KEY}"') GROUP BY v.digest ORDER BY max(same.number) DESC"""
 )
 
 
@@ -74,6 +74,6 @@ def check_revision(target: VoteTarget, revision: int | None, digest: str | None)
 
 
 def list_proposal_digests(tx: Tx, target: VoteTarget) -> list[bytes]:
-    """Return the digests under which the target's text was voted on as a proposal, before its admission."""
+    """Return the digests under which the target's text was voted on as a proposal, newest first."""
     rows: list[Any] = tx.execute(_PROPOSAL_DIGESTS, (target.fact, target.revision, target.digest)).fetchall()
     return [digest for (digest,) in rows]

@@ -4,7 +4,7 @@ from functools import lru_cache
 from typing import Literal, NamedTuple, TypeAlias, assert_never
 
 from cortex.memory.gate import audience
-from cortex.memory.gate.tally_sql import IS_DISPUTED, NOT_FALSE
+from cortex.memory.gate.tally_sql import NOT_FALSE
 from cortex.memory.gate.unvouched import build_apart_sql
 from cortex.memory.model import PUBLISHER_KEY
 from cortex.memory.sessions.turns import IS_NO_TURN
@@ -95,8 +95,6 @@ def _build_condition(state: Withheld, traits: DatabaseTraits, *, is_owner: bool)
 
 
 def _get_disputed_sql(traits: DatabaseTraits) -> str:
-    if not traits.may_be_reviewed:
-        return IS_DISPUTED
-    from cortex.memory.admission import disputes  # most databases have no reviewed project
+    from cortex.memory.admission import disputes  # most databases have no votes
 
-    return disputes.IS_DISPUTED
+    return disputes.IS_DISPUTED if traits.may_be_reviewed else disputes.IS_DISPUTED_IF_OPEN

@@ -38,7 +38,3 @@ def select_tally(local: str, from_hub: str | None = None) -> str:
 
 # True unless a person has resolved revision `r` as false.
 NOT_FALSE = f"ifnull({select_tally('v.resolved')}, 0) >= 0"
-# True if it is false, or vouched agents have voted it down. A reviewed project has `admission.disputes` instead.
-IS_DISPUTED = select_tally(
-    f"iif(v.resolved, v.resolved < 0, {DISPUTED})", f"iif(v.resolved, v.resolved < 0, {DISPUTED_AT_HUB})"
-)

@@ -41,6 +41,7 @@ class StepKind(IntEnum):
     PINNED = 4
     VOTED = 5  # the argument is the earlier vote plus 1, and 32 bits that identify the text
     RESOLVED = 6  # the argument is the earlier truth plus 1, plus 3 if it was resolved as true
+    SCORED = 7  # the argument is 1 if the proposal was accepted
 
 
 class ReviewStep(NamedTuple):

@@ -14,6 +14,7 @@ from cortex.ops.context import Context
 from cortex.ops.journal import EventsOrdered, Proposal
 from cortex.ops.node_state import grants
 from cortex.ops.node_state.api_key_records import read_records
+from cortex.votes.log import require_log
 from cortex.votes.policy import VOUCHED
 
 _WEIGHTLESS_VOTES = "SELECT count(*) FROM vote_current WHERE agent = ? AND vote <> 0 AND NOT vouched"
@@ -54,7 +55,8 @@ async def set_level(ctx: Context, name: str, level: str) -> LevelSet:
 
     def decide(tx: Tx) -> Proposal[LevelSet]:
         changes = dict(_list_changes(tx, subject, level))
-        notes = [*first_use_notes, *_describe_changes(tx, subject, level, changes)]
+        limits = _limit_changes(tx, subject, changes, at)
+        notes = [*first_use_notes, *_describe_changes(tx, subject, level, changes), *limits]
         if is_locked and level in VOUCHED:
             notes.append(_LOCKED)
         signed = []
@@ -106,6 +108,24 @@ def _list_changes(tx: Tx, subject: _Subject, level: str) -> Iterator[tuple[str, 
                     room -= 1
                 if current in VOUCHED or room >= 0:
                     yield agent, after
+
+
+def _limit_changes(tx: Tx, subject: _Subject, changes: dict[str, str], at: str) -> list[str]:
+    """Lower or remove the changes that would give a vouched person's new agent a fresh start. Return notes."""
+    notes = []
+    for holder in subject.holders:
+        if vouching.read_level(tx, holder) not in VOUCHED:
+            continue
+        for agent, current in vouching.list_agents(tx, holder).items():
+            if current in VOUCHED or changes.get(agent) not in VOUCHED:
+                continue
+            wanted = changes.pop(agent)
+            limited = vouching.limit_level(tx, require_log(tx), holder, wanted, at)
+            if limited in VOUCHED:
+                changes[agent] = limited
+            if limited != wanted:
+                notes.append(vouching.explain_limit(agent, holder, limited))
+    return notes
 
 
 def _as_agent_level(level: str | None) -> str:

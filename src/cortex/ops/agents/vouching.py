@@ -20,11 +20,12 @@ from cortex.ops.agents import key_rotation, persons
 from cortex.ops.context import Context
 from cortex.ops.node_state.api_key_records import read_records
 from cortex.ops.permissions import Permissions
-from cortex.votes import events
+from cortex.votes import events, policy, verdicts
 from cortex.votes.events import Signed, TrustSet
 from cortex.votes.keys.keyring import EventSigner, sign
 from cortex.votes.log import Log
 from cortex.votes.policy import VOUCHED
+from cortex.votes.vote_weights import UNIT, compute_weight_e6
 
 # A person chooses their agents' names, and each vouched agent adds to their weight.
 AGENTS_PER_PERSON_MAX = 16
@@ -117,6 +118,30 @@ def is_waiting(tx: Tx, agent: str) -> bool:
     return persons.read_level(tx, agent) in {None, "untrusted"} and not persons.was_lowered(tx, agent)
 
 
+def limit_level(tx: Tx, log: Log, holder: Holder, level: str, at: str) -> str:
+    """Return the highest level, up to `level`, at which a new agent would not outweigh its person's record.
+
+    The record is the evidence of all their agents. It is rounded to whole points, so that an old error stops counting.
+    """
+    rules = policy.decode(log.policy)
+    day = verdicts.to_day(max(at, log.ts))
+    evidence = [
+        verdicts.decay_evidence(verdicts.require_agent(tx, name), rules, day) for name in list_agents(tx, holder)
+    ]
+    for_e6 = UNIT * round(sum(pro for pro, _ in evidence) / UNIT)
+    against_e6 = UNIT * round(sum(con for _, con in evidence) / UNIT)
+    earned = compute_weight_e6(rules, level, for_e6, against_e6)
+    candidates = [each for each in (level, "standard") if compute_weight_e6(rules, each, 0, 0) <= earned]
+    return candidates[0] if candidates else "untrusted"
+
+
+def explain_limit(agent: str, holder: Holder, level: str) -> str:
+    return (
+        f"{agent} is only {level}, because the agents of {holder.name} have lost reputation; an admin can raise it with"
+        " `cortex agent trust`"
+    )
+
+
 def sign_trust(admin: EventSigner, log: Log, agent: str, level: Any, *, at: str, event_id: str) -> Signed:
     event = TrustSet(agent=agent, at=at, id=event_id, key=admin.public, log=log.origin, trust=level, v=events.VERSION)
     return sign(event, admin)
@@ -131,16 +156,21 @@ class NewAgents:
     admin: EventSigner | None
 
     def decide(self, tx: Tx, log: Log, at: str) -> tuple[list[Signed], list[str]]:
-        """Return the events, and a note for each agent that stays untrusted."""
+        """Return the events, and a note for each agent that does not get its person's level."""
         holder = read_caller(tx, self.grant)
         level = read_level(tx, holder)
         if level not in VOUCHED:
             return [], []
         room = AGENTS_PER_PERSON_MAX - sum(each in VOUCHED for each in list_agents(tx, holder).values())
+        limited = limit_level(tx, log, holder, level, at)
         signed: list[Signed] = []
         notes = []
         for agent, event_id in self.event_ids.items():
             if not is_waiting(tx, agent):
+                continue
+            if limited != level:
+                notes.append(explain_limit(agent, holder, limited))
+            if limited not in VOUCHED:
                 continue
             if len(signed) >= room:
                 notes.append(f"{agent} stays untrusted: vouching for a person covers {AGENTS_PER_PERSON_MAX} agents")
@@ -150,7 +180,7 @@ class NewAgents:
                     f" vouch for {holder.name} again, then vote again"
                 )
             else:
-                signed.append(sign_trust(self.admin, log, agent, level, at=at, event_id=event_id))
+                signed.append(sign_trust(self.admin, log, agent, limited, at=at, event_id=event_id))
         return signed, notes
 
 

@@ -5,11 +5,13 @@ from collections.abc import Awaitable, Sequence
 from functools import partial
 
 from cortex.base import times
+from cortex.base.plurals import format_count
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, Locked
 from cortex.ledger.mark_entries import PROPOSAL
 from cortex.memory.review import undo_log
 from cortex.memory.review.cases import ReviewCase
 from cortex.memory.review.rows import FactRow
+from cortex.memory.review.undo_log import StepKind
 from cortex.ops.context import Context
 from cortex.ops.operation import Access, Private, Remote, Serving, Steps, Tool, operation
 from cortex.ops.review import listing
@@ -28,6 +30,7 @@ from cortex.ops.review.model import (
     explain_single_admission,
 )
 from cortex.ops.votes.person import cast_person_votes, check_passphrase, is_person
+from cortex.ops.votes.scoring import score_voters
 
 
 @operation(
@@ -88,9 +91,10 @@ async def _decide(ctx: Context, request: DecideReview) -> ReviewOutcome:
     try:
         for item_id, change in changes.items():
             outcomes[item_id] = await _apply(item_id, change, request)
+        done = [change for item_id, change in changes.items() if outcomes[item_id].error is None]
         if request.action in REVISING:
-            done = [change for item_id, change in changes.items() if outcomes[item_id].error is None]
             has_voted = await _vote(ctx, done, request.action, notes)
+        notes += await _score_voters(ctx, done, request.action)
     finally:
         await _record_changes(files, [*changes.values()])
     notes += [note for change in changes.values() for note in change.notes]
@@ -229,6 +233,21 @@ async def _vote(ctx: Context, changes: Sequence[CaseChanges], action: ActionName
     for fact_id, (change, row) in endorsed.items():
         await change.note_vote(row, previous[fact_id])
     return True
+
+
+async def _score_voters(ctx: Context, changes: Sequence[CaseChanges], action: ActionName) -> list[str]:
+    """Score those who voted on accepted or discarded proposals, and return notes. An edit proves neither side right."""
+    voted = {change.case.subject: change for change in changes if change.case.votes_for or change.case.votes_against}
+    if not voted or action == "edit":
+        return []
+    is_accepted = action != "discard"
+    try:
+        scored = await score_voters(ctx, [*voted], 1 if is_accepted else -1)
+    except CortexError as error:
+        return [f"The decision holds, but nobody was scored for their votes: {error}"]
+    for fact_id in scored:
+        voted[fact_id].add_step(voted[fact_id].case.rows[0], StepKind.SCORED, int(is_accepted))
+    return [f"The voters on {format_count(len(scored), 'proposal')} gained or lost reputation."] if scored else []
 
 
 async def _record_changes(files: ReviewFiles, changes: Sequence[CaseChanges]) -> None:

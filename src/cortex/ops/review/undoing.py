@@ -39,6 +39,7 @@ from cortex.ops.review.model import ItemOutcome, ReviewOutcome, UndoReview
 from cortex.ops.votes.last_resolution import TRUTHS
 from cortex.ops.votes.person import is_person, restore_person_vote
 from cortex.ops.votes.resolve import ResolveFact
+from cortex.ops.votes.scoring import score_voters
 
 _QUOTED_CHARS = 60
 _NAME = re.compile(rf"[0-9a-f]{{{DECISION_DIGITS}}}|[0-9a-f]{{{ITEM_DIGITS}}}")
@@ -173,6 +174,8 @@ async def _undo_step(files: ReviewFiles, ctx: Context, step: ReviewStep, notes: 
         earlier, stamp = divmod(step.argument, 1 << STAMP_BITS)
         _refuse_changed(fact, stamp, await ctx.database.read(partial(read_text_stamp, fact_id=fact.id)))
         await restore_person_vote(ctx, fact.id, earlier - 1)
+    elif step.kind == StepKind.SCORED:
+        notes += await _take_back_points(ctx, step)
     else:
         await _restore_resolution(files, fact, step)
     return None
@@ -238,6 +241,14 @@ def _refuse_changed(fact: Fact, recorded_stamp: int, stamp: int) -> None:
         raise Conflict(
             f"cannot undo: fact {shorten_id(fact.id)} has changed since the decision", "`cortex history` shows how"
         )
+
+
+async def _take_back_points(ctx: Context, step: ReviewStep) -> list[str]:
+    try:
+        await score_voters(ctx, [step.fact_id], 0, before=1 if step.argument else -1)
+    except CortexError as error:
+        return [f"Its voters' scores were not taken back: {error}."]
+    return []
 
 
 async def _restore_resolution(files: ReviewFiles, fact: Fact, step: ReviewStep) -> None:

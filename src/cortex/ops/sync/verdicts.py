@@ -9,7 +9,6 @@ from cortex.base.result import Result
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.memory.facts import change_versions, lookup
 from cortex.memory.gate.unvouched import build_unvouched_sql
-from cortex.memory.projects import projects
 from cortex.memory.state_records import EARLY_OBJECTIONS, VERDICT_CURSOR
 from cortex.ops import fields
 from cortex.ops.context import Context
@@ -105,7 +104,7 @@ def _read_page(tx: Tx, cursor: str) -> HubVerdicts:
     reset = int(position) > size or _read_hash(tx, int(position)) != hashed
     start = 0 if reset or int(reweighed_then) != reweighed else int(position)
     end = min(size, start + PAGE_EVENTS)
-    rows: Any = tx.execute(_TALLIES.format(*_choose_columns(tx)), (start, end))
+    rows: Any = tx.execute(_TALLIES.format(*_build_columns()), (start, end))
     tallies: list[Any] = [[*row[:-1], row[-1] and HubObjection(*msgspec.json.decode(row[-1]))] for row in rows]
     unvouched = tx.execute(f"SELECT g.name FROM vote_agent AS g WHERE {build_unvouched_sql('g.name')}")
     return HubVerdicts(
@@ -117,11 +116,9 @@ def _read_page(tx: Tx, cursor: str) -> HubVerdicts:
     )
 
 
-def _choose_columns(tx: Tx) -> tuple[str, str, str]:
+def _build_columns() -> tuple[str, str, str]:
     """Return SQL for the verdict, the vouched agents' sum and the objection of tally `v`."""
-    if not projects.may_be_reviewed(tx):
-        return "v.verdict", "v.vouched_sum", lookup.OBJECTION
-    from cortex.memory.admission import disputes  # most databases have no reviewed project
+    from cortex.memory.admission import disputes  # only a hub needs it
 
     return disputes.build_device_columns(lookup.OBJECTION)
 

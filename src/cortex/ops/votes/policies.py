@@ -15,7 +15,7 @@ from cortex.ops.agents import key_rotation, registration_notes, signing
 from cortex.ops.context import Context
 from cortex.ops.journal import EventsOrdered, Proposal
 from cortex.ops.operation import Access, Cli, Remote, Request, operation
-from cortex.votes import events, policy
+from cortex.votes import events, policy, vote_weights
 from cortex.votes import log as logs
 from cortex.votes.apply import Applied
 from cortex.votes.events import PolicySet
@@ -113,6 +113,16 @@ def check_policy(wanted: Policy) -> None:
         )
 
 
+def list_penalty_notes(tx: Tx) -> list[str]:
+    """Warn if one resolution can end a new agent's weight, as under the default policy of earlier releases."""
+    rules = _read_policy(tx)
+    penalty_e6 = rules.resolve * vote_weights.UNIT
+    if rules.resolve == policy.WEIGHTED.resolve or vote_weights.compute_weight_e6(rules, "standard", 0, penalty_e6):
+        return []
+    command = f"cortex vote-ledger policy --set resolve={policy.WEIGHTED.resolve}"
+    return [f"under this policy, one wrong vote can take all of an agent's weight; to soften that, run `{command}`"]
+
+
 def _read_policy(tx: Tx) -> Policy:
     log = logs.get_log(tx)
     return policy.WEIGHTED if log is None else policy.decode(log.policy)
@@ -128,7 +138,7 @@ def _read_policy_view(tx: Tx) -> PolicyView:
         entry=None,
         hash=None,
         at=None,
-        notes=[_LINEAR] if current.rule == "linear" else [],
+        notes=[_LINEAR] if current.rule == "linear" else list_penalty_notes(tx),
     )
 
 

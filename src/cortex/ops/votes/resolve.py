@@ -13,6 +13,7 @@ from cortex.ops.agents import key_rotation, registration_notes
 from cortex.ops.context import Context
 from cortex.ops.journal import EventsOrdered, Proposal
 from cortex.ops.operation import Access, Cli, Private, Remote, Request, operation
+from cortex.ops.votes import policies, repeated_votes
 from cortex.ops.votes.last_resolution import NUMBERS, Truth
 from cortex.ops.votes.tally import Tally, read_tally_fields
 from cortex.ops.votes.vote_checker import Reason, store_reason
@@ -49,6 +50,7 @@ class Resolution(Tally, frozen=True, kw_only=True):
 
 _TRUTH = "SELECT ifnull((SELECT resolved FROM vote_tally WHERE fact = ? AND digest = ?), 0)"
 _JUDGED = "SELECT agent FROM vote_judged WHERE fact = ? AND digest = ? AND amount_e6 > 0"
+_SCORED_TWICE = "{} voted before and after the admission, and is scored for both: Cortex cannot sign for it"
 _WORDS: dict[bool, Literal["true", "false"]] = {True: "true", False: "false"}
 
 
@@ -74,15 +76,17 @@ async def resolve(ctx: Context, request: ResolveFact) -> Resolution:
     refuse_secrets.check_reason(request.reason, allow_secret=request.allow_secret)
     async with registration_notes.ensure_votes_log(ctx) as first_use_notes:
         resolution = await _resolve(ctx, request)
-    return structs.replace(resolution, notes=first_use_notes)
+    return structs.replace(resolution, notes=[*first_use_notes, *resolution.notes])
 
 
 async def _resolve(ctx: Context, request: ResolveFact) -> Resolution:
     # Unlocking the key is slow by design, so do it outside the transaction.
     _, admin = await key_rotation.load_admin_key(ctx)
+    keys = await repeated_votes.load_held_keys(ctx, request.id)
     at = ctx.now()
     event_id = ctx.new_id()
     salt = ctx.new_salt()
+    withdrawal_salt = ctx.new_salt()
     truth = _WORDS[request.truth] if isinstance(request.truth, bool) else request.truth
 
     def decide(tx: Tx) -> Proposal[Resolution]:
@@ -107,17 +111,25 @@ async def _resolve(ctx: Context, request: ResolveFact) -> Resolution:
             v=events.VERSION,
         )
         # The votes that admitted a proposal are on the revision before the admission, and must be scored too.
-        digests = [target.digest, *vote_target.list_proposal_digests(tx, target)]
-        changed = [digest for digest in digests if query_integer(tx, _TRUTH, (target.fact, digest)) != event.truth]
-        earlier = [
-            structs.replace(event, id=ctx.new_id(), fact_digest=digest.hex(), reason_digest=None)
-            for digest in changed
-            if digest != target.digest
-        ]
+        repeated = repeated_votes.list_repeated(tx, target)
+        changed = [digest for digest in repeated if query_integer(tx, _TRUTH, (target.fact, digest)) != event.truth]
+        signed = [sign(event, admin)]
+        notes = policies.list_penalty_notes(tx)
+        for digest in list(repeated)[1:]:
+            earlier = structs.replace(event, id=ctx.new_id(), fact_digest=digest.hex(), reason_digest=None)
+            agents = repeated[digest] if event.truth else []
+            held = {agent: keys[agent] for agent in agents if agent in keys}
+            if held and digest not in changed:  # Accepting the proposal has scored it, so take those points back.
+                signed.append(sign(structs.replace(earlier, id=ctx.new_id(), truth=0), admin))
+            if held or digest in changed:
+                signed += repeated_votes.sign_withdrawals(ctx, earlier, target.author, held, withdrawal_salt)
+                signed.append(sign(earlier, admin))
+            notes += [_SCORED_TWICE.format(agent) for agent in agents if agent not in keys]
 
         def build_response(tx: Tx, applied: list[Applied]) -> Resolution:
             if request.reason is not None:
                 store_reason(tx, event_id, target.fact, salt, request.reason)
+            repeated_votes.store_reasons(tx, signed, withdrawal_salt)
             judged = {agent for digest in changed for (agent,) in tx.execute(_JUDGED, (target.fact, digest))}
             entry = applied[0]
             return Resolution(
@@ -127,10 +139,9 @@ async def _resolve(ctx: Context, request: ResolveFact) -> Resolution:
                 at=entry.ts,
                 judged=len(judged),
                 truth=truth,
-                notes=[],
+                notes=notes,
             )
 
-        signed = tuple(sign(each, admin) for each in (event, *earlier))
-        return Proposal(EventsOrdered(at=at, events=signed), build_response)
+        return Proposal(EventsOrdered(at=at, events=tuple(signed)), build_response)
 
     return await ctx.journal.commit_events(decide)

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from cortex.base.plurals import format_count
 from cortex.db.connect import Tx, query_value
 from cortex.errors import CortexError
-from cortex.memory.admission import people, policy
+from cortex.memory.admission import disputes, people, policy
 from cortex.memory.admission.describing import explain_need_of_maintainer
 from cortex.memory.admission.proposals import read_proposed
 from cortex.memory.facts import lookup, vote_target
@@ -73,12 +73,14 @@ async def plan_trust(
 
 
 def list_people_notes(tx: Tx, tally: Tally, agent: str, vote: int, at: str) -> list[str]:
-    """Say what the votes in a reviewed project still lack in order to admit or hide a fact."""
-    if vote == 0 or tally.resolved or not policy.has_reviewed(tx):
+    """Say what the votes still lack in order to admit or hide a fact."""
+    is_disputing = vote < 0 and tally.verdict == "disputed"
+    if vote == 0 or tally.resolved or not (is_disputing or policy.has_reviewed(tx)):
         return []
     fact = lookup.get_current(tx, tally.fact)
     if not policy.is_reviewed(tx, fact.project):
-        return []
+        stays = is_disputing and not disputes.is_disputed(tx, fact)
+        return ["this fact stays in briefings until a second vouched person votes against it"] if stays else []
     digest = bytes.fromhex(tally.digest)
     notes = []
     if query_value(tx, _HOLDER, (agent, at)) is None:
