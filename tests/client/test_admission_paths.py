@@ -195,7 +195,7 @@ def test_resolution_scores_the_voters_who_admitted_the_fact(team):
     resolution = team.ana.resolve(fact.id, truth="false")
 
     assert resolution.judged >= 2
-    assert team.ana.show_agent(voter).weight == 0
+    assert team.ana.show_agent(voter).reputation == 0.6
     assert WRONG not in list_briefed(team.cy)
     assert team.ana.resolve(fact.id, truth="false").judged == 0
 

@@ -653,7 +653,7 @@ def test_limits_match_the_package() -> None:
     assert limits.RECEIPT_LINE_BYTES_MAX == verify.RECEIPT_BYTES_MAX
     assert limits.RECEIPTS_MAX == verify.RECEIPTS_MAX
     assert verify.parse_vote_leaf(small().lines[0]) is not None
-    assert small().rows[0]["event"]["policy"] == json.loads(policy.encode(policy.WEIGHTED))
+    assert small().rows[0]["event"]["policy"] == json.loads(policy.encode(policy.Policy(resolve=3)))
 
 
 # Which log it is, and who vouches for it.

@@ -190,7 +190,7 @@ def test_untrusted_agents_together_weigh_a_quarter_of_the_vouched(log: VoteLog) 
     assert [tally.apply_cap(part, sums, WEIGHTED) for part in (-1_000_001, 1_000_001)] == [-333_333, 333_333]
 
 
-def test_manual_resolution_is_immediate_and_counts_triple(log: VoteLog) -> None:
+def test_manual_resolution_is_immediate(log: VoteLog) -> None:
     names = log.agents(2)
     log.vote(names[0], 1)
     log.vote(names[1], 1, -1)
@@ -204,8 +204,8 @@ def test_manual_resolution_is_immediate_and_counts_triple(log: VoteLog) -> None:
     log.by_admin(events.FactResolved, fact=fact_id(1), fact_digest=digest_of(1), reason_digest=None, truth=0)
     opened = [evidence(log, name) for name in names]
 
-    assert [(3_000_000, 0), (0, 3_000_000)] == once == twice
-    assert turned == [(0, 3_000_000), (3_000_000, 0)]
+    assert [(1_000_000, 0), (0, 1_000_000)] == once == twice
+    assert turned == [(0, 1_000_000), (1_000_000, 0)]
     assert opened == [(0, 0), (0, 0)]
 
 
@@ -217,7 +217,7 @@ def test_resolution_overrides_a_settlement(log: VoteLog) -> None:
 
     log.by_admin(events.FactResolved, fact=fact_id(1), fact_digest=digest_of(1), reason_digest=None, truth=-1)
 
-    assert [evidence(log, name) for name in names] == [(0, 3_000_000)] * 4
+    assert [evidence(log, name) for name in names] == [(0, 1_000_000)] * 4
     assert row(log, "resolved, due") == (-1, None)
 
 
@@ -242,9 +242,9 @@ def test_votes_of_a_demoted_agent_weigh_less(log: VoteLog, before: str, after: s
 
 def test_lowering_never_makes_a_vote_weigh_more(log: VoteLog) -> None:
     log.agent("ann", "trusted")
-    log.vote("ann", 2)
-    for truth in (-1,):
-        log.by_admin(events.FactResolved, fact=fact_id(2), fact_digest=digest_of(2), reason_digest=None, truth=truth)
+    for fact in (2, 3, 4):
+        log.vote("ann", fact)
+        log.resolve(fact, -1)
     weighed = log.vote("ann", 1).weight_e6  # Beta(9, 4): ln(9/4) = .810930
 
     log.trust("ann", "standard")

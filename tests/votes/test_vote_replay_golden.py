@@ -8,10 +8,12 @@ import vote_replay
 from vote_kit import VoteLog
 
 from cortex.ledger.checkpoint import encode_base64
-from cortex.votes.policy import LINEAR, WEIGHTED
+from cortex.votes.policy import Policy
 
 SEED = 20_261_121
 EVENTS = 1_500
+# The default of earlier releases, whose ledgers must give the same tables as they did.
+POLICY = Policy(resolve=3)
 # SHA-256 of the dump of all consensus tables, leaves included.
 EXPECTED = "8fffb8ab969384e136ffcf96aca003ad96b6aa8bb5a7f6c4475139a6b8b7789b"
 
@@ -22,7 +24,7 @@ def _busy_log(folder: Path) -> VoteLog:
     (folder / "node.key").write_text(f"cortex-node-key/v1 {encode_base64(b'n' * 32)}\n")
     (folder / "node.key").chmod(0o600)
     chance = random.Random(SEED)
-    log = VoteLog(folder)
+    log = VoteLog(folder, policy=POLICY)
     names = [*log.agents(5), *log.agents(2, "trusted", "t"), *log.agents(4, "untrusted", "u")]
     for number in range(EVENTS):
         log.wait(minutes=chance.randrange(360))
@@ -35,10 +37,10 @@ def _busy_log(folder: Path) -> VoteLog:
             log.rotate(name, number)
         if number % 301 == 200:
             log.trust(name, chance.choice(("untrusted", "standard", "trusted")))
-    log.policy(LINEAR)
+    log.policy(Policy(resolve=3, rule="linear"))
     log.vote(names[0], 1)
     log.rotate_admin()
-    log.policy(WEIGHTED)
+    log.policy(POLICY)
     log.confirm_restore()
     log.trust(names[1], "revoked")
     return log

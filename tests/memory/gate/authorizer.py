@@ -34,6 +34,7 @@ EXCEPTIONS = {
     # These return no text, although their SQL or a complete row has it.
     "memory.search.collecting._read_revisions": "reads votes, whose SQL compares the texts of two revisions",
     "ops.facts.read._read_votes": "reads votes in the same way",
+    "memory.review.proposed._count_votes": "counts votes in the same way",
     "ops.facts.authors.find_person": "finds an author in the same way",
     "ops.search.search._passes_meta": "tests the `meta` of a near duplicate",
     "memory.learned.reading.CurrentFacts._find_next_id": "follows a link to a successor's id",

@@ -142,6 +142,19 @@ def test_bulk_key_affects_only_visible_items(desk: Desk) -> None:
     expect(button).to_contain_text(f"All {10 - shown}: retract")
 
 
+def test_bulk_key_leaves_a_refuted_proposal(desk: Desk) -> None:
+    desk.node.ask("POST", f"/v1/projects/{desk.project}/policy", admit="reviewed", yes=True)
+    refuted, _ = store_new(desk, 2)
+    desk.act_as("cy").ask("POST", f"/v1/facts/{refuted}/votes", vote=-1)
+    page = open_queue(desk, viewport={"width": 1280, "height": 1600})
+
+    press(page, "Shift+A", "Shift+A")
+
+    expect(page.get_by_text("Decide these proposals one at a time")).to_be_visible()
+    assert desk.show(refuted)["caveats"] == ["proposed, not admitted"]
+    assert [text for text in list_waiting(desk) if text in TEXTS] == [TEXTS[0]]
+
+
 def test_first_item_fits_a_phone_screen_without_scrolling(desk: Desk) -> None:
     desk.store_update()
     desk.store("The thumbnail cache holds 10 GB", valid_from="2026-01-01")

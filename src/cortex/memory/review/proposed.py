@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from cortex.base.plurals import format_count
+from cortex.db.connect import Tx
 from cortex.memory.admission import proposals
 from cortex.memory.anchors.stored import read_records
 from cortex.memory.facts import lookup
@@ -33,6 +34,11 @@ def find_cases(reader: RowReader, rows: Iterable[FactRow]) -> Iterator[ReviewCas
     for row in dict.fromkeys(rows):
         if row.is_proposal and (row.holds or row.valid_from > reader.now):
             yield _make_case(reader, row)
+
+
+def _count_votes(tx: Tx, row: FactRow) -> tuple[int, int]:
+    counts: Any = tx.execute(_VOTES, (row.row_id,)).fetchone()
+    return counts[0], counts[1]
 
 
 def _make_case(reader: RowReader, row: FactRow) -> ReviewCase:
@@ -69,12 +75,12 @@ def _make_case(reader: RowReader, row: FactRow) -> ReviewCase:
         sentences.append(f"It is valid until {row.valid_until[:10]}.")
     case = make_case("unconfirmed", row, " ".join(sentences))
     version = (case.version, [(old.id, old.salt) for old in displaced], record.wants_pin)
-    votes: Any = tx.execute(_VOTES, (row.row_id,)).fetchone()
+    votes_for, votes_against = _count_votes(tx, row)
     return case._replace(
         version=version,
         displaced=displaced,
         is_overtaken=is_overtaken,
         wants_pin=record.wants_pin,
-        votes_for=votes[0],
-        votes_against=votes[1],
+        votes_for=votes_for,
+        votes_against=votes_against,
     )
