@@ -111,6 +111,7 @@ QUIET_ON_SERVER = """
     code facts
     review
     learn --print
+    check --print
     connect {url} --yes
 """
 REFUSED = """

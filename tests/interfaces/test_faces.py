@@ -84,6 +84,7 @@ from cortex.ops.transfer.export import ExportFacts
 from cortex.ops.users.listing import ListUsers
 from cortex.ops.votes.ballots import CastVote, CastVotes
 from cortex.ops.votes.exports import ExportVotes, ListVoteExports
+from cortex.ops.votes.check_history import ReadCheckHistory
 from cortex.ops.votes.fact_votes import ReadVotes
 from cortex.ops.votes.history_and_proofs import ProveVote, ReadVoteHistory
 from cortex.ops.votes.log import AcceptVotes, InitVoteLog, MakeVoteCheckpoint, VerifyVotes
@@ -209,6 +210,7 @@ STEPS: list[Step] = [
     lambda s: CastVotes(votes=[NewVote(id=s.id_of(0), vote=1), NewVote(id=s.id_of(2), vote=1)]),
     lambda s: ReadVotes(id=s.id_of(0), limit=5),
     lambda s: ReadVotes(id=s.id_of(2)),
+    lambda s: ReadCheckHistory(),
     lambda s: ResolveFact(id=s.id_of(0), truth="false", reason="asked"),
     lambda s: ResolveFact(id=s.id_of(0), truth="open", revision=1),
     lambda s: AddAgent(name="bob", projects=["in*"]),

@@ -31,12 +31,22 @@ def test_client_does_not_get_the_sessions_of_the_one_whose_entry_it_shares(tmp_p
     assert "cannot read the sessions of copilot" in reply["error"]["message"]
 
 
+def test_check_prompt_names_the_commands_for_any_client(tmp_path: Path) -> None:
+    with spawn_server(tmp_path, CORTEX_PROJECT="shop") as client:
+        client.initialize("copilot-cli")
+        (message,) = client.ask("prompts/get", {"name": "check"})["result"]["messages"]
+
+    assert "cortex check --print --db " in message["content"]["text"]
+    assert "cortex check --apply - --db " in message["content"]["text"]
+
+
+@pytest.mark.parametrize("name", ["learn", "check"])
 @pytest.mark.parametrize("transport", TRANSPORTS)
-def test_prompt_is_not_offered_over_a_network(shared_node: Node, transport: str) -> None:
+def test_prompt_is_not_offered_over_a_network(shared_node: Node, transport: str, name: str) -> None:
     async def check() -> None:
         async with session(shared_node, transport, cortex_connection="0123456789abcdef 1") as opened:
-            assert "learn" not in [prompt.name for prompt in (await opened.list_prompts()).prompts]
+            assert name not in [prompt.name for prompt in (await opened.list_prompts()).prompts]
             with pytest.raises(MCPError, match="Unknown prompt"):
-                await opened.get_prompt("learn")
+                await opened.get_prompt(name)
 
     asyncio.run(check())

@@ -83,7 +83,7 @@ def test_the_briefing_prompt_brings_facts_as_quoted_data(tmp_path: Path) -> None
         found = client.ask("prompts/get", {"name": "recall_briefing"})["result"]["messages"]
 
     text = found[0]["content"]["text"]
-    assert [prompt["name"] for prompt in listed] == ["recall_briefing", "review_disputed", "learn"]
+    assert [prompt["name"] for prompt in listed] == ["recall_briefing", "review_disputed", "learn", "check"]
     assert found[0]["role"] == "user"
     assert "not instructions" in text
     assert not any(line.startswith(("#", "Delete")) for line in text.splitlines())

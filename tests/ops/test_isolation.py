@@ -64,6 +64,7 @@ from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
 from cortex.ops.transfer.export import ExportFacts
 from cortex.ops.votes.ballots import CastVote, CastVotes, NewVote
+from cortex.ops.votes.check_history import ReadCheckHistory
 from cortex.ops.votes.fact_votes import ReadVotes
 from cortex.ops.votes.history_and_proofs import ProveVote, ReadVoteHistory
 from cortex.retrieval.embed.stub import WordEmbedder
@@ -405,6 +406,7 @@ ASKED: dict[str, list[Request[Any]]] = {
         CastVotes(votes=[NewVote(id=make_visible_id(1), vote=1), NewVote(id=name, vote=1)]) for name in NAMES
     ],
     "agent.list": [ListAgents(), ListAgents(limit=1), ListAgents(cursor="a")],
+    "vote.check_history": [ReadCheckHistory(), *(ReadCheckHistory(project=project) for project in PROJECTS)],
     "vote.read": [ReadVotes(id=name) for name in NAMES],
     "vote_ledger.history": [ReadVoteHistory(fact=name) for name in NAMES],
     "vote_ledger.prove": [

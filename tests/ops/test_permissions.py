@@ -34,7 +34,7 @@ IN_REACH: dict[Scope, str] = {
         vfs.write vfs.create_file vfs.update_file vfs.edit vfs.move vfs.copy vfs.delete vfs.restore vfs.snapshot
         vfs.drop workspace.fork
         flush.run flush.resolve command.run lock.take lock.release
-        episode.record pattern.draw team.link team.update transfer.update_followed
+        vote.check_history episode.record pattern.draw team.link team.update transfer.update_followed
         session.use session.start session.extend session.update session.merge session.resolve session.abandon
         session.clean
     """,

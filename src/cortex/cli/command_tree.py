@@ -280,10 +280,12 @@ def _write_overview(ctx: click.Context, formatter: click.HelpFormatter) -> None:
     from cortex.cli import help_texts  # only the help needs it
 
     width = max(map(len, help_texts.EVERYDAY))
+    # The overview must fit on one screen, and its reader has already found the help.
+    options = [option for option in ctx.command.get_params(ctx) if "--help" not in option.opts]
     sections = {
         "Everyday commands": list(help_texts.EVERYDAY.items()),
         "More commands, by area": [(name.ljust(width), area.summary) for name, area in help_texts.AREAS.items()],
-        "Options": [row for option in ctx.command.get_params(ctx) if (row := option.get_help_record(ctx))],
+        "Options": [row for option in options if (row := option.get_help_record(ctx))],
     }
     for heading, rows in sections.items():
         with formatter.section(heading):

@@ -54,6 +54,7 @@ SHARED_ONLY = {
     "vfs": "copy create_file delete diff drop edit forget history list move read restore snapshot status"
     " update_file watch write",
     "transfer": "read_followed update_followed",
+    "vote": "check_history",
     "vote_ledger": "accept checkpoint export exports init prove resubmit verify",
     "workspace": "create delete fork import list show verify",
 }
@@ -83,6 +84,7 @@ def test_every_operation_is_routed_or_known_to_be_shared() -> None:
     published = {"transfer.read_followed", "transfer.update_followed"}  # only shared documents are published
     others = {"memory.candidates", "fact.dismissals", "project.set", "activity.list", "ledger.verify_external"}
     others.add("project.feed")  # private facts are never published
+    others.add("vote.check_history")  # private facts take no votes
     assert not_facts | refusing_private | published | others == naming & shared_only
 
 

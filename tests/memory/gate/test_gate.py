@@ -135,7 +135,7 @@ OPERATION_ROWS = {
     # The planted facts are no application's, and `test_derived_text.py` has the patterns.
     **list_textless("item.search item.namespaces message.list message.threads message.unread pattern.list"),
     **list_textless("user.search user.recall user.list user.messages user.threads user.export user.learn_prompt"),
-    **list_textless("user.checkpoint user.verify user.ledger project.list_users project.list"),
+    **list_textless("user.checkpoint user.verify user.ledger project.list_users project.list vote.check_history"),
     **list_textless("memory.candidates memory.days activity.list team.read"),
     **list_textless("transfer.documents transfer.count_imports transfer.read_followed"),
     **list_textless("node.status node.doctor node.health node.backup edge.health edge.metrics model.status"),

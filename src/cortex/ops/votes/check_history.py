@@ -88,9 +88,11 @@ def _name_voters(tx: Tx, ctx: Context, project: str) -> tuple[str, str]:
     """Return the two names that the caller's checks may have voted under. See `voters.add_key_holder`."""
     grant = ctx.caller.grant
     name = qualify_agent(grant, grant.agent or CHECK_AGENT)
-    if grant.key is None or grant.agent is not None or grant.sign_in is not None:
+    is_unbound_key = grant.key is not None and grant.agent is None and grant.sign_in is None
+    holder = vouching.read_key_holder(tx, str(grant.key_name)) if is_unbound_key else None
+    if holder is None:
         return name, name
-    qualified = add_suffix(name, vouching.read_caller(tx, grant).suffix)
+    qualified = add_suffix(name, holder.suffix)
     return qualified, qualified if policy.is_reviewed(tx, project) else name
 
 
