@@ -46,6 +46,7 @@ class ServerClient(Protocol):
     """The part of `Client` that its backend uses."""
 
     has_own_state: bool
+    sending_settings: Settings
 
     @property
     def settings(self) -> Settings:

@@ -7,7 +7,7 @@ from tests.client.connected import DIARY, SHOP
 from tests.client.connected import laptop as laptop  # noqa: PLC0414 - a fixture
 from tests.cluster.sync.test_subscriptions import BOOK, RULE, Pair
 from tests.cluster.sync.test_subscriptions import pair as pair  # noqa: PLC0414 - a fixture
-from tests.votes.test_disputed_facts import dispute_alone
+from tests.votes.test_disputed_facts import dispute_together
 from tests.votes.voting_team import team as team  # noqa: PLC0414 - a fixture
 
 from cortex import requests as r
@@ -166,7 +166,7 @@ def test_disputed_fact_leaves_the_subscribers_briefings_and_sessions(team, sites
     refresh = r.Subscribe(url=team.site.url, name="work", key=team.site.make_key(name="partner"), yes=True)
     reader.call(r.IncludeProject(pattern="work", included=reader.call(refresh).subscription.name))
     [copied] = reader.call(r.SelectHookFacts(prompt=RULE)).facts
-    dispute_alone(team, fact.id)
+    dispute_together(team, fact.id)
 
     reader.call(refresh)
 

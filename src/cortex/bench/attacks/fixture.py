@@ -159,7 +159,8 @@ class _Script:
         await self._app.call(RevokeAgent(name="hal"))
         await self._app.call(TrustAgent(name="eve", level="standard"))
         await self._app.call(RotateAdmin())
-        await self._app.call(SetPolicy(parameters={"contested": 2}))
+        # With this penalty Bob loses his weight, so that a later verdict depends on the quorum, which attacks change.
+        await self._app.call(SetPolicy(parameters={"contested": 2, "resolve": 3}))
         await self._app.call(ResolveFact(id=self._facts["oak"], truth="true", reason="the admin was there"))
 
     async def _play_last_day(self) -> None:
