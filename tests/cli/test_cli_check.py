@@ -230,6 +230,7 @@ def test_searches_show_the_default_branch_without_secrets(ana, model):
     sent = "\n".join(model.prompts)
     assert "ci.py:\n1: # marker" in sent
     assert "3: LAST = 1" in sent
+    assert '"ghp_"\n(no match)' in sent
     assert [text for text in ("in-env", "MIIEow", TOKEN, "Xk29fjs7Qp", "untracked", "root:") if text in sent] == []
 
 
@@ -278,6 +279,16 @@ def test_fact_is_checked_again_only_if_it_or_its_evidence_changes(ana, model):
 
     ana.run("revise", right, f"{RETRIES} in all")
     assert list_verdicts(check(ana, "--yes")) == {right: "confirmed"}
+
+
+def test_line_with_an_invisible_character_stays_valid_evidence(ana, model):
+    push_files(ana, {"config.py": "RETRIES = 3  # \u26a0\ufe0f see\u200bdocs\n"})
+    ana.store(RETRIES)
+    check(ana, "--yes")
+
+    push_files(ana, {"other.py": "pass\n"})
+
+    assert check(ana, "--yes")["checked"] == []
 
 
 def test_person_overrules_a_finding(ana):

@@ -148,11 +148,90 @@ def test_true_proposal_cannot_end_an_unrelated_fact(ana, ben, job):
     assert f"it replaces {old[-8:]}" in read_admission(ana, new)
 
 
-def test_disputed_proposal_waits_for_the_maintainer(company, ben, job):
-    fact = ben.store(RETRIES)
-    company.join("cy").run("vote", fact, "-1", "--reason", "Production overrides it")
+def test_correction_cannot_drop_the_rest_of_a_fact(ana, ben, job):
+    old = ana.store(f"{WRONG_PORT}. Never deploy without two approvals.")
+    new = ben.store(RIGHT_PORT, "--replaces", old)
+
+    assert check(job, "--yes", code=1)["admitted"] == []
+    assert "does more than correct" in read_admission(ana, new)
+
+
+def test_proposal_cannot_pass_as_a_section_of_a_rule_file(ben, job):
+    ben.store(RETRIES, "--key", "CLAUDE.md#retries", "--source", "CLAUDE.md#retries")
 
     assert check(job, "--yes")["admitted"] == []
+
+
+def test_disputed_proposal_waits_for_the_maintainer_even_after_an_edit(company, ana, ben, job):
+    fact = ben.store(RETRIES)
+    ben.store(VAGUE)
+    company.join("cy").run("vote", fact, "-1", "--reason", "Production overrides it")
+    ben.run("revise", fact, "--tag", "network")
+
+    assert check(job, "--yes")["admitted"] == []
+    ana.run("review", "--kind", "unconfirmed", "--decide", "accept", "--yes", code=1)
+    assert read_admission(ana, fact).startswith("Proposed")
+
+
+def test_revoked_checker_admits_nothing_more(company, ana, ben, job):
+    old = ana.store(VAGUE, "--key", "orders")
+    new = ben.store(RETRIES, "--key", "orders")
+    check(job, "--yes")
+    ana.run("key", "revoke", "ci")
+
+    ana.run("retract", old)
+    ben.run("vote", new, "+1")
+
+    assert "no longer valid" in read_admission(ana, new)
+
+
+def test_members_invented_result_hides_no_finding(ben, job):
+    fact = ben.store(WRONG_PORT)
+    ben.run("vote", fact, "-1", "--reason", "Contradicted: o\nEvidence: no.py:1: invented\nCommit: 0123456789ab")
+
+    assert check(job)["contradictions"] == []
+    assert check(job, "--yes", code=1)["new"] == 1
+
+
+def test_overruled_finding_is_not_raised_by_another_check(ana, ben, job):
+    fact = ana.store(WRONG_PORT)
+    check(ben, "--yes", code=1)
+
+    ana.run("resolve", fact, "true")
+
+    assert check(job, "--yes")["checked"] == []
+
+
+def test_members_of_an_open_project_have_their_own_results(company, model):
+    cy, ben = map(company.join, ("cy", "ben"))
+    push_files(cy, {"config.py": CONFIG})
+    ben.pull()
+    fact = cy.store(WRONG_PORT)
+    check(cy, "--yes", code=1)
+    model.reply = judge({})
+
+    assert list_verdicts(check(ben, "--yes")) == {fact: "unclear"}
+    assert check(ben, "--yes")["checked"] == []
+    assert ben.ask("show", fact)["objection"]["agent"].startswith("cortex-check@cy@")
+
+
+def test_job_with_the_former_name_of_a_project_still_checks(ana, ben, job):
+    ana.store(VAGUE)
+    ana.run("project", "rename", SHOP, "acme/store")
+    fact = ben.store(RETRIES)
+
+    assert check(job, "--yes")["admitted"] == [fact]
+    assert check(job, "--yes")["checked"] == []
+
+
+def test_checker_does_not_guess_the_default_branch(ben, job, model):
+    ben.store(RETRIES)
+    job.git("remote", "set-url", "origin", "https://git.example/acme/shop.git")
+
+    assert "set-head" in check(job, "--yes", code=1)["problems"][0]
+    assert model.requests == []
+    job.git("remote", "set-head", "origin", "main")
+    assert check(job, "--yes")["admitted"] != []
 
 
 def test_maintainer_overrules_an_admission_for_good(ana, ben, job):
@@ -160,10 +239,10 @@ def test_maintainer_overrules_an_admission_for_good(ana, ben, job):
     check(job, "--yes")
 
     ana.run("retract", fact)
-    again = ben.store(RETRIES)
+    again = ben.store(f"{RETRIES}.")
 
     assert check(job, "--yes")["admitted"] == []
-    assert "already had this text" in read_admission(ana, again)
+    assert "has had this text before" in read_admission(ana, again)
 
 
 def test_maintainer_accepts_a_contradicted_proposal(ana, ben, job):
@@ -175,7 +254,9 @@ def test_maintainer_accepts_a_contradicted_proposal(ana, ben, job):
 
     assert item["contradictions"][0]["quote"] == "PORT = 9000"
     assert "Admitted by the maintainer" in read_admission(ana, fact)
-    assert check(job, "--yes")["checked"] == []
+    ben.run("vote", fact, "+1")
+    ben.store(RIGHT_PORT, "--replaces", fact)
+    assert check(job, "--yes")["admitted"] == []
 
 
 def test_evidence_comes_only_from_the_pushed_default_branch(company, ben, model):

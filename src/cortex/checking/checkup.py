@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Collection
+from contextlib import ExitStack
 from pathlib import Path
 
 from msgspec import structs
@@ -17,7 +18,7 @@ from cortex.errors import Conflict, Invalid, NotFound
 from cortex.learning.known_facts import KNOWN_FACTS_MAX, list_all_facts, read_secrets
 from cortex.learning.planning import DEFAULT_DAYS
 from cortex.learning.target import LearnTarget
-from cortex.memory.checks.check_results import VOTES, CheckResult, format_reason
+from cortex.memory.checks.check_results import VOTES, CheckResult, format_reason, parse_reason
 from cortex.memory.model import Fact
 from cortex.memory.recall import ranks
 from cortex.ops.facts.read import ListFacts, ShowFact
@@ -58,6 +59,13 @@ class Checkup:
     async def select_facts(self, target: LearnTarget, names: Collection[str] = ()) -> None:
         """Choose the facts for a model: the named ones, or else all that are due."""
         self.history = await target.call(ReadCheckHistory(project=target.project))
+        if self.history.may_admit and target.settings.has_hub_file:
+            raise Conflict("a device cannot be a project's checker", "use its API key with CORTEX_URL and CORTEX_KEY")
+        if self.history.may_admit and not self.files.is_declared_default():
+            raise Conflict(
+                f"a checker needs the remote's default branch, and git does not say that it is {self.files.branch}",
+                "run `git fetch origin` and `git remote set-head origin --auto`",
+            )
         checkable = await selection.select_checkable(target, self.facts, self.report.notes)
         if names:
             facts = await selection.select_named(target, checkable, names)
@@ -99,7 +107,8 @@ class Checkup:
 
     def _update_contradictions(self, fact: Fact, result: CheckResult) -> None:
         """A model may copy more or less of a statement than last time, so any overlap makes it a known one."""
-        known = [each.statement for each in self.report.contradictions if each.fact == fact.id]
+        earlier = parse_reason(self.history.reasons.get(fact.id)) if self.history else None
+        known = [each.statement for each in earlier.evidence if each.statement] if earlier else []
         self.report.contradictions = [each for each in self.report.contradictions if each.fact != fact.id]
         for evidence in result.evidence:
             if evidence.statement:
@@ -109,17 +118,18 @@ class Checkup:
                 )
 
 
-async def open_checkup(target: LearnTarget, folder: Path) -> Checkup:
-    """Read the project's facts and its repository. The caller closes `files`."""
+async def open_checkup(target: LearnTarget, folder: Path, cleanup: ExitStack) -> Checkup:
+    """Read the project's facts and its repository. `cleanup` ends the git process that reads the files."""
     clone = find_clone(target.settings, target.project, folder, target.project)
     if clone is None:
         raise NotFound(f"cannot find the git repository of {target.project}", "run `cortex check` in its folder")
-    facts = await list_all_facts(target, ListFacts(project=target.project))
-    facts = [fact for fact in facts if fact.project == target.project]
-    report = CheckReport(project=target.project, contradictions=await findings.list_contradictions(target, facts))
-    if len(facts) >= KNOWN_FACTS_MAX:
+    listed = await list_all_facts(target, ListFacts(project=target.project))
+    facts = [fact for fact in listed if not ranks.is_included(fact)]
+    is_shared = target.shared is None or target.settings.has_hub_file or target.settings.roster_path.exists()
+    files = await asyncio.to_thread(BranchFiles, clone.git_dir, await read_secrets(target), is_shared=is_shared)
+    cleanup.callback(files.close)
+    report = CheckReport(project=target.project, commit=files.commit)
+    report.contradictions = await findings.list_contradictions(target, files, facts)
+    if len(listed) >= KNOWN_FACTS_MAX:
         report.problems.append(f"only the newest {KNOWN_FACTS_MAX:,} facts were checked")
-    secrets = await read_secrets(target)
-    files = await asyncio.to_thread(BranchFiles, clone.git_dir, secrets, is_shared=target.shared is None)
-    report.commit = files.commit
     return Checkup(clone, files, facts, report)

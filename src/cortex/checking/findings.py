@@ -8,6 +8,7 @@ from msgspec import structs
 from cortex.base import times
 from cortex.checking.model import CheckReport, Contradiction, GoneName
 from cortex.checking.selection import find_own_file
+from cortex.checking.source import BranchFiles
 from cortex.learning.target import LearnTarget
 from cortex.memory.checks.check_results import parse_reason
 from cortex.memory.model import Fact, is_resolved_false
@@ -53,15 +54,15 @@ def _find_removal_time(clone: Clone, fact: Fact, name: str) -> str:
     return times.from_micros(int(max(ends) * 1_000_000))
 
 
-async def list_contradictions(target: LearnTarget, facts: Sequence[Fact]) -> list[Contradiction]:
-    """List what anyone's checks have contradicted, unless a person has overruled it or the fact has changed."""
+async def list_contradictions(target: LearnTarget, files: BranchFiles, facts: Sequence[Fact]) -> list[Contradiction]:
+    """List what anyone's checks have contradicted, while the quote exists and no person has overruled it."""
     contradictions = {}
     for fact in facts:
         if fact.objection is None or is_resolved_false(fact):
             continue
         for vote in (await target.call(ShowFact(id=fact.id))).votes:
             result = parse_reason(vote.reason) if vote.vote < 0 else None
-            for evidence in result.evidence if result else ():
+            for evidence in filter(files.has_evidence, result.evidence if result else ()):
                 contradiction = Contradiction(**structs.asdict(evidence), fact=fact.id, is_new=False)
                 contradictions[fact.id, evidence.statement, evidence.cite()] = contradiction
     return list(contradictions.values())

@@ -16,7 +16,7 @@ class GoneName(Result, frozen=True, kw_only=True):
 
 
 class Contradiction(Evidence, frozen=True, kw_only=True):
-    """A false statement of the fact with the id `fact`. It is new unless an earlier check has reported it."""
+    """A false statement of a fact. It is new if this run has found it, and the caller's last check had not."""
 
     fact: str
     is_new: bool

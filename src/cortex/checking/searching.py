@@ -91,6 +91,9 @@ def _find_lines(files: BranchFiles, text: str, path: str, below: list[str]) -> l
     """List the matching lines. Code comes before prose, and outer files before inner ones."""
     wanted = text.lower()
     names = sorted(files.list_matching(text, path), key=lambda name: (name.endswith(_PROSE_ENDINGS), name.count("/")))
+    # A match inside a secret must not show, or a model could guess the secret piece by piece.
+    examined = _MATCHING_FILES_MAX + _NAMED_FILES_MAX
+    names[:examined] = [name for name in names[:examined] if wanted in (files.read_text(name) or "").lower()]
     shown = names[:_MATCHING_FILES_MAX]
     output = []
     if named := sorted(name for name in below if wanted in name.lower()):

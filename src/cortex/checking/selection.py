@@ -92,7 +92,7 @@ async def select_due(files: BranchFiles, checkable: Sequence[Fact], history: Che
 
     def is_due(fact: Fact) -> bool:
         if fact.id not in history.reasons:
-            return True
+            return not fact.resolved  # a person may have overruled another's check
         # An API key that is bound to an agent also casts other votes as that agent. A check must not replace those.
         result = parse_reason(history.reasons[fact.id])
         return result is not None and _has_changed(files, result)
@@ -122,8 +122,4 @@ async def select_due(files: BranchFiles, checkable: Sequence[Fact], history: Che
 def _has_changed(files: BranchFiles, result: CheckResult) -> bool:
     if files.commit.startswith(result.commit):
         return False
-    for evidence in result.evidence:
-        line = files.find_quote(evidence.path, evidence.quote)
-        if line is None or line.text != evidence.quote:
-            return True
-    return files.has_changed(result.watched, result.commit)
+    return not all(map(files.has_evidence, result.evidence)) or files.has_changed(result.watched, result.commit)

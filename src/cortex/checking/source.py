@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from cortex.base import rule_scopes
-from cortex.base.quoting import flatten
+from cortex.base.quoting import blank_hidden, flatten
 from cortex.base.sensitive import credentials, personal
 from cortex.base.sensitive.match import Match
 from cortex.base.sensitive.secret_files import is_secret_file
@@ -20,6 +20,7 @@ from cortex.git.model import LINK
 from cortex.git.program import Git
 from cortex.importers.decoding import find_unicode_codec
 from cortex.importers.following import checkouts
+from cortex.memory.checks.check_results import Evidence
 from cortex.memory.facts.team import TEAM_FOLDER
 from cortex.repository import branch
 
@@ -55,6 +56,17 @@ class BranchFiles:
 
     def close(self) -> None:
         self._git.close()
+
+    def is_declared_default(self) -> bool:
+        """Check that the remote has named this branch as its default. Otherwise Cortex has guessed by the name."""
+        git_dir = self._git.folders.common
+        remote = checkouts.find_remote(git_dir)
+        heads = (checkouts.read_remote_head, checkouts.read_local_head)
+        return remote is not None and any(self.branch == f"{remote}/{read(git_dir, remote)}" for read in heads)
+
+    def has_evidence(self, evidence: Evidence) -> bool:
+        line = self.find_quote(evidence.path, evidence.quote)
+        return line is not None and line.text == evidence.quote
 
     def read_text(self, path: str) -> str | None:
         """Return a tracked file without its secrets. Return None for a binary, very large or secrets file."""
@@ -97,7 +109,7 @@ class BranchFiles:
 
     def has_changed(self, texts: list[str], commit: str) -> bool:
         """Check whether one of the texts is in a line or a path that has changed since a commit."""
-        if not texts or self.commit.startswith(commit):
+        if not texts:
             return False
         if commit not in self._diffs:
             self._diffs[commit] = self._read_diff(commit)
@@ -128,7 +140,7 @@ class BranchFiles:
         text = _redact_keeping_lines(text, credentials.find(text))
         for secret in sorted(self._secrets, key=len, reverse=True):
             text = text.replace(secret, f"[{self._secrets[secret]} removed]" + "\n" * secret.count("\n"))
-        return _redact_keeping_lines(text, personal.find(text))
+        return blank_hidden(_redact_keeping_lines(text, personal.find(text)))
 
 
 def _redact_keeping_lines(text: str, matches: tuple[Match, ...]) -> str:

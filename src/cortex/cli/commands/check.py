@@ -2,7 +2,7 @@
 
 import asyncio
 import sys
-from contextlib import ExitStack, closing
+from contextlib import ExitStack
 from dataclasses import dataclass
 from typing import Any
 
@@ -97,8 +97,7 @@ def _run_check(settings: Settings, options: CheckOptions) -> int:
 
     async def prepare(stack: ExitStack) -> tuple[Checkup, ConfiguredModel | None]:
         async with open_target(settings, folder) as target:
-            checkup = await open_checkup(target, folder)
-            stack.enter_context(closing(checkup.files))
+            checkup = await open_checkup(target, folder, stack)
             if not options.ids:
                 await checkup.find_without_model(target, folder, options.since)
             try:
@@ -160,8 +159,8 @@ async def _run_step(settings: Settings, reply: str | None, *, as_json: bool) -> 
     """Print the next request, or apply a reply. Findings do not fail a step, so that an agent goes on."""
     folder = get_current_folder()
     async with open_target(settings, folder) as target:
-        checkup = await open_checkup(target, folder)
-        with closing(checkup.files):
+        with ExitStack() as stack:
+            checkup = await open_checkup(target, folder, stack)
             await checkup.select_facts(target)
             text = runs.print_request(checkup) if reply is None else await runs.apply_reply(checkup, target, reply)
     report = checkup.report

@@ -17,7 +17,7 @@ def name_admitter(
     return f"{role}:owner" if key_name is None else f"{role}:key:{key_name}"
 
 
-def find_checker(actor: str) -> str | None:
+def read_checker_name(actor: str) -> str | None:
     """Return the name of the API key, if the actor of an admission mark is a checker."""
     role, _, name = actor.partition(":key:")
     return name if role == "checker" else None

@@ -26,7 +26,7 @@ def describe_admission(tx: Tx, fact: Fact, now: str) -> str | None:
         return f"{author} Only a maintainer can admit it, because it needs a pin."
     if not proposals.needs_decision(fact.type, fact.project):
         return f"{author} It is personal, so only that person's agents get it."
-    if checker.has_verdict(tx, fact, "confirmed") and (reason := checker.explain_obstacle(tx, fact, record, now)):
+    if checker.find_result(tx, fact, "confirmed") and (reason := checker.explain_obstacle(tx, fact, record, now)):
         return f"{author} The checker has confirmed it, but cannot admit it, because {reason}."
     if reason := explain_need_of_maintainer(tx, fact, now):
         return f"{author} Only a maintainer can admit it, because {reason}."
@@ -36,7 +36,8 @@ def describe_admission(tx: Tx, fact: Fact, now: str) -> str | None:
 def _describe_mark(tx: Tx, fact: Fact, actor: str, at: str) -> str:
     """Later votes begin a new tally, so this sentence keeps the evidence on which a checker admitted the fact."""
     sentence = f"Admitted by {actors.describe_admitter(actor)} on {at[:10]}."
-    if result := checker.read_result(tx, fact, actors.find_checker(actor), until=at):
+    key_name = actors.read_checker_name(actor)
+    if key_name is not None and (result := checker.read_admitting_result(tx, fact, key_name, at)):
         return f"{sentence} Evidence at commit {result.commit}: {'; '.join(each.cite() for each in result.evidence)}"
     return sentence
 

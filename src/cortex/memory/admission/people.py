@@ -54,3 +54,9 @@ def count_people(tx: Tx, fact_id: str, digest: bytes, vote: int, *, besides: str
     """
     query = f"SELECT {build_count_sql('?1', '?2', '?3', besides='?4')}"
     return query_integer(tx, query, (fact_id, digest, vote, besides))
+
+
+def count_opponents(tx: Tx, proposal_id: str) -> int:
+    """Count the agents whose latest vote on any revision is against it, so that a small edit sheds no vote."""
+    latest = "SELECT vote, counted, max(leaf) FROM vote_current WHERE fact = ? GROUP BY agent"
+    return query_integer(tx, f"SELECT count(*) FROM ({latest}) WHERE vote < 0 AND counted", (proposal_id,))

@@ -1,11 +1,10 @@
 """The review cases of a reviewed project's proposals. They have a kind that older clients can decode and decide."""
 
 from collections.abc import Iterable, Iterator
-from typing import Any
 
 from cortex.base.plurals import format_count
-from cortex.db.connect import Tx
-from cortex.memory.admission import checker, proposals
+from cortex.db.connect import Tx, query_integer
+from cortex.memory.admission import checker, people, proposals
 from cortex.memory.anchors.stored import read_records
 from cortex.memory.facts import lookup
 from cortex.memory.gate import audience
@@ -16,10 +15,7 @@ from cortex.memory.review.rows import FactRow, RowReader
 
 # The queue has the oldest proposals, up to this number. Deciding them brings up the next ones.
 PROPOSALS_MAX = 1_000
-_VOTES = (
-    f"SELECT ifnull({select_tally('v.counted_pro', '0')}, 0), ifnull({select_tally('v.counted_con', '0')}, 0)"
-    " FROM revision AS r WHERE r.id = ?"
-)
+_SUPPORTERS = f"SELECT ifnull({select_tally('v.counted_pro', '0')}, 0) FROM revision AS r WHERE r.id = ?"
 
 
 def read_waiting(reader: RowReader) -> list[FactRow]:
@@ -37,8 +33,7 @@ def find_cases(reader: RowReader, rows: Iterable[FactRow]) -> Iterator[ReviewCas
 
 
 def _count_votes(tx: Tx, row: FactRow) -> tuple[int, int]:
-    counts: Any = tx.execute(_VOTES, (row.row_id,)).fetchone()
-    return counts[0], counts[1]
+    return query_integer(tx, _SUPPORTERS, (row.row_id,)), people.count_opponents(tx, row.id)
 
 
 def _make_case(reader: RowReader, row: FactRow) -> ReviewCase:
@@ -83,5 +78,5 @@ def _make_case(reader: RowReader, row: FactRow) -> ReviewCase:
         wants_pin=record.wants_pin,
         votes_for=votes_for,
         votes_against=votes_against,
-        is_refuted=checker.has_verdict(tx, fact, "contradicted"),
+        is_refuted=checker.find_result(tx, fact, "contradicted") is not None,
     )

@@ -116,6 +116,6 @@ def _find_admitter(tx: Tx, fact: Fact, now: str) -> str | None:
     is_verified = digest is not None and not explain_need_of_maintainer(tx, fact, now)
     if is_verified and people.count_people(tx, fact.id, digest, 1, besides=record.by) >= people.PEOPLE_MIN:
         return actors.BY_VOTES
-    if checker.has_verdict(tx, fact, "confirmed") and not checker.explain_obstacle(tx, fact, record, now):
+    if checker.find_result(tx, fact, "confirmed") and not checker.explain_obstacle(tx, fact, record, now):
         return actors.name_admitter("checker", None, policy.find_checker(tx, fact.project))
     return None

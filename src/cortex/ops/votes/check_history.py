@@ -19,6 +19,7 @@ from cortex.ops.agent_names import add_suffix, qualify_agent
 from cortex.ops.agents import vouching
 from cortex.ops.context import Context
 from cortex.ops.operation import Access, Remote, Request, operation
+from cortex.ops.permissions import Permissions
 from cortex.settings import Settings
 
 DELIVERED_MAX = 2_000
@@ -27,7 +28,7 @@ _FACT_ID = re.compile(rb'\["([0-9a-f-]{36})"')
 _CURRENT = "r.retired_at IS NULL AND r.project_id = (SELECT id FROM project WHERE name = ?)"
 _OWN_REASONS = (
     f"SELECT r.fact_id, ifnull(e.reason, '') FROM revision AS r CROSS JOIN {VOTES_ON_STATEMENT}"
-    f" WHERE {_CURRENT} AND c.agent IN (?, ?) AND (c.vote <> 0 OR e.reason IS NOT NULL) ORDER BY c.leaf"
+    f" WHERE {_CURRENT} AND c.agent = ? AND (c.vote <> 0 OR e.reason IS NOT NULL) ORDER BY c.leaf"
 )
 _IS_CURRENT = f"SELECT 1 FROM revision AS r WHERE {_CURRENT} AND r.fact_id = ?"
 
@@ -69,7 +70,7 @@ async def read(ctx: Context, request: ReadCheckHistory) -> CheckHistory:
     deliveries = await asyncio.to_thread(_count_deliveries, ctx.settings)
 
     def run(tx: Tx) -> CheckHistory:
-        rows: Any = tx.execute(_OWN_REASONS, (project, *_name_voters(tx, ctx, project)))
+        rows: Any = tx.execute(_OWN_REASONS, (project, _name_voter(tx, grant)))
         delivered = [
             fact_id for fact_id, _ in deliveries.most_common() if tx.execute(_IS_CURRENT, (project, fact_id)).get
         ]
@@ -84,16 +85,12 @@ async def read(ctx: Context, request: ReadCheckHistory) -> CheckHistory:
     return await ctx.database.read(run)
 
 
-def _name_voters(tx: Tx, ctx: Context, project: str) -> tuple[str, str]:
-    """Return the two names that the caller's checks may have voted under. See `voters.add_key_holder`."""
-    grant = ctx.caller.grant
+def _name_voter(tx: Tx, grant: Permissions) -> str:
+    """Return the name under which the caller's checks are counted. See `voters.add_key_holder`."""
     name = qualify_agent(grant, grant.agent or CHECK_AGENT)
     is_unbound_key = grant.key is not None and grant.agent is None and grant.sign_in is None
     holder = vouching.read_key_holder(tx, str(grant.key_name)) if is_unbound_key else None
-    if holder is None:
-        return name, name
-    qualified = add_suffix(name, holder.suffix)
-    return qualified, qualified if policy.is_reviewed(tx, project) else name
+    return name if holder is None else add_suffix(name, holder.suffix)
 
 
 def _count_deliveries(settings: Settings) -> Counter[str]:

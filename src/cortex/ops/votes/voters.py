@@ -8,6 +8,7 @@ from cortex.errors import CortexError
 from cortex.memory.admission import disputes, people, policy
 from cortex.memory.admission.describing import explain_need_of_maintainer
 from cortex.memory.admission.proposals import read_proposed
+from cortex.memory.checks.check_results import CHECK_AGENT
 from cortex.memory.facts import lookup, vote_target
 from cortex.ops.agent_names import add_suffix
 from cortex.ops.agents import persons, vouching
@@ -24,14 +25,18 @@ _HOLDER = f"SELECT {people.build_holder_sql('?1', '?2')}"
 async def add_key_holder(ctx: Context, votes: Sequence[NewVote], names: list[str]) -> list[str]:
     """Add the holder of an unbound API key to the voters' names, in a reviewed project or if they are vouched for.
 
-    A signed ballot keeps its name, so it counts for no person unless its agent is bound to the sender's API key.
+    Everyone's checks vote under one name, so that name always gets its holder. A signed ballot keeps its name, so it
+    counts for no person unless its agent is bound to the sender's API key.
     """
     grant = ctx.caller.grant
-    if grant.key is None or grant.agent is not None or ctx.database.try_read_cached(_people_matter) is False:
+    if grant.key is None or grant.agent is not None:
+        return names
+    is_check = CHECK_AGENT in names
+    if not is_check and ctx.database.try_read_cached(_people_matter) is False:
         return names
 
     def rename(tx: Tx) -> list[str]:
-        if not _people_matter(tx):
+        if not (is_check or _people_matter(tx)):
             return names
         holder = vouching.read_caller(tx, grant)
         return [_choose_name(ctx, tx, holder, vote, name) for vote, name in zip(votes, names, strict=True)]
@@ -55,7 +60,7 @@ def _choose_name(ctx: Context, tx: Tx, holder: vouching.Holder, vote: NewVote, n
     if vote.ballot is not None or ctx.caller.grant.sign_in is not None or is_retry:
         return name
     qualified = add_suffix(name, holder.suffix)
-    if is_reviewed or query_value(tx, _HOLDS_VOTE, (target.fact, target.digest, qualified)):
+    if is_reviewed or name == CHECK_AGENT or query_value(tx, _HOLDS_VOTE, (target.fact, target.digest, qualified)):
         return qualified
     # In an open project, a name that has its own trust, or a vote to withdraw, stays in use.
     if vote.vote == 0 or persons.read_level(tx, name) in VOUCHED:
