@@ -370,6 +370,7 @@ def test_agent_carries_the_requests(ana, model):
     assert list_verdicts(applied) == {wrong: "contradicted"}
     assert check(ana, "--print")["text"] is None
     assert "already has a verdict" in check(ana, "--apply", "-", stdin=judge()(request), code=1)["problems"][0]
+    assert list_verdicts(check(ana, wrong, "--apply", "-", stdin=judge()(request))) == {wrong: "contradicted"}
     assert model.requests == []
 
 

@@ -30,6 +30,12 @@ pytestmark = pytest.mark.usefixtures("model")
 MAIN = "+refs/heads/main:refs/remotes/origin/main"
 
 
+def check_out(company, name, *refs):
+    job = company.check_out(name, *refs)
+    job.git("fetch", "--unshallow", "origin", *refs)
+    return job
+
+
 @pytest.fixture
 def ana(company):
     """The maintainer."""
@@ -47,7 +53,7 @@ def ben(company, ana):
 
 @pytest.fixture
 def job(company, ana):
-    return company.check_out("job", MAIN)
+    return check_out(company, "job", MAIN)
 
 
 def read_admission(mate, fact_id):
@@ -88,7 +94,7 @@ def test_next_job_on_a_new_machine_repeats_nothing(company, ben, job, model):
     check(job, "--yes", code=1)
     push_files(ben, {"other.py": "pass\n"})
 
-    report = check(company.check_out("next", MAIN), "--yes")
+    report = check(check_out(company, "next", MAIN), "--yes")
 
     assert len(model.requests) == 1
     assert [each["is_new"] for each in report["contradictions"]] == [False]
@@ -97,7 +103,7 @@ def test_next_job_on_a_new_machine_repeats_nothing(company, ben, job, model):
 def test_members_check_admits_nothing_and_does_not_stop_the_checker(ben, job):
     fact = ben.store(RETRIES)
 
-    assert check(ben, "--yes")["admitted"] == []
+    assert "not admitted (you are not the project's checker)" in ben.run("check", "--yes")
     assert check(job, "--yes")["admitted"] == [fact]
 
 
@@ -268,10 +274,10 @@ def test_evidence_comes_only_from_the_pushed_default_branch(company, ben, model)
     feature = "+refs/heads/feature:refs/remotes/origin/feature"
 
     assert check(ben, "--yes", code=1)["checked"] == []
-    assert check(company.check_out("both", feature, MAIN), "--yes", code=1)["checked"] == []
-    assert "default branch" in check(company.check_out("branch", feature), "--yes", code=1)["error"]["message"]
+    assert check(check_out(company, "both", feature, MAIN), "--yes", code=1)["checked"] == []
+    assert "default branch" in check(check_out(company, "branch", feature), "--yes", code=1)["error"]["message"]
     ben.push()
-    assert check(company.check_out("merged", MAIN), "--yes")["admitted"] == [fact]
+    assert check(check_out(company, "merged", MAIN), "--yes")["admitted"] == [fact]
 
 
 def test_proposals_come_first_and_in_requests_of_their_own(ana, ben, job, model):
@@ -288,7 +294,16 @@ def test_key_that_is_bound_to_an_agent_can_be_the_checker(company, ana, ben):
     ana.run("project", "set", SHOP, "--admit", "reviewed", "--checker", "robot", "--yes")
     fact = ben.store(RETRIES)
 
-    assert check(company.check_out("job", MAIN), "--yes")["admitted"] == [fact]
+    assert check(check_out(company, "job", MAIN), "--yes")["admitted"] == [fact]
+
+
+def test_shallow_clone_admits_but_reports_what_it_cannot_know(company, ben):
+    fact = ben.store(RETRIES)
+
+    report = check(company.check_out("shallow", MAIN), "--yes", code=1)
+
+    assert report["admitted"] == [fact]
+    assert "shallow clone" in report["problems"][0]
 
 
 def test_key_that_cannot_vote_sends_nothing(company, ben, job, model):

@@ -37,6 +37,9 @@ def test_policy_waits_until_every_member_is_upgraded(tmp_path: Path) -> None:
             first.call("POST", "/v1/projects/work/policy", REVIEWED)
         with pytest.raises(CortexError, match=f"older Cortex.*{older.name}"):
             first.run("project", "set", "work", "--admit", "reviewed", "--yes")
+        first.call("POST", "/v1/keys", {"name": "robot", "scopes": ["write"]})
+        with pytest.raises(CortexError, match=f"name a checker.*older Cortex.*{older.name}"):
+            first.call("POST", "/v1/projects/work/policy", REVIEWED | {"checker": "robot"})
         first.call("POST", "/v1/facts", {"content": "Sign every commit", "project": "handbook"})
         with pytest.raises(CortexError, match=f"what a project includes.*older Cortex.*{older.name}"):
             first.run("project", "include", "work", "handbook")

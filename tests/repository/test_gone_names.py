@@ -172,6 +172,17 @@ def test_only_names_that_existed_and_are_gone_count(shop, memory):
     assert {fact.content: "".join(fact.caveats).partition(": ")[2] or None for fact in memory.list_facts()} == expected
 
 
+def test_script_at_the_root_outlives_that_of_a_package(shop, memory):
+    commit(shop, {"package.json": package("db:migrate"), "db/package.json": package("db:migrate")}, 2020)
+    store(memory, "Apply them with `pnpm db:migrate`")
+    store(memory, "Apply them with `cd db && pnpm db:migrate`")
+    commit(shop, {"db/package.json": None})
+
+    assert [fact.content for fact in memory.list_facts() if fact.caveats] == [
+        "Apply them with `cd db && pnpm db:migrate`"
+    ]
+
+
 def test_later_facts_episodes_and_other_projects_are_not_marked(shop, memory):
     store(memory, type="episode")
     store(memory, project="user")

@@ -5,15 +5,13 @@ from collections.abc import Collection
 from contextlib import ExitStack
 from pathlib import Path
 
-from msgspec import structs
-
 from cortex.base import times
 from cortex.base.ids import shorten_id
 from cortex.checking import findings, selection
-from cortex.checking.model import CheckedFact, CheckReport, Contradiction
+from cortex.checking.model import CheckedFact, CheckReport, make_contradiction
 from cortex.checking.selection import DueFact
 from cortex.checking.session_errors import find_recurring_errors
-from cortex.checking.source import BranchFiles
+from cortex.checking.source import FETCH_HINT, BranchFiles
 from cortex.errors import Conflict, Invalid, NotFound
 from cortex.learning.known_facts import KNOWN_FACTS_MAX, list_all_facts, read_secrets
 from cortex.learning.planning import DEFAULT_DAYS
@@ -47,9 +45,8 @@ class Checkup:
         self.report.problems += self.report.sessions.problems
         self.report.notes += self.report.sessions.notes
         imported = {selection.find_own_file(self.clone, fact) for fact in self.facts}
-        missing = [
-            path for path in self.files.rule_files if not any(self.files.are_copies(path, each) for each in imported)
-        ]
+        checked_out = [path for path in self.files.rule_files if (self.clone.root / path).exists()]
+        missing = [path for path in checked_out if not any(self.files.are_copies(path, each) for each in imported)]
         if missing:
             names = ", ".join(missing[:_NAMED_FILES_MAX]) + (", …" if missing[_NAMED_FILES_MAX:] else "")
             self.report.notes.append(
@@ -59,12 +56,13 @@ class Checkup:
     async def select_facts(self, target: LearnTarget, names: Collection[str] = ()) -> None:
         """Choose the facts for a model: the named ones, or else all that are due."""
         self.history = await target.call(ReadCheckHistory(project=target.project))
+        self.report.may_admit = self.history.may_admit
         if self.history.may_admit and target.settings.has_hub_file:
             raise Conflict("a device cannot be a project's checker", "use its API key with CORTEX_URL and CORTEX_KEY")
         if self.history.may_admit and not self.files.is_declared_default():
             raise Conflict(
                 f"a checker needs the remote's default branch, and git does not say that it is {self.files.branch}",
-                "run `git fetch origin` and `git remote set-head origin --auto`",
+                FETCH_HINT,
             )
         checkable = await selection.select_checkable(target, self.facts, self.report.notes)
         if names:
@@ -113,9 +111,7 @@ class Checkup:
         for evidence in result.evidence:
             if evidence.statement:
                 is_new = not any(evidence.statement in old or old in evidence.statement for old in known)
-                self.report.contradictions.append(
-                    Contradiction(**structs.asdict(evidence), fact=fact.id, is_new=is_new)
-                )
+                self.report.contradictions.append(make_contradiction(fact, evidence, is_new=is_new))
 
 
 async def open_checkup(target: LearnTarget, folder: Path, cleanup: ExitStack) -> Checkup:
@@ -128,7 +124,7 @@ async def open_checkup(target: LearnTarget, folder: Path, cleanup: ExitStack) ->
     is_shared = target.shared is None or target.settings.has_hub_file or target.settings.roster_path.exists()
     files = await asyncio.to_thread(BranchFiles, clone.git_dir, await read_secrets(target), is_shared=is_shared)
     cleanup.callback(files.close)
-    report = CheckReport(project=target.project, commit=files.commit)
+    report = CheckReport(project=target.project, branch=files.branch, commit=files.commit)
     report.contradictions = await findings.list_contradictions(target, files, facts)
     if len(listed) >= KNOWN_FACTS_MAX:
         report.problems.append(f"only the newest {KNOWN_FACTS_MAX:,} facts were checked")

@@ -3,10 +3,8 @@
 from collections import defaultdict
 from collections.abc import Sequence
 
-from msgspec import structs
-
-from cortex.base import times
-from cortex.checking.model import CheckReport, Contradiction, GoneName
+from cortex.base import rule_scopes, times
+from cortex.checking.model import CheckReport, Contradiction, GoneName, make_contradiction
 from cortex.checking.selection import find_own_file
 from cortex.checking.source import BranchFiles
 from cortex.learning.target import LearnTarget
@@ -21,7 +19,7 @@ HISTORY_SECONDS = 120
 
 
 def add_gone_names(clone: Clone, facts: Sequence[Fact], since: str, report: CheckReport) -> None:
-    """List the paths and scripts that facts name in vain, the latest removal first. Those after `since` are new."""
+    """List the paths and scripts that facts name in vain, those of rule files first. Those after `since` are new."""
     facts = [fact for fact in facts if is_checkable(fact) and not is_resolved_false(fact)]
     clone.removals = refresh_removals(clone.removals, clone.git_dir, clone.cache, (), HISTORY_SECONDS)
     names, undated = clone.check_facts(facts)
@@ -30,6 +28,8 @@ def add_gone_names(clone: Clone, facts: Sequence[Fact], since: str, report: Chec
         names, _ = clone.check_facts(facts)
     if clone.removals.problem:
         report.problems.append(f"paths and scripts were not checked: {clone.removals.problem}")
+    if (clone.git_dir / "shallow").exists():
+        report.problems.append("a shallow clone may not know what was removed; run `git fetch --unshallow`")
     by_name = defaultdict(list)
     for fact in facts:
         for name in names.get(fact.id, ()):
@@ -42,6 +42,8 @@ def add_gone_names(clone: Clone, facts: Sequence[Fact], since: str, report: Chec
             GoneName(name=name, removed_at=removed_at, facts=ids, files=files, is_new=removed_at >= since)
         )
     report.gone.sort(key=lambda gone: gone.removed_at, reverse=True)
+    # Other documents come last, because old plans and logs name many removed files.
+    report.gone.sort(key=lambda gone: (not any(map(rule_scopes.is_binding, gone.files)), bool(gone.files)))
 
 
 def _find_removal_time(clone: Clone, fact: Fact, name: str) -> str:
@@ -63,6 +65,6 @@ async def list_contradictions(target: LearnTarget, files: BranchFiles, facts: Se
         for vote in (await target.call(ShowFact(id=fact.id))).votes:
             result = parse_reason(vote.reason) if vote.vote < 0 else None
             for evidence in filter(files.has_evidence, result.evidence if result else ()):
-                contradiction = Contradiction(**structs.asdict(evidence), fact=fact.id, is_new=False)
+                contradiction = make_contradiction(fact, evidence, is_new=False)
                 contradictions[fact.id, evidence.statement, evidence.cite()] = contradiction
     return list(contradictions.values())

@@ -22,8 +22,8 @@ numbers, versions, defaults, libraries, commands and behaviour. Code and configu
 
 Give each fact one verdict:
 - contradicted: a line that you have seen shows a statement to be false. Give evidence for every false statement. A \
-search without a match is no evidence: find what is there instead, and quote that. These are not false: a rule that \
-some code breaks, an incomplete list, an example, loose wording, a plan, or an account of the past.
+listing, or a search without a match, is no evidence: find what is there instead, and quote that. These are not false: \
+a rule that some code breaks, an incomplete list, an example, loose wording, a plan, or an account of the past.
 - confirmed: lines that you have seen prove all of it, and it only describes the repository and what follows directly \
 from that. Give evidence for each statement.
 - unclear: anything else. This is a normal result. It is the best that a fact can get if it also has a decision, a \

@@ -52,6 +52,7 @@ class RecurringError(Result, frozen=True, kw_only=True):
 
 class SessionErrors(Result, frozen=True, kw_only=True):
     sessions: int
+    since: str
     errors: list[RecurringError]
     problems: list[str]
     notes: list[str]
@@ -101,7 +102,8 @@ class _SessionAudit:
         errors.sort(key=lambda error: (error.is_gone, -error.sessions))
         if withheld := len(recurring) - len(errors):
             notes.append(f"left out {format_count(withheld, 'error')} that may quote private text")
-        return SessionErrors(sessions=len(self._last_runs), errors=errors, problems=search.problems, notes=notes)
+        count = len(self._last_runs)
+        return SessionErrors(sessions=count, since=self._since, errors=errors, problems=search.problems, notes=notes)
 
     def _add_session(self, session: ParsedSession) -> None:
         screen = SessionScreen([session])

@@ -29,6 +29,7 @@ QUOTE_CHARS_MAX = 200
 # If more than this has changed since a check, all its evidence counts as changed.
 _DIFF_CHARS_MAX = 20 << 20
 _CACHED_FILES_MAX = 200
+FETCH_HINT = "run `git remote set-branches origin '*'`, `git fetch origin` and `git remote set-head origin --auto`"
 
 
 class QuotedLine(NamedTuple):
@@ -162,7 +163,7 @@ def _find_tip(git: Git, *, is_shared: bool) -> tuple[str, str]:
     if not tips:
         raise NotFound(
             "cannot find a commit of the repository's default branch",
-            "commit your files; in a clone, run `git fetch origin` and `git remote set-head origin --auto`",
+            FETCH_HINT if checkouts.list_remotes(git_dir) else "commit your files",
         )
     ref = next(ref for ref in refs if git.find_commit(ref) == tips[-1])
     return ref.removeprefix("refs/heads/").removeprefix("refs/remotes/"), tips[-1]

@@ -72,7 +72,11 @@ class Removals(Struct, kw_only=True):
         if make_clue(posixpath.normpath(mention.name)) not in self.clues:
             return []
         if mention.is_script:
-            return _narrow_scripts(list(self._find(mention.name)), folder, (mention.line, text))
+            scripts = list(self._find(mention.name))
+            # Other words near a command only suggest a package, so it may also mean the root's script.
+            selects_package = re.search(r" -| workspace ", mention.text) or re.search(r"\bcd ", mention.line)
+            at_root = [] if selects_package else [script for script in scripts if script.path == mention.name]
+            return _narrow_scripts(scripts, folder, (mention.line, text)) + at_root
         matches = self._resolve_path(mention.name, folder)
         # An import path or the name of a component leaves out the file's extension.
         if "/" in mention.name.strip("/") or (mention.name.isalnum() and not mention.name.islower()):

@@ -286,6 +286,18 @@ def test_restore_keeps_the_later_policy(server: Site, tmp_path: Path) -> None:
     assert server.call(r.VerifyLedger()).ok
 
 
+def test_restore_and_rename_keep_the_checker(server: Site, tmp_path: Path) -> None:
+    server.make_key(name="robot")
+    backup = server.back_up(tmp_path / "backup.db")
+    set_policy(server, "acme/shop", checker="robot")
+
+    server.restore(backup)
+    server.call(r.RenameProject(old="acme/shop", new="store"))
+
+    rules = server.call(r.ListProjects()).rules
+    assert {rule.pattern: rule.checker for rule in rules} == {"acme/shop": "robot", "store": "robot"}
+
+
 def test_proposal_that_was_admitted_after_the_backup_waits_again(server: Site, tmp_path: Path) -> None:
     set_policy(server, "acme/shop")
     with connect(server) as colleague:

@@ -76,10 +76,9 @@ def check(ctx: click.Context, /, *, print_only: bool, apply: str | None, **share
     """
     options = CheckOptions(**shared, as_json=read_globals(ctx).json)
     is_step = print_only or apply is not None
-    if is_step and (any(shared.values()) or (print_only and apply is not None)):
-        raise Invalid(
-            "cannot combine --print or --apply with each other, with ids or with options of a run", "omit them"
-        )
+    has_run_options = options.via or options.since or options.max_tokens or options.yes
+    if is_step and (has_run_options or (print_only and apply is not None)):
+        raise Invalid("cannot combine --print or --apply with each other, or with options of a run", "omit them")
     if options.since is not None:
         times.read_span(options.since, times.now())  # an invalid time must not create a database
     # The MCP prompt passes --db to these two steps, only to locate the memory.
@@ -87,7 +86,7 @@ def check(ctx: click.Context, /, *, print_only: bool, apply: str | None, **share
     sandbox.check_event_loop()
     follow_project(settings)
     if is_step:
-        return asyncio.run(_run_step(settings, None if apply is None else read_reply(apply), as_json=options.as_json))
+        return asyncio.run(_run_step(settings, None if apply is None else read_reply(apply), options))
     return _run_check(settings, options)
 
 
@@ -131,8 +130,8 @@ def _run_check(settings: Settings, options: CheckOptions) -> int:
     if options.as_json:
         print_result(report, as_json=True)
     else:
-        terminal.say(output.render_contradictions(report.contradictions, screen, is_new=False))
-        terminal.say(output.render_contradictions(report.contradictions, screen, is_new=True))
+        terminal.say(output.render_contradictions(report, screen, is_new=False))
+        terminal.say(output.render_contradictions(report, screen, is_new=True))
         if is_sent:
             terminal.say(output.render_summary(report))
         elif report.facts_left == 0:
@@ -155,23 +154,23 @@ def _ask_for_consent(checkup: Checkup, model: ConfiguredModel, options: CheckOpt
     return True
 
 
-async def _run_step(settings: Settings, reply: str | None, *, as_json: bool) -> int:
+async def _run_step(settings: Settings, reply: str | None, options: CheckOptions) -> int:
     """Print the next request, or apply a reply. Findings do not fail a step, so that an agent goes on."""
     folder = get_current_folder()
     async with open_target(settings, folder) as target:
         with ExitStack() as stack:
             checkup = await open_checkup(target, folder, stack)
-            await checkup.select_facts(target)
+            await checkup.select_facts(target, options.ids)
             text = runs.print_request(checkup) if reply is None else await runs.apply_reply(checkup, target, reply)
     report = checkup.report
     report.new = report.count_new()
-    if as_json:
+    if options.as_json:
         print_result(CheckStep(**structs.asdict(report), text=text or None), as_json=True)
     elif text:
         terminal.say(terminal.format_block(text, "") if terminal.is_terminal(sys.stdout) else [text])
     elif reply is None:
         terminal.note(["No fact waits for a model's check."])
-    if report.checked and not as_json:
-        terminal.say(output.render_contradictions(report.contradictions, terminal.detect_screen(), is_new=True))
+    if report.checked and not options.as_json:
+        terminal.say(output.render_contradictions(report, terminal.detect_screen(), is_new=True))
         terminal.say(output.render_summary(report))
     return print_problems(report.problems, report.notes if reply is None else [])

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from cortex.base import times
 from cortex.base.ids import shorten_id
 from cortex.base.plurals import format_count
+from cortex.base.quoting import quote
 from cortex.checking.checkup import Checkup
 from cortex.checking.model import CheckReport, Contradiction, GoneName
 from cortex.cli.terminal import Screen, one_line, wrap
@@ -15,6 +16,7 @@ from cortex.memory.recall import ranks
 # `--json` has all of them.
 _GONE_SHOWN = 10
 _PLACES_SHOWN = 3
+_FACT_CHARS = 100
 _KNOWN_CONTRADICTIONS_SHOWN = 10
 _DETAIL_INDENT = 11
 
@@ -27,13 +29,13 @@ def describe_plan(checkup: Checkup, model: ConfiguredModel, max_tokens: int) -> 
     yield f"  to {one_line(model.describe())}"
     yield f"The requests contain these facts, file names and source code of {branch}."
     yield "Secrets files and detected secrets are left out. Failed requests are retried."
-    if proposals and checkup.history is not None and not checkup.history.may_admit:
+    if proposals and not checkup.report.may_admit:
         yield "You are not the project's checker, so a confirmation is only a vote for a proposal."
 
 
 def render_gone(names: Sequence[GoneName], screen: Screen) -> Iterator[str]:
     if not names:
-        yield "No fact names a path or script that is gone."
+        yield "Found no fact that names a removed path or script."
         return
     yield f"Gone from the repository, but still named ({len(names):,}):"
     for gone in names[:_GONE_SHOWN]:
@@ -47,21 +49,31 @@ def render_gone(names: Sequence[GoneName], screen: Screen) -> Iterator[str]:
     yield f"  {more}To decide them, run `cortex review --kind stale`."
 
 
-def render_contradictions(contradictions: Sequence[Contradiction], screen: Screen, *, is_new: bool) -> Iterator[str]:
-    selected = [each for each in contradictions if each.is_new == is_new]
+def render_contradictions(report: CheckReport, screen: Screen, *, is_new: bool) -> Iterator[str]:
+    selected = [each for each in report.contradictions if each.is_new == is_new]
     shown = selected if is_new else selected[:_KNOWN_CONTRADICTIONS_SHOWN]
     if selected:
-        yield "Contradicted by the repository:" if is_new else f"Contradicted in earlier checks ({len(selected):,}):"
+        yield (
+            f"Contradicted by {one_line(report.branch)}:"
+            if is_new
+            else f"Contradicted in earlier checks ({len(selected):,}):"
+        )
     previous = None
     for each in shown:
         if previous != (each.fact, each.statement):
-            yield from _indent(f"{shorten_id(each.fact)} {each.fix or 'It'} says: {each.statement}", 2, screen)
+            yield from _indent(f"{shorten_id(each.fact)} {_name_source(each)} says: {each.statement}", 2, screen)
         previous = each.fact, each.statement
         yield from _indent(each.cite(), _DETAIL_INDENT, screen)
         if each.why and is_new:
             yield from _indent(each.why, _DETAIL_INDENT, screen)
     if len(selected) > len(shown):
         yield f"  {len(selected) - len(shown):,} more are in `cortex review --kind disputed`."
+
+
+def _name_source(contradiction: Contradiction) -> str:
+    """Name the line to fix, or else quote the fact, since its false part may be a single word."""
+    is_whole = len(contradiction.statement) > _FACT_CHARS // 2
+    return contradiction.fix or ("It" if is_whole else quote(contradiction.content, _FACT_CHARS))
 
 
 def render_summary(report: CheckReport) -> Iterator[str]:
@@ -73,7 +85,7 @@ def render_summary(report: CheckReport) -> Iterator[str]:
     yield f"Checked {format_count(len(report.checked), 'fact')}{tokens}: {counts}."
     yield from _describe_proposals(report)
     if verdicts["contradicted"]:
-        yield "Agents now get the objections with those facts. Fix the files, or decide in `cortex review`."
+        yield "Agents now get the objections with those facts. Correct them, or decide in `cortex review`."
     if report.facts_left:
         yield f"Left for the next run: {format_count(report.facts_left, 'fact')}."
 
@@ -83,7 +95,8 @@ def _describe_proposals(report: CheckReport) -> Iterator[str]:
         yield f"Admitted: {' '.join(map(shorten_id, report.admitted))}"
     confirmed = [fact.id for fact in report.checked if fact.is_proposal and fact.verdict == "confirmed"]
     if waiting := [shorten_id(fact_id) for fact_id in confirmed if fact_id not in report.admitted]:
-        yield f"Confirmed, but not admitted (`cortex show ID` says why): {' '.join(waiting)}"
+        why = "`cortex show ID` says why" if report.may_admit else "you are not the project's checker"
+        yield f"Confirmed, but not admitted ({why}): {' '.join(waiting)}"
 
 
 def _indent(text: str, cells: int, screen: Screen) -> list[str]:

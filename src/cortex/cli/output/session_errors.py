@@ -8,9 +8,10 @@ from cortex.cli.terminal import Screen, one_line
 
 def render_session_errors(result: SessionErrors, screen: Screen) -> list[str]:
     """Return the lines for the errors. The caller reports the result's problems and notes."""
+    since = times.format_local(result.since, "%Y-%m-%d")
     if not result.sessions:
-        return ["No agent sessions of this project were found."]
-    sessions = format_count(result.sessions, "agent session")
+        return [f"No agent sessions of this project were found since {since}."]
+    sessions = f"{format_count(result.sessions, 'agent session')} since {since}"
     if not result.errors:
         return [f"No error keeps returning in {sessions}."]
     lines = [f"Errors that came back in {sessions}:"]
