@@ -158,9 +158,10 @@ class _Script:
         await self._app.call(RevokeAgent(name="gil", public=gil))
         await self._app.call(RevokeAgent(name="hal"))
         await self._app.call(TrustAgent(name="eve", level="standard"))
+        # With this penalty a voter loses all weight, so that a later verdict depends on the rules that attacks change.
+        await self._app.call(SetPolicy(parameters={"resolve": 3}))
         await self._app.call(RotateAdmin())
-        # With this penalty Bob loses his weight, so that a later verdict depends on the quorum, which attacks change.
-        await self._app.call(SetPolicy(parameters={"contested": 2, "resolve": 3}))
+        await self._app.call(SetPolicy(parameters={"contested": 2}))
         await self._app.call(ResolveFact(id=self._facts["oak"], truth="true", reason="the admin was there"))
 
     async def _play_last_day(self) -> None:
