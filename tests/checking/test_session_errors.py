@@ -6,6 +6,7 @@ import subprocess
 import uuid
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from unittest.mock import ANY
 from typing import Any
 
 import pytest
@@ -91,6 +92,10 @@ def write(lines: list[Line], count: int = 3, *, days: int = 20, prompt: str = "g
     ]
 
 
+def name_first_day() -> str:
+    return f"{(datetime.now(UTC) - timedelta(days=30)).astimezone():%Y-%m-%d}"
+
+
 def check(since: str | None = None) -> SessionErrors:
     async def find() -> SessionErrors:
         async with open_target(settings.load(), Path.cwd()) as target:
@@ -110,8 +115,8 @@ def render(width: int | None = 100) -> list[str]:
 
 
 def test_project_without_sessions_has_no_errors() -> None:
-    assert check() == SessionErrors(sessions=0, errors=[], problems=[], notes=[])
-    assert render() == ["No agent sessions of this project were found."]
+    assert check() == SessionErrors(sessions=0, since=ANY, errors=[], problems=[], notes=[])
+    assert render() == [f"No agent sessions of this project were found since {name_first_day()}."]
 
 
 @pytest.mark.parametrize("form", [*CLIENTS, "codex-item", "codex-json"])
@@ -132,7 +137,7 @@ def test_error_of_three_sessions_is_reported(form: str) -> None:
 def test_repeats_within_two_sessions_are_not_enough() -> None:
     write([*shell(), *shell(), *shell()], 2)
 
-    assert render() == ["No error keeps returning in 2 agent sessions."]
+    assert render() == [f"No error keeps returning in 2 agent sessions since {name_first_day()}."]
 
 
 def test_forks_count_once() -> None:
@@ -238,7 +243,7 @@ def test_repaired_error_is_shown_as_gone_and_comes_last() -> None:
     day = {days: f"{days_ago(days).astimezone():%Y-%m-%d}" for days in (20, 15, 10, 6)}
 
     assert render() == [
-        "Errors that came back in 13 agent sessions:",
+        f"Errors that came back in 13 agent sessions since {name_first_day()}:",
         "  sh: lint: not found",
         f"    5 sessions, {day[10]} to {day[6]}",
         "    command: lint",

@@ -64,7 +64,7 @@ async def undo(ctx: Context, request: UndoReview) -> ReviewOutcome:
     Their items return to the queue. A retracted fact comes back with a new id and without its votes.
     """
     if not is_person(ctx):
-        raise Forbidden("only a person can undo a decision", "use the command line, `cortex ui` or an admin API key")
+        raise Forbidden("only a person can undo a decision", "use your own terminal, `cortex ui` or an admin API key")
     if wrong := [name for name in request.decisions if not _NAME.fullmatch(name)]:
         raise Invalid(
             f"invalid decision {wrong[0][:60]!r}", "pass a decision's `undo` value, or nothing for the latest"

@@ -29,7 +29,7 @@ async def cast_person_votes(
     Forbidden.
     """
     if not is_person(ctx):
-        raise Forbidden("only a person can cast this vote", "use the command line, `cortex ui` or an admin API key")
+        raise Forbidden("only a person can cast this vote", "use your own terminal, `cortex ui` or an admin API key")
     if wrong := [vote for vote in votes.values() if vote not in {1, -1, 0}]:
         raise Invalid(f"invalid vote {wrong[0]!r}", "pass 1, -1 or 0")
     if ctx.caller.grant.has_all_projects:
