@@ -83,8 +83,8 @@ from cortex.ops.sync.verdicts import ListHubVerdicts
 from cortex.ops.transfer.export import ExportFacts
 from cortex.ops.users.listing import ListUsers
 from cortex.ops.votes.ballots import CastVote, CastVotes
-from cortex.ops.votes.exports import ExportVotes, ListVoteExports
 from cortex.ops.votes.check_history import ReadCheckHistory
+from cortex.ops.votes.exports import ExportVotes, ListVoteExports
 from cortex.ops.votes.fact_votes import ReadVotes
 from cortex.ops.votes.history_and_proofs import ProveVote, ReadVoteHistory
 from cortex.ops.votes.log import AcceptVotes, InitVoteLog, MakeVoteCheckpoint, VerifyVotes
