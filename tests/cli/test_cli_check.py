@@ -73,6 +73,7 @@ def test_each_result_is_a_vote_with_its_evidence(ana):
     assert [list_votes(ana, each) for each in (wrong, right, vague)] == [[("cortex-check", v)] for v in (-1, 1, 0)]
     assert f"Evidence: config.py:2: RETRIES = 3\n      Commit: {report['commit'][:12]}" in ana.run("show", right)
     assert ana.ask("vote-ledger", "verify")["ok"]
+    assert any("admin key" in note for note in report["notes"])
 
 
 def test_only_a_new_finding_fails_the_run(ana, model):

@@ -20,7 +20,7 @@ from cortex.memory.checks.check_results import VOTES, CheckResult, format_reason
 from cortex.memory.model import Fact
 from cortex.memory.recall import ranks
 from cortex.ops.facts.read import ListFacts, ShowFact
-from cortex.ops.votes.ballots import CastVote
+from cortex.ops.votes.ballots import ADVICE, CastVote
 from cortex.ops.votes.check_history import CheckHistory, ReadCheckHistory
 from cortex.repository.checking import Clone, find_clone
 
@@ -84,10 +84,12 @@ class Checkup:
             agent=self.history.agent,
         )
         try:
-            await target.call(vote)
+            counted = await target.call(vote)
         except (Conflict, Invalid, NotFound) as error:
             self.report.problems.append(f"cannot record the result for {shorten_id(fact.id)}: {error.message}")
             return
+        if not (self.history.reasons or self.report.checked):  # a first vote may create the admin key, and says so
+            self.report.notes += [note for note in counted.notes if note not in ADVICE]
         self.report.checked.append(
             CheckedFact(
                 id=fact.id, verdict=result.verdict, evidence=result.evidence, is_proposal=ranks.is_proposed(fact)

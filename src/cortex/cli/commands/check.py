@@ -173,4 +173,4 @@ async def _run_step(settings: Settings, reply: str | None, options: CheckOptions
     if report.checked and not options.as_json:
         terminal.say(output.render_contradictions(report, terminal.detect_screen(), is_new=True))
         terminal.say(output.render_summary(report))
-    return print_problems(report.problems, report.notes if reply is None else [])
+    return print_problems(report.problems, report.notes)
