@@ -60,5 +60,6 @@ def return_to_schema_19(home: Path) -> None:
                     if name in definitions:  # a later migration replaced it
                         connection.execute(definitions[name])
                 for table, column in added:
-                    connection.execute(f"ALTER TABLE {table} DROP COLUMN {column}")
+                    if table in definitions:  # a later table is gone with its columns
+                        connection.execute(f"ALTER TABLE {table} DROP COLUMN {column}")
                 connection.execute("DELETE FROM migration WHERE number > 19; PRAGMA user_version = 19")

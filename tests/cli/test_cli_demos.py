@@ -92,7 +92,7 @@ def test_trust(user):
     assert (code, errors) == (0, "")
     _, votes, liar, crowd, audit = read_steps(output)
     assert "sum 3.30 verdict: verified" in votes
-    assert "mallory reputation 0.75 -> 0.43" in liar
+    assert "mallory reputation 0.75 -> 0.60" in liar
     assert "100 votes sum 0.00" in crowd
     assert "AGENT_SIG" in audit
     assert max(map(len, output.splitlines())) <= 80

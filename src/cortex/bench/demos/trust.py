@@ -78,7 +78,7 @@ def _expose_liar(server: LocalNode, liar: LocalNode, fact: str, honest_agent: st
         )
     require(gains[_LIAR] < 0, "the liar's reputation did not fall")
     require(gains[_HONEST[-1]] > 0, "an honest voter's reputation did not rise")
-    print_result("The votes of an agent with a reputation of 0.5 or less have no weight.")
+    print_result("One more error takes her to 0.5, where her votes have no weight.")
 
 
 def _send_crowd(server: LocalNode, colleague: LocalNode) -> None:

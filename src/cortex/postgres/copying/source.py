@@ -57,6 +57,7 @@ _OPTIONAL_MIGRATIONS = (
     "0021_federation.sql",
     "0022_applications.sql",
     "0023_conversations.sql",
+    "0024_checker.sql",
 )
 
 
