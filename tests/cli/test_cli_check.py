@@ -182,8 +182,9 @@ def test_own_file_is_no_evidence(ana, model, path):
     assert "own file" in check(ana, "--yes", code=1)["problems"][0]
 
 
-def test_file_that_an_agent_cited_is_evidence(ana):
-    fact = ana.store(RETRIES, "--source", "config.py:2")
+@pytest.mark.parametrize("source", ["config.py:2", "config.py#L2"])
+def test_file_that_an_agent_cited_is_evidence(ana, source):
+    fact = ana.store(RETRIES, "--source", source)
 
     assert list_verdicts(check(ana, "--yes")) == {fact: "confirmed"}
 
@@ -233,6 +234,19 @@ def test_searches_show_the_default_branch_without_secrets(ana, model):
     assert "3: LAST = 1" in sent
     assert '"ghp_"\n(no match)' in sent
     assert [text for text in ("in-env", "MIIEow", TOKEN, "Xk29fjs7Qp", "untracked", "root:") if text in sent] == []
+
+
+def test_search_never_names_a_file_for_a_match_in_its_secret(ana, model):
+    plain = {f"plain{number:02}.py": "PREFIX = 'ghp_'\n" for number in range(19)}
+    push_files(ana, plain | {"a_secret.py": f'TOKEN = "{TOKEN}"\n', "z_secret.py": f'TOKEN = "{TOKEN}"\n'})
+    ana.store(RETRIES)
+    model.reply = judge(searches=[{"text": "ghp_"}])
+
+    check(ana, "--yes")
+
+    results = model.prompts[-1].partition("Results of your searches")[2]
+    assert "plain18.py" in results
+    assert "_secret.py" not in results
 
 
 def test_private_facts_and_decisions_are_not_sent(ana, model):

@@ -179,6 +179,36 @@ def test_disputed_proposal_waits_for_the_maintainer_even_after_an_edit(company, 
     assert read_admission(ana, fact).startswith("Proposed")
 
 
+def test_refuted_proposal_stays_out_of_a_bulk_accept_after_a_discard_is_undone(ana, ben, job):
+    ben.store(WRONG_PORT)
+    check(job, "--yes", code=1)
+    ana.run("review", "--kind", "unconfirmed", "--decide", "discard", "--yes")
+    ana.run("review", "--undo")
+
+    assert "a vote against it" in ana.run("review", "--kind", "unconfirmed", "--decide", "accept", "--yes", code=1)
+    assert WRONG_PORT not in brief(ana, "one")
+
+
+def test_check_keeps_the_verdict_of_a_fact_that_votes_admitted(company, ana, ben, job):
+    fact = ben.store(VAGUE)
+    for name, mate in {"ben": ben, "cy": company.join("cy"), "lead": ana}.items():
+        ana.run("agent", "trust", f"person:{name}", "standard")
+        mate.run("vote", fact, "+1", "--agent", "codex")
+
+    check(job, "--yes")
+
+    assert "colleagues' votes" in read_admission(ana, fact)
+    assert ana.ask("show", fact)["verdict"] == "verified"
+
+
+def test_own_file_is_no_evidence_for_a_proposal_that_was_imported(ben, job, model):
+    push_files(ben, {"docs/server.md": f"# Server\n\n{WRONG_PORT}.\n"})
+    ben.run("import", "docs/server.md")
+    model.reply = judge({"port": confirm(WRONG_PORT, "docs/server.md")})
+
+    assert "own file" in check(ben, "--yes", code=1)["problems"][0]
+
+
 def test_revoked_checker_admits_nothing_more(company, ana, ben, job):
     old = ana.store(VAGUE, "--key", "orders")
     new = ben.store(RETRIES, "--key", "orders")

@@ -25,6 +25,8 @@ PRINTED_RESULT_TOKENS = 6_000
 # A run ends after this many refused requests or unusable replies.
 FAILURES_MAX = 8
 _FEEDBACK_TOKENS = 200
+# For the heading and the line breaks around a round's results.
+_FRAME_TOKENS = 20
 
 
 async def run_model(
@@ -84,7 +86,7 @@ class _ModelRun:
         """Return the room for one round's results, so that all rounds fit. A hurried verdict would stay for good."""
         fixed = token_count.count(prompts.build_request(batch, self._listing, [], ROUNDS - 1))
         room = self._max_tokens - self._report.tokens - ROUNDS * fixed
-        return min(RESULT_TOKENS_MAX, room // sum(range(ROUNDS)) - _FEEDBACK_TOKENS - 20)
+        return min(RESULT_TOKENS_MAX, room // sum(range(ROUNDS)) - _FEEDBACK_TOKENS - _FRAME_TOKENS)
 
     async def _check_batch(self, batch: list[DueFact], result_tokens: int) -> None:
         files = self._checkup.files

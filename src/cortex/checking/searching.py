@@ -3,12 +3,13 @@
 import posixpath
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
+from itertools import islice
 from typing import Annotated
 
 from msgspec import Meta, Struct
 
 from cortex.base import token_count
-from cortex.base.quoting import blank_hidden, quote
+from cortex.base.quoting import quote
 from cortex.checking.source import QUOTE_CHARS_MAX, BranchFiles
 
 SEARCHES_MAX = 16
@@ -92,8 +93,8 @@ def _find_lines(files: BranchFiles, text: str, path: str, below: list[str]) -> l
     wanted = text.lower()
     names = sorted(files.list_matching(text, path), key=lambda name: (name.endswith(_PROSE_ENDINGS), name.count("/")))
     # A match inside a secret must not show, or a model could guess the secret piece by piece.
-    examined = _MATCHING_FILES_MAX + _NAMED_FILES_MAX
-    names[:examined] = [name for name in names[:examined] if wanted in (files.read_text(name) or "").lower()]
+    matching = (name for name in names if wanted in (files.read_text(name) or "").lower())
+    names = list(islice(matching, _MATCHING_FILES_MAX + _NAMED_FILES_MAX + 1))
     shown = names[:_MATCHING_FILES_MAX]
     output = []
     if named := sorted(name for name in below if wanted in name.lower()):
@@ -111,14 +112,13 @@ def _find_lines(files: BranchFiles, text: str, path: str, below: list[str]) -> l
 
 
 def _name_some(names: list[str]) -> str:
-    rest = len(names) - _NAMED_FILES_MAX
-    return " ".join(names[:_NAMED_FILES_MAX]) + (f" (+{rest})" if rest > 0 else "")
+    return " ".join(names[:_NAMED_FILES_MAX]) + (" (and more)" if names[_NAMED_FILES_MAX:] else "")
 
 
 def _format_line(number: int, line: str, position: int = 0) -> str:
     """Show a line of a file. Of a long one, show the part around `position`."""
     start = max(0, min(position - QUOTE_CHARS_MAX // 2, len(line) - QUOTE_CHARS_MAX))
-    return f"{number}: {blank_hidden(line[start : start + QUOTE_CHARS_MAX]).strip()}"
+    return f"{number}: {line[start : start + QUOTE_CHARS_MAX].strip()}"
 
 
 def _cut_lines(lines: list[str], max_tokens: int) -> str:

@@ -4,6 +4,8 @@ import asyncio
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
+from msgspec import structs
+
 from cortex.base.ids import shorten_id
 from cortex.base.plurals import format_count
 from cortex.checking.source import BranchFiles
@@ -41,7 +43,9 @@ class DueFact(NamedTuple):
 
 def find_own_file(clone: Clone, fact: Fact) -> str:
     """Return the file that a fact was imported from. A source that an agent has only cited is good evidence."""
-    is_imported = "#" in (fact.source or "") or file_parts.list_files(fact.meta) or TEAM_META_KEY in (fact.meta or ())
+    record = read_proposed(fact.meta)  # it holds a proposal's key
+    is_section = ranks.is_document_part(structs.replace(fact, key=record.key) if record else fact)
+    is_imported = is_section or file_parts.list_files(fact.meta) or TEAM_META_KEY in (fact.meta or ())
     return clone.find_document(fact) if is_imported else ""
 
 
@@ -92,7 +96,8 @@ async def select_due(files: BranchFiles, checkable: Sequence[Fact], history: Che
 
     def is_due(fact: Fact) -> bool:
         if fact.id not in history.reasons:
-            return not fact.resolved  # a person may have overruled another's check
+            # A vote would undo a person's overruling, or replace the tally that admitted the fact.
+            return not (fact.resolved or (fact.verdict == "verified" and fact.revision > 1))
         # An API key that is bound to an agent also casts other votes as that agent. A check must not replace those.
         result = parse_reason(history.reasons[fact.id])
         return result is not None and _has_changed(files, result)

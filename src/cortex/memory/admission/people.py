@@ -5,6 +5,8 @@ The vote ledger has only agents, so a person is read from an agent's name. Only 
 that key. Anyone could have used any other name, so it stands for nobody.
 """
 
+import msgspec
+
 from cortex.db.connect import Tx, query_integer
 from cortex.memory.gate.audience import FIRST_KEY, HOLDER_ID_CHARS, OWNER
 
@@ -36,7 +38,7 @@ def build_holder_sql(agent: str, at: str) -> str:
 
 
 def build_count_sql(fact_id: str, digest: str, vote: str, *, besides: str = "NULL", unknown: str = "NULL") -> str:
-    """Return `count_people` as SQL. The arguments are SQL expressions. `unknown` stands in for a missing person."""
+    """Return `count_people` as SQL. The arguments are SQL expressions. `unknown` replaces a missing person."""
     holder = f"ifnull({build_holder_sql('voter.agent', 'ballot.timestamp')}, {unknown})"
     return (
         f"(SELECT count(DISTINCT holder) FROM (SELECT {holder} AS holder FROM vote_current AS voter"
@@ -57,6 +59,10 @@ def count_people(tx: Tx, fact_id: str, digest: bytes, vote: int, *, besides: str
 
 
 def count_opponents(tx: Tx, proposal_id: str) -> int:
-    """Count the agents whose latest vote on any revision is against it, so that a small edit sheds no vote."""
-    latest = "SELECT vote, counted, max(leaf) FROM vote_current WHERE fact = ? GROUP BY agent"
-    return query_integer(tx, f"SELECT count(*) FROM ({latest}) WHERE vote < 0 AND counted", (proposal_id,))
+    """Count the agents whose latest vote on any revision or version is against it. An edit or an undo sheds no vote."""
+    from cortex.memory.versions import histories  # hooks import this module, and do not need it
+
+    fact_ids = msgspec.json.encode(histories.list_versions(tx, proposal_id)).decode()
+    votes = "vote_current WHERE fact IN (SELECT value FROM json_each(?))"
+    latest = f"SELECT vote, counted, max(leaf) FROM {votes} GROUP BY agent"
+    return query_integer(tx, f"SELECT count(*) FROM ({latest}) WHERE vote < 0 AND counted", (fact_ids,))

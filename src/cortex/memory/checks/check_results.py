@@ -76,16 +76,11 @@ def fit_reason(result: CheckResult) -> CheckResult:
     return result
 
 
-def is_contradiction(reason: str) -> bool:
-    """Check a reason that may be shortened, as an objection's is."""
-    return reason.startswith(_CONTRADICTED)
-
-
 def parse_reason(reason: str | None) -> CheckResult | None:
     """Return the result in a vote's reason, or None for any other reason."""
     if reason is None or (commit := _COMMIT.search(reason)) is None:
         return None
-    verdict = "contradicted" if is_contradiction(reason) else _VERDICTS.get(reason.partition("\n")[0])
+    verdict = "contradicted" if reason.startswith(_CONTRADICTED) else _VERDICTS.get(reason.partition("\n")[0])
     evidence = [
         Evidence(statement=statement, path=path, line=int(line), quote=quote, why=why, fix=fix)
         for statement, path, line, quote, why, fix in _EVIDENCE.findall(reason)
