@@ -58,6 +58,7 @@ _OPTIONAL_MIGRATIONS = (
     "0022_applications.sql",
     "0023_conversations.sql",
     "0024_checker.sql",
+    "0025_restores.sql",
 )
 
 
