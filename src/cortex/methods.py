@@ -70,7 +70,9 @@ from cortex.ops.facts.retract_many import RetractedFacts, RetractFacts
 from cortex.ops.facts.share_request import SharedFacts, SharePrivate
 from cortex.ops.facts.threads import ListMessages, ListThreads, MessagePage, ThreadPage
 from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoredFacts, StoreFact, StoreFacts
+from cortex.ops.facts.write_fates import WriteMark
 from cortex.ops.ledger.checkpoints import CheckpointList, ListCheckpoints
+from cortex.ops.ledger.growth import Growth, ProveGrowth
 from cortex.ops.ledger.ledger import (
     AcceptLedger,
     ExportedLedger,
@@ -1390,13 +1392,28 @@ class Methods:
 
         Checks every entry, link, checkpoint and fact, and compares with witnesses and the last verification. A valid
         result is saved in your Cortex home folder for next time. The report lists what was checked.
+
+        In a connected clone, the server runs these checks. The clone itself checks the server's signing key, and that
+        both ledgers extend all that it has seen.
         """
         return await self.call(VerifyLedger(**_drop_unset(locals())))
 
+    async def prove_growth(
+        self, *, known: list[list[str]] | None = None, since: str | None = None, writes: list[WriteMark] | None = None
+    ) -> Growth:
+        """Prove that both ledgers have only grown, as a connected clone asks in the background.
+
+        The response has a signed checkpoint of each log, with its consistency proofs.
+        """
+        return await self.call(ProveGrowth(**_drop_unset(locals())))
+
     async def accept_ledger(self) -> Verification:
-        """Accept the ledger after you replaced the database.
+        """Accept the ledger after the database was replaced.
 
         Discards the saved result of earlier verifications, verifies the database by itself, and saves the new result.
+
+        In a connected clone, it changes nothing on the server. It accepts the server's present history and signing key,
+        and offers your facts that the server has lost in `cortex review`.
         """
         return await self.call(AcceptLedger())
 
@@ -2772,6 +2789,7 @@ class SyncMethods:
     checkpoint = make_blocking(Methods.checkpoint)
     checkpoints = make_blocking(Methods.checkpoints)
     verify = make_blocking(Methods.verify)
+    prove_growth = make_blocking(Methods.prove_growth)
     accept_ledger = make_blocking(Methods.accept_ledger)
     export_ledger = make_blocking(Methods.export_ledger)
     ledger_history = make_blocking(Methods.ledger_history)

@@ -42,7 +42,9 @@ from cortex.ops.facts.retract_many import RetractFacts
 from cortex.ops.facts.share_request import SharePrivate
 from cortex.ops.facts.threads import ListMessages, ListThreads
 from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFact, StoreFacts
+from cortex.ops.facts.write_fates import WriteMark
 from cortex.ops.ledger.checkpoints import ListCheckpoints
+from cortex.ops.ledger.growth import ProveGrowth
 from cortex.ops.ledger.ledger import (
     AcceptLedger,
     ExportLedger,
@@ -326,6 +328,7 @@ __all__ = [
     "PreviewMerge",
     "ProposeReview",
     "ProveFact",
+    "ProveGrowth",
     "ProveVote",
     "PullModel",
     "ReadAgentHistory",
@@ -437,4 +440,5 @@ __all__ = [
     "VerifyWorkspace",
     "WatchWorkspace",
     "WriteFile",
+    "WriteMark",
 ]

@@ -22,11 +22,15 @@ from cortex.cli.progress import show_progress
 from cortex.cli.run import call_operation, follow_project
 from cortex.client.connecting import authorization, binding, checks
 from cortex.client.connecting.upload import ConnectedFact, ProjectReport
+from cortex.client.history.notices import describe_history, format_key
+from cortex.client.history.record import ServerHistory
+from cortex.client.server_checks import check_server_history
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, Unauthenticated
 from cortex.ops.facts.read import ListFacts
 from cortex.settings import Loaded, Settings, get_default_project, resolve
 from cortex.settings.connections import (
     Connection,
+    apply_connection,
     find_connection,
     ignore_connections,
     read_connections,
@@ -43,6 +47,7 @@ _DATA_NOTICE = (
     "hooks send each prompt in a connected project to the server as a search query",
     "the server does not store prompts, and does not get their <private> text",
     "it records for 30 days which facts it sent to your agents, unless its operator turned that off",
+    "this machine keeps a copy of what you write there for 30 days, in case the server is restored from a backup",
     "other projects, `user` facts and episodes stay on this machine",
 )
 _REVIEW_NOTICE = "is reviewed: your facts are proposals, which only your agents get until they are admitted"
@@ -80,6 +85,7 @@ def connect(options: Globals, request: ConnectOptions) -> int:
         # This includes a new sign-in if nothing was connected.
         problems = binding.revoke_unused(settings, [*earlier, connection])
         terminal.note(map(terminal.one_line, problems))
+        binding.remove_unused_histories(settings)
     return exit_codes.REFUSED if problems else exit_code
 
 
@@ -123,9 +129,19 @@ def _confirm_and_connect(
         reports = asyncio.run(
             binding.connect_projects(settings, connection, approved, progress, uploads=uploads, drops_admin=drops_admin)
         )
+    history = asyncio.run(check_server_history(apply_connection(settings, connection), connection.projects[0]))
     _print_reports(options, connection, reports, notices, is_done=True, can_write=can_write)
+    terminal.note([terminal.one_line(_describe_history(connection, history))])
     _read_documents(loaded.settings, connection)
     return exit_codes.REFUSED if lacks_admin or any(report.problems for report in reports) else exit_codes.DONE
+
+
+def _describe_history(connection: Connection, history: ServerHistory) -> str:
+    if notice := describe_history(connection.url, history):
+        return f"warning: {notice}"
+    if history.problem:
+        return f"warning: this clone cannot check the server's history yet: {history.problem}"
+    return f"this clone now checks the server's history, and expects the signing key {format_key(history.key)}"
 
 
 def _read_documents(settings: Settings, connection: Connection) -> None:
@@ -150,6 +166,7 @@ def disconnect(options: Globals, projects: tuple[str, ...]) -> int:
     removed = asyncio.run(binding.disconnect_projects(settings, _parse_patterns(settings, projects)))
     notes = [note for each, aliases in removed.items() for note in _describe_renames(each, aliases)]
     problems = binding.revoke_unused(settings, list(removed))
+    binding.remove_unused_histories(settings)
     notes += problems
     exit_code = exit_codes.REFUSED if problems else exit_codes.DONE
     if options.json:

@@ -57,6 +57,15 @@ class ShownConnection(Struct, frozen=True, omit_defaults=True):
     is_admin: bool = False
 
 
+class ShownHistory(Struct, frozen=True):
+    """The outcome of the clone's check of its server. `key` is the pinned signing key."""
+
+    state: str
+    summary: str
+    key: str | None
+    checked_at: str | None
+
+
 class ProjectSharing(Struct, kw_only=True):
     """Where a project's facts go, unless they are private.
 
@@ -70,6 +79,7 @@ class ProjectSharing(Struct, kw_only=True):
     server_facts: int | None = None
     is_read_only: bool = False
     server_subscriptions: list[SubscriptionState] = []
+    history: ShownHistory | None = None
     problem: str | None = None
     is_refused: bool = False
     hidden_facts: int = 0
@@ -202,10 +212,24 @@ def _add_connections(settings: Settings, status: Status, sharing: ProjectSharing
         return status
     sharing.destination = "connection"
     sharing.url = bound.url
-    if _count_on_server(bound, sharing) is not None:
+    is_away = _count_on_server(bound, sharing) is not None
+    sharing.history = _check_history(bound, sharing.project, is_away=is_away)
+    if is_away:
         return structs.replace(status, review_waiting=0, review_pending=0)
     queue = call_operation(settings, ListReview(limit=1))
     return structs.replace(status, review_waiting=queue.waiting, review_pending=queue.count_pending())
+
+
+def _check_history(bound: Settings, project: str, *, is_away: bool) -> ShownHistory:
+    from cortex.client import server_checks  # slow to import
+
+    history = server_checks.read_saved_history(bound)
+    if not is_away:
+        history = asyncio.run(server_checks.check_server_history(bound, project))
+    check = server_checks.diagnose_history(str(bound.url), history)
+    return ShownHistory(
+        history.state, check.found if check.ok else f"WARNING: {check.found}", history.key, history.checked_at
+    )
 
 
 def _count_hidden(settings: Settings, connections: Sequence["Connection"]) -> int:
@@ -266,6 +290,8 @@ def _list_rows(sharing: ProjectSharing) -> Iterator[tuple[str, str]]:
     elif sharing.server_facts is not None:
         access = ", which you may only read" if sharing.is_read_only else ""
         yield "server", f"{format_count(sharing.server_facts, 'fact')} in this project{access}"
+    if sharing.history is not None:
+        yield "history", terminal.one_line(sharing.history.summary)
     for state in sharing.server_subscriptions:
         yield "server's copy", terminal.one_line(f"{state.name}: {state.describe(terminal.detect_screen().now)}")
     for connection in sharing.connections:

@@ -10,7 +10,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from types import TracebackType
-from typing import Any, Self, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Self, TypeVar, cast
 from urllib.parse import urlsplit
 
 import httpx2
@@ -47,10 +47,14 @@ from cortex.ops.node.api_keys import ReadKeyInfo
 from cortex.ops.node.health import health
 from cortex.ops.operation import Operation, Request
 from cortex.ops.verification import offline_verifier
+from cortex.server.headers import HEADS
 from cortex.server.multipart import MultipartWriter
 from cortex.settings import Settings, get_default_project
-from cortex.settings.connections import refuse_unbound
+from cortex.settings.connections import Connection, apply_connection, refuse_unbound
 from cortex.settings.project_detection import USER, find_subfolder
+
+if TYPE_CHECKING:
+    from cortex.client.history.witness import Witness
 
 # A request may take long, provided that the server keeps responding to health checks.
 CLIENT_CONNECT_SECONDS = 10
@@ -116,6 +120,12 @@ class Client:
         # Headers that override those of the connection pool.
         self._headers: dict[str, str] = {}
         self._sign_in = headers.find_sign_in(settings)
+        self.is_for_model = face == "mcp" or bool(shell_agent)
+        self._witness: Witness | None = None
+        if settings.is_connection or settings.is_connecting:
+            from cortex.client.history import witness  # only a connected project needs it
+
+            self._witness = witness.Witness(self)
         is_local = is_loopback_url(self._url)
         secure = self._url.lower().startswith("https:")
         self.warning: str | None = None
@@ -126,9 +136,7 @@ class Client:
         self._http = open_client(
             load_ssl_context(settings.url_ca) if secure else None,
             use_proxy=not is_local,
-            headers=headers.build_headers(
-                self.sending_settings, self._project, for_model=face == "mcp" or bool(shell_agent)
-            )
+            headers=headers.build_headers(self.sending_settings, self._project, for_model=self.is_for_model)
             | headers.build_subfolder_header(self._caller.find_subfolder())
             | (headers.build_folder_header(cwd) if same_machine else {}),
             timeout=httpx2.Timeout(CLIENT_WAIT_SECONDS, connect=CLIENT_CONNECT_SECONDS),
@@ -153,6 +161,11 @@ class Client:
             _headers=headers.build_project_header(project),
         )
         return client
+
+    def for_connection(self, connection: Connection) -> "Client":
+        """Return a new client with another connection's credentials."""
+        settings = apply_connection(self._settings, connection)
+        return Client(settings, settings.home, face=self._face, project=connection.projects[0])
 
     async def __aenter__(self) -> Self:
         return self
@@ -200,7 +213,8 @@ class Client:
             from cortex.client.renaming import rename_project  # a project is rarely renamed
 
             return cast("R", await rename_project(backend, operation, checked))
-        return cast("R", await _run_with_fallback(backend, operation, checked))
+        run = partial(_run_with_fallback, backend, operation, checked)
+        return cast("R", await (run() if self._witness is None else self._witness.run_call(operation, checked, run)))
 
     async def _call_for_user(self, operation: Operation, request: Request[R]) -> R:
         """Send a user operation. If the server lacks it, run it here, which sends the general requests behind it."""
@@ -302,7 +316,10 @@ class Client:
         if not httpx2.codes.is_success(status) and not is_unhealthy:
             raise self._make_response_error(operation, status, body)
         prepare_type(operation.response)
-        return cast("R", _localize_verifier_path(responses.decode_result(status, body, operation.response, self._host)))
+        result = cast(
+            "R", _localize_verifier_path(responses.decode_result(status, body, operation.response, self._host))
+        )
+        return result if self._witness is None else await self._witness.observe(request, result)
 
     async def _wait_for_response(
         self, operation: Operation, work: Awaitable[StatusAndBody], progress: Progress
@@ -389,7 +406,12 @@ class Client:
         async with self._http.stream(
             http_call.method, address, headers=self._headers | headers, **_build_request_options(http_call)
         ) as response:
+            self._note_heads(response)
             return response.status_code, await self._read_body(response)
+
+    def _note_heads(self, response: httpx2.Response) -> None:
+        if self._witness is not None:
+            self._witness.note_heads(response.headers.get(HEADS))
 
     async def _send_with_files(
         self,
@@ -413,6 +435,7 @@ class Client:
                 async with self._http.stream(
                     http_call.method, self._url + http_call.path, headers=self._headers | headers, **options
                 ) as response:
+                    self._note_heads(response)
                     is_multipart = response.headers.get("content-type", "").startswith("multipart/")
                     return response.status_code, await (received.read if is_multipart else self._read_body)(response)
             except httpx2.HTTPError as error:

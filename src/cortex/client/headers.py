@@ -7,7 +7,7 @@ from urllib.parse import quote
 from cortex.base.user_projects import is_user_project
 from cortex.base.version import __version__
 from cortex.errors import Unauthenticated
-from cortex.server.headers import AGENT, FOLDER, FOR_MODEL, FORMER_PROJECTS, PROJECT, SUBFOLDER, USER_VIEW_PREFIX
+from cortex.server.headers import AGENT, FOLDER, FOR_MODEL, FORMER_PROJECTS, HEADS, PROJECT, SUBFOLDER, USER_VIEW_PREFIX
 from cortex.settings import Settings, known_folders
 
 if TYPE_CHECKING:
@@ -23,6 +23,8 @@ def build_headers(settings: Settings, project: str, *, for_model: bool = False) 
         values |= build_bearer_header(settings.key)
     if for_model:
         values[FOR_MODEL] = "1"
+    if settings.is_connection or settings.is_connecting:
+        values[HEADS] = "1"
     return values
 
 

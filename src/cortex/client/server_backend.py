@@ -25,17 +25,22 @@ from cortex.ops.operation import ClientStep, Operation
 from cortex.settings import Settings, holds_projects
 
 if TYPE_CHECKING:
+    from cortex.client.history.checking import HistoryClient
     from cortex.ingest.imports.documents import EndDocuments, ImportedDocuments
     from cortex.ingest.imports.import_request import ImportFiles, ImportReport
+    from cortex.ledger.findings import Verification
     from cortex.memory.recall.briefings import Briefing
     from cortex.ops.activity.model import Activity, ListActivity
     from cortex.ops.episodes.messages import EpisodeList, ListEpisodes
     from cortex.ops.facts.share_request import SharedFacts, SharePrivate
+    from cortex.ops.ledger.ledger import AcceptLedger, VerifyLedger
     from cortex.ops.node.database_file import BackedUp, Backup, ReadStatus, Status
     from cortex.ops.node.doctor import Diagnose, Diagnosis
     from cortex.ops.private.enable import EnablePrivate, PrivateFile
     from cortex.ops.review.model import DecideReview, ListReview, ProposeReview, ReviewOutcome, ReviewQueue
     from cortex.ops.search.recall import Recall
+    from cortex.ops.verification.run import VotesReport
+    from cortex.ops.votes.log import VerifyVotes
 
 R = TypeVar("R", bound=Struct)
 
@@ -46,6 +51,7 @@ class ServerClient(Protocol):
     """The part of `Client` that its backend uses."""
 
     has_own_state: bool
+    is_for_model: bool
     sending_settings: Settings
 
     @property
@@ -89,6 +95,8 @@ class ServerBackend:
     def run_shared(self, operation: Operation, request: Request[R]) -> Awaitable[R]:
         step = operation.remote.on_client
         if step is None or (step in _STEPS_FOR_OWN_STATE and not self.client.has_own_state):
+            return self.send_unchanged(request)
+        if step in _STEPS_FOR_CONNECTIONS and not self.settings.is_connection:
             return self.send_unchanged(request)
         return cast("Awaitable[R]", _STEPS[step](self, request))
 
@@ -214,6 +222,26 @@ async def _review(
     return await backend.send_unchanged(request)
 
 
+async def _verify(backend: ServerBackend, request: "VerifyLedger") -> "Verification":
+    from cortex.client.history import verifying
+
+    return await verifying.verify_ledger(cast("HistoryClient", backend.client), backend.send_unchanged(request))
+
+
+async def _verify_votes(backend: ServerBackend, request: "VerifyVotes") -> "VotesReport":
+    from cortex.client.history import verifying
+
+    return await verifying.add_own_check(cast("HistoryClient", backend.client), await backend.send_unchanged(request))
+
+
+async def _accept(backend: ServerBackend, _request: "AcceptLedger") -> "Verification":
+    from cortex.client.history import verifying
+
+    if backend.client.is_for_model:
+        raise Forbidden("an agent cannot accept a server's history", "ask the user to run the command in a terminal")
+    return await verifying.accept_ledger(cast("HistoryClient", backend.client))
+
+
 async def _sign(backend: ServerBackend, request: Request[R]) -> R:
     from cortex.client.signing import sign_and_send
 
@@ -225,6 +253,7 @@ async def _sign(backend: ServerBackend, request: Request[R]) -> R:
 
 # Each function takes the requests of the operations that declare its step.
 _STEPS: dict[ClientStep, Callable[..., Awaitable[Struct]]] = {
+    "accept": _accept,
     "activity": _list_activity,
     "backup": _back_up,
     "briefing": _recall,
@@ -237,5 +266,8 @@ _STEPS: dict[ClientStep, Callable[..., Awaitable[Struct]]] = {
     "share": _refuse_share,
     "signing": _sign,
     "status": _read_status,
+    "verify": _verify,
+    "verify_votes": _verify_votes,
 }
+_STEPS_FOR_CONNECTIONS: set[ClientStep] = {"accept", "verify", "verify_votes"}
 _STEPS_FOR_OWN_STATE: set[ClientStep] = {"activity", "backup", "doctor", "enable", "status"}

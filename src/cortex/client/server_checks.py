@@ -8,6 +8,8 @@ from cortex.base import times
 from cortex.client.client import Client
 from cortex.client.connecting.checks import read_rights
 from cortex.client.headers import find_sign_in
+from cortex.client.history import checking, notices
+from cortex.client.history.record import ServerHistory, read_history
 from cortex.errors import CortexError, Unavailable
 from cortex.memory.gate.project_access import ProjectAccess
 from cortex.ops.facts.projects import ListProjects
@@ -18,6 +20,7 @@ from cortex.ops.node.health import Health, ReadHealth
 from cortex.ops.node_state.api_key_expiry import expires_soon
 from cortex.ops.subscriptions.state import SubscriptionState
 from cortex.settings import Settings
+from cortex.settings.server_folders import locate_server_folder
 
 SERVER_CHECK_SECONDS = 10
 
@@ -55,6 +58,28 @@ async def list_server_subscriptions(settings: Settings, project: str) -> list[Su
         return await _read_subscriptions(client)
 
 
+async def check_server_history(settings: Settings, project: str) -> ServerHistory:
+    async with Client(settings, settings.home, face="cli", project=project) as client:
+        return await checking.check_history(client)
+
+
+def read_saved_history(settings: Settings) -> ServerHistory:
+    return read_history(locate_server_folder(settings))
+
+
+def diagnose_history(url: str, history: ServerHistory) -> Check:
+    name = f"history of {url}"
+    if notice := notices.describe_history(url, history):
+        return Check(name=name, ok=False, found=notice, hint="")
+    if history.problem or history.key is None:
+        hint = "ask its operator to upgrade it" if history.problem == checking.OLDER_SERVER else ""
+        return Check(
+            name=name, ok=True, found=f"not checked: {history.problem or 'the server is away'}", hint=hint, warning=True
+        )
+    found = f"both ledgers have only grown since {notices.format_time(history.since)}"
+    return Check(name=name, ok=True, found=found, hint="")
+
+
 async def _read_subscriptions(client: Client) -> list[SubscriptionState]:
     try:
         return (await client.send_request(ReadKeyInfo())).subscriptions
@@ -74,10 +99,18 @@ async def check_server(settings: Settings, project: str) -> list[Check]:
             if settings.is_connection:  # with the setting `url`, the server's own checks include them
                 checks += [_describe_subscription(settings, state) for state in await _read_subscriptions(client)]
     except CortexError as error:
-        return [Check(name=name, ok=False, found=error.message, hint=error.hint)]
+        return [Check(name=name, ok=False, found=error.message, hint=error.hint), *_repeat_notice(settings)]
+    if settings.is_connection:
+        checks.append(diagnose_history(str(settings.url), await check_server_history(settings, project)))
     if client.warning is not None:
         checks.append(Check(name="encryption", ok=True, found=client.warning, hint="", warning=True))
     return checks
+
+
+def _repeat_notice(settings: Settings) -> list[Check]:
+    """Report what an earlier check found, while the server is away."""
+    check = diagnose_history(str(settings.url), read_saved_history(settings))
+    return [check] if settings.is_connection and not check.ok else []
 
 
 def _describe_health(name: str, health: Health) -> Check:

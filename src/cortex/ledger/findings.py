@@ -47,11 +47,13 @@ CODES = {
     "UNFINISHED": "a scheduled verification ended without a result",
 }
 
-# Additional codes, which only the offline verifier or an alert reports.
+# Additional codes, which only the offline verifier, a connected clone or an alert reports.
 EXTERNAL_CODES = {
     "REFUSED": "offline verifier: the export includes its own trust file, or content that cannot be checked",
     "PROOF": "offline verifier: a proof is malformed or does not lead to its checkpoint",
     "UNSIGNED": "offline verifier: some entries are not covered by a trusted checkpoint",
+    "OTHER_KEY": "connected clone: the server does not sign with the key that the clone has pinned",
+    "SERVER_FAILED": "connected clone: the server's own last verification found tampering",
     "UNCHECKED": "alerts and the verification history: receipts or a witness could not be read",
 }
 
@@ -132,6 +134,16 @@ class LogChecked(Result, frozen=True, kw_only=True):
     memory: Annotated[str, Meta(description="The earlier verification, saved outside the database, that was compared.")]
 
 
+class CloneReport(Result, frozen=True, kw_only=True):
+    """A connected clone's own check of the server at `url`. The rest of the report is the server's."""
+
+    url: str
+    state: Annotated[str, Meta(description="The state of the server's history, as in `cortex status`.")]
+    checked: Annotated[list[str], Meta(description="The checks that the clone made itself.")]
+    taken: Annotated[str, Meta(description="The results that it took from the server.")]
+    done: Annotated[list[str], Meta(description="The changes that `ledger accept` made.")] = []
+
+
 class Verification(Result, frozen=True, kw_only=True):
     """The report of a verification. `ok` is true if the checks that ran found no problem."""
 
@@ -148,10 +160,11 @@ class Verification(Result, frozen=True, kw_only=True):
         list[str], Meta(description="The witnesses' checkpoints, and how they compare with the logs.")
     ] = []
     unchecked: Annotated[list[str], Meta(description="The witnesses and receipts that could not be read.")] = []
+    clone: CloneReport | None = None
 
     @property
     def exit_code(self) -> int:
         """0 if valid, 1 if tampered with, 3 if no ledger exists or a witness could not be read."""
         if not self.ok:
             return 1
-        return 3 if not self.logs or self.unchecked else 0
+        return 3 if not (self.logs or self.clone) or self.unchecked else 0

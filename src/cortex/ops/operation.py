@@ -41,6 +41,7 @@ FollowingStep = Literal[
     "rename_project",
 ]
 ClientStep = Literal[
+    "accept",
     "activity",
     "backup",
     "briefing",
@@ -53,6 +54,8 @@ ClientStep = Literal[
     "share",
     "signing",
     "status",
+    "verify",
+    "verify_votes",
 ]
 RouteName = Literal[
     "by_id", "by_project", "both", "vote", "votes", "verify", "record_episode", "shown_facts",

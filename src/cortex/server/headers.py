@@ -23,6 +23,8 @@ FORMER_PROJECTS = "cortex-former-projects"
 FOR_MODEL = "cortex-for-model"
 # A hook's client and, after a space, its session as `cortex activity` names it. They label the record of sent facts.
 HOOK = "cortex-hook"
+# With the value 1, it asks for the heads of the ledgers (`ledger/heads.py`), which the response has in the same header.
+HEADS = "cortex-heads"
 
 # Proxies add these headers. A proxied request is not local, even if the connection is.
 _FORWARDED = {"forwarded", "x-forwarded-for", "x-real-ip", "via"}

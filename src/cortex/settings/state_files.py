@@ -155,6 +155,19 @@ STATE_FILES: tuple[StateFile, ...] = (
         "The servers refuse you until you run `cortex connect` again.",
     ),
     StateFile(
+        "recent writes",
+        ("<db>.servers/*/writes",),
+        "A copy of each fact that you wrote to a connected server in the last 30 days.",
+        "If a restore of the server loses those facts, they are not offered again.",
+        text="erased",
+    ),
+    StateFile(
+        "server histories",
+        ("<db>.servers",),
+        "The pinned key and the checkpoints of each connected server. A restore never changes them.",
+        "The clone trusts the key and the history that it sees next.",
+    ),
+    StateFile(
         "subscriptions",
         ("<db>.subscriptions",),
         "The URL, API key and verified history of each publisher. A restore never changes them.",

@@ -45,6 +45,7 @@ class HttpReply(Struct, frozen=True):
     body: bytes
     # The value of the Retry-After header, or None if it is missing or invalid.
     retry_after_seconds: float | None = None
+    headers: http.client.HTTPMessage | None = None
 
     def format_body_excerpt(self) -> str:
         text = self.body[: 4 * limits.WITNESS_SAID_CHARS].decode(errors="replace")
@@ -184,7 +185,7 @@ def _send(
         with opener.open(request, timeout=max(0.001, deadline - time.monotonic())) as response:
             if (body := _read_body(response, max_bytes, deadline)) is None:
                 return HttpFailure("large")
-            return HttpReply(response.status, body, read_retry_after(response.headers))
+            return HttpReply(response.status, body, read_retry_after(response.headers), response.headers)
     except TimeoutError:
         return HttpFailure("slow")
     except URLError as error:

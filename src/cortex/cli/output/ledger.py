@@ -47,6 +47,7 @@ def _describe_log(name: str, log: LogChecked | VotesReport, checkpoint_key: str)
 
 def _list_findings(report: Verification | VotesReport) -> Iterator[str]:
     yield from (f"     {line}" for line in lines.list_outside_notes(report, one_line))
+    yield from lines.list_clone_checks(report, one_line)
     yield from lines.list_findings(report, one_line)
 
 
@@ -56,6 +57,8 @@ def _format_verdict(report: Verification) -> str:
     )
     totals = f"{format_entry_count(report.entries)}{texts}"
     earlier = sum(log.checked_from for log in report.logs)
+    if report.clone is not None and not report.passes:
+        return _format_clone_verdict(report)
     if not report.ok:
         return f"✗ {lines.describe_failure(report)} ({totals} checked)"
     if not report.logs:
@@ -67,6 +70,13 @@ def _format_verdict(report: Verification) -> str:
     roots = sum(log.checkpoints for log in report.logs)
     unread = "" if "text" in report.passes else "; the texts were not checked"
     return f"✓ chain valid ({totals}, {format_count(roots, 'checkpoint')}{unread})"
+
+
+def _format_clone_verdict(report: Verification) -> str:
+    """Format the verdict of a clone that has no report from its server."""
+    if not report.ok:
+        return f"✗ {lines.describe_failure(report)}"
+    return one_line("; ".join(report.unchecked)) or "✓ the server's history agrees with what this clone remembers"
 
 
 def render_initialized(result: Initialized, screen: Screen) -> Iterator[str]:

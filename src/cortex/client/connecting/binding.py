@@ -20,6 +20,7 @@ from cortex.ops.context import Context
 from cortex.ops.private import enable
 from cortex.settings import Settings, get_default_project, known_folders, load
 from cortex.settings.connections import Connection, apply_connection, read_connections, update_connections
+from cortex.settings.server_folders import remove_server_folders
 from cortex.settings.uploads import ServerUploads, read_uploads, write_uploads
 
 
@@ -63,6 +64,12 @@ async def connect_projects(
             await upload.begin(approved, uploads=uploads and approved is None)
             reports.append(await upload.finish())
         return reports
+
+
+def remove_unused_histories(settings: Settings) -> None:
+    """Remove the records and the copies that belong to servers without a connection."""
+    with suppress(Conflict), _lock_connecting(settings):  # the other command does so when it ends
+        remove_server_folders(settings, keep=[connection.url for connection in read_connections(settings)])
 
 
 async def _open_uploads(

@@ -104,6 +104,10 @@ def answer(words: list[str]) -> int:
         from cortex.integrations.hooks import takeover  # needed only after a crash
 
         _run_logging_errors(words[:2], lambda: takeover.take_over(words[2:]))
+    elif words[:2] == ["--waiting", save_queue.HISTORY]:
+        from cortex.integrations.hooks import server_history  # only this background process needs it
+
+        _run_logging_errors(words[:2], lambda: server_history.check_server(flags))
     elif words[:1] == ["--waiting"]:
         _run_logging_errors(words, lambda: _save_waiting(patient="--unless-busy" not in words))
     elif action == "shell":
@@ -438,6 +442,7 @@ def _answer_start(
             announced.extend(filter(None, [unfinished_work.announce_work(event, config, location.name)]))
             notes.extend(announced)
 
+        _run_logging_errors(words, lambda: _mention_history(event, config, notes, notices))
         _run_logging_errors(words, mention_unfinished)
         if recall.has_run_learn(config):
             _run_logging_errors(words, mention_learned)
@@ -451,8 +456,28 @@ def _answer_start(
             _run_logging_errors(words, lambda: _resume_learning(event, config, location.name, notes, notices))
         shown = notices if event.host in NOTICE_HOSTS else None
         texts = recall.answer_start(event, flags, files, location, unsaved, notes=notes, started=started, notices=shown)
+        _run_logging_errors(words, lambda: _start_history_check(event, config, flags))
         # The very first session may have been cut off before anything was saved.
         return texts or ([] if recall.has_memory(config) else announced)
+
+
+def _mention_history(event: Event, config: settings.Settings, notes: list[str], notices: list[str]) -> None:
+    """Report what the last check of the server's history found. The model must know why facts are marked."""
+    if not config.is_connection:
+        return
+    from cortex.integrations.hooks import server_history  # only a connected project needs it
+
+    notice, advice = server_history.describe_history(config)
+    if notice is not None:
+        _tell_user(event, f"Cortex: {notice}", notes, notices)
+    notes += filter(None, [advice])
+
+
+def _start_history_check(event: Event, config: settings.Settings, flags: dict[str, str]) -> None:
+    if config.is_connection:
+        from cortex.integrations.hooks import server_history  # only a connected project needs it
+
+        server_history.start_check(config, flags, event.folder)
 
 
 def _resume_learning(

@@ -15,13 +15,13 @@ from cortex.base.system import http_post
 from cortex.client import headers
 from cortex.client.certificates import load_ssl_context
 from cortex.errors import CortexError, Invalid, NotFound, Unavailable
-from cortex.integrations.hooks import error_log, events, hanging_servers
+from cortex.integrations.hooks import error_log, events, hanging_servers, server_history
 from cortex.memory.activity.events import name_hook_session
 from cortex.memory.gate import labels, scopes
 from cortex.memory.prompts.hook_query import HookFacts, HookQuery
 from cortex.memory.recall.briefings import Briefing, restore_fact
 from cortex.ops.client import responses
-from cortex.server.headers import HOOK
+from cortex.server.headers import HEADS, HOOK
 from cortex.server.node_file import NodeAddress
 from cortex.settings import Settings, holds_projects
 
@@ -51,7 +51,7 @@ def select_shared_facts(settings: Settings, query: HookQuery) -> HookFacts:
             run.outage = error
         else:
             run.followed_stamp = selected.followed_stamp
-            return selected
+            return server_history.mark_facts(settings, selected) if settings.is_connection else selected
     notes = [] if query.anchored else [f"This briefing is incomplete, and has no shared facts: {run.outage.message}."]
     return HookFacts(facts=[], notes=notes)
 
@@ -147,6 +147,8 @@ def _post(settings: Settings, local: NodeAddress | None, project: str, route: st
         hanging_servers.clear_hang(settings)
     elif not is_optional:
         hanging_servers.record_hang(settings)
+    if settings.is_connection and isinstance(response, http_post.HttpReply) and response.headers:
+        server_history.note_heads(settings, response.headers.get(HEADS))
     return _read_response(settings, settings.url, route, response, kind)
 
 

@@ -39,6 +39,8 @@ AWAITED = "--awaited"
 REPOSITORY = "--repository"
 # With this option, it takes databases over from a crashed system.
 TAKE_OVER = "--take-over"
+# With this option, it checks the history of a connected project's server.
+HISTORY = "--history"
 
 _TAKEN = ".taken"
 # File name prefixes. Session entries have none.

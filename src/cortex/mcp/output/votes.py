@@ -156,7 +156,8 @@ def format_verification(report: VotesReport) -> list[str]:
             f"not compared: {format_count(report.texts_absent, 'text')} voted on at another node and not stored here"
         )
     details.append(f"remembered outside the database: {report.memory}")
-    details += [*report_lines.list_outside_notes(report, quote), *report_lines.list_findings(report, quote)]
+    details += report_lines.list_outside_notes(report, quote)
+    details += [*report_lines.list_clone_checks(report, quote), *report_lines.list_findings(report, quote)]
     return [f"{_capitalize(report_lines.describe_votes_outcome(report, quote))}.", *(f"- {line}" for line in details)]
 
 

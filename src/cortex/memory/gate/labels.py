@@ -20,7 +20,9 @@ NotCurrent: TypeAlias = Literal["retired", "not yet valid", "ended", "superseded
 Assessed: TypeAlias = Literal["passing", "outdated", "partly outdated", "repeat"]
 Placed: TypeAlias = Literal["moved", "included", "overridden", "scoped", "widened", "unshared edit"]
 OutOfStep: TypeAlias = Literal["gone", "outdated file", "outdated copy", "differs from file", "not in clone"]
-State: TypeAlias = Literal[Withheld, NotCurrent, Assessed, Placed, OutOfStep, "repeated", "forgotten"]
+State: TypeAlias = Literal[
+    Withheld, NotCurrent, Assessed, Placed, OutOfStep, "repeated", "forgotten", "server not verified"
+]
 
 # A label that ends with a space is followed by a detail. Disputes are in a fact's `verdict` instead.
 _LABELS: dict[State, str] = {
@@ -48,6 +50,7 @@ _LABELS: dict[State, str] = {
     "differs from file": "unreviewed: differs from the team's file",
     "not in clone": "not in your clone's team files",
     "unshared edit": "unshared edit of the shared fact ",
+    "server not verified": "server not verified",
 }
 # The states that say where a rule applies, and cast no doubt on it.
 SCOPES: frozenset[State | None] = frozenset({"scoped", "widened"})

@@ -22,6 +22,7 @@ from cortex.memory.gate.project_access import EVERYWHERE
 from cortex.memory.projects.project_location import may_follow_files
 from cortex.memory.state_records import HUB_REFUSAL
 from cortex.memory.subscriptions.readers import list_subscribers
+from cortex.ops.client import recent_writes
 from cortex.ops.consistency import suspend_following
 from cortex.ops.context import Context
 from cortex.ops.erasure import commands, handovers, plan, save_queue, scrub
@@ -30,6 +31,7 @@ from cortex.ops.erasure.report import ErasureOutcome
 from cortex.ops.erasure.stores import LocalStore, ServerPart, Stores
 from cortex.ops.node_state import devices, hub_state
 from cortex.settings import kept_copies
+from cortex.settings.server_folders import list_server_folders
 from cortex.settings.uploads import locate_uploads
 
 
@@ -224,6 +226,17 @@ async def _clean_recent_sessions(erasure: Erasure) -> None:
     await asyncio.to_thread(handovers.clean_sessions, erasure)
 
 
+async def _remove_recent_writes(erasure: Erasure) -> None:
+    """Remove this clone's copies of the facts that it wrote to a server. Other clones do so at their next check."""
+    if not erasure.stores.is_owner:
+        return
+    for folder in list_server_folders(erasure.stores.settings):
+        try:
+            await asyncio.to_thread(recent_writes.remove_writes, folder, erasure.outcome.erased)
+        except OSError:
+            erasure.outcome.files_left.append(folder)
+
+
 async def _clean_followed_state(erasure: Erasure) -> None:
     """Drop the reports on team files, whose names repeat their text. Stop following a deleted project's files."""
     settings = erasure.stores.settings
@@ -327,6 +340,7 @@ PLACES = (
     Place(_clean_recent_sessions, files=("recent sessions",), by_id=True, on_postgres=False),
     # A save that runs meanwhile either sees the hashes of the place before, or has stored its turns by now.
     Place(_clean_conversations, on_postgres=False),
+    Place(_remove_recent_writes, files=("recent writes",), on_postgres=False),
     Place(_clean_followed_state, files=("followed state",), by_id=True, on_postgres=False),
     Place(_clean_vote_receipts, files=("vote receipts",), by_id=True, on_postgres=False),
     Place(_clear_caches, by_id=True),

@@ -20,7 +20,7 @@ from cortex.memory.subscriptions import copies
 from cortex.ops import fields, write_json
 from cortex.ops.context import Context
 from cortex.ops.facts.authors import AuthorKey, find_author_key
-from cortex.ops.operation import Access, Cli, Private, Request, Serving, Steps, Terminal, Tool, operation
+from cortex.ops.operation import Access, Cli, Private, Remote, Request, Serving, Steps, Terminal, Tool, operation
 from cortex.ops.verification import offline_verifier, run, witnesses
 from cortex.ops.verification.facts_log import VerificationTask
 from cortex.ops.verification.witnesses import StampedNote, StoredCheckpoint, WitnessResult
@@ -103,12 +103,16 @@ class VerifyLedger(Request[Verification], frozen=True, kw_only=True):
     steps=Steps(following="none"),
     terminal=Terminal(step="verify"),
     private=Private(route="verify"),
+    remote=Remote(on_client="verify"),
 )
 async def verify(ctx: Context, request: VerifyLedger) -> Verification:
     """Check the ledger and the facts for tampering.
 
     Checks every entry, link, checkpoint and fact, and compares with witnesses and the last verification. A valid result
     is saved in your Cortex home folder for next time. The report lists what was checked.
+
+    In a connected clone, the server runs these checks. The clone itself checks the server's signing key, and that both
+    ledgers extend all that it has seen.
     """
     task = run.build_task(ctx, VerificationTask, incremental=request.incremental, text=request.text)
     return await run.verify_transactions(ctx, task)
@@ -122,16 +126,20 @@ class AcceptLedger(Request[Verification], frozen=True, kw_only=True):
 @operation(
     "ledger.accept",
     effect="read",
-    runs_on="server_machine",
+    runs_on="server",
     method="accept_ledger",
     cli=(Cli("ledger accept"),),
     access=Access(scope="admin"),
     steps=Steps(following="none"),
+    remote=Remote(on_client="accept"),
 )
 async def accept(ctx: Context, request: AcceptLedger) -> Verification:
-    """Accept the ledger after you replaced the database.
+    """Accept the ledger after the database was replaced.
 
     Discards the saved result of earlier verifications, verifies the database by itself, and saves the new result.
+
+    In a connected clone, it changes nothing on the server. It accepts the server's present history and signing key,
+    and offers your facts that the server has lost in `cortex review`.
     """
     task = run.build_task(ctx, VerificationTask, incremental=False, accept=True)
     return await run.verify_transactions(ctx, task)

@@ -1,12 +1,13 @@
 """The list of operations on the ledger of facts."""
 
-from cortex.ops.ledger import checkpoints, ledger, verify_external
+from cortex.ops.ledger import checkpoints, growth, ledger, verify_external
 from cortex.ops.operation import Operation
 
 OPERATIONS: tuple[Operation, ...] = (
     ledger.checkpoint,
     checkpoints.list_checkpoints,
     ledger.verify,
+    growth.prove_growth,
     ledger.accept,
     ledger.export_ledger,
     ledger.ledger_history,

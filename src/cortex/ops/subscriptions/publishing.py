@@ -8,13 +8,13 @@ from cortex.base.subscribed_projects import is_subscribed_project
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
-from cortex.ledger import chain, checkpoint_signing
 from cortex.memory.projects import projects
 from cortex.memory.subscriptions import feed, readers
 from cortex.memory.subscriptions.feed import Feed
 from cortex.memory.subscriptions.publishing import PublishedProject
 from cortex.ops import fields
 from cortex.ops.context import Context
+from cortex.ops.ledger.growth import ensure_own_log
 from cortex.ops.operation import Access, Request, operation
 from cortex.ops.subscriptions.commands import SubscriberSeen, commit_as_server
 from cortex.settings.project_detection import USER
@@ -68,10 +68,6 @@ async def read_feed(ctx: Context, request: ReadFeed) -> Feed:
     key_name = ctx.caller.grant.key_name
     now = ctx.now()
 
-    def is_signer(tx: Tx) -> bool:
-        state = chain.find_active_log(tx)
-        return state is not None and state.vkey == ctx.node_key.vkey(state.origin)
-
     def is_new_reader(tx: Tx) -> bool:
         # A preview sends neither a checkpoint nor ids.
         is_copying = bool(request.logs or request.facts_wanted) and projects.has_facts(tx, project)
@@ -83,8 +79,7 @@ async def read_feed(ctx: Context, request: ReadFeed) -> Feed:
             return publication.fetch(request.facts_wanted)
         return publication.compare(request.buckets)
 
-    if not await ctx.database.read(is_signer):
-        await ctx.database.write(lambda tx: checkpoint_signing.ensure_log(tx, ctx.node_key, at=now, actor="server"))
+    await ensure_own_log(ctx)
     if await ctx.database.read(is_new_reader):
         await commit_as_server(ctx, SubscriberSeen(actor=readers.name_actor(str(key_name)), at=now, project=project))
     return await ctx.database.read(read)

@@ -53,6 +53,13 @@ def list_outside_notes(report: Verification | VotesReport, escape: Callable[[str
         yield f"result not saved: {escape(report.not_remembered)}"
 
 
+def list_clone_checks(report: Verification | VotesReport, escape: Callable[[str], str]) -> Iterator[str]:
+    if (clone := report.clone) is not None:
+        yield from map(escape, clone.done)
+        yield from (f"checked by this clone: {escape(line)}" for line in clone.checked)
+        yield f"taken from the server {escape(clone.url)}: {clone.taken}"
+
+
 def list_findings(report: Verification | VotesReport, escape: Callable[[str], str]) -> Iterator[str]:
     for finding in report.findings:
         where = "" if finding.entry is None else f" id={finding.entry}"

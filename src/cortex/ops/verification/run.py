@@ -15,7 +15,7 @@ from cortex.base.progress import Progress
 from cortex.db.connect import Tx, query_integer
 from cortex.errors import CortexError
 from cortex.ledger import chain
-from cortex.ledger.findings import Finding, Findings, Verification, report_unexpected_errors
+from cortex.ledger.findings import CloneReport, Finding, Findings, Verification, report_unexpected_errors
 from cortex.ledger.verified_state import ReceiptsPosition
 from cortex.ledger.witnesses.compare import WitnessNote
 from cortex.ops.context import Context
@@ -43,6 +43,7 @@ class VotesReport(VoteVerification, frozen=True, kw_only=True):
 
     outside: Annotated[list[str], Meta(description="The witnesses and receipts, and how they compare with the log.")]
     unchecked: Annotated[list[str], Meta(description="The witnesses and receipts that could not be read.")]
+    clone: CloneReport | None = None
 
     @property
     def exit_code(self) -> int:

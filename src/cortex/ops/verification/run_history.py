@@ -19,12 +19,18 @@ from cortex.db.connect import Tx
 from cortex.errors import CortexError
 from cortex.ledger import verified_state
 from cortex.ledger.findings import Finding
+from cortex.ops.node_state import restores
 from cortex.ops.verification import facts_log, votes_log
 
 # This code is not a fault in the log. It means that a witness or receipt could not be read and compared.
 UNCHECKED = "UNCHECKED"
 
 INTEGRITY_CHECKS_MAX = 10_000
+
+# These findings say nothing about the database. Any caller can supply receipts.
+_NOT_TAMPERING = {UNCHECKED, "UNFINISHED", "RECEIPT_MISSING", "PROMISE_BROKEN"}
+# Witnesses report these for good after a restore, which the clones know of.
+_AFTER_RESTORE = {"ROLLBACK", "HISTORY_REWRITTEN", "SPLIT_VIEW"}
 
 # The passes of a complete verification of each log.
 PASSES = {"transactions": facts_log.PASSES, "votes": votes_log.PASSES}
@@ -101,6 +107,32 @@ def iter_complete_runs(tx: Tx, log: str, *, full: bool) -> Iterator[EndedRun]:
         decoded = _decode_json(findings, list[Finding])
         if is_complete(log, _decode_json(passes, list[str]) or []) and _is_consistent(ok, decoded):
             yield EndedRun(at=_decode_text(at), ok=bool(ok), unchecked=UNCHECKED in {each.code for each in decoded})
+
+
+def has_found_tampering(tx: Tx, home: Path, database: Path) -> bool:
+    """Check whether a verification has found tampering that no full verification has cleared since."""
+    if restores.find_restore(tx) is not None:
+        return any(_has_failed(tx, log, _NOT_TAMPERING | _AFTER_RESTORE) for log in PASSES)
+    if any(_has_failed(tx, log, _NOT_TAMPERING) for log in PASSES):
+        return True
+    # Whoever edited the database may have deleted the run too.
+    alarmed_at = load_alarm_times(home, database, "transactions").some_at
+    return bool(alarmed_at) and all(log.whole_at < alarmed_at for log in verified_state.load(home, database).logs)
+
+
+def _has_failed(tx: Tx, log: str, ignored: set[str]) -> bool:
+    rows: Any = tx.execute(
+        "SELECT incremental, CAST(passes AS BLOB), CAST(findings AS BLOB) FROM vote_integrity_checks WHERE log = ?"
+        " ORDER BY id DESC",
+        (log,),
+    )
+    for incremental, passes, findings in rows:
+        decoded = _decode_json(findings, list[Finding])
+        if decoded is None or any(finding.code not in ignored for finding in decoded):
+            return True
+        if not incremental and is_complete(log, _decode_json(passes, list[str]) or []):
+            break
+    return False
 
 
 def is_complete(log: str, passes: list[str]) -> bool:

@@ -15,7 +15,7 @@ from cortex.ops import fields
 from cortex.ops.agents import key_rotation, registration_notes, signing
 from cortex.ops.context import Context
 from cortex.ops.journal import EventsOrdered, Proposal
-from cortex.ops.operation import Access, Cli, Request, Serving, Steps, Terminal, Tool, operation
+from cortex.ops.operation import Access, Cli, Remote, Request, Serving, Steps, Terminal, Tool, operation
 from cortex.ops.verification import run, witnesses
 from cortex.ops.verification.run import VotesReport
 from cortex.ops.verification.votes_log import VoteTask
@@ -261,6 +261,7 @@ class VerifyVotes(Request[VotesReport], frozen=True, kw_only=True):
     serving=Serving(heavy=True, slow=True),
     steps=Steps(following="none"),
     terminal=Terminal(step="verify"),
+    remote=Remote(on_client="verify_votes"),
 )
 async def verify(ctx: Context, request: VerifyVotes) -> VotesReport:
     """Check the vote ledger for tampering.

@@ -33,7 +33,7 @@ from cortex.server.http1 import LEFT, READING
 from cortex.server.overload import REST_REFUSAL, SEARCHES
 from cortex.server.problems import HttpError
 from cortex.server.request_info import CLIENT_LEFT, request_info
-from cortex.server.rest import bodies, file_requests, responses
+from cortex.server.rest import bodies, file_requests, ledger_heads, responses
 from cortex.server.rest.deadlines import Deadlines
 from cortex.server.rest.response_cache import ResponseCache
 from cortex.server.rest.responses import EncodedResponse
@@ -114,6 +114,7 @@ class Rest(RestBase):
     def __init__(self, app: App, authenticator: Authenticator) -> None:
         super().__init__(app.context.settings.serve_deadline_ms)
         self._authenticator = authenticator
+        self._database = app.context.database
         self._file_handler = file_requests.FileRequestHandler(app)
         routes = build_routes(MEMORY_OPERATIONS)
         self._table = RouteTable(routes)
@@ -133,6 +134,8 @@ class Rest(RestBase):
         return SyncRoute()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        if ledger_heads.REQUESTED in scope["headers"]:
+            send = ledger_heads.add_heads(self._database, scope, send)
         cached = None
         first = await receive() if self._response_cache.needs_body(scope) else {}
         if not first.get("more_body"):

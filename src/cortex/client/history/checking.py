@@ -1,0 +1,160 @@
+"""Asks a server to prove its history, records the outcome, and settles the copies of recent writes."""
+
+import asyncio
+import os
+from collections.abc import AsyncIterator
+from contextlib import AbstractAsyncContextManager, ExitStack, asynccontextmanager, suppress
+from pathlib import Path
+from typing import NamedTuple, Protocol, TypeVar
+
+from msgspec import Struct, structs
+
+from cortex.base import times
+from cortex.base.request_base import Request
+from cortex.base.system import file_lock, private_files
+from cortex.client.history import comparing, record
+from cortex.client.history.record import ServerHistory
+from cortex.errors import Corrupt, CortexError, Unavailable
+from cortex.ledger.heads import Head
+from cortex.ops.client import recent_writes
+from cortex.ops.client.recent_writes import RecentWrite
+from cortex.ops.facts.write_fates import WRITES_MAX, WriteFate, mark_write
+from cortex.ops.ledger.growth import Growth, ProveGrowth
+from cortex.settings import Settings
+from cortex.settings.connections import Connection, read_connections
+from cortex.settings.server_folders import locate_server_folder
+
+R = TypeVar("R", bound=Struct)
+
+CHECK_SECONDS = 10
+OLDER_SERVER = "the server runs an earlier release, which cannot prove its history"
+
+
+class HistoryClient(Protocol):
+    """The part of a connection's `Client` that its checks use."""
+
+    @property
+    def settings(self) -> Settings:
+        """The client's settings."""
+
+    async def call(self, request: Request[R]) -> R:
+        """Run a request through the pipeline."""
+
+    async def send_request(self, request: Request[R]) -> R:
+        """Send a request to the server as it is."""
+
+    def for_connection(self, connection: Connection) -> AbstractAsyncContextManager["HistoryClient"]:
+        """Open a client with another connection's credentials."""
+
+
+class CheckOutcome(NamedTuple):
+    """The record after a check, the server's reply if it sent one, and the copies of the writes that it lacks."""
+
+    history: ServerHistory
+    reply: Growth | None
+    lost: list[RecentWrite]
+
+
+async def check_history(client: HistoryClient) -> ServerHistory:
+    """Check the server's history now. A failure is not raised, but is in the record's `problem`."""
+    try:
+        async with lock_history(client.settings) as folder:
+            return (await run_check(client, folder)).history
+    except Unavailable as error:
+        return structs.replace(record.read_history(locate_server_folder(client.settings)), problem=error.message)
+
+
+@asynccontextmanager
+async def lock_history(settings: Settings) -> AsyncIterator[Path]:
+    """Yield the server's folder to one process at a time. Raises Unavailable if it cannot be written."""
+    folder = locate_server_folder(settings)
+    try:
+        private_files.make_folder(folder)
+        with ExitStack() as stack:
+            handle = os.open(folder / "lock", os.O_RDWR | os.O_CREAT, 0o600)
+            stack.callback(os.close, handle)
+            await asyncio.to_thread(stack.enter_context, file_lock.hold_lock(handle, folder, seconds=2 * CHECK_SECONDS))
+            yield folder
+    except OSError as error:
+        raise Unavailable(
+            f"cannot write to {folder} ({error.strerror})", "check the disk and the permissions"
+        ) from None
+
+
+async def run_check(client: HistoryClient, folder: Path) -> CheckOutcome:
+    """Check the history. The caller holds the lock."""
+    # The heads are listed before the request, so an honest server has all of them when it answers.
+    seen = record.list_seen_heads(folder)
+    history = record.read_history(folder)
+    recent_writes.remove_writes(folder, recent_writes.list_write_ids(folder)[:-WRITES_MAX])
+    writes = await asyncio.to_thread(recent_writes.list_writes, folder)
+    heads = comparing.list_known_heads(history, seen)
+    now = times.now()
+    reply = None
+    lost = []
+    try:
+        reply = await _request_growth(client, history, heads, writes)
+    except CortexError as error:
+        history = _record_failure(history, error, now)
+        seen = []
+    else:
+        lost = _settle_writes(folder, writes, await _complete_fates(client, writes, reply.fates))
+        history = structs.replace(comparing.compare_history(history, heads, reply, now), missing_writes=len(lost))
+    record.write_history(folder, structs.replace(history, attempted_at=now))
+    record.remove_seen_heads(folder, seen)
+    if not history.awaits_acceptance:
+        recent_writes.remove_expired(folder)
+    return CheckOutcome(history, reply, lost)
+
+
+async def _request_growth(
+    client: HistoryClient, history: ServerHistory, heads: list[Head], writes: list[RecentWrite]
+) -> Growth:
+    since = history.settled_at
+    if since is None and heads:  # nothing is pinned yet, but the server has already answered
+        since = times.from_micros(min(head.era for head in heads))
+    known = list(dict.fromkeys((head.origin, head.size) for head in heads))
+    return await _send(client, ProveGrowth(known=known, since=since, writes=[mark_write(each.fact) for each in writes]))
+
+
+async def _send(client: HistoryClient, request: ProveGrowth) -> Growth:
+    try:
+        async with asyncio.timeout(CHECK_SECONDS):
+            return await client.send_request(request)
+    except TimeoutError:
+        raise Unavailable(f"the server did not respond within {CHECK_SECONDS} s") from None
+
+
+def _record_failure(history: ServerHistory, error: CortexError, now: str) -> ServerHistory:
+    problem = OLDER_SERVER if error.reason == "unsupported_operation" else error.message
+    if history.key is None and problem == OLDER_SERVER:
+        return structs.replace(history, problem=problem)
+    is_intact = history.is_intact and not isinstance(error, Corrupt)
+    return structs.replace(history, problem=problem, failing_since=history.failing_since or now, is_intact=is_intact)
+
+
+async def _complete_fates(
+    client: HistoryClient, writes: list[RecentWrite], fates: dict[str, WriteFate]
+) -> dict[str, WriteFate]:
+    """Ask for the missing writes with this server's other API keys, since each may reach only some projects."""
+    settings = client.settings
+    others = {each.key: each for each in read_connections(settings) if each.url == settings.url}
+    others.pop(str(settings.key), None)
+    for connection in others.values():
+        missing = [mark_write(each.fact) for each in writes if fates.get(each.fact.id) == "missing"]
+        if not missing:
+            break
+        with suppress(CortexError):  # A key that is refused reaches nothing, so they stay missing.
+            async with client.for_connection(connection) as other:
+                found = (await _send(other, ProveGrowth(writes=missing))).fates
+            fates = {fact_id: fate for fact_id, fate in fates.items() if fate != "missing"} | found
+    return fates
+
+
+def _settle_writes(folder: Path, writes: list[RecentWrite], fates: dict[str, WriteFate]) -> list[RecentWrite]:
+    """Remove the copies of withdrawn facts, and return those of missing ones."""
+    affected = [write for write in writes if write.fact.id in fates]
+    # Another process may have revised or erased a fact since the request.
+    unchanged = [write for write in affected if recent_writes.read_write(folder, write.fact.id) == write]
+    recent_writes.remove_writes(folder, (write.fact.id for write in unchanged if fates[write.fact.id] == "withdrawn"))
+    return [write for write in unchanged if fates[write.fact.id] == "missing"]

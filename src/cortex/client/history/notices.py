@@ -1,0 +1,80 @@
+"""The words in which a clone reports on its server's history, and the mark on the facts of a server in doubt."""
+
+from collections.abc import Iterator
+from typing import TypeVar, cast
+
+from msgspec import Struct, structs
+
+from cortex.base import times
+from cortex.base.plurals import format_count
+from cortex.client.history.record import ServerHistory
+from cortex.memory.gate import labels
+
+T = TypeVar("T")
+
+# A server that answers other requests, but has not let the clone check it for this long, is reported.
+UNCHECKED_SECONDS = 86_400
+
+FOR_USER = "An agent must leave that to its user."
+FOR_MODEL = "Do not rely on the facts that are marked `server not verified`."
+_ACCEPT = "run `cortex ledger accept`"
+
+
+def describe_history(url: str, history: ServerHistory) -> str | None:
+    """Return the notice that people must see, with its way on. Return None if all is well."""
+    sentences = list(_list_problems(history))
+    if not sentences:
+        return None
+    if history.awaits_acceptance and history.missing_writes:
+        facts = format_count(history.missing_writes, "fact")
+        sentences.append(f"It lacks {facts} that you stored, which this clone has kept.")
+    if history.marks_facts:
+        sentences.append("Its facts are marked.")
+    if history.alarm or history.former_key:
+        sentences.append(f"Ask its operator what happened. If you trust the answer, {_ACCEPT}.")
+    elif history.restore:
+        sentences.append(f"If its operator confirms the restore, {_ACCEPT}.")
+    return f"the server {url}" + " ".join(sentences).removeprefix("It")
+
+
+def _list_problems(history: ServerHistory) -> Iterator[str]:
+    if history.alarm is not None:
+        yield f"It {history.alarm.cause}."
+    if history.former_key is not None:
+        yield f"It has declared a new signing key, {format_key(history.key)}."
+    if (restore := history.restore) is not None:
+        yield (
+            f"It was restored from a backup on {format_time(restore.restored_at)}, "
+            f"which undid the changes after {format_time(restore.backup_at)}."
+        )
+        if restore.is_blind:
+            yield "Facts that were recalled or forgotten since then may be back."
+    if not history.is_intact:
+        yield "It fails its own verification, so its operator must run `cortex ledger verify` and restore a backup."
+    if history.failing_since and times.add_seconds(history.failing_since, seconds=UNCHECKED_SECONDS) < times.now():
+        since = format_time(history.failing_since)
+        yield f"It has not let this clone check its history since {since}: `cortex ledger verify` says why."
+
+
+def format_key(vkey: str | None) -> str:
+    """Return the public key, with which each `log` line of the operator's trust file ends."""
+    return str(vkey).split("+", 2)[-1]
+
+
+def format_time(at: str) -> str:
+    return f"{at[:10]} {at[11:16]} UTC"
+
+
+def mark_facts(value: T) -> T:
+    """Label every fact in a server's response, wherever it is."""
+    if isinstance(value, list):
+        return cast("T", [mark_facts(item) for item in value])
+    if isinstance(value, dict):
+        return cast("T", {name: mark_facts(item) for name, item in value.items()})
+    if not isinstance(value, Struct):
+        return value
+    fields = {name: mark_facts(item) for name, item in structs.asdict(value).items()}
+    label = labels.describe("server not verified")
+    if label not in fields.get("caveats", (label,)):
+        fields["caveats"] = [label, *fields["caveats"]]
+    return structs.replace(value, **fields)

@@ -1,0 +1,154 @@
+"""The part of a connection's client that watches its requests: it notes heads, keeps copies and marks facts."""
+
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import suppress
+from typing import TypeVar, cast
+
+from msgspec import Struct
+
+from cortex.base import times
+from cortex.base.ids import to_hex
+from cortex.base.request_base import Request, asks_for_private, get_fact_id
+from cortex.base.system.invocation import make_absolute
+from cortex.client.history import accepting, checking, notices, record
+from cortex.client.history.checking import HistoryClient
+from cortex.errors import CortexError, NotFound
+from cortex.ingest.imports.import_request import ImportFiles, ImportReport
+from cortex.memory.model import WrittenFact
+from cortex.memory.recall import briefings
+from cortex.memory.recall.briefings import Briefing
+from cortex.ops import fields
+from cortex.ops.calls import add_notes
+from cortex.ops.client import recent_writes
+from cortex.ops.client.recent_writes import RecentImport
+from cortex.ops.consistency import is_following_suspended
+from cortex.ops.facts.read import ShowFact
+from cortex.ops.facts.write import ReviseFact, StoredFacts
+from cortex.ops.ledger.growth import ProveGrowth
+from cortex.ops.operation import Operation
+from cortex.ops.review.model import DecideReview, ReviewOutcome
+from cortex.settings.server_folders import locate_server_folder
+
+R = TypeVar("R", bound=Struct)
+
+# Without hooks, no session start checks the server. A client therefore does, after this time or this many new heads.
+DUE_SECONDS = 600
+DUE_HEADS = 50
+
+
+class Witness:
+    """The witness of one client. While `connect` has not bound its projects yet, it only keeps copies."""
+
+    def __init__(self, client: HistoryClient) -> None:
+        self._client = client
+        self._folder = locate_server_folder(client.settings)
+        # An older server sends no heads. It could not report an erasure either, so no copies are kept for it.
+        self._has_heads = False
+        self._is_due = False
+        self._waiting_heads = 0
+
+    def note_heads(self, header: str | None) -> None:
+        self._has_heads = header is not None
+        if header and self._client.settings.is_connection:
+            with suppress(OSError):  # The next check cannot write either, and reports that.
+                self._waiting_heads = record.note_heads(self._folder, header)
+
+    async def observe(self, request: Request[R], response: R) -> R:
+        """Handle a server's successful response, and return it with the marks that the server's history calls for."""
+        if isinstance(request, ProveGrowth):
+            return response
+        if self._has_heads:
+            try:
+                await self._keep_copies(request, response)
+            except (OSError, CortexError) as error:
+                note = f"This clone could not keep a copy, so a restore of the server may lose this change: {error}"
+                response = add_notes(response, [note])
+        if not self._client.settings.is_connection:
+            return response
+        history = record.read_history(self._folder)
+        if (self._has_heads or history.key) and self._is_check_due(history):
+            self._is_due = False
+            history = await checking.check_history(self._client)
+        if not history.marks_facts:
+            return response
+        marked = notices.mark_facts(response)
+        return _rewrite_briefing(request, marked, []) if isinstance(marked, Briefing) else marked
+
+    def _is_check_due(self, history: record.ServerHistory) -> bool:
+        if self._is_due or history.attempted_at is None or (self._waiting_heads >= DUE_HEADS and not history.problem):
+            return True
+        return not history.attempted_at <= times.now() <= times.add_seconds(history.attempted_at, seconds=DUE_SECONDS)
+
+    async def _keep_copies(self, request: Request[R], response: R) -> None:
+        if isinstance(response, StoredFacts):
+            for fact in response.facts:  # Syncing each file would make a large batch slow.
+                recent_writes.keep_write(self._folder, fact, _list_replaced(fact), is_durable=False)
+        elif isinstance(response, WrittenFact):
+            changes_text = not isinstance(request, ReviseFact) or request.content is not None
+            earlier = None if changes_text else recent_writes.read_write(self._folder, response.id)
+            if changes_text or (earlier and earlier.fact.content == response.content):
+                recent_writes.keep_write(self._folder, response, _list_replaced(response), is_durable=True)
+        elif isinstance(request, DecideReview) and request.text and cast("ReviewOutcome", response).ok:
+            edited = await self._client.send_request(ShowFact(id=request.list_fact_ids()[0]))
+            recent_writes.keep_write(self._folder, edited, (), is_durable=True)
+
+    async def run_call(self, operation: Operation, request: Request[R], proceed: Callable[[], Awaitable[R]]) -> R:
+        """Run a call of the client's pipeline, with the notice that its caller must see."""
+        if not self._client.settings.is_connection or is_following_suspended():
+            return await proceed()
+        if operation.steps.removes == "erase":
+            return await self._erase(request, proceed)
+        is_briefing = operation.following == "briefing"  # it begins a session, if the client has no hooks
+        self._is_due = self._is_due or is_briefing
+        response = await proceed()
+        if isinstance(request, ImportFiles):
+            self._keep_import(request, cast("ImportReport", response))
+        if operation.steps.removes and self._has_heads and recent_writes.list_write_ids(self._folder):
+            await checking.check_history(self._client)  # it removes the copies of the retracted facts
+        if operation.effect == "write":
+            return response
+        history = record.read_history(self._folder)
+        notice = notices.describe_history(str(self._client.settings.url), history)
+        if notice is None or not (is_briefing or history.marks_facts):
+            return response
+        notes = [f"Warning: {notice} {notices.FOR_USER}", *([notices.FOR_MODEL] if history.marks_facts else [])]
+        return (
+            _rewrite_briefing(request, response, notes)
+            if isinstance(response, Briefing)
+            else add_notes(response, notes)
+        )
+
+    async def _erase(self, request: Request[R], proceed: Callable[[], Awaitable[R]]) -> R:
+        """Reach the copies of facts that the server has lost. The erasure itself removes those that it still has."""
+        copies = recent_writes.list_write_ids(self._folder)
+        if copies and not request.list_fact_ids():
+            await accepting.offer_lost_writes(self._client)
+        try:
+            return await proceed()
+        except NotFound as error:
+            digits = to_hex(get_fact_id(request) or "")
+            matches = [each for each in copies if digits and to_hex(each).endswith(digits)]
+            if len(matches) == 1:
+                recent_writes.remove_writes(self._folder, matches)
+                error.hint = "this clone's copy of it is now erased"
+            raise
+
+    def _keep_import(self, request: ImportFiles, report: ImportReport) -> None:
+        """Record an import that nothing would repeat. A followed file repairs the server by itself."""
+        is_shared = self._has_heads and not (request.dry_run or asks_for_private(request))
+        if is_shared and not request.follow and (report.stored or report.revised):
+            paths = [path if path == "-" else str(make_absolute(fields.parse_path(path))) for path in request.paths]
+            with suppress(OSError):  # The next check cannot write either, and reports that.
+                recent_writes.keep_import(self._folder, RecentImport(paths, times.now()))
+
+
+def _list_replaced(fact: WrittenFact) -> Iterator[str]:
+    yield from (old.id for old in fact.replaced)
+    if fact.slot_now == fact.id and fact.slot_before not in (None, fact.id):
+        yield str(fact.slot_before)
+
+
+def _rewrite_briefing(request: Request[R], briefing: Briefing, notes: list[str]) -> R:
+    facts = list(map(briefings.restore_fact, briefing.facts))
+    has_query = bool((getattr(request, "query", None) or "").strip())
+    return cast("R", briefings.rebuild_briefing(briefing, facts, notes, has_query=has_query))

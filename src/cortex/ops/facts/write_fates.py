@@ -1,0 +1,57 @@
+"""What has become of the writes of which a clone keeps copies (`ops/client/recent_writes.py`)."""
+
+import hashlib
+from collections.abc import Iterable
+from typing import Annotated, Literal
+
+from msgspec import Meta, Struct
+
+from cortex.db.connect import Tx, query_value
+from cortex.errors import NotFound
+from cortex.memory.facts import lookup
+from cortex.memory.gate.project_access import ProjectAccess
+from cortex.memory.gate.time_view import compute_effective_now
+from cortex.memory.model import Fact, is_resolved_false
+from cortex.memory.subscriptions.feed import Digest, RemoteId
+from cortex.memory.versions import versions
+from cortex.ops.node_state import restores
+
+WRITES_MAX = 10_000
+
+# `withdrawn`: someone erased, edited, ended or refuted it. `missing`: the server has no trace of it.
+WriteFate = Literal["withdrawn", "missing"]
+
+_REVISION = "SELECT 1 FROM revision WHERE fact_id = ? AND recorded_at = ?"
+
+
+class WriteMark(Struct, frozen=True, forbid_unknown_fields=True):
+    """A revision that the server acknowledged. `digest` stands for its text."""
+
+    id: RemoteId
+    recorded_at: Annotated[str, Meta(max_length=40)]
+    digest: Digest
+
+
+def mark_write(fact: Fact) -> WriteMark:
+    digest = hashlib.sha256(f"{fact.id}\n{fact.content}".encode()).hexdigest()[:16]
+    return WriteMark(fact.id, fact.recorded_at, digest)
+
+
+def read_fates(tx: Tx, writes: Iterable[WriteMark], reach: ProjectAccess, now: str) -> dict[str, WriteFate]:
+    """Return the fate of each write, unless its text still applies."""
+    now = compute_effective_now(tx, now)
+    return {write.id: fate for write in writes if (fate := _read_fate(tx, write, reach, now))}
+
+
+def _read_fate(tx: Tx, write: WriteMark, reach: ProjectAccess, now: str) -> WriteFate | None:
+    try:
+        fact = lookup.get_current(tx, lookup.resolve(tx, write.id, reach))
+    except NotFound as error:
+        is_withdrawn = error.reason == "forgotten" or restores.was_recalled(tx, write.id, write.recorded_at)
+        return "withdrawn" if is_withdrawn else "missing"
+    if mark_write(fact).digest == write.digest:
+        is_waiting = fact.retired_at is None and fact.valid_from > now
+        applies = is_waiting or versions.is_current(tx, fact.id, now)
+        return None if applies and not is_resolved_false(fact) else "withdrawn"
+    was_edited = query_value(tx, _REVISION, (write.id, write.recorded_at)) is not None
+    return "withdrawn" if was_edited or restores.was_recalled(tx, write.id, write.recorded_at) else "missing"
