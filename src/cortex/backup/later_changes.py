@@ -23,7 +23,7 @@ from cortex.memory.projects import private_record, projects
 from cortex.memory.review import undo_log
 from cortex.memory.sessions import captured
 from cortex.memory.state_records import RECORD_TABLE
-from cortex.memory.versions import histories, replacements, slots
+from cortex.memory.versions import histories, replacements
 from cortex.settings.project_detection import USER
 
 _SHARE_SECONDS_MAX = 60
@@ -185,11 +185,11 @@ class LaterChanges:
             return {}
         newer: dict[tuple[str, str], str] = {}
         for version in self.shared.list_newer():
-            for identity in version.list_identities(_read_project(current, version)):
+            for identity in version.list_identities(version.read_project(current)):
                 newer.setdefault(identity, version.id)
         shares: dict[str, str] = {}
         for version in list_unretracted(self.private.backup):
-            project = projects.follow_renames(current, _read_project(self.private.backup, version))
+            project = projects.follow_renames(current, version.read_project(self.private.backup))
             for identity in version.list_identities(project):
                 if identity in newer and not statements.is_from_import(current, newer[identity]):
                     shares.setdefault(version.id, newer[identity])
@@ -342,7 +342,7 @@ class LaterChanges:
 
     def _decide_removal(self, own: Side, old: Version) -> Removal | None:
         now = read_version(own.current, old.id)
-        if now is not None and now.has_ended() and not now.retired_at and _is_shadowed(own.backup, old):
+        if now is not None and now.has_ended() and not now.retired_at and old.is_shadowed(own.backup):
             return Removal(old.id, now.valid_until)  # Otherwise it would return if its key's newer value is removed.
         if (replaced := self._find_replaced_version(own, old)) is not None:
             return Removal(old.id, replaced.valid_until, replaced.read_meta(replacements.REPLACED_BY))
@@ -541,14 +541,3 @@ def _has_ended_with_team_file(tx: Tx, fact_id: str) -> bool:
     """Check whether a fact's last revision recorded the deletion of its team file."""
     states = [one.read_meta(team.META_KEY) for one in list_revisions(tx, fact_id)[-2:]]
     return [isinstance(state, dict) and bool(state.get("deleted")) for state in states] == [False, True]
-
-
-def _is_shadowed(tx: Tx | None, version: Version) -> bool:
-    """Check whether a fact has not ended, but is hidden by a newer value of its key."""
-    if tx is None or version.key is None or version.has_ended():
-        return False
-    return slots.find_current_id(tx, _read_project(tx, version), version.key, times.now()) != version.id
-
-
-def _read_project(tx: Tx, version: Version) -> str:
-    return str(query_value(tx, "SELECT name FROM project WHERE id = ?", (version.project_id,)))

@@ -14,6 +14,7 @@ from cortex.app import get_default_actor
 from cortex.backup import staged_following
 from cortex.backup.carry_over import CarriedChange, CarryOver, Dropped
 from cortex.backup.later_changes import LaterChanges
+from cortex.backup.restore_record import record_restore
 from cortex.backup.salvage import DAMAGE, Salvaged, salvage_database
 from cortex.backup.sides import Side
 from cortex.backup.sign_ins import end_sign_ins
@@ -206,6 +207,7 @@ def stage_restore(
             notes += sign_in_notes
             warnings += sign_in_warnings
             notes += staged_following.stage_following(staging, settings, state_files, later)
+            record_restore(later.shared)
             reports, erased = _carry_over(staging, later, shared, private, options, progress)
     stage = STAGE_WORKSPACES.find() if workspaces else None
     staged, errors = stage(staging, settings, workspaces, options.restore_forgotten) if stage else ([], [])

@@ -14,9 +14,10 @@ from cortex.ledger.exchange.heads import parse_size
 from cortex.ledger.mark_entries import UNDO_STEP, is_of_kind_sql
 from cortex.memory.facts import file_parts, marks, team
 from cortex.memory.gate.audience import IS_COPY
+from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.sessions import captured, kept_sessions, turns
 from cortex.memory.state_records import DROPPED_RETRACTIONS, HUB_INFO
-from cortex.memory.versions import histories, moves
+from cortex.memory.versions import histories, moves, slots
 from cortex.ops.node_state import hub_state
 
 _VERSIONS = (
@@ -56,6 +57,16 @@ class Version(NamedTuple):
 
     def has_ended(self) -> bool:
         return self.valid_until is not None and self.valid_until <= times.now()
+
+    def is_shadowed(self, tx: Tx | None) -> bool:
+        """Check whether the fact has started and not ended, but is hidden by a newer value of its key."""
+        if tx is None or self.key is None or self.has_ended():
+            return False
+        now = compute_effective_now(tx, times.now())
+        return self.valid_from <= now and slots.find_current_id(tx, self.read_project(tx), self.key, now) != self.id
+
+    def read_project(self, tx: Tx) -> str:
+        return str(query_value(tx, "SELECT name FROM project WHERE id = ?", (self.project_id,)))
 
     def read_meta(self, name: str) -> Any:
         return msgspec.json.decode(self.meta or "{}").get(name)
@@ -110,6 +121,11 @@ class Side:
     def is_gone(self) -> bool:
         """True if the database that the backup was made from is not on this machine."""
         return self.current is None or self.is_other_memory
+
+    @property
+    def is_blind(self) -> bool:
+        """True if the erasures and recalls since the backup are unknown, in whole or in part."""
+        return self.is_gone or bool(self.lost & {"fact", "revision", "project", "transactions", "vote_tally"})
 
     def map_former_projects(self, *, only_unsent: bool = False) -> dict[str, str]:
         """Map the projects that were renamed since the backup to their earlier names. A merged one has none."""

@@ -1,0 +1,54 @@
+"""The restore step that writes what a server tells its clones: that it was restored, and which texts were recalled."""
+
+from typing import Any
+
+from cortex.backup.sides import Side, read_version
+from cortex.base import times
+from cortex.db.connect import Tx, query_value
+from cortex.memory.gate.tally_sql import NOT_FALSE
+from cortex.memory.versions import histories
+
+# A backup without a ledger is as old as its database.
+_INSERT_RESTORE = (
+    "INSERT INTO main.restore (origin, restored_at, backup_at, is_blind) SELECT origin, ?1, coalesce("
+    " (SELECT max(ts) FROM main.ledger_log WHERE NOT active), (SELECT min(applied_at) FROM main.migration)), ?2"
+    " FROM main.ledger_log WHERE active"
+)
+_DROPPED = (
+    "SELECT o.fact_id, o.recorded_at, o.content FROM replaced.revision AS o"
+    " WHERE NOT EXISTS (SELECT 1 FROM main.revision WHERE rev = o.rev)"
+)
+# An erased fact has no revisions left, but its ledger entries have their times.
+_DROPPED_AND_ERASED = (
+    "SELECT o.subject, o.ts FROM replaced.fact AS f JOIN replaced.transactions AS o ON o.subject = f.id"
+    " WHERE f.erased_at IS NOT NULL AND o.kind IN ('fact', 'revise')"
+    " AND NOT EXISTS (SELECT 1 FROM main.transactions WHERE subject = o.subject AND rev = o.rev)"
+)
+_IS_NOT_FALSE = f"SELECT {NOT_FALSE} FROM revision AS r WHERE r.fact_id = ? AND r.retired_at IS NULL"
+_INSERT_RECALLED = "INSERT OR IGNORE INTO main.recalled_revision (fact_id, recorded_at)"
+
+
+def record_restore(side: Side) -> None:
+    """Write to the backup of the shared database. Call this before any later change is carried over."""
+    tx = side.backup
+    if tx is None or not side.is_restored:
+        return
+    tx.execute(_INSERT_RESTORE, (times.now(), side.is_blind))
+    if side.current is None:
+        return
+    tx.execute("INSERT OR IGNORE INTO main.restore SELECT * FROM replaced.restore")
+    tx.execute(f"{_INSERT_RECALLED} SELECT fact_id, recorded_at FROM replaced.recalled_revision")
+    tx.execute(f"{_INSERT_RECALLED} {_DROPPED_AND_ERASED}")
+    if "revision" in side.lost:
+        return  # A fact's last revision may be among the lost rows.
+    dropped: Any = tx.execute(_DROPPED)
+    recalled = [(fact_id, at) for fact_id, at, text in dropped if text != _read_current_text(side.current, fact_id)]
+    tx.executemany(f"{_INSERT_RECALLED} VALUES (?, ?)", recalled)
+
+
+def _read_current_text(tx: Tx, fact_id: str) -> str | None:
+    """Return what a statement says now, or None if it was recalled. An undone retraction has given it a new id."""
+    version = read_version(tx, histories.list_versions(tx, fact_id)[-1])
+    if version is None or version.retired_at or version.has_ended() or version.is_shadowed(tx):
+        return None
+    return version.content if query_value(tx, _IS_NOT_FALSE, (version.id,)) else None
