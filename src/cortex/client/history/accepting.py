@@ -4,6 +4,8 @@ import shlex
 from collections.abc import Iterator
 from pathlib import Path
 
+from msgspec import structs
+
 from cortex.base import limits, rule_scopes, times
 from cortex.base.plurals import format_count
 from cortex.client.history import checking, comparing, notices, record
@@ -34,7 +36,7 @@ async def accept_history(client: HistoryClient) -> tuple[ServerHistory, list[str
         if (history.alarm and not before.alarm) or (history.key != before.key and history.former_key):
             message = f"nothing was accepted, because this is new: {notices.describe_history(url, history)}"
             raise Conflict(message, "the next run of the command accepts it")
-        accepted = comparing.compare_history(ServerHistory(), [], reply, times.now())
+        accepted = comparing.compare_history(ServerHistory(), [], structs.replace(reply, restore=None), times.now())
         if accepted.alarm is not None:
             raise Conflict(f"cannot accept the history of {url}: it {accepted.alarm.cause}", "ask its operator")
         await offer_writes(client, folder, lost)

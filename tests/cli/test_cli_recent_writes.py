@@ -1,0 +1,182 @@
+"""A clone keeps its recent writes, and offers those that a restore of its server has lost."""
+
+import json
+import os
+import time
+
+import pytest
+from tests.cli.test_cli_project_documents import SHOP
+from tests.cli.witnessed import company, has_text, list_offers, read_state  # noqa: F401
+
+from cortex.ops.facts.read import ListFacts
+from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact
+
+OLD = "Invoices are sent on the 3rd"
+NEW = "Invoices are sent on the 5th"
+ZEBRA = "The staging cluster is called zebrafinch"
+
+
+def list_texts(company):
+    return sorted(fact.content for fact in company.server.call(ListFacts(project=SHOP)).facts)
+
+
+def share_offers(mate):
+    for item in mate.ask("review", "--kind", "unshared")["items"]:
+        mate.run("private", "share", item["facts"][0]["fact"]["id"])
+
+
+def test_lost_writes_are_offered_and_not_resent(company):
+    ben = company.join("ben")
+    ben.store(OLD)
+    backup = company.back_up()
+    ben.store(ZEBRA, "--type", "decision", "--tag", "ops")
+    ben.run("store-batch", json.dumps([{"content": "Backups run at night"}]))
+    ben.run("private", "share", ben.store("Deploys wait for the queue", "--private"))
+    company.server.restore(backup)
+
+    assert "It lacks 3 facts that you stored" in ben.run("status")
+    assert "the server lacks 3 facts that you stored" in ben.run("ledger", "accept")
+    assert list_offers(ben) == ["Backups run at night", "Deploys wait for the queue", ZEBRA]
+    assert list_texts(company) == [OLD]
+
+    share_offers(ben)
+    (fact,) = (fact for fact in company.server.call(ListFacts(project=SHOP)).facts if fact.content == ZEBRA)
+    assert (fact.type, fact.tags) == ("decision", ["ops"])
+    assert len(list_texts(company)) == 4
+
+
+def test_upload_of_connect_is_offered(company):
+    backup = company.back_up()
+    ben = company.team.join("ben", follow=False)
+    ben.store(ZEBRA)
+    ben.run("connect", company.server.url, "--key", company.keys["ben"], "--yes")
+    company.server.restore(backup)
+
+    ben.run("ledger", "accept")
+
+    assert list_offers(ben) == [ZEBRA]
+
+
+@pytest.mark.parametrize("way", ["revise", "replace", "replace twice"])
+def test_correction_that_a_lost_disk_undid_replaces_the_old_text_again(company, way):
+    ben = company.join("ben")
+    fact_id = company.server.store(OLD, project=SHOP).id
+    backup = company.back_up()
+    if way == "revise":
+        ben.run("revise", fact_id, NEW)
+    else:
+        if way == "replace twice":
+            fact_id = ben.store("Invoices are sent on the 4th", "--replaces", fact_id)
+        ben.store(NEW, "--replaces", fact_id)
+    company.lose_database(backup)
+
+    assert "Facts that were recalled or forgotten since then may be back" in ben.run("status")
+    ben.run("ledger", "accept")
+    assert list_offers(ben) == [NEW]
+    share_offers(ben)
+    assert list_texts(company) == [NEW]
+
+
+@pytest.mark.parametrize(
+    "recall",
+    [
+        lambda fact_id: ForgetFact(id=fact_id),
+        lambda fact_id: RetractFact(id=fact_id),
+        lambda fact_id: ReviseFact(id=fact_id, content="The staging cluster is called heron"),
+    ],
+    ids=["forget", "retract", "revise"],
+)
+@pytest.mark.parametrize("is_restored", [False, True])
+def test_copy_goes_when_a_colleague_recalls_the_fact(company, recall, is_restored):
+    ben = company.join("ben")
+    backup = company.back_up()
+    fact_id = ben.store(ZEBRA)
+    assert has_text(ben, "zebrafinch")
+    company.server.call(recall(fact_id))
+    if is_restored:
+        company.server.restore(backup)
+
+    ben.run("ledger", "accept")
+
+    assert list_offers(ben) == []
+    assert not has_text(ben, "zebrafinch")
+
+
+@pytest.mark.parametrize("is_lost", [False, True])
+@pytest.mark.parametrize("by_text", [False, True])
+def test_own_erasure_reaches_the_copy_at_once(company, is_lost, by_text):
+    company.keys["ben"] = company.server.make_key(name="ben-admin", scopes=["admin"])
+    ben = company.join("ben")
+    ben.store(OLD)
+    backup = company.back_up()
+    fact_id = ben.store(ZEBRA)
+    if is_lost:
+        company.server.restore(backup)
+
+    words = ["--containing", "zebrafinch"] if by_text else [fact_id]
+    ben.run("forget", *words, "--yes", code=int(is_lost and not by_text))
+
+    assert not has_text(ben, "zebrafinch")
+
+
+def test_own_retraction_is_not_offered_after_a_lost_disk(company):
+    ben = company.join("ben")
+    backup = company.back_up()
+    ben.run("retract", ben.store(ZEBRA))
+    company.lose_database(backup)
+
+    ben.run("ledger", "accept")
+
+    assert list_offers(ben) == []
+
+
+def test_rollback_offers_the_lost_writes_too(company):
+    ben = company.join("ben")
+    company.take_snapshot()
+    ben.store(ZEBRA)
+    company.return_to_snapshot()
+    assert read_state(ben) == "rolled_back"
+
+    ben.run("ledger", "accept")
+
+    assert list_offers(ben) == [ZEBRA]
+
+
+@pytest.mark.parametrize("is_lost", [False, True])
+def test_copy_expires_unless_it_waits_to_be_offered(company, is_lost):
+    ben = company.join("ben")
+    backup = company.back_up()
+    ben.store(ZEBRA)
+    (path,) = (ben.home / ".cortex").glob("cortex.db.servers/*/writes/*")
+    long_ago = time.time() - 31 * 86_400
+    os.utime(path, (long_ago, long_ago))
+    if is_lost:
+        company.server.restore(backup)
+
+    ben.run("status")
+
+    assert has_text(ben, "zebrafinch") == is_lost
+
+
+def test_lost_import_is_named(company):
+    ben = company.join("ben")
+    backup = company.back_up()
+    (ben.clone / "notes.txt").write_text(ZEBRA)
+    ben.run("import", "notes.txt")
+    company.server.restore(backup)
+
+    assert f"import {ben.clone / 'notes.txt'} again" in ben.run("ledger", "accept")
+
+
+def test_fact_that_only_another_api_key_reaches_is_not_lost(company):
+    company.keys["dee"] = company.server.make_key(name="dee", projects=[SHOP])
+    dee = company.join("dee")
+    other = company.server.make_key(name="dee-stock", projects=["acme/stock"])
+    dee.run("connect", company.server.url, "--key", other, "--projects", "acme/stock", "--yes")
+    dee.store(OLD, "--project", "acme/stock")
+    backup = company.back_up()
+    dee.store(ZEBRA, "--project", "acme/stock")
+    company.server.restore(backup)
+
+    assert "the server lacks 1 fact that you stored" in dee.run("ledger", "accept")
+    assert ZEBRA in dee.run("review", "--kind", "unshared", "--project", "acme/stock")
