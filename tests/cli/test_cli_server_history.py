@@ -7,11 +7,13 @@ from contextlib import closing
 import apsw
 import httpx2
 import pytest
+from msgspec.structs import asdict
 from tests.cli.test_cli_project_documents import SHOP, run_hook
 from tests.cli.witnessed import MARK, company, read_state  # noqa: F401
 from tests.cluster.sync.sites import wait_for
 
 from cortex.client.history import record
+from cortex.ops.facts.write_fates import mark_write
 from cortex.ops.ledger.ledger import VerifyLedger
 from cortex.ops.votes.log import InitVoteLog
 
@@ -220,13 +222,14 @@ def test_agent_cannot_accept(company):
 
 
 def test_limited_key_checks_without_learning_of_other_projects(company):
-    company.server.store("The merger is called Falcon", project="board/falcon")
+    hidden = mark_write(company.server.store("The merger is called Falcon", project="board/falcon"))
     company.keys["dee"] = company.server.make_key(name="dee", projects=[SHOP])
     dee = company.join("dee")
 
     assert "only the outcome of its last verification" in dee.run("ledger", "verify")
     asking = {"authorization": f"Bearer {company.keys['dee']}", "cortex-heads": "1"}
-    reply = httpx2.post(f"{company.server.url}/v1/ledger/growth", json={}, headers=asking)
+    reply = httpx2.post(f"{company.server.url}/v1/ledger/growth", json={"writes": [asdict(hidden)]}, headers=asking)
+    assert reply.json()["fates"] == {hidden.id: "missing"}
     assert set(reply.json()) == {"key", "logs", "at", "is_member", "is_intact", "restore", "fates"}
     assert "falcon" not in (reply.text + str(reply.headers)).lower()
 

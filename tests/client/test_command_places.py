@@ -69,6 +69,7 @@ ADMINISTERS_SERVER = """
     ledger checkpoint
     ledger init
     ledger verify
+    ledger accept
     ledger export ledger.json
     key create --name ci --projects billing
     key list
@@ -118,7 +119,6 @@ REFUSED = """
     admin lock
     admin unlock
     admin rotate
-    ledger accept
     vote-ledger accept
     cluster token
     cluster leave

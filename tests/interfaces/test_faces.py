@@ -50,6 +50,7 @@ from cortex.ops.facts.share_request import SharePrivate
 from cortex.ops.facts.threads import ListMessages, ListThreads
 from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFact, StoreFacts
 from cortex.ops.ledger.checkpoints import ListCheckpoints
+from cortex.ops.ledger.growth import ProveGrowth
 from cortex.ops.ledger.ledger import (
     AcceptLedger,
     ExportLedger,
@@ -300,6 +301,7 @@ STEPS: list[Step] = [
     lambda s: Subscribe(url="no URL", name="handbook"),
     lambda s: Unsubscribe(source="subscribed:other/handbook"),
     lambda s: ReadFeed(project="user"),
+    lambda s: ProveGrowth(known=[("cortex/votes/a/b", 0)]),
     lambda s: ListHubVerdicts(),
     lambda s: ListActivity(limit=5),
     lambda s: ListActivity(session="ffffffff"),

@@ -430,6 +430,7 @@ def test_every_operation_for_limited_callers_is_covered() -> None:
     }
     # Its checkpoints cover the whole ledger. tests/subscriptions checks that it sends nothing else of other projects.
     need_view.add("project.feed")
+    need_view.add("ledger.growth")  # likewise, in tests/cli/test_cli_server_history.py
     # tests/client/test_user_routes.py checks these.
     need_view |= {
         "project.list_users",

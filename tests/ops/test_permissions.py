@@ -25,6 +25,7 @@ IN_REACH: dict[Scope, str] = {
         vfs.read vfs.list vfs.history vfs.diff vfs.status
         code.facts episode.list pattern.list team.read transfer.count_imports transfer.read_followed
         session.list session.show session.status session.diff session.preview key.info project.feed
+        ledger.growth
     """,
     "write": """
         fact.store fact.store_batch transfer.import transfer.end_documents fact.revise cluster.settle fact.retract

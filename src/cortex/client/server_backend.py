@@ -234,7 +234,7 @@ async def _verify_votes(backend: ServerBackend, request: "VerifyVotes") -> "Vote
     return await verifying.add_own_check(cast("HistoryClient", backend.client), await backend.send_unchanged(request))
 
 
-async def _accept(backend: ServerBackend, _request: "AcceptLedger") -> "Verification":
+async def _accept(backend: ServerBackend, request: "AcceptLedger") -> "Verification":
     from cortex.client.history import verifying
 
     if backend.client.is_for_model:

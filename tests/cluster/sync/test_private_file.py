@@ -73,7 +73,7 @@ def test_every_operation_is_routed_or_known_to_be_shared() -> None:
     shared_only = {f"{group}.{name}" for group, names in SHARED_ONLY.items() for name in names.split()}
     naming = {one.name for one in OPERATIONS if {"id", "ids", "fact", "project"} & set(one.request.__struct_fields__)}
 
-    shared_only |= {"project.include", "project.feed", "project.subscribe", "project.unsubscribe"}
+    shared_only |= {"project.include", "project.feed", "project.subscribe", "project.unsubscribe", "ledger.growth"}
     assert {
         one.name
         for one in OPERATIONS

@@ -41,6 +41,7 @@ EXCEPTIONS = {
     "ops.facts.authors.find_person": "finds an author in the same way",
     "ops.search.search._passes_meta": "tests the `meta` of a near duplicate",
     "memory.learned.reading.CurrentFacts._find_next_id": "follows a link to a successor's id",
+    "ops.facts.write_fates": "compares the digest of a text that a clone wrote with that of the current one",
     "memory.prompts.tracing": "compares a received text with the current one; a new text comes through the gate",
     "memory.items.item_queries.iter_rows": "matches an application's items in Python",
     # These maintain the memory, and need every fact within the reach or the project that their caller passes.

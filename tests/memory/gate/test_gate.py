@@ -143,7 +143,7 @@ OPERATION_ROWS = {
     **list_textless("agent.show agent.history", arguments={"name": "stranger"}),
     **list_textless("agent.list admin.show key.list key.info people.list"),
     **list_textless("vote_ledger.verify vote_ledger.accept vote_ledger.exports"),
-    **list_textless("ledger.checkpoints ledger.verify ledger.accept ledger.verify_external"),
+    **list_textless("ledger.checkpoints ledger.growth ledger.verify ledger.accept ledger.verify_external"),
     **list_textless("cluster.status cluster.nodes cluster.conflicts cluster.check hub.status hub.info hub.verdicts"),
     **list_textless("code.search search.semantic code.similar code.embed code.map code.outline code.list_units"),
     **list_textless("code.callers code.callees code.references code.hierarchy code.impact code.tests"),

@@ -45,7 +45,8 @@ class HttpReply(Struct, frozen=True):
     body: bytes
     # The value of the Retry-After header, or None if it is missing or invalid.
     retry_after_seconds: float | None = None
-    headers: http.client.HTTPMessage | None = None
+    # The value of the header that the caller asked for.
+    header: str | None = None
 
     def format_body_excerpt(self) -> str:
         text = self.body[: 4 * limits.WITNESS_SAID_CHARS].decode(errors="replace")
@@ -84,10 +85,12 @@ def post(
     seconds: float,
     headers: Mapping[str, str] | None = None,
     trust: ssl.SSLContext | None = None,
+    read_header: str | None = None,
 ) -> HttpReply | HttpFailure:
     """Send `body` with the content type `kind`, and read at most `max_bytes` of the response within `seconds`.
 
-    The URL must pass `parse_host`. `trust` replaces the system's trusted certificates.
+    The URL must pass `parse_host`. `trust` replaces the system's trusted certificates. `read_header` names a
+    header of the response to return.
 
     Socket timeouts apply to each step separately, so a thread sends the request and its connection is aborted at the
     deadline. A DNS lookup cannot be aborted and may take longer, so at most POSTS_MAX threads run at once.
@@ -102,7 +105,8 @@ def post(
 
     def send_request() -> None:
         try:
-            outcomes.append(_send(handler, urllib.request.Request(url, body, all_headers), max_bytes, deadline))  # noqa: S310 - HTTP only
+            request = urllib.request.Request(url, body, all_headers)  # noqa: S310 - HTTP only
+            outcomes.append(_send(handler, request, max_bytes, deadline, read_header))
         finally:
             handler.abort()
             _free_slots.release()
@@ -174,7 +178,7 @@ class _SecureConnection(_Connection, http.client.HTTPSConnection):
 
 
 def _send(
-    handler: _AbortableHandler, request: urllib.request.Request, max_bytes: int, deadline: float
+    handler: _AbortableHandler, request: urllib.request.Request, max_bytes: int, deadline: float, header: str | None
 ) -> HttpReply | HttpFailure:
     # Avoid `build_opener`: it follows redirects, opens file and FTP URLs, and raises on error statuses.
     opener = urllib.request.OpenerDirector()
@@ -185,7 +189,8 @@ def _send(
         with opener.open(request, timeout=max(0.001, deadline - time.monotonic())) as response:
             if (body := _read_body(response, max_bytes, deadline)) is None:
                 return HttpFailure("large")
-            return HttpReply(response.status, body, read_retry_after(response.headers), response.headers)
+            value = header and response.headers.get(header)
+            return HttpReply(response.status, body, read_retry_after(response.headers), value)
     except TimeoutError:
         return HttpFailure("slow")
     except URLError as error:

@@ -147,8 +147,8 @@ def _post(settings: Settings, local: NodeAddress | None, project: str, route: st
         hanging_servers.clear_hang(settings)
     elif not is_optional:
         hanging_servers.record_hang(settings)
-    if settings.is_connection and isinstance(response, http_post.HttpReply) and response.headers:
-        server_history.note_heads(settings, response.headers.get(HEADS))
+    if settings.is_connection and isinstance(response, http_post.HttpReply) and response.header:
+        server_history.note_heads(settings, response.header)
     return _read_response(settings, settings.url, route, response, kind)
 
 
@@ -195,6 +195,7 @@ def _send(
         seconds=seconds,
         headers=request_headers if server is None else request_headers | headers.build_bearer_header(server.secret),
         trust=None if settings.url_ca is None else load_ssl_context(settings.url_ca),
+        read_header=HEADS,
     )
 
 

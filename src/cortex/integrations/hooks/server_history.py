@@ -11,11 +11,10 @@ from cortex.settings import Settings, get_default_project
 from cortex.settings.server_folders import locate_server_folder
 
 
-def note_heads(settings: Settings, header: str | None) -> None:
-    if header:
-        events.RUN.get().has_heads = True
-        with suppress(OSError):  # The check cannot write either, and reports that.
-            record.note_heads(locate_server_folder(settings), header)
+def note_heads(settings: Settings, header: str) -> None:
+    events.RUN.get().has_heads = True
+    with suppress(OSError):  # The check cannot write either, and reports that.
+        record.note_heads(locate_server_folder(settings), header)
 
 
 def mark_facts(settings: Settings, selected: HookFacts) -> HookFacts:
