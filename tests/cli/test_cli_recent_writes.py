@@ -3,10 +3,11 @@
 import json
 import os
 import time
+from contextlib import closing
 
 import pytest
 from tests.cli.test_cli_project_documents import SHOP
-from tests.cli.witnessed import company, has_text, list_offers, read_state  # noqa: F401
+from tests.cli.witnessed import WitnessedCompany, has_text, list_offers, read_state
 
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact
@@ -14,6 +15,12 @@ from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact
 OLD = "Invoices are sent on the 3rd"
 NEW = "Invoices are sent on the 5th"
 ZEBRA = "The staging cluster is called zebrafinch"
+
+
+@pytest.fixture
+def company(tmp_path):
+    with closing(WitnessedCompany(tmp_path)) as company:
+        yield company
 
 
 def list_texts(company):

@@ -9,7 +9,7 @@ import httpx2
 import pytest
 from msgspec.structs import asdict
 from tests.cli.test_cli_project_documents import SHOP, run_hook
-from tests.cli.witnessed import MARK, company, read_state  # noqa: F401
+from tests.cli.witnessed import MARK, WitnessedCompany, read_state
 from tests.cluster.sync.sites import wait_for
 
 from cortex.client.history import record
@@ -19,6 +19,12 @@ from cortex.ops.votes.log import InitVoteLog
 
 TWO = "Refunds need two approvals"
 NONE = "Refunds need no approval"
+
+
+@pytest.fixture
+def company(tmp_path):
+    with closing(WitnessedCompany(tmp_path)) as company:
+        yield company
 
 
 def locate_folder(mate):

@@ -1,11 +1,10 @@
 """A team whose server can be restored, returned to a snapshot or replaced, while its URL stays the same."""
 
 import shutil
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 from urllib.parse import urlsplit
 
-import pytest
 from tests.cli.teams import Teammate
 from tests.cli.test_cli_project_documents import Company, CountingSite
 
@@ -19,6 +18,9 @@ class WitnessedCompany(Company):
         self.server.close()
         change(folder)
         self.server = CountingSite(folder).serve(urlsplit(self.server.url).port)
+
+    def close(self) -> None:
+        self.server.close()
 
     def take_snapshot(self) -> None:
         self.restart(lambda folder: shutil.copytree(folder, folder.with_name("snapshot")))
@@ -41,13 +43,6 @@ class WitnessedCompany(Company):
             if path.name in ("memory.db", "memory.db-wal", "memory.db-shm"):
                 path.unlink()
         self.server.restore(backup)
-
-
-@pytest.fixture
-def company(tmp_path: Path) -> Iterator[WitnessedCompany]:
-    company = WitnessedCompany(tmp_path)
-    yield company
-    company.server.close()
 
 
 def read_state(mate: Teammate) -> str:
