@@ -11,6 +11,14 @@ from tests.model.sequences import Sequence, replay
 from cortex.client import retries
 
 SCRIPTS = {
+    "a device's private replacement is not doubled by its undone retraction": """
+        start(sources=('memory', 'team'), has_hub=True); replace(is_private=True); end_session(has_lesson=True)
+        back_up(); review(undo=True, decision='retract', pick=1); restore_deleted_database()
+    """,
+    "a client's private replacement is not doubled by its undone retraction": """
+        start(sources=('diary', 'notes'), is_client=True); replace(is_private=True); edit_entry(pick=8); back_up()
+        edit_entry(pick=1); retract_and_undo(pick=2); restore()
+    """,
     "an edited note stays replaced after a restore if the hub has its replacement": """
         start(sources=('memory',), has_hub=True); back_up(); edit_entry(); replace(is_private=True); share_private()
         restore()

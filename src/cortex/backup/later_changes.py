@@ -444,6 +444,7 @@ class LaterChanges:
 
     @cached_property
     def _merges(self) -> dict[str, set[str]]:
+        """The facts that a review retracted, each with the facts that it kept instead."""
         retracted = {}
         kept = defaultdict(set)
         for tx in filter(None, (self.shared.current, self.private.current)):
@@ -464,6 +465,7 @@ class LaterChanges:
                 for new in side.list_newer()
                 if isinstance(replaced := new.read_meta(replacements.REPLACES_SHARED), list)
                 if not other.is_restored or any(self._may_have_synced(str(old)) for old in replaced)
+                if not self._has_current_version(side, new.id, removals)
             ]
         elif other.is_restored:
             wanted = sorted(self._kept_shares)
@@ -485,6 +487,13 @@ class LaterChanges:
             if not self.is_current_again(side, last.id):
                 wanted.append(str(last.read_meta(replacements.REPLACED_BY)))
         return halves
+
+    def _has_current_version(self, side: Side, fact_id: str, removals: list[Removal]) -> bool:
+        """Check whether the restore makes an earlier version of a newer fact current. A copy would double it."""
+        versions = set() if side.current is None else set(histories.list_versions(side.current, fact_id))
+        versions -= {removal.fact_id for removal in removals}
+        saved = filter(None, (read_version(side.backup, version) for version in versions))
+        return any(not (version.retired_at or version.has_ended()) for version in saved)
 
     def is_current_again(self, side: Side, fact_id: str) -> bool:
         """Check whether a rewritten episode was replaced by a fact that the restore drops."""
