@@ -4,14 +4,19 @@ from contextlib import closing
 
 import apsw
 import pytest
-from tests.promises.restoring import ask, destroy_root_page, set_up_machine, store
+from tests.cli.argv import drive
+from tests.promises.restoring import ask, destroy_root_page, list_texts, set_up_machine, store
+
+from cortex.cli import terminal
+
+OFFICE = "The office opens at nine"
 
 
 @pytest.fixture
 def db(tmp_path, monkeypatch):
     """A database with a colleague's API key and one fact."""
     home = set_up_machine(tmp_path, monkeypatch)
-    store("The office opens at nine")
+    store(OFFICE)
     ask("key", "create", "--name", "ben")
     return home / "cortex.db"
 
@@ -81,3 +86,216 @@ def test_only_recalled_revisions_are_recorded(db):
     ask("project", "delete", "here", "--yes")
     assert list_recalled(db) == expected
     assert ask("ledger", "verify")["ok"]
+
+
+def list_briefed():
+    return sorted(fact["content"] for fact in ask("recall")["facts"] if fact["content"] != OFFICE)
+
+
+def list_carried(report):
+    return {change["subject"]: change["kind"] for change in report["carried_over"]}
+
+
+def test_recalled_facts_stay_out_and_corrections_stay(db):
+    replaced = store("Deploys happen on Tuesdays")
+    edited = store("Refunds need no approval")
+    false = store("The cache is never cleared")
+    store("The port is 80", "--key", "port")
+    ask("pin", replaced)
+    ask("vote-ledger", "init")
+    ask("backup", "one.db")
+    middle = store("Deploys happen on Wednesdays", "--replaces", replaced)
+    last = store("Deploys happen on Thursdays", "--replaces", middle)
+    ask("revise", edited, "Refunds need two approvals")
+    ask("resolve", false, "false")
+    port = store("The port is 443", "--key", "port")
+    store("This fact corrects nothing")
+    expected = ["Deploys happen on Thursdays", "Refunds need two approvals", "The port is 443"]
+
+    report = ask("restore", "one.db")
+
+    assert list_briefed() == expected
+    kinds = {replaced: "end", middle: "keep", last: "keep", edited: "revise", false: "resolve", port: "keep"}
+    assert list_carried(report) == kinds
+    assert report["dropped"]["facts"] == 1
+    assert report["undone"] == []
+    assert any("cortex ledger accept" in note for note in report["notes"])
+    assert [fact["id"] for fact in ask("list")["facts"] if fact.get("pinned")] == [last]
+    assert ask("ledger", "verify")["ok"]
+
+    ask("restore", "one.db")
+    assert list_briefed() == expected
+
+    ask("restore", report["before"])
+    assert list_briefed() == sorted([*expected, "This fact corrects nothing"])
+
+
+@pytest.mark.parametrize("is_single_user", [True, False])
+def test_single_user_and_pure_rollback_undo_corrections(db, is_single_user):
+    if is_single_user:
+        ask("key", "revoke", "ben")
+    edited = store("Refunds need no approval")
+    replaced = store("Deploys happen on Tuesdays")
+    ask("backup", "one.db")
+    ask("revise", edited, "Refunds need two approvals")
+    store("Deploys happen on Thursdays", "--replaces", replaced)
+
+    ask("restore", "one.db", *([] if is_single_user else ["--restore-forgotten"]))
+
+    assert list_briefed() == ["Deploys happen on Tuesdays", "Refunds need no approval"]
+
+
+def test_newer_backup_is_not_corrected_by_an_older_database(db):
+    fact_id = store("Refunds need no approval")
+    ask("resolve", fact_id, "false")
+    ask("backup", "old.db")
+    ask("resolve", fact_id, "open")
+    ask("revise", fact_id, "Refunds need two approvals")
+    ask("backup", "new.db")
+    ask("restore", "old.db", "--restore-forgotten")
+
+    assert ask("restore", "new.db")["carried_over"] == []
+    assert list_briefed() == ["Refunds need two approvals"]
+
+
+@pytest.mark.parametrize("change", ["edit", "resolve"])
+def test_correction_follows_an_undone_retraction(db, change):
+    fact_id = store("Refunds need no approval")
+    ask("backup", "one.db")
+    ask("retract", fact_id)
+    fact_id = ask("retract", fact_id, "--undo")["id"]
+    if change == "edit":
+        ask("revise", fact_id, "Refunds need two approvals")
+    else:
+        ask("resolve", fact_id, "false")
+    before = list_briefed()
+
+    ask("restore", "one.db")
+
+    assert list_briefed() == before
+
+
+def test_voted_fact_is_not_doubled_by_its_undone_retraction(db):
+    fact_id = store("The port is 80", "--key", "port")
+    ask("backup", "one.db")
+    ask("resolve", fact_id, "true")
+    ask("retract", fact_id)
+    ask("retract", fact_id, "--undo")
+
+    assert ask("restore", "one.db")["carried_over"] == []
+    assert list_briefed() == ["The port is 80"]
+
+
+def test_forgotten_correction_neither_returns_nor_revives_its_predecessor(db):
+    old = store("The vault code is on the wiki")
+    ask("backup", "one.db")
+    ask("forget", store("The vault code is zq4711", "--replaces", old), "--yes")
+
+    ask("restore", "one.db")
+
+    assert list_briefed() == []
+    assert b"zq4711" not in db.read_bytes()
+
+
+def test_imported_document_returns_to_the_backup(db, tmp_path):
+    path = tmp_path / "rules.md"
+    path.write_text("# Refunds\n\nRefunds need no approval.\n")
+    ask("import", str(path))
+    ask("backup", "one.db")
+    before = list_texts()
+    path.write_text("# Refunds\n\nRefunds need two approvals.\n")
+    ask("import", str(path))
+
+    assert ask("restore", "one.db")["carried_over"] == []
+    assert list_texts() == before
+
+
+def test_false_fact_is_ended_without_the_admin_key(db):
+    fact_id = store("The cache is never cleared")
+    ask("vote-ledger", "init")
+    ask("backup", "one.db")
+    ask("resolve", fact_id, "false")
+    (db.parent / "admin").rename(db.parent / "elsewhere")
+
+    [change] = ask("restore", "one.db")["carried_over"]
+
+    assert "is ended, because it was resolved as false" in change["what"]
+    assert list_briefed() == []
+
+
+@pytest.fixture
+def lost_db(db):
+    """A backup with the vouched colleagues Ben and Cy and the signed-in Dee, whose database is gone."""
+    ask("key", "create", "--name", "cy")
+    for name in ("ben", "cy"):
+        ask("agent", "trust", name, "trusted")
+    with closing(apsw.Connection(str(db))) as tx:
+        person = ("d" * 32, "https://id.test", "7", "dee", "2026-01-01T00:00:00.000000Z")
+        tx.execute("INSERT INTO person VALUES (?, ?, ?, ?, ?, NULL)", person)
+    ask("backup", "one.db")
+    db.unlink()
+    return db
+
+
+def restore_at_terminal(monkeypatch, *answers):
+    lines = iter(answers)
+    monkeypatch.setattr(terminal, "is_interactive", lambda: True)
+    monkeypatch.setattr(terminal, "ask", lambda _: next(lines))
+    code, out, err = drive(["restore", "one.db"])
+    return code, out.decode(), err.decode()
+
+
+def list_valid_keys(db):
+    return [name for (name,) in select(db, "SELECT name FROM api_key WHERE revoked_at IS NULL ORDER BY 1")]
+
+
+def test_script_gets_the_returning_access_as_a_warning(lost_db):
+    report = ask("restore", "one.db")
+    assert [holder["name"] for holder in report["access_warnings"]] == ["ben", "cy", "dee"]
+    assert any("may be briefed again" in note for note in report["notes"])
+    assert list_valid_keys(lost_db) == ["ben", "cy"]
+
+    assert ask("restore", "one.db")["access_warnings"] == []
+
+    lost_db.unlink()
+    code, out, _ = drive(["restore", "one.db"])
+    assert code == 0
+    assert b"warning: cannot tell who has left" in out
+    assert b"  ben (API key" in out
+
+
+def test_admin_removes_the_leavers_at_a_terminal(lost_db, monkeypatch):
+    code, out, err = restore_at_terminal(monkeypatch, "4", "1, 3")
+
+    assert code == 0
+    assert "  3. dee (signs in" in err
+    assert "expected numbers from 1 to 3" in err
+    assert "the API key ben is revoked" in out
+    assert list_valid_keys(lost_db) == ["cy"]
+    assert select(lost_db, "SELECT name FROM person WHERE removed_at IS NOT NULL") == [("dee",)]
+    assert select(lost_db, "SELECT level FROM vote_agent WHERE name GLOB 'all-agents@*' ORDER BY name") == [
+        ("untrusted",),
+        ("trusted",),
+    ]
+    assert ask("vote-ledger", "verify")["ok"]
+
+
+def test_leaver_who_stays_vouched_for_is_a_failure(lost_db, monkeypatch):
+    (lost_db.parent / "admin").rename(lost_db.parent / "elsewhere")
+
+    code, out, _ = restore_at_terminal(monkeypatch, "1")
+
+    assert code == 1
+    assert "run `cortex agent trust person:ben untrusted`" in out
+    assert list_valid_keys(lost_db) == ["cy"]
+
+
+def test_cancelled_question_restores_nothing(lost_db, monkeypatch):
+    def interrupt(_prompt):
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(terminal, "is_interactive", lambda: True)
+    monkeypatch.setattr(terminal, "ask", interrupt)
+
+    assert drive(["restore", "one.db"])[0] != 0
+    assert not lost_db.exists()

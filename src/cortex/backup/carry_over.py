@@ -13,8 +13,10 @@ from msgspec import Meta, Struct, structs
 
 from cortex.app import get_default_actor
 from cortex.backup import policy_rules
+from cortex.backup.corrections import Corrections
 from cortex.backup.later_changes import LaterChanges, Removal
 from cortex.backup.sides import Side, read_version, select_ids
+from cortex.backup.staged_writes import CarriedChange, find_admin_key, record_change, record_event
 from cortex.base import ids, times
 from cortex.base.plurals import format_count
 from cortex.base.system import random_bytes
@@ -25,13 +27,13 @@ from cortex.errors import CortexError
 from cortex.ingest.imports import statements
 from cortex.ingest.imports.import_changes import FileChangesImported, ImportedChange
 from cortex.ingest.notes.changes import find_note_text
-from cortex.ledger import chain, checkpoint_signing
+from cortex.ledger import chain
 from cortex.ledger.node_key import NodeKey
 from cortex.memory.admission.actors import name_admitter
 from cortex.memory.changes import bulk_erase, bulk_insert, facts
 from cortex.memory.changes.import_runs import ImportRun
 from cortex.memory.erasure import erased_users, erasure, forgotten_lines
-from cortex.memory.facts import change_order, change_versions, lookup, pins, team
+from cortex.memory.facts import lookup, pins, team
 from cortex.memory.facts.application_data import PROGRESS_TYPE
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.learned.messages import list_learned_ids, list_needed_spares, map_learned
@@ -55,7 +57,6 @@ from cortex.memory.state_records import (
 )
 from cortex.memory.versions import dismissals, histories, replacements
 from cortex.ops import fields, journal
-from cortex.ops.agents import signing
 from cortex.ops.facts.commands import open_spares, withdraw_learned
 from cortex.ops.facts.project_policy import write_policy_mark
 from cortex.ops.facts.replacing import record_again
@@ -66,11 +67,9 @@ from cortex.ops.private import moving, undone_shares
 from cortex.ops.sync import hub
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER
-from cortex.votes import checkpoint_signing as votes_signing
 from cortex.votes import events
 from cortex.votes import log as logs
 from cortex.votes.events import Event, KeyChanged, TrustSet
-from cortex.votes.keys.keyring import sign
 
 _REPLACED_KEYS = "replaced.api_key WHERE id NOT IN (SELECT id FROM replaced.oauth_grant)"
 _LATER_REVISION = (
@@ -90,14 +89,6 @@ _REVISED_AND_ERASED = f"{_LATER_REVISION} AND o.subject IN (SELECT id FROM repla
 _NEWER_RETRACTION_IN_LEDGER = (
     "SELECT 1 FROM replaced.transactions WHERE kind = 'retract' AND subject NOT IN (SELECT id FROM main.fact)"
 )
-
-
-class CarriedChange(Struct, frozen=True):
-    """A revocation, retraction or erasure from the replaced database that still applies after the restore."""
-
-    kind: Annotated[str, Meta(description="api_key, trust, key, forget, retract, end, keep, hub or policy.")]
-    subject: str
-    what: str
 
 
 HUB_UNSET = CarriedChange("hub", "hub", "the backup's hub stays unset; run `cortex hub set URL` to reconnect")
@@ -127,6 +118,7 @@ class CarryOver:
         self._erasures: list[str] = []
         self._removals: list[Removal] = []
         self._halves: list[str] = []
+        self._corrections: Corrections | None = None
         self._dismissed: list[str] = []
         self._unrecorded_shares: list[Fact] = []
         self.changes: list[CarriedChange] = []
@@ -154,6 +146,7 @@ class CarryOver:
         self._erasures = self._later.list_erasures(self._side)
         erased = set(self._erasures)
         self._removals = [one for one in self._later.list_removals(self._side) if one.fact_id not in erased]
+        self._decide_corrections()
         self._halves = self._later.list_other_halves(self._side, self._removals)
         self._dismissed = self._side.list_dismissed_entries()
         if self._side is self._later.shared:
@@ -168,6 +161,18 @@ class CarryOver:
                 f"{format_count(len(stranded), 'fact')} of the backup had been shared or replaced, and what followed"
                 f" was lost with {self._settings.db}; restore again without --only to get the backup's facts back"
             )
+
+    def _decide_corrections(self) -> None:
+        side = self._side
+        if side is self._later.private or not side.is_for_team or side.is_gone or side.lost & {"revision", "project"}:
+            return
+        # A sync brings these the corrections. A copy would outrank the ones that other nodes have made since.
+        if self._settings.hub_file.exists() or journal.read_ordering(self._tx) != "local":
+            return
+        removed = {*self._erasures, *(removal.fact_id for removal in self._removals)}
+        self._corrections = Corrections(self._settings, self._later, removed)
+        self._removals = [removal for removal in self._removals if removal.fact_id not in self._corrections.kept]
+        self._removals += self._corrections.retractions
 
     def apply(self, *, has_hub: bool, restore_forgotten: bool) -> None:
         """Change the backup's copy. `has_hub` says whether this machine has a hub after the restore."""
@@ -200,6 +205,8 @@ class CarryOver:
             self.changes += [self._remove_fact(tx, removal) for removal in self._removals]
             if retracted := [lookup.get_current(tx, one.fact_id) for one in self._removals if one.until is None]:
                 self._record_change(tx, partial(withdraw_learned, changed=retracted))
+            if self._corrections is not None:
+                self.changes += self._corrections.apply(skipped={*self._halves, *self._erasures})
             for fact_id in self._dismissed:
                 self._keep_dismissed_entry(tx, fact_id)
             for fact in self._unrecorded_shares:
@@ -394,7 +401,8 @@ class CarryOver:
             " FROM replaced.revision AS o JOIN replaced.ledger_log AS l ON l.id = o.log"
             " WHERE NOT EXISTS (SELECT 1 FROM main.revision WHERE rev = o.rev)"
         ).fetchall()
-        rows = [row[:-1] for row in rows if row[-1] > len(moved.get(row[0], ())) and row[0] not in self._halves]
+        kept = {*self._halves, *(self._corrections.kept if self._corrections else ())}
+        rows = [row[:-1] for row in rows if row[-1] > len(moved.get(row[0], ())) and row[0] not in kept]
         retractions: Any = tx.execute(
             "SELECT o.fact_id, l.origin, o.retired_idx FROM replaced.revision AS o"
             " JOIN replaced.ledger_log AS l ON l.id = o.retired_log WHERE o.fact_id NOT IN (SELECT id FROM main.fact)"
@@ -411,16 +419,11 @@ class CarryOver:
         )
 
     def _revoke_agents(self, tx: Tx) -> Iterator[CarriedChange]:
-        """Reapply agent revocations, if the admin key is available.
-
-        A cluster member skips this step, because it receives these events from the other members.
-        """
-        log = logs.read_state(tx)
-        if log is None or journal.read_ordering(tx) != "local" or votes_signing.read_checkpoint_state(tx).restored:
-            return
-        admin = signing.find_usable_admin_key(self._settings, log)
+        """Reapply agent revocations, if the admin key is available."""
+        admin = find_admin_key(self._settings, tx)
         if admin is None:
             return
+        log = logs.require_log(tx)
         for public, old in restore_diff.list_revocations(tx):
             at = times.now()
             common: dict[str, Any] = {"at": at, "id": ids.uuid7(times.to_micros(at)), "log": log.origin}
@@ -435,7 +438,7 @@ class CarryOver:
                 assert isinstance(old, TrustSet), "only a trust change has no public key"
                 event = structs.replace(old, key=admin.public, **common)
                 yield CarriedChange("trust", old.agent, f"agent {old.agent} stays {old.trust}")
-            journal.EventsOrdered(at=at, events=(sign(event, admin),)).apply(tx, log)
+            record_event(tx, admin, event)
 
     def _erase_facts(self, tx: Tx) -> Iterator[CarriedChange]:
         erased = self._erasures
@@ -577,20 +580,7 @@ class CarryOver:
     def _record_change(
         self, tx: Tx, change: Callable[[Tx, chain.LogAppender], object], actor: str | None = None
     ) -> None:
-        at = times.now()
-        actor = actor or get_default_actor(self._settings)
-        key = NodeKey(self._settings.node_key_path)
-        log = chain.LogAppender(checkpoint_signing.ensure_log(tx, key, at=at, actor=actor))
-        log.begin(at, actor)
-        change(tx, log)
-        log.end()
-        change_versions.mark_changed(tx, {entry.project for entry in log.list_command_entries() if entry.project})
-        state = log.flush(tx)
-        if change_order.is_merged(tx):
-            # Imported here because a standalone database never needs it.
-            from cortex.memory.replication.settle import settle_own_entries
-
-            settle_own_entries(tx, state.id, log.opened.size)
+        record_change(self._settings, tx, change, actor)
 
 
 def _build_revision(fact: Fact) -> RevisionContent:

@@ -28,7 +28,7 @@ from cortex.settings.project_detection import USER
 
 _SHARE_SECONDS_MAX = 60
 # The backup's facts that were revised, retracted, erased or continued since.
-_CHANGED = (
+CHANGED = (
     "SELECT n.fact_id FROM main.revision AS n WHERE n.retired_at IS NULL AND ("
     " NOT EXISTS (SELECT 1 FROM replaced.revision AS o WHERE o.rev = n.rev AND o.retired_at IS NULL)"
     f" OR EXISTS (SELECT 1 FROM replaced.transactions WHERE subject = '{CONTINUED_BY}' || substr(n.fact_id, 9)))"
@@ -315,7 +315,7 @@ class LaterChanges:
         if side is self.shared and (side.current is None or "revision" in side.lost):
             removals = {one.fact_id: one for one in self._list_privately_replaced()}
         if side.current is not None:
-            for fact_id in select_ids(side.backup, _CHANGED):
+            for fact_id in select_ids(side.backup, CHANGED):
                 old = read_version(side.backup, fact_id)
                 if old and (removal := self._decide_removal(side, old)):
                     removals[fact_id] = removal
@@ -352,7 +352,7 @@ class LaterChanges:
 
     def _repeat_last_removal(self, own: Side, old: Version) -> Removal | None:
         """Apply to a fact of the backup whatever removed the last version of its statement."""
-        side, last_id = self._follow_history(own, old.id)
+        side, last_id = self.follow_history(own, old.id)
         if side.current is None or (last_id != old.id and old.has_ended()):
             return None
         if "revision" in side.lost:
@@ -393,7 +393,7 @@ class LaterChanges:
                 return one
         return None
 
-    def _follow_history(self, side: Side, fact_id: str) -> tuple[Side, str]:
+    def follow_history(self, side: Side, fact_id: str) -> tuple[Side, str]:
         """Follow a statement through the versions that the restore drops, and return the last one."""
         seen = {fact_id}
         while True:
@@ -439,11 +439,11 @@ class LaterChanges:
 
     def _was_merged_into_newer(self, fact_id: str) -> bool:
         """Check whether a review retracted this fact as a repeat of a fact that the restore drops."""
-        kept = self._merges.get(fact_id, ())
+        kept = self.merges.get(fact_id, ())
         return bool(kept) and not any(side.survives(one) for one in kept for side in (self.shared, self.private))
 
     @cached_property
-    def _merges(self) -> dict[str, set[str]]:
+    def merges(self) -> dict[str, set[str]]:
         """The facts that a review retracted, each with the facts that it kept instead."""
         retracted = {}
         kept = defaultdict(set)
@@ -514,7 +514,7 @@ class LaterChanges:
         if other.is_restored or other.is_gone or not (side.is_gone or "revision" in side.lost):
             return []
         stranded = []
-        for fact_id in select_ids(other.backup, _CHANGED):
+        for fact_id in select_ids(other.backup, CHANGED):
             old = read_version(other.backup, fact_id)
             now = read_version(other.current, fact_id)
             link = self.shares.get(fact_id) if now is None else now.read_meta(replacements.REPLACED_BY)
@@ -530,9 +530,9 @@ class LaterChanges:
         for own in (self.shared, self.private):
             if not own.is_restored or own.current is None:
                 continue
-            for fact_id in select_ids(own.backup, _CHANGED):
+            for fact_id in select_ids(own.backup, CHANGED):
                 old = read_version(own.backup, fact_id)
-                side, last_id = self._follow_history(own, fact_id)
+                side, last_id = self.follow_history(own, fact_id)
                 if old and (last := read_version(side.current, last_id)):
                     for name in last.list_documents():
                         earlier[name].update(set(old.list_documents()).difference(last.list_documents()))

@@ -12,12 +12,14 @@ from msgspec import Meta, Struct, structs
 
 from cortex.app import get_default_actor
 from cortex.backup import staged_following
-from cortex.backup.carry_over import CarriedChange, CarryOver, Dropped
+from cortex.backup.carry_over import CarryOver, Dropped
 from cortex.backup.later_changes import LaterChanges
 from cortex.backup.restore_record import record_restore
+from cortex.backup.returning_access import AccessHolder, ChooseLeavers, list_returning, remove_leaver
 from cortex.backup.salvage import DAMAGE, Salvaged, salvage_database
 from cortex.backup.sides import Side
 from cortex.backup.sign_ins import end_sign_ins
+from cortex.backup.staged_writes import CarriedChange
 from cortex.backup.staging import STAGE_WORKSPACES, UNPACK_WORKSPACES, LockedDatabase, Staging, open_staging
 from cortex.base import times
 from cortex.base.plurals import format_count
@@ -49,6 +51,10 @@ from cortex.votes import log as logs
 Part: TypeAlias = Literal["shared", "private"]
 
 _PACKED_TABLES = ("packed_private_file", "packed_work_file", "packed_state_file")
+_FOR_MEMBERS = (
+    "connected clones announce this restore at each session's start until their user runs `cortex ledger accept`;"
+    " `cortex review --kind unshared` then offers their lost facts of the last 30 days to share again"
+)
 
 
 class Restored(Struct, frozen=True, kw_only=True):
@@ -89,7 +95,7 @@ class Restored(Struct, frozen=True, kw_only=True):
 
     workspace_notes: Annotated[list[str], Meta(description="Notes on forgotten file versions in the workspaces.")] = []
     carried_over: Annotated[
-        list[CarriedChange], Meta(description="Revocations, retractions and erasures that were reapplied.")
+        list[CarriedChange], Meta(description="Revocations, corrections, retractions and erasures that were reapplied.")
     ] = []
     carried_over_more: Annotated[int, Meta(description="The number of reapplied changes not listed.")] = 0
     dropped: Annotated[
@@ -97,6 +103,12 @@ class Restored(Struct, frozen=True, kw_only=True):
     ] = None
     warnings: Annotated[list[str], Meta(description="Warnings about revoked or forgotten data that may be back.")] = []
     notes: Annotated[list[str], Meta(description="Notes on followed files, omitted parts and unknown changes.")] = []
+    access_warnings: Annotated[
+        list[AccessHolder],
+        Meta(
+            description="API keys and people that have access again, although they may have lost it since the backup."
+        ),
+    ] = []
 
     @property
     def exit_code(self) -> int:
@@ -112,6 +124,7 @@ class RestoreOptions:
     only: Part | None
     restore_forgotten: bool
     has_hub: bool
+    choose_leavers: ChooseLeavers | None = None
 
 
 @dataclass
@@ -128,7 +141,13 @@ class _Database:
 
 
 def restore(
-    settings: Settings, source: Path, progress: Progress, *, restore_forgotten: bool = False, only: Part | None = None
+    settings: Settings,
+    source: Path,
+    progress: Progress,
+    *,
+    restore_forgotten: bool = False,
+    only: Part | None = None,
+    choose_leavers: ChooseLeavers | None = None,
 ) -> Restored:
     """Replace the databases with a backup, or `only` one of them. A part that the backup lacks stays as it is.
 
@@ -136,11 +155,13 @@ def restore(
     of the old origin is ever used twice. All parts then replace the current ones together, and the old content is saved
     next to them. Other processes can keep using the databases, and none of their commits is lost.
 
-    Revocations are carried over. So are erasures and retractions, unless `restore_forgotten` is set. A restore that
-    fails changes nothing. Raises Corrupt if the backup is damaged or was tampered with.
+    Revocations are carried over. So are erasures, retractions and a team's corrections, unless `restore_forgotten` is
+    set. If the revocations are unknown, `choose_leavers` selects the API keys and people to keep out.
+
+    A restore that fails changes nothing. Raises Corrupt if the backup is damaged or was tampered with.
     """
     check_source(settings, source)
-    options = RestoreOptions(str(source), only, restore_forgotten, settings.hub_file.exists())
+    options = RestoreOptions(str(source), only, restore_forgotten, settings.hub_file.exists(), choose_leavers)
     with open_staging(settings) as staging:
         restored, _ = stage_restore(staging, settings, source, options, progress)
         commit_restore(staging, settings, restored, str(source.absolute()))
@@ -202,6 +223,7 @@ def stage_restore(
                 *sides, is_remote=settings.url is not None, has_hub=options.has_hub, switches=_guess_switches(settings)
             )
             notes += _describe_unknown_changes(later)
+            notes += _describe_for_members(later.shared)
             warnings = [] if options.restore_forgotten else _warn_of_doubtful_shares(settings, later)
             sign_in_notes, sign_in_warnings = end_sign_ins(settings, later.shared)
             notes += sign_in_notes
@@ -331,6 +353,19 @@ def _describe_unknown_changes(later: LaterChanges) -> list[str]:
     return notes
 
 
+def _describe_for_members(side: Side) -> list[str]:
+    """Tell the operator of a team's server what the members will see, and what is unknown."""
+    if not (side.is_restored and side.is_for_team):
+        return []
+    notes = [_FOR_MEMBERS]
+    if side.is_blind:
+        notes.append(
+            "facts that were edited, replaced or resolved as false since the backup may be briefed again; ask the team"
+            " to repeat those corrections"
+        )
+    return notes
+
+
 def _warn_of_doubtful_shares(settings: Settings, later: LaterChanges) -> list[str]:
     # Only versions that record their shares also record their backups, so a later erasure is certainly a `forget`.
     doubtful = later.list_doubtful_shares(before=kept_copies.find_first_backup_time(settings))
@@ -435,10 +470,22 @@ def _carry_over(
     reports = []
     for database, side, carry in reversed(parts):
         carry.apply(has_hub=options.has_hub, restore_forgotten=options.restore_forgotten)
+        returning = _review_access(database.settings, side, carry, options) if database is shared else []
         report = _stage_database(staging, database, side, options.source, progress)
+        report = structs.replace(report, access_warnings=returning)
         diff = _compare_with_replaced(side, report, side.erased - later.unshared - later.doubtful)
         reports.append(_report_carried(report, carry, diff, restore_forgotten=options.restore_forgotten))
     return reports, {change.subject for *_, carry in parts for change in carry.changes if change.kind == "forget"}
+
+
+def _review_access(settings: Settings, side: Side, carry: CarryOver, options: RestoreOptions) -> list[AccessHolder]:
+    """Let the caller remove the leavers from a copy. Return the others who may have lost their access since."""
+    returning = list_returning(side)
+    if side.backup is None or not returning or options.choose_leavers is None:
+        return returning
+    for leaver in options.choose_leavers(returning):
+        carry.changes += remove_leaver(settings, side.backup, leaver, carry.warnings)
+    return list_returning(side)
 
 
 def _stage_database(staging: Staging, database: _Database, side: Side, source: str, progress: Progress) -> Restored:

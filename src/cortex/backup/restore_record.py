@@ -1,5 +1,6 @@
 """The restore step that writes what a server tells its clones: that it was restored, and which texts were recalled."""
 
+from collections.abc import Iterable
 from typing import Any
 
 from cortex.backup.sides import Side, read_version
@@ -44,6 +45,12 @@ def record_restore(side: Side) -> None:
     dropped: Any = tx.execute(_DROPPED)
     recalled = [(fact_id, at) for fact_id, at, text in dropped if text != _read_current_text(side.current, fact_id)]
     tx.executemany(f"{_INSERT_RECALLED} VALUES (?, ?)", recalled)
+
+
+def record_renumbered(tx: Tx, fact_ids: Iterable[str]) -> None:
+    """Record the facts that the restore kept under new ids. Their authors' clones would otherwise miss them."""
+    query = f"{_INSERT_RECALLED} SELECT fact_id, recorded_at FROM replaced.revision WHERE fact_id = ?"
+    tx.executemany(query, [(fact_id,) for fact_id in fact_ids])
 
 
 def _read_current_text(tx: Tx, fact_id: str) -> str | None:

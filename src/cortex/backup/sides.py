@@ -19,6 +19,7 @@ from cortex.memory.sessions import captured, kept_sessions, turns
 from cortex.memory.state_records import DROPPED_RETRACTIONS, HUB_INFO
 from cortex.memory.versions import histories, moves, slots
 from cortex.ops.node_state import hub_state
+from cortex.ops.node_state.api_key_records import has_key_holders
 
 _VERSIONS = (
     "SELECT r.fact_id, r.project_id, r.content, r.key, r.source, r.meta, r.valid_from, r.valid_until, r.recorded_at,"
@@ -126,6 +127,12 @@ class Side:
     def is_blind(self) -> bool:
         """True if the erasures and recalls since the backup are unknown, in whole or in part."""
         return self.is_gone or bool(self.lost & {"fact", "revision", "project", "transactions", "vote_tally"})
+
+    @cached_property
+    def is_for_team(self) -> bool:
+        """True if others use the database, with API keys or by signing in."""
+        copies = filter(None, (self.backup, self.current))
+        return any(has_key_holders(tx) or query_value(tx, "SELECT 1 FROM main.person") for tx in copies)
 
     def map_former_projects(self, *, only_unsent: bool = False) -> dict[str, str]:
         """Map the projects that were renamed since the backup to their earlier names. A merged one has none."""

@@ -298,7 +298,7 @@ def test_restore_and_rename_keep_the_checker(server: Site, tmp_path: Path) -> No
     assert {rule.pattern: rule.checker for rule in rules} == {"acme/shop": "robot", "store": "robot"}
 
 
-def test_proposal_that_was_admitted_after_the_backup_waits_again(server: Site, tmp_path: Path) -> None:
+def test_proposal_that_was_admitted_after_the_backup_stays_admitted(server: Site, tmp_path: Path) -> None:
     set_policy(server, "acme/shop")
     with connect(server) as colleague:
         proposal = colleague.store("Parcels leave at noon", project="acme/shop")
@@ -309,4 +309,4 @@ def test_proposal_that_was_admitted_after_the_backup_waits_again(server: Site, t
 
     server.restore(backup)
 
-    assert server.call(r.ShowFact(id=proposal.id)).caveats == [PROPOSED]
+    assert server.call(r.ShowFact(id=proposal.id)).caveats == []

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import re
+from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO
 
@@ -17,13 +19,15 @@ from cortex.cli.terminal import one_line
 from cortex.errors import Invalid
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
 
     from cortex.backup import Restored
     from cortex.backup.restore_database import Part
+    from cortex.backup.returning_access import AccessHolder
     from cortex.settings import Settings
 
 _FACT_ID = re.compile(r"[0-9a-f]{8}(-[0-9a-f-]{27})?")
+_UNKNOWN_LEAVERS = "cannot tell who has left since the backup, because the replaced database is missing or damaged"
 
 
 def make_passphrase_option() -> click.Option:
@@ -55,7 +59,9 @@ def read_passphrase(settings: Settings, file: BinaryIO | None, *, confirm: bool)
 @click.argument("source", metavar="FROM", type=click.Path())
 @click.option("--only", type=click.Choice(["shared", "private"]), help="Restore only this database.")
 @click.option("--workspace", metavar="NAME", help="Restore only this code memory workspace.")
-@click.option("--restore-forgotten", is_flag=True, help="Also restore facts forgotten or retracted since the backup.")
+@click.option(
+    "--restore-forgotten", is_flag=True, help="Also restore facts forgotten, retracted or corrected since the backup."
+)
 @click.pass_context
 def restore(
     ctx: click.Context,
@@ -69,7 +75,9 @@ def restore(
     """Replace the database with a backup.
 
     Cortex verifies the backup first and the result afterwards, and saves the replaced database next to it. The ledger
-    continues under a new origin. A restore does not bring back revoked keys, or retracted or forgotten facts.
+    continues under a new origin. A restore does not bring back revoked keys, or retracted or forgotten facts. On a
+    team's database, corrected facts stay corrected. If the replaced database is lost, Cortex lists the API keys and
+    people in the backup, and at a terminal asks who has left.
 
     FROM is a file or s3://BUCKET/NAME. Pass a folder or s3://BUCKET/PREFIX/ to restore the newest backup in it. An
     encrypted backup needs its passphrase, and also restores keys and settings. A server's client restores only its
@@ -96,7 +104,10 @@ def restore(
     settings = load(options, file=workspace is not None or not may_be_private).settings
     is_encrypted = is_url(source) or is_folder_path(source) or is_archive(Path(source))
     passphrase = read_passphrase(settings, passphrase_file, confirm=False) if is_encrypted else None
-    with show_progress() as progress:
+    with ExitStack() as bars:
+        progress = bars.enter_context(show_progress())
+        ask = partial(_ask_for_leavers, hide_progress=bars.close)
+        choose_leavers = ask if terminal.is_interactive() and not options.json else None
         if workspace is not None:
             restore_workspace = RESTORE_WORKSPACE.require("restore a workspace")
             if restore_forgotten or only:
@@ -107,16 +118,48 @@ def restore(
             )
         if passphrase is None:
             restored = maintenance.restore(
-                settings, Path(source), progress, restore_forgotten=restore_forgotten, only=only
+                settings,
+                Path(source),
+                progress,
+                restore_forgotten=restore_forgotten,
+                only=only,
+                choose_leavers=choose_leavers,
             )
         else:
             restored = maintenance.restore_all(
-                settings, source, passphrase, progress, restore_forgotten=restore_forgotten, only=only
+                settings,
+                source,
+                passphrase,
+                progress,
+                restore_forgotten=restore_forgotten,
+                only=only,
+                choose_leavers=choose_leavers,
             )
     if options.json:
         return print_result(restored, as_json=True)
     terminal.say(_format_restored(restored))
     return restored.exit_code
+
+
+def _ask_for_leavers(holders: list[AccessHolder], hide_progress: Callable[[], None]) -> list[AccessHolder]:
+    """List the API keys and people that would get access again, and ask until the answer names only those."""
+    hide_progress()
+    numbered = {str(number): holder for number, holder in enumerate(holders, 1)}
+    terminal.note([f"{_UNKNOWN_LEAVERS.capitalize()}. The backup gives access to:"])
+    terminal.note(f"  {number}. {_describe_holder(holder)}" for number, holder in numbered.items())
+    while True:
+        answer = terminal.ask("Who has left? Type their numbers, or Enter for nobody (Ctrl-C cancels the restore):")
+        numbers = dict.fromkeys((answer or "").replace(",", " ").split())
+        if numbers.keys() <= numbered.keys():
+            return [numbered[number] for number in numbers]
+        terminal.note([f"expected numbers from 1 to {len(holders)}"])
+
+
+def _describe_holder(holder: AccessHolder) -> str:
+    if holder.kind == "person":
+        return one_line(f"{holder.name} (signs in, id {holder.id})")
+    use = "never used" if holder.last_used_at is None else f"last used on {holder.last_used_at[:10]}"
+    return one_line(f"{holder.name} (API key, {holder.scope}, {use})")
 
 
 def _format_restored(restored: Restored) -> Iterator[str]:
@@ -125,6 +168,7 @@ def _format_restored(restored: Restored) -> Iterator[str]:
 
     excluded = ["forgotten", "forgotten_ids", "undone", "undone_more", "untold", "files_before", "settings_changed"]
     excluded += ["carried_over", "carried_over_more", "dropped", "warnings", "workspace_notes", "private", "notes"]
+    excluded.append("access_warnings")
     optional = ("files", "workspaces", "workspace_errors", "note", "votes_note")
     excluded += [name for name in optional if not getattr(restored, name)]
     yield from plain.render_fields_except(restored, excluded)
@@ -146,6 +190,10 @@ def _format_restored(restored: Restored) -> Iterator[str]:
     for reason in restored.untold:
         yield f"  {one_line(reason)}"
     yield from (f"warning: {one_line(warning)}" for warning in restored.warnings)
+    if restored.access_warnings:
+        yield f"warning: {_UNKNOWN_LEAVERS}; these have access again:"
+        yield from (f"  {_describe_holder(holder)}" for holder in restored.access_warnings)
+        yield "remove a leaver with `cortex key revoke NAME` or `cortex people remove PERSON`"
     if restored.private is not None:
         yield ""
         yield "private database:"
@@ -165,7 +213,7 @@ def _format_carried_over(restored: Restored) -> Iterator[str]:
     yield from (f"  {one_line(change.what)}" for change in restored.carried_over)
     if restored.carried_over_more:
         yield f"  and {restored.carried_over_more:,} more"
-    if any(change.kind in {"forget", "retract", "end"} for change in restored.carried_over):
+    if any(change.kind in {"forget", "retract", "end", "revise", "resolve"} for change in restored.carried_over):
         yield "to bring these facts back, restore again with --restore-forgotten"
 
 

@@ -1,0 +1,70 @@
+"""Writes to the ledgers of a staged backup, and their lines in the report."""
+
+from collections.abc import Callable
+from typing import Annotated
+
+from msgspec import Meta, Struct
+
+from cortex.app import get_default_actor
+from cortex.base import times
+from cortex.db.connect import Tx
+from cortex.ledger import attribution, chain, checkpoint_signing
+from cortex.ledger.attribution import KeySpan, UsedKey
+from cortex.ledger.node_key import NodeKey
+from cortex.memory.facts import change_order, change_versions
+from cortex.ops import journal
+from cortex.ops.agents import signing
+from cortex.settings import Settings
+from cortex.votes import checkpoint_signing as votes_signing
+from cortex.votes import log as logs
+from cortex.votes.events import Event
+from cortex.votes.keys.keyring import EventSigner, sign
+
+
+class CarriedChange(Struct, frozen=True):
+    """A revocation, correction, retraction or erasure in the replaced database that still applies after the restore."""
+
+    kind: Annotated[
+        str,
+        Meta(description="api_key, trust, key, person, forget, retract, end, revise, resolve, keep, hub or policy."),
+    ]
+    subject: str
+    what: str
+
+
+def record_change(
+    settings: Settings,
+    tx: Tx,
+    change: Callable[[Tx, chain.LogAppender], object],
+    actor: str | None = None,
+    api_key: UsedKey | None = None,
+) -> None:
+    """Apply a change to facts as one command. By default, its actor is the person who restores."""
+    at = times.now()
+    actor = actor or get_default_actor(settings)
+    key = NodeKey(settings.node_key_path)
+    log = chain.LogAppender(checkpoint_signing.ensure_log(tx, key, at=at, actor=actor))
+    log.begin(at, actor)
+    change(tx, log)
+    log.end()
+    change_versions.mark_changed(tx, {entry.project for entry in log.list_command_entries() if entry.project})
+    state = log.flush(tx)
+    if api_key is not None:
+        attribution.append(tx, [KeySpan(state.origin, log.opened.size, state.size - 1, api_key)], key)
+    if change_order.is_merged(tx):
+        # Imported here because a standalone database never needs it.
+        from cortex.memory.replication.settle import settle_own_entries
+
+        settle_own_entries(tx, state.id, log.opened.size)
+
+
+def find_admin_key(settings: Settings, tx: Tx) -> EventSigner | None:
+    """Return the admin key, if it can add to the vote ledger now. A cluster member gets its events from the others."""
+    log = logs.read_state(tx)
+    if log is None or journal.read_ordering(tx) != "local" or votes_signing.read_checkpoint_state(tx).restored:
+        return None
+    return signing.find_usable_admin_key(settings, log)
+
+
+def record_event(tx: Tx, admin: EventSigner, event: Event) -> None:
+    journal.EventsOrdered(at=event.at, events=(sign(event, admin),)).apply(tx, logs.require_log(tx))
