@@ -111,6 +111,8 @@ from cortex.ops.node.doctor import Diagnose, Diagnosis
 from cortex.ops.node.edge import EdgeHealth, EdgeMetrics, InvalidateCache, Invalidated, ReadEdgeHealth, ReadEdgeMetrics
 from cortex.ops.node.health import Health, ReadHealth
 from cortex.ops.node.people import AllowPerson, ListPeople, People, Person, RemovedPerson, RemovePerson
+from cortex.ops.node.people_adding import AddedPerson, AddPerson
+from cortex.ops.node.roles import ChangedRole, SetRole
 from cortex.ops.node_state.cluster import ClusterNodes, ClusterStatus, JoinToken, MembershipChange
 from cortex.ops.operation import Request
 from cortex.ops.private.enable import EnablePrivate, PrivateFile
@@ -1539,17 +1541,41 @@ class Methods:
         """
         return await self.call(RevokeKey(**_drop_unset(locals())))
 
+    async def add_person(
+        self,
+        person: str,
+        *,
+        role: Literal["maintainer", "contributor", "reader"] | None = None,
+        projects: list[str] | None = None,
+        expires: str | None = None,
+        server_url: str | None = None,
+    ) -> AddedPerson:
+        """Add a person, and show the command with which they connect.
+
+        This creates their API key, which is shown only once, and vouches for them. If only the vouching fails, the exit
+        code is 1. Someone whose key was revoked or has expired gets a new one, and stays the same person.
+        """
+        return await self.call(AddPerson(**_drop_unset(locals())))
+
+    async def set_role(self, person: str, *, role: Literal["maintainer", "contributor", "reader"]) -> ChangedRole:
+        """Change the role of a person who has an API key.
+
+        The change applies at once. They keep their key, facts, votes and reputation, and need not connect again.
+        """
+        return await self.call(SetRole(**_drop_unset(locals())))
+
     async def people(self, person: str | None = None) -> People:
-        """List the people who signed in, and their grants.
+        """List the people who have an API key, with their roles, and those who signed in, with their grants.
 
         A grant is the access of one client. To end only one, pass its id to `cortex key revoke`.
         """
         return await self.call(ListPeople(**_drop_unset(locals())))
 
-    async def remove_person(self, person: str) -> RemovedPerson:
-        """End all of a person's grants, and refuse their sign-ins.
+    async def remove_person(self, person: str, *, completely: bool | None = None) -> RemovedPerson:
+        """End a person's sign-ins, or remove the person completely.
 
-        Their next request is refused. Their facts and votes stay, and so do any API keys that they were given.
+        Their grants end, and they cannot sign in again. Their facts always stay. Their votes and API keys stay too,
+        unless you pass `completely`. That needs the admin key, and lists the open proposals that they had voted on.
         """
         return await self.call(RemovePerson(**_drop_unset(locals())))
 
@@ -2806,6 +2832,8 @@ class SyncMethods:
     key_info = make_blocking(Methods.key_info)
     update_key = make_blocking(Methods.update_key)
     revoke_key = make_blocking(Methods.revoke_key)
+    add_person = make_blocking(Methods.add_person)
+    set_role = make_blocking(Methods.set_role)
     people = make_blocking(Methods.people)
     remove_person = make_blocking(Methods.remove_person)
     allow_person = make_blocking(Methods.allow_person)

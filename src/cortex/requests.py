@@ -60,6 +60,8 @@ from cortex.ops.node.doctor import Diagnose
 from cortex.ops.node.edge import InvalidateCache, ReadEdgeHealth, ReadEdgeMetrics
 from cortex.ops.node.health import ReadHealth
 from cortex.ops.node.people import AllowPerson, ListPeople, RemovePerson
+from cortex.ops.node.people_adding import AddPerson
+from cortex.ops.node.roles import SetRole
 from cortex.ops.private.enable import EnablePrivate
 from cortex.ops.review.model import DecideReview, ListReview, ProposeReview, UndoReview
 from cortex.ops.search.candidates import ReadCandidates
@@ -203,6 +205,7 @@ __all__ = [
     "AcceptVotes",
     "AddAgent",
     "AddAgentKey",
+    "AddPerson",
     "AddUserMessages",
     "AdmitEntries",
     "AllowPerson",
@@ -389,6 +392,7 @@ __all__ = [
     "SetHub",
     "SetPolicy",
     "SetProject",
+    "SetRole",
     "SettleConflict",
     "SharePrivate",
     "ShowAdmin",

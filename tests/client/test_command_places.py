@@ -75,6 +75,8 @@ ADMINISTERS_SERVER = """
     key list
     key update ci --clear
     key revoke ci
+    people add dee
+    people set dee --role reader
     people list
     people remove ben
     people allow ben

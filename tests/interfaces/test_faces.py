@@ -66,6 +66,8 @@ from cortex.ops.node.doctor import Diagnose
 from cortex.ops.node.edge import InvalidateCache, ReadEdgeHealth, ReadEdgeMetrics
 from cortex.ops.node.health import ReadHealth
 from cortex.ops.node.people import AllowPerson, ListPeople, RemovePerson
+from cortex.ops.node.people_adding import AddPerson
+from cortex.ops.node.roles import SetRole
 from cortex.ops.operation import Request, encode_custom
 from cortex.ops.private.enable import EnablePrivate
 from cortex.ops.review.model import DecideReview, ListReview, ProposeReview, UndoReview
@@ -262,6 +264,8 @@ STEPS: list[Step] = [
     lambda s: RevokeKey(id="phone"),
     lambda s: RevokeKey(id="none"),
     lambda s: ListKeys(revoked=True),
+    lambda s: AddPerson(person="laptop"),
+    lambda s: SetRole(person="laptop", role="contributor"),
     lambda s: ListPeople(),
     lambda s: RemovePerson(person="ana@acme.example"),
     lambda s: AllowPerson(person="ana@acme.example"),

@@ -18,6 +18,7 @@ _NAMES_BY_REASON = {
         "user.add user.store user.retract user.revise user.delete user.erase user.erase_messages user.learn_reply"
     ),
     "It ends access, and no fact changes.": "key.revoke key.update hub.unset people.remove",
+    "It gives a person a role, and no fact changes.": "people.add people.set",
     "It lets a person sign in, and no fact changes.": "people.allow",
     "It changes no fact. tests/model/admission covers reviewed projects.": "project.set",
     "It changes no fact. tests/client/test_includes.py covers it.": "project.include",

@@ -56,7 +56,7 @@ OF_THE_WHOLE: dict[Scope, str] = {
         node.init node.doctor vote.resolve agent.add agent.trust agent.revoke agent.key agent.rotate admin.show
         admin.lock admin.unlock admin.rotate policy.set policy.confirm_clock vote_ledger.init vote_ledger.accept
         vote_ledger.resubmit vote_ledger.export ledger.accept ledger.export node.backup node.reindex key.create
-        key.update people.list people.remove people.allow
+        key.update people.list people.remove people.allow people.add people.set
         key.list key.revoke memory.embed model.pull vote_ledger.exports edge.invalidate cluster.init cluster.token
         hub.admit node.repair_clock project.subscribe project.unsubscribe
         cluster.join cluster.leave cluster.rejoin hub.set hub.unset private.enable private.share code.stop

@@ -42,6 +42,7 @@ BULK_REMOVALS = {"fact.retract_many", "fact.forget_many", "fact.forget_tagged", 
 BULK_REMOVALS |= {"user.retract", "user.delete", "user.erase", "user.erase_messages"}
 TESTED_ELSEWHERE = {"key.revoke", "agent.revoke", "agent.trust", "vfs.forget", "message.forget", "message.expire"}
 TESTED_ELSEWHERE |= {"people.remove", "people.allow", "project.set", "project.include", "key.update"}
+TESTED_ELSEWHERE |= {"people.add", "people.set"}
 TESTED_ELSEWHERE |= {"project.subscribe", "project.unsubscribe"}
 NAMED_IN_THE_REPORT = {"agent.rotate", "admin.rotate", "workspace.delete", "event.submit", "vote.resolve", "policy.set"}
 # These revoke and erase nothing, or change state that a restore is meant to roll back.

@@ -15,6 +15,7 @@ from cortex.app import get_default_actor
 from cortex.backup import policy_rules
 from cortex.backup.corrections import Corrections
 from cortex.backup.later_changes import LaterChanges, Removal
+from cortex.backup.roles import carry_roles
 from cortex.backup.sides import Side, read_version, select_ids
 from cortex.backup.staged_writes import CarriedChange, find_admin_key, record_change, record_event
 from cortex.base import ids, times
@@ -186,6 +187,7 @@ class CarryOver:
             self._count_dropped(tx, self._moved)
             self._keep_team_links(tx, self._side.current)
             self.changes += _revoke_api_keys(tx)
+            self.changes += [CarriedChange("api_key", *change) for change in carry_roles(tx, self._side.current)]
             carry_records(self._side.current, tx)
             tx.execute("INSERT OR REPLACE INTO main.learn_day SELECT * FROM replaced.learn_day")  # it refunds nothing
             self._carry_agent_revocations(tx)

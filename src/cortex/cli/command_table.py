@@ -86,6 +86,8 @@ OPERATION_COMMANDS: dict[str, str] = {
     "key list": "cortex.ops.node.api_keys",
     "key update": "cortex.ops.node.api_keys",
     "key revoke": "cortex.ops.node.api_keys",
+    "people add": "cortex.ops.node.people_adding",
+    "people set": "cortex.ops.node.roles",
     "people list": "cortex.ops.node.people",
     "people remove": "cortex.ops.node.people",
     "people allow": "cortex.ops.node.people",

@@ -158,7 +158,7 @@ def _describe_admin_scope(connection: Connection) -> Iterator[str]:
     if connection.is_sign_in:
         yield f"to drop it, run `cortex connect {connection.url} --no-admin`"
     else:
-        yield "to avoid that, connect with an API key from `cortex key create --name NAME --scopes write`"
+        yield "if you need not be a maintainer, run `cortex people set NAME --role contributor`"
 
 
 def disconnect(options: Globals, projects: tuple[str, ...]) -> int:

@@ -21,6 +21,7 @@ from cortex.settings.value_types import Secret
 
 if TYPE_CHECKING:
     from cortex.ops.facts.write import StoreFact, StoreFacts
+    from cortex.ops.node.people_adding import AddedPerson
     from cortex.ops.search.recall import Recall
 
 
@@ -45,6 +46,17 @@ def add_member_secret(settings: Settings, operation: Operation) -> Settings:
     record = node_file.find_port_record(settings.url)
     node = None if record is None else node_file.find_node(record)
     return settings if node is None else structs.replace(settings, url=node.url, key=Secret(node.secret))
+
+
+def offer_node_url(settings: Settings, added: "AddedPerson") -> "AddedPerson":
+    """Offer a new person the address of this database's server, if it runs."""
+    from cortex.ops.node.people_adding import offer_url  # no other command needs it
+
+    node = node_file.find_node(settings.db)
+    # A server with only MCP takes no connections, and a configured host name is of more use than a local address.
+    if node is None or not node.behaviour or settings.serve_names:
+        return added
+    return offer_url(added, node.url, "running_server")
 
 
 def prepare_forwarded_request(settings: Settings, request: Request[Any]) -> Request[Any] | None:

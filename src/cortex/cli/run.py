@@ -42,6 +42,7 @@ if TYPE_CHECKING:
     from cortex.ingest.imports.import_files import ImportFiles, ImportReport
     from cortex.memory.recall.briefings import Briefing
     from cortex.ops.facts.read import FactPage
+    from cortex.ops.node.people_adding import AddedPerson
     from cortex.ops.sync.hub import SetHub
 
 R = TypeVar("R", bound=Struct)
@@ -88,6 +89,8 @@ def run_operation(operation: Operation, data: dict[str, object], options: Global
     else:
         with reading:
             result = reading.mark(request, _dispatch(settings, operation, request, stream, project))
+    if step == "invite":
+        result = local_node.offer_node_url(settings, cast("AddedPerson", result))
     options = replace(options, paged=options.paged and operation.effect == "read")
     code = _print_as_requested(result, options, to_stderr=stream.used)
     if not options.json:

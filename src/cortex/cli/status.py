@@ -145,15 +145,21 @@ def _read_remote(settings: Settings) -> tuple[Status | CortexError | None, Proje
 def _count_on_server(settings: Settings, sharing: ProjectSharing) -> CortexError | None:
     require_own_process()  # the resident process does not have the caller's proxies and certificates
     from cortex.client import server_checks  # slow to import
+    from cortex.settings.connections import Connection
 
     try:
         sharing.server_facts = asyncio.run(server_checks.count_server_facts(settings, sharing.project))
         sharing.is_read_only = asyncio.run(server_checks.is_read_only(settings, sharing.project))
-        sharing.server_subscriptions = asyncio.run(server_checks.list_server_subscriptions(settings, sharing.project))
+        key = asyncio.run(server_checks.read_key_info(settings, sharing.project))
     except CortexError as error:
         sharing.problem = str(error)
         sharing.is_refused = isinstance(error, Forbidden)
         return error
+    if key is not None:
+        sharing.server_subscriptions = key.subscriptions
+        for index, shown in enumerate(sharing.connections):  # The role may have changed since `connect`.
+            if Connection(url=shown.url, key="", projects=shown.projects).binds(sharing.project):
+                sharing.connections[index] = structs.replace(shown, is_admin=key.scope == "admin")
     return None
 
 

@@ -36,6 +36,7 @@ if TYPE_CHECKING:
     from cortex.ops.ledger.ledger import AcceptLedger, VerifyLedger
     from cortex.ops.node.database_file import BackedUp, Backup, ReadStatus, Status
     from cortex.ops.node.doctor import Diagnose, Diagnosis
+    from cortex.ops.node.people_adding import AddedPerson, AddPerson
     from cortex.ops.private.enable import EnablePrivate, PrivateFile
     from cortex.ops.review.model import DecideReview, ListReview, ProposeReview, ReviewOutcome, ReviewQueue
     from cortex.ops.search.recall import Recall
@@ -193,6 +194,14 @@ async def _end_documents(backend: ServerBackend, request: "EndDocuments") -> "Im
     return await backend.send_unchanged(structs.replace(request, private=request.private or None))
 
 
+async def _invite(backend: ServerBackend, request: "AddPerson") -> "AddedPerson":
+    """Offer the URL of this connection, because a server may not know its own."""
+    from cortex.ops.node.people_adding import offer_url
+
+    added = await backend.send_unchanged(request)
+    return offer_url(added, str(backend.settings.url), "connection", has_ca=backend.settings.url_ca is not None)
+
+
 async def _list_episodes(backend: ServerBackend, request: "ListEpisodes") -> "EpisodeList":
     """Locate the path here, because the server does not know the caller's worktree."""
     place = request.at and backend.caller.locate_place(request.at)
@@ -262,6 +271,7 @@ _STEPS: dict[ClientStep, Callable[..., Awaitable[Struct]]] = {
     "end_documents": _end_documents,
     "episodes": _list_episodes,
     "import": _import_files,
+    "invite": _invite,
     "review": _review,
     "share": _refuse_share,
     "signing": _sign,

@@ -14,7 +14,7 @@ from cortex.errors import CortexError, Unavailable
 from cortex.memory.gate.project_access import ProjectAccess
 from cortex.ops.facts.projects import ListProjects
 from cortex.ops.facts.read import ListFacts
-from cortex.ops.node.api_keys import ReadKeyInfo
+from cortex.ops.node.api_keys import KeyInfo, ReadKeyInfo
 from cortex.ops.node.doctor import Check
 from cortex.ops.node.health import Health, ReadHealth
 from cortex.ops.node_state.api_key_expiry import expires_soon
@@ -53,9 +53,9 @@ async def is_read_only(settings: Settings, project: str) -> bool:
         return (await read_rights(client, project)).is_read_only
 
 
-async def list_server_subscriptions(settings: Settings, project: str) -> list[SubscriptionState]:
+async def read_key_info(settings: Settings, project: str) -> KeyInfo | None:
     async with _open_client(settings, project) as client:
-        return await _read_subscriptions(client)
+        return await _read_key_info(client)
 
 
 async def check_server_history(settings: Settings, project: str) -> ServerHistory:
@@ -80,13 +80,19 @@ def diagnose_history(url: str, history: ServerHistory) -> Check:
     return Check(name=name, ok=True, found=found, hint="")
 
 
-async def _read_subscriptions(client: Client) -> list[SubscriptionState]:
+async def _read_key_info(client: Client) -> KeyInfo | None:
+    """Return the caller's present permissions, or None if the server is too old to report them."""
     try:
-        return (await client.send_request(ReadKeyInfo())).subscriptions
+        return await client.send_request(ReadKeyInfo())
     except CortexError as error:
         if error.reason != "unsupported_operation":
             raise
-        return []  # such an old server has none
+        return None
+
+
+async def _read_subscriptions(client: Client) -> list[SubscriptionState]:
+    key = await _read_key_info(client)
+    return [] if key is None else key.subscriptions
 
 
 async def check_server(settings: Settings, project: str) -> list[Check]:

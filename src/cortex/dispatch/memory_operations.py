@@ -28,7 +28,7 @@ from cortex.ops.facts import (
     write,
 )
 from cortex.ops.ledger import operations as ledger
-from cortex.ops.node import api_keys, database_file, doctor, edge, health, people
+from cortex.ops.node import api_keys, database_file, doctor, edge, health, people, people_adding, roles
 from cortex.ops.operation import Operation
 from cortex.ops.review import deciding, listing, undoing
 from cortex.ops.search import candidates, embed, hook_facts, model, recall, search
@@ -119,6 +119,8 @@ OPERATIONS: tuple[Operation, ...] = (
     api_keys.read_key_info,
     api_keys.update,
     api_keys.revoke,
+    people_adding.add_person,
+    roles.set_role,
     people.list_people,
     people.remove_person,
     people.allow_person,

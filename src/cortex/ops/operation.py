@@ -50,6 +50,7 @@ ClientStep = Literal[
     "end_documents",
     "episodes",
     "import",
+    "invite",
     "review",
     "share",
     "signing",
@@ -208,7 +209,7 @@ class Terminal(Struct, frozen=True, kw_only=True):
     """An operation's behaviour on the command line. `cli/run` reads it, and so need not import other operations."""
 
     # The step of `cli/run` that runs before, after or instead of sending the request.
-    step: Literal["activity", "hub", "import", "merge", "recall", "verify"] | None = None
+    step: Literal["activity", "hub", "import", "invite", "merge", "recall", "verify"] | None = None
     # True if its command also runs on PostgreSQL.
     accepts_postgres: bool = False
     # True if its command has the option --user, with which it also runs on PostgreSQL.

@@ -214,6 +214,21 @@ def test_read_only_projects_reach_members_by_snapshot_and_by_update(cluster: Mem
     assert [node.call(r.ListKeys()).keys[0].read_projects for node in nodes] == [["wiki"]] * 3
 
 
+def test_roles_and_removals_reach_members_by_snapshot_and_by_update(cluster: Members) -> None:
+    cluster.first.call(r.AddPerson(person="ben", role="maintainer"))
+    cluster.first.call(r.SetRole(person="ben", role="contributor"))
+    nodes = cluster.form()
+    assert [node.call(r.ListPeople()).key_holders[0].role for node in nodes] == ["contributor"] * 3
+    cluster.wait_until(lambda: len(nodes[1].journal.status().members) == 3)
+
+    changed = nodes[1].call(r.SetRole(person="ben", role="reader"))
+
+    assert changed.confirmed == {"n1": True, "n2": True, "n3": True}
+    assert [node.call(r.ListPeople()).key_holders[0].role for node in nodes] == ["reader"] * 3
+    assert nodes[0].call(r.RemovePerson(person="ben", completely=True)).exit_code == 0
+    assert [node.call(r.ListPeople()).key_holders for node in nodes] == [[]] * 3
+
+
 def test_second_process_uses_the_local_node_or_is_refused(cluster: Members) -> None:
     n1, n2, _ = cluster.form()
     vote = r.CastVote(id=cluster.fact, vote=-1, reason="It is grey")

@@ -42,7 +42,7 @@ ADMIN = """
     key.update vote.resolve agent.add agent.trust
     agent.revoke agent.key agent.rotate admin.lock admin.unlock admin.rotate policy.set policy.confirm_clock
     vote_ledger.init vote_ledger.resubmit vote_ledger.export ledger.export cluster.init cluster.token cluster.join
-    hub.admit node.repair_clock people.remove people.allow
+    hub.admit node.repair_clock people.remove people.allow people.add people.set
     cluster.leave cluster.rejoin hub.set hub.unset workspace.create workspace.delete workspace.import vfs.forget
     vfs.watch command.set command.unset code.stop private.enable private.share review.undo
     message.forget message.expire project.set project.include

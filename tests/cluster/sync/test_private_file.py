@@ -43,7 +43,7 @@ SHARED_ONLY = {
     "message": "expire forget learn list threads unread",
     "model": "pull status",
     "node": "backup health init repair_clock",  # a backup copies the private database without opening it for requests
-    "people": "allow list remove",
+    "people": "add allow list remove set",
     "policy": "confirm_clock set",
     "private": "enable",
     "project": "list_users set",

@@ -1,19 +1,42 @@
-"""Text output of people and their grants."""
+"""Text output of people, their roles and their grants."""
 
 from collections.abc import Iterator
 
+from cortex.base.ids import shorten_id
 from cortex.base.plurals import format_count
+from cortex.cli.output.api_keys import format_confirmations
 from cortex.cli.terminal import Screen, one_line
 from cortex.ops.node.people import ClientGrant, People, Person, RemovedPerson
+from cortex.ops.node.people_adding import AddedPerson
+from cortex.ops.node.people_leaving import AffectedProposal, Departure
+from cortex.ops.node.roles import ChangedRole, KeyHolder
+
+
+def render_added_person(person: AddedPerson, screen: Screen) -> Iterator[str]:
+    """Put the command on its own line, so that it is easy to copy."""
+    yield f"Added {_format_holder(person)}"
+    yield f"Send {one_line(person.name)} this command, to run in their clone. Its API key is shown only once."
+    yield one_line(person.command)
+    yield from _format_remarks("warning", person.command_limits)
+    yield from format_confirmations(person.confirmed)
+    yield from _format_remarks("note", person.notes)
+    yield from _format_remarks("not done", person.problems)
+
+
+def render_changed_role(person: ChangedRole, screen: Screen) -> Iterator[str]:
+    yield _format_holder(person)
+    yield from format_confirmations(person.confirmed)
+    yield from _format_remarks("note", person.notes)
 
 
 def render_people(result: People, screen: Screen) -> Iterator[str]:
+    yield from map(_format_holder, result.key_holders)
     for person in result.people:
         yield from render_person(person, screen)
     if result.key_grants:
         yield "Grants from API keys:"
         yield from (f"  {one_line(grant.holder)}{_format_grant(grant)}" for grant in result.key_grants)
-    elif not result.people:
+    elif not (result.people or result.key_holders):
         yield "No one has signed in to this memory. To ask another server, run this in a project connected to it."
     if result.more:
         yield "The list is incomplete. To see one person, run `cortex people list PERSON`."
@@ -30,7 +53,46 @@ def render_person(person: Person, screen: Screen) -> Iterator[str]:
 def render_removed_person(person: RemovedPerson, screen: Screen) -> Iterator[str]:
     yield f"Removed {one_line(person.name)}, and ended {format_count(len(person.ended), 'grant')}."
     yield from map(_format_grant, person.ended)
-    yield f"To let them sign in again, run `cortex people allow {person.id}`."
+    if person.departure is not None:
+        yield from _format_departure(person.departure)
+    if person.issuer:
+        yield f"To let them sign in again, run `cortex people allow {person.id}`."
+
+
+def _format_departure(departure: Departure) -> Iterator[str]:
+    yield f"Revoked {format_count(len(departure.revoked_keys), 'API key')}."
+    yield from format_confirmations(departure.confirmed)
+    if departure.is_vouching_withdrawn:
+        count = format_count(len(departure.proposals), "open proposal")
+        yield f"They are no longer vouched for, which affects {count}."
+    yield from map(_format_proposal, departure.proposals)
+    yield from _format_remarks("note", departure.notes)
+    yield from _format_remarks("not done", departure.problems)
+
+
+def _format_proposal(proposal: AffectedProposal) -> str:
+    effect = "lost their vote for it"
+    if proposal.is_admitted:
+        effect = "is now admitted by the remaining votes"
+    elif proposal.vote < 0:
+        effect = "still shows their objection, which has no weight"
+    return f"  {shorten_id(proposal.id)}  {one_line(proposal.project)}  {effect}"
+
+
+def _format_holder(holder: KeyHolder) -> str:
+    parts = [holder.name, holder.role, "vouched for" if holder.is_vouched else "not vouched for"]
+    parts.append("all projects" if holder.projects is None else f"projects {', '.join(holder.projects)}")
+    if holder.checks:
+        parts.append(f"checker of {', '.join(holder.checks)}")
+    if holder.publishes:
+        parts.append(f"publishes files of {', '.join(holder.publishes)}")
+    if holder.expires_at is not None:
+        parts.append(f"until {holder.expires_at[:19]}Z")
+    return "  ".join(map(one_line, parts))
+
+
+def _format_remarks(label: str, remarks: list[str]) -> Iterator[str]:
+    return (f"  {label}: {one_line(remark)}" for remark in remarks)
 
 
 def _format_grant(grant: ClientGrant) -> str:

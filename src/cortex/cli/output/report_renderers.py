@@ -53,6 +53,8 @@ from cortex.ops.node.database_file import Initialized
 from cortex.ops.node.doctor import Diagnosis
 from cortex.ops.node.health import Health
 from cortex.ops.node.people import People, Person, RemovedPerson
+from cortex.ops.node.people_adding import AddedPerson
+from cortex.ops.node.roles import ChangedRole
 from cortex.ops.node_state.cluster import ClusterNodes, ClusterStatus, JoinToken, MembershipChange
 from cortex.ops.review.model import ReviewOutcome, ReviewQueue
 from cortex.ops.subscriptions.operations import Subscribed, Unsubscribed
@@ -171,6 +173,8 @@ RENDERERS: dict[type[Struct], Callable[[Any, Screen], Iterable[str]]] = {
     NewApiKey: api_keys.render_new_key,
     ApiKeys: api_keys.render_keys,
     ApiKey: api_keys.render_changed_key,
+    AddedPerson: people.render_added_person,
+    ChangedRole: people.render_changed_role,
     People: people.render_people,
     Person: people.render_person,
     RemovedPerson: people.render_removed_person,

@@ -17,12 +17,14 @@ from cortex.votes.events import AgentRegistered, Ballot, LogRestored, Signed
 
 FORMAT_VERSION: Literal[1] = 1
 # The version of the commands that this node can apply. Version 2 adds the policy of reviewed projects, version 3
-# included projects and the read-only projects of API keys, and version 4 a project's checker.
-COMMANDS_VERSION = 4
+# included projects and the read-only projects of API keys, version 4 a project's checker, and version 5 the change of
+# an API key's scope.
+COMMANDS_VERSION = 5
 POLICY_VERSION = 2
 INCLUDES_VERSION = 3
 READ_PROJECTS_VERSION = 3
 CHECKER_VERSION = 4
+ROLES_VERSION = 5
 BATCH_COMMANDS_MAX = 256
 BATCH_BYTES_MAX = 1 << 20
 

@@ -205,6 +205,9 @@ class ClusterJournal:
         elif isinstance(command, PolicyChanged):
             action = "change the policy"
             needed = batches.POLICY_VERSION
+        elif isinstance(command, KeysChanged) and any(key.has_changed_scope for key in command.keys):
+            action = "change a person's role"
+            needed = batches.ROLES_VERSION
         elif isinstance(command, KeysChanged) and any(key.uses_read_projects for key in command.keys):
             action = "give an API key read-only projects"
             needed = batches.READ_PROJECTS_VERSION

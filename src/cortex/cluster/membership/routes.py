@@ -10,7 +10,7 @@ from typing import BinaryIO
 import msgspec
 
 from cortex.cluster.consensus import shared_keys, snapshot
-from cortex.cluster.consensus.batches import INCLUDES_VERSION, POLICY_VERSION, READ_PROJECTS_VERSION
+from cortex.cluster.consensus.batches import INCLUDES_VERSION, POLICY_VERSION, READ_PROJECTS_VERSION, ROLES_VERSION
 from cortex.cluster.etcd import members
 from cortex.cluster.membership import addresses, discovery, joining, leaving, tables, tokens
 from cortex.cluster.membership.member import ClusterMember
@@ -80,6 +80,8 @@ class MemberRoutes:
                 "this cluster has API keys with read-only projects, which an older Cortex cannot enforce",
                 "upgrade this node",
             )
+        if request.commands_version < ROLES_VERSION and any(key.has_changed_scope for key in api_keys):
+            raise Conflict("this cluster has changed roles, which an older Cortex cannot follow", "upgrade this node")
         if topic == "join-check":
             return msgspec.json.encode(peers.roster)
         if topic == "join-snapshot":

@@ -14,7 +14,7 @@ from cortex.ops.context import Context
 from cortex.ops.journal import EventsOrdered, Proposal
 from cortex.ops.node_state import grants
 from cortex.ops.node_state.api_key_records import read_records
-from cortex.votes.log import require_log
+from cortex.votes.log import read_state, require_log
 from cortex.votes.policy import VOUCHED
 
 _WEIGHTLESS_VOTES = "SELECT count(*) FROM vote_current WHERE agent = ? AND vote <> 0 AND NOT vouched"
@@ -47,6 +47,30 @@ async def set_level(ctx: Context, name: str, level: str) -> LevelSet:
     subject = await ctx.database.read(lambda tx: _find_subject(tx, name))
     if subject.has_left and level in VOUCHED:
         raise Conflict(f"cannot vouch for {subject.label}, who has no access", "allow them again, or create a new key")
+    return await _set_level(ctx, subject, level)
+
+
+async def withdraw(ctx: Context, holder: Holder) -> None:
+    """Make a person and all their agents untrusted, also those that the admin set separately."""
+
+    def find_vouched(tx: Tx) -> _Subject | None:
+        levels = {vouching.read_level(tx, holder), *vouching.list_agents(tx, holder).values()}
+        if levels.isdisjoint(VOUCHED):
+            return None
+        return _Subject(holder.name, vouching.name_person_record(tx, holder), [holder])
+
+    if subject := await ctx.database.read(find_vouched):
+        await _set_level(ctx, subject, "untrusted")
+
+
+async def ask_for_passphrase(ctx: Context) -> None:
+    """At a terminal, raise Locked before anything has changed. The command then asks, and starts again."""
+    log = await ctx.database.read(read_state)
+    if ctx.caller.at_terminal and log is not None:
+        key_rotation.get_passphrase(ctx, signing.get_admin_key_file(ctx.settings, log.origin))
+
+
+async def _set_level(ctx: Context, subject: _Subject, level: str) -> LevelSet:
     async with registration_notes.ensure_votes_log(ctx) as first_use_notes:
         log, admin = await key_rotation.load_admin_key(ctx)
     record_key = await asyncio.to_thread(ctx.keyring.ensure_server_key, log.origin, subject.record)

@@ -47,6 +47,13 @@ ReadProjects = Annotated[
     list[str],
     Meta(description="Patterns of the projects that it may only read.", max_length=KEY_PATTERNS_MAX),
 ]
+Projects = Annotated[
+    list[str],
+    Meta(description="Allow only these projects; `*` is a wildcard. Default: all.", max_length=KEY_PATTERNS_MAX),
+]
+Expiry = Annotated[
+    str, Meta(description="A lifetime (90d, 12h), or a date or time to expire at. Default: never.", max_length=64)
+]
 
 
 class ApiKey(Result, frozen=True, kw_only=True):
@@ -92,25 +99,13 @@ class CreateKey(Request[NewApiKey], frozen=True, kw_only=True):
             max_length=3,
         ),
     ] = []
-    projects: Annotated[
-        list[str],
-        Meta(
-            description="Allow only these projects; `*` is a wildcard. Default: all.",
-            max_length=KEY_PATTERNS_MAX,
-        ),
-    ] = []
+    projects: Projects = []
     agent: Annotated[str, fields.pattern(fields.AGENT, fields.AGENT_FORM, "Always act as this agent.")] | None = None
     per_minute: (
         Annotated[int, Meta(description="Maximum requests per minute. Default: no limit.", ge=1, le=KEY_RATE_MAX)]
         | None
     ) = None
-    expires: (
-        Annotated[
-            str,
-            Meta(description="A lifetime (90d, 12h), or a date or time to expire at. Default: never.", max_length=64),
-        ]
-        | None
-    ) = None
+    expires: Expiry | None = None
     read_projects: ReadProjects = []
 
     def check(self) -> None:
@@ -163,6 +158,10 @@ async def create(ctx: Context, request: CreateKey) -> NewApiKey:
     Only its SHA-256 hash is stored, so it cannot be shown again. It works until it expires or is revoked.
     Saved agent sessions that quote your prompts first move to the private database.
     """
+    return await create_key(ctx, request)
+
+
+async def create_key(ctx: Context, request: CreateKey) -> NewApiKey:
     key, hashed = generate_key(ctx, request)
     await ctx.database.read(lambda tx: decide_creation(tx, key, hashed))  # a refused key moves nothing
     warnings = await earlier_prompts.move_sessions(ctx)
@@ -417,19 +416,23 @@ async def revoke(ctx: Context, request: RevokeKey) -> ApiKey:
 
     Every server that uses this database refuses the key from then on. The OAuth grants that came from it end too.
     """
+    return await _add_confirmations(ctx, await revoke_keys(ctx, request.id))
+
+
+async def revoke_keys(ctx: Context, id_or_name: str) -> ApiKey:
     at = ctx.now()
 
     def end_grants(tx: Tx) -> None:
         reason = f"it was revoked by {ctx.caller.describe()}"
-        for key in read_records(tx, request.id):
+        for key in read_records(tx, id_or_name):
             grants.end_grants(tx, "? IN (g.id, g.parent_key)", (key.id,), reason, at)
 
     def decide(tx: Tx) -> Proposal[ApiKey]:
-        named = read_records(tx, request.id)
+        named = read_records(tx, id_or_name)
         if not named:
-            if query_integer(tx, "SELECT count(*) FROM person WHERE lower(?) IN (id, lower(name))", (request.id,)):
-                raise NotFound(f"{request.id!r} is a person, not an API key", "run `cortex people remove PERSON`")
-            raise NotFound(f"unknown API key {request.id[:60]!r}", "`cortex key list` shows them")
+            if query_integer(tx, "SELECT count(*) FROM person WHERE lower(?) IN (id, lower(name))", (id_or_name,)):
+                raise NotFound(f"{id_or_name!r} is a person, not an API key", "run `cortex people remove PERSON`")
+            raise NotFound(f"unknown API key {id_or_name[:60]!r}", "`cortex key list` shows them")
         # Each database that joined a cluster may have brought a key of this name. Revoke them all.
         revoked = tuple(structs.replace(key, revoked_at=at) for key in named if key.revoked_at is None)
         shown = (revoked or named)[-1].id
@@ -439,8 +442,7 @@ async def revoke(ctx: Context, request: RevokeKey) -> ApiKey:
         # Grants are local, while keys may go through a cluster. A grant that begins in between is refused with its key.
         if await ctx.database.read(lambda tx: query_integer(tx, "SELECT EXISTS (SELECT 1 FROM oauth_grant)")):
             await ctx.database.write(end_grants)
-        key = await ctx.journal.commit_events(decide)
-    return await _add_confirmations(ctx, key)
+        return await ctx.journal.commit_events(decide)
 
 
 # The columns that PostgreSQL has too.

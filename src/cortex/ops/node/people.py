@@ -1,4 +1,4 @@
-"""Operations on the people who sign in to a server through an identity provider."""
+"""Operations that list and remove a server's people: those who sign in, and those who have an API key."""
 
 from typing import Annotated, Any
 
@@ -7,9 +7,12 @@ from msgspec import Meta, structs
 
 from cortex.base.result import Result
 from cortex.db.connect import Tx
-from cortex.errors import Unauthenticated
+from cortex.errors import NotFound, Unauthenticated
+from cortex.ops.agents import trust_people
 from cortex.ops.context import Context
-from cortex.ops.node import disk_reserve
+from cortex.ops.node import disk_reserve, roles
+from cortex.ops.node.people_leaving import Departure, remove_completely
+from cortex.ops.node.roles import KeyHolder
 from cortex.ops.node_state import grants
 from cortex.ops.node_state.api_key_records import VALID
 from cortex.ops.operation import Access, Cli, Request, Serving, Steps, operation
@@ -51,6 +54,7 @@ class People(Result, frozen=True, kw_only=True):
     people: list[Person]
     more: Annotated[bool, Meta(description="True if the list is incomplete. Name a person to see them.")] = False
     key_grants: Annotated[list[ClientGrant], Meta(description="Open grants that came from API keys.")] = []
+    key_holders: Annotated[list[KeyHolder], Meta(description="Those who have an API key, with their roles.")] = []
 
 
 class ListPeople(Request[People], frozen=True, kw_only=True):
@@ -70,7 +74,7 @@ class ListPeople(Request[People], frozen=True, kw_only=True):
     steps=Steps(following="none"),
 )
 async def list_people(ctx: Context, request: ListPeople) -> People:
-    """List the people who signed in, and their grants.
+    """List the people who have an API key, with their roles, and those who signed in, with their grants.
 
     A grant is the access of one client. To end only one, pass its id to `cortex key revoke`.
     """
@@ -78,35 +82,52 @@ async def list_people(ctx: Context, request: ListPeople) -> People:
 
     def read(tx: Tx) -> People:
         if request.person is not None:
-            return People(people=[_find_person(tx, request.person, now)])
+            holder = roles.find_holder(tx, request.person)
+            if holder is not None and not grants.match_person_ids(tx, request.person):
+                return People(people=[], key_holders=[holder])
+            return People(people=[_find_person(tx, request.person, now)], key_holders=[holder] if holder else [])
         people = _read_people(tx, "1", (), now)
         key_grants = _read_grants(tx, None, now)
         return People(
             people=people[:PEOPLE_LISTED_MAX],
             more=max(len(people), len(key_grants)) > PEOPLE_LISTED_MAX,
             key_grants=key_grants[:PEOPLE_LISTED_MAX],
+            key_holders=[roles.require_holder(tx, name) for name in roles.list_holder_names(tx)],
         )
 
     return await ctx.database.read(read)
 
 
 class RemovedPerson(Person, frozen=True, kw_only=True):
-    """A removed person, and the grants that the removal `ended`."""
+    """A removed person, and the grants that the removal `ended`.
+
+    If they never signed in, `id` is that of their latest API key, and `issuer` and `subject` are empty.
+    """
 
     ended: list[ClientGrant]
+    departure: Annotated[Departure | None, Meta(description="The further effects of `completely`.")] = None
+
+    @property
+    def exit_code(self) -> int:
+        """1 if a step failed, or a member of the cluster may still accept their API key. Otherwise 0."""
+        departure = self.departure
+        return int(departure is not None and (bool(departure.problems) or not all(departure.confirmed.values())))
 
 
 class RemovePerson(Request[RemovedPerson], frozen=True, kw_only=True):
     """Remove a person."""
 
     person: PersonName
+    completely: Annotated[
+        bool, Meta(description="Also revoke their API keys, and take the weight from their votes.")
+    ] = False
 
 
 @operation(
     "people.remove",
     effect="write",
     runs_on="server",
-    order="local",
+    order="consensus",
     file="needed",
     method="remove_person",
     cli=(Cli("people remove PERSON"),),
@@ -116,15 +137,36 @@ class RemovePerson(Request[RemovedPerson], frozen=True, kw_only=True):
     example={"person": "ana@example.com"},
 )
 async def remove_person(ctx: Context, request: RemovePerson) -> RemovedPerson:
-    """End all of a person's grants, and refuse their sign-ins.
+    """End a person's sign-ins, or remove the person completely.
 
-    Their next request is refused. Their facts and votes stay, and so do any API keys that they were given.
+    Their grants end, and they cannot sign in again. Their facts always stay. Their votes and API keys stay too, unless
+    you pass `completely`. That needs the admin key, and lists the open proposals that they had voted on.
     """
+    name = request.person
+    keys = await ctx.database.read(lambda tx: roles.read_keys(tx, name))
+    is_key_only = bool(keys) and not await ctx.database.read(lambda tx: grants.match_person_ids(tx, name))
+    if not request.completely:
+        if is_key_only:
+            raise NotFound(f"{name[:80]!r} has never signed in", "to remove them with their API key, pass --completely")
+        return await _end_sign_ins(ctx, name)
+    await trust_people.ask_for_passphrase(ctx)
+    if is_key_only:
+        at = keys[-1].revoked_at or ctx.now()
+        removed = RemovedPerson(id=keys[-1].id, name=name, issuer="", subject="", removed_at=at, grants=[], ended=[])
+    else:
+        removed = await _end_sign_ins(ctx, name)
+    key_grants = await ctx.database.read(lambda tx: _read_grants(tx, None, ctx.now()))
+    departure = await remove_completely(ctx, name if keys else None, None if is_key_only else removed.id)
+    ended = [*removed.ended, *(grant for grant in key_grants if grant.holder == name)]
+    return structs.replace(removed, ended=ended, departure=departure)
+
+
+async def _end_sign_ins(ctx: Context, name: str) -> RemovedPerson:
     now = ctx.now()
     admin = ctx.caller.describe()
 
     def write(tx: Tx) -> RemovedPerson:
-        person = _find_person(tx, request.person, now)
+        person = _find_person(tx, name, now)
         removed = structs.replace(person, removed_at=person.removed_at or now, grants=[])
         tx.execute("UPDATE person SET removed_at = ? WHERE id = ?", (removed.removed_at, person.id))
         grants.record_change(tx, "person removed", person=person.name, by=admin, at=now)
@@ -200,10 +242,12 @@ def _read_people(tx: Tx, condition: str, values: tuple[str, ...], now: str) -> l
 def _read_grants(tx: Tx, person_id: str | None, now: str) -> list[ClientGrant]:
     """Read the open grants of a person or, for None, of all valid API keys. The newest comes first."""
     rows: Any = tx.execute(
-        "SELECT json_object('id', id, 'holder', k.name, 'client', g.client_name, 'scope', k.scope, 'projects',"
+        "SELECT json_object('id', g.id, 'holder', k.name, 'client', g.client_name, 'projects',"
         " json(k.projects), 'created_at', k.created_at, 'last_used_at', k.last_used_at, 'read_projects',"
-        " json(coalesce((SELECT read_projects FROM api_key WHERE id = g.parent_key), k.read_projects, '[]')))"
-        " FROM oauth_grant AS g JOIN api_key AS k USING (id)"
+        " json(coalesce(parent.read_projects, k.read_projects, '[]')),"
+        # The role of the parent key's holder may have been lowered since.
+        " 'scope', iif(parent.scope = 'read' OR k.scope = 'admin', ifnull(parent.scope, k.scope), k.scope))"
+        " FROM oauth_grant AS g JOIN api_key AS k USING (id) LEFT JOIN api_key AS parent ON parent.id = g.parent_key"
         " WHERE g.person_id IS ? AND k.revoked_at IS NULL AND g.ends_at > ?"
         f" AND (g.parent_key IS NULL OR EXISTS (SELECT 1 FROM api_key WHERE id = g.parent_key AND {VALID}))"
         " ORDER BY k.created_at DESC LIMIT ?",

@@ -24,7 +24,7 @@ class ApiKeyRecord(Struct, frozen=True, forbid_unknown_fields=True, omit_default
 
     `expires_at` is omitted unless set, so a member too old to enforce expiry can still read keys that never expire. At
     an expiring key, that member stops with UPGRADE_NEEDED instead of accepting the key forever. The same holds
-    for read-only projects.
+    for read-only projects and a changed scope.
     """
 
     id: str
@@ -40,11 +40,17 @@ class ApiKeyRecord(Struct, frozen=True, forbid_unknown_fields=True, omit_default
     expires_at: str | None = None
     read_projects: str | None = None
     read_changes: int = 0
+    scope_changes: int = 0
 
     @property
     def uses_read_projects(self) -> bool:
         """Whether the key is in use, and a member that does not know read-only projects could not apply its record."""
         return self.revoked_at is None and (self.read_projects is not None or self.read_changes > 0)
+
+    @property
+    def has_changed_scope(self) -> bool:
+        """Whether the key is in use, and a member that cannot change a scope could not apply its record."""
+        return self.revoked_at is None and self.scope_changes > 0
 
 
 _FIELDS = ApiKeyRecord.__struct_fields__
@@ -57,6 +63,11 @@ _MERGE_READ_PROJECTS = (
     "UPDATE api_key SET read_changes = ?2, read_projects = ?3"
     " WHERE id = ?1 AND (read_changes, ifnull(read_projects, '')) < (?2, ifnull(?3, ''))"
 )
+# Of two independent changes, the lower scope applies. The names of the scopes are not in that order.
+_MERGE_SCOPE = (
+    "UPDATE api_key SET scope_changes = ?2, scope = ?3 WHERE id = ?1"
+    " AND (scope_changes, instr('admin write read', scope)) < (?2, instr('admin write read', ?3)) AND ?2 > 0"
+)
 
 
 class KeysChanged(Struct, frozen=True):
@@ -68,6 +79,12 @@ class KeysChanged(Struct, frozen=True):
         for key in self.keys:
             tx.execute(_MERGE, structs.astuple(key))
             tx.execute(_MERGE_READ_PROJECTS, (key.id, key.read_changes, key.read_projects))
+            merge_scope(tx, key)
+
+
+def merge_scope(tx: Tx, key: ApiKeyRecord) -> bool:
+    """Give a stored key the scope of this copy, and return True, if the copy has a later change."""
+    return bool(tx.execute(f"{_MERGE_SCOPE} RETURNING id", (key.id, key.scope_changes, key.scope)).fetchall())
 
 
 def read_records(tx: Tx, id_or_name: str | None = None) -> tuple[ApiKeyRecord, ...]:

@@ -89,7 +89,7 @@ def match_person_ids(tx: Tx, name: str) -> list[str]:
 def find_person_id(tx: Tx, name: str) -> str:
     ids = match_person_ids(tx, name)
     if not ids:
-        raise NotFound(f"unknown person {name[:80]!r}", "`cortex people list` shows everyone who has signed in")
+        raise NotFound(f"unknown person {name[:80]!r}", "`cortex people list` shows everyone")
     if len(ids) > 1:
         raise Conflict(f"several people match {name[:80]!r}", f"pass one of these ids: {', '.join(ids)}")
     return ids[0]

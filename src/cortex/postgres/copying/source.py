@@ -59,6 +59,7 @@ _OPTIONAL_MIGRATIONS = (
     "0023_conversations.sql",
     "0024_checker.sql",
     "0025_restores.sql",
+    "0026_roles.sql",
 )
 
 
