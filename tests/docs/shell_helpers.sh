@@ -65,3 +65,36 @@ write_earlier_conversation() {
 {"type":"assistant","uuid":"a1","parentUuid":"u1",$fields,"message":{"role":"assistant","content":[{"type":"text","text":"Understood."}]}}
 END
 }
+
+# Start a scripted model that checks statements about the sample repository. It listens on the port $1.
+start_checking_model() {
+  python - "$1" <<'END' &
+import json, re, sys
+from http.server import BaseHTTPRequestHandler, HTTPServer
+
+WRONG = {"statement": "tax of 19%", "path": "billing.py", "quote": "amount * 1.2", "why": "The tax is 20%."}
+VERDICTS = {
+    "19%": {"verdict": "contradicted", "evidence": [WRONG]},
+    "sum of": {"verdict": "confirmed", "evidence": [{"path": "cart.py", "quote": "charge(sum(prices))"}]},
+    "": {"verdict": "unclear"},
+}
+
+
+class Model(BaseHTTPRequestHandler):
+    def do_POST(self):
+        prompt = json.loads(self.rfile.read(int(self.headers["content-length"])))["messages"][-1]["content"]
+        facts = re.findall(r"(?m)^([0-9a-f]{12}\.\d+)(.*)", prompt)
+        verdicts = [{"fact": label, **next(v for k, v in VERDICTS.items() if k in text)} for label, text in facts]
+        message = {"content": json.dumps({"verdicts": verdicts})}
+        body = json.dumps({"choices": [{"message": message, "finish_reason": "stop"}]}).encode()
+        self.send_response(200)
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+
+HTTPServer(("127.0.0.1", int(sys.argv[1])), Model).serve_forever()
+END
+  wait_for_listener $!
+  export CORTEX_LEARN_URL=http://127.0.0.1:$1/v1 CORTEX_LEARN_MODEL=scripted
+}

@@ -16,7 +16,6 @@ cortex serve --port 8485 &
 wait_for_listener $!
 become "the operator"
 cortex key create --name ben --scopes write | grep '^ctx_' >"$top/ben.key"
-cortex key create --name cy --scopes write --projects 'acme/*'
 cortex serve &
 wait_for_listener $!
 git clone -q "$top/acme/shop.git" "$top/ben/acme/shop"
@@ -30,7 +29,7 @@ cortex() {
     *ctx_BANK_KEY*) command cortex "${@/ctx_BANK_KEY/$(cat "$top/acme.key")}" ;;
     "project include"*subscribed:*)
       command cortex "$@"
-      (become ben && command cortex recall | grep -cE 'logs in JSON|never logged' | grep 2)
+      (become ben && command cortex recall | grep 'never logged')
       ;;
     *) command cortex "$@" ;;
   esac

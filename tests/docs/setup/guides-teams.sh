@@ -1,65 +1,60 @@
-# Each person has a HOME with clones and some facts. The servers run in the background, and on loopback only.
+# The server, each person and the CI job have a HOME. The server runs in the background, and on loopback only.
 top=$HOME
 export CORTEX_RESIDENT=off CORTEX_EMBEDDER_KIND=none GIT_CONFIG_GLOBAL=$top/.gitconfig
 
 become() {
   export HOME=$top/$1
-  mkdir -p "$HOME/${2:-}"
-  cd "$HOME/${2:-}"
+  mkdir -p "$HOME/shop"
+  cd "$HOME/shop"
 }
 
 create_shop
-echo "Prices are in cents." >AGENTS.md
-git add AGENTS.md
-git commit -qm "Add the rules"
-for project in acme/shop acme/site bank/pay; do
-  git clone -q --bare . "$top/$project.git"
-  for person in ana ben cy; do
-    git clone -q "$top/$project.git" "$top/$person/$project"
-  done
+git clone -q --bare . "$top/acme/shop.git"
+for person in ana ben cy "the ci job"; do
+  git clone -q "$top/acme/shop.git" "$top/$person/shop"
 done
-for person in ana ben cy; do
-  become $person acme/shop
-  cortex store-batch '[{"content": "Orders ship on Monday"}, {"content": "A note by '$person'"}]'
-done
-become bank
-cortex key create --name cy --scopes write | grep '^ctx_' >"$top/bank.key"
-cortex serve --port 8485 &
-wait_for_listener $!
+start_checking_model 8485
+
+# Run the command that `people add` printed for a person.
+connect() (
+  become "$1"
+  $(cat "$top/$1.command") --yes "${@:2}"
+)
+
+# Run a command, and fail unless its output has the text $1.
+expect() {
+  command cortex "${@:2}" | tee -a /dev/stderr | grep -c "$1" >/dev/null
+}
 
 cortex() {
-  case $* in
-    serve*)
+  case "${HOME##*/}: $*" in
+    *": serve"*)
       env cortex serve &
       wait_for_listener $!
       ;;
-    "key create"*) command cortex "$@" | grep '^ctx_' >"$top/$4.key" ;;
-    *ctx_YOUR_KEY)
-      for person in ana ben cy; do
-        become $person acme/shop
-        command cortex "${@/ctx_YOUR_KEY/$(cat "$top/$person.key")}" --yes
-      done
-      [ "$(command cortex list --ids | wc -l)" = 4 ]
+    *": people add"*)
+      command cortex "$@" | tee -a /dev/stderr | grep '^cortex connect' >"$top/$3.command"
+      [ "$3" != cy ] || connect cy
       ;;
-    *ctx_OTHER_KEY) command cortex "${@/ctx_OTHER_KEY/$(cat "$top/bank.key")}" --yes ;;
-    "import --refresh")
-      become ben acme/shop
-      echo "Prices are in euros." >AGENTS.md
-      git commit -qam "Change the rules"
-      git push -q
-      become ci
-      git clone -q --depth 1 "file://$top/acme/shop.git" .
-      become ci-home
-      cd "$top/ci"
-      CORTEX_URL=http://127.0.0.1:8484 CORTEX_KEY=$(cat "$top/ben.key") command cortex "$@" | grep '1 document up to date'
+    *ctx_YOUR_KEY*)
+      connect ana "${@:5}"
+      connect ben "${@:5}"
       ;;
-    search*) command cortex "$@" | grep -E 'on the 3rd|on Tuesdays' ;;
+    *": key create"*) command cortex "$@" | grep '^ctx_' >"$top/checker.key" ;;
+    *": check"*)
+      CORTEX_KEY=$(cat "$top/checker.key") command cortex "$@"
+      (export CORTEX_URL= CORTEX_KEY= && become cy && expect 'sum of the prices' recall)
+      ;;
+    *": activity"*) wait_until sh -c "cortex $* | grep -w cy" && command cortex "$@" ;;
+    "cy: recall") expect 'are deleted' "$@" ;;
+    "ben: recall") expect 'included from acme/handbook' "$@" && expect 'are compressed' "$@" ;;
+    *": people remove"*) expect 'Revoked 1 API key' "$@" ;;
     *) command cortex "$@" ;;
   esac
 }
 
-# The first line of a block names the person who runs it, and the clone if that is not acme/shop.
+# The first line of a block names the person who runs it.
 before_block() {
-  [[ $1 =~ ^#\ ([A-Za-z ]+)(,\ in\ ([a-z/]+))? ]]
-  become "${BASH_REMATCH[1],,}" "${BASH_REMATCH[3]:-acme/shop}"
+  [[ $1 =~ ^#\ ([A-Za-z ]+) ]]
+  become "${BASH_REMATCH[1],,}"
 }
