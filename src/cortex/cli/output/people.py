@@ -51,7 +51,8 @@ def render_person(person: Person, screen: Screen) -> Iterator[str]:
 
 
 def render_removed_person(person: RemovedPerson, screen: Screen) -> Iterator[str]:
-    yield f"Removed {one_line(person.name)}, and ended {format_count(len(person.ended), 'grant')}."
+    ended = f", and ended {format_count(len(person.ended), 'grant')}" if person.issuer or person.ended else ""
+    yield f"Removed {one_line(person.name)}{ended}."
     yield from map(_format_grant, person.ended)
     if person.departure is not None:
         yield from _format_departure(person.departure)
