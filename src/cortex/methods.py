@@ -942,15 +942,15 @@ class Methods:
     ) -> Subscribed:
         """Keep a read-only copy of another server's project, or refresh it now.
 
-        Each fact is checked against the publisher's signed history. The copy reaches agents only if it is included or
-        searched. A server or the resident process keeps it up to date. Shows a preview first.
+        Each fact is checked against the source server's signed history. The copy reaches agents only if it is included
+        or searched. A server or the resident process keeps it up to date. Shows a preview first.
         """
         return await self.call(Subscribe(**_drop_unset(locals())))
 
     async def unsubscribe(self, source: str, name: str | None = None, *, yes: bool | None = None) -> Unsubscribed:
         """End a subscription, and erase its copy.
 
-        The publisher is not contacted. Shows a preview first.
+        The source server is not contacted. Shows a preview first.
         """
         return await self.call(Unsubscribe(**_drop_unset(locals())))
 

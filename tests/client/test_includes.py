@@ -434,7 +434,7 @@ def test_subscribed_copy_can_be_included_in_a_reviewed_project(server, tmp_path,
 
     result = include(team, included=copy)
 
-    assert "its publisher decides" in result.notes[-1]
+    assert "its source server decides" in result.notes[-1]
     assert is_briefed(team)
     assert [fact.project for fact in team.call(r.SelectHookFacts(prompt=PROMPT, project=SHOP)).facts] == [copy]
 

@@ -80,7 +80,7 @@ def test_slow_publisher_is_given_up(reader: Reader, fault: str) -> None:
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(publisher, "REQUEST_SECONDS", 0.1)
-        reader.check_refusal("the publisher did not answer within 0.1 s")
+        reader.check_refusal("the source server did not answer within 0.1 s")
 
     reader.check_recovery()
 
@@ -98,7 +98,7 @@ def test_slow_publisher_is_given_up(reader: Reader, fault: str) -> None:
 def test_large_reply_is_cut_off(reader: Reader, head: bytes, part: bytes) -> None:
     reader.mock.send = lambda _: repeat(reader.mock, head, part)
 
-    reader.check_refusal("the publisher's reply is larger than 32 MiB")
+    reader.check_refusal("the source server's reply is larger than 32 MiB")
     reader.check_recovery()
 
 
@@ -108,10 +108,10 @@ def encode_problem(status: int, detail: str) -> bytes:
 
 
 MALFORMED: dict[str, tuple[Callable[[bytes], bytes], str]] = {
-    "nothing": (lambda _: b"", "cannot reach the publisher"),
-    "not HTTP": (lambda _: b"SSH-2.0\r\n", "cannot reach the publisher"),
-    "many headers": (lambda _: b"HTTP/1.1 200 OK\r\n" + b"x: y\r\n" * 1_000, "cannot reach the publisher"),
-    "cut short": (lambda body: encode_response(body)[:-9], "cannot reach the publisher"),
+    "nothing": (lambda _: b"", "cannot reach the source server"),
+    "not HTTP": (lambda _: b"SSH-2.0\r\n", "cannot reach the source server"),
+    "many headers": (lambda _: b"HTTP/1.1 200 OK\r\n" + b"x: y\r\n" * 1_000, "cannot reach the source server"),
+    "cut short": (lambda body: encode_response(body)[:-9], "cannot reach the source server"),
     "empty": (lambda _: encode_response(b""), "reply is not valid"),
     "a page": (lambda _: encode_response(b"<html>Sign in</html>"), "reply is not valid"),
     "a list": (lambda _: encode_response(b"[]"), "reply is not valid"),
@@ -120,9 +120,9 @@ MALFORMED: dict[str, tuple[Callable[[bytes], bytes], str]] = {
     "a surrogate": (lambda body: encode_response(body.replace(b"mock", rb"\ud800")), "reply is not valid"),
     "deep": (lambda _: encode_response(b'{"x":' + b"[" * 100_000), "reply is not valid"),
     "compressed": (lambda body: encode_response(gzip.compress(body), content_encoding="gzip"), "reply is not valid"),
-    "a gateway's error": (lambda _: encode_response(b"Bad gateway", 502), "the proxy in front of the publisher"),
-    "a long error": (lambda _: encode_problem(500, "\x1b[2J\n" * 9_999 + "x"), "the publisher reports an error"),
-    "a revoked key": (lambda _: encode_problem(401, "revoked"), "the publisher refused the API key: revoked"),
+    "a gateway's error": (lambda _: encode_response(b"Bad gateway", 502), "the proxy in front of the source server"),
+    "a long error": (lambda _: encode_problem(500, "\x1b[2J\n" * 9_999 + "x"), "the source server reports an error"),
+    "a revoked key": (lambda _: encode_problem(401, "revoked"), "the source server refused the API key: revoked"),
 }
 
 
@@ -140,7 +140,7 @@ def test_redirect_is_not_followed(reader: Reader, stack: ExitStack, status: int)
     elsewhere = stack.enter_context(closing(MockPublisher()))
     reader.mock.send = lambda _: [encode_response(b"", status, location=f"{elsewhere.url}/v1/feed")]
 
-    reader.check_refusal("the publisher redirects to another address")
+    reader.check_refusal("the source server redirects to another address")
 
     assert elsewhere.requests == []
 
@@ -159,7 +159,7 @@ def format_head(size: int, origin: str = ORIGIN) -> str:
 
 WRONG_HISTORIES: dict[str, tuple[Callable[[MockPublisher, Json], object], str]] = {
     "another key": (lambda _, reply: reply.update(key=STRANGER.key.vkey), "signs with another key"),
-    "a malformed key": (lambda _, reply: reply.update(key="\x1b[2J"), "the publisher's reply has an invalid key"),
+    "a malformed key": (lambda _, reply: reply.update(key="\x1b[2J"), "the source server's reply has an invalid key"),
     "another signer": (change_signer, "has not signed its checkpoint"),
     "a malformed checkpoint": (lambda _, reply: reply["logs"][ORIGIN].update(note="x"), "has not signed"),
     "no checkpoint": (lambda _, reply: reply.update(logs={}), "lacks the checkpoint"),
@@ -261,7 +261,7 @@ def test_fact_that_is_offered_but_never_sent_is_reported(reader: Reader) -> None
     reader.mock.edit = lambda reply: reply.update(facts=[])
     reader.mock.requests.clear()
 
-    reader.check_refusal("the publisher did not send the facts that it offers")
+    reader.check_refusal("the source server did not send the facts that it offers")
 
     assert len(reader.mock.requests) == 2
 
@@ -284,7 +284,7 @@ def test_too_many_facts_are_refused(reader: Reader, monkeypatch: pytest.MonkeyPa
     monkeypatch.setattr(feed, "FACTS_MAX", 10)
     reader.mock.edit = lambda reply: reply["buckets"].update(zz={str(uuid.uuid4()): "1" for _ in range(11)})
 
-    reader.check_refusal("the publisher offers more than 10 facts")
+    reader.check_refusal("the source server offers more than 10 facts")
     reader.check_recovery()
 
 

@@ -61,7 +61,7 @@ def test_deleted_project_is_erased(pair: Pair, is_retracted: bool) -> None:
 
     pair.publisher.call(r.DeleteProject(name=BOOK, yes=True))
 
-    assert pair.refresh().subscription.error == "the publisher no longer has the project 'acme/handbook'"
+    assert pair.refresh().subscription.error == "the source server no longer has the project 'acme/handbook'"
     assert pair.reader.texts() == []
     assert not pair.has_secret()
 
@@ -88,7 +88,7 @@ def test_project_renamed_out_of_reach_sends_nothing_more(pair: Pair) -> None:
 
     result = pair.refresh()
 
-    assert result.subscription.error == "the publisher no longer has the project 'acme/handbook'"
+    assert result.subscription.error == "the source server no longer has the project 'acme/handbook'"
     assert not pair.has_secret()
     assert "wombat" not in "".join(pair.proxy.responses)
     assert "payroll" not in "".join(pair.proxy.responses)

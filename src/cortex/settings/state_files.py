@@ -170,7 +170,7 @@ STATE_FILES: tuple[StateFile, ...] = (
     StateFile(
         "subscriptions",
         ("<db>.subscriptions",),
-        "The URL, API key and verified history of each publisher. A restore never changes them.",
+        "The URL, API key and verified history of each source server. A restore never changes them.",
         "The copies are not refreshed until you run `cortex project subscribe` again.",
     ),
     StateFile(

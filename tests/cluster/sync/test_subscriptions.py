@@ -195,7 +195,7 @@ def test_copy_is_not_published_again(pair: Pair, sites: Sites) -> None:
         ({"key": "wrong"}, Invalid, "refused the API key"),
         ({"key": None}, Invalid, "needs an API key"),
         ({"name": "user"}, Invalid, "personal facts"),
-        ({"url": "ftp://x"}, Invalid, "invalid publisher URL"),
+        ({"url": "ftp://x"}, Invalid, "invalid server URL"),
     ],
 )
 def test_failed_first_contact_saves_nothing(pair: Pair, sites: Sites, fields, error, message) -> None:
@@ -291,7 +291,7 @@ def test_rewritten_history_stops_the_subscription(pair: Pair, sites: Sites, tmp_
     state = pair.refresh().subscription
 
     assert state.stopped
-    assert state.error == "the publisher's history was rewritten"
+    assert state.error == "the source server's history was rewritten"
     assert pair.list_texts() == [RULE, "The first version of history"]
 
 
@@ -299,7 +299,7 @@ def test_new_signing_key_must_be_accepted(pair: Pair, sites: Sites) -> None:
     pair.publish("Stored under the old key")
     pair.publisher = reopen(sites, pair.publisher, pair.publisher.settings.node_key_path.unlink)
 
-    assert pair.refresh().subscription.error == "the publisher signs with another key"
+    assert pair.refresh().subscription.error == "the source server signs with another key"
 
     pair.refresh(accept=pair.publisher.call(r.MakeCheckpoint()).vkey)
 

@@ -12,7 +12,7 @@ from cortex.ops.subscriptions.operations import Subscribed, Unsubscribed
 
 def render_subscribed(result: Subscribed, screen: Screen) -> Iterator[str]:
     state = result.subscription
-    rows = [("copy", state.name), ("publisher's key", str(state.key))]
+    rows = [("copy", state.name), ("source server's key", str(state.key))]
     if result.applied:
         changes = [f"{count:,} {name}" for name, count in structs.asdict(result.changes).items() if count]
         rows += [("changes", ", ".join(changes) or "none"), ("state", state.describe(screen.now))]

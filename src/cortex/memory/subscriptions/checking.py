@@ -12,7 +12,7 @@ from cortex.memory.replication.validation import check_text
 from cortex.memory.subscriptions.feed import Feed, PublishedFact, split_hashes
 
 Breach = Literal["key_changed", "rolled_back", "rewritten"]
-_FAULT_HINT = "check the URL, or ask the publisher's operator"
+_FAULT_HINT = "check the URL, or ask the source server's operator"
 
 
 class HistoryBroken(Corrupt):
@@ -39,23 +39,23 @@ def extend_history(known: KnownHistory, reply: Feed) -> KnownHistory:
     try:
         key = checkpoint.parse_vkey(reply.key)
     except Invalid:
-        raise Invalid("the publisher's reply has an invalid key", _FAULT_HINT) from None
+        raise Invalid("the source server's reply has an invalid key", _FAULT_HINT) from None
     if key.public != checkpoint.parse_vkey(known.key).public:
-        raise HistoryBroken("the publisher signs with another key", "key_changed")
+        raise HistoryBroken("the source server signs with another key", "key_changed")
     if key.name not in reply.logs:
-        raise Invalid("the publisher's reply lacks the checkpoint of its own log", _FAULT_HINT)
+        raise Invalid("the source server's reply lacks the checkpoint of its own log", _FAULT_HINT)
     checkpoints = {origin: _verify_note(known, origin, log.note) for origin, log in reply.logs.items()}
     for origin, before in known.checkpoints.items():
         now = checkpoints.get(origin)
         size = 0 if now is None else now.size
         if now is None or size < before.size:
-            message = f"the publisher's history was rolled back: one of its logs had {before.size:,} entries"
+            message = f"the source server's history was rolled back: one of its logs had {before.size:,} entries"
             raise HistoryBroken(f"{message}, and now has {size:,}", "rolled_back")
         try:
             hashes = split_hashes(reply.logs[origin].consistency)
             merkle.verify_consistency(before.size, size, hashes, before.root, now.root)
         except Corrupt:
-            raise HistoryBroken("the publisher's history was rewritten", "rewritten") from None
+            raise HistoryBroken("the source server's history was rewritten", "rewritten") from None
     return KnownHistory(reply.key, checkpoints)
 
 
@@ -63,9 +63,9 @@ def _verify_note(known: KnownHistory, origin: str, note: str) -> Checkpoint:
     try:
         verified = checkpoint.verify(note, [known.derive_vkey(origin)], origin=origin)
     except CortexError:
-        raise HistoryBroken("the publisher's key has not signed its checkpoint", "key_changed") from None
+        raise HistoryBroken("the source server's key has not signed its checkpoint", "key_changed") from None
     if verified.size == 0:
-        raise Invalid("the publisher's reply has the checkpoint of an empty log", _FAULT_HINT)
+        raise Invalid("the source server's reply has the checkpoint of an empty log", _FAULT_HINT)
     return verified
 
 

@@ -146,7 +146,7 @@ def read_proof(tx: Tx, fact_id: str, number: int | None) -> tuple[str, str, Wire
     ).fetchone()
     if row is None:
         raise NotFound(
-            f"this machine lacks the publisher's proof of fact {fact_id}",
+            f"this machine lacks the source server's proof of fact {fact_id}",
             "run this on the hub or the cluster member that subscribes",
         )
     leaf, path, note, meta, *text = row

@@ -191,7 +191,7 @@ def _list_notes(ctx: Context, rule: IncludeRule, rules: list[IncludeRule], cover
     if not covered:
         notes.append(f"no project with facts matches {rule.pattern!r} yet; letter case matters")
     if is_subscribed_project(rule.project):
-        notes.append("its publisher decides what these agents are told, even in a reviewed project")
+        notes.append("its source server decides what these agents are told, even in a reviewed project")
     if chained := list(filter(ctx.reach.includes, includes.select_included(rules, rule.project))):
         notes.append(f"includes do not chain, so this does not add {', '.join(chained)}")
     return notes

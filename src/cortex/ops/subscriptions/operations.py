@@ -29,9 +29,9 @@ from cortex.ops.subscriptions.state import SubscriptionState
 # How long a command waits for a refresh that is running in the background.
 TURN_SECONDS = 60
 
-_Url = Annotated[str, Meta(description="The publisher's URL.", min_length=1, max_length=512)]
+_Url = Annotated[str, Meta(description="The source server's URL.", min_length=1, max_length=512)]
 _Name = Annotated[
-    str, Meta(description="The project's name at the publisher.", min_length=1, max_length=limits.NAME_CHARS_MAX)
+    str, Meta(description="The project's name at the source server.", min_length=1, max_length=limits.NAME_CHARS_MAX)
 ]
 _Yes = Annotated[bool, Meta(description="Make the change. Without it, only show a preview.")]
 
@@ -55,16 +55,18 @@ class Subscribe(Request[Subscribed], frozen=True, kw_only=True):
 
     url: _Url
     name: _Name
-    key: Annotated[str, Meta(description="An API key of the publisher. Default: the saved one.")] | None = None
+    key: Annotated[str, Meta(description="An API key of the source server. Default: the saved one.")] | None = None
     ca: Annotated[fields.FilePath, Meta(description="PEM file of the CA that signed its certificate.")] | None = None
     accept: (
-        Annotated[str, Meta(description="The publisher's verifier key, after its restore or new key.", max_length=400)]
+        Annotated[
+            str, Meta(description="The source server's verifier key, after its restore or new key.", max_length=400)
+        ]
         | None
     ) = None
     yes: _Yes = False
 
     def check(self) -> None:
-        check_url(self.url, "publisher", has_ca=self.ca is not None)
+        check_url(self.url, "server", has_ca=self.ca is not None)
         publishing.check_publishable(self.name)
         if self.accept is not None:
             parse_vkey(self.accept)
@@ -85,7 +87,7 @@ class Subscribe(Request[Subscribed], frozen=True, kw_only=True):
 async def subscribe(ctx: Context, request: Subscribe) -> Subscribed:
     """Keep a read-only copy of another server's project, or refresh it now.
 
-    Each fact is checked against the publisher's signed history. The copy reaches agents only if it is included or
+    Each fact is checked against the source server's signed history. The copy reaches agents only if it is included or
     searched. A server or the resident process keeps it up to date. Shows a preview first.
     """
     _check_caller(ctx, "subscribe")
@@ -104,7 +106,7 @@ async def subscribe(ctx: Context, request: Subscribe) -> Subscribed:
     if run.unscrubbed:
         notes.append("traces of erased facts remain in the raw files until `cortex doctor` or a server sweeps them")
     if request.accept is not None and request.accept != state.key and state.stopped:
-        notes.append("the key that you accepted is not the one that the publisher has")
+        notes.append("the key that you accepted is not the one that the source server has")
     return Subscribed(subscription=state, applied=is_applied, changes=CopyChanges(**run.changes), notes=notes)
 
 
@@ -123,12 +125,14 @@ async def _build_record(
     # The saved key is not reused if https has become http. The caller's own key is never sent.
     if request.key is None and (saved is None or saved.url.lower() != url.lower()):
         raise Invalid(
-            "the publisher needs an API key: pass --key",
+            "the source server needs an API key: pass --key",
             f"its admin creates one with `cortex key create --name NAME --scopes read --projects '{request.name}'`",
         )
     record = saved or SubscriptionRecord(name=name, url=url, project=request.name, key="", created_at=ctx.now())
     if request.key is not None:
-        record = structs.replace(record, url=url, key=check_api_key(request.key, "ask the publisher's admin for one"))
+        record = structs.replace(
+            record, url=url, key=check_api_key(request.key, "ask the source server's admin for one")
+        )
     if request.ca is not None:
         record = structs.replace(record, ca=await asyncio.to_thread(read_ca, request.ca))
     return record
@@ -162,14 +166,15 @@ class Unsubscribe(Request[Unsubscribed], frozen=True, kw_only=True):
     """End a subscription."""
 
     source: Annotated[
-        str, Meta(description="The copy's name, or the publisher's URL with a project.", min_length=1, max_length=512)
+        str,
+        Meta(description="The copy's name, or the source server's URL with a project.", min_length=1, max_length=512),
     ]
     name: _Name | None = None
     yes: _Yes = False
 
     def check(self) -> None:
         if self.name is not None:
-            check_url(self.source, "publisher", has_ca=False)
+            check_url(self.source, "server", has_ca=False)
         elif not is_subscribed_project(self.source):
             raise Invalid(f"{self.source[:80]!r} is not the name of a copy", "`cortex status` lists the subscriptions")
 
@@ -190,7 +195,7 @@ class Unsubscribe(Request[Unsubscribed], frozen=True, kw_only=True):
 async def unsubscribe(ctx: Context, request: Unsubscribe) -> Unsubscribed:
     """End a subscription, and erase its copy.
 
-    The publisher is not contacted. Shows a preview first.
+    The source server is not contacted. Shows a preview first.
     """
     _check_caller(ctx, "unsubscribe")
     name = request.source if request.name is None else records.name_copy(request.source, request.name)

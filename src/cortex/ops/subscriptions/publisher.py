@@ -19,8 +19,8 @@ REQUEST_SECONDS = 30
 # The part of a publisher's error message that is kept.
 QUOTED_CHARS_MAX = 200
 
-_PUBLISHER = "the publisher"
-_KEY_HINT = "ask the publisher for an API key that may read the project, and pass it with --key"
+_PUBLISHER = "the source server"
+_KEY_HINT = "ask the source server for an API key that may read the project, and pass it with --key"
 
 
 async def request_feed(record: SubscriptionRecord, request: ReadFeed) -> Feed:
@@ -46,20 +46,23 @@ def _send(record: SubscriptionRecord, request: ReadFeed) -> Feed:
         return msgspec.json.decode(reply.body, type=Feed)
     except responses.JSON_ERRORS as error:
         raise Unavailable(
-            f"the publisher's reply is not valid ({_quote(str(error))})", "check the URL, and any proxy in between"
+            f"the source server's reply is not valid ({_quote(str(error))})", "check the URL, and any proxy in between"
         ) from None
 
 
 def _explain_failure(failure: http_post.HttpFailure, *, has_ca: bool) -> CortexError:
     if failure.kind == "large":
-        return TooLarge(f"the publisher's reply is larger than {REPLY_BYTES_MAX >> 20} MiB", "check the URL")
+        return TooLarge(f"the source server's reply is larger than {REPLY_BYTES_MAX >> 20} MiB", "check the URL")
     if failure.kind == "slow":
-        return Unavailable(f"the publisher did not answer within {REQUEST_SECONDS} s", "check the URL and the server")
+        return Unavailable(
+            f"the source server did not answer within {REQUEST_SECONDS} s", "check the URL and the server"
+        )
     if "CERTIFICATE_VERIFY_FAILED" in failure.why:
         hint = "check the URL's host name, and the file passed with --ca" if has_ca else "pass its CA with --ca FILE"
-        return Invalid(f"the publisher's certificate is not trusted ({failure.why})", hint)
+        return Invalid(f"the source server's certificate is not trusted ({failure.why})", hint)
     return Unavailable(
-        f"cannot reach the publisher ({_quote(failure.why)})", "check the network, the URL, and whether it needs https"
+        f"cannot reach the source server ({_quote(failure.why)})",
+        "check the network, the URL, and whether it needs https",
     )
 
 
@@ -69,10 +72,10 @@ def _explain_refusal(reply: http_post.HttpReply) -> CortexError:
     if problem is None:
         return responses.make_proxy_error(reply.status, _PUBLISHER)
     if reply.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN):
-        return Invalid(f"the publisher refused the API key: {_quote(problem.detail)}", _KEY_HINT)
+        return Invalid(f"the source server refused the API key: {_quote(problem.detail)}", _KEY_HINT)
     if reply.status in (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED):
-        return Invalid("the publisher does not offer subscriptions", "check the URL, or ask them to upgrade Cortex")
-    return Unavailable(f"the publisher reports an error: {_quote(problem.detail)}", "ask its operator")
+        return Invalid("the source server does not offer subscriptions", "check the URL, or ask them to upgrade Cortex")
+    return Unavailable(f"the source server reports an error: {_quote(problem.detail)}", "ask its operator")
 
 
 def _quote(text: str) -> str:

@@ -46,7 +46,7 @@ def check_publishable(project: str) -> None:
     if project.lower() == USER or is_user_project(project):
         raise Invalid(f"cannot subscribe to {project!r}: it holds personal facts", "name a team's project")
     if is_subscribed_project(project.lower()):
-        raise Invalid(f"cannot subscribe to {project!r}: it is a copy itself", "subscribe at its own publisher")
+        raise Invalid(f"cannot subscribe to {project!r}: it is a copy itself", "subscribe at its own source server")
 
 
 @operation(

@@ -99,9 +99,9 @@ class Refresh:
         is_first = self.record.history is None
         reply = await self._ask(buckets=feed.digest_buckets(feed.sort_into_buckets(self._contents.stamps)))
         if is_first and not reply.exists:
-            raise NotFound(f"the publisher has no project {self.record.project!r}", "check its name")
+            raise NotFound(f"the source server has no project {self.record.project!r}", "check its name")
         if sum(map(len, reply.buckets.values())) > feed.FACTS_MAX:
-            raise TooLarge(f"the publisher offers more than {feed.FACTS_MAX:,} facts", "ask for a smaller project")
+            raise TooLarge(f"the source server offers more than {feed.FACTS_MAX:,} facts", "ask for a smaller project")
         return reply
 
     async def _ask(self, **fields: Any) -> Feed:
@@ -143,13 +143,13 @@ class Refresh:
             raise self._breach
         if not reply.exists:
             raise NotFound(
-                f"the publisher no longer has the project {self.record.project!r}",
+                f"the source server no longer has the project {self.record.project!r}",
                 "unsubscribe, and ask its operator whether it has a new name",
             )
         if self.changes["refused"]:
             raise Corrupt(
                 f"refused {format_count(self.changes['refused'], 'fact')} with a wrong proof, {self._first_refusal}",
-                "ask the publisher's operator to run `cortex ledger verify`",
+                "ask the source server's operator to run `cortex ledger verify`",
             )
 
     async def _fetch(self, wanted: list[str]) -> None:
@@ -160,7 +160,7 @@ class Refresh:
             sent = {fact.id: fact for fact in reply.facts}
             answered = {one for one in asked if one in sent or one in reply.absent}
             if not answered:
-                raise Unavailable("the publisher did not send the facts that it offers", "ask its operator")
+                raise Unavailable("the source server did not send the facts that it offers", "ask its operator")
             # The history is saved first, so that no copied change can be rolled back unnoticed.
             self._save()
             await self._remove({one: reply.absent[one] for one in answered if one not in sent})

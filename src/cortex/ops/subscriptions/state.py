@@ -19,11 +19,11 @@ class SubscriptionState(Result, frozen=True, kw_only=True):
 
     name: str
     url: str | None = None
-    project: Annotated[str | None, Meta(description="The project's name at the publisher.")] = None
-    key: Annotated[str | None, Meta(description="The publisher's verifier key.")] = None
+    project: Annotated[str | None, Meta(description="The project's name at the source server.")] = None
+    key: Annotated[str | None, Meta(description="The source server's verifier key.")] = None
     facts: int = 0
     refreshed_at: Annotated[str | None, Meta(description="The start of the last complete refresh.")] = None
-    stopped: Annotated[bool, Meta(description="Whether the publisher's history has failed its check.")] = False
+    stopped: Annotated[bool, Meta(description="Whether the source server's history has failed its check.")] = False
     error: Annotated[str | None, Meta(description="Why the last refresh failed.")] = None
     hint: str = ""
 
