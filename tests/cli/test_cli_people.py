@@ -302,6 +302,22 @@ def test_removal_names_a_shared_agent_name_instead_of_lowering_it(site, tmp_path
     assert "cortex agent trust codex@laptop untrusted" in note
 
 
+def test_removal_fails_while_an_unvouched_agent_keeps_earned_weight(office):
+    secret = office.server.make_key(name="bot", agent="robot")
+    ben = office.add("ben")
+    with cortex.open(office.server.url, key=secret, agent="robot", home=office.team.folder / "bot") as bot:
+        for number in range(6):
+            fact = office.ana.store(f"Shelf {number} holds {number + 10} parcels")
+            bot.vote(fact, 1)
+            office.ana.run("resolve", fact, "true")
+        assert bot.vote(ben.store(CLAIM), 1).weight > 0
+
+    assert "cortex agent revoke robot" in office.ana.run("people", "remove", "bot", "--completely", code=1)
+
+    office.ana.run("agent", "revoke", "robot")
+    office.ana.run("people", "remove", "bot", "--completely")
+
+
 def test_complete_removal_covers_sign_ins_and_keys_but_the_plain_one_does_not(site, tmp_path):
     name = "cy@acme.example"
     token = issue_token(site.db, "cy")

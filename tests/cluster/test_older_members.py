@@ -45,6 +45,8 @@ def test_policy_waits_until_every_member_is_upgraded(tmp_path: Path) -> None:
             first.run("project", "include", "work", "handbook")
         with pytest.raises(CortexError, match=f"read-only projects.*older Cortex.*{older.name}"):
             first.call("POST", "/v1/keys", MIXED_KEY)
+        with pytest.raises(CortexError, match=f"a person's role.*older Cortex.*{older.name}"):
+            first.run("people", "set", "robot", "--role", "reader")
 
         older.stop()
         older.environment = {}
@@ -64,7 +66,11 @@ def test_policy_waits_until_every_member_is_upgraded(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(
     "command",
-    ["project set work --admit reviewed --yes", "key create --name dev --projects * --read-projects handbook"],
+    [
+        "project set work --admit reviewed --yes",
+        "key create --name dev --projects * --read-projects handbook",
+        "people set robot --role reader",
+    ],
 )
 def test_release_cannot_join_a_cluster_whose_rules_it_would_ignore(tmp_path: Path, command: str) -> None:
     with ExitStack() as stack:
@@ -73,6 +79,7 @@ def test_release_cannot_join_a_cluster_whose_rules_it_would_ignore(tmp_path: Pat
         older = cluster.create_node()
         older.environment = use_release(RELEASE)
         first.key = first.run("init")["api_key"]
+        first.run("key", "create", "--name", "robot", "--scopes", "write")
         first.run(*command.split())
         token = first.run("cluster", "init", *first.member_options)["token"]
         first.start()

@@ -81,7 +81,7 @@ class MemberRoutes:
                 "upgrade this node",
             )
         if request.commands_version < ROLES_VERSION and any(key.has_changed_scope for key in api_keys):
-            raise Conflict("this cluster has changed roles, which an older Cortex cannot follow", "upgrade this node")
+            raise Conflict("this cluster has changed roles, which an older Cortex cannot enforce", "upgrade this node")
         if topic == "join-check":
             return msgspec.json.encode(peers.roster)
         if topic == "join-snapshot":

@@ -20,7 +20,7 @@ from cortex.votes.policy import VOUCHED
 _WEIGHTLESS_VOTES = "SELECT count(*) FROM vote_current WHERE agent = ? AND vote <> 0 AND NOT vouched"
 _LOCKED = (
     "the admin key is locked: unless the server has CORTEX_ADMIN_PASSPHRASE, an agent that votes for the first time"
-    " stays untrusted until you run this again"
+    " stays untrusted until you vouch again with `cortex agent trust`"
 )
 
 
