@@ -38,14 +38,20 @@ LATER = {"GIT_COMMITTER_DATE": "2099-01-01T00:00:00Z"}
 
 
 class CountingSite(Site):
+    """`paths` leaves out the checks of the server's history, which arrive from the background at any time."""
+
     paths: list[str]
+    all_paths: list[str]
 
     def build_handler(self) -> ASGIApp:
         handle = super().build_handler()
         self.paths = []
+        self.all_paths = []
 
         async def record(scope: Scope, receive: Receive, send: Send) -> None:
-            self.paths.append(scope["path"])
+            self.all_paths.append(scope["path"])
+            if scope["path"] != "/v1/ledger/growth":
+                self.paths.append(scope["path"])
             await handle(scope, receive, send)
 
         return record

@@ -253,12 +253,12 @@ def test_hooks_make_one_request_before_they_answer(company):
     ana = company.join("ana")
     ana.store(TWO)
     start_session(ana, "first")  # it also asks for the size of the review queue
-    company.server.paths.clear()
+    company.server.all_paths.clear()
 
     start_session(ana, "second")
     run_hook(ana, "BeforeAgent", "second", prompt="Do refunds need two approvals?")
 
-    assert company.server.paths == ["/v1/hook-facts", "/v1/ledger/growth", "/v1/hook-facts"]
+    assert company.server.all_paths == ["/v1/hook-facts", "/v1/ledger/growth", "/v1/hook-facts"]
 
 
 def test_clone_of_an_earlier_release_pins_at_first_contact(company):

@@ -105,7 +105,7 @@ def test_audit_of_all_projects_names_every_place(laptop):
 def test_key_for_some_projects_says_where_to_verify(laptop):
     key = laptop.acme.make_key(name="limited", projects=["acme/*"])
     update_connections(settings.load(), lambda _: [Connection(url=laptop.acme.url, key=key, projects=(SHOP,))])
-    code, output = laptop.run(SHOP, "ledger", "verify")
+    code, output = laptop.run(SHOP, "vote-ledger", "verify")
     assert code == 1
     assert "run it on the server's machine, or use an API key with the scope 'read' for all projects" in output
 
@@ -157,6 +157,6 @@ def test_python_follows_the_same_declarations(laptop):
     with cortex.open() as memory:
         assert [key.name for key in memory.keys().keys] == ["test"]
         with pytest.raises(Invalid, match="run it on the server's machine"):
-            memory.accept_ledger()
+            memory.accept_votes()
     with cortex.open(settings.load().db) as memory:
         assert memory.keys().keys == []

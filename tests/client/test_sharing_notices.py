@@ -140,6 +140,7 @@ def test_status_of_a_connected_project(laptop):  # noqa: F811
 
     assert status["current_facts"] == 0
     assert "hides 1 local fact" in status["sharing"].pop("warnings")[0]
+    assert status["sharing"].pop("history")["state"] == "ok"
     assert status["sharing"] == {
         "project": SHOP,
         "destination": "connection",

@@ -7,8 +7,8 @@ from typing import TypeVar, cast
 from msgspec import Struct
 
 from cortex.base import times
-from cortex.base.ids import to_hex
-from cortex.base.request_base import Request, asks_for_private, get_fact_id
+from cortex.base.ids import shorten_id, to_hex
+from cortex.base.request_base import Request, asks_for_private
 from cortex.base.system.invocation import make_absolute
 from cortex.client.history import accepting, checking, notices, record
 from cortex.client.history.checking import HistoryClient
@@ -126,10 +126,9 @@ class Witness:
         try:
             return await proceed()
         except NotFound as error:
-            digits = to_hex(get_fact_id(request) or "")
-            matches = [each for each in copies if digits and to_hex(each).endswith(digits)]
-            if len(matches) == 1:
-                recent_writes.remove_writes(self._folder, matches)
+            names = {to_hex(name) for name in request.list_fact_ids()}
+            if named := [each for each in copies if names & {to_hex(each), shorten_id(each)}]:
+                recent_writes.remove_writes(self._folder, named)
                 error.hint = "this clone's copy of it is now erased"
             raise
 

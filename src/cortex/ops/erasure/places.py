@@ -228,11 +228,17 @@ async def _clean_recent_sessions(erasure: Erasure) -> None:
 
 async def _remove_recent_writes(erasure: Erasure) -> None:
     """Remove this clone's copies of the facts that it wrote to a server. Other clones do so at their next check."""
-    if not erasure.stores.is_owner:
+    folders = list_server_folders(erasure.stores.settings) if erasure.stores.is_owner else []
+    if not folders:
         return
-    for folder in list_server_folders(erasure.stores.settings):
+    from cortex.ops.erasure import uploaded_copies  # only a connected project needs it
+
+    erased = set(erasure.outcome.erased)
+    links = await uploaded_copies.list_links(erasure.stores)
+    uploads = [link.server_id for _, local_id, link in links if link.server_id and local_id in erased]
+    for folder in folders:
         try:
-            await asyncio.to_thread(recent_writes.remove_writes, folder, erasure.outcome.erased)
+            await asyncio.to_thread(recent_writes.remove_writes, folder, [*erased, *uploads])
         except OSError:
             erasure.outcome.files_left.append(folder)
 
