@@ -5,10 +5,12 @@ import os
 import time
 from contextlib import closing
 
+import apsw
 import pytest
 from tests.cli.test_cli_project_documents import SHOP
 from tests.cli.witnessed import WitnessedCompany, has_text, list_offers, read_state
 
+from cortex.ops.facts.project_policy import SetProject
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact
 
@@ -121,6 +123,9 @@ def test_own_erasure_reaches_the_copy_at_once(company, is_lost, by_text):
         company.server.restore(backup)
 
     words = ["--containing", "zebrafinch"] if by_text else [fact_id]
+    if is_lost and by_text:
+        assert "run `cortex ledger accept` first" in ben.run("forget", *words, "--yes", code=1)
+        ben.run("ledger", "accept")
     ben.run("forget", *words, "--yes", code=int(is_lost and not by_text))
 
     assert not has_text(ben, "zebrafinch")
@@ -187,3 +192,64 @@ def test_fact_that_only_another_api_key_reaches_is_not_lost(company):
 
     assert "the server lacks 1 fact that you stored" in dee.run("ledger", "accept")
     assert ZEBRA in dee.run("review", "--kind", "unshared", "--project", "acme/stock")
+
+
+def test_tampered_text_does_not_withdraw_the_true_copy(company):
+    ben = company.join("ben")
+    ben.store(ZEBRA)
+    with closing(apsw.Connection(str(company.server.db))) as connection:
+        connection.set_busy_timeout(60_000)
+        connection.execute("UPDATE revision SET content = ?", (NEW,))
+
+    ben.run("status")
+
+    assert has_text(ben, "zebrafinch")
+
+
+def test_lost_proposal_keeps_its_key_and_what_it_replaces(company):
+    old = company.server.store(OLD, project=SHOP)
+    company.server.store("The port is 80", project=SHOP, key="port")
+    company.server.call(SetProject(project=SHOP, admit="reviewed", yes=True))
+    company.keys["ana"] = company.server.make_key(name="lead", scopes=["admin"])
+    ben = company.join("ben")
+    backup = company.back_up()
+    ben.run("revise", old.id, NEW)
+    ben.store("The port is 8080", "--key", "port")
+    company.server.restore(backup)
+
+    ben.run("ledger", "accept")
+    share_offers(ben)
+    ana = company.join("ana")
+    for item in ana.ask("review", "--kind", "unconfirmed")["items"]:
+        ana.run("review", item["id"], "--decide", "accept")
+
+    assert list_texts(company) == [NEW, "The port is 8080"]
+
+
+def test_copies_follow_a_server_that_is_restored_at_another_url(company, monkeypatch):
+    monkeypatch.setattr("cortex.client.retries.RETRY_PAUSES_SECONDS", (0,))
+    ben = company.join("ben")
+    backup = company.back_up()
+    ben.store(ZEBRA)
+    company.lose_database(backup)
+    company.server.stop_serving()
+    assert "kept the record of" in ben.run("disconnect")
+    company.server.serve()
+
+    assert "was restored from a backup" in ben.run("connect", company.server.url, "--key", company.keys["ben"], "--yes")
+    ben.run("ledger", "accept")
+
+    assert list_offers(ben) == [ZEBRA]
+    assert len(list((ben.home / ".cortex" / "cortex.db.servers").iterdir())) == 1
+
+
+def test_disconnecting_one_project_removes_only_its_copies(company):
+    ben = company.join("ben")
+    ben.run("connect", company.server.url, "--projects", "acme/stock", "--yes")
+    ben.store(OLD)
+    ben.store(ZEBRA, "--project", "acme/stock")
+
+    ben.run("disconnect", "--projects", "acme/stock")
+
+    assert has_text(ben, OLD)
+    assert not has_text(ben, "zebrafinch")

@@ -82,7 +82,7 @@ def test_rewritten_history_is_reported_everywhere_until_it_is_accepted(company):
     assert "FAIL HISTORY_REWRITTEN" in ana.run("ledger", "verify", code=1)
     assert ana.ask("search", "refunds")["hits"][0]["fact"]["caveats"] == [MARK]
     assert MARK in next(line for line in ana.run("recall").splitlines() if NONE in line)
-    assert MARK in run_hook(ana, "BeforeAgent", "third", prompt="Do refunds need no approval?")
+    assert run_hook(ana, "BeforeAgent", "third", prompt="Do refunds need no approval?").count(MARK) == 2
     assert "warning: the server" in ana.run("connect", company.server.url, "--yes")
 
     assert "accepted the present history" in ana.run("ledger", "accept")
@@ -192,7 +192,10 @@ def test_restore_before_a_clone_connects_is_not_announced(company):
     assert read_state(company.join("ana")) == "ok"
 
 
-def test_failed_verification_marks_the_facts_until_the_server_passes(company):
+@pytest.mark.parametrize("was_restored", [False, True])
+def test_failed_verification_marks_the_facts_until_the_server_passes(company, was_restored):
+    if was_restored:
+        company.server.restore(company.back_up())
     ana = company.join("ana")
     ana.store(TWO)
 
@@ -236,7 +239,7 @@ def test_limited_key_checks_without_learning_of_other_projects(company):
     asking = {"authorization": f"Bearer {company.keys['dee']}", "cortex-heads": "1"}
     reply = httpx2.post(f"{company.server.url}/v1/ledger/growth", json={"writes": [asdict(hidden)]}, headers=asking)
     assert reply.json()["fates"] == {hidden.id: "missing"}
-    assert set(reply.json()) == {"key", "logs", "at", "is_member", "is_intact", "restore", "fates"}
+    assert set(reply.json()) == {"key", "logs", "settled_at", "is_member", "is_intact", "restore", "fates"}
     assert "falcon" not in (reply.text + str(reply.headers)).lower()
 
 
@@ -280,9 +283,10 @@ def test_server_that_evades_the_check_is_reported_after_a_day(company, monkeypat
     assert "has not let this clone check its history" in ana.run("doctor", code=1)
 
 
-def test_damaged_record_raises_the_alarm_and_can_be_accepted(company):
+@pytest.mark.parametrize("content", ["{", '{"notes": {"log": "no checkpoint"}}'])
+def test_damaged_record_raises_the_alarm_and_can_be_accepted(company, content):
     ana = company.join("ana")
-    (locate_folder(ana) / "history.json").write_text("{")
+    (locate_folder(ana) / "history.json").write_text(content)
 
     assert "history.json is damaged" in ana.run("status")
     ana.run("ledger", "accept")
@@ -297,3 +301,50 @@ def test_disconnect_removes_the_record_and_the_copies(company):
     ana.run("disconnect")
 
     assert not folder.exists()
+
+
+def test_connecting_again_does_not_end_an_alarm(company):
+    ana = company.join("ana")
+    rewrite(company, ana)
+    assert read_state(ana) == "rewritten"
+
+    ana.run("disconnect")
+    ana.run("connect", company.server.url, "--key", company.keys["ana"], "--yes")
+
+    assert read_state(ana) == "rewritten"
+
+
+def test_alarm_that_only_a_background_check_saw_is_shown_before_it_is_accepted(company):
+    ana = company.join("ana")
+    rewrite(company, ana)
+    assert start_session(ana, "one")[0] == ""
+
+    assert "has rewritten its history" in ana.run("ledger", "accept", code=1)
+    ana.run("ledger", "accept")
+
+
+def test_new_key_behind_an_alarm_is_shown_before_it_is_accepted(company):
+    ana = company.join("ana")
+    rewrite(company, ana)
+    assert read_state(ana) == "rewritten"
+    company.restart(lambda folder: (folder / "memory.db.key").unlink())
+
+    assert "signs with another key" in ana.run("ledger", "accept", code=1)
+
+
+def test_one_failed_check_is_not_reported_later(company, monkeypatch):
+    ana = company.join("ana")
+    monkeypatch.setattr("cortex.client.retries.RETRY_PAUSES_SECONDS", (0,))
+    monkeypatch.setattr("cortex.client.history.notices.UNCHECKED_SECONDS", 0)
+    company.server.dropped_path = "/v1/ledger/growth"
+
+    assert "has not let this clone" not in ana.run("status")
+
+
+def test_restore_with_an_impossible_date_fails_the_check(company):
+    ana = company.join("ana")
+    with closing(apsw.Connection(str(company.server.db))) as connection:
+        connection.set_busy_timeout(60_000)
+        connection.execute("INSERT INTO restore VALUES ('log', ?1, ?1, 0)", ("2999-13-01T00:00:00.000000Z",))
+
+    assert read_state(ana) == "unchecked"

@@ -22,9 +22,8 @@ from cortex.cli.progress import show_progress
 from cortex.cli.run import call_operation, follow_project
 from cortex.client.connecting import authorization, binding, checks
 from cortex.client.connecting.upload import ConnectedFact, ProjectReport
-from cortex.client.history.notices import describe_history, format_key
-from cortex.client.history.record import ServerHistory
-from cortex.client.server_checks import check_server_history
+from cortex.client.history.notices import announce_history
+from cortex.client.history.record import ServerHistory, format_key
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, Unauthenticated
 from cortex.ops.facts.read import ListFacts
 from cortex.settings import Loaded, Settings, get_default_project, resolve
@@ -85,7 +84,6 @@ def connect(options: Globals, request: ConnectOptions) -> int:
         # This includes a new sign-in if nothing was connected.
         problems = binding.revoke_unused(settings, [*earlier, connection])
         terminal.note(map(terminal.one_line, problems))
-        binding.remove_unused_histories(settings)
     return exit_codes.REFUSED if problems else exit_code
 
 
@@ -129,15 +127,15 @@ def _confirm_and_connect(
         reports = asyncio.run(
             binding.connect_projects(settings, connection, approved, progress, uploads=uploads, drops_admin=drops_admin)
         )
-    history = asyncio.run(check_server_history(apply_connection(settings, connection), connection.projects[0]))
+    history = asyncio.run(binding.begin_checking(settings, connection))
     _print_reports(options, connection, reports, notices, is_done=True, can_write=can_write)
-    terminal.note([terminal.one_line(_describe_history(connection, history))])
+    terminal.note([terminal.one_line(_describe_history(apply_connection(settings, connection), history))])
     _read_documents(loaded.settings, connection)
     return exit_codes.REFUSED if lacks_admin or any(report.problems for report in reports) else exit_codes.DONE
 
 
-def _describe_history(connection: Connection, history: ServerHistory) -> str:
-    if notice := describe_history(connection.url, history):
+def _describe_history(bound: Settings, history: ServerHistory) -> str:
+    if notice := announce_history(bound, history):
         return f"warning: {notice}"
     if history.problem:
         return f"warning: this clone cannot check the server's history yet: {history.problem}"
@@ -163,10 +161,10 @@ def _describe_admin_scope(connection: Connection) -> Iterator[str]:
 
 def disconnect(options: Globals, projects: tuple[str, ...]) -> int:
     settings = ignore_connections(_load_local(options).settings)
-    removed = asyncio.run(binding.disconnect_projects(settings, _parse_patterns(settings, projects)))
-    notes = [note for each, aliases in removed.items() for note in _describe_renames(each, aliases)]
+    notes: list[str] = []
+    removed = asyncio.run(binding.disconnect_projects(settings, _parse_patterns(settings, projects), notes))
+    notes += [note for each, aliases in removed.items() for note in _describe_renames(each, aliases)]
     problems = binding.revoke_unused(settings, list(removed))
-    binding.remove_unused_histories(settings)
     notes += problems
     exit_code = exit_codes.REFUSED if problems else exit_codes.DONE
     if options.json:

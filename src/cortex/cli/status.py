@@ -232,7 +232,7 @@ def _check_history(bound: Settings, project: str, *, is_away: bool) -> ShownHist
     history = server_checks.read_saved_history(bound)
     if not is_away:
         history = asyncio.run(server_checks.check_server_history(bound, project))
-    check = server_checks.diagnose_history(str(bound.url), history)
+    check = server_checks.diagnose_history(bound, history)
     return ShownHistory(
         history.state, check.found if check.ok else f"WARNING: {check.found}", history.key, history.checked_at
     )

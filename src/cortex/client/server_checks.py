@@ -67,9 +67,9 @@ def read_saved_history(settings: Settings) -> ServerHistory:
     return read_history(locate_server_folder(settings))
 
 
-def diagnose_history(url: str, history: ServerHistory) -> Check:
-    name = f"history of {url}"
-    if notice := notices.describe_history(url, history):
+def diagnose_history(settings: Settings, history: ServerHistory) -> Check:
+    name = f"history of {settings.url}"
+    if notice := notices.announce_history(settings, history):
         return Check(name=name, ok=False, found=notice, hint="")
     if history.problem or history.key is None:
         hint = "ask its operator to upgrade it" if history.problem == checking.OLDER_SERVER else ""
@@ -107,7 +107,7 @@ async def check_server(settings: Settings, project: str) -> list[Check]:
     except CortexError as error:
         return [Check(name=name, ok=False, found=error.message, hint=error.hint), *_repeat_notice(settings)]
     if settings.is_connection:
-        checks.append(diagnose_history(str(settings.url), await check_server_history(settings, project)))
+        checks.append(diagnose_history(settings, await check_server_history(settings, project)))
     if client.warning is not None:
         checks.append(Check(name="encryption", ok=True, found=client.warning, hint="", warning=True))
     return checks
@@ -115,7 +115,7 @@ async def check_server(settings: Settings, project: str) -> list[Check]:
 
 def _repeat_notice(settings: Settings) -> list[Check]:
     """Report what an earlier check found, while the server is away."""
-    check = diagnose_history(str(settings.url), read_saved_history(settings))
+    check = diagnose_history(settings, read_saved_history(settings))
     return [check] if settings.is_connection and not check.ok else []
 
 

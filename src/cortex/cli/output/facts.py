@@ -30,7 +30,7 @@ from cortex.memory.anchors.lines import format_anchors, summarize_anchors
 from cortex.memory.anchors.stored import strip_records
 from cortex.memory.facts import team
 from cortex.memory.gate import scopes
-from cortex.memory.gate.labels import omit_state
+from cortex.memory.gate.labels import list_doubts, omit_state
 from cortex.memory.learned.records import QUOTE_KEY, Quote
 from cortex.memory.model import (
     LATER_LABEL,
@@ -643,4 +643,6 @@ def _format_later_facts(later: list[Fact], screen: Screen, indent: str = "") -> 
         text = join_lines(shorten_fact(fact, _LATER_CHARS_MAX))
         disputed = ", objected to" if fact.objection else ""
         about = f"({one_line(fact.actor)}, {format_age(fact.valid_from, screen.now)}{disputed})"
-        yield screen.line([(f"{label} {shorten_id(fact.id)}  {text}  {about}", False)])
+        yield screen.line(
+            [(f"{label} {shorten_id(fact.id)}{format_caveats(list_doubts(fact))}  {text}  {about}", False)]
+        )

@@ -9,8 +9,11 @@ from msgspec import structs
 
 from cortex.base.progress import Progress
 from cortex.base.system import file_lock
+from cortex.client.client import Client
 from cortex.client.connecting import checks, handover
 from cortex.client.connecting.upload import ProjectReport, ProjectUpload
+from cortex.client.history import addresses, checking
+from cortex.client.history.record import ServerHistory
 from cortex.client.opening import open_routed_app
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound
 from cortex.importers.following import sources
@@ -20,7 +23,6 @@ from cortex.ops.context import Context
 from cortex.ops.private import enable
 from cortex.settings import Settings, get_default_project, known_folders, load
 from cortex.settings.connections import Connection, apply_connection, read_connections, update_connections
-from cortex.settings.server_folders import remove_server_folders
 from cortex.settings.uploads import ServerUploads, read_uploads, write_uploads
 
 
@@ -66,10 +68,22 @@ async def connect_projects(
         return reports
 
 
-def remove_unused_histories(settings: Settings) -> None:
-    """Remove the records and the copies that belong to servers without a connection."""
-    with suppress(Conflict), _lock_connecting(settings):  # the other command does so when it ends
-        remove_server_folders(settings, keep=[connection.url for connection in read_connections(settings)])
+async def begin_checking(settings: Settings, connection: Connection) -> ServerHistory:
+    """Check a newly connected server. The first check pins its signing key."""
+    async with _open_connected(settings, connection) as client:
+        return await addresses.check_new_address(client)
+
+
+async def _check_before_leaving(settings: Settings, connection: Connection) -> ServerHistory:
+    try:
+        async with _open_connected(settings, connection) as client:
+            return await checking.check_history(client)
+    except CortexError as error:  # such as a missing CA file, which must not prevent `disconnect`
+        return ServerHistory(problem=error.message)
+
+
+def _open_connected(settings: Settings, connection: Connection) -> Client:
+    return Client(apply_connection(settings, connection), settings.home, face="cli", project=connection.projects[0])
 
 
 async def _open_uploads(
@@ -104,10 +118,13 @@ async def _include_renewed(settings: Settings, connection: Connection, *, drops_
     return structs.replace(connection, projects=tuple(patterns))
 
 
-async def disconnect_projects(settings: Settings, patterns: Sequence[str]) -> dict[Connection, dict[str, str]]:
+async def disconnect_projects(
+    settings: Settings, patterns: Sequence[str], notes: list[str]
+) -> dict[Connection, dict[str, str]]:
     """Unbind the projects that the patterns cover, and follow their files locally.
 
-    Return the removed bindings, each with the aliases of the projects that keep their new name.
+    Return the removed bindings, each with the aliases of the projects that keep their new name. Append to `notes`
+    what is left of their servers.
     """
     aliases = {}
     with _lock_connecting(settings):
@@ -125,6 +142,9 @@ async def disconnect_projects(settings: Settings, patterns: Sequence[str]) -> di
                 if source.kind != "project":  # nobody asked to import these documents into the local database
                     handover.resume_source(settings, remote, source, record.get(connection.url, ServerUploads()))
                 await handover.remove_source(remote, source)
+        for connection in removed:
+            check = partial(_check_before_leaving, settings, connection)
+            notes += await addresses.leave_server(settings, connection, _remove_patterns(listed, patterns), check)
         update_connections(settings, partial(_remove_patterns, patterns=patterns))
         if not _record_connected(settings, record) and not removed:
             raise NotFound(f"{patterns[0]!r} is not connected", "`cortex status` says where a project's facts go")

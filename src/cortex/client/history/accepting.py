@@ -1,6 +1,7 @@
 """The way on after a server's history has changed: accept it, and offer the lost writes to their author again."""
 
 import shlex
+from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -13,6 +14,7 @@ from cortex.client.history.checking import HistoryClient
 from cortex.client.history.record import ServerHistory
 from cortex.errors import Conflict, Unavailable
 from cortex.ledger.fact_fields import FACT_FIELDS
+from cortex.memory.admission.proposals import read_proposed
 from cortex.memory.anchors import stored
 from cortex.memory.model import UNSHARED_KEY
 from cortex.ops.client import recent_writes
@@ -27,41 +29,33 @@ async def accept_history(client: HistoryClient) -> tuple[ServerHistory, list[str
     """Pin the server's present key and history. Return the new record, and the lines that say what was done."""
     url = str(client.settings.url)
     async with checking.lock_history(client.settings) as folder:
-        before = record.read_history(folder)
         history, reply, lost = await checking.run_check(client, folder)
         if reply is None:
             raise Unavailable(f"cannot accept the history of {url}: {history.problem}", "ask its operator")
         if not history.awaits_acceptance:
             return history, ["there was nothing to accept"]
-        if (history.alarm and not before.alarm) or (history.key != before.key and history.former_key):
-            message = f"nothing was accepted, because this is new: {notices.describe_history(url, history)}"
-            raise Conflict(message, "the next run of the command accepts it")
+        if not record.was_shown(folder, history):
+            message = f"nothing was accepted, because this is new: {notices.announce_history(client.settings, history)}"
+            raise Conflict(message)
         accepted = comparing.compare_history(ServerHistory(), [], structs.replace(reply, restore=None), times.now())
         if accepted.alarm is not None:
             raise Conflict(f"cannot accept the history of {url}: it {accepted.alarm.cause}", "ask its operator")
-        await offer_writes(client, folder, lost)
+        for write in lost:  # If this is interrupted and repeated, a fact that is stored again is a duplicate.
+            await client.call(_build_offer(write))
+            recent_writes.remove_writes(folder, [write.fact.id])
         record.write_history(folder, accepted)
-        lines = [f"accepted the present history of {url}, and its signing key {notices.format_key(accepted.key)}"]
+        lines = [f"accepted the present history of {url}, and its signing key {record.format_key(accepted.key)}"]
+        lines += notices.list_problems(history)
         return accepted, [*lines, *_describe_losses(folder, history, lost)]
-
-
-async def offer_lost_writes(client: HistoryClient) -> None:
-    """Turn the copies of lost writes into private facts now, so that an erasure by a filter finds them."""
-    async with checking.lock_history(client.settings) as folder:
-        await offer_writes(client, folder, (await checking.run_check(client, folder)).lost)
-
-
-async def offer_writes(client: HistoryClient, folder: Path, lost: list[RecentWrite]) -> None:
-    """Store each copy as a private fact that waits to be shared. Repeating this stores none of them twice."""
-    for write in lost:
-        await client.call(_build_offer(write))
-        recent_writes.remove_writes(folder, [write.fact.id])
 
 
 def _build_offer(write: RecentWrite) -> StoreFact:
     fact = write.fact
     values = {name: getattr(fact, name) for name in FACT_FIELDS}
     replaces = list(write.replaces)
+    if proposed := read_proposed(fact.meta):  # A proposal gets these fields only with its admission.
+        values |= {"key": proposed.key, "thread": proposed.thread, "seq": proposed.seq}
+        replaces += proposed.replaces
     if fact.revision > 1:  # The server may have an earlier revision, which only a later fact can replace.
         replaces.append(fact.id)
         if fact.valid_until is None or fact.valid_until > fact.recorded_at:
@@ -78,11 +72,9 @@ def _is_offered(meta_key: str) -> bool:
 
 
 def _describe_losses(folder: Path, history: ServerHistory, lost: list[RecentWrite]) -> Iterator[str]:
-    if lost:
-        yield (
-            f"the server lacks {format_count(len(lost), 'fact')} that you stored: nothing was sent, and"
-            " `cortex review --kind unshared` offers to share each again"
-        )
+    for project, count in Counter(write.fact.project for write in lost).items():
+        command = shlex.join(["cortex", "review", "--kind", "unshared", "--project", project])
+        yield f"the server lacks {format_count(count, 'fact')} that you stored; `{command}` offers to share each again"
     # Without a declared restore, the time to which the server went back is unknown.
     since = history.restore.backup_at if history.restore and not history.alarm else ""
     for recent in recent_writes.list_imports(folder):

@@ -27,6 +27,7 @@ from cortex.settings.server_folders import locate_server_folder
 R = TypeVar("R", bound=Struct)
 
 CHECK_SECONDS = 10
+LOCK = "lock"
 OLDER_SERVER = "the server runs an earlier release, which cannot prove its history"
 
 
@@ -71,7 +72,7 @@ async def lock_history(settings: Settings) -> AsyncIterator[Path]:
     try:
         private_files.make_folder(folder)
         with ExitStack() as stack:
-            handle = os.open(folder / "lock", os.O_RDWR | os.O_CREAT, 0o600)
+            handle = os.open(folder / LOCK, os.O_RDWR | os.O_CREAT, 0o600)
             stack.callback(os.close, handle)
             await asyncio.to_thread(stack.enter_context, file_lock.hold_lock(handle, folder, seconds=2 * CHECK_SECONDS))
             yield folder
@@ -88,7 +89,11 @@ async def run_check(client: HistoryClient, folder: Path) -> CheckOutcome:
     history = record.read_history(folder)
     recent_writes.remove_writes(folder, recent_writes.list_write_ids(folder)[:-WRITES_MAX])
     writes = await asyncio.to_thread(recent_writes.list_writes, folder)
-    heads = comparing.list_known_heads(history, seen)
+    try:
+        heads = comparing.list_known_heads(history, seen)
+    except Corrupt:
+        history = record.make_damaged_history(folder)
+        heads = []
     now = times.now()
     reply = None
     lost = []

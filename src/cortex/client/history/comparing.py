@@ -6,8 +6,7 @@ from contextlib import suppress
 from msgspec import structs
 
 from cortex.base import times
-from cortex.client.history.notices import format_key
-from cortex.client.history.record import Alarm, RestoreNotice, ServerHistory
+from cortex.client.history.record import Alarm, RestoreNotice, ServerHistory, format_key, list_nodes
 from cortex.errors import Corrupt, CortexError
 from cortex.ledger import chain, checkpoint, merkle
 from cortex.ledger.checkpoint import Checkpoint
@@ -35,16 +34,16 @@ def list_verified_heads(history: ServerHistory) -> list[Head]:
 def compare_history(history: ServerHistory, heads: list[Head], reply: Growth, now: str) -> ServerHistory:
     """Return the record after a reply. An alarm freezes it, so that it keeps the checkpoints as evidence."""
     history = structs.replace(history, is_intact=reply.is_intact, checked_at=now, problem=None, failing_since=None)
-    if history.alarm is not None:
-        return history
     try:
         signed = _verify_checkpoints(reply)
     except CortexError:
-        return structs.replace(history, alarm=Alarm("key_changed", "sent a checkpoint that it has not signed", now))
+        return structs.replace(history, alarm=Alarm("key_changed", "sent a checkpoint that it has not signed"))
     own_origin = checkpoint.parse_vkey(reply.key).name
     has_new_key = history.key is not None and format_key(history.key) != format_key(reply.key)
-    if has_new_key and not _continues_log(history, own_origin):
-        return structs.replace(history, alarm=Alarm("key_changed", _describe_other_key(reply), now))
+    if has_new_key and (history.alarm or not _continues_log(history, own_origin)):
+        return structs.replace(history, alarm=_make_key_alarm(reply))
+    if history.alarm is not None:
+        return history
     # A restore accounts for the heads that were seen before it, and only for those.
     era = times.to_micros(reply.restore.restored_at) if reply.restore else 0
     awaited = {}
@@ -58,9 +57,9 @@ def compare_history(history: ServerHistory, heads: list[Head], reply: Growth, no
         if is_shorter and may_lag and now < times.add_seconds(missed_at, seconds=LAG_SECONDS):
             awaited[head.format()] = missed_at
         elif has_new_key:
-            return structs.replace(history, alarm=Alarm("key_changed", _describe_other_key(reply), now))
+            return structs.replace(history, alarm=_make_key_alarm(reply))
         else:
-            return structs.replace(history, alarm=_make_alarm(history, head, current, now))
+            return structs.replace(history, alarm=_make_alarm(head, current))
     history = _adopt_reply(history, reply, former_key=history.key if has_new_key else None)
     return structs.replace(history, awaited=dict(list(awaited.items())[:LOGS_MAX]))
 
@@ -77,12 +76,12 @@ def _verify_checkpoints(reply: Growth) -> dict[str, Checkpoint]:
 
 def _continues_log(history: ServerHistory, origin: str) -> bool:
     """Check whether a log is a new one of a known node. That is how a ledger records a new signing key."""
-    nodes = {known.rpartition("/")[0] for known in history.notes}
-    return origin not in history.notes and origin.rpartition("/")[0] in nodes
+    return origin not in history.notes and origin.rpartition("/")[0] in list_nodes(history)
 
 
-def _describe_other_key(reply: Growth) -> str:
-    return f"signs with another key, {format_key(reply.key)}, and does not continue the history that this clone saw"
+def _make_key_alarm(reply: Growth) -> Alarm:
+    cause = f"signs with another key, {format_key(reply.key)}, and does not continue the history that this clone saw"
+    return Alarm("key_changed", cause)
 
 
 def _extends(current: Checkpoint, head: Head, reply: Growth) -> bool:
@@ -93,17 +92,16 @@ def _extends(current: Checkpoint, head: Head, reply: Growth) -> bool:
     return False
 
 
-def _make_alarm(history: ServerHistory, head: Head, current: Checkpoint | None, now: str) -> Alarm:
+def _make_alarm(head: Head, current: Checkpoint | None) -> Alarm:
     title = name_log(head.origin)
-    evidence = history.notes.get(head.origin)
     size = current.size if current else 0
     if size < head.size:
         cause = f"was rolled back: this clone saw {head.size:,} entries in its {title}, which now has {size:,}"
-        return Alarm("rolled_back", cause, now, evidence)
+        return Alarm("rolled_back", cause)
     cause = (
         f"has rewritten its history: the first {head.size:,} entries of its {title} are not those that this clone saw"
     )
-    return Alarm("rewritten", cause, now, evidence)
+    return Alarm("rewritten", cause)
 
 
 def name_log(origin: str) -> str:
@@ -113,7 +111,7 @@ def name_log(origin: str) -> str:
 def _adopt_reply(history: ServerHistory, reply: Growth, former_key: str | None) -> ServerHistory:
     """Remember the reply's checkpoints. A declared change is adopted too, so that the checks go on meanwhile."""
     restore = history.restore
-    settled_at = history.settled_at or reply.at
+    settled_at = history.settled_at or reply.settled_at
     if (new := reply.restore) is not None:
         earlier = restore or new
         restore = RestoreNotice(

@@ -7,8 +7,10 @@ from msgspec import Struct, structs
 
 from cortex.base import times
 from cortex.base.plurals import format_count
-from cortex.client.history.record import ServerHistory
+from cortex.client.history.record import ServerHistory, format_key, mark_shown
 from cortex.memory.gate import labels
+from cortex.settings import Settings
+from cortex.settings.server_folders import locate_server_folder
 
 T = TypeVar("T")
 
@@ -16,13 +18,18 @@ T = TypeVar("T")
 UNCHECKED_SECONDS = 86_400
 
 FOR_USER = "An agent must leave that to its user."
-FOR_MODEL = "Do not rely on the facts that are marked `server not verified`."
 _ACCEPT = "run `cortex ledger accept`"
+
+
+def announce_history(settings: Settings, history: ServerHistory) -> str | None:
+    """Return the notice for a place where the user sees it. From then on, `ledger accept` can accept it."""
+    mark_shown(locate_server_folder(settings), history)
+    return describe_history(str(settings.url), history)
 
 
 def describe_history(url: str, history: ServerHistory) -> str | None:
     """Return the notice that people must see, with its way on. Return None if all is well."""
-    sentences = list(_list_problems(history))
+    sentences = list(list_problems(history))
     if not sentences:
         return None
     if history.awaits_acceptance and history.missing_writes:
@@ -37,7 +44,7 @@ def describe_history(url: str, history: ServerHistory) -> str | None:
     return f"the server {url}" + " ".join(sentences).removeprefix("It")
 
 
-def _list_problems(history: ServerHistory) -> Iterator[str]:
+def list_problems(history: ServerHistory) -> Iterator[str]:
     if history.alarm is not None:
         yield f"It {history.alarm.cause}."
     if history.former_key is not None:
@@ -51,14 +58,10 @@ def _list_problems(history: ServerHistory) -> Iterator[str]:
             yield "Facts that were recalled or forgotten since then may be back."
     if not history.is_intact:
         yield "It fails its own verification, so its operator must run `cortex ledger verify` and restore a backup."
-    if history.failing_since and times.add_seconds(history.failing_since, seconds=UNCHECKED_SECONDS) < times.now():
-        since = format_time(history.failing_since)
+    failing_since = history.failing_since
+    if failing_since and times.add_seconds(failing_since, seconds=UNCHECKED_SECONDS) < str(history.attempted_at):
+        since = format_time(failing_since)
         yield f"It has not let this clone check its history since {since}: `cortex ledger verify` says why."
-
-
-def format_key(vkey: str | None) -> str:
-    """Return the public key, with which each `log` line of the operator's trust file ends."""
-    return str(vkey).split("+", 2)[-1]
 
 
 def format_time(at: str) -> str:

@@ -20,15 +20,14 @@ HistoryState = Literal[Breach, "failed_verification", "key_rotated", "restored",
 
 _RECORD = "history.json"
 _SEEN = "seen"
+_SHOWN = "shown"
 
 
 class Alarm(Struct, frozen=True):
-    """A contradiction in the server's history. `evidence` is the checkpoint that it had signed before, if any."""
+    """A contradiction in the server's history."""
 
     breach: Breach
     cause: str
-    at: str
-    evidence: str | None = None
 
 
 class RestoreNotice(Struct, frozen=True):
@@ -86,17 +85,49 @@ class ServerHistory(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 def read_history(folder: Path) -> ServerHistory:
     """Read a server's record. One that cannot be read raises the alarm, because it may have held one."""
-    path = folder / _RECORD
     try:
-        return msgspec.json.decode(files.read_start(path, RECORD_BYTES_MAX), type=ServerHistory)
+        return msgspec.json.decode(files.read_start(folder / _RECORD, RECORD_BYTES_MAX), type=ServerHistory)
     except (FileNotFoundError, NotADirectoryError):
         return ServerHistory()
     except (OSError, ValueError, msgspec.DecodeError):
-        return ServerHistory(alarm=Alarm("key_changed", f"cannot be recognized, because {path} is damaged", ""))
+        return make_damaged_history(folder)
+
+
+def make_damaged_history(folder: Path) -> ServerHistory:
+    return ServerHistory(alarm=Alarm("key_changed", f"cannot be recognized, because {folder / _RECORD} is damaged"))
 
 
 def write_history(folder: Path, history: ServerHistory) -> None:
     files.replace_atomically(folder / _RECORD, msgspec.json.encode(history))
+
+
+def list_nodes(history: ServerHistory) -> set[str]:
+    """List the nodes whose logs are known. An origin is its node and a random suffix."""
+    return {origin.rpartition("/")[0] for origin in history.notes}
+
+
+def mark_shown(folder: Path, history: ServerHistory) -> None:
+    """Record that the user was shown an alarm or a new key. It is a file of its own, because hooks take no lock."""
+    if not was_shown(folder, history):
+        with suppress(OSError):  # `ledger accept` then shows it again
+            (folder / _SHOWN).write_bytes(_describe_doubts(history))
+
+
+def was_shown(folder: Path, history: ServerHistory) -> bool:
+    if not (history.alarm or history.former_key):
+        return True
+    with suppress(OSError):
+        return (folder / _SHOWN).read_bytes() == _describe_doubts(history)
+    return False
+
+
+def _describe_doubts(history: ServerHistory) -> bytes:
+    return msgspec.json.encode((history.since, history.alarm, history.former_key and format_key(history.key)))
+
+
+def format_key(vkey: str | None) -> str:
+    """Return the public key, with which each `log` line of the operator's trust file ends."""
+    return str(vkey).split("+", 2)[-1]
 
 
 def note_heads(folder: Path, header: str) -> int:

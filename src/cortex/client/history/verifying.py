@@ -8,7 +8,7 @@ from msgspec import structs
 from cortex.base.plurals import format_count
 from cortex.client.history import accepting, checking, comparing, notices
 from cortex.client.history.checking import HistoryClient
-from cortex.client.history.record import Breach, ServerHistory
+from cortex.client.history.record import Breach, ServerHistory, format_key
 from cortex.errors import Forbidden
 from cortex.ledger.findings import CloneReport, Finding, Verification
 from cortex.ops.verification.run import VotesReport
@@ -45,7 +45,7 @@ async def accept_ledger(client: HistoryClient) -> Verification:
 
 def _add_check(client: HistoryClient, report: Report, history: ServerHistory, taken: str) -> Report:
     url = str(client.settings.url)
-    notice = notices.describe_history(url, history) or ""
+    notice = notices.announce_history(client.settings, history) or ""
     findings = list(report.findings)
     unchecked = list(report.unchecked)
     if history.alarm is not None:
@@ -63,10 +63,10 @@ def _add_check(client: HistoryClient, report: Report, history: ServerHistory, ta
 def _list_checked(history: ServerHistory) -> Iterator[str]:
     if history.problem:
         yield f"nothing, because {history.problem}"
-    elif history.alarm or history.awaits_acceptance:
+    elif history.awaits_acceptance:
         yield "the server's signing key and both ledgers, against what it had seen: they have changed"
     else:
-        yield f"the server signs with the pinned key, {notices.format_key(history.key)}"
+        yield f"the server signs with the pinned key, {format_key(history.key)}"
         yield f"{describe_ledgers(history)} extend all that it has seen since {notices.format_time(history.since)}"
         if history.awaited:
             yield "not yet the newest entries, which this member of the cluster has not received"

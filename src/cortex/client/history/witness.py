@@ -10,10 +10,11 @@ from cortex.base import times
 from cortex.base.ids import shorten_id, to_hex
 from cortex.base.request_base import Request, asks_for_private
 from cortex.base.system.invocation import make_absolute
-from cortex.client.history import accepting, checking, notices, record
+from cortex.client.history import checking, notices, record
 from cortex.client.history.checking import HistoryClient
-from cortex.errors import CortexError, NotFound
+from cortex.errors import Conflict, CortexError, NotFound
 from cortex.ingest.imports.import_request import ImportFiles, ImportReport
+from cortex.memory.gate.labels import UNVERIFIED_ADVICE
 from cortex.memory.model import WrittenFact
 from cortex.memory.recall import briefings
 from cortex.memory.recall.briefings import Briefing
@@ -111,7 +112,7 @@ class Witness:
         notice = notices.describe_history(str(self._client.settings.url), history)
         if notice is None or not (is_briefing or history.marks_facts):
             return response
-        notes = [f"Warning: {notice} {notices.FOR_USER}", *([notices.FOR_MODEL] if history.marks_facts else [])]
+        notes = [f"Warning: {notice} {notices.FOR_USER}", *([UNVERIFIED_ADVICE] if history.marks_facts else [])]
         return (
             _rewrite_briefing(request, response, notes)
             if isinstance(response, Briefing)
@@ -122,7 +123,12 @@ class Witness:
         """Reach the copies of facts that the server has lost. The erasure itself removes those that it still has."""
         copies = recent_writes.list_write_ids(self._folder)
         if copies and not request.list_fact_ids():
-            await accepting.offer_lost_writes(self._client)
+            history = await checking.check_history(self._client)
+            if history.awaits_acceptance and history.missing_writes:
+                raise Conflict(
+                    "nothing was erased: a filter would miss this clone's copies of the facts that the server has lost",
+                    "run `cortex ledger accept` first, or pass the facts' ids",
+                )
         try:
             return await proceed()
         except NotFound as error:

@@ -8,6 +8,7 @@ from msgspec import structs
 from cortex.base import limits, times, token_count
 from cortex.base.quoting import escape_tags
 from cortex.importers.transcripts import cues
+from cortex.memory.gate import labels
 from cortex.memory.model import Fact
 from cortex.memory.prompts import terms
 from cortex.memory.prompts.hook_query import HookFacts
@@ -38,6 +39,9 @@ def write_lines(found: HookFacts, unseen: list[Fact], prompt: str, max_tokens: i
         passage=partial(_find_passage, found, prompt),
         focused=found.passages.keys(),
         links=links,
+        notes=[labels.UNVERIFIED_ADVICE]
+        if any(labels.has_state(fact, "server not verified") for fact in facts)
+        else (),
     )
     briefing = write(max_tokens=max_tokens)
     # The hook escapes tags afterwards, which lengthens a text with much markup.

@@ -6,6 +6,7 @@ from pathlib import Path
 from cortex.base.system.invocation import get_current_folder
 from cortex.client.history import notices, record
 from cortex.integrations.hooks import events, save_queue
+from cortex.memory.gate.labels import UNVERIFIED_ADVICE
 from cortex.memory.prompts.hook_query import HookFacts
 from cortex.settings import Settings, get_default_project
 from cortex.settings.server_folders import locate_server_folder
@@ -25,7 +26,7 @@ def mark_facts(settings: Settings, selected: HookFacts) -> HookFacts:
 def describe_history(settings: Settings) -> tuple[str | None, str | None]:
     """Return the notice for the user, and the advice for the model."""
     history = record.read_history(locate_server_folder(settings))
-    return notices.describe_history(str(settings.url), history), notices.FOR_MODEL if history.marks_facts else None
+    return notices.announce_history(settings, history), UNVERIFIED_ADVICE if history.marks_facts else None
 
 
 def start_check(settings: Settings, flags: dict[str, str], folder: Path) -> None:

@@ -52,6 +52,7 @@ _LABELS: dict[State, str] = {
     "unshared edit": "unshared edit of the shared fact ",
     "server not verified": "server not verified",
 }
+UNVERIFIED_ADVICE = "Do not rely on the facts from your team's server. They are marked `server not verified`."
 # The states that say where a rule applies, and cast no doubt on it.
 SCOPES: frozenset[State | None] = frozenset({"scoped", "widened"})
 
@@ -103,6 +104,6 @@ def label_included(fact: F, overriding_id: str | None = None) -> F:
 
 
 def list_doubts(fact: Fact) -> list[str]:
-    """Return the labels that must go with a fact's text wherever it is quoted: those that keep it out of briefings."""
-    doubts = [caveat for caveat in fact.caveats if _find_state(caveat) in WITHHELD["derived"]]
+    """Return the labels that must go with a fact's text wherever it is quoted. Most keep it out of briefings."""
+    doubts = [caveat for caveat in fact.caveats if _find_state(caveat) in (*WITHHELD["derived"], "server not verified")]
     return ["disputed", *doubts] if fact.verdict == "disputed" else doubts

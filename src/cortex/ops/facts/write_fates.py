@@ -16,12 +16,12 @@ from cortex.memory.subscriptions.feed import Digest, RemoteId
 from cortex.memory.versions import versions
 from cortex.ops.node_state import restores
 
-WRITES_MAX = 10_000
+WRITES_MAX = 5_000
 
 # `withdrawn`: someone erased, edited, ended or refuted it. `missing`: the server has no trace of it.
 WriteFate = Literal["withdrawn", "missing"]
 
-_REVISION = "SELECT 1 FROM revision WHERE fact_id = ? AND recorded_at = ?"
+_REVISION = "SELECT content FROM revision WHERE fact_id = ? AND recorded_at = ?"
 
 
 class WriteMark(Struct, frozen=True, forbid_unknown_fields=True):
@@ -33,8 +33,11 @@ class WriteMark(Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def mark_write(fact: Fact) -> WriteMark:
-    digest = hashlib.sha256(f"{fact.id}\n{fact.content}".encode()).hexdigest()[:16]
-    return WriteMark(fact.id, fact.recorded_at, digest)
+    return WriteMark(fact.id, fact.recorded_at, _digest_text(fact.id, fact.content))
+
+
+def _digest_text(fact_id: str, text: object) -> str:
+    return hashlib.sha256(f"{fact_id}\n{text}".encode()).hexdigest()[:16]
 
 
 def read_fates(tx: Tx, writes: Iterable[WriteMark], reach: ProjectAccess, now: str) -> dict[str, WriteFate]:
@@ -53,5 +56,6 @@ def _read_fate(tx: Tx, write: WriteMark, reach: ProjectAccess, now: str) -> Writ
         is_waiting = fact.retired_at is None and fact.valid_from > now
         applies = is_waiting or versions.is_current(tx, fact.id, now)
         return None if applies and not is_resolved_false(fact) else "withdrawn"
-    was_edited = query_value(tx, _REVISION, (write.id, write.recorded_at)) is not None
+    # If someone has tampered with the revision itself, the copy is the only true text.
+    was_edited = _digest_text(write.id, query_value(tx, _REVISION, (write.id, write.recorded_at))) == write.digest
     return "withdrawn" if was_edited or restores.was_recalled(tx, write.id, write.recorded_at) else "missing"

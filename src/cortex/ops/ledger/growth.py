@@ -42,11 +42,16 @@ class Growth(Result, frozen=True, kw_only=True):
 
     key: Annotated[str, Meta(max_length=400)]
     logs: Annotated[dict[Origin, GrownLog], Meta(max_length=KNOWN_HEADS_MAX + heads.HEADS_MAX)]
-    at: Annotated[StoredTime, Meta(description="The server's time.")]
+    settled_at: Annotated[StoredTime, Meta(description="The `since` with which a new clone learns of later restores.")]
     is_member: Annotated[bool, Meta(description="True in a cluster, whose members may lag behind each other.")]
     is_intact: Annotated[bool, Meta(description="False if the server's own last verification found tampering.")]
     restore: Annotated[DeclaredRestore | None, Meta(description="The restores after the request's `since`.")] = None
     fates: Annotated[dict[str, WriteFate], Meta(description="The writes that the server no longer serves.")] = {}
+
+    def __post_init__(self) -> None:
+        restore_times = (self.restore.restored_at, self.restore.backup_at) if self.restore else ()
+        if not all(map(times.is_stored, (self.settled_at, *restore_times))):
+            raise ValueError("invalid time")
 
 
 class ProveGrowth(Request[Growth], frozen=True, kw_only=True):
@@ -86,11 +91,13 @@ async def prove_growth(ctx: Context, request: ProveGrowth) -> Growth:
         # The members of a cluster share the key of the vote ledger. A single server has only one key.
         seed = ctx.node_key.read_seed(vote_logs.get_origin_prefix(""))
         logs = {origin: _prove_log(tx, checkpoint.Signer(origin, seed), known) for origin, known in sizes.items()}
+        is_member = journal.read_ordering(tx) != "local"
         return Growth(
             key=checkpoint.Signer(latest[0].origin, seed).vkey,
             logs={origin: log for origin, log in logs.items() if log is not None},
-            at=times.now(),
-            is_member=journal.read_ordering(tx) != "local",
+            # A member does not know when the others were restored.
+            settled_at=times.now() if is_member else times.from_micros(restores.read_era(tx)),
+            is_member=is_member,
             is_intact=not run_history.has_found_tampering(tx, ctx.settings.home, ctx.database.path),
             restore=restores.find_restore(tx, request.since) if request.since else None,
             fates=write_fates.read_fates(tx, request.writes, ctx.reach, now),

@@ -29,8 +29,8 @@ INTEGRITY_CHECKS_MAX = 10_000
 
 # These findings say nothing about the database. Any caller can supply receipts.
 _NOT_TAMPERING = {UNCHECKED, "UNFINISHED", "RECEIPT_MISSING", "PROMISE_BROKEN"}
-# Witnesses report these for good after a restore, which the clones know of.
-_AFTER_RESTORE = {"ROLLBACK", "HISTORY_REWRITTEN", "SPLIT_VIEW"}
+# Witnesses report these for good after a restore, which the clones know of. The vote ledger keeps its origin.
+_AFTER_RESTORE = {"transactions": {"ROLLBACK"}, "votes": {"ROLLBACK", "HISTORY_REWRITTEN", "SPLIT_VIEW"}}
 
 # The passes of a complete verification of each log.
 PASSES = {"transactions": facts_log.PASSES, "votes": votes_log.PASSES}
@@ -111,13 +111,14 @@ def iter_complete_runs(tx: Tx, log: str, *, full: bool) -> Iterator[EndedRun]:
 
 def has_found_tampering(tx: Tx, home: Path, database: Path) -> bool:
     """Check whether a verification has found tampering that no full verification has cleared since."""
-    if restores.find_restore(tx) is not None:
-        return any(_has_failed(tx, log, _NOT_TAMPERING | _AFTER_RESTORE) for log in PASSES)
-    if any(_has_failed(tx, log, _NOT_TAMPERING) for log in PASSES):
+    is_restored = restores.find_restore(tx) is not None
+    if any(_has_failed(tx, log, _NOT_TAMPERING | (_AFTER_RESTORE[log] if is_restored else set())) for log in PASSES):
         return True
-    # Whoever edited the database may have deleted the run too.
+    # Whoever edited the database may have deleted the failed run too.
     alarmed_at = load_alarm_times(home, database, "transactions").some_at
-    return bool(alarmed_at) and all(log.whole_at < alarmed_at for log in verified_state.load(home, database).logs)
+    if not alarmed_at or _has_failed(tx, "transactions", _NOT_TAMPERING):
+        return False
+    return all(log.whole_at < alarmed_at for log in verified_state.load(home, database).logs)
 
 
 def _has_failed(tx: Tx, log: str, ignored: set[str]) -> bool:
