@@ -79,7 +79,7 @@ def test_correction_that_a_lost_disk_undid_replaces_the_old_text_again(company, 
         ben.store(NEW, "--replaces", fact_id)
     company.lose_database(backup)
 
-    assert "Facts that were recalled or forgotten since then may be back" in ben.run("status")
+    assert "Facts that were corrected, retracted or forgotten may be back" in ben.run("status")
     ben.run("ledger", "accept")
     assert list_offers(ben) == [NEW]
     share_offers(ben)
@@ -253,3 +253,21 @@ def test_disconnecting_one_project_removes_only_its_copies(company):
 
     assert has_text(ben, OLD)
     assert not has_text(ben, "zebrafinch")
+
+
+@pytest.mark.parametrize("is_shared", [False, True])
+def test_erasure_reaches_an_offer_until_it_is_shared(company, is_shared):
+    ben = company.join("ben")
+    original = company.server.store(OLD, project=SHOP)
+    backup = company.back_up()
+    ben.run("revise", original.id, ZEBRA)
+    company.lose_database(backup)
+    ben.run("ledger", "accept")
+    if is_shared:
+        share_offers(ben)
+    company.server.call(ForgetFact(id=original.id))
+
+    assert read_state(ben) == "ok"
+
+    assert list_texts(company) == ([ZEBRA] if is_shared else [])
+    assert has_text(ben, "zebrafinch") == is_shared

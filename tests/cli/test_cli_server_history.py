@@ -76,12 +76,15 @@ def test_rewritten_history_is_reported_everywhere_until_it_is_accepted(company):
 
     assert notice.startswith(f"Cortex: the server {company.server.url} has rewritten its history")
     assert MARK in next(line for line in briefing.splitlines() if NONE in line)
-    assert "Do not rely on the facts" in briefing
+    assert "Do not rely on any fact" in briefing
     assert "WARNING: the server" in ana.run("status")
     assert "has rewritten its history" in ana.run("doctor", code=1)
     assert "FAIL HISTORY_REWRITTEN" in ana.run("ledger", "verify", code=1)
     assert ana.ask("search", "refunds")["hits"][0]["fact"]["caveats"] == [MARK]
     assert MARK in next(line for line in ana.run("recall").splitlines() if NONE in line)
+    assert "has rewritten its history" in run_hook(ana, "BeforeAgent", "first", prompt="Hello there")
+    assert "has rewritten its history" not in run_hook(ana, "BeforeAgent", "first", prompt="Hello again")
+    run_hook(ana, "BeforeAgent", "third", prompt="Hello there")
     assert run_hook(ana, "BeforeAgent", "third", prompt="Do refunds need no approval?").count(MARK) == 2
     assert "warning: the server" in ana.run("connect", company.server.url, "--yes")
 

@@ -41,8 +41,8 @@ async def accept_history(client: HistoryClient) -> tuple[ServerHistory, list[str
         if accepted.alarm is not None:
             raise Conflict(f"cannot accept the history of {url}: it {accepted.alarm.cause}", "ask its operator")
         for write in lost:  # If this is interrupted and repeated, a fact that is stored again is a duplicate.
-            await client.call(_build_offer(write))
-            recent_writes.remove_writes(folder, [write.fact.id])
+            offer = await client.call(_build_offer(write))
+            recent_writes.replace_with_offer(folder, write.fact.id, offer.id)
         record.write_history(folder, accepted)
         lines = [f"accepted the present history of {url}, and its signing key {record.format_key(accepted.key)}"]
         lines += notices.list_problems(history)
@@ -75,6 +75,8 @@ def _describe_losses(folder: Path, history: ServerHistory, lost: list[RecentWrit
     for project, count in Counter(write.fact.project for write in lost).items():
         command = shlex.join(["cortex", "review", "--kind", "unshared", "--project", project])
         yield f"the server lacks {format_count(count, 'fact')} that you stored; `{command}` offers to share each again"
+    if lost and (history.alarm or (history.restore and history.restore.is_blind)):
+        yield "check them first: the server cannot tell whether a colleague had retracted or forgotten one"
     # Without a declared restore, the time to which the server went back is unknown.
     since = history.restore.backup_at if history.restore and not history.alarm else ""
     for recent in recent_writes.list_imports(folder):

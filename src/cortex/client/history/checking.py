@@ -14,11 +14,13 @@ from cortex.base.request_base import Request
 from cortex.base.system import file_lock, private_files
 from cortex.client.history import comparing, record
 from cortex.client.history.record import ServerHistory
-from cortex.errors import Corrupt, CortexError, Unavailable
+from cortex.errors import Corrupt, CortexError, NotFound, Unavailable
 from cortex.ledger.heads import Head
 from cortex.ops.client import recent_writes
 from cortex.ops.client.recent_writes import RecentWrite
-from cortex.ops.facts.write_fates import WRITES_MAX, WriteFate, mark_write
+from cortex.ops.facts.read import ShowFact
+from cortex.ops.facts.write import ForgetFact
+from cortex.ops.facts.write_fates import WRITES_MAX, WriteFate, WriteMark, mark_write
 from cortex.ops.ledger.growth import Growth, ProveGrowth
 from cortex.settings import Settings
 from cortex.settings.connections import Connection, read_connections
@@ -60,9 +62,27 @@ async def check_history(client: HistoryClient) -> ServerHistory:
     """Check the server's history now. A failure is not raised, but is in the record's `problem`."""
     try:
         async with lock_history(client.settings) as folder:
-            return (await run_check(client, folder)).history
-    except Unavailable as error:
+            history = (await run_check(client, folder)).history
+        if history.problem is None:
+            await _erase_offers(client, folder)
+    except CortexError as error:
         return structs.replace(record.read_history(locate_server_folder(client.settings)), problem=error.message)
+    return history
+
+
+async def _erase_offers(client: HistoryClient, folder: Path) -> None:
+    """Erase the private facts that were made from lost writes, if someone has since erased their originals."""
+    offers = recent_writes.map_offers(folder)
+    if not offers:
+        return
+    marks = [WriteMark(fact_id, "", "") for fact_id in list(offers)[:WRITES_MAX]]
+    fates = (await _send(client, ProveGrowth(writes=marks))).fates
+    for fact_id in (fact_id for fact_id in offers if fates.get(fact_id) == "erased"):
+        with suppress(NotFound):
+            # Once it is shared, it has another id and is a fact of its own.
+            if (await client.call(ShowFact(id=offers[fact_id]))).id == offers[fact_id]:
+                await client.call(ForgetFact(id=offers[fact_id]))
+        recent_writes.remove_offer(folder, fact_id)
 
 
 @asynccontextmanager
@@ -157,9 +177,9 @@ async def _complete_fates(
 
 
 def _settle_writes(folder: Path, writes: list[RecentWrite], fates: dict[str, WriteFate]) -> list[RecentWrite]:
-    """Remove the copies of withdrawn facts, and return those of missing ones."""
+    """Remove the copies of erased and withdrawn facts, and return those of missing ones."""
     affected = [write for write in writes if write.fact.id in fates]
     # Another process may have revised or erased a fact since the request.
     unchanged = [write for write in affected if recent_writes.read_write(folder, write.fact.id) == write]
-    recent_writes.remove_writes(folder, (write.fact.id for write in unchanged if fates[write.fact.id] == "withdrawn"))
+    recent_writes.remove_writes(folder, (write.fact.id for write in unchanged if fates[write.fact.id] != "missing"))
     return [write for write in unchanged if fates[write.fact.id] == "missing"]

@@ -18,6 +18,7 @@ T = TypeVar("T")
 UNCHECKED_SECONDS = 86_400
 
 FOR_USER = "An agent must leave that to its user."
+_MAY_BE_BACK = "Facts that were corrected, retracted or forgotten may be back, and so may people who had left."
 _ACCEPT = "run `cortex ledger accept`"
 
 
@@ -47,15 +48,17 @@ def describe_history(url: str, history: ServerHistory) -> str | None:
 def list_problems(history: ServerHistory) -> Iterator[str]:
     if history.alarm is not None:
         yield f"It {history.alarm.cause}."
+        if history.alarm.breach != "key_changed":
+            yield _MAY_BE_BACK
     if history.former_key is not None:
         yield f"It has declared a new signing key, {format_key(history.key)}."
     if (restore := history.restore) is not None:
         yield (
-            f"It was restored from a backup on {format_time(restore.restored_at)}, "
-            f"which undid the changes after {format_time(restore.backup_at)}."
+            f"It was restored from a backup on {format_time(restore.restored_at)}, so the facts, votes and pins from"
+            f" after {format_time(restore.backup_at)} may be missing."
         )
-        if restore.is_blind:
-            yield "Facts that were recalled or forgotten since then may be back."
+        if restore.is_blind and history.alarm is None:
+            yield _MAY_BE_BACK
     if not history.is_intact:
         yield "It fails its own verification, so its operator must run `cortex ledger verify` and restore a backup."
     failing_since = history.failing_since

@@ -364,6 +364,8 @@ def _run_action(
         if not event.subagent and recall.has_run_learn(config):
             _run_logging_errors(words, lambda: texts.extend(recall.deliver_learned(event, config)))
         _run_logging_errors(words, lambda: texts.extend(recall.answer_prompt(event, config)))
+        if not event.subagent:
+            _run_logging_errors(words, lambda: _mention_history(event, config, texts, notices))
         return texts
     home = settings.home()
     if action == "compact":
@@ -462,15 +464,20 @@ def _answer_start(
 
 
 def _mention_history(event: Event, config: settings.Settings, notes: list[str], notices: list[str]) -> None:
-    """Report what the last check of the server's history found. The model must know why facts are marked."""
+    """Report what the last check of the server's history found. A prompt reports only what is new to its session."""
     if not config.is_connection:
         return
     from cortex.integrations.hooks import server_history  # only a connected project needs it
 
     notice, advice = server_history.describe_history(config)
-    if notice is not None:
+    if notice is None:
+        return
+    with sessions.open_session_state(settings.home(), event.session) as state:
+        was_told = state.knows_history
+        state.knows_history = True
+    if not (was_told and get_action(event.name) == "prompt"):
         _tell_user(event, f"Cortex: {notice}", notes, notices)
-    notes += filter(None, [advice])
+        notes += filter(None, [advice])
 
 
 def _start_history_check(event: Event, config: settings.Settings, flags: dict[str, str]) -> None:

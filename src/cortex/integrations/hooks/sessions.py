@@ -70,6 +70,8 @@ class Session(Struct):
     omitted_rules: list[str] = []
     # True if the user has been told that the server's facts, or those of a database, are missing.
     knows_outage: bool = False
+    # True if it was told that the server's history has changed.
+    knows_history: bool = False
     # The counts of stored lessons, rules and candidates, and of reminders to store something.
     lessons: int = 0
     rules: int = 0

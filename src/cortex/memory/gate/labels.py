@@ -52,7 +52,7 @@ _LABELS: dict[State, str] = {
     "unshared edit": "unshared edit of the shared fact ",
     "server not verified": "server not verified",
 }
-UNVERIFIED_ADVICE = "Do not rely on the facts from your team's server. They are marked `server not verified`."
+UNVERIFIED_ADVICE = "Do not rely on any fact from the team's server. They are now marked `server not verified`."
 # The states that say where a rule applies, and cast no doubt on it.
 SCOPES: frozenset[State | None] = frozenset({"scoped", "widened"})
 

@@ -20,6 +20,7 @@ COPY_DAYS = 30
 
 _FACTS = "writes"
 _IMPORTS = "imports"
+_OFFERS = "offers"
 
 
 class RecentWrite(Struct, frozen=True):
@@ -46,6 +47,21 @@ def keep_write(folder: Path, fact: Fact, replaced: Iterable[str], *, is_durable:
         _locate_write(folder, fact.id), msgspec.json.encode(RecentWrite(plain, replaces)), is_durable=is_durable
     )
     remove_writes(folder, replaced)
+
+
+def replace_with_offer(folder: Path, fact_id: str, private_id: str) -> None:
+    """Keep only the id of the private fact that now has a copy's text, so that an erasure can still reach it."""
+    _write_file(folder / _OFFERS / Path(fact_id).name, private_id.encode(), is_durable=True)
+    remove_writes(folder, [fact_id])
+
+
+def map_offers(folder: Path) -> dict[str, str]:
+    """Map the server's id of each offered fact to its private id."""
+    return {path.name: path.read_text() for path in (folder / _OFFERS).glob("[!.]*")}
+
+
+def remove_offer(folder: Path, fact_id: str) -> None:
+    files.remove_file(folder / _OFFERS / fact_id)
 
 
 def keep_import(folder: Path, recent: RecentImport) -> None:
@@ -98,7 +114,7 @@ def remove_writes(folder: Path, fact_ids: Iterable[str]) -> None:
 def remove_expired(folder: Path) -> None:
     """Remove the copies that are older than COPY_DAYS. Raises OSError."""
     oldest = time.time() - COPY_DAYS * 86_400
-    for path in (*(folder / _FACTS).glob("*"), *(folder / _IMPORTS).glob("*")):
+    for path in (path for kind in (_FACTS, _IMPORTS, _OFFERS) for path in (folder / kind).glob("*")):
         if (status := files.stat_or_none(path)) and status.st_mtime < oldest:
             files.remove_file(path)
 

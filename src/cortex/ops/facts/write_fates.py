@@ -18,8 +18,8 @@ from cortex.ops.node_state import restores
 
 WRITES_MAX = 5_000
 
-# `withdrawn`: someone erased, edited, ended or refuted it. `missing`: the server has no trace of it.
-WriteFate = Literal["withdrawn", "missing"]
+# `withdrawn`: someone edited, ended or refuted it. `missing`: the server has no trace of it.
+WriteFate = Literal["erased", "withdrawn", "missing"]
 
 _REVISION = "SELECT content FROM revision WHERE fact_id = ? AND recorded_at = ?"
 
@@ -50,8 +50,9 @@ def _read_fate(tx: Tx, write: WriteMark, reach: ProjectAccess, now: str) -> Writ
     try:
         fact = lookup.get_current(tx, lookup.resolve(tx, write.id, reach))
     except NotFound as error:
-        is_withdrawn = error.reason == "forgotten" or restores.was_recalled(tx, write.id, write.recorded_at)
-        return "withdrawn" if is_withdrawn else "missing"
+        if error.reason == "forgotten":
+            return "erased"
+        return "withdrawn" if restores.was_recalled(tx, write.id, write.recorded_at) else "missing"
     if mark_write(fact).digest == write.digest:
         is_waiting = fact.retired_at is None and fact.valid_from > now
         applies = is_waiting or versions.is_current(tx, fact.id, now)
