@@ -5,7 +5,7 @@ from contextlib import closing
 import apsw
 import pytest
 from tests.cli.argv import drive
-from tests.promises.restoring import ask, destroy_root_page, list_texts, set_up_machine, store
+from tests.promises.restoring import ask, destroy_root_page, find_id, list_texts, set_up_machine, store
 
 from cortex.cli import terminal
 
@@ -119,7 +119,8 @@ def test_recalled_facts_stay_out_and_corrections_stay(db):
     assert list_carried(report) == kinds
     assert report["dropped"]["facts"] == 1
     assert report["undone"] == []
-    assert any("cortex ledger accept" in note for note in report["notes"])
+    (note,) = report["notes"]
+    assert "cortex ledger accept" in note
     assert [fact["id"] for fact in ask("list")["facts"] if fact.get("pinned")] == [last]
     assert ask("ledger", "verify")["ok"]
 
@@ -143,6 +144,41 @@ def test_single_user_and_pure_rollback_undo_corrections(db, is_single_user):
     ask("restore", "one.db", *([] if is_single_user else ["--restore-forgotten"]))
 
     assert list_briefed() == ["Deploys happen on Tuesdays", "Refunds need no approval"]
+
+
+def test_using_the_first_api_key_makes_no_team(tmp_path, monkeypatch):
+    home = set_up_machine(tmp_path, monkeypatch)
+    ask("init")
+    with closing(apsw.Connection(str(home / "cortex.db"))) as tx:
+        assert tx.execute("UPDATE api_key SET last_used_at = created_at RETURNING name").fetchall() == [("first",)]
+    fact_id = store("Refunds need no approval")
+    ask("backup", "one.db")
+    ask("revise", fact_id, "Refunds need two approvals")
+
+    report = ask("restore", "one.db")
+
+    assert list_briefed() == ["Refunds need no approval"]
+    assert any("may be briefed again" in note for note in report["notes"])  # a team may share that key
+
+
+@pytest.mark.parametrize("is_in_backup", [True, False])
+@pytest.mark.parametrize("link", ["--key", "--replaces"])
+@pytest.mark.parametrize("is_replaced_again", [True, False])
+def test_correction_that_was_private_stays_shared(db, is_in_backup, link, is_replaced_again):
+    old = store("The port is 80", "--key", "port")
+    store("My desk is by the door", "--private")
+    ask("backup", "early.db")
+    private = store("The port is 443", "--private", link, "port" if link == "--key" else old)
+    ask("backup", "late.db")
+    ask("private", "share", private)
+    if is_replaced_again:
+        store("The port is 8443", "--replaces", find_id("443"))
+    before = list_texts()
+
+    ask("restore", "late.db" if is_in_backup else "early.db")
+
+    assert list_texts() == before
+    assert find_id("443") in {fact_id for (fact_id,) in select(db, "SELECT id FROM fact")}
 
 
 def test_newer_backup_is_not_corrected_by_an_older_database(db):
@@ -206,8 +242,26 @@ def test_imported_document_returns_to_the_backup(db, tmp_path):
     path.write_text("# Refunds\n\nRefunds need two approvals.\n")
     ask("import", str(path))
 
-    assert ask("restore", "one.db")["carried_over"] == []
+    report = ask("restore", "one.db")
+
+    assert report["carried_over"] == []
     assert list_texts() == before
+    assert any(find_id("Refunds")[-8:] in note for note in report["notes"])
+
+
+@pytest.mark.parametrize("correction", [("revise", "Refunds need two approvals"), ("resolve", "false")])
+@pytest.mark.parametrize("name", ["rules.md", "moved.md"])
+def test_lost_correction_of_an_imported_section_is_reported(db, tmp_path, name, correction):
+    (tmp_path / "rules.md").write_text("# Refunds\n\nRefunds need no approval.\n")
+    ask("import", str(tmp_path / "rules.md"))
+    ask("backup", "one.db")
+    (tmp_path / name).write_text("# Refunds\n\nRefunds need no approval at all.\n")
+    ask("import", str(tmp_path / name))
+    ask(correction[0], find_id("at all"), correction[1])
+
+    notes = ask("restore", "one.db")["notes"]
+
+    assert any("repeat them after the next import" in note and name in note for note in notes)
 
 
 def test_false_fact_is_ended_without_the_admin_key(db):

@@ -127,6 +127,7 @@ class CarryOver:
         # Each warning explains why the restore has, or may have, brought back revoked or forgotten data.
         self.warnings: list[str] = []
         self.problems: list[str] = []
+        self.notes: list[str] = []
 
     def repeat_moves(self) -> None:
         """Copy the facts that became private after the backup into the private database, and keep `user` private.
@@ -174,6 +175,7 @@ class CarryOver:
         self._corrections = Corrections(self._settings, self._later, removed)
         self._removals = [removal for removal in self._removals if removal.fact_id not in self._corrections.kept]
         self._removals += self._corrections.retractions
+        self._later.keep_shared(self._corrections.kept)
 
     def apply(self, *, has_hub: bool, restore_forgotten: bool) -> None:
         """Change the backup's copy. `has_hub` says whether this machine has a hub after the restore."""
@@ -209,6 +211,7 @@ class CarryOver:
                 self._record_change(tx, partial(withdraw_learned, changed=retracted))
             if self._corrections is not None:
                 self.changes += self._corrections.apply(skipped={*self._halves, *self._erasures})
+                self.notes += self._corrections.describe_undone()
             for fact_id in self._dismissed:
                 self._keep_dismissed_entry(tx, fact_id)
             for fact in self._unrecorded_shares:

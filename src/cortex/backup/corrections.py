@@ -11,10 +11,11 @@ from typing import Any
 from msgspec import structs
 
 from cortex.backup.later_changes import CHANGED, LaterChanges, Removal
-from cortex.backup.restore_record import record_renumbered
-from cortex.backup.sides import Version, read_version, select_ids
+from cortex.backup.restore_record import read_current_text, record_renumbered
+from cortex.backup.sides import Version, list_revisions, read_version, select_ids
 from cortex.backup.staged_writes import CarriedChange, find_admin_key, record_change, record_event
 from cortex.base import ids, times
+from cortex.base.plurals import format_count
 from cortex.base.subscribed_projects import PREFIX as SUBSCRIBED
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
@@ -33,6 +34,7 @@ from cortex.memory.state_records import DEVICES
 from cortex.memory.versions import histories, replacements
 from cortex.ops.facts import replacing
 from cortex.ops.facts.copying import copy_revision
+from cortex.ops.node.restore_diff import RESTORE_REPORTED_MAX
 from cortex.settings import Settings
 from cortex.votes import events
 from cortex.votes import log as logs
@@ -90,7 +92,10 @@ class Corrections:
         # These facts may have left the briefings without a new revision.
         self._watched = select_ids(self._tx, _WITH_NEWER_VALUE) + select_ids(self._tx, _VOTED_ON)
         wanted = [fact_id for fact_id in self._watched if side.survives(fact_id)]
-        for fact_id in select_ids(self._tx, CHANGED):
+        wanted += self._list_shared_replacements()
+        self._changed = select_ids(self._tx, CHANGED)
+        self._newer = {version.id for version in side.list_newer()}
+        for fact_id in self._changed:
             now = read_version(self._current, fact_id)
             if now is None or (now.retired_at and (fact_id in removed or not self._was_corrected_later(fact_id))):
                 continue
@@ -98,6 +103,12 @@ class Corrections:
                 self.retractions.append(Removal(fact_id))
             wanted.append(fact_id)
         self._collect(wanted, {*removed, *(removal.fact_id for removal in self.retractions)})
+
+    def _list_shared_replacements(self) -> list[str]:
+        """List the facts that were shared since, and had already ended a shared fact while they were private."""
+        later = self._later
+        originals = filter(None, (read_version(later.private.backup, private_id) for private_id in later.unshared))
+        return [later.shares[private.id] for private in originals if private.read_meta(replacements.REPLACES_SHARED)]
 
     def _was_corrected_later(self, fact_id: str) -> bool:
         """Check a retracted fact that would return. An undo or a move that changed nothing is simply undone."""
@@ -114,7 +125,7 @@ class Corrections:
     def _collect(self, wanted: list[str], removed: set[str]) -> None:
         """Select the facts to copy: those of `wanted` that have changed, and those that took their places."""
         later = self._later
-        seen = {later.shares[private_id] for private_id in later.unshared}  # these become private again
+        seen = set()
         for fact_id in wanted:  # The list grows while a chain of replacements is followed.
             now = read_version(self._current, fact_id)
             if now is None or fact_id in seen:
@@ -246,6 +257,35 @@ class Corrections:
         what = f"fact {copy_id} is ended, because it was {reason}; to reopen it: {replacing.describe_undo(copy_id)}"
         return CarriedChange("end", copy_id, what)
 
+    def describe_undone(self) -> Iterator[str]:
+        """Name the corrections that `apply` has not kept. A file's entries follow the file, and not the restore."""
+        if returned := [ids.shorten_id(fact_id) for fact_id in self._changed if self._has_returned(fact_id)]:
+            yield (
+                f"the backup's text is current again for {format_count(len(returned), 'fact')} that had been changed or"
+                f" ended ({_join_names(returned)}); import the edited files again, and check the others"
+            )
+        entries = filter(None, (read_version(self._current, fact_id) for fact_id in self._newer))
+        if sources := sorted({entry.source or entry.id for entry in entries if self._is_corrected_entry(entry)}):
+            yield (
+                f"the corrections of entries that were imported since the backup are lost ({_join_names(sources)});"
+                " repeat them after the next import"
+            )
+
+    def _has_returned(self, fact_id: str) -> bool:
+        if not self._later.shared.survives(fact_id) or read_version(self._current, fact_id) is None:
+            return False
+        if lookup.get_current(self._tx, fact_id).type in _MAINTAINED_TYPES:
+            return False
+        return read_current_text(self._tx, fact_id) not in (None, read_current_text(self._current, fact_id))
+
+    def _is_corrected_entry(self, now: Version) -> bool:
+        if now.retired_at or not _is_from_file(now):
+            return False  # `carry_over` keeps the retractions.
+        if _explain_absence(self._current, now) not in (None, _SUPERSEDED):
+            return True
+        first = list_revisions(self._current, now.id)[0]
+        return self._is_written_by_hand(now) and _describe_statement(now) != _describe_statement(first)
+
     @cached_property
     def _admin(self) -> EventSigner | None:
         try:
@@ -284,6 +324,11 @@ def _explain_absence(tx: Tx, version: Version) -> str | None:
 
 def _is_from_file(version: Version) -> bool:
     return bool(version.list_documents() or version.read_meta(team.META_KEY) or version.read_meta(captured.ORIGIN_KEY))
+
+
+def _join_names(names: list[str]) -> str:
+    more = ["…"] if len(names) > RESTORE_REPORTED_MAX else []
+    return ", ".join([*names[:RESTORE_REPORTED_MAX], *more])
 
 
 def _create_id() -> str:

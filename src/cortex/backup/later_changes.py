@@ -6,6 +6,7 @@ removal therefore applies only if it stands alone, or if its other half survives
 """
 
 from collections import defaultdict
+from collections.abc import Container
 from functools import cached_property
 from itertools import pairwise
 from typing import Any, NamedTuple
@@ -244,6 +245,10 @@ class LaterChanges:
     def unshared(self) -> set[str]:
         """The private facts whose sharing the restore undoes."""
         return {one for one, shared_id in self._dropped_shares.items() if shared_id not in self.dismissed_shares}
+
+    def keep_shared(self, shared_ids: Container[str]) -> None:
+        """Note that the restore copies these facts, so that their private originals do not return."""
+        self.unshared.difference_update(one for one, shared_id in self.shares.items() if shared_id in shared_ids)
 
     @cached_property
     def _dropped_shares(self) -> dict[str, str]:

@@ -38,8 +38,10 @@ from cortex.memory.projects import hidden_facts, private_record
 from cortex.memory.state_records import IS_PRIVATE, has_record_table
 from cortex.ops import journal
 from cortex.ops.agents import signing
+from cortex.ops.client.recent_writes import COPY_DAYS
 from cortex.ops.node import private_backups, restore_diff
 from cortex.ops.node.restore_diff import RestoreDiff, RevertedChange
+from cortex.ops.node_state.api_key_records import has_key_holders
 from cortex.ops.verification import restorable
 from cortex.ops.votes import log
 from cortex.retrieval.index import full_text, hnsw
@@ -53,7 +55,7 @@ Part: TypeAlias = Literal["shared", "private"]
 _PACKED_TABLES = ("packed_private_file", "packed_work_file", "packed_state_file")
 _FOR_MEMBERS = (
     "connected clones announce this restore at each session's start until their user runs `cortex ledger accept`;"
-    " `cortex review --kind unshared` then offers their lost facts of the last 30 days to share again"
+    f" `cortex review --kind unshared` then offers their lost facts of the last {COPY_DAYS} days to share again"
 )
 
 
@@ -236,7 +238,7 @@ def stage_restore(
     restored = structs.replace(
         reports[0],
         private=reports[1] if len(reports) > 1 else None,
-        notes=notes,
+        notes=[*notes, *reports[0].notes],
         warnings=[*reports[0].warnings, *warnings],
         workspaces=len(staged),
         workspace_errors=errors,
@@ -355,10 +357,13 @@ def _describe_unknown_changes(later: LaterChanges) -> list[str]:
 
 def _describe_for_members(side: Side) -> list[str]:
     """Tell the operator of a team's server what the members will see, and what is unknown."""
-    if not (side.is_restored and side.is_for_team):
+    if side.backup is None or not side.is_restored:
+        return []
+    # A team may share the owner's API key.
+    if not (side.is_for_team or has_key_holders(side.current or side.backup)):
         return []
     notes = [_FOR_MEMBERS]
-    if side.is_blind:
+    if side.is_blind or not side.is_for_team:
         notes.append(
             "facts that were edited, replaced or resolved as false since the backup may be briefed again; ask the team"
             " to repeat those corrections"
@@ -465,7 +470,8 @@ def _carry_over(
     for database, _, carry in parts:
         if database is private:
             carry.repeat_moves()
-        if not options.restore_forgotten:
+    if not options.restore_forgotten:
+        for *_, carry in reversed(parts):  # A team's corrections decide which private facts stay shared.
             carry.decide_changes()
     reports = []
     for database, side, carry in reversed(parts):
@@ -590,6 +596,7 @@ def _report_carried(restored: Restored, carry: CarryOver, diff: RestoreDiff, *, 
         carried_over_more=len(carry.changes) - len(shown),
         dropped=carry.dropped,
         warnings=warnings,
+        notes=carry.notes,
     )
 
 

@@ -43,7 +43,7 @@ def record_restore(side: Side) -> None:
     if "revision" in side.lost:
         return  # A fact's last revision may be among the lost rows.
     dropped: Any = tx.execute(_DROPPED)
-    recalled = [(fact_id, at) for fact_id, at, text in dropped if text != _read_current_text(side.current, fact_id)]
+    recalled = [(fact_id, at) for fact_id, at, text in dropped if text != read_current_text(side.current, fact_id)]
     tx.executemany(f"{_INSERT_RECALLED} VALUES (?, ?)", recalled)
 
 
@@ -53,7 +53,7 @@ def record_renumbered(tx: Tx, fact_ids: Iterable[str]) -> None:
     tx.executemany(query, [(fact_id,) for fact_id in fact_ids])
 
 
-def _read_current_text(tx: Tx, fact_id: str) -> str | None:
+def read_current_text(tx: Tx, fact_id: str) -> str | None:
     """Return what a statement says now, or None if it was recalled. An undone retraction has given it a new id."""
     version = read_version(tx, histories.list_versions(tx, fact_id)[-1])
     if version is None or version.retired_at or version.has_ended() or version.is_shadowed(tx):

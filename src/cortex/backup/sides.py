@@ -13,13 +13,13 @@ from cortex.db.connect import Tx, query_value
 from cortex.ledger.exchange.heads import parse_size
 from cortex.ledger.mark_entries import UNDO_STEP, is_of_kind_sql
 from cortex.memory.facts import file_parts, marks, team
-from cortex.memory.gate.audience import IS_COPY
+from cortex.memory.gate.audience import FIRST_KEY, IS_COPY
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.sessions import captured, kept_sessions, turns
 from cortex.memory.state_records import DROPPED_RETRACTIONS, HUB_INFO
 from cortex.memory.versions import histories, moves, slots
 from cortex.ops.node_state import hub_state
-from cortex.ops.node_state.api_key_records import has_key_holders
+from cortex.ops.node_state.api_key_records import VALID
 
 _VERSIONS = (
     "SELECT r.fact_id, r.project_id, r.content, r.key, r.source, r.meta, r.valid_from, r.valid_until, r.recorded_at,"
@@ -34,6 +34,7 @@ _MOVED_PROJECTS = (
     " JOIN main.project AS old ON old.id = b.project_id JOIN replaced.project AS new ON new.id = c.project_id"
     " WHERE old.name <> new.name"
 )
+_OTHER_USERS = f"SELECT 1 FROM main.api_key WHERE name <> ? AND {VALID} UNION ALL SELECT 1 FROM main.person"
 _RETRACTED_BY_PERSON = (
     "SELECT 1 FROM transactions AS r WHERE r.subject = ? AND r.kind = 'retract'"
     f" AND NOT coalesce(({file_parts.build_is_import_sql('r.log', 'r.idx')}), 0)"
@@ -130,9 +131,9 @@ class Side:
 
     @cached_property
     def is_for_team(self) -> bool:
-        """True if others use the database, with API keys or by signing in."""
+        """True if others use the database, with API keys or by signing in. The first API key is the owner's."""
         copies = filter(None, (self.backup, self.current))
-        return any(has_key_holders(tx) or query_value(tx, "SELECT 1 FROM main.person") for tx in copies)
+        return any(query_value(tx, _OTHER_USERS, (FIRST_KEY, times.now())) for tx in copies)
 
     def map_former_projects(self, *, only_unsent: bool = False) -> dict[str, str]:
         """Map the projects that were renamed since the backup to their earlier names. A merged one has none."""
