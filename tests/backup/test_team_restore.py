@@ -5,6 +5,7 @@ from contextlib import closing
 import apsw
 import pytest
 from tests.cli.argv import drive
+from tests.cluster.sync.sites import Site
 from tests.promises.restoring import ask, destroy_root_page, find_id, list_texts, set_up_machine, store
 
 from cortex.cli import terminal
@@ -17,7 +18,7 @@ def db(tmp_path, monkeypatch):
     """A database with a colleague's API key and one fact."""
     home = set_up_machine(tmp_path, monkeypatch)
     store(OFFICE)
-    ask("key", "create", "--name", "ben")
+    ask("key", "create", "--name", "ben", "--scopes", "write")
     return home / "cortex.db"
 
 
@@ -281,6 +282,7 @@ def test_false_fact_is_ended_without_the_admin_key(db):
 def lost_db(db):
     """A backup with the vouched colleagues Ben and Cy and the signed-in Dee, whose database is gone."""
     ask("key", "create", "--name", "cy")
+    ask("project", "set", "docs", "--admit", "reviewed", "--publisher", "ben", "--yes")
     for name in ("ben", "cy"):
         ask("agent", "trust", name, "trusted")
     with closing(apsw.Connection(str(db))) as tx:
@@ -315,16 +317,17 @@ def test_script_gets_the_returning_access_as_a_warning(lost_db):
     code, out, _ = drive(["restore", "one.db"])
     assert code == 0
     assert b"warning: cannot tell who has left" in out
-    assert b"  ben (API key" in out
+    assert b"ben (API key" in out
+    assert b"cortex people remove PERSON --completely" in out
 
 
 def test_admin_removes_the_leavers_at_a_terminal(lost_db, monkeypatch):
     code, out, err = restore_at_terminal(monkeypatch, "4", "1, 3")
 
     assert code == 0
-    assert "  3. dee (signs in" in err
+    assert "  3. dee (signs in" in out
     assert "expected numbers from 1 to 3" in err
-    assert "the API key ben is revoked" in out
+    assert "ben no longer checks or publishes for docs" in out
     assert list_valid_keys(lost_db) == ["cy"]
     assert select(lost_db, "SELECT name FROM person WHERE removed_at IS NOT NULL") == [("dee",)]
     assert select(lost_db, "SELECT level FROM vote_agent WHERE name GLOB 'all-agents@*' ORDER BY name") == [
@@ -340,16 +343,17 @@ def test_leaver_who_stays_vouched_for_is_a_failure(lost_db, monkeypatch):
     code, out, _ = restore_at_terminal(monkeypatch, "1")
 
     assert code == 1
-    assert "run `cortex agent trust person:ben untrusted`" in out
+    assert "not done: their votes still count" in out
     assert list_valid_keys(lost_db) == ["cy"]
 
 
-def test_cancelled_question_restores_nothing(lost_db, monkeypatch):
-    def interrupt(_prompt):
-        raise KeyboardInterrupt
+def test_leaver_is_removed_from_the_restored_database_in_a_connected_clone(lost_db, tmp_path, monkeypatch):
+    with closing(Site(tmp_path / "other").serve()) as other:
+        ask("connect", other.url, "--key", other.make_key(name="ben", scopes=["admin"]), "--yes")
+        lost_db.unlink(missing_ok=True)
 
-    monkeypatch.setattr(terminal, "is_interactive", lambda: True)
-    monkeypatch.setattr(terminal, "ask", interrupt)
+        _, out, _ = restore_at_terminal(monkeypatch, "1")
 
-    assert drive(["restore", "one.db"])[0] != 0
-    assert not lost_db.exists()
+        assert "Removed ben" in out
+        assert list_valid_keys(lost_db) == ["cy"]
+        assert list_valid_keys(other.db) == ["ben"]

@@ -15,7 +15,6 @@ from cortex.app import get_default_actor
 from cortex.backup import policy_rules
 from cortex.backup.corrections import Corrections
 from cortex.backup.later_changes import LaterChanges, Removal
-from cortex.backup.roles import carry_roles
 from cortex.backup.sides import Side, read_version, select_ids
 from cortex.backup.staged_writes import CarriedChange, find_admin_key, record_change, record_event
 from cortex.base import ids, times
@@ -62,8 +61,9 @@ from cortex.ops.facts.commands import open_spares, withdraw_learned
 from cortex.ops.facts.project_policy import write_policy_mark
 from cortex.ops.facts.replacing import record_again
 from cortex.ops.node import restore_diff
+from cortex.ops.node.roles import SCOPE_ROLES
 from cortex.ops.node_state import hub_state
-from cortex.ops.node_state.api_key_records import has_key_holders
+from cortex.ops.node_state.api_key_records import has_key_holders, merge_scope, read_records
 from cortex.ops.private import moving, undone_shares
 from cortex.ops.sync import hub
 from cortex.settings import Settings
@@ -189,7 +189,7 @@ class CarryOver:
             self._count_dropped(tx, self._moved)
             self._keep_team_links(tx, self._side.current)
             self.changes += _revoke_api_keys(tx)
-            self.changes += [CarriedChange("api_key", *change) for change in carry_roles(tx, self._side.current)]
+            self.changes += _keep_roles(tx, self._side.current)
             carry_records(self._side.current, tx)
             tx.execute("INSERT OR REPLACE INTO main.learn_day SELECT * FROM replaced.learn_day")  # it refunds nothing
             self._carry_agent_revocations(tx)
@@ -628,6 +628,12 @@ def _ensure_fact_row(tx: Tx, fact_id: str, former_projects: dict[str, str]) -> s
         project = former_projects.get(str(project), project)
         tx.execute(facts.INSERT_FACT, (fact_id, projects.find_or_create(tx, str(project))))
     return str(project)
+
+
+def _keep_roles(tx: Tx, replaced: Tx) -> Iterator[CarriedChange]:
+    for key in read_records(replaced):
+        if merge_scope(tx, key) and key.revoked_at is None:
+            yield CarriedChange("api_key", key.name, f"{key.name} stays a {SCOPE_ROLES[key.scope]}")
 
 
 def _revoke_api_keys(tx: Tx) -> Iterator[CarriedChange]:

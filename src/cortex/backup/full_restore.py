@@ -13,7 +13,6 @@ from cortex.backup.archive import decrypt_files, read_chunks
 from cortex.backup.carry_over import HUB_UNSET
 from cortex.backup.encrypted_export import EXPORT_NAMES
 from cortex.backup.restore_database import Part, Restored, RestoreOptions, commit_restore, stage_restore
-from cortex.backup.returning_access import ChooseLeavers
 from cortex.backup.staging import Staging, open_staging
 from cortex.backup.storage import series
 from cortex.backup.storage.locations import Storage, open_location
@@ -37,7 +36,6 @@ def restore_all(
     *,
     restore_forgotten: bool = False,
     only: Part | None = None,
-    choose_leavers: ChooseLeavers | None = None,
 ) -> Restored:
     """Decrypt a full backup, and restore its keys and settings together with the databases, as `restore` does.
 
@@ -64,7 +62,7 @@ def restore_all(
         receipts = {name: staged.pop(name) for name in list(staged) if name.endswith(full_backup.RECEIPTS)}
         replaced = _stage_files(staging, settings, staged)
         has_hub = f"{_HUB}hub.json" in staged or settings.hub_file.exists()
-        options = RestoreOptions(str(source), only, restore_forgotten, has_hub, choose_leavers)
+        options = RestoreOptions(str(source), only, restore_forgotten, has_hub)
         restored, erased = stage_restore(staging, settings, database, options, progress)
         restored.warnings.extend(_drop_reasons(receipts, erased))
         replaced += _stage_files(staging, settings, receipts)

@@ -15,7 +15,7 @@ from cortex.backup import staged_following
 from cortex.backup.carry_over import CarryOver, Dropped
 from cortex.backup.later_changes import LaterChanges
 from cortex.backup.restore_record import record_restore
-from cortex.backup.returning_access import AccessHolder, ChooseLeavers, list_returning, remove_leaver
+from cortex.backup.returning_access import AccessHolder, list_returning
 from cortex.backup.salvage import DAMAGE, Salvaged, salvage_database
 from cortex.backup.sides import Side
 from cortex.backup.sign_ins import end_sign_ins
@@ -126,7 +126,6 @@ class RestoreOptions:
     only: Part | None
     restore_forgotten: bool
     has_hub: bool
-    choose_leavers: ChooseLeavers | None = None
 
 
 @dataclass
@@ -143,13 +142,7 @@ class _Database:
 
 
 def restore(
-    settings: Settings,
-    source: Path,
-    progress: Progress,
-    *,
-    restore_forgotten: bool = False,
-    only: Part | None = None,
-    choose_leavers: ChooseLeavers | None = None,
+    settings: Settings, source: Path, progress: Progress, *, restore_forgotten: bool = False, only: Part | None = None
 ) -> Restored:
     """Replace the databases with a backup, or `only` one of them. A part that the backup lacks stays as it is.
 
@@ -158,12 +151,12 @@ def restore(
     next to them. Other processes can keep using the databases, and none of their commits is lost.
 
     Revocations are carried over. So are erasures, retractions and a team's corrections, unless `restore_forgotten` is
-    set. If the revocations are unknown, `choose_leavers` selects the API keys and people to keep out.
+    set.
 
     A restore that fails changes nothing. Raises Corrupt if the backup is damaged or was tampered with.
     """
     check_source(settings, source)
-    options = RestoreOptions(str(source), only, restore_forgotten, settings.hub_file.exists(), choose_leavers)
+    options = RestoreOptions(str(source), only, restore_forgotten, settings.hub_file.exists())
     with open_staging(settings) as staging:
         restored, _ = stage_restore(staging, settings, source, options, progress)
         commit_restore(staging, settings, restored, str(source.absolute()))
@@ -233,6 +226,7 @@ def stage_restore(
             notes += staged_following.stage_following(staging, settings, state_files, later)
             record_restore(later.shared)
             reports, erased = _carry_over(staging, later, shared, private, options, progress)
+            returning = list_returning(later.shared)
     stage = STAGE_WORKSPACES.find() if workspaces else None
     staged, errors = stage(staging, settings, workspaces, options.restore_forgotten) if stage else ([], [])
     restored = structs.replace(
@@ -240,6 +234,7 @@ def stage_restore(
         private=reports[1] if len(reports) > 1 else None,
         notes=[*notes, *reports[0].notes],
         warnings=[*reports[0].warnings, *warnings],
+        access_warnings=returning,
         workspaces=len(staged),
         workspace_errors=errors,
         files_before=[one.before for one in staged if one.before],
@@ -476,22 +471,10 @@ def _carry_over(
     reports = []
     for database, side, carry in reversed(parts):
         carry.apply(has_hub=options.has_hub, restore_forgotten=options.restore_forgotten)
-        returning = _review_access(database.settings, side, carry, options) if database is shared else []
         report = _stage_database(staging, database, side, options.source, progress)
-        report = structs.replace(report, access_warnings=returning)
         diff = _compare_with_replaced(side, report, side.erased - later.unshared - later.doubtful)
         reports.append(_report_carried(report, carry, diff, restore_forgotten=options.restore_forgotten))
     return reports, {change.subject for *_, carry in parts for change in carry.changes if change.kind == "forget"}
-
-
-def _review_access(settings: Settings, side: Side, carry: CarryOver, options: RestoreOptions) -> list[AccessHolder]:
-    """Let the caller remove the leavers from a copy. Return the others who may have lost their access since."""
-    returning = list_returning(side)
-    if side.backup is None or not returning or options.choose_leavers is None:
-        return returning
-    for leaver in options.choose_leavers(returning):
-        carry.changes += remove_leaver(settings, side.backup, leaver, carry.warnings)
-    return list_returning(side)
 
 
 def _stage_database(staging: Staging, database: _Database, side: Side, source: str, progress: Progress) -> Restored:

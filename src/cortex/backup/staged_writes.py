@@ -26,7 +26,7 @@ class CarriedChange(Struct, frozen=True):
 
     kind: Annotated[
         str,
-        Meta(description="api_key, trust, key, person, forget, retract, end, revise, resolve, keep, hub or policy."),
+        Meta(description="api_key, trust, key, forget, retract, end, revise, resolve, keep, hub or policy."),
     ]
     subject: str
     what: str

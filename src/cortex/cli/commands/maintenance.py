@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import re
-from contextlib import ExitStack
-from functools import partial
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO
 
@@ -16,18 +15,18 @@ from cortex.base.system.files import is_folder_path, is_url, stat_or_none
 from cortex.cli import terminal
 from cortex.cli.click_classes import CommandLine, read_globals
 from cortex.cli.terminal import one_line
-from cortex.errors import Invalid
+from cortex.errors import CortexError, Invalid
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Iterator
 
     from cortex.backup import Restored
     from cortex.backup.restore_database import Part
     from cortex.backup.returning_access import AccessHolder
+    from cortex.cli.click_classes import Globals
     from cortex.settings import Settings
 
 _FACT_ID = re.compile(r"[0-9a-f]{8}(-[0-9a-f-]{27})?")
-_UNKNOWN_LEAVERS = "cannot tell who has left since the backup, because the replaced database is missing or damaged"
 
 
 def make_passphrase_option() -> click.Option:
@@ -104,10 +103,7 @@ def restore(
     settings = load(options, file=workspace is not None or not may_be_private).settings
     is_encrypted = is_url(source) or is_folder_path(source) or is_archive(Path(source))
     passphrase = read_passphrase(settings, passphrase_file, confirm=False) if is_encrypted else None
-    with ExitStack() as bars:
-        progress = bars.enter_context(show_progress())
-        ask = partial(_ask_for_leavers, hide_progress=bars.close)
-        choose_leavers = ask if terminal.is_interactive() and not options.json else None
+    with show_progress() as progress:
         if workspace is not None:
             restore_workspace = RESTORE_WORKSPACE.require("restore a workspace")
             if restore_forgotten or only:
@@ -118,41 +114,43 @@ def restore(
             )
         if passphrase is None:
             restored = maintenance.restore(
-                settings,
-                Path(source),
-                progress,
-                restore_forgotten=restore_forgotten,
-                only=only,
-                choose_leavers=choose_leavers,
+                settings, Path(source), progress, restore_forgotten=restore_forgotten, only=only
             )
         else:
             restored = maintenance.restore_all(
-                settings,
-                source,
-                passphrase,
-                progress,
-                restore_forgotten=restore_forgotten,
-                only=only,
-                choose_leavers=choose_leavers,
+                settings, source, passphrase, progress, restore_forgotten=restore_forgotten, only=only
             )
     if options.json:
         return print_result(restored, as_json=True)
     terminal.say(_format_restored(restored))
+    if restored.access_warnings and terminal.is_interactive():
+        # Without --db, a connected clone would send the removals to its server.
+        local = replace(options, flags={**options.flags, "db": restored.path})
+        codes = [_remove_leaver(leaver, local) for leaver in _ask_for_leavers(restored.access_warnings)]
+        return max([restored.exit_code, *codes])
     return restored.exit_code
 
 
-def _ask_for_leavers(holders: list[AccessHolder], hide_progress: Callable[[], None]) -> list[AccessHolder]:
-    """List the API keys and people that would get access again, and ask until the answer names only those."""
-    hide_progress()
+def _ask_for_leavers(holders: list[AccessHolder]) -> list[AccessHolder]:
     numbered = {str(number): holder for number, holder in enumerate(holders, 1)}
-    terminal.note([f"{_UNKNOWN_LEAVERS.capitalize()}. The backup gives access to:"])
-    terminal.note(f"  {number}. {_describe_holder(holder)}" for number, holder in numbered.items())
     while True:
-        answer = terminal.ask("Who has left? Type their numbers, or Enter for nobody (Ctrl-C cancels the restore):")
+        answer = terminal.ask("Who has left? Type their numbers to remove them now, or Enter for nobody:")
         numbers = dict.fromkeys((answer or "").replace(",", " ").split())
         if numbers.keys() <= numbered.keys():
             return [numbered[number] for number in numbers]
         terminal.note([f"expected numbers from 1 to {len(holders)}"])
+
+
+def _remove_leaver(leaver: AccessHolder, options: Globals) -> int:
+    """Run `people remove --completely`, and return its exit code. A failure must not leave the other leavers in."""
+    from cortex.cli.run import run_operation  # help does not need them
+    from cortex.ops.node.people import remove_person
+
+    try:
+        return run_operation(remove_person, {"person": leaver.id, "completely": True}, options)
+    except CortexError as error:
+        terminal.note([one_line(f"cannot remove {leaver.name}: {error}")])
+        return 1
 
 
 def _describe_holder(holder: AccessHolder) -> str:
@@ -190,14 +188,14 @@ def _format_restored(restored: Restored) -> Iterator[str]:
     for reason in restored.untold:
         yield f"  {one_line(reason)}"
     yield from (f"warning: {one_line(warning)}" for warning in restored.warnings)
-    if restored.access_warnings:
-        yield f"warning: {_UNKNOWN_LEAVERS}; these have access again:"
-        yield from (f"  {_describe_holder(holder)}" for holder in restored.access_warnings)
-        yield "remove a leaver with `cortex key revoke NAME` or `cortex people remove PERSON`"
     if restored.private is not None:
         yield ""
         yield "private database:"
         yield from (f"  {line}" for line in _format_restored(restored.private))
+    if restored.access_warnings:
+        yield "warning: cannot tell who has left since the backup, so these have access again:"
+        yield from (f"  {number}. {_describe_holder(each)}" for number, each in enumerate(restored.access_warnings, 1))
+        yield "remove a leaver with `cortex people remove PERSON --completely`"
 
 
 def _format_carried_over(restored: Restored) -> Iterator[str]:
