@@ -278,6 +278,17 @@ def test_false_fact_is_ended_without_the_admin_key(db):
     assert list_briefed() == []
 
 
+def test_people_who_were_added_since_are_named(db):
+    ask("backup", "one.db")
+    for name in ("cy", "dee"):
+        ask("people", "add", name)
+    ask("people", "remove", "dee", "--completely")
+
+    notes = ask("restore", "one.db")["notes"]
+
+    assert "no longer work: cy; create them again with `cortex people add`" in notes[-1]
+
+
 @pytest.fixture
 def lost_db(db):
     """A backup with the vouched colleagues Ben and Cy and the signed-in Dee, whose database is gone."""

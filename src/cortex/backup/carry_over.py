@@ -22,7 +22,7 @@ from cortex.base.plurals import format_count
 from cortex.base.system import random_bytes
 from cortex.base.user_projects import is_user_project
 from cortex.db import separators
-from cortex.db.connect import Tx, query_integer, query_value
+from cortex.db.connect import Tx, query_value
 from cortex.errors import CortexError
 from cortex.ingest.imports import statements
 from cortex.ingest.imports.import_changes import FileChangesImported, ImportedChange
@@ -73,6 +73,7 @@ from cortex.votes import log as logs
 from cortex.votes.events import Event, KeyChanged, TrustSet
 
 _REPLACED_KEYS = "replaced.api_key WHERE id NOT IN (SELECT id FROM replaced.oauth_grant)"
+_DROPPED_KEYS = f"SELECT name FROM {_REPLACED_KEYS} AND revoked_at IS NULL AND id NOT IN (SELECT id FROM main.api_key)"
 _LATER_REVISION = (
     "SELECT 1 FROM replaced.transactions AS o WHERE o.kind = 'revise' AND o.subject IN (SELECT id FROM main.fact)"
     " AND o.rev NOT IN (SELECT rev FROM main.transactions WHERE subject = o.subject AND rev IS NOT NULL)"
@@ -413,14 +414,17 @@ class CarryOver:
             " JOIN replaced.ledger_log AS l ON l.id = o.retired_log WHERE o.fact_id NOT IN (SELECT id FROM main.fact)"
         ).fetchall()
         unsynced = {fact for fact, origin, idx, *_ in rows + retractions if idx >= sent.get(origin, 0)}
-        keys = (
-            f"SELECT count(*) FROM {_REPLACED_KEYS} AND revoked_at IS NULL AND id NOT IN (SELECT id FROM main.api_key)"
-        )
+        key_names = select_ids(tx, _DROPPED_KEYS)
+        if key_names and not self._side.is_other_memory and journal.read_ordering(tx) == "local":
+            self.notes.append(
+                f"these API keys are newer than the backup, and no longer work: {', '.join(key_names)}; create them"
+                " again with `cortex people add` or `cortex key create`"
+            )
         self.dropped = Dropped(
             facts=len({fact for fact, _, _, known in rows if not known}),
             revisions=sum(known for *_, known in rows),
             unsynced_facts=len(unsynced) if is_device else 0,
-            api_keys=query_integer(tx, keys),
+            api_keys=len(key_names),
         )
 
     def _revoke_agents(self, tx: Tx) -> Iterator[CarriedChange]:
