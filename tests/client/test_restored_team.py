@@ -4,6 +4,9 @@ from tests.client.reviewed import NEW, RULE, WIKI, WRONG, list_briefed
 from tests.client.reviewed import team as team  # noqa: PLC0414 - a fixture
 from tests.cluster.sync.sites import Site
 
+from cortex.backup.restore_database import restore
+from cortex.base.progress import ignore_progress
+
 
 def back_up(team):
     return team.site.back_up(team.root / "backup.db")
@@ -89,3 +92,14 @@ def test_corrections_are_not_doubled_by_a_device(team):
     texts = sorted(fact.content for fact in writer.list_facts())
     assert texts == ["The printer is in room 2", "The scanner is in room 3"]
     assert unsynced.id in team.site.column("SELECT fact_id FROM recalled_revision")  # no clone offers it again
+
+
+def test_report_names_a_proposal_whose_vote_against_is_dropped(team):
+    proposal = team.ben.store(WRONG)
+    backup = back_up(team)
+    team.cy.vote(proposal.id, -1, reason="It is the other way round")
+
+    report = restore(team.site.settings, backup, ignore_progress)
+
+    (note,) = (note for note in report.notes if note.startswith("dropped 1 newer vote"))
+    assert note.endswith(proposal.id)

@@ -14,7 +14,7 @@ from cortex.app import get_default_actor
 from cortex.backup import staged_following
 from cortex.backup.carry_over import CarryOver, Dropped
 from cortex.backup.later_changes import LaterChanges
-from cortex.backup.restore_record import record_restore
+from cortex.backup.restore_record import describe_dropped_votes, record_restore
 from cortex.backup.returning_access import AccessHolder, list_returning
 from cortex.backup.salvage import DAMAGE, Salvaged, salvage_database
 from cortex.backup.sides import Side
@@ -224,6 +224,7 @@ def stage_restore(
             notes += sign_in_notes
             warnings += sign_in_warnings
             notes += staged_following.stage_following(staging, settings, state_files, later)
+            notes += describe_dropped_votes(later.shared)
             record_restore(later.shared)
             reports, erased = _carry_over(staging, later, shared, private, options, progress)
             returning = list_returning(later.shared)

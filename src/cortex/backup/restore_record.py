@@ -3,11 +3,14 @@
 from collections.abc import Iterable
 from typing import Any
 
-from cortex.backup.sides import Side, read_version
+from cortex.backup.sides import Side, read_version, select_ids
 from cortex.base import times
-from cortex.db.connect import Tx, query_value
+from cortex.base.plurals import format_count
+from cortex.db.connect import Tx, query_integer, query_value
 from cortex.memory.gate.tally_sql import NOT_FALSE
 from cortex.memory.versions import histories
+from cortex.ops import journal
+from cortex.ops.node.restore_diff import RESTORE_REPORTED_MAX
 
 # A backup without a ledger is as old as its database.
 _INSERT_RESTORE = (
@@ -24,6 +27,13 @@ _DROPPED_AND_ERASED = (
     "SELECT o.subject, o.ts FROM replaced.fact AS f JOIN replaced.transactions AS o ON o.subject = f.id"
     " WHERE f.erased_at IS NOT NULL AND o.kind IN ('fact', 'revise')"
     " AND NOT EXISTS (SELECT 1 FROM main.transactions WHERE subject = o.subject AND rev = o.rev)"
+)
+_DROPPED_VOTES = (
+    "FROM replaced.vote_ledger WHERE kind = 'vote' AND event_id NOT IN (SELECT event_id FROM main.vote_ledger)"
+)
+_OPPOSED = (
+    f"SELECT DISTINCT fact_id {_DROPPED_VOTES} AND vote < 0"
+    f" AND fact_id IN (SELECT id FROM main.fact WHERE erased_at IS NULL) LIMIT {RESTORE_REPORTED_MAX}"
 )
 _IS_NOT_FALSE = f"SELECT {NOT_FALSE} FROM revision AS r WHERE r.fact_id = ? AND r.retired_at IS NULL"
 _INSERT_RECALLED = "INSERT OR IGNORE INTO main.recalled_revision (fact_id, recorded_at)"
@@ -51,6 +61,20 @@ def record_renumbered(tx: Tx, fact_ids: Iterable[str]) -> None:
     """Record the facts that the restore kept under new ids. Their authors' clones would otherwise miss them."""
     query = f"{_INSERT_RECALLED} SELECT fact_id, recorded_at FROM replaced.revision WHERE fact_id = ?"
     tx.executemany(query, [(fact_id,) for fact_id in fact_ids])
+
+
+def describe_dropped_votes(side: Side) -> list[str]:
+    """Tell a team's operator of the lost votes. Those that the server signed have no receipt to replay."""
+    tx = side.backup
+    if tx is None or side.current is None or not (side.is_restored and side.is_for_team):
+        return []
+    count = query_integer(tx, f"SELECT count(*) {_DROPPED_VOTES}")
+    if not count or journal.read_ordering(tx) != "local":  # a member gets the votes back from its cluster
+        return []
+    note = f"dropped {format_count(count, 'newer vote')}; ask the team to vote again"
+    if opposed := select_ids(tx, _OPPOSED):
+        note += f", above all on these facts, which had votes against them: {', '.join(opposed)}"
+    return [note]
 
 
 def read_current_text(tx: Tx, fact_id: str) -> str | None:

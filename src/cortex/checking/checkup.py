@@ -88,7 +88,8 @@ class Checkup:
         except (Conflict, Invalid, NotFound) as error:
             self.report.problems.append(f"cannot record the result for {shorten_id(fact.id)}: {error.message}")
             return
-        if not (self.history.reasons or self.report.checked):  # a first vote may create the admin key, and says so
+        # A first vote may create the admin key, and says so. The notes on a proposal are about other people's votes.
+        if not (self.history.reasons or self.report.checked or ranks.is_proposed(fact)):
             self.report.notes += [note for note in counted.notes if note not in ADVICE]
         self.report.checked.append(
             CheckedFact(

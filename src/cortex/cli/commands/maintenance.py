@@ -193,9 +193,9 @@ def _format_restored(restored: Restored) -> Iterator[str]:
         yield "private database:"
         yield from (f"  {line}" for line in _format_restored(restored.private))
     if restored.access_warnings:
-        yield "warning: cannot tell who has left since the backup, so these have access again:"
+        yield "warning: cannot tell who has left or changed roles since the backup, so these have their earlier access:"
         yield from (f"  {number}. {_describe_holder(each)}" for number, each in enumerate(restored.access_warnings, 1))
-        yield "remove a leaver with `cortex people remove PERSON --completely`"
+        yield "remove a leaver with `cortex people remove PERSON --completely`, and set a role with `cortex people set`"
 
 
 def _format_carried_over(restored: Restored) -> Iterator[str]:

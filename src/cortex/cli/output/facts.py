@@ -643,6 +643,5 @@ def _format_later_facts(later: list[Fact], screen: Screen, indent: str = "") -> 
         text = join_lines(shorten_fact(fact, _LATER_CHARS_MAX))
         disputed = ", objected to" if fact.objection else ""
         about = f"({one_line(fact.actor)}, {format_age(fact.valid_from, screen.now)}{disputed})"
-        yield screen.line(
-            [(f"{label} {shorten_id(fact.id)}{format_caveats(list_doubts(fact))}  {text}  {about}", False)]
-        )
+        name = shorten_id(fact.id) + format_caveats(list_doubts(fact))
+        yield screen.line([(f"{label} {name}  {text}  {about}", False)])

@@ -154,7 +154,8 @@ def _check_name(tx: Tx, name: str, now: str) -> bool:
 
 def _guess_url(settings: Settings) -> str:
     host = next(iter(settings.serve_names), settings.serve_host)
-    if host in {"0.0.0.0", "::"}:  # noqa: S104 - a client cannot use these
+    # A client cannot connect to these addresses.
+    if host in {"0.0.0.0", "::"}:  # noqa: S104  # nosec B104
         host = "127.0.0.1"
     scheme = "http" if settings.serve_tls_cert is None else "https"
     return f"{scheme}://{f'[{host}]' if ':' in host else host}:{settings.serve_port}"
