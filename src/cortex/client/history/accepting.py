@@ -42,7 +42,9 @@ async def accept_history(client: HistoryClient) -> tuple[ServerHistory, list[str
             raise Conflict(f"cannot accept the history of {url}: it {accepted.alarm.cause}", "ask its operator")
         for write in lost:  # If this is interrupted and repeated, a fact that is stored again is a duplicate.
             offer = await client.call(_build_offer(write))
-            recent_writes.replace_with_offer(folder, write.fact.id, offer.id)
+            if not offer.duplicate:  # An earlier private fact is the user's own, so no server may have it erased.
+                recent_writes.keep_offer(folder, write.fact.id, offer.id)
+            recent_writes.remove_writes(folder, [write.fact.id])
         record.write_history(folder, accepted)
         lines = [f"accepted the present history of {url}, and its signing key {record.format_key(accepted.key)}"]
         lines += notices.list_problems(history)

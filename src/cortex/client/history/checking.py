@@ -2,8 +2,9 @@
 
 import asyncio
 import os
+import time
 from collections.abc import AsyncIterator
-from contextlib import AbstractAsyncContextManager, ExitStack, asynccontextmanager, suppress
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple, Protocol, TypeVar
 
@@ -30,6 +31,7 @@ R = TypeVar("R", bound=Struct)
 
 CHECK_SECONDS = 10
 LOCK = "lock"
+_LOCK_POLL_SECONDS = 0.02
 OLDER_SERVER = "the server runs an earlier release, which cannot prove its history"
 
 
@@ -91,11 +93,15 @@ async def lock_history(settings: Settings) -> AsyncIterator[Path]:
     folder = locate_server_folder(settings)
     try:
         private_files.make_folder(folder)
-        with ExitStack() as stack:
-            handle = os.open(folder / LOCK, os.O_RDWR | os.O_CREAT, 0o600)
-            stack.callback(os.close, handle)
-            await asyncio.to_thread(stack.enter_context, file_lock.hold_lock(handle, folder, seconds=2 * CHECK_SECONDS))
-            yield folder
+        with os.fdopen(os.open(folder / LOCK, os.O_RDWR | os.O_CREAT, 0o600), "rb") as file:
+            deadline = time.monotonic() + 2 * CHECK_SECONDS
+            while time.monotonic() < deadline:
+                with file_lock.try_lock(file.fileno()) as is_locked:
+                    if is_locked:
+                        yield folder
+                        return
+                await asyncio.sleep(_LOCK_POLL_SECONDS)
+            raise Unavailable("another process is still checking the server's history", "try again")
     except OSError as error:
         raise Unavailable(
             f"cannot write to {folder} ({error.strerror})", "check the disk and the permissions"

@@ -49,10 +49,9 @@ def keep_write(folder: Path, fact: Fact, replaced: Iterable[str], *, is_durable:
     remove_writes(folder, replaced)
 
 
-def replace_with_offer(folder: Path, fact_id: str, private_id: str) -> None:
-    """Keep only the id of the private fact that now has a copy's text, so that an erasure can still reach it."""
+def keep_offer(folder: Path, fact_id: str, private_id: str) -> None:
+    """Keep the id of the private fact that now has a copy's text, so that an erasure can still reach it."""
     _write_file(folder / _OFFERS / Path(fact_id).name, private_id.encode(), is_durable=True)
-    remove_writes(folder, [fact_id])
 
 
 def map_offers(folder: Path) -> dict[str, str]:
