@@ -368,3 +368,32 @@ def test_leaver_is_removed_from_the_restored_database_in_a_connected_clone(lost_
         assert "Removed ben" in out
         assert list_valid_keys(lost_db) == ["cy"]
         assert list_valid_keys(other.db) == ["ben"]
+
+
+@pytest.mark.parametrize("way", ["revise", "replace"])
+def test_correction_that_was_tampered_with_is_not_kept(db, way):
+    fact_id = find_id(OFFICE)
+    ask("backup", "one.db")
+    if way == "revise":
+        ask("revise", fact_id, "The office opens at ten")
+    else:
+        store("The office opens at ten", "--replaces", fact_id)
+    select(db, "UPDATE revision SET content = 'The office never opens' WHERE content LIKE '%ten'")
+
+    ask("restore", "one.db")
+
+    assert list_texts() == []
+    assert ask("ledger", "verify")["ok"]
+
+
+def test_newer_backup_does_not_revive_what_an_earlier_restore_dropped(db):
+    ask("backup", "old.db")
+    fact = ask("store", "The printer is broken")
+    ask("backup", "new.db")
+    ask("revise", fact["id"], "The printer works")
+    ask("restore", "old.db")
+
+    report = ask("restore", "new.db")
+
+    assert list_texts() == [OFFICE]
+    assert any("recalled before an earlier restore" in change["what"] for change in report["carried_over"])

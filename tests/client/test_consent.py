@@ -84,7 +84,7 @@ def test_connect_describes_the_scope_of_an_api_key(ana, server):
     _, as_reader = ana.run("connect", server.url, "--key", server.make_key(name="guest", scopes=["read"]))
 
     assert "your agents get the scope admin" in as_admin
-    assert "--scopes write" in as_admin
+    assert "--role contributor" in as_admin
     assert "Markdown documents" not in as_reader
 
 

@@ -389,6 +389,9 @@ class CarryOver:
             except CortexError:
                 self.warnings.append(f"cannot read fact {fact_id}, which replaced a fact of the other database")
                 continue
+            if self._side.is_forged(fact_id):
+                self.warnings.append(f"left out fact {fact_id}, a replacement, because it does not match the ledger")
+                continue
             if self._later.is_current_again(self._side, fact_id):
                 fact = structs.replace(fact, valid_until=None, meta=replacements.strip_links(fact.meta))
             fact = self._adapt_copy(tx, fact)

@@ -52,6 +52,11 @@ _VOTED_ON = (
     "SELECT DISTINCT ifnull(fact_id, event ->> '$.fact') FROM replaced.vote_ledger WHERE kind IN ('vote', 'resolve')"
     " AND event_id NOT IN (SELECT event_id FROM main.vote_ledger)"
 )
+# An earlier restore of an older backup dropped these, so the replaced database has only the record of their recall.
+_RECALLED_BEFORE = (
+    "SELECT fact_id FROM main.revision JOIN replaced.recalled_revision USING (fact_id, recorded_at)"
+    " WHERE retired_at IS NULL AND rev NOT IN (SELECT rev FROM replaced.revision)"
+)
 _LAST_VALUE = (
     "SELECT fact_id FROM revision WHERE project_id = ? AND key = ? AND retired_at IS NULL AND valid_from <= ?"
     " ORDER BY valid_from DESC, rev DESC LIMIT 1"
@@ -89,6 +94,8 @@ class Corrections:
         self.kept: dict[str, Version] = {}
         # The newer facts that a device returns with its next sync. A copy would double them.
         self._awaited: list[str] = []
+        # The corrections that someone has tampered with. A copy would sign them.
+        self._forged: list[str] = []
         # These facts may have left the briefings without a new revision.
         self._watched = select_ids(self._tx, _WITH_NEWER_VALUE) + select_ids(self._tx, _VOTED_ON)
         wanted = [fact_id for fact_id in self._watched if side.survives(fact_id)]
@@ -144,10 +151,16 @@ class Corrections:
             if now.is_shadowed(self._current):
                 wanted.append(str(query_value(self._current, _LAST_VALUE, (now.project_id, now.key, times.now()))))
             if self._is_correction(now):
-                if not later.shared.survives(fact_id) and self._is_on_device(now):
-                    self._awaited.append(fact_id)
-                else:
-                    self.kept[fact_id] = now
+                self._keep_correction(now)
+
+    def _keep_correction(self, now: Version) -> None:
+        side = self._later.shared
+        if side.is_forged(now.id):
+            self._forged.append(now.id)
+        elif not side.survives(now.id) and self._is_on_device(now):
+            self._awaited.append(now.id)
+        else:
+            self.kept[now.id] = now
 
     def _is_correction(self, now: Version) -> bool:
         if not self._is_written_by_hand(now):
@@ -189,6 +202,10 @@ class Corrections:
         for fact_id in dict.fromkeys([*self._watched, *self.kept]):
             if change := self._keep_out(fact_id, new_ids.get(fact_id, fact_id)):
                 yield change
+        for fact_id in self._forged:
+            yield from self._end_if_current(fact_id, "corrected, but the correction does not match the ledger")
+        for fact_id in select_ids(self._tx, _RECALLED_BEFORE):
+            yield from self._end_if_current(fact_id, "recalled before an earlier restore")
 
     def _copy_revision(self, fact_id: str, new_ids: dict[str, str]) -> CarriedChange:
         """Copy a fact's last revision. Its `meta` keeps a proposal unadmitted, and its salt keeps its votes valid."""
@@ -251,11 +268,19 @@ class Corrections:
         if reason == _FALSE and self._admin is not None:
             self._resolve_as_false(copy_id, self._admin)
             return CarriedChange("resolve", copy_id, f"fact {copy_id} stays resolved as false")
-        fact = lookup.get_current(self._tx, copy_id)
+        return self._end_fact(copy_id, reason)
+
+    def _end_if_current(self, fact_id: str, reason: str) -> Iterator[CarriedChange]:
+        restored = read_version(self._tx, fact_id)
+        if restored and not _is_from_file(restored) and read_current_text(self._tx, fact_id) is not None:
+            yield self._end_fact(fact_id, reason)
+
+    def _end_fact(self, fact_id: str, reason: str) -> CarriedChange:
+        fact = lookup.get_current(self._tx, fact_id)
         ended = structs.replace(fact, valid_until=replacing.choose_end(fact, times.now(), times.now()))
         record_change(self._settings, self._tx, partial(replacing.record_again, fact=ended))
-        what = f"fact {copy_id} is ended, because it was {reason}; to reopen it: {replacing.describe_undo(copy_id)}"
-        return CarriedChange("end", copy_id, what)
+        what = f"fact {fact_id} is ended, because it was {reason}; to reopen it: {replacing.describe_undo(fact_id)}"
+        return CarriedChange("end", fact_id, what)
 
     def describe_undone(self) -> Iterator[str]:
         """Name the corrections that `apply` has not kept. A file's entries follow the file, and not the restore."""

@@ -12,6 +12,7 @@ from cortex.db.backup import read_memory_id
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.exchange.heads import parse_size
 from cortex.ledger.mark_entries import UNDO_STEP, is_of_kind_sql
+from cortex.memory.checks import fact_texts
 from cortex.memory.facts import file_parts, marks, team
 from cortex.memory.gate.audience import FIRST_KEY, IS_COPY
 from cortex.memory.gate.time_view import compute_effective_now
@@ -106,6 +107,10 @@ class Side:
 
     def survives(self, fact_id: str) -> bool:
         return read_version(self.backup if self.is_restored else self.current, fact_id) is not None
+
+    def is_forged(self, fact_id: str) -> bool:
+        """Check whether a fact of the replaced database contradicts its ledger. Damage is no evidence of that."""
+        return self.current is not None and not self.lost and not fact_texts.is_recorded(self.current, fact_id)
 
     @property
     def is_unreadable(self) -> bool:

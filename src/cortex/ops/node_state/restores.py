@@ -32,6 +32,9 @@ def read_era(tx: Tx) -> int:
 
 
 def was_recalled(tx: Tx, fact_id: str, recorded_at: str) -> bool:
-    """Check whether a restore dropped a revision that no longer applied."""
-    query = "SELECT 1 FROM recalled_revision WHERE fact_id = ? AND recorded_at = ?"
+    """Check whether a restore dropped this revision, or a later one, when it no longer applied.
+
+    A later one counts because a restore records a correction that it keeps as a new revision.
+    """
+    query = "SELECT 1 FROM recalled_revision WHERE fact_id = ? AND recorded_at >= ?"
     return query_value(tx, query, (fact_id, recorded_at)) is not None
