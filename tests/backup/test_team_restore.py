@@ -396,4 +396,6 @@ def test_newer_backup_does_not_revive_what_an_earlier_restore_dropped(db):
     report = ask("restore", "new.db")
 
     assert list_texts() == [OFFICE]
+    assert any("an earlier restore or rollback dropped" in note for note in report["notes"])
+    assert select(db, "SELECT is_blind FROM restore ORDER BY restored_at") == [(0,), (1,)]
     assert any("recalled before an earlier restore" in change["what"] for change in report["carried_over"])

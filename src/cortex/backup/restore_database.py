@@ -359,6 +359,11 @@ def _describe_for_members(side: Side) -> list[str]:
     if not (side.is_for_team or has_key_holders(side.current or side.backup)):
         return []
     notes = [_FOR_MEMBERS]
+    if side.has_returning_facts:
+        notes.append(
+            "the backup has facts that an earlier restore or rollback dropped; if one was shared again and then"
+            " retracted or forgotten, its text is back"
+        )
     if side.is_blind or not side.is_for_team:
         notes.append(
             "facts that were edited, replaced or resolved as false since the backup may be briefed again; ask the team"

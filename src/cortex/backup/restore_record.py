@@ -44,7 +44,7 @@ def record_restore(side: Side) -> None:
     tx = side.backup
     if tx is None or not side.is_restored:
         return
-    tx.execute(_INSERT_RESTORE, (times.now(), side.is_blind))
+    tx.execute(_INSERT_RESTORE, (times.now(), side.is_blind or side.has_returning_facts))
     if side.current is None:
         return
     tx.execute("INSERT OR IGNORE INTO main.restore SELECT * FROM replaced.restore")

@@ -129,6 +129,14 @@ class Side:
         """True if the database that the backup was made from is not on this machine."""
         return self.current is None or self.is_other_memory
 
+    @cached_property
+    def has_returning_facts(self) -> bool:
+        """True if the backup has facts that an earlier restore or rollback dropped. They may have had new ids since."""
+        if self.backup is None or self.current is None or self.is_gone or self.lost:
+            return False
+        query = "SELECT 1 FROM main.fact WHERE erased_at IS NULL AND id NOT IN (SELECT id FROM replaced.fact)"
+        return query_value(self.backup, query) is not None
+
     @property
     def is_blind(self) -> bool:
         """True if the erasures and recalls since the backup are unknown, in whole or in part."""
