@@ -267,7 +267,7 @@ def test_erasure_reaches_an_offer_until_it_is_shared(company, is_shared):
         share_offers(ben)
     company.server.call(ForgetFact(id=original.id))
 
-    assert read_state(ben) == "ok"
+    assert "nothing to accept" in ben.run("ledger", "accept")
 
     assert list_texts(company) == ([ZEBRA] if is_shared else [])
     assert has_text(ben, "zebrafinch") == is_shared

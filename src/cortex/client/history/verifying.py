@@ -37,6 +37,7 @@ async def add_own_check(client: HistoryClient, report: Report) -> Report:
 
 
 async def accept_ledger(client: HistoryClient) -> Verification:
+    await checking.check_history(client)  # it also erases the earlier offers whose originals were erased
     history, lines = await accepting.accept_history(client)
     report = _add_check(client, _NO_REPORT, history, "the outcome of its last verification")
     assert report.clone is not None, "the check was just added"
