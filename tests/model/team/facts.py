@@ -11,7 +11,7 @@ from tests.model.actions.registry import team_action
 from tests.model.expected import find_markers, write_sentence
 from tests.model.invariants import FACTS_MAX, require_absent, require_none, scan_folder
 from tests.model.team.audience import check_audience, check_briefing, is_briefed, name_reader, record_edit
-from tests.model.team.invariants import check_project, check_requests, check_rows, sync_device
+from tests.model.team.invariants import UNVERIFIED_MARK, check_project, check_requests, check_rows, sync_device
 from tests.model.team.sharing import CLONES, require
 from tests.model.team.world import Note, Project, TeamWorld
 
@@ -270,6 +270,7 @@ def search(world: TeamWorld, at: str, scope: str | None, method: str) -> None:
 def run_hook(world: TeamWorld, event: str, **fields: str) -> str:
     logged = len(error_log.read_lines(world.state_folder))
     reply = world.call_hook(event, **fields)
+    assert UNVERIFIED_MARK not in reply, f"FALSE mark in a hook: {reply}"
     if not any(server.outage for server in world.person.bindings.values()):
         require_none("HOOK", error_log.read_lines(world.state_folder)[logged:])
     return reply

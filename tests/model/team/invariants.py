@@ -1,5 +1,6 @@
 """The promises to a team. A failure's message starts with the kind of fault."""
 
+import json
 import re
 from collections import Counter
 from collections.abc import Iterable
@@ -15,6 +16,8 @@ from label_texts import POSSIBLY_OUTDATED
 
 # A fact's id, project and text.
 Row = tuple[str, str, str]
+
+UNVERIFIED_MARK = "server not verified"
 
 _USER_PROJECT = re.compile(r'project"?[:=] ?"?user\b')
 
@@ -194,6 +197,19 @@ def sync_device(world: TeamWorld) -> None:
         check_requests(world)
 
 
+def read_history_state(world: TeamWorld) -> str:
+    """Return what the current clone makes of its server's history."""
+    _, output = world.run_command("status", "--json", exit_codes=(0, 1))
+    return json.JSONDecoder().raw_decode(output)[0]["sharing"]["history"]["state"]
+
+
+def _check_no_alarm(world: TeamWorld) -> None:
+    server = world.person.find_server(world.desk.project)
+    if server and world.person.role == "connected":
+        state = read_history_state(world)
+        assert state == "ok" or (state == "restored" and server.was_restored), f"FALSE {state}: {server.name} is honest"
+
+
 def check_at_end(world: TeamWorld) -> None:
     """End the outages, and check that everyone has all their facts and that the newest rules arrive."""
     for server in world.servers:
@@ -212,4 +228,5 @@ def check_at_end(world: TeamWorld) -> None:
                 desk.clone.remote.due = desk.clone.fetched
             if world.person.role == "device":
                 _compare_rules(world, _list_rows(world, None), desk.project, "on the device")
+            _check_no_alarm(world)
         check_servers(world)

@@ -32,6 +32,7 @@ class TeamServer(Site):
         super().__init__(folder, "node", verify_every_seconds=0, verify_full_seconds=0)
         self.name = folder.name
         self.outage: str | None = None
+        self.was_restored = False
         # The requests since the last check.
         self.requests: list[str] = []
         # The markers that this server may receive, and those that it has received.
@@ -79,6 +80,7 @@ class TeamServer(Site):
     def restore(self, backup: Path) -> None:
         self._reader.close()
         super().restore(backup)
+        self.was_restored = True
         self._reader = connect_reader(self.db, busy_timeout_ms=60_000)
 
     def list_facts(self) -> list[tuple[str, str, str]]:

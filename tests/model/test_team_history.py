@@ -1,0 +1,82 @@
+"""Every clone notices when its server loses or rewrites history. CONTRIBUTING.md describes this test."""
+
+import pytest
+from tests.model.runs import check_fresh_seeds, check_seed
+from tests.model.sequences import replay
+from tests.model.team.history.machine import HistorySequence, build_machine
+
+from suites import needs_program
+
+QUICK_SEEDS = range(3)
+QUICK_STEPS = 50
+SOAK_ACTIONS = 5_000
+HONEST_SOAK_ACTIONS = 1_000
+HONEST_SERVERS = ["honest", "workers", "release", pytest.param("cluster", marks=needs_program("etcd"))]
+
+# Each script ends with two sessions in every clone, which then accepts the server's history and reads its review.
+SCRIPTS = {
+    "a return to a snapshot raises the alarm of the clones that saw later entries": """
+        start(); take_snapshot(); store(); search(at='bo'); return_to_snapshot(); connect(at='cy')
+    """,
+    "a rewritten log raises the alarm although the clone has worked with it since": """
+        start(); store(); take_snapshot(); revise(at='bo'); return_to_snapshot(rewrite='longer'); store(at='bo')
+        start_session(at='bo'); search(at='bo'); restart(); start_session(at='bo', is_away=True)
+    """,
+    "a rollback of only the votes raises the alarm": """
+        start(); store(); vote(); take_snapshot(); vote(at='bo'); resolve_as_false(); roll_back_votes()
+    """,
+    "a forged text marks the server's facts": """
+        start(); store(); store(); forge_text(); start_session(at='bo'); start_session(at='bo'); send_prompt(at='bo')
+    """,
+    "a new signing key is no alarm, but does not excuse a rollback": """
+        start(); store(); take_snapshot(); store(at='bo'); return_to_snapshot(); replace_signing_key()
+    """,
+    "a restore keeps recalled and erased facts out, and offers the lost ones again": """
+        start(uploads=2); back_up(); revise(at='bo'); replace(recent=1); resolve_as_false(recent=2); forget(recent=3)
+        store(way='agent'); store(at='bo'); retract(); store(at='bo'); forget(); restore(); accept(); share_offer()
+    """,
+    "a lost disk is announced to a clone that has lost nothing": """
+        start(); store(); back_up(is_encrypted=True); store_in_outage(); share_offer(); lose_disk()
+    """,
+    "a lost disk without the signing key is no alarm": """
+        start(); store(); vote(); back_up(); store(way='batch'); lose_disk(has_key=False)
+    """,
+    "no worker of an honest server raises an alarm": """
+        start(server='workers', uploads=1); store(); vote(at='bo'); start_session(); store(at='bo'); start_session()
+    """,
+    "the upgrade of a server raises no alarm": """
+        start(server='release', uploads=1); vote(); start_session(); start_session(); upgrade(); store(at='bo')
+    """,
+}
+
+
+@pytest.mark.parametrize("seed", QUICK_SEEDS)
+def test_seeded_losses_are_announced(seed: int) -> None:
+    check_seed(seed, build_machine("unreliable", steps=QUICK_STEPS))
+
+
+@pytest.mark.parametrize("name", SCRIPTS)
+def test_history_script_keeps_the_promises(name: str) -> None:
+    replay(SCRIPTS[name], HistorySequence)
+
+
+@needs_program("etcd")
+def test_failover_to_a_lagging_member_raises_no_alarm() -> None:
+    script = """
+        start(server='cluster'); store(); vote(); start_session(); stop_member(); store(); vote(at='bo'); fail_over()
+        start_session(); fail_over_to_lagging(); start_session(); start_session(); store(at='bo'); check_now(at='bo')
+    """
+    replay(script, HistorySequence)
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(0)
+@pytest.mark.parametrize("server", ["unreliable", *HONEST_SERVERS])
+def test_fresh_history_sequences_keep_the_promises(server: str, capsys: pytest.CaptureFixture[str]) -> None:
+    machine = build_machine(server)
+    with capsys.disabled():
+        try:
+            check_fresh_seeds(machine, SOAK_ACTIONS if server == "unreliable" else HONEST_SOAK_ACTIONS)
+        finally:
+            for name, count in sorted(machine.figures.items()):
+                print(f"model: {name}: {count:,}")
