@@ -5,7 +5,7 @@ from contextlib import nullcontext
 from tests.model.expected import write_sentence
 from tests.model.team.agents import call_as_agent
 from tests.model.team.history import invariants
-from tests.model.team.history.world import HistoryWorld, Level, Member, history_action
+from tests.model.team.history.world import LEVELS, HistoryWorld, Level, Member, history_action
 from tests.model.team.sharing import require
 
 CLONES = ("ana", "bo", "cy", "ana", "bo")
@@ -240,7 +240,14 @@ def accept(world: HistoryWorld, at: str) -> None:
     """Accept the server's history, as people do once they have been told to, and sometimes without a reason."""
     member = _enter(world, at)
     require(world.host.is_checkable)
-    world.run_command("ledger", "accept")
+    code, output = world.run_command("ledger", "accept", exit_codes=(0, 1))
+    if code:  # it may first report a finding that the person has not seen yet
+        state = invariants.read_stored_state(world)
+        assert LEVELS[state], f"REFUSED: `cortex ledger accept` fails in the state {state}: {output}"
+        invariants.expect_check(world)
+        invariants.check_state(world, state)
+        world.run_command("ledger", "accept")
+    world.figures["accepted before the second session"] += len(member.unannounced)
     invariants.expect_trust(world, member)
     invariants.check_secrecy(world, invariants.check_exchanges(world))
     invariants.expect_check(world)

@@ -6,7 +6,7 @@ from collections import Counter
 from tests.model.expected import find_markers
 from tests.model.invariants import require_absent, require_none, scan_folder
 from tests.model.team.history.gateway import Exchange
-from tests.model.team.history.world import ALARMS, LEVELS, PROJECT, HistoryWorld, Level, Member
+from tests.model.team.history.world import ALARMS, FAILED, LEVELS, PROJECT, HistoryWorld, Level, Member
 from tests.model.team.invariants import UNVERIFIED_MARK, read_history_state
 
 from cortex.ops.review.model import REVIEW_ITEMS_MAX
@@ -26,7 +26,7 @@ def judge_server(world: HistoryWorld, member: Member) -> Level:
     last_restore = max((restore.step for restore in restores), default=-1)
     lost = member.seen.keys() - world.read_entries()
     # A restore explains only the loss of entries that the clone has not seen again since.
-    if world.forgery or any(member.seen[entry] > last_restore for entry in lost):
+    if any(member.seen[entry] > last_restore for entry in lost):
         return Level.ALARM
     if member.signing_key != world.read_signing_key():
         return Level.NEW_KEY
@@ -45,6 +45,8 @@ def expect_server_change(world: HistoryWorld, before: frozenset[bytes], *, is_de
         world.figures[f"clones that saw an entry of a loss, {kind}"] += has_seen
         if (has_seen and not is_declared) or judge_server(world, member) is Level.ALARM:
             member.allowed |= ALARMS
+        if world.forgery:
+            member.allowed.add(FAILED)
         if member.signing_key != world.read_signing_key():
             member.allowed.add("key_rotated")
         if world.history.restores - member.accepted_restores:
@@ -56,8 +58,8 @@ def expect_trust(world: HistoryWorld, member: Member) -> None:
     member.seen = {}
     member.signing_key = world.read_signing_key()
     member.accepted_restores = world.history.restores
-    member.due = Level.QUIET
-    member.unannounced = Level.QUIET
+    member.found = Level.QUIET
+    member.unannounced = set()
     member.allowed = {"ok", "unchecked"}
 
 
@@ -87,9 +89,14 @@ def expect_check(world: HistoryWorld) -> None:
     """After a clone's check, expect it to know the server's state, and to have no text that the server has erased."""
     member = world.member
     level = judge_server(world, member)
-    if level > member.due:
-        member.due = level
-        member.unannounced = level
+    if level > member.found:
+        member.found = level
+        member.unannounced.add(level.name)
+    if world.forgery and not member.has_found_forgery:
+        member.unannounced.add(FAILED)
+    elif not world.forgery:
+        member.unannounced.discard(FAILED)
+    member.has_found_forgery = bool(world.forgery)
     if world.host.is_checkable:
         member.allowed.discard("unchecked")
         if not world.host.is_lagging:
@@ -111,7 +118,8 @@ def check_state(world: HistoryWorld, state: str) -> None:
     name = member.person.name
     assert LEVELS[state] >= member.due, f"MISSED {member.due.name}: {name} reports {state}"
     assert state in member.allowed, f"FALSE {state}: {name} may report only {sorted(member.allowed)}"
-    member.due = LEVELS[state]
+    if state != FAILED:  # this one may end with the server's repair
+        member.found = LEVELS[state]
 
 
 def read_stored_state(world: HistoryWorld) -> str:
@@ -131,9 +139,8 @@ def check_announcement(world: HistoryWorld, reply: str) -> None:
         state = read_stored_state(world)
         check_state(world, state)
         assert LEVELS[state], f"FALSE announcement: {lines} in the state {state}"
-    if member.unannounced:
-        world.figures[f"announced by the second session, {member.unannounced.name}"] += 1
-        member.unannounced = Level.QUIET
+    while member.unannounced:
+        world.figures[f"announced by the second session, {member.unannounced.pop().lower()}"] += 1
 
 
 def check_reply(world: HistoryWorld, text: str, place: str) -> None:

@@ -20,7 +20,8 @@ from cortex.integrations.hooks import command
 
 PROJECT = "acme/shopfront"
 OTHER_PROJECT = "orbit/telescope"
-ALARMS = frozenset({"rolled_back", "rewritten", "key_changed", "failed_verification"})
+ALARMS = frozenset({"rolled_back", "rewritten", "key_changed"})
+FAILED = "failed_verification"
 
 HISTORY_ACTIONS: dict[str, Action] = {}
 history_action = partial(action, registry=HISTORY_ACTIONS)
@@ -45,6 +46,7 @@ LEVELS = {
     "ok": Level.QUIET,
     "restored": Level.RESTORED,
     "key_rotated": Level.NEW_KEY,
+    FAILED: Level.ALARM,
     **dict.fromkeys(ALARMS, Level.ALARM),
 }
 
@@ -89,15 +91,21 @@ class Member:
     seen: dict[bytes, int] = field(default_factory=dict)
     signing_key: str | None = None
     accepted_restores: frozenset[Restore] = frozenset()
-    # The least that its next session must announce, and the states that are no false alarm.
-    due: Level = Level.QUIET
+    # The least that it must announce until it accepts, and whether the server failed its verification at the last check.
+    found: Level = Level.QUIET
+    has_found_forgery: bool = False
+    # The states that are no false alarm.
     allowed: set[str] = field(default_factory=lambda: {"ok", "unchecked"})
-    # The level of a check that no session has announced yet.
-    unannounced: Level = Level.QUIET
+    # The findings that no session has announced yet.
+    unannounced: set[str] = field(default_factory=set)
     # The markers of its facts that the server acknowledged, that wait in its review, and that `connect` uploads.
     written: set[str] = field(default_factory=set)
     offers: set[str] = field(default_factory=set)
     uploads: set[str] = field(default_factory=set)
+
+    @property
+    def due(self) -> Level:
+        return Level.ALARM if self.has_found_forgery else self.found
 
 
 class HistoryWorld(TeamWorld):
