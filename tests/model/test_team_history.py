@@ -78,5 +78,5 @@ def test_fresh_history_sequences_keep_the_promises(server: str, capsys: pytest.C
         try:
             check_fresh_seeds(machine, SOAK_ACTIONS if server == "unreliable" else HONEST_SOAK_ACTIONS)
         finally:
-            for name, count in sorted(machine.figures.items()):
+            for name, count in machine.sum_figures().items():
                 print(f"model: {name}: {count:,}")

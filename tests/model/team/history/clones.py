@@ -5,7 +5,7 @@ from contextlib import nullcontext
 from tests.model.expected import write_sentence
 from tests.model.team.agents import call_as_agent
 from tests.model.team.history import invariants
-from tests.model.team.history.world import LEVELS, HistoryWorld, Level, Member, history_action
+from tests.model.team.history.world import FAILED, LEVELS, HistoryWorld, Level, Member, history_action
 from tests.model.team.sharing import require
 
 CLONES = ("ana", "bo", "cy", "ana", "bo")
@@ -226,13 +226,17 @@ def check_now(world: HistoryWorld, at: str, command: str) -> None:
     """Run a command that checks the server at once. Only Ana's API key may verify the whole ledger."""
     member = _enter(world, at)
     require(command != "ledger verify" or at == "ana")
-    code, output = world.run_command(*command.split(), exit_codes=(0, 1))
+    code, output = world.run_command(*command.split(), exit_codes=(0, 1, 3))
     invariants.check_exchanges(world)
     invariants.expect_check(world)
     state = invariants.read_stored_state(world)
     invariants.check_state(world, state)
+    if not LEVELS[state]:
+        assert "ledger accept" not in output, f"FALSE announcement in {command}: {output}"
+    elif state != FAILED:
+        assert "ledger accept" in output, f"UNANNOUNCED in {command}: the state is {state}, but it says {output}"
     if member.due is Level.ALARM and command != "status":
-        assert code == 1, f"UNANNOUNCED in {command}: it succeeds in the state {state}: {output}"
+        assert code == 1, f"UNANNOUNCED in {command}: it exits with {code} in the state {state}: {output}"
 
 
 @history_action(when=lambda world: not world.forgery and _is_in_step(world), weight=6, at=CLONES)

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import initialize, rule
 from tests.model.machine import SequenceMachine, build_arguments
 from tests.model.sequences import Sequence
-from tests.model.team.history import clones, invariants, operations  # noqa: F401 - it registers its actions
+from tests.model.team.history import clones, invariants, operations  # noqa: F401 - it registers actions
 from tests.model.team.history.world import HISTORY_ACTIONS, HistoryWorld
 
 _OPENING = (
@@ -61,8 +61,12 @@ class HistoryMachine(SequenceMachine):
     sequence_type = HistorySequence
     steps = 80
     roles = ("unreliable",)
-    # The sums over all sequences. The replays that shorten a fault do not count.
-    figures: ClassVar[Counter[str]] = Counter()
+    # The figures of each sequence, by its steps, because Hypothesis runs a failing one twice.
+    figures: ClassVar[dict[tuple[str, ...], Counter[str]]] = {}
+
+    @classmethod
+    def sum_figures(cls) -> dict[str, int]:
+        return dict(sorted(sum(cls.figures.values(), Counter()).items()))
 
     @initialize(opening=st.permutations(_OPENING), uploads=st.integers(0, 2))
     def start(self, opening: list[tuple[str, dict[str, str]]], uploads: int) -> None:
@@ -85,9 +89,12 @@ class HistoryMachine(SequenceMachine):
         try:
             super().teardown()
         finally:
-            self.figures.update(world.figures if world else {})
+            if world is not None:
+                self.figures[tuple(self.sequence.steps)] = world.figures + Counter(
+                    operations=len(self.sequence.steps) - 1
+                )
 
 
 def build_machine(*roles: str, steps: int = HistoryMachine.steps) -> type[HistoryMachine]:
     """Return a machine for these kinds of server, with figures of its own."""
-    return type("HistoryMachine", (HistoryMachine,), {"roles": roles, "steps": steps, "figures": Counter()})
+    return type("HistoryMachine", (HistoryMachine,), {"roles": roles, "steps": steps, "figures": {}})
