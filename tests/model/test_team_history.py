@@ -3,7 +3,7 @@
 import pytest
 from tests.model.runs import check_fresh_seeds, check_seed
 from tests.model.sequences import replay
-from tests.model.team.history.machine import HistorySequence, build_machine
+from tests.model.team.history.machine import HistoryMachine, HistorySequence, build_machine
 
 from suites import needs_program
 
@@ -11,7 +11,7 @@ QUICK_SEEDS = range(3)
 QUICK_STEPS = 50
 SOAK_ACTIONS = 5_000
 HONEST_SOAK_ACTIONS = 1_000
-HONEST_SERVERS = ["honest", "workers", "release", pytest.param("cluster", marks=needs_program("etcd"))]
+HONEST_SERVERS = ["thread", "workers", "release", pytest.param("cluster", marks=needs_program("etcd"))]
 
 # Each script ends with two sessions in every clone, which then accepts the server's history and reads its review.
 SCRIPTS = {
@@ -41,18 +41,20 @@ SCRIPTS = {
     "a lost disk without the signing key is no alarm": """
         start(); store(); vote(); back_up(); store(way='batch'); lose_disk(has_key=False)
     """,
-    "no worker of an honest server raises an alarm": """
-        start(server='workers', uploads=1); store(); vote(at='bo'); start_session(); store(at='bo'); start_session()
+    "several workers raise no alarm until their server is rolled back": """
+        start(server='workers', uploads=1); take_snapshot(); store(); vote(at='bo'); start_session(); store(at='bo')
+        start_session(); check_now(at='bo'); return_to_snapshot()
     """,
-    "the upgrade of a server raises no alarm": """
-        start(server='release', uploads=1); vote(); start_session(); start_session(); upgrade(); store(at='bo')
+    "an earlier release raises no alarm, and is checked from its upgrade on": """
+        start(server='release', uploads=1); vote(); start_session(); start_session(); upgrade(); take_snapshot()
+        start_session(); start_session(); store(at='bo'); return_to_snapshot()
     """,
 }
 
 
 @pytest.mark.parametrize("seed", QUICK_SEEDS)
 def test_seeded_losses_are_announced(seed: int) -> None:
-    check_seed(seed, build_machine("unreliable", steps=QUICK_STEPS))
+    check_seed(seed, build_machine("thread", steps=QUICK_STEPS))
 
 
 @pytest.mark.parametrize("name", SCRIPTS)
@@ -63,20 +65,31 @@ def test_history_script_keeps_the_promises(name: str) -> None:
 @needs_program("etcd")
 def test_failover_to_a_lagging_member_raises_no_alarm() -> None:
     script = """
-        start(server='cluster'); store(); vote(); start_session(); stop_member(); store(); vote(at='bo'); fail_over()
-        start_session(); fail_over_to_lagging(); start_session(); start_session(); store(at='bo'); check_now(at='bo')
+        start(server='cluster', is_honest=True); store(); vote(); start_session(); stop_member(); store()
+        vote(at='bo'); fail_over(); start_session(); fail_over_to_lagging(); start_session(); start_session()
+        store(at='bo'); check_now(at='bo')
     """
     replay(script, HistorySequence)
 
 
+def run_soak(machine: type[HistoryMachine], operations: int) -> None:
+    try:
+        check_fresh_seeds(machine, operations)
+    finally:
+        for name, count in machine.sum_figures().items():
+            print(f"model: {name}: {count:,}")
+
+
 @pytest.mark.soak
 @pytest.mark.timeout(0)
-@pytest.mark.parametrize("server", ["unreliable", *HONEST_SERVERS])
-def test_fresh_history_sequences_keep_the_promises(server: str, capsys: pytest.CaptureFixture[str]) -> None:
-    machine = build_machine(server)
+def test_fresh_losses_are_announced(capsys: pytest.CaptureFixture[str]) -> None:
     with capsys.disabled():
-        try:
-            check_fresh_seeds(machine, SOAK_ACTIONS if server == "unreliable" else HONEST_SOAK_ACTIONS)
-        finally:
-            for name, count in machine.sum_figures().items():
-                print(f"model: {name}: {count:,}")
+        run_soak(build_machine("thread"), SOAK_ACTIONS)
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(0)
+@pytest.mark.parametrize("server", HONEST_SERVERS)
+def test_honest_server_raises_no_alarm(server: str, capsys: pytest.CaptureFixture[str]) -> None:
+    with capsys.disabled():
+        run_soak(build_machine(server, is_honest=True), HONEST_SOAK_ACTIONS)

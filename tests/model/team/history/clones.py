@@ -223,11 +223,12 @@ def start_session(world: HistoryWorld, at: str, *, is_away: bool) -> None:
 
 @history_action(weight=2, at=CLONES, command=("status", "status", "doctor", "ledger verify"))
 def check_now(world: HistoryWorld, at: str, command: str) -> None:
-    """Run a command that checks the server at once. Only Ana's API key may verify the whole ledger."""
+    """Run a command that checks the server at once. Ana's API key may read every project, and so may her commands."""
     member = _enter(world, at)
-    require(command != "ledger verify" or at == "ana")
     code, output = world.run_command(*command.split(), exit_codes=(0, 1, 3))
-    invariants.check_exchanges(world)
+    exchanges = invariants.check_exchanges(world)
+    if at != "ana":
+        invariants.check_secrecy(world, exchanges)
     invariants.expect_check(world)
     state = invariants.read_stored_state(world)
     invariants.check_state(world, state)

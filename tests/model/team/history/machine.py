@@ -24,9 +24,9 @@ _OPENING = (
 class HistorySequence(Sequence):
     actions = HISTORY_ACTIONS
 
-    def _create_world(self, server: str = "unreliable", uploads: int = 0) -> None:
+    def _create_world(self, server: str = "thread", uploads: int = 0, *, is_honest: bool = False) -> None:
         """Start a server, and connect Ana and Bo. Cy connects later."""
-        self.world = HistoryWorld(server)
+        self.world = HistoryWorld(server, is_honest=is_honest)
         self.world.start_team()
         for name in ("ana", "bo"):
             clones.connect(self.world, name, uploads)
@@ -60,7 +60,8 @@ class HistorySequence(Sequence):
 class HistoryMachine(SequenceMachine):
     sequence_type = HistorySequence
     steps = 80
-    roles = ("unreliable",)
+    roles = ("thread",)
+    is_honest = False
     # The figures of each sequence, by its steps, because Hypothesis runs a failing one twice.
     figures: ClassVar[dict[tuple[str, ...], Counter[str]]] = {}
 
@@ -72,7 +73,7 @@ class HistoryMachine(SequenceMachine):
     def start(self, opening: list[tuple[str, dict[str, str]]], uploads: int) -> None:
         # This rejects the simplest example, with which Hypothesis begins whatever the seed.
         hypothesis.assume(tuple(opening) != _OPENING)
-        self.sequence.start(server=self.role, uploads=uploads)
+        self.sequence.start(server=self.role, uploads=uploads, is_honest=self.is_honest)
         for name, arguments in opening:
             if HISTORY_ACTIONS[name].is_possible(self.sequence.world):
                 self.sequence.perform(name, **arguments)
@@ -95,6 +96,7 @@ class HistoryMachine(SequenceMachine):
                 )
 
 
-def build_machine(*roles: str, steps: int = HistoryMachine.steps) -> type[HistoryMachine]:
-    """Return a machine for these kinds of server, with figures of its own."""
-    return type("HistoryMachine", (HistoryMachine,), {"roles": roles, "steps": steps, "figures": {}})
+def build_machine(server: str, *, is_honest: bool = False, steps: int = HistoryMachine.steps) -> type[HistoryMachine]:
+    """Return a machine for one kind of server, with figures of its own."""
+    settings = {"roles": (server,), "is_honest": is_honest, "steps": steps, "figures": {}}
+    return type("HistoryMachine", (HistoryMachine,), settings)

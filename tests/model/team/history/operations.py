@@ -28,7 +28,7 @@ def _can_forge(world: HistoryWorld) -> bool:
 
 
 def _is_sound(world: HistoryWorld) -> bool:
-    return not world.forgery and world.kind in {"honest", "unreliable"}
+    return not world.forgery and (world.kind == "thread" or not world.is_honest)
 
 
 def _in_cluster(condition: Callable[[HistoryWorld], object]) -> Callable[[HistoryWorld], object]:

@@ -109,9 +109,10 @@ class Member:
 
 
 class HistoryWorld(TeamWorld):
-    def __init__(self, kind: str) -> None:
+    def __init__(self, kind: str, *, is_honest: bool) -> None:
         super().__init__()
         self.kind = kind
+        self.is_honest = is_honest
         self.step = 0
         self.history = History()
         self.members: dict[str, Member] = {}
@@ -141,10 +142,6 @@ class HistoryWorld(TeamWorld):
         for name, access in {"ana": {"scopes": ["admin"]}, "bo": limited, "cy": limited}.items():
             key = self.host.call("POST", "/v1/keys", {"name": name, **access})["secret"]
             self.members[name] = Member(self._add_person(name, "connected", {"shop": project}), key)
-
-    @property
-    def is_honest(self) -> bool:
-        return self.kind != "unreliable"
 
     def enter_clone(self, name: str) -> Member:
         self.enter(f"{name}/shop")
