@@ -103,11 +103,11 @@ def _restore(world: HistoryWorld, backup: Saved, *, is_blind: bool) -> None:
     erased = frozenset().union(*(history.erased for history in known))
     refuted = frozenset().union(*(history.refuted for history in known))
     restores = frozenset({Restore(world.step, is_blind)}).union(*(history.restores for history in known))
-    kept = backup.history.current - recalled - erased
-    # The backup may have a revision that an earlier loss took, and whose fact has ended since.
+    # A restore may carry over a later correction. It may also leave out a revision whose fact has changed since.
+    possible = frozenset().union(*(history.current for history in known)) - recalled - erased
     present = world.read_facts().keys()
-    require_none("LOST by a restore", kept - world.withdrawn - present)
-    world.history = History(kept.intersection(present), recalled, refuted, erased, restores)
+    world.history = History(possible.intersection(present), recalled, refuted, erased, restores)
+    require_none("LOST by a restore", backup.history.current - world.withdrawn - present)
     world.figures["restores after a lost disk" if is_blind else "restores over a readable database"] += 1
 
 
