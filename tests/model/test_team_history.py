@@ -41,6 +41,12 @@ SCRIPTS = {
     "a lost disk without the signing key is no alarm": """
         start(); store(); vote(); back_up(); store(way='batch'); lose_disk(has_key=False)
     """,
+    "an erasure reaches the offer of a fact that a newer backup has brought back": """
+        start(); back_up(); store(at='bo'); back_up(); restore(pick=1); accept(at='bo'); restore(); forget()
+    """,
+    "a fact is offered again after its text was forged": """
+        start(); back_up(); store(at='bo'); forge_text(); start_session(at='bo'); restore()
+    """,
     "several workers raise no alarm until their server is rolled back": """
         start(server='workers', uploads=1); take_snapshot(); store(); vote(at='bo'); start_session(); store(at='bo')
         start_session(); check_now(at='bo'); return_to_snapshot()

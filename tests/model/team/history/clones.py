@@ -111,8 +111,10 @@ def store_in_outage(world: HistoryWorld, at: str) -> None:
 
 @history_action(when=_is_in_step, weight=4, at=CLONES, recent=RECENT, way=("program", "command"))
 def revise(world: HistoryWorld, at: str, recent: int, way: str) -> None:
-    _enter(world, at)
+    """Edit a fact. That also supersedes the author's own earlier edit, if the server has lost it."""
+    member = _enter(world, at)
     old, fact_id = _pick_fact(world, recent)
+    world.withdrawn |= _list_versions(world, {fact_id}) & member.written - member.offers
     marker, text = _create_text(world, edits=old)
     if way == "program":
         world.memory.revise(fact_id, content=text)
@@ -154,19 +156,18 @@ def resolve_as_false(world: HistoryWorld, recent: int) -> None:
 
 @history_action(when=_is_in_step, weight=3, at=CLONES, recent=RECENT)
 def forget(world: HistoryWorld, at: str, recent: int) -> None:
-    """Forget a current or a recalled fact. An offer is a private fact of its own, unless the server has its text."""
+    """Forget a current or a recalled fact. Its offers go with their authors' next checks."""
     member = _enter(world, at)
     marker, fact_id = _pick_fact(world, recent, with_past=True)
     before = world.read_facts(with_past=True)
     world.memory.forget(fact_id)
     erased = before.keys() - world.read_facts(with_past=True).keys()
     assert marker in erased, f"SURVIVES on the server: {marker}"
-    versions = _list_versions(world, {before[each] for each in erased})
-    world.withdrawn |= erased | versions
-    erased |= versions.difference(*(each.offers for each in world.members.values()))
+    erased |= _list_versions(world, {before[each] for each in erased})
+    world.withdrawn |= erased
     world.change_history(current=world.history.current - erased, erased=world.history.erased | erased)
     member.uploads -= {marker}
-    invariants.check_erased(world, frozenset(erased))
+    invariants.check_erased(world, frozenset(erased - member.offers))
 
 
 @history_action(when=_is_in_step, weight=4, at=CLONES, recent=RECENT, value=(1, -1))
@@ -277,4 +278,5 @@ def share_offer(world: HistoryWorld, at: str, recent: int) -> None:
     ended = world.history.current - world.read_facts().keys()
     _expect_recalled(world, *(other for other in ended if other[:5] == marker[:5]))
     _expect_written(world, marker)
+    world.shared_offers.add(marker)
     world.figures["offers shared"] += 1

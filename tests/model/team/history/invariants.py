@@ -173,7 +173,7 @@ def check_offers(world: HistoryWorld) -> None:
     require_none("LOST", (member.written | member.offers) - world.withdrawn - history.current - offers)
     require_none("OFFERED although erased", offers & history.erased)
     require_none("OFFERED although recalled", added & history.recalled)
-    require_none("OFFERED although the server has it", added & history.current)
+    require_none("OFFERED although the server has it", added & history.current - world.shared_offers)
     require_none("OFFERED to another person", added - member.written)
     world.figures["facts offered again"] += len(added)
     member.offers = offers

@@ -90,7 +90,14 @@ def back_up(world: HistoryWorld, *, is_encrypted: bool) -> None:
     path = world.name_file(".backup" if is_encrypted else ".db")
     code, output = world.host.run("backup", path, *["--all"] * is_encrypted)
     assert code == 0, f"REFUSED: `cortex backup` exited with {code}: {output}"
+    _copy_keys(world.host.db.parent, path.with_suffix(".keys"))
     world.backups.insert(0, world.save(path))
+
+
+def _copy_keys(source: Path, target: Path) -> None:
+    for name in _KEY_FOLDERS:
+        if (source / name).exists():
+            shutil.copytree(source / name, target / name, dirs_exist_ok=True)
 
 
 def _restore(world: HistoryWorld, backup: Saved, *, is_blind: bool) -> None:
@@ -114,8 +121,11 @@ def _restore(world: HistoryWorld, backup: Saved, *, is_blind: bool) -> None:
 @history_action(lambda world: world.backups[:3], when=_is_unreliable, weight=3)
 def restore(world: HistoryWorld, backup: Saved) -> None:
     """Restore a backup over the readable database."""
+    may_lack_keys = backup.path.suffix == ".db" and not backup.entries <= world.read_entries()
     with _change_past(world, is_declared=True):
-        with _stop_server(world):
+        with _stop_server(world) as folder:
+            if may_lack_keys:
+                _copy_keys(backup.path.with_suffix(".keys"), folder)
             _restore(world, backup, is_blind=False)
         _resume_votes(world)
     invariants.check_restored(world)
@@ -126,13 +136,14 @@ def lose_disk(world: HistoryWorld, backup: Saved, *, has_key: bool) -> None:
     """Restore into an empty folder. An encrypted backup has the keys, and an unencrypted one gets copies of them."""
     with _change_past(world, is_declared=True):
         with _stop_server(world) as folder:
-            lost = folder.rename(world.name_file(".lost"))
+            key = Path(f"{world.host.db}.key")
+            saved_key = key.rename(world.name_file(".key"))
+            shutil.rmtree(folder)
             folder.mkdir(mode=0o700)
             if backup.path.suffix == ".db":
-                for name in (*_KEY_FOLDERS, *[f"{world.host.db.name}.key"] * has_key):
-                    if (lost / name).exists():
-                        (lost / name).rename(folder / name)
-            shutil.rmtree(lost)
+                _copy_keys(backup.path.with_suffix(".keys"), folder)
+                if has_key:
+                    saved_key.rename(key)
             _restore(world, backup, is_blind=True)
         _resume_votes(world)
     invariants.check_restored(world)

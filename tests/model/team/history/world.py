@@ -125,6 +125,8 @@ class HistoryWorld(TeamWorld):
         self.fact_ids: dict[str, str] = {}
         # The markers that anyone ever recalled or erased. Nobody misses them, even if the server has lost that change.
         self.withdrawn: set[str] = set()
+        # The markers that were shared from a review. A restore may bring one back under its first id.
+        self.shared_offers: set[str] = set()
         # The markers that the current action asks a clone to send.
         self.asked: set[str] = set()
         # The names, ids and markers of other projects.
