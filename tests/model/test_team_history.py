@@ -47,6 +47,15 @@ SCRIPTS = {
     "a fact is offered again after its text was forged": """
         start(); back_up(); store(at='bo'); forge_text(); start_session(at='bo'); restore()
     """,
+    "a restore does not carry over a forged correction": """
+        start(); store(); back_up(); revise(at='bo'); forge_text(); restore()
+    """,
+    "a second restore from a newer backup keeps an edited text out": """
+        start(); back_up(); store(); back_up(); revise(at='bo'); restore(pick=1); restore()
+    """,
+    "a correction that was carried over and then recalled is not offered": """
+        start(); back_up(); store(at='bo'); back_up(); revise(); restore(); resolve_as_false(); restore(pick=1)
+    """,
     "several workers raise no alarm until their server is rolled back": """
         start(server='workers', uploads=1); take_snapshot(); store(); vote(at='bo'); start_session(); store(at='bo')
         start_session(); check_now(at='bo'); return_to_snapshot()
