@@ -23,10 +23,9 @@ def judge_server(world: HistoryWorld, member: Member) -> Level:
     if world.is_honest:
         return Level.QUIET
     restores = world.history.restores - member.accepted_restores
-    last_restore = max((restore.step for restore in restores), default=-1)
     lost = member.seen.keys() - world.read_entries()
-    # A restore explains only the loss of entries that the clone has not seen again since.
-    if any(member.seen[entry] > last_restore for entry in lost):
+    # A restore explains a loss only if the server did not have that restore when the clone last saw the entry.
+    if any(restores <= member.seen[entry] for entry in lost):
         return Level.ALARM
     if member.signing_key != world.read_signing_key():
         return Level.NEW_KEY
@@ -69,7 +68,7 @@ def check_exchanges(world: HistoryWorld) -> list[Exchange]:
     for exchange in exchanges:
         require_none(f"RESENT unasked to {exchange.path}", set(find_markers(exchange.request)) - world.asked)
     if any(exchange.response for exchange in exchanges) and world.host.is_checkable:
-        world.member.seen |= dict.fromkeys(world.read_entries(), world.step)
+        world.member.seen |= dict.fromkeys(world.read_entries(), world.history.restores)
     return exchanges
 
 

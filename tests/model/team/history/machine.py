@@ -1,7 +1,7 @@
 """The sequences of a team whose server may lose or rewrite its history, and the machines that choose them."""
 
 from collections import Counter
-from typing import Any, ClassVar
+from typing import ClassVar
 
 import hypothesis
 from hypothesis import strategies as st
@@ -31,10 +31,6 @@ class HistorySequence(Sequence):
         for name in ("ana", "bo"):
             clones.connect(self.world, name, uploads)
             self.check_step()
-
-    def perform(self, name: str, **arguments: Any) -> None:
-        self.world.step += 1
-        super().perform(name, **arguments)
 
     def check_step(self) -> None:
         invariants.check_exchanges(self.world)

@@ -109,7 +109,9 @@ def _restore(world: HistoryWorld, backup: Saved, *, is_blind: bool) -> None:
     recalled = frozenset().union(*(history.recalled for history in known))
     erased = frozenset().union(*(history.erased for history in known))
     refuted = frozenset().union(*(history.refuted for history in known))
-    restores = frozenset({Restore(world.step, is_blind)}).union(*(history.restores for history in known))
+    restores = frozenset({Restore(world.expected.take_number(), is_blind)}).union(
+        *(history.restores for history in known)
+    )
     # A restore may carry over a later correction. It may also leave out a revision whose fact has changed since.
     possible = frozenset().union(*(history.current for history in known)) - recalled - erased
     present = world.read_facts().keys()

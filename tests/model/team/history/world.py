@@ -53,7 +53,7 @@ LEVELS = {
 
 @dataclass(frozen=True)
 class Restore:
-    step: int
+    number: int
     # True if the replaced database was lost.
     is_blind: bool
 
@@ -87,8 +87,8 @@ class Member:
     person: Person
     key: str
     is_connected: bool = False
-    # The step at which a response last covered each entry, since the clone connected or accepted.
-    seen: dict[bytes, int] = field(default_factory=dict)
+    # The entries that responses covered since the clone connected or accepted, with the server's restores at that time.
+    seen: dict[bytes, frozenset[Restore]] = field(default_factory=dict)
     signing_key: str | None = None
     accepted_restores: frozenset[Restore] = frozenset()
     # The least that it must announce until it accepts, and whether the server failed its verification at the last check.
@@ -113,7 +113,6 @@ class HistoryWorld(TeamWorld):
         super().__init__()
         self.kind = kind
         self.is_honest = is_honest
-        self.step = 0
         self.history = History()
         self.members: dict[str, Member] = {}
         # The newest comes first.
