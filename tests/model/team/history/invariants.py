@@ -52,6 +52,13 @@ def expect_server_change(world: HistoryWorld, before: frozenset[bytes], *, is_de
             member.allowed.add("restored")
 
 
+def expect_restore_undone(world: HistoryWorld) -> None:
+    """Allow an alarm about the losses that a restore explained, because the server no longer declares it."""
+    for member in world.list_connected():
+        if member.seen.keys() - world.read_entries():
+            member.allowed |= ALARMS
+
+
 def expect_trust(world: HistoryWorld, member: Member) -> None:
     """Expect a clone to take the server's present history and key as its starting point."""
     member.seen = {}

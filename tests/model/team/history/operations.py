@@ -45,8 +45,11 @@ def _stop_server(world: HistoryWorld) -> Iterator[Path]:
 @contextmanager
 def _change_past(world: HistoryWorld, *, is_declared: bool) -> Iterator[None]:
     before = world.read_entries()
+    restores = world.history.restores
     yield
     invariants.expect_server_change(world, before, is_declared=is_declared)
+    if not is_declared and restores - world.history.restores:
+        invariants.expect_restore_undone(world)
 
 
 def _store(world: HistoryWorld, project: str) -> tuple[str, str]:
