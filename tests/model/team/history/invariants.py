@@ -100,9 +100,7 @@ def expect_check(world: HistoryWorld) -> None:
         member.unannounced.add(level.name)
     if world.forgery and not member.has_found_forgery:
         member.unannounced.add(FAILED)
-    elif not world.forgery:
-        member.unannounced.discard(FAILED)
-    member.has_found_forgery = bool(world.forgery)
+        member.has_found_forgery = True
     if world.host.is_checkable:
         member.allowed.discard("unchecked")
         if not world.host.is_lagging:

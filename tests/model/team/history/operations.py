@@ -107,7 +107,7 @@ def _restore(world: HistoryWorld, backup: Saved, *, is_blind: bool) -> None:
     code, output = world.host.run("restore", backup.path)
     assert code == 0, f"REFUSED: `cortex restore` exited with {code}: {output}"
     assert bool(_CANNOT_KNOW.search(output)) == is_blind, f"UNSAID by a restore with {is_blind=}: {output}"
-    world.forgery = None
+    world.end_forgery()
     known = [backup.history] if is_blind else [backup.history, world.history]
     recalled = frozenset().union(*(history.recalled for history in known))
     erased = frozenset().union(*(history.erased for history in known))
@@ -170,7 +170,7 @@ def return_to_snapshot(world: HistoryWorld, snapshot: Saved, rewrite: str | None
             shutil.rmtree(folder)
             shutil.copytree(snapshot.path, folder)
         world.history = snapshot.history
-        world.forgery = None
+        world.end_forgery()
         while rewrite and query_file(world.host.db, count)[0][0] < size + (rewrite == "longer"):
             _store_in_project(world)
 
@@ -230,7 +230,7 @@ def forge_text(world: HistoryWorld, marker: str) -> None:
 @history_action(when=lambda world: world.forgery, weight=12)
 def undo_forgery(world: HistoryWorld) -> None:
     _edit_text(world, *reversed(world.forgery))
-    world.forgery = None
+    world.end_forgery()
 
 
 @history_action(when=_can_forge)

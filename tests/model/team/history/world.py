@@ -91,7 +91,7 @@ class Member:
     seen: dict[bytes, frozenset[Restore]] = field(default_factory=dict)
     signing_key: str | None = None
     accepted_restores: frozenset[Restore] = frozenset()
-    # The least that it must announce until it accepts, and whether the server failed its verification at the last check.
+    # The least that it must announce until it accepts, and whether it knows of the present forgery.
     found: Level = Level.QUIET
     has_found_forgery: bool = False
     # The states that are no false alarm.
@@ -158,6 +158,13 @@ class HistoryWorld(TeamWorld):
         self.gateway.is_down = True
         yield
         self.gateway.is_down = was_down
+
+    def end_forgery(self) -> None:
+        """Expect the server to pass its verification again. Any request may tell a clone so."""
+        self.forgery = None
+        for member in self.members.values():
+            member.has_found_forgery = False
+            member.unannounced.discard(FAILED)
 
     def change_history(self, **fields: frozenset[Any]) -> None:
         self.history = replace(self.history, **fields)
