@@ -276,7 +276,9 @@ def share_offer(world: HistoryWorld, at: str, recent: int) -> None:
     world.asked.add(marker)
     world.run_command("review", offers[marker], "--decide", "share")
     ended = world.history.current - world.read_facts().keys()
-    _expect_recalled(world, *(other for other in ended if other[:5] == marker[:5]))
+    for other in ended:
+        if other[:5] == marker[:5]:
+            _expect_ended(world, other, world.fact_ids[other])
     _expect_written(world, marker)
     world.shared_offers.add(marker)
     world.figures["offers shared"] += 1
