@@ -111,6 +111,9 @@ def _restore(world: HistoryWorld, backup: Saved, *, is_blind: bool) -> None:
     known = [backup.history] if is_blind else [backup.history, world.history]
     recalled = frozenset().union(*(history.recalled for history in known))
     erased = frozenset().union(*(history.erased for history in known))
+    # An erasure also takes the revisions that the backup has from a history without that erasure.
+    erased_ids = {world.fact_ids[marker] for marker in erased}
+    world.withdrawn |= {marker for marker, fact_id in world.fact_ids.items() if fact_id in erased_ids}
     refuted = frozenset().union(*(history.refuted for history in known))
     restores = frozenset({Restore(world.expected.take_number(), is_blind)}).union(
         *(history.restores for history in known)
