@@ -54,7 +54,8 @@ class _Forwarder(BaseHTTPRequestHandler):
         self.send_header("content-length", str(len(content)))
         self.send_header("connection", "close")
         self.end_headers()
-        self.wfile.write(content)
+        if content:  # otherwise the client may already have left
+            self.wfile.write(content)
 
 
 class Gateway(ThreadingHTTPServer):
